@@ -175,7 +175,8 @@ void etcd_config_on_connection(struct etcd_config *config, etcd_connection_fn *f
 int etcd_open_config(const struct etcd_config *config, struct etcd_client **out,
                      struct etcd_error *error);
 /* Ends everything that is under way with ETCD_CLOSED. What was made from the handle, such as a watch,
- * must have been closed before, else the process ends with an assertion. Not from a callback. */
+ * must have been closed before. Not from a callback. Otherwise, as when exit() destroys a global client, the
+ * handle and its thread are never freed. */
 void etcd_close(struct etcd_client **client);
 
 /* ---- a loop of one's own ------------------------------------------------------------------- */

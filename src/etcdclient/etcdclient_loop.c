@@ -17,6 +17,7 @@
  * The queue is emptied once a turn of the loop: only a thread that finds it empty wakes the loop. */
 #include "etcdclient/etcdclient_priv.h"
 
+#include "env/posix/posix_process.h"
 #include "net/tls/tls_host.h"
 
 /* Calls in a row, none of which overlapped another, before the loop is lent. */
@@ -55,11 +56,16 @@ void etcd__post(struct etcd_client *client, struct etcd__task *task)
     if (is_first && !is_own) {
         etcd__wake_loop(client);
     }
+    bool must_wake = is_first && is_own && !etcd__is_current(client);
+    if (must_wake) {
+        atomic_fetch_add(&client->waking_count, 1);
+    }
     posix_monitor_leave(client->monitor);
-    if (is_first && is_own && etcd__is_current(client)) {
-        loop_task_add(client->loop, LOOP_INPUT, &client->drain);
-    } else if (is_first && is_own) {
+    if (must_wake) {
         loop_wake(client->loop);
+        atomic_fetch_sub(&client->waking_count, 1);
+    } else if (is_first && is_own) {
+        loop_task_add(client->loop, LOOP_INPUT, &client->drain);
     }
 }
 
@@ -83,13 +89,12 @@ void etcd__post_and_wait(struct etcd_client *client, struct etcd__task *task)
 /* False: there were none. */
 static bool run_tasks(struct etcd_client *client)
 {
-    struct list tasks;
-    list_init(&tasks);
+    struct list *tasks = &client->running;
     posix_monitor_enter(client->monitor);
-    list_splice(&tasks, &client->queue);
+    list_splice(tasks, &client->queue);
     posix_monitor_leave(client->monitor);
-    bool has_any = !list_empty(&tasks);
-    for (struct list *node = list_pop(&tasks); node != NULL; node = list_pop(&tasks)) {
+    bool has_any = !list_empty(tasks);
+    for (struct list *node = list_pop(tasks); node != NULL; node = list_pop(tasks)) {
         struct etcd__task *task = CONTAINER_OF(node, struct etcd__task, link);
         bool is_awaited = task->is_awaited;
         task->run(task);
@@ -216,7 +221,7 @@ static void lend(struct etcd_client *client)
         mono_ns until =
             client->is_return_awaited ? UINT64_MAX : env_now_mono(client->env) + FREE_NS;
         (void)posix_monitor_wait(client->monitor, until);
-        if (client->told != NULL) {
+        while (client->told != NULL) {
             tell(client);
         }
         is_used = client->loan_count != before;
@@ -232,6 +237,7 @@ static void lend(struct etcd_client *client)
 
 void etcd__loop_begin(struct etcd_client *client)
 {
+    list_init(&client->running);
     task_init(&client->drain, on_drain);
     loop_hook_add(client->loop, LOOP_INPUT, &client->hook, on_input);
 }
@@ -245,6 +251,9 @@ void etcd__loop_run(struct etcd_client *client)
         }
     }
     while (run_tasks(client)) {
+    }
+    while (atomic_load(&client->waking_count) > 0) {
+        posix_sleep_ms(1);
     }
     loop_hook_remove(&client->hook);
     loop_task_remove(&client->drain);

@@ -65,8 +65,11 @@ struct etcd_client {
     struct posix_gate telling;     /* opened behind it */
     atomic_bool is_wanted;         /* the loop, while it is lent */
     struct etcd_error start_error; /* before has_started */
-    bool has_tls;                  /* It is constant once the handle is open. */
-    atomic_size_t requests;        /* under way, when there is a limit */
+    atomic_size_t refs;            /* See etcd__ref(). */
+    atomic_size_t
+        waking_count;       /* Threads that have posted a task, and have yet to wake the loop. */
+    bool has_tls;           /* It is constant once the handle is open. */
+    atomic_size_t requests; /* under way, when there is a limit */
     /* Only in a handle that is dispatched; under the monitor. */
     struct list events;       /* tasks for etcd_dispatch() */
     struct etcd__task *event; /* the one that runs; only compared */
@@ -84,9 +87,11 @@ struct etcd_client {
     struct hook hook;
     struct task drain;          /* there are tasks that this thread itself has posted */
     struct etcd__task *brought; /* by the thread that has borrowed the loop; NULL: none */
+    struct list running;        /* Tasks that have left the queue, and have not run yet. */
     struct list calls;          /* under way */
     size_t lone_calls;          /* waited for, without another under way, in a row */
     size_t watch_count;         /* and of observers */
+    size_t lease_count;         /* Sessions and keep-alives that the program has to close. */
     bool is_closing;            /* calls end as soon as they are started */
     bool has_ended;
 };
@@ -117,6 +122,11 @@ int etcd__forked(struct etcd_error *error); /* that failure */
 int etcd__may_wait(const struct etcd_client *client, struct etcd_error *error);
 /* Monotonic, this many milliseconds from now; UINT64_MAX for 0 and for ETCD_NO_TIMEOUT. */
 mono_ns etcd__deadline(const struct etcd_client *client, uint32_t timeout_ms);
+
+/* Keeps the handle for a blocking function that posts several tasks, since another thread may close it meanwhile. The
+ * last reference ends the handle's thread, so neither function may be called on that thread. */
+void etcd__ref(struct etcd_client *client);
+void etcd__unref(struct etcd_client *client);
 
 /* ---- tasks -------------------------------------------------------------------------------- */
 
@@ -151,8 +161,12 @@ void etcd__loop_run(struct etcd_client *client);
  * one that is queued stays where it is. run() may free it. */
 void etcd__tell(struct etcd_client *client, struct etcd__task *event);
 /* For closing what is told of: it is queued no more, and does not run any more on another
- * thread. Nothing may tell it again. */
+ * thread. Nothing may tell it again. On the handle's thread it does not wait: see etcd__retire(). */
 void etcd__untell(struct etcd_client *client, struct etcd__task *event);
+/* Frees an object that was closed on the handle's thread, after its callback that etcd_dispatch() may be running.
+ * destroy() gets `task`, and must call etcd__untell(). */
+void etcd__retire(struct etcd_client *client, struct etcd__task *task,
+                  void (*destroy)(struct etcd__task *task));
 
 /* ---- calls -------------------------------------------------------------------------------- */
 

@@ -24,6 +24,7 @@ static void session_ready(struct client_session *client_session, const char *err
     session->lease = client_session_lease(client_session);
     timer_stop(session->client->loop, &opening->timer);
     if (error[0] == 0) {
+        session->client->lease_count++;
         etcd__finish(&opening->call, ETCD_OK, "");
         return;
     }
@@ -188,13 +189,19 @@ static void revoke_later(struct timer *timer)
     etcd__finish(&ending->call, ETCD_DEADLINE_EXCEEDED, "context deadline exceeded");
 }
 
+static void session_stop(struct etcd_session *session)
+{
+    session->client->lease_count--;
+    etcd__end_claims(session);
+    client_session_free(&session->session);
+}
+
 static void ending_start(struct etcd__call *call)
 {
     struct session_ending *ending = CONTAINER_OF(call, struct session_ending, call);
     struct etcd_session *session = ending->session;
     Etcdserverpb__LeaseRevokeRequest request = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
-    etcd__end_claims(session);
-    client_session_free(&session->session);
+    session_stop(session);
     if (session->is_lost) {
         etcd__finish(call, ETCD_OK, "");
         return;
@@ -209,6 +216,9 @@ static void ending_start(struct etcd__call *call)
 static void ending_abandon(struct etcd__call *call)
 {
     struct session_ending *ending = CONTAINER_OF(call, struct session_ending, call);
+    if (ending->rpc == NULL) {
+        session_stop(ending->session); /* The handle was closing before this call could start. */
+    }
     timer_stop(call->client->loop, &ending->timer);
     client_rpc_forget(&ending->rpc);
 }
@@ -216,6 +226,7 @@ static void ending_abandon(struct etcd__call *call)
 static void ending_done(struct etcd__call *call)
 {
     struct session_ending *ending = CONTAINER_OF(call, struct session_ending, call);
+    etcd__untell(call->client, &ending->session->event);
     session_free(ending->session);
     mem_free(ending);
 }
@@ -236,12 +247,12 @@ void etcd_session_close(struct etcd_session **out)
     ending->session = session;
     if (etcd__is_current(session->client)) {
         session->is_closed = true;
+        etcd__untell(session->client, &session->event);
         etcd__end_claims(session);
         etcd__call_post(&ending->call, ending_done);
         return;
     }
     (void)etcd__call_wait(&ending->call, NULL); /* unreachable: the lease ends by itself */
-    etcd__untell(session->client, &session->event);
     ending_done(&ending->call);
 }
 

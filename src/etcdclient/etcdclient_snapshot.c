@@ -39,7 +39,8 @@ struct snapshot {
     struct list pieces;
     size_t queued; /* bytes */
     bool is_paused;
-    bool is_over; /* of the waiting form: the call has ended */
+    bool is_resuming; /* `resume` is posted */
+    bool is_over;     /* of the waiting form: the call has ended */
 };
 
 /* ---- the queue --------------------------------------------------------------------------- */
@@ -53,8 +54,8 @@ static struct piece *take(struct snapshot *snapshot)
         piece = CONTAINER_OF(node, struct piece, link);
         snapshot->queued -= piece->bytes.len;
     }
-    if (snapshot->is_paused && snapshot->queued == 0) {
-        snapshot->is_paused = false;
+    if (snapshot->is_paused && !snapshot->is_resuming && snapshot->queued == 0) {
+        snapshot->is_resuming = true;
         etcd__post(snapshot->call.client, &snapshot->resume);
     }
     posix_monitor_leave(snapshot->monitor);
@@ -69,7 +70,12 @@ static void piece_free(struct piece *piece)
 
 static void resume(struct etcd__task *task)
 {
-    client_stream_pause(&CONTAINER_OF(task, struct snapshot, resume)->stream, false);
+    struct snapshot *snapshot = CONTAINER_OF(task, struct snapshot, resume);
+    posix_monitor_enter(snapshot->monitor);
+    snapshot->is_paused = false;
+    snapshot->is_resuming = false;
+    posix_monitor_leave(snapshot->monitor);
+    client_stream_pause(&snapshot->stream, false);
 }
 
 static void tell_pieces(struct etcd__task *event)
@@ -296,6 +302,7 @@ int etcd_snapshot(struct etcd_client *client, struct etcd_slice endpoint, int fd
         return code;
     }
     struct snapshot *snapshot = snapshot_new(client, endpoint, limits);
+    etcd__ref(client);
     etcd__post(client, &snapshot->call.task);
     for (struct piece *piece = await_piece(snapshot); piece != NULL;
          piece = await_piece(snapshot)) {
@@ -309,6 +316,7 @@ int etcd_snapshot(struct etcd_client *client, struct etcd_slice endpoint, int fd
     code = is_good ? etcd__error(error, snapshot->call.error.code, snapshot->call.error.text)
                    : etcd__error(error, ETCD_INTERNAL, why.text);
     etcd__post(client, &snapshot->free);
+    etcd__unref(client);
     return code;
 }
 

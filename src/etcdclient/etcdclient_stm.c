@@ -381,10 +381,12 @@ int etcd_stm_with(struct etcd_client *client, enum etcd_isolation isolation, etc
     if (code != ETCD_OK) {
         return code;
     }
+    etcd__ref(client);
     stm_init(&stm, client, isolation, limits);
     while (!run_once(&stm, apply, ctx, &code, out, error)) {
     }
     stm_fini(&stm);
+    etcd__unref(client);
     return code;
 }
 
