@@ -680,9 +680,11 @@ typedef void etcd_session_fn(void *ctx, struct etcd_session *session,
 void etcd_session_open_async(struct etcd_client *client, int64_t ttl_s, etcd_session_lost_fn *fn,
                              const struct etcd_limits *limits, etcd_session_fn *done, void *ctx);
 /* Revokes the lease, waiting at most 2 s for that. Its claims must have been closed before. From a
- * callback it does not wait. */
+ * callback, or if the session is lost, it does not wait. */
 void etcd_session_close(struct etcd_session **session);
 int64_t etcd_session_lease(const struct etcd_session *session);
+/* True from the moment that the lease may have expired, even if the callback is delayed, and then for ever. Claims that
+ * are being made with a lost session fail with ETCD_SESSION_LOST. */
 bool etcd_session_is_lost(struct etcd_session *session);
 
 /* A lock that is held, or a leadership. The same session gets the same lock again at once. */

@@ -72,6 +72,9 @@ static void claim_won(struct client_contender *contender, const char *error, voi
 {
     struct etcd_claim *claim = ctx;
     timer_stop(claim->client->loop, &claim->timer);
+    if (error[0] == 0 && etcd_session_is_lost(claim->session)) {
+        error = claim->is_election ? CLIENT_ELECTION_EXPIRED : CLIENT_SESSION_EXPIRED;
+    }
     if (error[0] == 0) {
         buf_append_slice(&claim->key, client_contender_key(contender));
         claim->revision = client_contender_revision(contender);
@@ -124,6 +127,10 @@ static void claim_start(struct etcd__call *call)
         .is_election = claim->is_election,
         .is_try = claim->is_try,
     };
+    if (etcd_session_is_lost(claim->session)) {
+        claim_settle(claim, ETCD_SESSION_LOST, ETCD__SESSION_EXPIRED);
+        return;
+    }
     claim->has_started = true;
     claim_link(claim);
     claim->contender = client_contender_start(&options, claim_won, claim);
@@ -139,24 +146,32 @@ static void claim_abandon(struct etcd__call *call)
     claim_unlink(claim);
 }
 
-void etcd__end_claims(struct etcd_session *session)
+/* A claim that has not started may not be posted yet, so a loss leaves it to claim_start(). */
+static struct etcd_claim *next_to_end(struct etcd_session *session, bool is_loss)
 {
-    for (;;) {
-        posix_monitor_enter(session->monitor);
-        struct etcd_claim *claim =
-            list_empty(&session->claims)
-                ? NULL
-                : CONTAINER_OF(session->claims.next, struct etcd_claim, link);
-        posix_monitor_leave(session->monitor);
-        if (claim == NULL) {
-            return;
+    struct etcd_claim *found = NULL;
+    posix_monitor_enter(session->monitor);
+    LIST_FOR_EACH (&session->claims, node) {
+        struct etcd_claim *claim = CONTAINER_OF(node, struct etcd_claim, link);
+        if (claim->has_started || !is_loss) {
+            found = claim;
+            break;
         }
+    }
+    posix_monitor_leave(session->monitor);
+    return found;
+}
+
+void etcd__end_claims(struct etcd_session *session, int code, const char *text)
+{
+    struct etcd_claim *claim = NULL;
+    while ((claim = next_to_end(session, code == ETCD_SESSION_LOST)) != NULL) {
         if (claim->has_started) {
             claim_abandon(&claim->call);
         } else {
             etcd__unpost(claim->client, &claim->call.task);
         }
-        claim_settle(claim, ETCD_CLOSED, "the session is closed");
+        claim_settle(claim, code, text);
     }
 }
 

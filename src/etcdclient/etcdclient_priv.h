@@ -209,6 +209,8 @@ struct etcd_canceler *etcd__canceler_ref(struct etcd_canceler *canceler);
 
 /* ---- sessions ------------------------------------------------------------------------------ */
 
+#define ETCD__SESSION_EXPIRED "the session has expired"
+
 struct opening;
 
 struct etcd_session {
@@ -221,16 +223,18 @@ struct etcd_session {
     /* The handle's thread's. */
     struct client_session *session;
     struct opening *opening; /* until it stands */
+    struct timer lapse;      /* It reports a loss that only etcd_session_is_lost() has seen. */
     bool is_closed;          /* from inside of a callback */
     struct posix_monitor *monitor;
     /* Under the monitor. */
     struct list claims; /* those that are being made */
     struct etcd_error error;
     bool is_lost;
+    mono_ns sure_until; /* A copy of client_session_sure_until(). */
 };
 
-/* On the handle's thread: the session is being closed. Those who wait for a claim are told. */
-void etcd__end_claims(struct etcd_session *session);
+/* On the handle's thread: ends the claims that are being made with this error, and deletes their keys. */
+void etcd__end_claims(struct etcd_session *session, int code, const char *text);
 
 /* ---- results ------------------------------------------------------------------------------ */
 

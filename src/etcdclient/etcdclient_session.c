@@ -67,8 +67,30 @@ static void session_lost(struct client_session *client_session, const char *text
     session->is_lost = true;
     etcd__error(&session->error, ETCD_SESSION_LOST, text);
     posix_monitor_leave(session->monitor);
+    timer_stop(session->client->loop, &session->lapse);
+    etcd__end_claims(session, ETCD_SESSION_LOST, text);
     if (session->fn != NULL && !session->is_closed) {
         etcd__tell(session->client, &session->event);
+    }
+}
+
+static void session_lapsed(struct timer *timer)
+{
+    struct etcd_session *session = CONTAINER_OF(timer, struct etcd_session, lapse);
+    client_session_free(&session->session);
+    session_lost(NULL, ETCD__SESSION_EXPIRED, session);
+}
+
+/* A late renewal does not revive a session that the program has seen as lost. */
+static void session_renewed(struct client_session *client_session, void *ctx)
+{
+    struct etcd_session *session = ctx;
+    posix_monitor_enter(session->monitor);
+    bool is_lost = session->is_lost;
+    session->sure_until = client_session_sure_until(client_session);
+    posix_monitor_leave(session->monitor);
+    if (is_lost) {
+        timer_start(session->client->loop, &session->lapse, loop_now(session->client->loop));
     }
 }
 
@@ -82,6 +104,7 @@ static void opening_start(struct etcd__call *call)
         .ttl_s = session->ttl_s,
         .ready = session_ready,
         .lost = session_lost,
+        .renewed = session_renewed,
         .ctx = session,
     };
     session->opening = opening;
@@ -108,6 +131,7 @@ static void opening_init(struct opening *opening, struct etcd_client *client, in
     session->ttl_s = ttl_s;
     session->monitor = posix_monitor_new();
     list_init(&session->claims);
+    timer_init(&session->lapse, session_lapsed);
     etcd__task_init(&session->event, tell_loss);
     etcd__call_init(&opening->call, client, opening_start, limits, client->config.timeout_ms);
     opening->call.abandon = opening_abandon;
@@ -192,7 +216,8 @@ static void revoke_later(struct timer *timer)
 static void session_stop(struct etcd_session *session)
 {
     session->client->lease_count--;
-    etcd__end_claims(session);
+    timer_stop(session->client->loop, &session->lapse);
+    etcd__end_claims(session, ETCD_CLOSED, "the session is closed");
     client_session_free(&session->session);
 }
 
@@ -202,13 +227,15 @@ static void ending_start(struct etcd__call *call)
     struct etcd_session *session = ending->session;
     Etcdserverpb__LeaseRevokeRequest request = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
     session_stop(session);
-    if (session->is_lost) {
-        etcd__finish(call, ETCD_OK, "");
-        return;
-    }
     request.id = session->lease;
     ending->rpc = client_rpc_start(call->client->client, METHOD_LEASE_REVOKE, &request, UINT64_MAX,
                                    revoked, ending);
+    if (etcd_session_is_lost(session)) {
+        /* The lease may still exist, but the cluster is probably unreachable. */
+        client_rpc_forget(&ending->rpc);
+        etcd__finish(call, ETCD_OK, "");
+        return;
+    }
     timer_init(&ending->timer, revoke_later);
     timer_start(call->client->loop, &ending->timer, etcd__deadline(call->client, call->timeout_ms));
 }
@@ -248,7 +275,7 @@ void etcd_session_close(struct etcd_session **out)
     if (etcd__is_current(session->client)) {
         session->is_closed = true;
         etcd__untell(session->client, &session->event);
-        etcd__end_claims(session);
+        etcd__end_claims(session, ETCD_CLOSED, "the session is closed");
         etcd__call_post(&ending->call, ending_done);
         return;
     }
@@ -267,6 +294,9 @@ bool etcd_session_is_lost(struct etcd_session *session)
         return true;
     }
     posix_monitor_enter(session->monitor);
+    if (session->sure_until != 0 && posix_monitor_now() >= session->sure_until) {
+        session->is_lost = true;
+    }
     bool is_lost = session->is_lost;
     posix_monitor_leave(session->monitor);
     return is_lost;
