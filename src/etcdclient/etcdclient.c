@@ -1,6 +1,7 @@
 /* The handle: opening, its thread, closing. */
 #include "etcdclient/etcdclient_priv.h"
 
+#include "client/auto_sync.h"
 #include "client/client_priv.h"
 #include "env/posix/posix_process.h"
 
@@ -138,6 +139,9 @@ static bool start(struct etcd_client *client)
     client->has_tls = client->client->tls != NULL;
     client->keeper = client_keeper_new(client->client);
     client->watcher = client_watcher_new(client->client, true);
+    if (config->auto_sync_ns != 0) {
+        client->auto_sync = client_auto_sync_new(client->client, config->auto_sync_ns);
+    }
     etcd__loop_begin(client);
     client_login(client->client, logged_in, client);
     return true;
@@ -157,6 +161,7 @@ static void thread_main(void *ctx)
         etcd__loop_run(client);
     }
     client_watcher_free(&client->watcher);
+    client_auto_sync_free(&client->auto_sync);
     client_keeper_free(&client->keeper);
     client_free(&client->client);
     loop_free(&client->loop);

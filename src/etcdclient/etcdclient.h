@@ -144,6 +144,11 @@ int etcd_open(const struct etcd_options *options, struct etcd_client **out,
  *
  * and those of the library:
  *
+ *   auto-sync-interval  0: never; else the endpoints are replaced this often with the members' client URLs
+ *   cacert-pem, cert-pem, key-pem   PEM text in place of the files cacert, cert and key; of a file and its
+ *                       text, the one that was set last is used
+ *   tls-server-name     the name that the servers' certificates must have, which is also sent as SNI;
+ *                       default: the host of each endpoint. It enables TLS as cacert does
  *   callbacks           thread: on the handle's; dispatch: in etcd_dispatch()
  *   watch-progress-time 1m: a watch that has seen nothing for so long asks the server how far it is,
  *                       and goes on from there after an outage; 0: never
@@ -174,6 +179,11 @@ void etcd_config_on_connection(struct etcd_config *config, etcd_connection_fn *f
 /* The config may be freed or changed afterwards. Fails as etcd_open() does. */
 int etcd_open_config(const struct etcd_config *config, struct etcd_client **out,
                      struct etcd_error *error);
+/* Replaces the endpoints with a comma-separated list. Requests in flight finish where they are; watches and sessions
+ * move. New endpoints use TLS if the handle does. Waits for the handle's thread, but not for a connection.
+ *
+ * ETCD_INVALID_ARGUMENT  an endpoint is invalid, or needs TLS and the handle has none; nothing has changed */
+int etcd_set_endpoints(struct etcd_client *client, const char *endpoints, struct etcd_error *error);
 /* Ends everything that is under way with ETCD_CLOSED. What was made from the handle, such as a watch,
  * must have been closed before. Not from a callback. Otherwise, as when exit() destroys a global client, the
  * handle and its thread are never freed. */

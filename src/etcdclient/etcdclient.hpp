@@ -476,6 +476,16 @@ class client
         return result(out);
     }
 
+    void set_endpoints(const std::string &endpoints) const
+    {
+        etcd_error error;
+        detail::check(etcd_set_endpoints(get(), endpoints.c_str(), &error), error);
+    }
+    bool set_endpoints(const std::string &endpoints, etcd_error &error) const noexcept
+    {
+        return etcd_set_endpoints(get(), endpoints.c_str(), &error) == ETCD_OK;
+    }
+
     /* For a loop of one's own. */
     int poll_fd() const noexcept
     {

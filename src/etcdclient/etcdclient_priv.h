@@ -38,8 +38,9 @@ struct etcd_config {
     uint64_t dial_timeout_ns;
     uint64_t keepalive_ns;
     uint64_t keepalive_timeout_ns;
-    uint64_t progress_ns; /* an idle watch asks so often how far it is; 0: never */
-    size_t requests_max;  /* 0: no limit */
+    uint64_t progress_ns;  /* an idle watch asks so often how far it is; 0: never */
+    uint64_t auto_sync_ns; /* The member list refresh interval; 0: never. */
+    size_t requests_max;   /* 0: no limit */
     bool is_dispatched;
     bool wants_tls;         /* endpoints without a scheme, too */
     struct tls_options tls; /* its files */
@@ -82,6 +83,7 @@ struct etcd_client {
     struct log_core *log_core;
     struct log log;
     struct client *client;
+    struct client_auto_sync *auto_sync; /* may be NULL */
     struct client_keeper *keeper;
     struct client_watcher *watcher; /* of locks and elections */
     struct hook hook;

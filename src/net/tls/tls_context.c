@@ -511,6 +511,9 @@ void tls__copy_options(struct tls *tls, const struct tls_options *options)
     tls->options.key_file = copy(arena, options->key_file);
     tls->options.ca_file = copy(arena, options->ca_file);
     tls->options.crl_file = copy(arena, options->crl_file);
+    tls->options.cert_pem = copy(arena, options->cert_pem);
+    tls->options.key_pem = copy(arena, options->key_pem);
+    tls->options.ca_pem = copy(arena, options->ca_pem);
     tls->options.server_name = copy(arena, options->server_name);
     tls->options.min_version = copy(arena, options->min_version);
     tls->options.max_version = copy(arena, options->max_version);
