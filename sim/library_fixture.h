@@ -12,8 +12,8 @@
 
 #include "cluster_fixture.h"
 
-#include "client/contender.h"
-#include "client/session.h"
+#include "client/lock/contender.h"
+#include "client/lock/session.h"
 
 enum { MEMBERS = 3, CLAIMS = 4, WATCHES = 4, WRITES_MAX = 8192 };
 enum { APP_LONG_SESSION, APP_SHORT_SESSION, APP_ONE_ENDPOINT, APPS };

@@ -324,3 +324,82 @@ TEST(library, a_late_attempt_leaves_no_key)
 {
     run_scenario(deliver_after_release, 1, 5);
 }
+
+/* ---- single calls ------------------------------------------------------------------------------ */
+
+static void count_on_reply(void *ctx, const struct client_result *result, void *reply)
+{
+    struct tally *tally = ctx;
+    tally->succeeded += reply != NULL;
+    tally->failed += reply == NULL;
+}
+
+static void call_each_member(struct app *app, enum method_id method, const void *request,
+                             struct tally *tally)
+{
+    sim_enter(app->host);
+    for (unsigned i = 0; i < MEMBERS; i++) {
+        (void)client_rpc_start(app->client, method, request, UINT64_MAX, count_on_reply, tally);
+    }
+    sim_leave(app->host);
+}
+
+TEST(library, a_revocation_stays_at_its_stalled_member_and_fails_later)
+{
+    struct site site;
+    struct tally grants = {0};
+    struct tally revocations = {0};
+    Etcdserverpb__LeaseGrantRequest grant = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
+    Etcdserverpb__LeaseRevokeRequest revoke = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
+    site_open(&site, 6);
+    cluster_run(&site.cluster, NS_PER_SEC);
+    sim_host_pause(member_host(&site, site.cluster.followers[0]),
+                   sim_now(site.cluster.sim) + 60 * NS_PER_SEC);
+    call_each_member(&site.apps[0], METHOD_LEASE_GRANT, &grant, &grants);
+    call_each_member(&site.apps[0], METHOD_LEASE_REVOKE, &revoke, &revocations);
+    cluster_run(&site.cluster, 5 * NS_PER_SEC);
+    assert_int_equal(grants.succeeded, MEMBERS);
+    assert_int_equal(revocations.failed, MEMBERS - 1); /* There is no such lease. */
+    cluster_run(&site.cluster, 5 * NS_PER_SEC);
+    assert_int_equal(revocations.failed, MEMBERS);
+    sim_free(&site.cluster.sim);
+}
+
+TEST(library, a_write_outlasts_a_pause_of_all_members)
+{
+    struct site site;
+    struct tally puts = {0};
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+    put.key = pb_binary(SLICE("k"));
+    site_open(&site, 6);
+    cluster_run(&site.cluster, NS_PER_SEC);
+    for (unsigned at = 0; at < MEMBERS; at++) {
+        sim_host_pause(member_host(&site, at), sim_now(site.cluster.sim) + 12 * NS_PER_SEC);
+    }
+    call_each_member(&site.apps[0], METHOD_PUT, &put, &puts);
+    cluster_run(&site.cluster, 15 * NS_PER_SEC);
+    assert_int_equal(puts.succeeded, MEMBERS);
+    sim_free(&site.cluster.sim);
+}
+
+static const char *balance_to_second(void *ctx, unsigned place, const char *name)
+{
+    return place == sim_host_number(ctx) ? "10.0.0.2" : name;
+}
+
+TEST(library, a_single_endpoint_reaches_another_member_through_a_load_balancer)
+{
+    static const struct fault stalls[] = {
+        {"freeze", freeze}, {"isolate", isolate}, {"hang_disk", hang_disk}};
+    for (size_t i = 0; i < ARRAY_LEN(stalls); i++) {
+        struct site site;
+        struct app *app = &site.apps[APP_ONE_ENDPOINT];
+        site_open(&site, 6);
+        site_run(&site, NS_PER_SEC);
+        sim_net_names(sim_network(site.cluster.sim), balance_to_second, app->host);
+        stalls[i].run(&site, 0, 10 * NS_PER_SEC);
+        assert_string_equal(site.failure.text, "");
+        assert_true(app->watches[0].heard_at + 3 * NS_PER_SEC > sim_now(site.cluster.sim));
+        sim_free(&site.cluster.sim);
+    }
+}

@@ -2,7 +2,7 @@
  * catches. SEED changes who leads, and must not change the outcome. */
 #include "cluster_fixture.h"
 
-#include "client/contender.h"
+#include "client/lock/contender.h"
 #include "codec/proto/pb.h"
 
 #include "unit.h"

@@ -142,12 +142,56 @@ static void stm_reads_from_several_members(void)
     etcd_close(&client);
 }
 
+static void *try_in_thread(void *session)
+{
+    struct etcd_claim *claim = NULL;
+    CHECK(etcd_try_lock(session, etcd_str("nested"), &claim, &error) == ETCD_LOCKED);
+    return NULL;
+}
+
+static void a_lock_is_recursive_for_its_thread_only(void)
+{
+    struct etcd_client *client = open_with(NULL);
+    struct etcd_session *session = NULL;
+    struct etcd_claim *claims[2] = {NULL};
+    pthread_t thread;
+    OK(etcd_session_open(client, 60, NULL, NULL, &session, &error));
+    OK(etcd_lock(session, etcd_str("nested"), 0, &claims[0], &error));
+    OK(etcd_try_lock(session, etcd_str("nested"), &claims[1], &error));
+    CHECK(pthread_create(&thread, NULL, try_in_thread, session) == 0);
+    CHECK(pthread_join(thread, NULL) == 0);
+    for (int i = 0; i < 2; i++) {
+        OK(etcd_release(&claims[i], &error));
+        await_keys(client, "nested/", 1 - i);
+    }
+    etcd_session_close(&session);
+    etcd_close(&client);
+}
+
+static void a_holder_learns_that_its_key_was_deleted(void)
+{
+    struct etcd_client *client = open_with(NULL);
+    struct etcd_session *session = NULL;
+    struct etcd_claim *claim = NULL;
+    struct told lost = {0};
+    OK(etcd_session_open(client, 6, on_lost, &lost, &session, &error));
+    OK(etcd_lock(session, etcd_str("deleted"), 0, &claim, &error));
+    struct etcd_op deletion = etcd_op_delete(etcd_claim_key(claim));
+    OK(etcd_do(client, &deletion, NULL, &error));
+    await_count(&lost, 1);
+    OK(etcd_release(&claim, &error));
+    etcd_session_close(&session);
+    etcd_close(&client);
+}
+
 int main(int argc, char **argv)
 {
     static const struct test tests[] = {
         TEST(a_session_is_lost_during_a_slow_callback),
         TEST(a_release_is_neither_canceled_nor_limited),
         TEST(endpoints_are_replaced_and_synchronized),
+        TEST(a_lock_is_recursive_for_its_thread_only),
+        TEST(a_holder_learns_that_its_key_was_deleted),
         TEST(stm_reads_from_several_members),
     };
     return run_tests(argc, argv, tests, sizeof(tests) / sizeof(*tests));

@@ -59,7 +59,7 @@ static void remote_down(struct remote *remote, const char *why)
     struct client *client = remote->client;
     grpc_stream_free(&remote->probe);
     grpc_stream_free(&remote->stall.check);
-    remote->is_full = false;
+    remote->is_replacing = false;
     if (remote->is_removed) {
         remote->is_up = false;
         loop_task_add(client->loop, LOOP_CLOSE, &client->remove);
@@ -110,9 +110,9 @@ static void remote_draining(struct grpc_conn *conn, enum grpc_drain why, void *c
     list_init(&draining->link);
     list_add_tail(&client->draining, &draining->link);
     remote->conn = NULL;
-    if (why == GRPC_DRAIN_FULL && !remote->is_removed) {
+    if ((why == GRPC_DRAIN_FULL || remote->is_replacing) && !remote->is_removed) {
         remote->is_up = false;
-        remote->is_full = true;
+        remote->is_replacing = true;
         timer_start(client->loop, &remote->redial, loop_now(client->loop));
     } else {
         remote_down(remote, "the connection is draining");
@@ -124,11 +124,11 @@ void client__remote_up(struct remote *remote)
     grpc_stream_free(&remote->probe);
     remote->is_up = true;
     remote->pause_ns = REDIAL_MIN_NS;
-    client__stall_reset(remote);
-    if (!remote->is_full) {
+    client__stall_on_connected(remote);
+    if (!remote->is_replacing) {
         tell_connection(remote, true, "");
     }
-    remote->is_full = false;
+    remote->is_replacing = false;
     client__calls_dispatch(remote->client);
     client__streams_dispatch(remote->client);
 }
@@ -283,7 +283,7 @@ static void end_removed(struct task *task)
             continue;
         }
         client__stall_reset(remote);
-        client__streams_leave(client, remote);
+        client__streams_leave(client, remote, UINT64_MAX);
         if (remote->is_up) {
             grpc_conn_drain(remote->conn);
         } else {

@@ -128,7 +128,8 @@ struct client_call {
     bool is_login;
     bool needs_leader; /* this attempt is for a member that has one */
     bool was_sent;
-    bool is_moving; /* The attempt was canceled at a stalled member. */
+    bool is_moving;   /* The attempt was canceled at a stalled member. */
+    bool is_stranded; /* Its member is stalled, but it must not move. */
     bool has_stray_attempt;
     bool had_token; /* in the last attempt */
 };

@@ -13,7 +13,11 @@
 
 #include "client/namespace_probe.h"
 #include "codec/proto/methods.h"
+#include "codec/proto/pb.h"
+#include "rpc.pb-c.h"
 
+#define STRANDED_NS (8 * NS_PER_SEC) /* longer than a server's request timeout */
+#define SLOWEST_BYTES_PER_SECOND 4096
 #define ATTEMPTS_MAX 100
 #define BACKOFF_NS (25 * NS_PER_MS)
 #define BACKOFF_JITTER 10 /* one part in so many, up or down */
@@ -192,6 +196,8 @@ static void call_reply(const struct grpc_result *result, struct slice reply, voi
     call->stream = NULL;
     if (result->status == GRPC_OK) {
         call_end(call, GRPC_OK, "", reply);
+    } else if (call->is_stranded && call->is_moving) {
+        call_end(call, GRPC_UNAVAILABLE, "the server does not respond", SLICE_EMPTY);
     } else if (call->is_final_attempt) {
         call_end(call, result->status, result->message, SLICE_EMPTY);
     } else {
@@ -230,11 +236,9 @@ static mono_ns attempt_deadline(const struct client_call *call)
     return limit < call->deadline ? limit : call->deadline;
 }
 
-/* Lock and Campaign return when another client releases, however long that takes. */
-static bool waits_for_others(const struct client_call *call)
+static bool is_method(const struct client_call *call, enum method_id method)
 {
-    return strcmp(call->path, method_path(METHOD_LOCK)) == 0 ||
-           strcmp(call->path, method_path(METHOD_CAMPAIGN)) == 0;
+    return strcmp(call->path, method_path(method)) == 0;
 }
 
 /* Sends it to an endpoint that stands, or leaves it waiting for one. */
@@ -264,6 +268,7 @@ static void call_send(struct client_call *call)
     call->state = CALL_RUNNING;
     call->was_sent = true;
     call->is_moving = false;
+    call->is_stranded = false;
     call->at = remote;
     call->sent_at = loop_now(client->loop);
     call->had_token = client->token.len > 0;
@@ -273,12 +278,24 @@ static void call_send(struct client_call *call)
     if (call->sink != NULL) {
         grpc_stream_set_sink(call->stream, call->sink);
     }
-    if (waits_for_others(call)) {
+    /* Lock and Campaign return when another client releases, however long that takes. */
+    if (is_method(call, METHOD_LOCK) || is_method(call, METHOD_CAMPAIGN)) {
         grpc_stream_set_lasting(call->stream);
     }
-    if (client->count > 1 && call->remote == NULL) {
+    if (call->remote == NULL) {
         timer_start(client->loop, &call->timer, call->sent_at + CLIENT_OVERDUE_NS);
     }
+}
+
+/* A call that cannot move waits for its deadline. Without one, it fails once its member should have responded. A
+ * defragmentation itself stalls an upstream member. */
+static bool is_hopeless(const struct client_call *call, mono_ns now)
+{
+    uint64_t upload_ns = call->request.len / SLOWEST_BYTES_PER_SECOND * NS_PER_SEC;
+    bool is_stalled =
+        call->at->stall.state >= STALL_SUSPECT || call->sent_at < call->at->stall.abandoned_before;
+    return call->is_stranded && is_stalled && call->deadline == UINT64_MAX &&
+           now - call->sent_at >= STRANDED_NS + upload_ns && !is_method(call, METHOD_DEFRAGMENT);
 }
 
 /* The checks of a long attempt become rarer with its age. */
@@ -286,6 +303,11 @@ static void call_overdue(struct client_call *call)
 {
     mono_ns now = loop_now(call->client->loop);
     uint64_t interval = now - call->sent_at < CLIENT_IDLE_NS ? now - call->sent_at : CLIENT_IDLE_NS;
+    if (is_hopeless(call, now)) {
+        call->is_moving = true;
+        grpc_stream_cancel(call->stream);
+        return;
+    }
     client__stall_check(call->at, now - interval / 2);
     timer_start(call->client->loop, &call->timer, now + interval);
 }
@@ -366,12 +388,43 @@ void client__calls_login_ended(struct client *client, const struct client_result
     }
 }
 
-void client__calls_leave(struct client *client, const struct remote *remote)
+static bool grants_any_id(const struct client_call *call)
+{
+    struct arena arena;
+    Etcdserverpb__LeaseGrantRequest *grant = NULL;
+    arena_init(&arena);
+    enum err err = pb_decode(&arena, &etcdserverpb__lease_grant_request__descriptor, call->request,
+                             &grant, NULL);
+    bool is_any = err == ERR_OK && grant->id == 0;
+    arena_fini(&arena);
+    return is_any;
+}
+
+/* clientv3 repeats some writes after an error. They do not move, because a stalled member is likely to apply the first
+ * attempt later: a late revocation would end a new lease with the same ID. */
+static bool may_move(const struct client_call *call)
+{
+    if (call->is_persistent) {
+        return true;
+    }
+    if (is_method(call, METHOD_LEASE_GRANT)) {
+        return call->is_repeatable && grants_any_id(call);
+    }
+    return call->is_repeatable && !call->is_final_attempt &&
+           !is_method(call, METHOD_LEASE_REVOKE) && !is_method(call, METHOD_ALARM) &&
+           !is_method(call, METHOD_MOVE_LEADER);
+}
+
+void client__calls_leave(struct client *client, const struct remote *remote, mono_ns before)
 {
     LIST_FOR_EACH (&client->calls, node) {
         struct client_call *call = CONTAINER_OF(node, struct client_call, link);
-        if (call->state == CALL_RUNNING && call->at == remote && !call->is_final_attempt &&
-            call->is_repeatable && call->remote == NULL) {
+        if (call->state != CALL_RUNNING || call->at != remote || call->sent_at >= before ||
+            call->remote != NULL) {
+            continue;
+        }
+        call->is_stranded = !may_move(call);
+        if (!call->is_stranded) {
             call->is_moving = true;
             grpc_stream_cancel(call->stream);
         }

@@ -28,7 +28,11 @@ struct stall {
     enum { STALL_NONE, STALL_CHECKING, STALL_SUSPECT, STALL_CONFIRMED } state;
     struct grpc_stream *check; /* NULL: none is in flight */
     struct timer timer;
-    uint64_t received_bytes; /* by the connection, when the timer was started */
+    uint64_t received_bytes;          /* by the connection, when the timer was started */
+    struct grpc_stream *former_check; /* on the connection that was replaced; may be NULL */
+    unsigned replacements;
+    mono_ns abandoned_before; /* Older attempts are on a connection that has stayed silent. */
+    mono_ns since;            /* It left STALL_NONE then. */
     mono_ns passed_at;
     bool is_health_check;
 };
@@ -47,7 +51,8 @@ struct remote {
     struct timer redial;
     uint64_t pause_ns; /* before the next dial */
     bool is_up;
-    bool is_full; /* It is only down while another connection is added, which is not reported. */
+    bool
+        is_replacing; /* It is only down while another connection is added, which is not reported. */
     bool is_logged_down;
     struct stall stall;
     struct errbuf why; /* why not */
@@ -165,6 +170,7 @@ uint64_t client__jitter(struct client *client, uint64_t ns, uint64_t part);
 /* stall.c. An attempt at the endpoint has had no response since that time. */
 void client__stall_check(struct remote *remote, mono_ns since);
 void client__stall_init(struct remote *remote);
+void client__stall_on_connected(struct remote *remote);
 /* Stops the checks, and trusts the endpoint again. */
 void client__stall_reset(struct remote *remote);
 
@@ -172,15 +178,15 @@ void client__stall_reset(struct remote *remote);
 void client__calls_begin(struct task *task);
 void client__calls_dispatch(struct client *client);
 void client__calls_login_ended(struct client *client, const struct client_result *failure);
-/* Repeats elsewhere those calls at the endpoint that allow it. */
-void client__calls_leave(struct client *client, const struct remote *remote);
+/* Repeats elsewhere those calls that were sent to the endpoint before that time, and allow it. */
+void client__calls_leave(struct client *client, const struct remote *remote, mono_ns before);
 /* Appends an error as clientv3 shows it; nothing for GRPC_OK. */
 void client__error_text(uint32_t status, const char *message, bool is_past, struct buf *out);
 
 /* client_stream.c: an endpoint came up; a login has ended (NULL: well); nobody is told. */
 void client__streams_dispatch(struct client *client);
 /* Ends the streams at this endpoint that their owners open again. */
-void client__streams_leave(struct client *client, const struct remote *remote);
+void client__streams_leave(struct client *client, const struct remote *remote, mono_ns before);
 void client__streams_login_ended(struct client *client, const struct client_result *failure);
 /* The server has refused the stream's token. When the stream is opened again, it waits for a newer one. */
 void client__stream_refuse_token(struct client_stream *stream);

@@ -71,6 +71,9 @@ static void on_end(struct grpc_stream *grpc, const struct grpc_result *result, v
 {
     struct client_stream *stream = ctx;
     ASSERT(stream->stream == grpc);
+    if (stream->is_reopened && strcmp(result->message, CLIENT_LEADERLESS_ERROR) == 0) {
+        client__stall_check(stream->at, loop_now(stream->client->loop));
+    }
     stream_end(stream, result->status, result->message);
 }
 
@@ -163,6 +166,7 @@ static void stream_start(struct client_stream *stream)
     timer_stop(client->loop, &stream->timer);
     stream->state = STREAM_RUNNING;
     stream->at = remote;
+    stream->sent_at = loop_now(client->loop);
     stream->had_token = client->token.len > 0;
     stream->login_count = client->login_count;
     stream->is_token_refused = false;
@@ -246,13 +250,13 @@ void client__streams_login_ended(struct client *client, const struct client_resu
     }
 }
 
-void client__streams_leave(struct client *client, const struct remote *remote)
+void client__streams_leave(struct client *client, const struct remote *remote, mono_ns before)
 {
     struct list running;
     gather(client, STREAM_RUNNING, &running);
     for (struct client_stream *stream = take(client, &running); stream != NULL;
          stream = take(client, &running)) {
-        if (stream->is_reopened && stream->at == remote) {
+        if (stream->is_reopened && stream->at == remote && stream->sent_at < before) {
             stream_end(stream, GRPC_UNAVAILABLE, "the client has stopped using this endpoint");
         }
     }

@@ -332,8 +332,9 @@ static bool is_attempt_over(const struct client_keep *keep, mono_ns now)
     uint64_t silence = now - keeper->quiet_since;
     return !list_empty(&keeper->renewals) &&
            (silence >= client_recovery_attempt_ns(keeper->failures) ||
-            (keeper->client->count > 1 && silence >= CLIENT_OVERDUE_NS &&
-             silence >= (keep->deadline - now) / 2));
+            (keeper->client->count > 1 &&
+             keeper->stream.at->stall.passed_at > keeper->quiet_since &&
+             silence >= CLIENT_OVERDUE_NS && silence >= (keep->deadline - now) / 2));
 }
 
 static void on_due(struct timer *timer)

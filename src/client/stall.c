@@ -8,8 +8,10 @@
  *   1.0 s  A has not responded, and is suspect. B and C get a check.
  *          B responds, so A is stalled: what may be repeated moves, and new calls avoid A until it passes a check.
  *
- * If no member responds, nothing moves. A check that times out in silence ends the connection (grpc_client.h), and with
- * it the writes that could not move.
+ *   3.5 s  The client replaces its connection to A, which may be dead, or lead through a load balancer. If a check passes
+ *          on the new one first, attempts leave the old one. So a single endpoint recovers, too.
+ *
+ * If no member responds, nothing moves.
  *
  * Servers log each read that lacks a valid token. A client that cannot get one, such as a proxy, therefore checks the
  * members of idle streams with gRPC's health service, which only shows that their process responds. */
@@ -21,9 +23,17 @@
 #include "rpc.pb-c.h"
 
 #define HEALTH_PATH "/grpc.health.v1.Health/Check"
-#define CHECK_TIMEOUT_NS (7 * NS_PER_SEC)
+/* The wait doubles with each replacement that does not help, which spares a slow or leaderless cluster the handshakes. */
+#define REPLACE_NS (3 * NS_PER_SEC)
+#define REPLACE_DOUBLINGS_MAX 4
 /* On a connection that receives this much in CLIENT_OVERDUE_NS, the response may be queued behind other data. */
 #define BUSY_BYTES 4096
+
+static void evacuate(struct remote *remote, mono_ns before)
+{
+    client__calls_leave(remote->client, remote, before);
+    client__streams_leave(remote->client, remote, before);
+}
 
 static void evacuate_suspects(struct client *client)
 {
@@ -33,8 +43,7 @@ static void evacuate_suspects(struct client *client)
             remote->stall.state = STALL_CONFIRMED;
             LOG_INFO(client->log, "avoiding a stalled endpoint",
                      log_str("endpoint", remote->endpoint.text));
-            client__calls_leave(client, remote);
-            client__streams_leave(client, remote);
+            evacuate(remote, UINT64_MAX);
         }
     }
 }
@@ -56,15 +65,25 @@ static void check_on_end(struct grpc_stream *stream, const struct grpc_result *r
         client_failure_of(client, result->status, result->message, true) != CLIENT_FAILURE_OUTAGE;
     bool is_refused =
         result->status == GRPC_UNAUTHENTICATED || result->status == GRPC_INVALID_ARGUMENT;
-    ASSERT(stream == remote->stall.check);
-    grpc_stream_free(&remote->stall.check);
+    struct stall *stall = &remote->stall;
+    bool is_current = stream == stall->check;
+    bool replacement_helps = has_passed && stall->state >= STALL_SUSPECT && is_current &&
+                             remote->dialed_at > stall->since;
+    grpc_stream_free(is_current ? &stall->check : &stall->former_check);
     if (is_refused && !client->is_check_refused) {
         client->is_check_refused = true;
         client__login_start(client);
     }
+    if (replacement_helps && stall->former_check != NULL) {
+        stall->abandoned_before = remote->dialed_at;
+    }
     if (has_passed) {
         client__stall_reset(remote);
         remote->stall.passed_at = loop_now(client->loop);
+    }
+    if (replacement_helps) {
+        stall->replacements = 0;
+        evacuate(remote, remote->dialed_at);
     }
     if (has_passed && !remote->stall.is_health_check) {
         evacuate_suspects(client);
@@ -90,7 +109,7 @@ static void check_start(struct remote *remote, bool is_health_check)
     pb_encode(&request, &message);
     remote->stall.check = grpc_stream_open(
         remote->conn, is_health_check ? HEALTH_PATH : method_path(METHOD_MEMBER_LIST), metadata,
-        count, loop_now(client->loop) + CHECK_TIMEOUT_NS, &handler, remote);
+        count, UINT64_MAX, &handler, remote);
     grpc_stream_send(remote->stall.check, buf_slice(&message));
     grpc_stream_close_send(remote->stall.check);
     buf_fini(&message);
@@ -109,6 +128,25 @@ static void await_check(struct remote *remote)
     timer_start(loop, &remote->stall.timer, loop_now(loop) + CLIENT_OVERDUE_NS);
 }
 
+/* The old connection keeps its attempts. The oldest unanswered check stays, too. */
+static void replace_if_due(struct remote *remote)
+{
+    struct stall *stall = &remote->stall;
+    mono_ns since = stall->since > remote->dialed_at ? stall->since : remote->dialed_at;
+    if (stall->state < STALL_SUSPECT ||
+        loop_now(remote->client->loop) < since + (REPLACE_NS << stall->replacements)) {
+        return;
+    }
+    stall->replacements += stall->replacements < REPLACE_DOUBLINGS_MAX;
+    if (stall->former_check == NULL) {
+        stall->former_check = stall->check;
+        stall->check = NULL;
+    }
+    grpc_stream_free(&stall->check);
+    remote->is_replacing = true;
+    grpc_conn_drain(remote->conn);
+}
+
 static void on_check_overdue(struct timer *timer)
 {
     struct remote *remote = CONTAINER_OF(timer, struct remote, stall.timer);
@@ -123,6 +161,7 @@ static void on_check_overdue(struct timer *timer)
     }
     if (remote->is_up) {
         await_check(remote);
+        replace_if_due(remote);
     }
 }
 
@@ -134,13 +173,15 @@ void client__stall_init(struct remote *remote)
 void client__stall_check(struct remote *remote, mono_ns since)
 {
     struct stall *stall = &remote->stall;
-    if (remote->client->count == 1 || remote->is_removed || stall->passed_at > since ||
-        PLANTED(stall_unnoticed)) {
+    if (remote->is_removed || stall->passed_at > since || PLANTED(stall_unnoticed)) {
         return;
     }
     bool is_idle = loop_now(remote->client->loop) - since >= CLIENT_IDLE_NS / 2;
     if (stall->state == STALL_NONE && is_idle && remote->client->is_check_refused) {
         check_start(remote, true);
+    }
+    if (stall->state == STALL_NONE) {
+        stall->since = loop_now(remote->client->loop);
     }
     /* An attempt is at a member that is known to be stalled if there was no better one at the time. */
     if (stall->state != STALL_CHECKING) {
@@ -151,9 +192,17 @@ void client__stall_check(struct remote *remote, mono_ns since)
     }
 }
 
+void client__stall_on_connected(struct remote *remote)
+{
+    if (remote->stall.state != STALL_NONE) {
+        await_check(remote);
+    }
+}
+
 void client__stall_reset(struct remote *remote)
 {
     remote->stall.state = STALL_NONE;
     grpc_stream_free(&remote->stall.check);
+    grpc_stream_free(&remote->stall.former_check);
     timer_stop(remote->client->loop, &remote->stall.timer);
 }

@@ -149,6 +149,10 @@ static void tell_canceled(struct client_watch *watch, const Etcdserverpb__WatchR
     const char *reason = response->cancel_reason;
     struct buf error = {0};
     uint32_t status = GRPC_FAILED_PRECONDITION;
+    if (strstr(reason, CLIENT_WATCH_RESTORED) != NULL) { /* from our proxy */
+        tell_end(watch, response, GRPC_OUT_OF_RANGE, CLIENT_WATCH_RESTORED);
+        return;
+    }
     if (response->compact_revision != 0) {
         status = GRPC_OUT_OF_RANGE;
         reason = "etcdserver: mvcc: required revision has been compacted";

@@ -697,7 +697,8 @@ int64_t etcd_session_lease(const struct etcd_session *session);
  * are being made with a lost session fail with ETCD_SESSION_LOST. */
 bool etcd_session_is_lost(struct etcd_session *session);
 
-/* A lock that is held, or a leadership. The same session gets the same lock again at once. */
+/* A lock that is held, or a leadership. The thread that has asked for a lock gets it again at once with the same
+ * session, and holds it until its last claim is released. Other threads wait. A leadership belongs to the whole session. */
 struct etcd_claim;
 
 /* timeout_ms 0: waits for ever. On ETCD_DEADLINE_EXCEEDED nothing is left behind: it waits up to half a

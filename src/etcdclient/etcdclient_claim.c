@@ -4,7 +4,7 @@
  * a time. */
 #include "etcdclient/etcdclient_priv.h"
 
-#include "client/contender.h"
+#include "client/lock/contender.h"
 
 /* How long the caller waits for the deletion of a key, which goes on without it. */
 #define RELEASE_TIMEOUT_MS 5000 /* where neither the call nor the handle has a timeout */
@@ -21,6 +21,7 @@ struct etcd_claim {
     struct buf name;
     struct buf value;
     int64_t lease;
+    uint64_t owner;
     bool is_election;
     bool is_try;
     int end_code; /* why it gives up */
@@ -122,6 +123,7 @@ static void claim_start(struct etcd__call *call)
     struct client_contender_options options = {
         .client = claim->client->client,
         .lease = claim->lease,
+        .owner = claim->owner,
         .name = buf_slice(&claim->name),
         .value = buf_slice(&claim->value),
         .is_election = claim->is_election,
@@ -175,6 +177,17 @@ void etcd__end_claims(struct etcd_session *session, int code, const char *text)
     }
 }
 
+/* A claim can outlive its thread, whose ID and addresses the system then reuses. */
+static uint64_t thread_number(void)
+{
+    static atomic_size_t count;
+    static _Thread_local size_t number;
+    if (number == 0) {
+        number = atomic_fetch_add(&count, 1) + 1;
+    }
+    return number;
+}
+
 static struct etcd_claim *claim_new(struct etcd_session *session, enum etcd_claim_kind kind,
                                     struct etcd_slice name, struct etcd_slice value,
                                     const struct etcd_limits *limits)
@@ -186,6 +199,7 @@ static struct etcd_claim *claim_new(struct etcd_session *session, enum etcd_clai
     claim->is_try = kind == ETCD_CLAIM_TRY_LOCK;
     claim->is_election = kind == ETCD_CLAIM_LEADERSHIP;
     claim->lease = session->lease;
+    claim->owner = claim->is_election ? 0 : thread_number(); /* The session is the candidate. */
     list_init(&claim->link);
     buf_append_slice(&claim->name, etcd__slice(name));
     buf_append_slice(&claim->value, etcd__slice(value));

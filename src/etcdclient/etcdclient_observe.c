@@ -3,8 +3,8 @@
  * they are told are left out, but never the last. */
 #include "etcdclient/etcdclient_priv.h"
 
-#include "client/contender.h"
-#include "client/observer.h"
+#include "client/lock/contender.h"
+#include "client/lock/observer.h"
 
 /* ---- asking ------------------------------------------------------------------------------ */
 

@@ -1,7 +1,7 @@
 /* Sessions: a lease kept alive, and the claims that are being made with it. */
 #include "etcdclient/etcdclient_priv.h"
 
-#include "client/session.h"
+#include "client/lock/session.h"
 #include "codec/proto/pb.h"
 
 /* How long the caller waits for the end of a lease, which goes on without it. */
@@ -230,6 +230,7 @@ static void ending_start(struct etcd__call *call)
     request.id = session->lease;
     ending->rpc = client_rpc_start(call->client->client, METHOD_LEASE_REVOKE, &request, UINT64_MAX,
                                    revoked, ending);
+    client_rpc_persist(ending->rpc, true); /* No other lease gets a session's ID. */
     if (etcd_session_is_lost(session)) {
         /* The lease may still exist, but the cluster is probably unreachable. */
         client_rpc_forget(&ending->rpc);

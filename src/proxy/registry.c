@@ -8,7 +8,7 @@
 #include "proxy/grpc_proxy.h"
 
 #include "client/client_rpc.h"
-#include "client/session.h"
+#include "client/lock/session.h"
 #include "codec/json/json.h"
 #include "codec/json/json_reader.h"
 #include "rpc.pb-c.h"

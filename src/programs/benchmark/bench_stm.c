@@ -18,8 +18,8 @@
  * has one too, etcdclient/etcdclient_stm.c; it blocks its caller's thread, and here is only one.) */
 #include "programs/benchmark/bench_priv.h"
 
-#include "client/contender.h"
-#include "client/session.h"
+#include "client/lock/contender.h"
+#include "client/lock/session.h"
 #include "codec/proto/methods.h"
 #include "codec/proto/pb.h"
 #include "codec/proto/pbwire.h"

@@ -12,13 +12,6 @@ class Known(NamedTuple):
 
 
 EXPECTED_FAILURES = (
-    # Issue 69: the library and the proxies.
-    Known("the library's STM reads at a future revision", "", r"error: library\S* bank: transact: .*future revision"),
-    Known("a member without a leader ends a watch of the library", "", r"error: library.*: watched: .*no leader"),
-    Known("a failed login ends a watch of the library", "passwords", r"error: library.*: watched: (DeadlineExceeded|Unavailable)"),
-    Known("a learner at the only endpoint ends a session of the library", "replace_disk", r"session: library-one"),
-    Known("a failed login ends a session of the library", "passwords", r"session: library"),
-    Known("a released lock of the library comes back", "", r"lock: library.* exists after its release"),
     # Issue 70: limits do no harm.
     Known("a limit breaks our tools", "limits", r"tool: etcdctl .*limit exceeded"),
     Known("a limit ends a watch that resumes", "limits", r"error: .*: watched: .*limit exceeded"),

@@ -12,7 +12,7 @@
  * A stalled member may apply an attempt at any later time. DELETE and REPLACE compare a revision, and then have no effect.
  * ENTER cannot: the store looks the same before a lock and after its release. So a key whose ENTER had a stray attempt
  * is watched for the rest of the session, and deleted if it appears without a user. */
-#include "client/contender_priv.h"
+#include "client/lock/contender_priv.h"
 
 #include "base/digest.h"
 #include "base/mem.h"
@@ -25,7 +25,6 @@
 #define CLEANUP_RETRY_NS (5 * NS_PER_SEC) /* after a refusal, since permissions can change */
 #define BAD_RESPONSE                                                                               \
     "rpc error: code = Internal desc = the server's response does not match the request"
-#define KEY_LOST "the key of a held lock is gone: it was deleted, or the cluster was restored"
 
 /* Sets of contender states. */
 enum {
@@ -148,8 +147,10 @@ static void learn(struct lock_key *key, int64_t revision, const Etcdserverpb__Tx
         return;
     }
     fail_all(key, WAITING, NULL);
-    if (key->session != NULL && first_in(key, HOLDING) != NULL) {
-        client__session_lose(key->session, KEY_LOST);
+    LIST_FOR_EACH (&key->contenders, node) {
+        if (contender_in(node, HOLDING) != NULL) {
+            contender_evict(contender_in(node, HOLDING));
+        }
     }
 }
 
@@ -417,12 +418,15 @@ void lock_key_wake(struct lock_key *key)
     step_after(key, 0);
 }
 
-void lock_keys_verify(struct client_session *session)
+void lock_keys_verify(struct client_session *session, bool was_interrupted)
 {
+    const struct list *oldest = session->idle_keys.next;
     LIST_FOR_EACH (&session->lock_keys, node) {
         struct lock_key *key = CONTAINER_OF(node, struct lock_key, session_link);
-        key->needs_read |= !PLANTED(restore_unnoticed);
-        lock_key_wake(key);
+        if (was_interrupted || &key->idle_link == oldest || first_in(key, HOLDING) != NULL) {
+            key->needs_read |= !PLANTED(restore_unnoticed);
+            lock_key_wake(key);
+        }
     }
 }
 

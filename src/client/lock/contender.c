@@ -3,11 +3,14 @@
  *   BLOCKED -> ENTERING -> WAITING -> HOLDING -> LEAVING -> GONE
  *
  * and from each state to LEAVING. done() is called from a timer, so that no callback runs while a key is updated. */
-#include "client/contender_priv.h"
+#include "client/lock/contender_priv.h"
 
 #include "base/mem.h"
 
 #define FAIL_TIMEOUT_NS (2 * NS_PER_SEC) /* a failure waits so long for the deletion of our key */
+/* A holder may delete its key in the transaction that the lock protects, and release afterwards. */
+#define EVICTION_NS (500 * NS_PER_MS)
+#define KEY_LOST "the key of a held lock is gone: it was deleted, or the cluster was restored"
 
 static struct loop *loop_of(const struct client_contender *contender)
 {
@@ -40,6 +43,12 @@ static bool is_session_lost(const struct lock_key *key)
 static void on_report(struct timer *timer)
 {
     struct client_contender *contender = CONTAINER_OF(timer, struct client_contender, report);
+    if (contender->state == CONTENDER_HOLDING && contender->is_evicted) {
+        if (contender->key->session != NULL) {
+            client__session_lose(contender->key->session, KEY_LOST);
+        }
+        return;
+    }
     if (contender->state == CONTENDER_HOLDING && is_session_lost(contender->key)) {
         contender_fail(contender, NULL);
         return;
@@ -76,6 +85,20 @@ void contender_fail(struct client_contender *contender, const char *error)
     const char *expired = contender->is_election ? CLIENT_ELECTION_EXPIRED : CLIENT_SESSION_EXPIRED;
     set_error(contender, error == NULL ? expired : error);
     leave(contender, loop_now(loop_of(contender)) + (error == NULL ? 0 : FAIL_TIMEOUT_NS));
+}
+
+void contender_evict(struct client_contender *contender)
+{
+    if (contender->is_evicted) {
+        return;
+    }
+    contender->is_evicted = true;
+    if (timer_running(&contender->report)) {
+        contender_fail(contender, NULL); /* Its owner has not heard that it holds. */
+    } else {
+        timer_start(loop_of(contender), &contender->report,
+                    loop_now(loop_of(contender)) + EVICTION_NS);
+    }
 }
 
 struct client_contender *client_contender_start(const struct client_contender_options *options,

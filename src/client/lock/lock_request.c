@@ -1,5 +1,5 @@
 /* The transactions of locks and elections. Source: clientv3/concurrency, whose keys they must agree with. */
-#include "client/contender_priv.h"
+#include "client/lock/contender_priv.h"
 
 #include "codec/proto/pb.h"
 

@@ -1,9 +1,9 @@
 /* A session is ready after its first renewal. The grant alone does not tell how much time the lease has left: its
  * response may have been delayed. */
-#include "client/session.h"
+#include "client/lock/session.h"
 
 #include "base/mem.h"
-#include "client/contender_priv.h"
+#include "client/lock/contender_priv.h"
 
 static void grant(struct client_session *session);
 
@@ -38,8 +38,8 @@ static void on_renewal(struct client_session *session)
         session->is_ready = true;
         map_insert(&options->client->sessions, &session->node, client__id_hash(session->lease));
         options->ready(session, "", options->ctx);
-    } else if (client_keep_was_interrupted(session->keep)) {
-        lock_keys_verify(session);
+    } else {
+        lock_keys_verify(session, client_keep_was_interrupted(session->keep));
     }
 }
 

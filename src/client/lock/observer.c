@@ -3,7 +3,7 @@
  *   LOOK    range: who has the lowest create revision? Somebody: FOLLOW
  *   AWAIT   nobody: watch the prefix until somebody puts a key, then FOLLOW
  *   FOLLOW  tell it, and watch its key: each put is told, a delete leads back to LOOK */
-#include "client/observer.h"
+#include "client/lock/observer.h"
 
 #include "base/mem.h"
 #include "client/client_priv.h"

@@ -4,8 +4,8 @@
 
 #include "client/client_priv.h"
 #include "client/client_rpc.h"
-#include "client/contender.h"
-#include "client/session.h"
+#include "client/lock/contender.h"
+#include "client/lock/session.h"
 
 struct client_session {
     struct client_session_options options;
@@ -35,6 +35,7 @@ struct client_contender {
     uint64_t owner;
     bool is_election;
     bool is_try;
+    bool is_evicted;
     struct buf value;
     int64_t revision;        /* create revision of the key */
     int64_t header_revision; /* of the response that gave it the name */
@@ -79,8 +80,9 @@ void client__session_lose(struct client_session *session, const char *error);
 struct lock_key *lock_key_get(struct client *client, struct slice name, int64_t lease);
 /* Schedules a step, because the key's contenders have changed. */
 void lock_key_wake(struct lock_key *key);
-/* Reads the session's keys again, because the cluster may have been restored. */
-void lock_keys_verify(struct client_session *session);
+/* After a renewal: reads the keys that are held and one that is remembered, because a proxy can hide a restore.
+ * After an interruption it reads all. */
+void lock_keys_verify(struct client_session *session, bool was_interrupted);
 /* The session has ended: the contenders that still wait fail. */
 void lock_keys_detach(struct client_session *session);
 
@@ -89,6 +91,8 @@ void contender_report(struct client_contender *contender, enum contender_state s
                       const char *error);
 /* Makes it leave. NULL stands for the error of an expired session. */
 void contender_fail(struct client_contender *contender, const char *error);
+/* The key of this holder is gone. It loses its session unless it releases at once. */
+void contender_evict(struct client_contender *contender);
 
 /* lock_request.c: the transactions, which are allocated in the arena and borrow from their arguments. */
 /* Creates the key if it is missing, and reads it otherwise. Then reads the oldest key of the name. */
