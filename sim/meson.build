@@ -52,6 +52,7 @@ if cmocka_dep.found()
     ['five_members', files('five_members_test.c'), sim_dep],
     ['library', files('library_test.c', 'library_fixture.c', 'cluster_fixture.c'), [sim_dep, offline_dep]],
     ['limits', files('limits_test.c', 'cluster_fixture.c'), sim_dep],
+    ['limit_delays', files('limit_delays_test.c', 'cluster_fixture.c'), sim_dep],
     ['operator', files('operator_test.c') + operator_fixture, [sim_dep, offline_dep]],
     ['operator_scenarios', files('operator_scenarios_test.c') + operator_fixture, [sim_dep, offline_dep]],
     ['recovery', files('recovery_test.c', 'cluster_fixture.c'), [sim_dep, offline_dep]],

@@ -16,6 +16,7 @@ api_lib = static_library('api', files(
   'limits/rules.c',
   'limits/shape.c',
   'limits/streams.c',
+  'limits/waits.c',
   'password_turn.c',
   'etcdhttp/peer_hash.c',
   'etcdhttp/peer_http.c',

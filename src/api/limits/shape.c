@@ -324,7 +324,10 @@ struct demand shape__demand(struct machine *machine, const struct server_request
     struct survey survey = {0};
     shape__each_op(request, survey_op, &survey);
     if (is_exempt(machine, request, &survey)) {
-        return (struct demand){0};
+        /* A lock is released after the writes that its holder has sent. */
+        bool is_unlock = request->kind == REQUEST_LEASE_REVOKE ||
+                         (survey.counts[KEY_OP_DELETE] > 0 && survey.of_rules == 0);
+        return (struct demand){.is_ordered = is_unlock};
     }
     bool writes = request_is_write(request->kind);
     if (request->kind == REQUEST_V2) { /* A quorum read goes through the log too. */
@@ -339,6 +342,7 @@ struct demand shape__demand(struct machine *machine, const struct server_request
                   (!writes || survey.returns_rows ? RULE_BIT(RULE_READ_BYTES) : 0),
         .requests = is_txn(request) ? count_txn_ops(request->message) : 1,
         .write_bytes = writes ? written.bytes : 0,
+        .is_ordered = writes,
     };
 }
 

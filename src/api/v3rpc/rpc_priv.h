@@ -36,10 +36,9 @@ bool rpc__decode(struct grpc_call *call, struct arena *arena,
 void rpc__submit(struct grpc_call *call, struct server_request *request);
 static inline struct caller rpc__caller(const struct grpc_call *call, const struct identity *who)
 {
-    return (struct caller){.origin = grpc_call_origin(call), .user = who->user};
+    return (struct caller){
+        .origin = grpc_call_origin(call), .user = who->user, .deadline = grpc_call_deadline(call)};
 }
-/* Ends the call because of a limit. */
-void rpc__finish_limited(struct grpc_call *call, const struct errbuf *why);
 /* Count and end the call; it must not be touched afterwards. `text` may be NULL. */
 void rpc__finish(struct grpc_call *call, enum grpc_status status, const char *text);
 void rpc__finish_status(struct grpc_call *call, enum status status);

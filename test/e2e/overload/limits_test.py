@@ -5,7 +5,6 @@ import json
 import os
 import signal
 import subprocess
-import time
 
 from harness import ETCD, ETCDCTL, Server, alarm_comes, contains, ctl, equal, official, run, scratch, test, wait_until
 from auth_clients import FAST_LOGINS, GrpcCall, WebSocketCall, add_role, add_user, b64, basic, first, post, request, token_of
@@ -145,7 +144,10 @@ def watchers_and_connections_count_from_before_the_rule_until_they_close():
     one.channel.close()
     wait_until(lambda: rpc(two, "KV/Put", put_request(b"k"), token) == "OK", "the connection is released")
     ctl(server, ROOT, "limit", "set", "default", "--connections=0", "--requests-per-second=0")
-    contains(fails(server, ROOT, "get", "k"), "(default)")
+    contains(fails(server, "--user=bob:bobpw", "get", "b/k"), "(default)")
+    ctl(server, ROOT, "get", "k")
+    ctl(server, ROOT, "limit", "set", "user", "root", "--requests-per-second=0")
+    contains(fails(server, ROOT, "get", "k"), "(user root)")
     ctl(server, ROOT, "limit", "del", "default")
 
 
@@ -195,7 +197,6 @@ def a_throttled_user_can_log_in_but_not_without_bound():
     login = client.channel.unary_unary("/etcdserverpb.Auth/Authenticate")
     wait_until(lambda: any(["(user alice)" in str(call.exception())
                             for call in [login.future(message(f1="alice", f2="alicepw")) for _ in range(100)]]), "a rejected login")
-    time.sleep(0.2)  # A burst leaves no debt, so the allowance has a login again after 0.1 s.
     token_of(server, "alice")
     proxy = Proxy([server]).start(wait=False)
     wait_until(lambda: "(user alice)" in rpc(Client(proxy), "KV/Put", put_request(b"k"), token), "the same through a proxy")
