@@ -630,6 +630,25 @@ TEST(limits, a_snapshot_brings_and_lifts_rules)
     world_close(w);
 }
 
+TEST(limits, a_rule_is_stored_under_nospace_and_the_alarms_stay)
+{
+    struct world *w = world_open(1, 3);
+    Etcdserverpb__AlarmRequest alarm = ETCDSERVERPB__ALARM_REQUEST__INIT;
+    alarm.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE;
+    alarm.alarm = ETCDSERVERPB__ALARM_TYPE__NOSPACE;
+    for (alarm.memberid = 1; alarm.memberid <= 2; alarm.memberid++) {
+        assert_int_equal(call(w, METHOD_ALARM, &alarm), GRPC_OK);
+    }
+    for (w->member = 0; w->member < 3; w->member++) {
+        set_rule(w, "user/a", "{\"watchers\":1}");
+        assert_int_equal(call(w, METHOD_PUT, put_of(w, RULE_PREFIX "x", 1)),
+                         GRPC_RESOURCE_EXHAUSTED);
+        assert_int_equal(alarms_count(cluster_server(&w->cluster, w->member)->machine->alarms), 2);
+    }
+    check_members_agree(w);
+    world_close(w);
+}
+
 static void run_with_faults(uint64_t seed)
 {
     struct world *w = world_open(seed, 3);

@@ -31,6 +31,7 @@ api_lib = static_library('api', files(
   'v3rpc/rpc_lasting.c',
   'v3rpc/rpc_lease.c',
   'v3rpc/rpc_lock.c',
+  'v3rpc/rpc_nospace.c',
   'v3rpc/rpc_observe.c',
   'v3rpc/rpc_range_stream.c',
   'v3rpc/rpc_rules.c',

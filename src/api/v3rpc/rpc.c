@@ -11,6 +11,9 @@
 
 #include "etcdc.pb-c.h"
 
+/* Another member may raise an alarm just before a resubmitted rule. After this many times, the client gets the error. */
+#define RESUBMITS_MAX 3
+
 /* One unary call; lives in its arena. */
 struct rpc_call {
     struct server_request request;
@@ -19,6 +22,7 @@ struct rpc_call {
     struct rpc_password *password; /* NULL: it has none */
     struct rpc_token_wait *wait;   /* the server does not have the request yet */
     enum status canceled;          /* meanwhile */
+    unsigned resubmits;            /* under a NOSPACE alarm */
 };
 
 /* ---- checks ---------------------------------------------------------------------------------- */
@@ -374,6 +378,10 @@ static void on_done(struct server_request *request)
     if (request->kind == REQUEST_AUTHENTICATE && request->status == STATUS_OK &&
         rpc__password_has_changed(rpc->password)) {
         hash_password(rpc);
+        return;
+    }
+    if (request->status == STATUS_NO_SPACE && rpc->resubmits++ < RESUBMITS_MAX &&
+        rpc__resubmit_rule(rpc__api(rpc->call), request)) {
         return;
     }
     if (request->status == STATUS_OK && request->source.fill != NULL) {

@@ -103,6 +103,10 @@ bool rpc__password_cancel(struct rpc_password *password);
 bool rpc__password_has_changed(const struct rpc_password *password);
 void rpc__password_done(struct api *api, struct server_request *request, enum status status);
 
+/* rpc_nospace.c: takes a request that has ended with STATUS_NO_SPACE. Returns true if it stores a limit or a quota, and
+ * has been submitted again. */
+bool rpc__resubmit_rule(struct api *api, struct server_request *request);
+
 /* rpc_range_stream.c: KV.RangeStream */
 extern const struct grpc_handler rpc__range_stream_handler;
 const struct server_request *rpc__range_stream_request(const struct grpc_call *call); /* or NULL */
