@@ -179,7 +179,12 @@ static void check_password(struct v2_access *access)
         answer(access);
         return;
     }
-    access->turn = (struct password_turn){.run = on_run, .done = on_done, .is_settled = is_settled};
+    access->turn = (struct password_turn){.run = on_run,
+                                          .done = on_done,
+                                          .is_settled = is_settled,
+                                          .is_admin = slice_eq_str(access->user, ROOT),
+                                          .user = http_origin_client_of(access->user),
+                                          .host = http_request_origin(access->http)->client};
     bool is_taken = password_turn_take(api->password_turns, &access->turn);
     ASSERT(is_taken); /* its memory is counted where HTTP requests are */
 }

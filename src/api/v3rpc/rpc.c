@@ -409,7 +409,7 @@ static void on_caught_up(struct server_request *request)
         return;
     }
     request->done = on_done;
-    rpc->password = rpc__password_new(rpc__api(rpc->call), request);
+    rpc->password = rpc__password_new(rpc->call, request);
     hash_password(rpc);
 }
 
@@ -435,7 +435,7 @@ static void submit(struct rpc_call *rpc)
 {
     struct api *api = rpc__api(rpc->call);
     if (rpc__has_password(rpc->request.kind)) {
-        rpc->password = rpc__password_new(api, &rpc->request);
+        rpc->password = rpc__password_new(rpc->call, &rpc->request);
         hash_password(rpc);
         return;
     }

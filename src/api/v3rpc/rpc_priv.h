@@ -95,7 +95,7 @@ const struct grpc_handler *rpc__token_handler(const struct rpc_method *row);
  * returns. A struct rpc_password lives in the request's arena. */
 struct rpc_password;
 bool rpc__has_password(enum request_kind kind);
-struct rpc_password *rpc__password_new(struct api *api, struct server_request *request);
+struct rpc_password *rpc__password_new(struct grpc_call *call, struct server_request *request);
 void rpc__password_hash(struct rpc_password *password); /* again too, once it is done */
 /* True: it only waited, and rpc__password_done() does not come. */
 bool rpc__password_cancel(struct rpc_password *password);
