@@ -156,6 +156,9 @@ const char *client_connection_error(const struct client *client);
 
 /* ---- texts of errors ---------------------------------------------------------------------- */
 
+/* The message of a rejection by a limit of etcd.c begins with this. The request has had no effect. */
+#define CLIENT_LIMIT_ERROR "etcdserver: limit exceeded: "
+
 /* Whether clientv3 knows this text as an error of etcd's, and so shows it bare. */
 bool client_error_is_etcd(const char *message);
 /* "rpc error: code = Unavailable desc = …". Appends. */

@@ -104,7 +104,7 @@ static int next_page(struct mirror *mirror, struct client *client, struct arena 
             *out = rpc.reply;
             return CTL_OK;
         }
-        if (!range_pager_shrink(pager, rpc.status)) {
+        if (!range_pager_shrink(pager, rpc.status, rpc.error)) {
             return range_failed(mirror, &rpc);
         }
     }
