@@ -192,6 +192,19 @@ TEST(limit_delays, a_shutdown_serves_delayed_requests_without_waiting)
     world_close(w);
 }
 
+TEST(limit_delays, a_tool_outlasts_any_rate_but_zero)
+{
+    struct world *w = world_limited(1, "{\"write_bytes_per_second\":1}");
+    reconnect(w, (struct client_options){.waits_for_limits = true});
+    w->call_ns = CALL_NS;
+    start_puts(w, 2, 70);
+    assert_in_range(drain_ms(w), 70000, 80000);
+    assert_int_equal(list_of(w, "t")->kvs[0]->version, 2);
+    set_rule(w, "default", "{\"write_bytes_per_second\":0}");
+    assert_int_equal(call(w, METHOD_PUT, put_of(w, "t", 1)), GRPC_RESOURCE_EXHAUSTED);
+    world_close(w);
+}
+
 static void count_events(struct client_watch *watch, const struct client_watch_update *update,
                          void *ctx)
 {

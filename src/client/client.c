@@ -454,6 +454,7 @@ static FALLIBLE new_unconnected(struct env *env, struct loop *loop,
     client->loop = loop;
     client->log = options->log;
     client->logs_endpoints = options->logs_endpoints;
+    client->waits_for_limits = options->waits_for_limits;
     client->on_connection = options->on_connection;
     client->connection_ctx = options->connection_ctx;
     arena_init(&client->arena);

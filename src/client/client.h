@@ -58,6 +58,7 @@ struct client_options {
     struct tls_options tls; /* its files and names, for endpoints with TLS */
     const struct log *log;  /* borrowed for the client's life; may be NULL */
     bool logs_endpoints;    /* when one is lost, and when it is back */
+    bool waits_for_limits;  /* A call that a rate limit rejects is repeated with a new deadline. */
     client_connection_fn *on_connection; /* may be NULL */
     void *connection_ctx;
 };
@@ -115,7 +116,9 @@ struct client_call {
     struct client *client;
     struct list link; /* on the client's list of all its calls */
     struct timer timer;
-    mono_ns began; /* for the log */
+    mono_ns began;       /* for the log */
+    uint64_t timeout_ns; /* from then until its first deadline */
+    unsigned throttles;  /* rejections by a rate limit that it has outlasted */
     struct grpc_stream *stream;
     struct remote *at;    /* of the last attempt */
     mono_ns sent_at;      /* likewise */
@@ -161,6 +164,8 @@ const char *client_connection_error(const struct client *client);
 
 /* Whether clientv3 knows this text as an error of etcd's, and so shows it bare. */
 bool client_error_is_etcd(const char *message);
+/* Returns true for a rejection by a rate limit above zero, which passes with time. */
+bool client_error_is_throttle(const char *message);
 /* "rpc error: code = Unavailable desc = …". Appends. */
 void client_error_format(uint32_t status, const char *message, struct buf *out);
 /* The status of an error text in either of those forms, or GRPC_UNKNOWN. Never GRPC_OK. */

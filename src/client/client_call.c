@@ -21,6 +21,8 @@
 #define ATTEMPTS_MAX 100
 #define BACKOFF_NS (25 * NS_PER_MS)
 #define BACKOFF_JITTER 10 /* one part in so many, up or down */
+/* With this much time, a member delays a call for as long as any other client's, so the call cannot starve. */
+#define THROTTLE_NS (45 * NS_PER_SEC)
 
 /* ---- ends ------------------------------------------------------------------------------ */
 
@@ -157,12 +159,31 @@ static bool call_continues(struct client_call *call, enum client_failure failure
             (failure == CLIENT_FAILURE_OUTAGE && call->is_repeatable && status != GRPC_INTERNAL));
 }
 
+static void call_throttled(struct client_call *call, const char *message)
+{
+    struct client *client = call->client;
+    mono_ns at = loop_now(client->loop) + client_recovery_pause_ns(client, ++call->throttles);
+    if (call->throttles == 1) {
+        LOG_INFO(client->log, "waiting for a rate limit", log_str("method", call->path),
+                 log_error(message));
+    }
+    if (call->deadline != UINT64_MAX) {
+        call->deadline = at + THROTTLE_NS + call->timeout_ns;
+    }
+    call->state = CALL_BACKOFF;
+    timer_start(client->loop, &call->timer, at);
+}
+
 static void call_failed(struct client_call *call, const struct grpc_result *result)
 {
     struct client *client = call->client;
     bool is_past = past(client, call);
     if (!is_past && is_turned_away(call, result)) {
         call_again(call);
+        return;
+    }
+    if (!is_past && client->waits_for_limits && client_error_is_throttle(result->message)) {
+        call_throttled(call, result->message);
         return;
     }
     enum client_failure failure =
@@ -443,6 +464,8 @@ void client_call_start(struct client *client, struct client_call *call)
     call->refusals = 0;
     call->was_sent = false;
     call->began = loop_now(client->loop);
+    call->timeout_ns = call->deadline > call->began ? call->deadline - call->began : 0;
+    call->throttles = 0;
     call->state = CALL_BACKOFF; /* its first attempt is due now */
     timer_init(&call->timer, call_timer);
     list_init(&call->link);

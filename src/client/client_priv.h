@@ -74,6 +74,7 @@ struct client {
     struct loop *loop;
     const struct log *log;
     bool logs_endpoints;
+    bool waits_for_limits;
     bool avoids_namespaces;
     const struct log *namespace_log;
     client_connection_fn *on_connection;

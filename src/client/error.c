@@ -94,6 +94,14 @@ bool client_error_is_etcd(const char *message)
     return find_etcd_text(message) != NULL;
 }
 
+bool client_error_is_throttle(const char *message)
+{
+    const char *rate = strstr(message, "-per-second=");
+    const char *equals = strchr(message, '='); /* A later one would be part of a user's name. */
+    return slice_starts(slice_str(message), SLICE(CLIENT_LIMIT_ERROR)) && rate != NULL &&
+           rate < equals && equals[1] != '0';
+}
+
 uint32_t client_error_status(const char *text)
 {
     const struct etcd_text *known = find_etcd_text(text);

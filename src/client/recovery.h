@@ -8,6 +8,7 @@
  *  3. A rejection that may pass is reported if the object is new, so that its user learns of a limit or a wrong
  *     endpoint. An established object outlasts about a minute of them.
  *  4. A definite refusal ends the object that it concerns, and no other.
+ *  5. With client_options.waits_for_limits, a rate limit above zero ends no call, and extends its deadline.
  *
  * Threads: loop thread only. */
 #ifndef CLIENT_RECOVERY_H
