@@ -137,8 +137,11 @@ enum status shape__guard_rules(struct limit_state *state, struct server_request 
     if (!changes.is_deliberate && !changes.is_incidental) {
         return STATUS_OK;
     }
+    /* A user whose permissions include the prefix learns that it can delete around the rules. */
     enum status status = permit_admin(state->machine, &request->who);
-    if (status != STATUS_OK) {
+    if (status != STATUS_OK &&
+        (changes.is_deliberate ||
+         !shape__may_write(state->machine, request, slice_str(rule_prefix)))) {
         return status == STATUS_USER_EMPTY ? status : STATUS_PERMISSION_DENIED;
     }
     return changes.is_incidental ? STATUS_DELETES_RULES : STATUS_OK;

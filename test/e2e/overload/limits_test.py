@@ -163,7 +163,6 @@ def only_root_changes_rules():
     equal(rpc(client, "KV/DeleteRange", delete_request(b"\0", b"\0"), alice), "OK", "as upstream, without rules")
     ctl(server, ROOT, "limit", "set", "user", "alice", "--watchers=1")
     for method, body in (("KV/Put", put_request(key, ignore_value=True, lease=5)), ("KV/DeleteRange", delete_request(key)),
-                         ("KV/DeleteRange", delete_request(b"\0", b"\0")), ("KV/DeleteRange", delete_request(b"_", b"a")),
                          ("KV/Txn", txn_request([], [], [op(txn=txn_request([], [op(delete=delete_request(key))]))]))):
         equal(rpc(client, method, body, alice), denied, method)
     contains(rpc(client, "Lock/Unlock", message(f1=key), alice), "permission denied")
@@ -171,6 +170,9 @@ def only_root_changes_rules():
     for command in (["limit", "del", "user", "alice"], ["quota", "set", "a", "--max-keys=1"], ["limit", "list"]):
         contains(fails(server, "--user=alice:alicepw", *command), "permission denied")
     contains(rpc(client, "KV/DeleteRange", delete_request(b"\0", b"\0"), root), "FAILED_PRECONDITION")
+    contains(rpc(client, "KV/DeleteRange", delete_request(b"_", b"a"), alice), "FAILED_PRECONDITION")
+    equal(rpc(client, "KV/DeleteRange", delete_request(b"_", b"a"), token_of(server, "bob")), denied)
+    equal(ctl(server, "--user=alice:alicepw", "del", "", "--prefix")[1], "0\n")
     equal(len(listed(server, "limit", ROOT)), 1)
     equal(ctl(server, ROOT, "del", "--prefix", RULES)[1], "1\n")
 
