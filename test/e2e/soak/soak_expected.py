@@ -12,12 +12,6 @@ class Known(NamedTuple):
 
 
 EXPECTED_FAILURES = (
-    # Issue 70: limits do no harm.
-    Known("a limit breaks our tools", "limits", r"tool: etcdctl .*limit exceeded"),
-    Known("a limit ends a watch that resumes", "limits", r"error: .*: watched: .*limit exceeded"),
-    Known("a limit interrupts the backup", "limits", r"backup: (it has \d+ timelines|after .*limit exceeded)"),
-    Known("the backup exits if a limit rejects its first request", "limits",
-          r"(?s)stopped: the backup exited with 1: .*\nError: [^\n]*limit exceeded"),
     # Faults of other programs.
     Known("clientv3 ends a watch that resumes at a learner", "learner", r"error: .*: watched: .*not supported for learner"),
     Known("clientv3 creates a watch with the old token of its stream (etcd#12385)", "passwords",
