@@ -7,6 +7,7 @@ api_lib = static_library('api', files(
   'caller.c',
   'v3rpc/check.c',
   'v3rpc/contend.c',
+  'v3rpc/evidence.c',
   'etcdhttp/debug_pprof.c',
   'etcdhttp/endpoints.c',
   'etcdhttp/health.c',

@@ -85,6 +85,7 @@ __attribute__((noreturn)) void posix_die_of(int signum);
  * start time (seconds since 1970), threads. Zero where the system does not say. */
 struct process_info {
     double cpu_seconds;
+    double cpu_wait_seconds; /* The main thread was runnable, but had no CPU. */
     uint64_t resident_bytes;
     uint64_t virtual_bytes;
     uint64_t virtual_max;    /* RLIMIT_AS; UINT64_MAX: none */
