@@ -24,6 +24,8 @@
 /* A member is starved if it cannot run for this share of the time, and for several times as long as it runs. */
 #define STARVED_SHARE 0.3
 #define STARVED_RATIO 3
+/* Below this share, starvation is only a risk, so that a busy host does not hide another fault. */
+#define STARVED_FAULT_SHARE 0.6
 /* A client with fewer connections and watches is not named as their holder. */
 #define HOARDED 50
 
@@ -105,7 +107,7 @@ void rule_starved(struct evaluation *e, const struct member_sample *member,
         rule_skip(e, member, SKIP_NOT_EXPORTED);
     } else if (lost >= (e->now->is_thorough ? STARVED_SHARE : SATURATED) &&
                lost >= STARVED_RATIO * cpu) {
-        rule_report(
+        (lost >= STARVED_FAULT_SHARE ? rule_report : rule_report_risk)(
             e, SEVERITY_WARNING, member, "the process is starved of CPU time",
             arena_printf(e->arena,
                          "it could not run %.0f%% of the time, and got %.0f%% of a CPU; look for a "
@@ -132,6 +134,18 @@ struct culprit {
     bool is_named;
     bool writes;
 };
+
+/* The whole run counts, because a slow request may have begun before the window. */
+static bool has_used_keys(const Etcdcpb__Usage *usage, uint64_t id)
+{
+    for (size_t i = 0; i < usage->n_clients; i++) {
+        const Etcdcpb__ClientUsage *client = usage->clients[i];
+        if (client->id == id) {
+            return client->reads + client->writes + client->watches > 0;
+        }
+    }
+    return false;
+}
 
 /* A member under load misses some surveys, so its first and last reports in the window count. */
 static struct culprit find_culprit(const struct evaluation *e, const struct member_sample *member)
@@ -164,7 +178,7 @@ static struct culprit find_culprit(const struct evaluation *e, const struct memb
         return culprit;
     }
     double seconds = (double)usage.interval_ns / (double)NS_PER_SEC;
-    if (top->reads + top->writes + top->watches == 0 &&
+    if (!has_used_keys(last->usage, top->id) &&
         (double)top->requests < OBSERVER_REQUESTS * seconds) {
         return culprit;
     }

@@ -16,7 +16,7 @@ EXIT_STATUS = {"healthy": 0, "warning": 1, "critical": 2}
 OF_THE_MACHINE = {"overloaded", "peer-link-slow", "member-lags", "failure-tolerance", "writes-stalled", "frequent-elections",
                   "cpu-starved", "not-serving", "probe-fails", "unexplained-warnings"}
 # If a busy machine causes one of these, the finding stays for minutes.
-LASTING = {"frequent-elections", "peer-link-slow"}
+LASTING = {"frequent-elections", "peer-link-slow", "cpu-starved"}
 
 
 def rules() -> dict[str, dict[str, Any]]:
@@ -51,7 +51,7 @@ def first_finding(server: Server, rule: str, member: str | None, *flags: str) ->
 
     def is_first() -> Any:
         seen[0] = diagnose(server, *flags)
-        first = next((one for one in problems(seen[0]) if one["rule"] not in (LASTING | {"cpu-starved"}) - {rule}), {})
+        first = next((one for one in problems(seen[0]) if one["rule"] not in LASTING - {rule}), {})
         return first if first.get("rule") == rule and member in (None, first["member"]) else None
 
     return wait_until(is_first, lambda: f"{rule} of {member} first in {json.dumps(seen[0], indent=1)}", 90)
