@@ -393,8 +393,7 @@ static void start_watch(struct recorder *recorder)
                                                  .range_end = SLICE("\0"),
                                                  .start_revision = recorder->last + 1,
                                                  .fragment = true,
-                                                 .by_fragment = true,
-                                                 .ignores_restores = true};
+                                                 .by_fragment = true};
     discard_revision(recorder);
     recorder->watch = client_watch_start(recorder->watcher, &options, on_update, recorder);
 }
@@ -514,7 +513,7 @@ struct recorder *recorder_new(struct backup *backup)
     struct recorder *recorder = NEW(struct recorder);
     recorder->backup = backup;
     recorder->leases = leases_new(backup);
-    recorder->watcher = client_watcher_new_strict(backup->client);
+    recorder->watcher = client_watcher_new(backup->client, true);
     recorder->store = (struct job){.run = run_store, .done = on_stored};
     list_init(&recorder->waiting);
     timer_init(&recorder->flush, on_flush);

@@ -6,9 +6,9 @@
  * left to expire (etcdctl leaves it), and with it goes a key that is still there. */
 #include "programs/etcdctl/commands.h"
 
-#include "client/lock/contender.h"
-#include "client/lock/observer.h"
-#include "client/lock/session.h"
+#include "client/contender.h"
+#include "client/observer.h"
+#include "client/session.h"
 #include "codec/proto/pb.h"
 
 static const struct pflag_spec lock_flags[] = {
@@ -42,7 +42,6 @@ struct holder {
     struct client_contender *contender;
     bool is_ready;
     bool is_lost;
-    bool runs_program;
     bool is_interrupted;
     unsigned interrupts;
     bool is_hurried; /* interrupted again before its key was deleted */
@@ -68,11 +67,7 @@ static void session_lost(struct client_session *session, const char *error, void
 {
     struct holder *holder = ctx;
     (void)session;
-    if (holder->runs_program) {
-        buf_printf(&holder->ctl->err, "Warning: the lock is lost, but the program continues: %s\n",
-                   error);
-        ctl__flush(holder->ctl);
-    }
+    (void)error;
     holder->is_lost = true;
     holder->wakes = true;
 }
@@ -178,6 +173,7 @@ static int holder_contend(struct holder *holder, const char *name, const char *v
 {
     struct client_contender_options options = {
         .client = holder->ctl->client,
+        .watcher = holder->watcher,
         .lease = client_session_lease(holder->session),
         .name = slice_str(name),
         .value = slice_str(value),
@@ -258,9 +254,7 @@ static int run_program(struct holder *holder, const char *const *words, size_t c
     };
     struct ctl_exec exec = {.argv = argv, .variables = variables, .inherits_over = true};
     struct errbuf why = {{0}};
-    holder->runs_program = true;
     int code = ctl__exec(ctl, &exec, &why);
-    holder->runs_program = false;
     if (code == CTL_OK) {
         return holder_leave(holder);
     }
