@@ -4,7 +4,7 @@
 #include "health.pb-c.h"
 
 #define HEALTH "grpc.health.v1.Health"
-/* A Check waits for the member to recover, for one part in so many of its timeout. Upstream always reports SERVING, so
+/* A Check waits for the member to recover, for up to a tenth of its timeout. Upstream always reports SERVING, so
  * its clients check only once, as soon as a fault has ended. Probes have short timeouts, and hardly wait. */
 #define CHECK_WAIT_PARTS 10
 #define CHECK_WAIT_NS_MAX (6 * NS_PER_SEC)

@@ -54,10 +54,13 @@ def only_clients_that_repeat_a_call_are_refused():
     wait_for_log(member, REASON)
     probe = begin(member, "/grpc.health.v1.Health/Check", fields=[("grpc-timeout", "5S")])
     expect_health(probe, NOT_SERVING)
+    check = begin(member, "/grpc.health.v1.Health/Check", fields=[("grpc-timeout", "600S")])
     patient = begin(member, "/etcdserverpb.KV/Put", put_request(b"patient", b"v"), [("user-agent", "grpc-go/1.60.0")])
     expect_refusal(begin(member, "/etcdserverpb.KV/Range", range_request(b"k"), CLIENTV3))
     for other in others:
         other.process.send_signal(signal.SIGCONT)
+    assert check.ended(1)
+    equal(check.body(1), SERVING)
     assert patient.ended(1)
     equal(patient.fields(1)["grpc-status"], "0")
     expect_health(health, SERVING)
