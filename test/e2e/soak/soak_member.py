@@ -138,5 +138,5 @@ class Member(Host):
         lines = (line.split() for line in self._fetch("/metrics").splitlines() if line[0] != "#" and "{" not in line)
         return {name: float(value) for name, value in lines}
 
-    def is_healthy(self):
-        return json.loads(self._fetch("/health") or "{}").get("health") == "true"
+    def is_healthy(self, despite=""):
+        return json.loads(self._fetch(f"/health?exclude={despite}") or "{}").get("health") == "true"

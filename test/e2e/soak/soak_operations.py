@@ -130,7 +130,8 @@ def _add(site, member):
         entry = site.listed(member)
         if entry and entry.get("isLearner") and (site.has("upstream") or not _joins(site, member)):
             return site.try_ctl("member", "promote", f"{entry['ID']:x}", at=site.leader().url)[1] or "it was just promoted"
-        is_voter = member.is_healthy() and member.metrics().get("etcd_server_is_learner") == 0 and entry and not entry.get("isLearner")
+        is_healthy = member.is_healthy(despite="NOSPACE" if "exceed_space" in site.journal.facts else "")
+        is_voter = is_healthy and member.metrics().get("etcd_server_is_learner") == 0 and entry and not entry.get("isLearner")
         return None if is_voter else f"{member.name} ({member.release}) is not a voter"
     site.retired.append(member)  # so that it is stopped after a failure
     eventually("progress", obstacle)
