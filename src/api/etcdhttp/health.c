@@ -5,8 +5,10 @@
  * request's arena and waits there for the server. */
 #include "api/api_priv.h"
 
+#include "base/text/log_recent.h"
 #include "codec/json/json.h"
 #include "machine/alarm.h"
+#include "peer/peer_health.h"
 
 #include "rpc.pb-c.h"
 
@@ -257,8 +259,58 @@ void web__livez(const struct web *web, struct http_request *request, struct slic
     probe_checks(web, request, "livez", livez_checks, count, check);
 }
 
+/* A peer sees only a closed connection if its certificate is rejected, so the reason must come from this side. */
+static void append_rejection(struct server *server, struct arena *arena, struct buf *out)
+{
+    struct log_warning *warnings = arena_alloc(arena, LOG_RECENT_MAX * sizeof(*warnings));
+    size_t count = log_recent_copy(log_recent_of(server_log(server)), warnings);
+    const struct log_warning *last = NULL;
+    for (const struct log_warning *each = warnings; each != warnings + count; each++) {
+        if (strstr(each->message, "rejected connection on peer") != NULL &&
+            strstr(each->details, "EOF") == NULL &&
+            (last == NULL || each->last_ns > last->last_ns)) {
+            last = each;
+        }
+    }
+    if (last != NULL) {
+        buf_printf(out, "has rejected a peer (%s)\n", last->details);
+    }
+}
+
+/* A member that waits for its first quorum serves no Report, so `etcdctl diagnose` reads its peer errors here, one per
+ * line. This is no check of /readyz itself, which must pass without a quorum if the linearizable read is excluded. */
+static void report_bootstrap(const struct web *web, struct http_request *request)
+{
+    struct server *server = web->api->server;
+    const struct member_set *members = server_members(server);
+    struct buf lines = {0};
+    if (!web__is_get(web, request)) {
+        return;
+    }
+    if (server_leader(server) != 0 || server_is_current(server)) {
+        web__reply(web, request, 200, NULL, SLICE("ok\n"));
+        return;
+    }
+    append_rejection(server, http_arena(request), &lines);
+    for (size_t i = 0; i < member_set_count(members); i++) {
+        const struct member *member = member_set_at(members, i);
+        struct peer_health link;
+        if (peers_health(server_peers(server), member->id, &link) && link.is_outbound_failing) {
+            buf_printf(&lines, "cannot connect to %s: %s\n",
+                       member->name[0] == 0 ? "a new member" : member->name, link.outbound.text);
+        }
+    }
+    buf_printf(&lines, "waits for a majority of the %zu members", member_set_count(members));
+    web__reply_error(web, request, 503, buf_cstr(&lines));
+    buf_fini(&lines);
+}
+
 void web__readyz(const struct web *web, struct http_request *request, struct slice check)
 {
+    if (slice_eq_str(check, "bootstrap")) {
+        report_bootstrap(web, request);
+        return;
+    }
     probe_checks(web, request, "readyz", readyz_checks, ARRAY_LEN(readyz_checks), check);
 }
 

@@ -90,6 +90,9 @@ void evidence_write(const struct api *api, struct evidence_options options, stru
     write_links(api, report, arena, out);
     if (options.is_admin) {
         const struct log *log = server_log(api->server);
+        for (size_t i = 0; i < api->server_count; i++) {
+            http_server_note_exhausted(api->servers[i]);
+        }
         out->warnings = list_recent(api, log_recent_of(log), arena, &out->n_warnings);
         out->failures = list_recent(api, log_failures_of(log), arena, &out->n_failures);
     }

@@ -19,7 +19,6 @@
 #include "api/v3rpc/watch_reply.h"
 
 #include "base/mem.h"
-#include "base/text/log_recent.h"
 #include "machine/machine.h"
 
 #include "rpc.pb-c.h"
@@ -317,8 +316,7 @@ static void sink_events(void *ctx, const struct watch_batch *batch)
 
 static void watch_note_failure(const struct watch_call *w, const char *reason)
 {
-    log_note_failure(server_log(w->watch->api->server), "Watch", reason,
-                     grpc_call_origin(w->call)->address);
+    grpc_call_note_failure(w->call, "Watch", reason);
 }
 
 static void sink_canceled(void *ctx, watch_id id, int64_t compact_revision, const char *reason)
@@ -726,10 +724,17 @@ static void collect(void *ctx)
     struct rpc_watch *watch = ctx;
     uint64_t pending = 0;
     int64_t highest_start = 0;
+    const struct watch_call *blocked = NULL;
     LIST_FOR_EACH (&watch->calls, link) {
         const struct watch_call *w = CONTAINER_OF(link, struct watch_call, link);
         pending += grpc_call_queued(w->call) > 0 ? w->unsent : 0;
         highest_start = w->highest_start > highest_start ? w->highest_start : highest_start;
+        if (grpc_call_queued(w->call) > (blocked == NULL ? 0 : grpc_call_queued(blocked->call))) {
+            blocked = w;
+        }
+    }
+    if (blocked != NULL) {
+        watch_note_failure(blocked, "the client reads its stream too slowly or not at all");
     }
     metric_set(watch->pending, (double)pending);
     metric_set(watch->highest_start, (double)highest_start);

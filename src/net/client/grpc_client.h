@@ -122,7 +122,7 @@ void grpc_stream_pause(struct grpc_stream *stream, bool paused);
 /* Declares that a call of either kind may stay open indefinitely. Calls beyond the server's limit of concurrent streams
  * are queued, and would wait forever behind such calls, so the connection drains before they reach the limit. */
 void grpc_stream_set_lasting(struct grpc_stream *stream);
-/* Declares, once, that the server may have to hold so many unread bytes of this call indefinitely. The connection drains
+/* Declares, once, that the server may have to hold `bytes` unread bytes of this call indefinitely. The connection drains
  * before the server would stop starting calls on it. */
 void grpc_stream_set_backlog(struct grpc_stream *stream, uint32_t bytes);
 /* Resets it; the end (GRPC_CANCELED) comes from the loop. */

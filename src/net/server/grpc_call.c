@@ -376,13 +376,28 @@ static size_t message_cut(const struct buf *text)
     return len;
 }
 
+#define NOTED_USER_MAX 100
+
+void grpc_call_note_failure(const struct grpc_call *call, const char *operation, const char *error)
+{
+    struct slice user = call->usage == NULL ? SLICE_EMPTY : call->usage->key.user;
+    struct buf client = {0};
+    buf_append_str(&client, call->origin == NULL ? "" : call->origin->address);
+    if (user.len > 0 && call->origin != NULL) {
+        buf_printf(&client, " (%s %.*s)",
+                   slice_eq(user, call->origin->common_name) ? "certificate name" : "user",
+                   (int)(user.len < NOTED_USER_MAX ? user.len : NOTED_USER_MAX), user.data);
+    }
+    log_note_failure(call->server->options.log, operation, error, buf_cstr(&client));
+    buf_fini(&client);
+}
+
 void grpc_call__note_failure(struct grpc_call *call, enum grpc_status status, const char *message)
 {
     const char *operation =
         arena_printf(&call->arena, "%s (%s)", call->method == NULL ? "gRPC" : call->method->name,
                      grpc_status_name(status));
-    log_note_failure(call->server->options.log, operation, message == NULL ? "" : message,
-                     call->origin == NULL ? "" : call->origin->address);
+    grpc_call_note_failure(call, operation, message == NULL ? "" : message);
 }
 
 static void message_set(struct grpc_call *call, enum grpc_status status, const char *message)

@@ -83,6 +83,8 @@ mono_ns grpc_call_deadline(const struct grpc_call *call);           /* UINT64_MA
 const char *grpc_call_peer(const struct grpc_call *call);           /* "127.0.0.1:41234" */
 struct http_origin *grpc_call_origin(const struct grpc_call *call); /* borrowed */
 struct usage *grpc_call_usage(const struct grpc_call *call);        /* borrowed; may be NULL */
+/* Calls log_note_failure() with the call's client and user. A call that ends with an error is noted without this. */
+void grpc_call_note_failure(const struct grpc_call *call, const char *operation, const char *error);
 /* Accounts for the call under this authenticated user from now on, unless it is empty. */
 void grpc_call_identify(struct grpc_call *call, struct slice user);
 /* Returns the address that the client connected to, or "" if the call has no connection (any more). */

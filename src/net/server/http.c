@@ -4,6 +4,7 @@
 #include "base/digest.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/text/log_recent.h"
 #include "net/server/http_priv.h"
 #include "net/tls/tls.h"
 
@@ -453,6 +454,19 @@ void http_server_stats(const struct http_server *server, struct http_stats *out)
         .message_bytes_in = server->message_bytes_in,
         .message_bytes_out = server->message_bytes_out,
     };
+}
+
+void http_server_note_exhausted(const struct http_server *server)
+{
+    for (struct list *node = server->conns.next; node != &server->conns; node = node->next) {
+        const struct http_conn *conn = CONTAINER_OF(node, struct http_conn, link);
+        if (conn->call_count >= server->options.streams_max) {
+            log_note_failure(server->options.log, "connection",
+                             "all HTTP/2 streams are in use, so further requests wait",
+                             conn->origin->address);
+            return;
+        }
+    }
 }
 
 void http_server_check(const struct http_server *server)

@@ -565,6 +565,9 @@ TEST(diagnosis, the_first_finding_states_the_cause)
         {"warning login-storm m1; warning cpu-starved m1<login-storm", "reuse its token",
          {{1, CALLS("started", "Authenticate") " 50+2"}, {1, CPU_WAIT " 5+0.9"},
           {1, "grpc_server_handled_total{grpc_code=\"OK\",grpc_method=\"Authenticate\"} 10+2"}}},
+        {"warning peer-link-slow m3", "timeout on m3 is only", {{3, "etcdc_network_peer_round_trip_seconds{To=\"1\"} 0.4"}}},
+        {"warning overloaded m1", "900 watch events", {{1, "etcdc_loop_stall_seconds_sum 10+0.9"}, {1, "etcd_mvcc_put_total 0+10"},
+          {1, "etcd_mvcc_delete_total 0"}, {1, "etcd_debugging_mvcc_events_total 0+9000"}, {1, WATCHERS " 900"}}},
         {"warning overloaded m1", "are Range", {{1, "etcdc_loop_stall_seconds_sum 10+0.9"}, {1, CALLS("msg_received", "Range") " 1+99"}}},
         {"warning frequent-elections; warning cpu-starved m1", "starved", {{1, "etcdc_server_recent_leader_changes 4"}, {1, CPU_WAIT " 5+0.4"}}},
         /* clang-format on */
@@ -588,6 +591,8 @@ TEST(diagnosis, a_remembered_failure_is_quoted_unless_it_is_routine)
         {"warning client-errors m1", "Put (FailedPrecondition): etcdserver: rpc not supported for learner", 2, {{0}}},
         {"warning client-errors m1", "HTTP /v2 (404): page not found", 1, {{0}}},
         {"warning client-errors m1", "connection: too_many_pings", 1, {{0}}},
+        {"warning watcher-lags m1", UNREAD_WATCH, 1, {{1, "etcd_debugging_mvcc_slow_watcher_total 1"}}},
+        {"", UNREAD_WATCH, 1, {{0}}},
         {"info client-errors m1", "connection: too_many_pings", 0, {{0}}},
         {"warning client-errors m1", "Watch: required revision has been compacted", 5, {{1, WATCHERS " 1"}}},
         {"", "Watch: required revision has been compacted", 5, {{1, WATCHERS " 300"}}},
@@ -638,17 +643,59 @@ TEST(diagnosis, metrics_listeners_explain_a_cluster_that_has_not_formed)
     struct scene *scene = scene_new(NULL);
     const struct member_sample listener = {
         .name = "http://m1:2381",
-        .metrics = exposition_parse(
-            &scene->arena,
-            SLICE("etcd_server_has_leader 0\netcdc_network_peer_tls_rejections 9\n"))};
+        .health_text = "cannot connect to m2: EOF\ncannot connect to m3: cluster ID mismatch\n",
+        .metrics = exposition_parse(&scene->arena, SLICE("etcd_server_has_leader 0\n"))};
     for (uint64_t id = 1; id <= SIZE; id++) {
         set_state(scene, 0, id, HEALTH_MEMBER_UNREACHABLE);
     }
     scene->samples[LAST].listeners = &listener;
     scene->samples[LAST].listener_count = 1;
     findings_from(scene, 0);
-    assert_non_null(strstr(scene->diagnosis.findings[0].summary, "peer TLS"));
-    scene_free(scene);
+    assert_non_null(strstr(scene->diagnosis.findings[0].summary, "another cluster"));
+    expect_first(scene, "critical cluster-unreachable", "m2: EOF; cannot connect to m3");
+}
+
+static void fail_dials(struct scene *scene, size_t from, size_t to, const char *error)
+{
+    for (size_t step = 0; step < SAMPLES; step++) {
+        Etcdcpb__PeerLink *link = scene->evidence[step][from]->links[to];
+        link->outbound_error = arena_printf(&scene->arena, "%s", error);
+        link->is_outbound_failing = true;
+    }
+}
+
+TEST(diagnosis, the_errors_of_its_peers_tell_why_a_member_is_silent)
+{
+    static const char *const recorded[][2] = {
+        {"dial tcp 10.0.0.3:2380: connect: connection refused", "is down"},
+        {"dial tcp 10.0.0.3:2380: i/o timeout", "is down"},
+        {"read tcp 10.0.0.3:2380: i/o timeout", "frozen"},
+        {"tls: first record does not look like a TLS handshake", "uses https"},
+    };
+    for (size_t k = 0; k < ARRAY_LEN(recorded); k++) {
+        struct scene *scene = thorough_scene(NULL);
+        set_state(scene, 0, 3, HEALTH_MEMBER_DOWN);
+        scene->rows[LAST][2].error = "timed out waiting for a response";
+        fail_dials(scene, 0, 2, recorded[k][0]);
+        expect_first(scene, "warning member-down m3", recorded[k][1]);
+    }
+}
+
+TEST(diagnosis, a_certificate_with_a_wrong_name_is_blamed_on_its_owner)
+{
+    static const struct change starved[] = {{1, CPU_WAIT " 5+0.7"}, {0}};
+    struct scene *scene = thorough_scene(starved);
+    fail_dials(scene, 2, 0, "x509: certificate is valid for a, not b");
+    expect_first(scene, "warning peer-link-down m1; warning cpu-starved m1", "certificate");
+}
+
+TEST(diagnosis, an_endpoint_that_the_user_has_named_must_respond)
+{
+    struct scene *scene = thorough_scene(NULL);
+    set_state(scene, 0, 2, HEALTH_MEMBER_UNREACHABLE);
+    set_state(scene, 0, 3, HEALTH_MEMBER_UNREACHABLE);
+    scene->members[LAST][2].is_given = true;
+    expect_and_free(scene, "warning member-unreachable m3; info member-unreachable m2");
 }
 
 TEST(diagnosis, large_requests_explain_slow_requests_and_starvation)

@@ -9,6 +9,7 @@ diagnosis_lib = static_library('diagnosis', files(
   'rules_log.c',
   'rules_members.c',
   'rules_network.c',
+  'rules_replication.c',
   'rules_service.c',
   'rules_storage.c',
   'sample.c',

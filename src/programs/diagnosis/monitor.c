@@ -46,6 +46,7 @@ struct scrape {
     struct fetch fetch;
     bool wants_health;
     struct fetch health;
+    struct fetch bootstrap;           /* It accompanies `health` at an extra endpoint. */
     const struct exposition *metrics; /* It is NULL until all have ended, and after a failure. */
 };
 
@@ -105,9 +106,9 @@ static void start_scrape(struct checkup *checkup, struct scrape wanted, uint64_t
     struct scrape *scrape = ARENA_NEW(arena, struct scrape);
     *scrape = wanted;
     scrape->endpoint = arena_printf(arena, "%s", wanted.endpoint);
-    scrape->fetch.done = scrape->health.done = checkup_on_scraped;
-    scrape->fetch.ctx = scrape->health.ctx = checkup;
-    scrape->health.accepts_unavailable = true;
+    scrape->fetch.done = scrape->health.done = scrape->bootstrap.done = checkup_on_scraped;
+    scrape->fetch.ctx = scrape->health.ctx = scrape->bootstrap.ctx = checkup;
+    scrape->health.accepts_unavailable = scrape->bootstrap.accepts_unavailable = true;
     checkup->scrapes[checkup->scrape_count++] = scrape;
     fetch_start(&scrape->fetch, monitor->env, monitor->surveyor, scrape->endpoint, "/metrics",
                 timeout_ns);
@@ -115,6 +116,10 @@ static void start_scrape(struct checkup *checkup, struct scrape wanted, uint64_t
         fetch_start(&scrape->health, monitor->env, monitor->surveyor, scrape->endpoint,
                     monitor->options.is_thorough ? "/health" : "/health?serializable=true",
                     timeout_ns);
+    }
+    if (scrape->wants_health && scrape->is_extra) {
+        fetch_start(&scrape->bootstrap, monitor->env, monitor->surveyor, scrape->endpoint,
+                    "/readyz/bootstrap", timeout_ns);
     }
 }
 
@@ -271,7 +276,8 @@ static const char *list_dead_endpoints(struct checkup *checkup)
         const struct scrape *scrape = find_scrape(checkup, endpoint, 0);
         const char *error = scrape == NULL ? "" : scrape->fetch.why.text;
         if (is_stray(&checkup->result.survey->health, endpoint) &&
-            (strstr(error, "dial ") != NULL || strstr(error, "deadline exceeded") != NULL)) {
+            (strstr(error, "dial ") != NULL || strstr(error, "tls: ") != NULL ||
+             strstr(error, "deadline exceeded") != NULL)) {
             list = arena_printf(&checkup->record->arena, "%s%s%s: %s", list == NULL ? "" : list,
                                 list == NULL ? "" : "; ", endpoint, error);
         }
@@ -286,11 +292,24 @@ static void list_listeners(const struct checkup *checkup, struct sample *sample)
     for (size_t i = 0; i < checkup->scrape_count; i++) {
         const struct scrape *scrape = checkup->scrapes[i];
         if (scrape->is_extra && scrape->metrics != NULL) {
-            list[sample->listener_count++] =
-                (struct member_sample){.name = scrape->endpoint, .metrics = scrape->metrics};
+            list[sample->listener_count++] = (struct member_sample){
+                .name = scrape->endpoint,
+                .metrics = scrape->metrics,
+                .health_text = arena_printf(&checkup->record->arena, "%.2000s",
+                                            buf_cstr(&checkup->scrapes[i]->bootstrap.body))};
         }
     }
     sample->listeners = list;
+}
+
+static bool is_given(const struct monitor *monitor, const char *endpoint)
+{
+    for (size_t i = 0; i < monitor->given_count; i++) {
+        if (strcmp(monitor->given[i], endpoint) == 0) {
+            return true;
+        }
+    }
+    return false;
 }
 
 static int compare_members(const void *left, const void *right)
@@ -321,6 +340,8 @@ static void make_sample(struct checkup *checkup)
                           : row->member->id == 0 && row->probe != NULL
                               ? row->probe->endpoint
                               : arena_printf(arena, "%llx", (unsigned long long)row->member->id);
+        members[i].is_given =
+            row->probe != NULL && is_given(checkup->monitor, row->probe->endpoint);
         take_metrics(checkup, &members[i]);
         take_reported_metrics(checkup, &members[i]);
     }
@@ -385,6 +406,7 @@ static void end_scrapes(struct checkup *checkup)
         struct scrape *scrape = checkup->scrapes[--checkup->scrape_count];
         fetch_fini(&scrape->fetch);
         fetch_fini(&scrape->health);
+        fetch_fini(&scrape->bootstrap);
     }
 }
 
@@ -395,7 +417,8 @@ static void checkup_advance(struct task *task)
     for (size_t i = 0; i < checkup->scrape_count; i++) {
         const struct scrape *scrape = checkup->scrapes[i];
         is_waiting = is_waiting || !scrape->fetch.is_done ||
-                     (scrape->wants_health && !scrape->health.is_done);
+                     (scrape->wants_health && !scrape->health.is_done) ||
+                     scrape->bootstrap.call != NULL;
     }
     if (is_waiting) {
         return;

@@ -16,6 +16,10 @@
 #define HANDLED "grpc_server_handled_total"
 #define RECEIVED "grpc_server_msg_received_total"
 #define WATCHERS "etcd_debugging_mvcc_watcher_total"
+#define UNREAD_WATCH "Watch: the client reads"
+
+#define READ_LOG "journalctl -u etcd -n 50"
+#define LIST_MEMBERS "etcdctl member list --status --consistency=s"
 
 struct evaluation {
     struct arena *arena;
@@ -84,6 +88,9 @@ double sample_lasted(const struct evaluation *e,
                      bool (*holds)(const struct sample *, const struct member_sample *),
                      const struct member_sample *member);
 
+/* Returns how long an outage must last to be more than a failover (rules_members.c). */
+double outage_seconds(const struct evaluation *e);
+
 /* Returns the oldest earlier sample of the same process that has metrics, or NULL. */
 const struct member_sample *member_before(const struct evaluation *e,
                                           const struct member_sample *member);
@@ -150,6 +157,16 @@ const Etcdcpb__LogWarning *find_write_timeout(const struct member_sample *member
 bool member_logs_slow_requests(const struct evaluation *e, const struct member_sample *member);
 /* Returns why connections to and from the member fail, or "". */
 const char *quote_links(const struct evaluation *e, const struct member_sample *member);
+/* Returns the cause of the peer errors in `text`, or NULL if it knows none. */
+const char *classify_peer_errors(const char *text);
+/* Returns the member's Raft timing if it is too tight in itself or for its round trips, or "". */
+const char *describe_timing(const struct evaluation *e, const struct member_sample *member);
+/* Quotes a client's failure in the window whose message contains `part`, or returns "" (rules_errors.c). */
+const char *quote_failure_about(const struct evaluation *e, const struct member_sample *member,
+                                const char *part);
+/* Returns "--NAME is VALUE" and how that differs from other members, or "" (rules_config.c). */
+const char *describe_setting(const struct evaluation *e, const struct member_sample *member,
+                             const char *name);
 
 /* ---- clients (rules_load.c) ------------------------------------------------------------------ */
 

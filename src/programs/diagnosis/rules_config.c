@@ -291,6 +291,15 @@ static const char *setting_of(const struct evaluation *e, const struct member_sa
     return value.len == 0 ? NULL : text_of(e, value);
 }
 
+const char *describe_setting(const struct evaluation *e, const struct member_sample *member,
+                             const char *name)
+{
+    const char *own = setting_of(e, member, name);
+    const char *found = difference(e, member, setting_of, name);
+    return own == NULL ? ""
+                       : arena_printf(e->arena, "--%s is %s", name, found != NULL ? found : own);
+}
+
 static const char *add_difference(const struct evaluation *e, const struct member_sample *member,
                                   const char *list, const char *name)
 {

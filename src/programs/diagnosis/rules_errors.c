@@ -28,31 +28,42 @@ static const struct remedy {
     const char *part; /* of the message */
     const char *advice;
     const char *command;
+    const char *setting; /* The value of this flag is quoted. */
 } remedies[] = {
     {"for learner", "remove the learner from the client's endpoints, or promote it",
-     "etcdctl member list -w table"},
-    {"too large", "send less, or raise --max-request-bytes", "systemctl cat etcd"},
-    {"larger than max", "send less, or raise --max-request-bytes", "systemctl cat etcd"},
-    {"too many operations", "split the transaction, or raise --max-txn-ops", "systemctl cat etcd"},
+     "etcdctl member list -w table", ""},
+    {"too large", "send less, or raise the limit", "systemctl cat etcd", "max-request-bytes"},
+    {"larger than max", "send less, or raise the limit", "systemctl cat etcd", "max-request-bytes"},
+    {"too many operations", "split the transaction, or raise the limit", "systemctl cat etcd",
+     "max-txn-ops"},
+    {"HTTP/2 streams", "close unused watches, or raise the limit", "systemctl cat etcd",
+     "max-concurrent-streams"},
     {"too_many_pings",
      "the client pings without a stream, or more often than --grpc-keepalive-min-time allows",
-     "systemctl cat etcd"},
+     "systemctl cat etcd", ""},
     {"port without TLS", "the client uses https:// for an http:// URL",
-     "etcdctl member list -w table"},
-    {"HTTP /v2 (404)", "the v2 API needs --enable-v2", "systemctl cat etcd"},
-    {"page not found", "the client uses an API path that this member does not serve",
-     "etcdctl top"},
+     "etcdctl member list -w table", ""},
+    {"HTTP /v2 (404)", "the v2 API needs --enable-v2", "systemctl cat etcd", ""},
+    {"page not found", "the client uses an API path that this member does not serve", "etcdctl top",
+     ""},
     {"permission denied",
-     "the user's roles lack a permission, or no user has its certificate's name", "etcdctl top"},
+     "the user's roles lack a permission, or no user has its certificate's name",
+     "etcdctl user list", ""},
+    {"user name is empty", "authentication is enabled, and the client has no credentials",
+     "etcdctl auth status", ""},
     {"auth store is old", "users or roles have changed, so the client must log in again",
-     "etcdctl auth status"},
-    {"auth token", "the client must log in again", "etcdctl auth status"},
+     "etcdctl auth status", ""},
+    {"auth token",
+     "its token has expired or is older than a restart, so the client must log in again",
+     "etcdctl auth status", "auth-token-ttl"},
     {"been compacted", "the client must read the current state, and continue from its revision",
-     "etcdctl top"},
-    {"future revision", "after a restore, restart the client", "etcdctl endpoint status -w json"},
+     "etcdctl top", "auto-compaction-retention"},
+    {"future revision",
+     "the revision has gone back, as after a snapshot restore, so restart the client",
+     "etcdctl endpoint status -w json", ""},
     {"lease not found", "the lease has expired or was revoked; its TTL may be too short",
-     "etcdctl lease list"},
-    {"", "", "etcdctl top"},
+     "etcdctl lease list", ""},
+    {"", "", "etcdctl top", ""},
 };
 
 static bool mentions(const Etcdcpb__LogWarning *failure, const char *part)
@@ -69,12 +80,14 @@ static const struct remedy *remedy_of(const Etcdcpb__LogWarning *failure)
     return remedy;
 }
 
-static const char *quote_failure(const struct evaluation *e, const Etcdcpb__LogWarning *failure)
+static const char *quote_failure(const struct evaluation *e, const struct member_sample *member,
+                                 const Etcdcpb__LogWarning *failure)
 {
     const char *quote =
         arena_printf(e->arena, "\"%s\", last %s ago%s%s", failure->message,
                      text_seconds(e, (double)failure->age / (double)NS_PER_SEC),
                      failure->details[0] == 0 ? "" : " for the client at ", failure->details);
+    quote = text_clauses(e, quote, describe_setting(e, member, remedy_of(failure)->setting));
     return text_clauses(e, quote, remedy_of(failure)->advice);
 }
 
@@ -92,6 +105,19 @@ static double failures_in_window(const struct evaluation *e, const struct member
                                  const Etcdcpb__LogWarning *failure)
 {
     return (double)failure->count - count_in(member_first_evidence(e, member), failure);
+}
+
+const char *quote_failure_about(const struct evaluation *e, const struct member_sample *member,
+                                const char *part)
+{
+    const Etcdcpb__Evidence *evidence = member_evidence(member);
+    for (size_t i = 0; evidence != NULL && i < evidence->n_failures; i++) {
+        const Etcdcpb__LogWarning *failure = evidence->failures[i];
+        if (mentions(failure, part) && failures_in_window(e, member, failure) > 0) {
+            return quote_failure(e, member, failure);
+        }
+    }
+    return "";
 }
 
 /* Returns true if it occurred in intervals that are not adjacent, which the burst of a failover does not. */
@@ -227,7 +253,8 @@ static void check_errors(struct evaluation *e, const struct member_sample *membe
             (blames_client && failure != NULL ? rule_report : rule_report_symptom)(
                 e, SEVERITY_WARNING, member,
                 blames_client ? "a client's requests are rejected" : "requests fail",
-                text_clauses(e, counts, failure == NULL ? meaning : quote_failure(e, failure)),
+                text_clauses(e, counts,
+                             failure == NULL ? meaning : quote_failure(e, member, failure)),
                 failure == NULL ? "etcdctl top" : remedy_of(failure)->command);
             return;
         }
@@ -264,7 +291,7 @@ static bool is_expected(const struct evaluation *e, const Etcdcpb__LogWarning *f
                  mentions(failure, "/v2 (5"));
     }
     return method_is_of_survey(method) || mentions(failure, "(Canceled)") ||
-           mentions(failure, "authentication is not enabled") ||
+           mentions(failure, UNREAD_WATCH) || mentions(failure, "authentication is not enabled") ||
            (mentions(failure, "ResourceExhausted") && rule_has_reported(e, "limit-exceeded"));
 }
 
@@ -327,7 +354,7 @@ void rule_client_errors(struct evaluation *e, const struct member_sample *member
                     most > 0 ? "a client keeps getting an error"
                              : "a client has recently got an error",
                     arena_printf(e->arena, "%llu times %s", (unsigned long long)worst->count,
-                                 quote_failure(e, worst)),
+                                 quote_failure(e, member, worst)),
                     remedy_of(worst)->command);
     }
 }

@@ -24,7 +24,7 @@
 #define STARVED_FAULT_SHARE 0.6
 /* A client with fewer connections and watches is not named as their holder. */
 #define HOARDED 50
-/* A member accepts no clients on its last descriptors: these, and up to so many for peers (posix_net.c). */
+/* A member reserves its last descriptors for files and for peers, and accepts no clients on them (posix_net.c). */
 #define FILE_DESCRIPTORS 32
 #define PEER_DESCRIPTORS 118
 /* This many password checks take about half a second of a CPU. */
@@ -36,6 +36,12 @@
 /* A client's requests are large from this mean size on, if they add up to that many bytes per second. */
 #define LARGE_REQUEST_BYTES 500e3
 #define BULK_BYTES_PER_SEC 5e6
+/* A client does not reuse its connections if it opens this many per second, with few requests on each. */
+#define CHURN_PER_SEC 20
+#define CHURN_REQUESTS 5
+/* From these numbers on, watch events per write and expired leases per second are a notable part of the load. */
+#define FAN_OUT 50
+#define EXPIRIES_PER_SEC 100
 
 /* ---- clients --------------------------------------------------------------------------------- */
 
@@ -145,10 +151,50 @@ static const char *describe_bulk(const struct evaluation *e, const struct member
     return text;
 }
 
+/* Describes a client that opens a connection for each request, or returns "". */
+static const char *describe_churn(const struct evaluation *e, const struct member_sample *member)
+{
+    struct usage_delta usage;
+    if (usage_in_window(e, member, &usage) == NULL) {
+        return "";
+    }
+    for (size_t i = 0; i < usage.count; i++) {
+        const Etcdcpb__ClientUsage *client = &usage.clients[i];
+        double rate =
+            (double)client->connections_opened * (double)NS_PER_SEC / (double)usage.interval_ns;
+        if (rate >= CHURN_PER_SEC &&
+            client->requests < CHURN_REQUESTS * client->connections_opened) {
+            return arena_printf(e->arena,
+                                "%s opens %.0f connections per second, and does not reuse them",
+                                name_client(e, client), rate);
+        }
+    }
+    return "";
+}
+
+/* Describes work that the requests do not show, or returns "". */
+static const char *describe_side_effects(const struct evaluation *e,
+                                         const struct member_sample *member)
+{
+    const struct member_sample *before = member_before(e, member);
+    double writes = member_increase(member, before, "etcd_mvcc_put_total");
+    double events = member_increase(member, before, "etcd_debugging_mvcc_events_total");
+    double expired = member_increase(member, before, "etcd_debugging_server_lease_expired_total");
+    if (before != NULL && expired > EXPIRIES_PER_SEC * member_seconds(member, before)) {
+        return arena_printf(e->arena, "%.0f leases have expired", expired);
+    }
+    writes += member_increase(member, before, "etcd_mvcc_delete_total");
+    return before != NULL && writes > 0 && events >= FAN_OUT * writes
+               ? arena_printf(e->arena, "each write causes %.0f watch events, for %.0f watchers",
+                              events / writes, member_metric(member, WATCHERS))
+               : "";
+}
+
 const char *describe_traffic(const struct evaluation *e, const struct member_sample *member)
 {
-    const char *bulk = describe_bulk(e, member);
-    return bulk[0] != 0 ? bulk : describe_methods(e, member);
+    const char *text = text_clauses(e, describe_bulk(e, member), describe_churn(e, member));
+    text = text_clauses(e, text, describe_side_effects(e, member));
+    return text[0] != 0 ? text : describe_methods(e, member);
 }
 
 void rule_large_requests(struct evaluation *e)
@@ -270,6 +316,11 @@ void rule_leaks(struct evaluation *e, const struct member_sample *member,
                         text_clauses(e, counts, describe_hoarder(e, member)), "etcdctl top");
             return;
         }
+    }
+    const char *churn = e->now->is_thorough ? describe_churn(e, member) : "";
+    if (churn[0] != 0) {
+        rule_report(e, SEVERITY_INFO, member, "a client connects for each request", churn,
+                    "etcdctl top");
     }
 }
 
@@ -568,10 +619,12 @@ void rule_watchers(struct evaluation *e, const struct member_sample *member,
         return;
     }
     const char *evidence = arena_printf(
-        e->arena, "%.0f watchers are behind, and some have been for at least %s",
-        member_metric(member, "etcd_debugging_mvcc_slow_watcher_total"), text_seconds(e, lasted));
+        e->arena, "watchers have been behind for at least %s, %.0f at present",
+        text_seconds(e, lasted), member_metric(member, "etcd_debugging_mvcc_slow_watcher_total"));
     if (lag > 0) {
         evidence = arena_printf(e->arena, "%s; the slowest by %.0f revisions", evidence, lag);
     }
-    rule_report(e, SEVERITY_WARNING, member, "watchers lag", evidence, "etcdctl top");
+    rule_report(e, SEVERITY_WARNING, member, "watchers lag",
+                text_clauses(e, evidence, quote_failure_about(e, member, UNREAD_WATCH)),
+                "etcdctl top");
 }

@@ -1,30 +1,14 @@
-/* Rules about the availability of members, the leader and replication. */
+/* Rules about the availability of members and of a leader. */
 #include "programs/diagnosis/rules.h"
 
 #include <stdlib.h>
 
 /* A failover takes at most two election timeouts, unless the vote splits. */
 #define OUTAGE_ELECTION_TIMEOUTS 4
-/* A healthy member applies a committed entry within a round trip and an fsync. */
-#define LAG_SECONDS 1.0
-/* Requests time out after about this long. */
-#define STALL_SECONDS 5.0
-/* A rolling restart of three members causes at most three. */
-#define ELECTIONS_IN_QUARTER_HOUR 4
-#define ELECTIONS_IN_WINDOW 3
-
-/* A busy client abandons some writes. A larger share of the applied entries is a fault. */
-#define FAILED_WRITES_SHARE 0.05
-/* An older timeout is only information, because the cluster may have recovered. */
-#define FRESH_TIMEOUT_NS (10 * NS_PER_SEC)
 
 #define KNOWN_PEERS "etcd_network_known_peers"
 
-#define READ_LOG "journalctl -u etcd -n 50"
-#define LIST_MEMBERS "etcdctl member list --status --consistency=s"
-
-/* Returns how long an outage must last to be more than a failover. */
-static double outage_seconds(const struct evaluation *e)
+double outage_seconds(const struct evaluation *e)
 {
     double timeout = 1;
     FOR_EACH_MEMBER (e->now, member) {
@@ -171,39 +155,61 @@ static const char *explain_silence(const struct evaluation *e, const char *error
                      error);
 }
 
+/* Returns the lines of a listener's /readyz/bootstrap as clauses. */
+static const char *quote_bootstrap(const struct evaluation *e, const struct member_sample *listener)
+{
+    const char *text = "";
+    for (struct slice rest = slice_str(listener->health_text); rest.len > 0;) {
+        struct slice line;
+        rest = slice_split(rest, '\n', &line);
+        text = slice_eq_str(line, "ok") ? text : text_clauses(e, text, text_of(e, line));
+    }
+    return text[0] != 0
+               ? text
+               : "has no leader; check that a majority runs, and can reach each other's peer URLs";
+}
+
 /* The metrics listeners respond before a member serves clients. Returns true after a finding. */
 static bool check_listeners(struct evaluation *e, enum severity severity)
 {
-    const char *urls = "";
-    double rejected = 0;
+    const struct member_sample *witness = e->now->listeners;
+    const char *all = "";
     for (size_t i = 0; i < e->now->listener_count; i++) {
-        const struct member_sample *listener = &e->now->listeners[i];
-        double own = member_metric(listener, "etcdc_network_peer_tls_rejections");
-        if (member_metric(listener, "etcd_server_has_leader") != 0) {
+        if (member_metric(&witness[i], "etcd_server_has_leader") != 0) {
             return false;
         }
-        urls = text_list(e, urls, listener->name);
-        rejected += own > 0 ? own : 0;
+        all = text_clauses(e, all, witness[i].health_text);
     }
-    if (urls[0] == 0) {
+    if (e->now->listener_count == 0) {
         return false;
     }
-    const char *cause =
-        rejected > 0
-            ? arena_printf(
-                  e->arena,
-                  "they have rejected %.0f TLS handshakes of peers; check the CA, the scheme of "
-                  "the peer URLs, and that each certificate allows client authentication and names "
-                  "its "
-                  "peer's source address",
-                  rejected)
-            : "check that a majority runs, and can reach each other's peer URLs";
+    const char *cause = classify_peer_errors(all);
+    while (witness + 1 != e->now->listeners + e->now->listener_count &&
+           classify_peer_errors(witness->health_text) != cause) {
+        witness++;
+    }
     rule_report(e, severity, NULL,
-                rejected > 0 ? "peer TLS fails, so there is no quorum"
-                             : "the members wait for a quorum",
-                arena_printf(e->arena, "the members at %s run without a leader; %s", urls, cause),
+                cause != NULL ? arena_printf(e->arena, "no quorum: %s", cause)
+                              : "the members wait for a quorum",
+                text_clauses(e,
+                             arena_printf(e->arena, "the member at %s %s", witness->name,
+                                          quote_bootstrap(e, witness)),
+                             describe_timing(e, witness)),
                 READ_LOG);
     return true;
+}
+
+/* The endpoints may fail for different reasons. */
+static const char *list_errors(const struct evaluation *e)
+{
+    const char *text = "";
+    bool are_equal = true;
+    FOR_EACH_MEMBER (e->now, member) {
+        are_equal = are_equal && strcmp(member->health->error, e->now->error) == 0;
+        text = text_clauses(e, text,
+                            arena_printf(e->arena, "%s: %s", member->name, member->health->error));
+    }
+    return are_equal ? e->now->error : text;
 }
 
 void rule_unreachable(struct evaluation *e)
@@ -217,8 +223,15 @@ void rule_unreachable(struct evaluation *e)
     e->is_provisional = e->is_provisional || is_recent;
     enum severity severity = is_recent ? SEVERITY_WARNING : SEVERITY_CRITICAL;
     if (!check_listeners(e, severity)) {
-        rule_report(e, severity, NULL, "no member responds", explain_silence(e, e->now->error),
-                    READ_LOG);
+        const char *errors = list_errors(e);
+        rule_report(
+            e, severity, NULL, "no member responds",
+            e->now->listener_count == 0
+                ? explain_silence(e, errors)
+                : text_clauses(e, errors,
+                               "the metrics URLs show that the cluster runs, so check "
+                               "--listen-client-urls, the client certificates and the firewall"),
+            READ_LOG);
     }
 }
 
@@ -242,15 +255,19 @@ void rule_quorum(struct evaluation *e)
         voters.failed_names = unlisted.endpoints;
     }
     if (voters.failed > 0 && 2 * (voters.all - voters.failed) <= voters.all) {
-        rule_report(e, SEVERITY_CRITICAL, NULL, "the quorum is lost",
-                    arena_printf(e->arena,
-                                 "%zu of %zu %s are down (%s), so writes and linearizable "
-                                 "reads fail; %s",
-                                 voters.failed, voters.all,
-                                 e->now->health->is_complete ? "voters" : "members",
-                                 voters.failed_names,
-                                 text_clauses(e, voters.reasons, "start them")),
-                    command_without_leader(e));
+        rule_report(
+            e, SEVERITY_CRITICAL, NULL, "the quorum is lost",
+            arena_printf(
+                e->arena,
+                "%zu of %zu %s are down (%s), so writes and linearizable "
+                "reads fail; %s",
+                voters.failed, voters.all, e->now->health->is_complete ? "voters" : "members",
+                voters.failed_names,
+                text_clauses(e, voters.reasons,
+                             2 * voters.failed == voters.all
+                                 ? "half of an even number of voters is no majority, so start them"
+                                 : "start them")),
+            command_without_leader(e));
     }
 }
 
@@ -383,6 +400,22 @@ static void find_unlisted_peers(struct evaluation *e)
     }
 }
 
+/* A host completes the TCP handshake for a process that is stopped, so a peer's connection then times out in a read. */
+static const char *summarize_down(const struct member_sample *member, const char *links)
+{
+    const char *cause = classify_peer_errors(links);
+    if (member_has_timed_out(member) && strstr(links, ": read ") != NULL &&
+        strstr(links, "timeout") != NULL) {
+        return "the member is frozen, or has just been cut off";
+    }
+    /* Any other error needs a process that responds, or is not the member's fault. */
+    if (cause != NULL && strstr(links, "dial tcp ") == NULL && strstr(cause, "firewall") == NULL) {
+        return cause;
+    }
+    return member->health->state == HEALTH_MEMBER_NOT_STARTED ? "the member has not started"
+                                                              : "the member is down";
+}
+
 void rule_member_down(struct evaluation *e)
 {
     struct voters voters = count_voters(e);
@@ -401,9 +434,13 @@ void rule_member_down(struct evaluation *e)
                 arena_printf(e->arena, "%s; %zu of %zu voters remain, and %zu are needed", evidence,
                              voters.all - voters.failed, voters.all, voters.all / 2 + 1);
         }
+        /* A new member that runs serves no clients while its peers reject it, and only their logs say why. */
+        const char *logged = member_has_timed_out(member) || is_new ? quote_warnings(e, NULL) : "";
+        const char *links = text_clauses(e, quote_links(e, member),
+                                         strstr(logged, "on peer endpoint") == NULL ? "" : logged);
         rule_report(e, is_new && !member_is_voter(member) ? SEVERITY_INFO : SEVERITY_WARNING,
-                    member, is_new ? "the member has not started" : "the member is down",
-                    text_clauses(e, evidence, quote_links(e, member)), READ_LOG);
+                    member, summarize_down(member, links), text_clauses(e, evidence, links),
+                    READ_LOG);
     }
 }
 
@@ -466,7 +503,7 @@ void rule_member_unreachable(struct evaluation *e)
             (member->id == 0 && is_named)) {
             continue;
         }
-        bool is_direct = member->id == 0 ||
+        bool is_direct = member->id == 0 || member->is_given ||
                          (reached >= 2 && (e->now->is_thorough || reached + 1 == e->now->count));
         is_direct = is_direct || (e->now->is_thorough && was_ever_direct(e, member));
         rule_report(e, is_direct ? SEVERITY_WARNING : SEVERITY_INFO, member,
@@ -537,171 +574,6 @@ void rule_no_leader(struct evaluation *e)
                                 "other members have one; this member's clients cannot write",
                                 READ_LOG);
         }
-    }
-}
-
-/* ---- replication ----------------------------------------------------------------------------- */
-
-static double applied_of(const struct member_sample *member)
-{
-    double applied = member_metric(member, "etcd_server_proposals_applied_total");
-    bool has_status = member != NULL && member->health->status != NULL;
-    return isnan(applied) && has_status ? (double)member->health->status->raftappliedindex
-                                        : applied;
-}
-
-static double committed_of(const struct sample *sample)
-{
-    double highest = 0;
-    FOR_EACH_MEMBER (sample, member) {
-        double applied = applied_of(member);
-        double committed = member_metric(member, "etcd_server_proposals_committed_total");
-        highest = applied > highest ? applied : highest;
-        highest = committed > highest ? committed : highest;
-    }
-    return highest;
-}
-
-/* Members respond at different times, so a difference within one sample proves nothing. */
-void rule_lag(struct evaluation *e)
-{
-    const struct sample *earlier = sample_earlier(e, LAG_SECONDS);
-    FOR_EACH_MEMBER (e->now, member) {
-        double applied = applied_of(member);
-        if (isnan(applied) && !rule_has_metrics(e, member)) {
-            continue;
-        }
-        if (earlier == NULL) {
-            rule_skip(e, member, SKIP_NEEDS_RATES);
-        } else if (applied < committed_of(earlier)) {
-            rule_report_symptom(
-                e, SEVERITY_WARNING, member, "the member lags",
-                arena_printf(e->arena,
-                             "it has not applied %.0f committed entries, some of which are "
-                             "more than %s old",
-                             committed_of(e->now) - applied, text_seconds(e, LAG_SECONDS)),
-                "etcdctl top");
-        }
-    }
-}
-
-static bool is_stuck(const struct sample *sample, const struct member_sample *member)
-{
-    const struct member_sample *then = sample_find(sample, member->id);
-    return member_metric(then, "etcd_server_proposals_pending") > 0 &&
-           applied_of(then) == applied_of(member);
-}
-
-/* A linearizable read needs only small messages between the peers, and no disk. */
-static const char *summarize_stall(const struct evaluation *e, const struct member_sample *member)
-{
-    static const char *const causes[] = {"disk-full",     "disk-stalled", "slow-disk",
-                                         "overloaded",    "member-down",  "no-leader",
-                                         "limit-exceeded"};
-    const struct health_probe *probe = member->health->probe;
-    bool suspects_mtu = e->now->count > 1 && member_is_etcdc(member) && probe != NULL &&
-                        probe->tests[HEALTH_TEST_READ].has_passed &&
-                        strstr(quote_links(e, member), "x509") == NULL;
-    for (size_t i = 0; i < ARRAY_LEN(causes); i++) {
-        suspects_mtu = suspects_mtu && !rule_has_reported(e, causes[i]);
-    }
-    return suspects_mtu ? "writes hang but reads pass, as if large peer packets are lost (MTU)"
-                        : "writes do not complete";
-}
-
-/* A client that gives up and retries later leaves samples without a pending write. */
-static void check_failed_writes(struct evaluation *e, const struct member_sample *member,
-                                const struct member_sample *before)
-{
-    double failed = member_increase(member, before, "etcd_server_proposals_failed_total");
-    double applied = applied_of(member) - applied_of(before);
-    const Etcdcpb__LogWarning *timeout = find_write_timeout(member);
-    size_t stuck = 0;
-    for (size_t i = 0; i < e->count; i++) {
-        stuck += is_stuck(e->samples[i], member);
-    }
-    if (applied == 0 ? failed > 0 || 2 * stuck > e->count
-                     : failed >= 2 && failed > FAILED_WRITES_SHARE * applied) {
-        rule_report_symptom(e, SEVERITY_WARNING, member,
-                            applied == 0 && stuck > 0 ? summarize_stall(e, member)
-                                                      : "writes fail or time out",
-                            arena_printf(e->arena, "in %s, %.0f failed and %.0f were applied",
-                                         text_seconds(e, member_seconds(member, before)),
-                                         failed > 0 ? failed : 0, applied),
-                            READ_LOG);
-    } else if (applied == 0 && timeout != NULL) {
-        rule_report_symptom(
-            e, timeout->age <= FRESH_TIMEOUT_NS ? SEVERITY_WARNING : SEVERITY_INFO, member,
-            "a write has timed out",
-            arena_printf(e->arena, "that was %s ago, and none was applied during the sample",
-                         text_seconds(e, (double)timeout->age / (double)NS_PER_SEC)),
-            READ_LOG);
-    }
-}
-
-void rule_writes_stalled(struct evaluation *e, const struct member_sample *member,
-                         const struct member_sample *before)
-{
-    double lasted = sample_lasted(e, is_stuck, member);
-    if (lasted < LAG_SECONDS) {
-        if (e->now->is_thorough) {
-            check_failed_writes(e, member, before);
-        }
-        return;
-    }
-    /* While other members apply entries, clients can use those. */
-    bool is_everywhere = true;
-    FOR_EACH_MEMBER (e->now, other) {
-        is_everywhere = is_everywhere && !(applied_of(other) > applied_of(member));
-    }
-    bool is_long = lasted >= STALL_SECONDS && lasted >= outage_seconds(e);
-    e->is_provisional = e->is_provisional || (is_everywhere && !is_long);
-    rule_report_symptom(e, is_everywhere && is_long ? SEVERITY_CRITICAL : SEVERITY_WARNING, member,
-                        summarize_stall(e, member),
-                        arena_printf(e->arena,
-                                     "%.0f writes are pending, and none was applied for %s",
-                                     member_metric(member, "etcd_server_proposals_pending"),
-                                     text_seconds(e, lasted)),
-                        READ_LOG);
-}
-
-/* Upstream etcd has only a count since its start, which includes the first leader. */
-static double recent_elections(struct evaluation *e, const struct member_sample *member)
-{
-    double recent = member_metric(member, "etcdc_server_recent_leader_changes");
-    double all = member_metric(member, "etcd_server_leader_changes_seen_total") - 1;
-    double quarters = member_uptime(e, member) / (15 * MINUTE);
-    if (!isnan(recent)) {
-        return recent;
-    }
-    double mean = quarters > 1 ? all / quarters : all;
-    if (all >= ELECTIONS_IN_QUARTER_HOUR && mean < ELECTIONS_IN_QUARTER_HOUR) {
-        rule_skip(e, member, "it does not export when its earlier elections were");
-    }
-    return mean;
-}
-
-void rule_elections(struct evaluation *e)
-{
-    double recent = 0;
-    double sampled = 0;
-    FOR_EACH_MEMBER (e->now, member) {
-        if (!rule_has_metrics(e, member)) {
-            continue;
-        }
-        const struct member_sample *before = member_before(e, member);
-        double own = recent_elections(e, member);
-        double seen = member_increase(member, before, "etcd_server_leader_changes_seen_total");
-        recent = own > recent ? own : recent;
-        sampled = before != NULL && seen > sampled ? seen : sampled;
-    }
-    if (recent >= ELECTIONS_IN_QUARTER_HOUR || sampled >= ELECTIONS_IN_WINDOW) {
-        rule_report_symptom(e, SEVERITY_WARNING, NULL, "the leader changes often",
-                            arena_printf(e->arena,
-                                         "%.0f changes within 15 minutes, %.0f during the sample; "
-                                         "planned ones, such as by move-leader, count too",
-                                         recent > sampled ? recent : sampled, sampled),
-                            "journalctl -u etcd -g 'elected leader|lost leader|heartbeat'");
     }
 }
 

@@ -1,10 +1,15 @@
 /* Rules about the links between members, and about their clocks. */
 #include "programs/diagnosis/rules.h"
 
+#include <stdlib.h>
+
 /* The default heartbeat interval is 100 ms. */
 #define ROUND_TRIP_SECONDS 0.15
 /* The first observations include the time to connect. */
 #define LONG_TERM_OBSERVATIONS 4
+/* An election timeout should span this many round trips, and the pauses of a busy host. */
+#define ELECTION_ROUND_TRIPS 5
+#define ELECTION_SECONDS_MIN 0.5
 #define DISCONNECTS 2
 #define DROPPED_MESSAGES 10
 /* TCP finds a link's capacity by losing far fewer segments. Each loss delays a request by 200 ms or more. */
@@ -28,10 +33,13 @@ static const struct {
     const char *part; /* of the error */
     const char *cause;
 } dial_causes[] = {
+    {"proxyconnect", "peer traffic goes to the proxy of HTTP_PROXY or HTTPS_PROXY"},
+    {"does not look like a TLS", "one side of a peer connection uses https, and the other http"},
     {"x509", "a peer certificate is rejected"},
     {"certificate", "a peer certificate is rejected"},
+    {"does not match any of", "a peer certificate does not name its member's address"},
     {"tls:", "the TLS handshake between peers fails"},
-    {"cluster ID mismatch", "a peer URL leads to another cluster"},
+    {"cluster ID mismatch", "a peer was bootstrapped as another cluster"},
     {"to field mismatch", "a peer URL leads to another member"},
     {"lookup ", "the host name of a peer URL does not resolve"},
     {"connection refused", "the peer URL refuses connections"},
@@ -41,6 +49,21 @@ static const struct {
     {"deadline exceeded", "a firewall or a partition drops peer traffic"},
     {"", "peer connections are down"},
 };
+
+static size_t cause_of(const char *error)
+{
+    size_t cause = 0;
+    while (strstr(error, dial_causes[cause].part) == NULL) {
+        cause++;
+    }
+    return cause;
+}
+
+const char *classify_peer_errors(const char *text)
+{
+    size_t cause = cause_of(text);
+    return cause + 1 < ARRAY_LEN(dial_causes) ? dial_causes[cause].cause : NULL;
+}
 
 struct dial_failure {
     const struct member_sample *from;
@@ -57,9 +80,7 @@ static struct dial_failure dial_failure_of(const struct member_sample *from,
     if (failure.link == NULL || !failure.link->is_outbound_failing) {
         return (struct dial_failure){.cause = ARRAY_LEN(dial_causes)};
     }
-    while (strstr(failure.link->outbound_error, dial_causes[failure.cause].part) == NULL) {
-        failure.cause++;
-    }
+    failure.cause = cause_of(failure.link->outbound_error);
     return failure;
 }
 
@@ -102,6 +123,22 @@ const char *quote_links(const struct evaluation *e, const struct member_sample *
 
 /* ---- links ----------------------------------------------------------------------------------- */
 
+const char *describe_timing(const struct evaluation *e, const struct member_sample *member)
+{
+    double timeout = strtod(text_of(e, member_setting(member, "election-timeout")), NULL) / 1000;
+    double longest = 0;
+    EXPOSITION_FOR_EACH (member->metrics, "etcdc_network_peer_round_trip_seconds", series) {
+        longest = series->value > longest ? series->value : longest;
+    }
+    if (!(timeout > 0) ||
+        (timeout >= ELECTION_SECONDS_MIN && timeout >= ELECTION_ROUND_TRIPS * longest)) {
+        return "";
+    }
+    return arena_printf(e->arena,
+                        "--election-timeout on %s is only %s, with round trips of up to %s",
+                        member->name, text_seconds(e, timeout), text_seconds(e, longest));
+}
+
 struct link_rule {
     /* Returns what is wrong with the link according to `from`, or NULL. */
     const char *(*judge)(struct evaluation *e, const struct member_sample *from,
@@ -132,9 +169,10 @@ static size_t most_faulty(const struct sample *sample, const char *const *faults
     return worst;
 }
 
-/* Returns true if a link of the member carries a snapshot, or carries much data and yet loses segments or leaves its
- * receiver a whole window behind. A firewall may spare established connections too, but then they keep up. */
-static bool is_saturated(const struct evaluation *e, const struct member_sample *member)
+/* Returns the bytes per second on a link of the member that carries a snapshot, or carries much data and yet loses
+ * segments or leaves its receiver a whole window behind; else -1. A firewall may spare established connections too, but
+ * then they keep up. */
+static double saturated_rate(const struct evaluation *e, const struct member_sample *member)
 {
     FOR_EACH_MEMBER (e->now, to) {
         const struct member_sample *before = member_before(e, to);
@@ -153,11 +191,11 @@ static bool is_saturated(const struct evaluation *e, const struct member_sample 
             if (((loses || lags) && bytes >= BUSY_BYTES_PER_SEC * member_seconds(to, before)) ||
                 member_about_peer(to, NULL, "etcd_network_snapshot_receive_inflights_total", "From",
                                   from->id) > 0) {
-                return true;
+                return bytes > 0 ? bytes / member_seconds(to, before) : 0;
             }
         }
     }
-    return false;
+    return -1;
 }
 
 static void report_links(struct evaluation *e, const struct link_rule *rule,
@@ -168,7 +206,7 @@ static void report_links(struct evaluation *e, const struct link_rule *rule,
     if (rule->quotes_errors && failure.link != NULL) {
         summary = dial_causes[failure.cause].cause;
         evidence = text_clauses(e, quote_links(e, member), evidence);
-        if (strstr(summary, "firewall") != NULL && is_saturated(e, member)) {
+        if (strstr(summary, "firewall") != NULL && saturated_rate(e, member) >= 0) {
             rule_report(e, SEVERITY_WARNING, member, "the peer network is saturated",
                         text_clauses(e,
                                      "entries or a snapshot still arrive, but leave no bandwidth "
@@ -179,12 +217,23 @@ static void report_links(struct evaluation *e, const struct link_rule *rule,
         }
         /* A peer that rejects a certificate's name closes the connection, and only its log has the reason. */
         if (failure.cause + 1 == ARRAY_LEN(dial_causes)) {
-            evidence = text_clauses(e, evidence, quote_warnings(e, failure.to));
+            const char *logged = quote_warnings(e, failure.to);
+            evidence = text_clauses(e, evidence, logged);
+            summary = strstr(logged, "on peer endpoint") == NULL
+                          ? summary
+                          : dial_causes[cause_of(logged)].cause;
         }
         /* The member that verifies a certificate is not the one that has it. */
         if (strstr(failure.link->outbound_error, "x509: certificate is valid for") != NULL) {
             member = failure.to;
         }
+    } else if (!rule->quotes_errors) {
+        double rate = saturated_rate(e, member);
+        evidence = text_clauses(
+            e, evidence,
+            rate > 0 ? arena_printf(e->arena, "the link may be out of bandwidth at %s per second",
+                                    text_bytes(e, rate))
+                     : describe_timing(e, member));
     }
     rule_report(e, SEVERITY_WARNING, member, summary, evidence, rule->command);
 }

@@ -12,8 +12,6 @@
 /* Requests time out after about this long. */
 #define OUTAGE_SECONDS 5.0
 
-#define READ_LOG "journalctl -u etcd -n 50"
-
 /* ---- the members' own account ---------------------------------------------------------------- */
 
 static uint32_t restarts_in_window(const struct evaluation *e, const struct member_sample *member)

@@ -14,6 +14,7 @@ struct member_sample {
     uint64_t id;      /* It is 0 if only the endpoint is known. */
     const char *name; /* A member without a name has its ID or its endpoint here. */
     const struct health_member *health;
+    bool is_given; /* The sample is thorough, and the user has named the member's endpoint. */
     /* The member's /metrics, or NULL and the reason. They need neither a login nor a quorum, so a member
      * may have metrics although the survey found nothing. */
     const struct exposition *metrics;
@@ -42,7 +43,7 @@ struct sample {
     const char *foreign_endpoint; /* A given endpoint that serves another cluster, or NULL. */
     /* Given endpoints that lead to no member and do not respond, each with its error; or NULL. */
     const char *dead_endpoints;
-    /* Those of monitor_options.metrics_urls that have responded. Only `name` and `metrics` are set. */
+    /* The metrics URLs that have responded. Each has only `name`, `metrics` and, as `health_text`, its /readyz/bootstrap. */
     const struct member_sample *listeners;
     size_t listener_count;
     const struct member_sample *members;

@@ -2,8 +2,6 @@
  * show what Prometheus would derive from a long history, or could not see at all. */
 #include "server/background/duties.h"
 
-#include "base/text/log_recent.h"
-
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -21,7 +19,6 @@ struct health_metrics {
     mono_ns ticked_at; /* It is 0 before the first tick. */
     struct metric *wal_stalled;
     struct metric *space_low;
-    struct metric *rejected_peers;
     struct metric *recent_changes;
     raft_term term;                         /* The last known leader led in this term. */
     mono_ns changed_at[RECENT_CHANGES_MAX]; /* This is a ring. */
@@ -70,6 +67,7 @@ static void add_settings(const struct server *server)
     add_switch(server, "unsafe-no-fsync", config->unsafe_no_fsync);
     add_number(server, "max-request-bytes", config->max_request_bytes, "");
     add_number(server, "max-txn-ops", config->max_txn_ops, "");
+    add_number(server, "max-concurrent-streams", config->max_concurrent_streams, "");
     add_number(server, "max-memory-bytes", config->max_memory_bytes, "");
     add_number(server, "max-learners", (uint64_t)config->max_learners, "");
     add_number(server, "auto-compaction-retention",
@@ -86,22 +84,6 @@ static void add_settings(const struct server *server)
                ((uint64_t)config->dead_member_timeout_ns + NS_PER_SEC - 1) / NS_PER_SEC, "s");
 }
 
-/* Before its first quorum, a member serves its metrics but not its warnings. */
-static uint64_t count_rejected_peers(const struct server *server)
-{
-    struct log_warning *warnings = mem_zalloc(LOG_RECENT_MAX * sizeof(*warnings));
-    size_t count = log_recent_copy(log_recent_of(&server->log), warnings);
-    uint64_t rejected = 0;
-    for (size_t i = 0; i < count; i++) {
-        if (strstr(warnings[i].message, "rejected connection on peer") != NULL &&
-            strstr(warnings[i].details, "tls: ") != NULL) {
-            rejected += warnings[i].count;
-        }
-    }
-    mem_free(warnings);
-    return rejected;
-}
-
 static void health_metrics_collect(void *ctx)
 {
     const struct server *server = ctx;
@@ -111,7 +93,6 @@ static void health_metrics_collect(void *ctx)
         recent += loop_now(server->loop) - m->changed_at[i] < RECENT_NS;
     }
     metric_set(m->recent_changes, (double)recent);
-    metric_set(m->rejected_peers, (double)count_rejected_peers(server));
     metric_set(m->space_low, server_space_is_low(server));
     if (server->node != NULL) {
         struct lessor_stats stats;
@@ -167,9 +148,6 @@ static void health_metrics_open(struct server *server)
         "Duration of the WAL write in progress if it exceeds the election timeout, else 0.", "");
     m->space_low = metrics_gauge(metrics, "etcdc_disk_space_low",
                                  "1 while the disk lacks space for the WAL or the database.", "");
-    m->rejected_peers =
-        metrics_gauge(metrics, "etcdc_network_peer_tls_rejections",
-                      "Failed TLS handshakes of peers among the recent warnings.", "");
     m->recent_changes = metrics_gauge(metrics, "etcdc_server_recent_leader_changes",
                                       "Leader changes seen in the last 15 minutes.", "");
     metric_set(metrics_gauge(metrics, "etcdc_server_version", "The release of etcd.c, as a label.",

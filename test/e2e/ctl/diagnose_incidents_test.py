@@ -9,6 +9,8 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 
+import grpc
+
 from harness import ETCD, Server, contains, ctl, free_port, long_tier, run, test, wait_until
 from certificates import Authority
 from cluster import Cluster, Load
@@ -155,6 +157,31 @@ def a_client_with_a_stale_password() -> None:
             ctl(server, *words.split())
         with repeating(lambda: ctl(server, "--user=app:old", "get", "key", check=False)):
             expect(server, "member-warnings", server, "user: app", "--user=root:r")
+
+
+@test
+@long_tier
+def a_cluster_whose_members_have_different_tokens() -> None:
+    members = sick_cluster().members
+    urls = [f"http://127.0.0.1:{free_port()}" for _ in members]
+    try:
+        for member, url in zip(members, urls, strict=True):
+            member.flags += [f"--initial-cluster-token={member.name}", f"--listen-metrics-urls={url}"]
+            member.start(wait=False)
+        expect(members[0], "cluster-unreachable", None, "cluster ID mismatch", f"--metrics-urls={','.join(urls)}")
+    finally:
+        for member in members:
+            member.kill()
+
+
+@test
+@long_tier
+def a_client_without_a_free_stream() -> None:
+    with running(sick_cluster(flags=["--max-concurrent-streams=8"], members=hosts()[:1])) as (server,), \
+            grpc.insecure_channel(server.url.removeprefix("http://")) as channel:
+        calls = [channel.stream_stream("/etcdserverpb.Watch/Watch")(iter([b"\x0a\x03\x0a\x01k"])) for _ in range(9)]
+        expect(server, "client-errors", server, "--max-concurrent-streams is 8")
+        assert not any(call.done() for call in calls)
 
 
 run()
