@@ -714,7 +714,7 @@ TEST(diagnosis, large_requests_explain_slow_requests_and_starvation)
     assert_string_equal(findings_from(scene, 0), "info large-requests m1; info cpu-starved m1");
     add_warning(scene, 0, "request stats", "", 1);
     expect_first(scene, "warning large-requests m1; warning cpu-starved m1<large-requests",
-                 "30 MB each");
+                 "30 MB on average");
 }
 
 TEST(diagnosis, a_dial_timeout_on_a_busy_link_that_loses_segments_is_saturation)

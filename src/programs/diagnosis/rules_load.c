@@ -142,7 +142,7 @@ static const char *describe_bulk(const struct evaluation *e, const struct member
         if (bytes > most && count >= 2 && bytes >= LARGE_REQUEST_BYTES * count) {
             most = bytes;
             text = arena_printf(
-                e->arena, "%s made %.0f %s of about %s each in %s, and used %s of the event loop",
+                e->arena, "%s made %.0f %s of %s on average in %s, and used %s of the event loop",
                 name_client(e, client), count, reads ? "range reads" : "writes",
                 text_bytes(e, bytes / count), text_seconds(e, seconds),
                 text_seconds(e, (double)client->loop_time / (double)NS_PER_SEC));
@@ -345,9 +345,13 @@ void rule_descriptors(struct evaluation *e, const struct member_sample *member)
     }
     double usable = limit > 2 * FILE_DESCRIPTORS ? limit - FILE_DESCRIPTORS : limit;
     usable -= usable / 4 < PEER_DESCRIPTORS ? usable / 4 : PEER_DESCRIPTORS;
-    check_usage(e, member, open / usable, "file descriptors are running out",
-                arena_printf(e->arena, "%.0f of %.0f are open; at %.0f, new connections wait", open,
-                             limit, usable));
+    check_usage(
+        e, member, open / usable, "file descriptors are running out",
+        arena_printf(
+            e->arena,
+            "%.0f of %.0f are open; at %.0f, new connections wait; each client connection takes "
+            "one, so look for a client that leaks them (ss -tn) before you raise the limit",
+            open, limit, usable));
 }
 
 void rule_memory(struct evaluation *e, const struct member_sample *member)

@@ -209,8 +209,9 @@ void rule_warnings(struct evaluation *e)
             rule_skip(e, member, SKIP_NOT_EXPORTED);
         } else if (evidence == NULL || evidence->hides_details) {
             rule_skip(e, member,
-                      member_is_running(member) ? "only the role root may read its warnings"
-                                                : skip_reason_of_silent(member));
+                      evidence != NULL            ? "only the role root may read its warnings"
+                      : member_is_running(member) ? "it has returned no status"
+                                                  : skip_reason_of_silent(member));
         }
     }
     for (size_t i = 0; i < list.count && list.items[i].kind == WARNING_CAUSE; i++) {

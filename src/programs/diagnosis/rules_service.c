@@ -216,7 +216,7 @@ void rule_probes(struct evaluation *e)
             0) {
             has_proof = true;
         } else {
-            rule_skip(e, member, "it accepts no test request of this user");
+            rule_skip(e, member, "no test request has reached it, or this user may send none");
         }
     }
     if (!has_proof && !rule_has_fault(e)) {
