@@ -35,9 +35,10 @@ def the_cold_workload_evicts_the_database_and_reads_it():
 @test
 def no_request_of_the_mix_fails_on_three_members():
     # A stalled machine must neither cause an election nor expire an event's lease.
-    report = bench("mix", "--seconds=3", "--list-every=0.3", "--compact-every=1", "--event-ttl=600",
+    report = bench("everyday", "mix", "--seconds=3", "--list-every=0.3", "--compact-every=1", "--event-ttl=600",
                    "--flags=--election-timeout=5000")
     contains(report, "| failed requests | 0 |")
+    assert re.search(r"\| CPU per read and update[^|]*\| [1-9]", report), report
     assert re.search(r"\| writes per second \| [1-9]", report), report
 
 

@@ -28,6 +28,7 @@ func init() {
 		}}
 	}
 	add("k8s-create", "creates -nodes node leases and -pods pods", createObjects)
+	add("k8s-everyday", "reads and updates leases and pods at an even -write-rate, with prev_kv watches", runEveryday)
 	add("k8s-leases", "updates each node lease, with a prev_kv watch per connection",
 		func(s *settings, clients []*clientv3.Client) { updateAll(s, clients, nodeLeases()) })
 	add("k8s-pods", "updates each pod, with a prev_kv watch per connection",
@@ -66,6 +67,35 @@ func updateAll(s *settings, clients []*clientv3.Client, r *resource) {
 	events.print()
 }
 
+// runEveryday updates a pod for every three leases, each after a linearizable read. It then idles with its watches open.
+func runEveryday(s *settings, clients []*clientv3.Client) {
+	leases, pods := nodeLeases(), pods()
+	leases.loadRevisions(s, clients[0])
+	pods.loadRevisions(s, clients[0])
+	events := begin("k8s-everyday", "event")
+	finish := watchAll(s, clients, events, leases, pods)
+	reads, updates := begin("k8s-everyday", "read"), begin("k8s-everyday", "update")
+	interval, end := time.Duration(float64(time.Second) / *writeRate), s.end()
+	together(writers, func(writer int) {
+		r, client := []*resource{pods, leases, leases, leases}[writer%4], clients[writer%len(clients)]
+		for due := updates.began.Add(interval * time.Duration(writer)); due.Before(end); due = due.Add(writers * interval) {
+			time.Sleep(time.Until(due))
+			index, began := r.indexOf(writer), time.Now()
+			reads.add(began, r.get(s, client, index))
+			r.update(s, client, index, updates)
+		}
+	})
+	updates.print()
+	reads.print()
+	pause := end.Sub(updates.began) / 3
+	time.Sleep(pause / 5) // The members commit their databases.
+	idle := begin("k8s-everyday", "idle")
+	time.Sleep(pause)
+	idle.print()
+	finish()
+	events.print()
+}
+
 func listAll(s *settings, clients []*clientv3.Client, limit int64, options ...clientv3.OpOption) {
 	result := begin("k8s-list", "page")
 	together(len(clients), func(i int) {
@@ -76,19 +106,19 @@ func listAll(s *settings, clients []*clientv3.Client, limit int64, options ...cl
 	result.print()
 }
 
-func getPod(s *settings, client *clientv3.Client, index int) error {
+func (r *resource) get(s *settings, client *clientv3.Client, index int) error {
 	ctx, cancel := s.call()
 	defer cancel()
-	response, err := client.Get(ctx, pods().key(index))
+	response, err := client.Get(ctx, r.key(index))
 	if err == nil && len(response.Kvs) != 1 {
-		return errors.New("a pod is missing")
+		return errors.New("an object is missing")
 	}
 	return err
 }
 
 // withCachedGets reads pod 0 every 5 ms while `load` runs.
 func withCachedGets(s *settings, client *clientv3.Client, load func()) {
-	fail(getPod(s, client, 0))
+	fail(pods().get(s, client, 0))
 	result := begin("k8s-cold", "cached")
 	var isOver atomic.Bool
 	together(2, func(i int) {
@@ -100,7 +130,7 @@ func withCachedGets(s *settings, client *clientv3.Client, load func()) {
 		for again := true; again; again = !isOver.Load() {
 			time.Sleep(5 * time.Millisecond)
 			began := time.Now()
-			result.add(began, getPod(s, client, 0))
+			result.add(began, pods().get(s, client, 0))
 		}
 	})
 	result.print()
@@ -114,7 +144,7 @@ func getDistinct(s *settings, clients []*clientv3.Client) {
 		together(coldReaders, func(reader int) {
 			for at := reader; at < len(order) && (at == reader || time.Now().Before(end)); at += coldReaders {
 				began := time.Now()
-				result.add(began, getPod(s, clients[1+reader%2], order[at]))
+				result.add(began, pods().get(s, clients[1+reader%2], order[at]))
 			}
 		})
 		result.print()

@@ -19,7 +19,7 @@ import (
 const eventsPerLease = 1000
 
 var (
-	writeRate    = flag.Float64("write-rate", 0, "writes per second of k8s-mix (default: unlimited)")
+	writeRate    = flag.Float64("write-rate", 0, "writes per second of k8s-everyday, or of k8s-mix (default: unlimited)")
 	compactEvery = flag.Duration("compact-every", 10*time.Second, "compaction interval of k8s-mix")
 	listEvery    = flag.Duration("list-every", 10*time.Second, "pause between two lists of one API server in k8s-mix")
 	eventTTL     = flag.Duration("event-ttl", time.Minute, "TTL of the events' leases in k8s-mix")
@@ -70,11 +70,9 @@ func (m *mix) createEvent(server int) error {
 	return m.events.write(m.settings, m.clients[server], int(m.eventCount.Add(1)), new(int64), clientv3.WithLease(id))
 }
 
-// runWriter makes 50 % lease updates, 30 % pod updates and 20 % events. It owns the objects whose index modulo the
-// number of writers is its own number.
+// runWriter makes 50 % lease updates, 30 % pod updates and 20 % events.
 func (m *mix) runWriter(writer int) {
 	server := writer % apiServers
-	own := func(r *resource) int { return writer + writers*rand.IntN((r.count-writer+writers-1)/writers) }
 	var interval time.Duration
 	if *writeRate > 0 {
 		interval = time.Duration(writers / *writeRate * float64(time.Second))
@@ -82,9 +80,9 @@ func (m *mix) runWriter(writer int) {
 	for due := time.Now().Add(interval * time.Duration(writer) / writers); m.sleep(time.Until(due)); due = due.Add(interval) {
 		switch choice := rand.IntN(10); {
 		case choice < 5:
-			m.leases.update(m.settings, m.clients[server], own(m.leases), m.results["lease"])
+			m.leases.update(m.settings, m.clients[server], m.leases.indexOf(writer), m.results["lease"])
 		case choice < 8:
-			m.pods.update(m.settings, m.clients[server], own(m.pods), m.results["pod"])
+			m.pods.update(m.settings, m.clients[server], m.pods.indexOf(writer), m.results["pod"])
 		default:
 			began := time.Now()
 			m.results["create"].add(began, m.createEvent(server))

@@ -65,6 +65,11 @@ func (r *resource) key(index int) string {
 	return fmt.Sprintf("%snamespace-%03d/object-%0*d", r.prefix(), index%100, indexDigits, index)
 }
 
+// indexOf draws one of a writer's objects: those whose index modulo the number of writers is its own number.
+func (r *resource) indexOf(writer int) int {
+	return writer + writers*rand.IntN((r.count-writer+writers-1)/writers)
+}
+
 // value begins with the current time, from which a watch computes its delay.
 func (r *resource) value(index int) string {
 	var now [8]byte
