@@ -178,7 +178,8 @@ static FALLIBLE settle(struct wal *wal, struct errbuf *why)
     if (wal->unsafe_no_fsync) {
         return ERR_OK;
     }
-    TRY(file_sync(tail->file, why));
+    /* Read-ahead has cached the segment in large folios, of which each small append would dirty a whole one. */
+    TRY(file_settle(tail->file, why));
     TRY(disk_sync_dir(wal->env->disk, wal->dir, why));
     return wal__sync_ancestors(wal->env->disk, wal->dir, why);
 }
