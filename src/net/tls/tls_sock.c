@@ -435,8 +435,12 @@ static enum err read_plain(struct tls_sock *sock, uint8_t cipher[READ_LEN], uint
     ERR_clear_error();
     while (*got < len) {
         size_t part = 0;
-        int done = SSL_read_ex(sock->ssl, data + *got, len - *got, &part);
-        int failure = done == 1 ? SSL_ERROR_NONE : SSL_get_error(sock->ssl, 0);
+        int failure = SSL_ERROR_WANT_READ;
+        /* Even without input, OpenSSL would allocate a record buffer, and then clear and free it. */
+        if (sock->feed.len > 0 || SSL_has_pending(sock->ssl) || sock->why.text[0] != 0) {
+            int done = SSL_read_ex(sock->ssl, data + *got, len - *got, &part);
+            failure = done == 1 ? SSL_ERROR_NONE : SSL_get_error(sock->ssl, 0);
+        }
         *got += part;
         if (failure == SSL_ERROR_WANT_READ && is_drained && *got > 0) {
             break; /* Another read would only return EAGAIN. */
