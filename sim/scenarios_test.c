@@ -146,6 +146,56 @@ TEST(scenarios, a_snapshot_brings_its_membership)
     cluster_close(&c);
 }
 
+static unsigned large_payloads_at(struct cluster *cluster, unsigned at)
+{
+    const struct raft *raft = node_raft(cluster_server(cluster, at)->node);
+    const struct raft_entry *entry = NULL;
+    unsigned count = 0;
+    for (raft_index i = 1; raft_entry_at(raft, i, &entry) == ERR_OK; i++) {
+        count += raft_payload_slice(entry->payload).len > 100000;
+    }
+    return count;
+}
+
+static void write_large(struct cluster *cluster, unsigned count)
+{
+    struct tally writes = {0};
+    for (unsigned i = 0; i < count; i++) {
+        cluster_put(cluster, cluster->leader, "k", 500000, 0, &writes);
+        cluster_wait_ok(cluster, &writes);
+    }
+    cluster_run(cluster, NS_PER_SEC);
+}
+
+TEST(scenarios, payloads_stay_in_memory_only_while_a_member_lacks_them)
+{
+    struct cluster c;
+    open_three(&c, NULL);
+    unsigned first = c.leader;
+    unsigned successor = c.followers[0];
+    unsigned absent = c.followers[1];
+    write_large(&c, 10);
+    sim_kill(c.members[absent].host, SIM_DEATH_POWER);
+    write_large(&c, 3);
+    assert_int_equal(large_payloads_at(&c, first), 3);
+    assert_int_equal(large_payloads_at(&c, successor), 3);
+    sim_kill(c.members[first].host, SIM_DEATH_KILL);
+    cluster_boot(&c, absent);
+    cluster_run(&c, 10 * NS_PER_SEC);
+    cluster_boot(&c, first);
+    cluster_run(&c, 10 * NS_PER_SEC);
+    assert_int_equal(c.snapshots, 0);
+    for (unsigned at = 0; at < 3; at++) {
+        assert_int_equal(large_payloads_at(&c, at), 0);
+    }
+    cluster_add_replica(&c, NULL);
+    cluster_run(&c, 3 * NS_PER_SEC);
+    assert_int_equal(c.snapshots, 1);
+    assert_int_equal(mvcc_revision(machine_at(&c, 3)->mvcc),
+                     mvcc_revision(machine_at(&c, first)->mvcc));
+    cluster_close(&c);
+}
+
 TEST(scenarios, an_initial_member_without_data_is_refused)
 {
     struct cluster c;

@@ -1,7 +1,7 @@
 #include "peer/extensions.h"
 
 /* The index of an entry tells what it holds. Every release ignores unknown tags, so a new extension takes the next. */
-enum { TAG_COMPARISON, TAG_HISTORY };
+enum { TAG_COMPARISON, TAG_HISTORY, TAG_STORED };
 
 #define HOLD_SERIAL_SHIFT 24
 #define HOLD_AT_ZERO_BIT (PEER_HOLD_SECONDS_MAX + 1)
@@ -23,7 +23,7 @@ bool peer_extensions_fit(enum raft_message_type type)
     return has_hold(type) || has_history(type);
 }
 
-/* `words` is a struct notice or a struct report of `size` bytes. */
+/* `words` is one word, a struct notice or a struct report of `size` bytes. */
 static struct raft_payload *encode_words(const void *words, size_t size)
 {
     uint8_t bytes[sizeof(struct notice)];
@@ -93,6 +93,10 @@ void peer_extensions_put(const struct peer_extensions *extensions, struct raft_m
         add_entry(message, TAG_HISTORY, raft_payload_copy(buf_slice(&bytes)));
         buf_fini(&bytes);
     }
+    if (message->type == RAFT_MSG_HEARTBEAT && extensions->stored_by_all != 0) {
+        add_entry(message, TAG_STORED,
+                  encode_words(&extensions->stored_by_all, sizeof(raft_index)));
+    }
     if (has_hold(message->type)) {
         message->vote = hold->serial << HOLD_SERIAL_SHIFT |
                         (hold->is_at_zero ? HOLD_AT_ZERO_BIT : 0) | hold->seconds;
@@ -115,10 +119,12 @@ FALLIBLE peer_extensions_take(struct raft_message *message, struct term_history 
     }
     const struct raft_entry *comparison = find_entry(message, TAG_COMPARISON);
     const struct raft_entry *terms = find_entry(message, TAG_HISTORY);
+    const struct raft_entry *stored = find_entry(message, TAG_STORED);
     message->entries = NULL;
     message->entry_count = 0;
     if (message->type == RAFT_MSG_HEARTBEAT) {
         decode_words(comparison, &out->notice, sizeof(out->notice));
+        decode_words(stored, &out->stored_by_all, sizeof(raft_index));
     }
     if (message->type == RAFT_MSG_HEARTBEAT_RESP) {
         decode_words(comparison, &out->report, sizeof(out->report));

@@ -69,6 +69,7 @@ struct peer_health {
 /* Zero means absent. A field counts only for the message types in its comment. */
 struct peer_extensions {
     struct notice notice;      /* MsgHeartbeat */
+    raft_index stored_by_all;  /* MsgHeartbeat: every member has the log up to here. */
     struct report report;      /* MsgHeartbeatResp */
     struct peer_health health; /* MsgHeartbeatResp */
     bool confirms_history;     /* MsgHeartbeatResp: the follower has the leader's history. */
@@ -76,7 +77,7 @@ struct peer_extensions {
     const struct term_history *history; /* MsgHeartbeat, MsgSnap, MsgVote, MsgPreVote; borrowed */
 };
 
-#define PEER_EXTENSION_ENTRIES 2
+#define PEER_EXTENSION_ENTRIES 3
 
 bool peer_extensions_fit(enum raft_message_type type);
 /* Adds them to a message of such a type, which then borrows `entries` until peer_extensions_release(). */

@@ -487,6 +487,11 @@ FALLIBLE raft_compact(struct raft *raft, raft_index index)
     return ERR_OK;
 }
 
+uint64_t raft_release(struct raft *raft, raft_index index)
+{
+    return raftlog_release(&raft->log, index);
+}
+
 /* --- life cycle --- */
 
 #define MESSAGE_BYTES_DEFAULT (UINT64_C(1) << 20)

@@ -302,6 +302,9 @@ FALLIBLE raft_create_snapshot(struct raft *raft, raft_index index,
  * ERR_COMPACTED  already gone
  * ERR_INVALID    `index` is not applied, or no snapshot covers it */
 FALLIBLE raft_compact(struct raft *raft, raft_index index);
+/* Frees the payloads of the entries up to `index`, which must be applied, and returns their bytes. Terms and types stay.
+ * A member that needs such an entry gets a MsgSnap, in which the driver must replace the snapshot by a current one. */
+uint64_t raft_release(struct raft *raft, raft_index index);
 
 /* --- observers -------------------------------------------------------------------------------- */
 

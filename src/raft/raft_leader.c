@@ -16,7 +16,12 @@ static bool send_snapshot(struct raft *raft, struct progress *pr)
         return false;
     }
     struct raft_snapshot *snapshot = raftlog_snapshot(&raft->log);
-    if (snapshot == NULL || snapshot->index < raft->log.base) {
+    struct raft_snapshot *placeholder = NULL;
+    if (raft->log.released > (snapshot == NULL ? 0 : snapshot->index)) {
+        snapshot = placeholder = raft_snapshot_new(
+            raft->log.released, raftlog_term_or_zero(&raft->log, raft->log.released),
+            &(struct raft_conf_state){0}, NULL);
+    } else if (snapshot == NULL || snapshot->index < raft->log.base) {
         TRACE(raft, RAFT_DEBUG,
               "%" PX " failed to send snapshot to %" PX
               " because snapshot is temporarily unavailable",
@@ -37,6 +42,7 @@ static bool send_snapshot(struct raft *raft, struct progress *pr)
                          .to = pr->id,
                          .snapshot = snapshot,
                      });
+    raft_snapshot_unref(&placeholder);
     return true;
 }
 
@@ -62,7 +68,7 @@ bool raft__maybe_send_append(struct raft *raft, struct progress *pr, bool send_i
         return false;
     }
     raft_term prev_term;
-    if (raftlog_term(log, pr->next - 1, &prev_term) != ERR_OK) {
+    if (pr->next <= log->released || raftlog_term(log, pr->next - 1, &prev_term) != ERR_OK) {
         return send_snapshot(raft, pr);
     }
     size_t count = entries_to_send(raft, pr);
@@ -302,7 +308,7 @@ static void leave_or_refill_window(struct raft *raft, struct progress *pr, raft_
         break;
     case RAFT_PEER_SNAPSHOT:
         /* Whether by our snapshot or by another's: our log can serve it again. */
-        if (pr->match + 1 >= raft->log.base + 1) {
+        if (pr->match >= raft->log.base && pr->match >= raft->log.released) {
             TRACE(raft, RAFT_DEBUG,
                   "%" PX " recovered from needing snapshot, resumed sending replication messages "
                   "to %" PX " [%s]",

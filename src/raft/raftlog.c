@@ -497,8 +497,23 @@ void raftlog_compact(struct raftlog *log, raft_index index)
     segments_drop(log);
 }
 
+uint64_t raftlog_release(struct raftlog *log, raft_index index)
+{
+    uint64_t bytes = 0;
+    ASSERT(index <= log->applied);
+    for (raft_index i = (log->released > log->base ? log->released : log->base) + 1; i <= index;
+         i++) {
+        struct raft_entry *entry = slot(log, i);
+        bytes += raft_payload_slice(entry->payload).len;
+        raft_payload_unref(&entry->payload);
+        log->released = i;
+    }
+    return bytes;
+}
+
 void raftlog_check(const struct raftlog *log)
 {
+    ASSERT(log->released <= log->applied);
     ASSERT(log->committed <= log->last);
     ASSERT(log->applied <= log->applying);
     ASSERT(log->applying <= log->committed);

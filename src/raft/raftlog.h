@@ -45,6 +45,7 @@ struct raftlog {
 
     raft_index base; /* entries up to here are compacted */
     raft_term base_term;
+    raft_index released; /* entries up to here have no payloads any more; at most `applied` */
     raft_index last;
 
     raft_index committed;
@@ -142,6 +143,8 @@ void raftlog_stable_snapshot(struct raftlog *log, raft_index index);
 struct raft_snapshot *raftlog_snapshot(const struct raftlog *log);
 /* Forgets entries up to `index`, which must lie in [base, applied]. */
 void raftlog_compact(struct raftlog *log, raft_index index);
+/* Frees the payloads up to `index`, which must be applied. Returns their bytes. */
+uint64_t raftlog_release(struct raftlog *log, raft_index index);
 
 void raftlog_check(const struct raftlog *log);
 

@@ -274,6 +274,9 @@ void snapshotter_make_room(struct snapshotter *snapshotter);
 /* True if no entry after `index` has changed the members or the v2 store. One snapshot document
  * is then valid for every index from there to the applied one. */
 bool server__is_unchanged_since(const struct server *server, raft_index index);
+/* Returns the index up to which no member needs entries in memory, or 0. The leader sends it in its heartbeats. */
+raft_index snapshotter_stored_by_all(const struct server *server);
+void snapshotter_note_stored(struct server *server, raft_index index);
 /* Forgets a snapshot that waits for the database. */
 void snapshotter_give_up(struct snapshotter *snapshotter);
 

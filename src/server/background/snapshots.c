@@ -35,14 +35,19 @@
 #define MEMORY_PARTS 16
 /* Entries dropped from memory per iteration of the loop, in about 2 ms; the rest follow in the next. */
 #define COMPACT_MAX KNOB(log_compaction_step, 50000)
+/* Until a leader has applied this much, all payloads stay, so that new members of a small cluster need no snapshot. */
+#define RELEASE_AFTER_BYTES KNOB(log_release_bytes, (uint64_t)4 << 20)
 
 struct snapshotter {
     struct server *server;
-    raft_index last_index; /* of the newest snapshot */
-    uint64_t kept_bytes;   /* of entries up to it that raft has still; only among others */
-    raft_index compact_to; /* the Raft log is being compacted up to here; 0: it is not */
-    raft_index counted;    /* fresh_bytes has the entries up to here */
-    uint64_t fresh_bytes;  /* entries behind the newest snapshot take so much */
+    raft_index last_index;  /* of the newest snapshot */
+    uint64_t kept_bytes;    /* of entries up to it that raft has still; only among others */
+    raft_index compact_to;  /* the Raft log is being compacted up to here; 0: it is not */
+    raft_index counted;     /* fresh_bytes has the entries up to here */
+    uint64_t fresh_bytes;   /* entries behind the newest snapshot take so much */
+    uint64_t applied_bytes; /* of all entries since the start */
+    raft_index stored;      /* every member has had the log up to here */
+    raft_index released;    /* the payloads up to here are freed */
     bool is_busy;
     bool is_committing; /* busy, and waits for the database */
     bool is_short;      /* the last one did not fit on the disk */
@@ -195,6 +200,36 @@ static void compact_log(struct snapshotter *s)
     }
     s->compact_to = to;
     compact_step(server);
+}
+
+raft_index snapshotter_stored_by_all(const struct server *server)
+{
+    return server->duties->snapshotter->stored;
+}
+
+void snapshotter_note_stored(struct server *server, raft_index index)
+{
+    struct snapshotter *s = server->duties->snapshotter;
+    s->stored = index > s->stored ? index : s->stored;
+}
+
+/* Only a new member could need an entry that all have stored, and it gets a snapshot instead. A member that is down holds
+ * `stored` back on all others, so whichever leads when it returns has what compact_log() keeps for it. */
+static void release_stored(struct server *server)
+{
+    struct snapshotter *s = server->duties->snapshotter;
+    struct raft *raft = node_raft(server->node);
+    struct raft_status status;
+    raft_status(raft, &status);
+    if (server->is_leader && s->applied_bytes > RELEASE_AFTER_BYTES) {
+        snapshotter_note_stored(server, budget_least(held_by_all(server, true), status.applied));
+    }
+    raft_index from = s->released > status.first_index ? s->released : status.first_index;
+    s->released = budget_least(budget_least(s->stored, from + COMPACT_MAX),
+                               budget_least(s->counted, status.applied));
+    uint64_t kept = raft_release(raft, budget_least(s->released, s->last_index));
+    s->kept_bytes -= budget_least(kept, s->kept_bytes);
+    raft_release(raft, s->released);
 }
 
 /* ---- purging --------------------------------------------------------------------------------- */
@@ -358,7 +393,9 @@ static bool is_heavy(struct snapshotter *s)
 {
     uint64_t max = budget_least(entry_bytes_max(s->server), s->server->duties->log_bytes_max);
     raft_index applied = s->server->machine->applied;
-    s->fresh_bytes += bytes_of(node_raft(s->server->node), s->counted, applied);
+    uint64_t bytes = bytes_of(node_raft(s->server->node), s->counted, applied);
+    s->fresh_bytes += bytes;
+    s->applied_bytes += bytes;
     s->counted = applied;
     return s->fresh_bytes > max;
 }
@@ -476,5 +513,7 @@ static void free_snapshotter(struct server *server)
     server->duties->snapshotter = NULL;
 }
 
-const struct duty snapshot_duty = {
-    .turn = compact_step, .is_stopped = is_stopped, .free = free_snapshotter};
+const struct duty snapshot_duty = {.tick = release_stored,
+                                   .turn = compact_step,
+                                   .is_stopped = is_stopped,
+                                   .free = free_snapshotter};

@@ -24,6 +24,7 @@ static bool receive(struct server *server, struct raft_message *message)
         return false;
     }
     priority_read(server, message, &extensions);
+    snapshotter_note_stored(server, extensions.stored_by_all);
     return true;
 }
 
@@ -127,6 +128,7 @@ static void send_extended(struct server *server, struct raft_message *message)
     struct raft_entry entries[PEER_EXTENSION_ENTRIES];
     struct peer_extensions extensions = standing_extensions(server, message);
     priority_write(server, message->to, &extensions);
+    extensions.stored_by_all = snapshotter_stored_by_all(server);
     peer_extensions_put(&extensions, message, entries);
     peers_send(server->peers, message, 1);
     peer_extensions_release(message);
