@@ -100,6 +100,7 @@ static void reset(struct raft *raft, raft_term term)
     }
     raft->lead = RAFT_NONE;
     raft->lead_transferee = RAFT_NONE;
+    raft->acknowledged = 0;
     raft->pending_conf_index = 0;
     raft->uncommitted_bytes = 0;
     raft->election_elapsed = 0;
@@ -394,12 +395,13 @@ void raft_read_index(struct raft *raft, struct slice context)
 {
     ASSERT(context.len <= RAFT_CONTEXT_MAX);
     if (raft->state == RAFT_LEADER) {
-        raft__read_ask(raft, RAFT_NONE, context);
+        raft__read_ask(raft, RAFT_NONE, 0, context);
         return;
     }
     struct raft_entry entry = {.payload = raft_payload_copy(context)};
     step_local(raft, (struct raft_message){
                          .type = RAFT_MSG_READ_INDEX,
+                         .log_term = raft->config.saves_messages ? raft->term : 0,
                          .entries = &entry,
                          .entry_count = 1,
                      });

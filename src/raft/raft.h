@@ -90,6 +90,8 @@ struct raft_config {
     /* A probe that is repeated carries no entries. Upstream resends them with every heartbeat
      * response, which floods a link on which one message takes longer than a heartbeat interval. */
     bool repeats_probes_empty;
+    /* A follower omits acknowledgements without news (raft_follower.c), and confirms its own reads (raft_read.c). */
+    bool saves_messages;
     bool check_quorum;            /* a leader that hears no majority steps down */
     bool pre_vote;                /* ask before disturbing: no new term without a chance to win */
     bool proposal_forwarding_off; /* a follower drops proposals */

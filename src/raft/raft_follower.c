@@ -7,6 +7,7 @@ const char raft_reason_conflict[] = "the Raft message conflicts with a committed
 
 static void respond_append(struct raft *raft, raft_id to, raft_index index)
 {
+    raft->acknowledged = index;
     raft__send(raft, (struct raft_message){.type = RAFT_MSG_APP_RESP, .to = to, .index = index});
 }
 
@@ -56,6 +57,15 @@ static bool append_contradicts(const struct raftlog *log, const struct raft_mess
     return contradicts_committed(log, index, term);
 }
 
+/* Returns true if the append only advances the commit index, and the response would repeat the last one. To omit it is
+ * as safe as to lose it. If that last one was lost, the leader asks again after each heartbeat, and gets a response
+ * as soon as the commit index has stopped at or below the acknowledged one. */
+static bool is_commit_notice(const struct raft *raft, const struct raft_message *m)
+{
+    return m->entry_count == 0 && m->index == raft->acknowledged &&
+           m->commit > raft->log.committed && m->index > raft->log.committed;
+}
+
 static enum err handle_append(struct raft *raft, const struct raft_message *m)
 {
     struct raftlog *log = &raft->log;
@@ -68,6 +78,7 @@ static enum err handle_append(struct raft *raft, const struct raft_message *m)
         respond_append(raft, m->from, m->entry_count == 0 ? m->index : log->committed);
         return ERR_OK;
     }
+    bool is_silent = raft->config.saves_messages && is_commit_notice(raft, m);
     /* Raft, figure 2: "Reply false if log doesn't contain an entry at prevLogIndex whose term
      * matches prevLogTerm (§5.3)". */
     enum err err =
@@ -75,10 +86,10 @@ static enum err handle_append(struct raft *raft, const struct raft_message *m)
     if (err == ERR_CORRUPT) {
         return raft__nonsense(raft, m->type, m->from, raft_reason_conflict);
     }
-    if (err == ERR_OK) {
-        respond_append(raft, m->from, m->index + m->entry_count);
-    } else {
+    if (err != ERR_OK) {
         reject_append(raft, m);
+    } else if (!is_silent) {
+        respond_append(raft, m->from, m->index + m->entry_count);
     }
     return ERR_OK;
 }

@@ -531,7 +531,7 @@ FALLIBLE raft__step_leader(struct raft *raft, const struct raft_message *m)
         TRY(raft__leader_propose(raft, m->entries, m->entry_count));
         raft__bcast_append(raft);
     } else if (m->type == RAFT_MSG_READ_INDEX) {
-        raft__read_ask(raft, m->from, raft_payload_slice(m->entries[0].payload));
+        raft__read_ask(raft, m->from, m->log_term, raft_payload_slice(m->entries[0].payload));
     } else if (m->type != RAFT_MSG_FORGET_LEADER) {
         return step_from_member(raft, m);
     }

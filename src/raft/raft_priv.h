@@ -92,7 +92,8 @@ struct raft {
     bool is_learner;
     bool is_barred; /* raft_set_barred() */
 
-    raft_id lead_transferee;       /* proposals are dropped meanwhile */
+    raft_index acknowledged; /* the index in the last positive MsgAppResp to `lead`; 0: none */
+    raft_id lead_transferee; /* proposals are dropped meanwhile */
     raft_index pending_conf_index; /* a conf change may lie there: none is accepted below it */
     uint64_t uncommitted_bytes;    /* payload appended in this term of ours and not yet applied */
 
@@ -199,7 +200,7 @@ FALLIBLE raft__step_candidate(struct raft *raft, const struct raft_message *m);
 void raft__read_queue_fini(struct raft_read_queue *queue);
 void raft__read_reset(struct raft *raft);
 /* A leader was asked by `from`. */
-void raft__read_ask(struct raft *raft, raft_id from, struct slice context);
+void raft__read_ask(struct raft *raft, raft_id from, raft_term from_term, struct slice context);
 /* The first commit of the term has happened: answer or confirm what waited for it. */
 void raft__read_release(struct raft *raft);
 /* A heartbeat response carried a context. */

@@ -6,6 +6,11 @@
  * number of the newest, and whoever echoes it has confirmed all before it too. So a hundred
  * requests cost one round, and a lost heartbeat is made good by the next.
  *
+ * The round proves that a quorum was still in this term at some time after the read began, so that no later leader
+ * had been elected when it began. A follower's request that states the follower's term proves the same of its sender,
+ * however late it arrives, but only for that read. Where the two members are a quorum, as among three voters, it needs
+ * no round. Upstream etcd neither sets nor reads that field.
+ *
  * Before its first commit in its term a leader does not know what its predecessors committed
  * (§6.4 step 1): requests wait for that. A lone member waits as well. Upstream answers it at
  * once, from a commit index that after a restart may lie behind acknowledged writes, because
@@ -158,7 +163,23 @@ static bool has_committed_in_term(const struct raft *raft)
            PLANTED(read_before_commit);
 }
 
-void raft__read_ask(struct raft *raft, raft_id from, struct slice context)
+static enum quorum_vote vote_of_pair(const void *priv, raft_id id)
+{
+    const raft_id *pair = priv;
+    return id == pair[0] || id == pair[1] ? QUORUM_VOTE_YES : QUORUM_VOTE_NONE;
+}
+
+/* The driver may drop the responses of a member that it distrusts, so the sender must have responded recently. */
+static bool confirms_itself(struct raft *raft, raft_id from, raft_term from_term)
+{
+    const struct progress *pr = tracker_find(&raft->tracker, from);
+    const raft_id pair[] = {raft->config.id, from};
+    return from_term == raft->term && pr != NULL && pr->state == RAFT_PEER_REPLICATE &&
+           pr->freshness > 0 &&
+           quorum_vote_result(&raft->tracker.config.voters, vote_of_pair, pair) == QUORUM_WON;
+}
+
+void raft__read_ask(struct raft *raft, raft_id from, raft_term from_term, struct slice context)
 {
     ASSERT(raft->state == RAFT_LEADER);
     ASSERT(context.len <= RAFT_CONTEXT_MAX);
@@ -169,11 +190,14 @@ void raft__read_ask(struct raft *raft, raft_id from, struct slice context)
     if (context.len > 0) {
         memcpy(request.context, context.data, context.len);
     }
-    if (has_committed_in_term(raft)) {
+    if (!has_committed_in_term(raft)) {
+        *queue_push(&raft->reads_pending) = request;
+    } else if (confirms_itself(raft, from, from_term)) {
+        request.index = raft->log.committed;
+        answer(raft, &request);
+    } else {
         note(raft, request);
         confirm(raft);
-    } else {
-        *queue_push(&raft->reads_pending) = request;
     }
 }
 

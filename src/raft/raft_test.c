@@ -77,6 +77,51 @@ static enum err propose_text(struct raft *raft, const char *text)
     return err;
 }
 
+/* Returns the type of the first message that the member sends in response, or RAFT_MSG_COUNT. */
+static enum raft_message_type response_to(struct raft *raft, struct raft_message message)
+{
+    assert_int_equal(raft_step(raft, &message), ERR_OK);
+    const struct raft_outbox *box = raft->now.count > 0 ? &raft->now : &raft->after;
+    enum raft_message_type type = box->count > 0 ? box->items[0].type : RAFT_MSG_COUNT;
+    settle(raft);
+    return type;
+}
+
+TEST(raft, a_read_needs_no_heartbeats_if_its_sender_completes_a_quorum_of_this_term)
+{
+    struct raft *raft = leader_of_three();
+    struct raft_entry context = {0};
+    struct raft_message read = {
+        .type = RAFT_MSG_READ_INDEX, .to = 1, .from = 2, .entries = &context, .entry_count = 1};
+    for (read.log_term = 0; read.log_term <= 2; read.log_term++) {
+        assert_int_equal(response_to(raft, read),
+                         read.log_term == 1 ? RAFT_MSG_READ_INDEX_RESP : RAFT_MSG_HEARTBEAT);
+    }
+    struct raft_conf_state four = voters(4);
+    struct tracker_config config = tracker_config_from(&four);
+    raft__conf_switch(raft, &config);
+    settle(raft);
+    read.log_term = 1;
+    assert_int_equal(response_to(raft, read), RAFT_MSG_HEARTBEAT);
+    raft_free(&raft);
+}
+
+TEST(raft, a_commit_notice_is_acknowledged_only_if_it_is_repeated)
+{
+    struct raft *raft = member_of(3);
+    struct raft_entry entry = {.index = 1, .term = 1};
+    struct raft_message append = {
+        .type = RAFT_MSG_APP, .to = 1, .from = 2, .term = 1, .entries = &entry, .entry_count = 1};
+    raft->config.saves_messages = true;
+    assert_int_equal(response_to(raft, append), RAFT_MSG_APP_RESP);
+    append.entry_count = 0;
+    append.index = append.log_term = append.commit = 1;
+    assert_int_equal(response_to(raft, append), RAFT_MSG_COUNT);
+    append.commit = 9;
+    assert_int_equal(response_to(raft, append), RAFT_MSG_APP_RESP);
+    raft_free(&raft);
+}
+
 TEST(raft, a_config_that_contradicts_itself_is_refused)
 {
     struct raft *raft = NULL;

@@ -95,7 +95,10 @@ void server_stats_sent(struct server *server, const struct raft_message *message
             messages[i].type == RAFT_MSG_APP ? follower_of(stats, messages[i].to) : NULL;
         if (follower != NULL) {
             add_sample(&stats->sent, now, len_of(&messages[i]));
-            follower->sent_at = follower->sent_at == 0 ? now : follower->sent_at;
+            /* An append without entries may get no response. */
+            if (follower->sent_at == 0 && messages[i].entry_count > 0) {
+                follower->sent_at = now;
+            }
         }
     }
 }
