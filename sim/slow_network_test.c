@@ -223,7 +223,7 @@ TEST(slow_network, a_read_index_that_takes_longer_than_the_retry_interval_is_use
     struct tally first = {0};
     struct tally second = {0};
     cluster_open(&c, 6, 3, flags);
-    cluster_shape(&c, c.leader, 200 * NS_PER_MS, 0); /* two round trips: 800 ms */
+    cluster_shape(&c, c.leader, 400 * NS_PER_MS, 0); /* one round trip: 800 ms */
     cluster_get(&c, c.followers[0], "k", &first);
     cluster_wait_ok(&c, &first);
     assert_in_range(first.slowest_ns, 800 * NS_PER_MS, 810 * NS_PER_MS);
