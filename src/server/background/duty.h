@@ -276,7 +276,8 @@ void snapshotter_make_room(struct snapshotter *snapshotter);
 bool server__is_unchanged_since(const struct server *server, raft_index index);
 /* Returns the index up to which no member needs entries in memory, or 0. The leader sends it in its heartbeats. */
 raft_index snapshotter_stored_by_all(const struct server *server);
-void snapshotter_note_stored(struct server *server, raft_index index);
+void snapshotter_note_stored(struct server *server, const struct raft_message *message,
+                             raft_index index);
 /* Forgets a snapshot that waits for the database. */
 void snapshotter_give_up(struct snapshotter *snapshotter);
 

@@ -207,22 +207,29 @@ raft_index snapshotter_stored_by_all(const struct server *server)
     return server->duties->snapshotter->stored;
 }
 
-void snapshotter_note_stored(struct server *server, raft_index index)
+/* Each heartbeat replaces the value, so that of an old machine with a longer history cannot outlive it. */
+void snapshotter_note_stored(struct server *server, const struct raft_message *message,
+                             raft_index index)
 {
-    struct snapshotter *s = server->duties->snapshotter;
-    s->stored = index > s->stored ? index : s->stored;
+    const struct raft *raft = node_raft(server->node);
+    if (message->type == RAFT_MSG_HEARTBEAT && message->from == raft_leader(raft) &&
+        message->term == raft_current_term(raft)) {
+        server->duties->snapshotter->stored = index;
+    }
 }
 
-/* Only a new member could need an entry that all have stored, and it gets a snapshot instead. A member that is down holds
- * `stored` back on all others, so whichever leads when it returns has what compact_log() keeps for it. */
+/* Only a member with a new or reverted disk could need an entry that all have stored, and it gets a snapshot instead. One
+ * that is down holds `stored` back on all others, so whichever leads when it returns has what compact_log() keeps for it. */
 static void release_stored(struct server *server)
 {
     struct snapshotter *s = server->duties->snapshotter;
     struct raft *raft = node_raft(server->node);
     struct raft_status status;
     raft_status(raft, &status);
-    if (server->is_leader && s->applied_bytes > RELEASE_AFTER_BYTES) {
-        snapshotter_note_stored(server, budget_least(held_by_all(server, true), status.applied));
+    if (server->is_leader) {
+        s->stored = s->applied_bytes > RELEASE_AFTER_BYTES
+                        ? budget_least(held_by_all(server, true), status.applied)
+                        : 0;
     }
     raft_index from = s->released > status.first_index ? s->released : status.first_index;
     s->released = budget_least(budget_least(s->stored, from + COMPACT_MAX),

@@ -24,7 +24,7 @@ static bool receive(struct server *server, struct raft_message *message)
         return false;
     }
     priority_read(server, message, &extensions);
-    snapshotter_note_stored(server, extensions.stored_by_all);
+    snapshotter_note_stored(server, message, extensions.stored_by_all);
     return true;
 }
 
