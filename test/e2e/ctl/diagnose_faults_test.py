@@ -148,7 +148,7 @@ def space(binary):
     grow_to(13000000)
     contains(expect(leader, "quota", victim)["summary"], "% of its quota")
     wait_until(lambda: client.kv("Put", put_request(b"noisy", 100000 * b"x"))[0] != "OK", "a full database")
-    equal(expect(leader, "nospace-alarm", victim, severity="critical")["command"], "etcdctl du --history")
+    expect(leader, "nospace-alarm", victim, severity="critical", evidence="a smaller --quota-backend-bytes")
     client.close()
     cluster.stop()
 

@@ -97,7 +97,7 @@ def a_peer_certificate_of_another_ca() -> None:
     for member in members:
         certify(member, authority)
     with running(cluster) as (leader, victim, _):
-        victim.kill()
+        victim.stop()  # After a kill, it might not know that it has published itself, and would serve no clients.
         certify(victim, Authority("Other CA", days=365))
         victim.start(wait=False)
         expect(leader, "peer-link-down", victim, "unknown authority")
