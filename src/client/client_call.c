@@ -199,7 +199,8 @@ static void call_failed(struct client_call *call, const struct grpc_result *resu
     bool is_stray = failure == CLIENT_FAILURE_OUTAGE || result->status == GRPC_UNKNOWN;
     call->has_stray_attempt |= is_stray && strcmp(result->message, CLIENT_LEARNER_ERROR) != 0;
     call->timeouts += result->status == GRPC_DEADLINE_EXCEEDED;
-    if (!call->is_moving) {
+    bool is_aborted = call->deadline == 0;
+    if (!call->is_moving && !is_aborted) {
         log_failure(call, result->status, result->message);
     }
     if (is_past || !call_continues(call, failure, result->status, result->message)) {
