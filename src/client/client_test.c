@@ -397,8 +397,21 @@ TEST(client, freeing_it_drops_its_calls)
     world_fini(&world);
 }
 
+static void count_line(void *ctx, enum log_level level, struct slice line)
+{
+    UNUSED(level);
+    UNUSED(line);
+    (*(size_t *)ctx)++;
+}
+
 TEST(client, a_call_that_is_aborted_ends_at_once)
 {
+    size_t warnings = 0;
+    const struct log_options logging = {.level = LOG_LEVEL_WARN,
+                                        .clock = posix_log_clock,
+                                        .sinks = {{count_line, &warnings}},
+                                        .sink_count = 1};
+    struct log log = {.core = log_core_new(&logging)};
     struct world world;
     struct outcome outcome;
     world_init(&world);
@@ -408,6 +421,7 @@ TEST(client, a_call_that_is_aborted_ends_at_once)
     while (world.asked == 0) {
         loop_turn(world.loop, true);
     }
+    client->log = &log;
     client_call_abort(&outcome.call);
     assert_false(outcome.is_over); /* never from inside */
     finish(&world, &outcome);
@@ -416,7 +430,9 @@ TEST(client, a_call_that_is_aborted_ends_at_once)
         loop_turn(world.loop, true);
     }
     assert_int_equal(world.asked, 1); /* though it was a read, it is not sent again */
+    assert_int_equal(warnings, 0);
     client_free(&client);
+    log_core_free(&log.core);
     world_fini(&world);
 }
 
