@@ -149,8 +149,11 @@ bool posix_remove_after_exit(const char *directory)
     /* Otherwise the write end stays open, and the kernel closes it when this process ends. */
     if (child < 0) {
         close(ends[1]);
+        return false;
     }
-    return child > 0;
+    /* The child may not have run yet, and SIGKILL to this group must miss it. This fails only after its setsid(). */
+    (void)setpgid(child, child);
+    return true;
 }
 
 void posix_stop_group(int group, bool is_forced)
