@@ -425,7 +425,8 @@ def a_user_with_tls_and_a_member_away_may_do_it_all_below_a_prefix() -> None:
         contains(app("du", "--history", "app/"), "(total)")
         equal(app("import", "--prune=app/", stdin=text), "0 created, 0 updated, 1 deleted, 1 unchanged\n")
         for words in (("history", "b"), ("du",), ("du", "--history"), ("export",), ("undelete", "b"), ("revert", "b", "--rev=1")):
-            contains(refused(members[0], *tls, "--endpoints", cluster.endpoints, "--user", "app:a", *words),
+            contains(refused(members[0], *tls, "--endpoints", cluster.endpoints, "--user", "app:a",
+                             "--dial-timeout=30s", "--command-timeout=30s", *words),
                      "permission denied", f"{binary} {words}")
         cluster.stop()
 
