@@ -724,7 +724,9 @@ static bool read_row(struct mvcc_read *read, struct revision mod, uint32_t row_l
                      struct slice *out)
 {
     struct backend *backend = read->store->backend;
-    bool is_long = read->rows >= LONG_ROWS;
+    /* A read that has copied as many pages as the file has is copying each of them many times, for
+     * small rows in another order than their keys. The map is then cheaper, page faults included. */
+    bool is_long = read->rows >= LONG_ROWS && read->pages < backend_page_count(backend);
     uint64_t before = backend_pages_read(backend);
     enum err err = ERR_OK;
     if (read->need == MVCC_NEED_ALL || !mvcc__retained_row(read->store, mod, out)) {
@@ -759,13 +761,16 @@ bool mvcc_read_try_row(struct mvcc_read *read, struct revision mod, uint32_t row
     return read_row(read, mod, row_len, false, out);
 }
 
+/* For a get of one large value, waking a reader and mapping the pages again for each piece would cost
+ * more than the copy. After one miss, `rows` sends the remaining pieces to the readers. */
 void mvcc_read_defer(struct mvcc_read *read, const struct row_read *row, struct read_list *list)
 {
     struct slice raw;
     if (read->need != MVCC_NEED_ALL && mvcc__retained_row(read->store, row->rev, &raw)) {
         ASSERT(raw.len == row->row_len);
         memcpy(row->to, raw.data + row->skip, row->len);
-    } else {
+    } else if (read->rows > 1 || !backend_try_copy_row(read->store->backend, row)) {
+        read->rows++;
         read_list_copy(list, read->store->backend, row);
     }
 }

@@ -233,7 +233,8 @@ struct slice mvcc_read_row(struct mvcc_read *read, struct revision mod, uint32_t
 /* The same without waiting for the disk. False: the row is not in memory. */
 bool mvcc_read_try_row(struct mvcc_read *read, struct revision mod, uint32_t row_len,
                        struct slice *out);
-/* Leaves the copying of a row to the reader threads, unless it is not in the file. */
+/* Leaves the copying of a row to the reader threads, unless it is not in the file, or is the
+ * only row of the read and in the page cache. */
 void mvcc_read_defer(struct mvcc_read *read, const struct row_read *row, struct read_list *list);
 /* All but the value of a key that was just given, without touching its row. False: the row is needed. */
 bool mvcc_read_bare(const struct mvcc_read *read, const struct key_version *version,

@@ -188,6 +188,8 @@ FALLIBLE backend_try_row_near(struct backend *backend, struct revision rev, bool
 bool backend_is_cold(const struct backend *backend);
 /* Pages that such reads have fetched so far: a measure of work. */
 uint64_t backend_pages_read(const struct backend *backend);
+/* The length of the committed database, in pages. */
+uint64_t backend_page_count(const struct backend *backend);
 
 /* ---- reading it all, as of a moment --------------------------------------------------------- */
 

@@ -173,8 +173,8 @@ static FALLIBLE read_row(struct read_part *part, struct bolt_walk *walk, const s
     size_t len = 0;
     work_count(WORK_ROW_STEPS + row->len / WORK_STEP_BYTES);
     bolt_walk_expect(walk, row->row_len);
-    enum err err = bolt_walk_copy(walk, revision_encode(row->rev, false, key), row->skip, row->len,
-                                  row->to, &len);
+    enum err err = bolt_walk_copy(walk, revision_encode(row->rev, false, key), true, row->skip,
+                                  row->len, row->to, &len);
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
         return errf(&part->why, err, "%s", bolt_tx_why(part->tx));
     }

@@ -33,6 +33,10 @@ struct read_list {
     bool is_urgent;            /* the read does not queue after those of clients */
 };
 
+/* Copies a committed row on the loop, and leaves its pages mapped. Returns false if that could wait
+ * for the disk, or if the row is not committed: call read_list_copy() then. */
+bool backend_try_copy_row(struct backend *backend, const struct row_read *row);
+
 /* Adds a copy of a row that exists. One that is not committed yet is copied immediately instead. */
 void read_list_copy(struct read_list *list, struct backend *backend, const struct row_read *row);
 /* Adds a row to prefetch, unless it is in memory or does not exist. */

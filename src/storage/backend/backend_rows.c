@@ -2,6 +2,7 @@
  * pinned tree. */
 #include "base/mem.h"
 #include "storage/backend/backend_priv.h"
+#include "storage/backend/backend_read.h"
 
 #define SMALL_FILE ((uint64_t)16 << 20) /* may be resident as a whole */
 /* A page that was in the page cache is assumed to stay there for this long. */
@@ -222,6 +223,28 @@ FALLIBLE backend_try_row_near(struct backend *backend, struct revision rev, bool
     return try_row(backend, rev, is_long ? LOOKUP_LONG : LOOKUP_NEAR, out);
 }
 
+/* A row that is missing or has the wrong length is left to the reader threads, which report it. */
+bool backend_try_copy_row(struct backend *backend, const struct row_read *row)
+{
+    uint8_t key[TOMBSTONE_LEN];
+    struct slice pending;
+    bool is_found = false;
+    size_t len = 0;
+    if (backend__pending_row(backend, row->rev, &pending, &is_found)) {
+        return false;
+    }
+    work_count(WORK_ROW_STEPS + row->len / WORK_STEP_BYTES);
+    backend__tree_refresh(backend);
+    no_wait_begin(backend);
+    enum err err =
+        no_wait_end(backend, bolt_walk_copy(backend->walk, revision_encode(row->rev, false, key),
+                                            false, row->skip, row->len, row->to, &len));
+    if (err != ERR_OK && err != ERR_NOT_FOUND && err != ERR_AGAIN) {
+        backend_read_failed(backend, err, bolt_tx_why(backend->tree));
+    }
+    return err == ERR_OK && len == row->row_len;
+}
+
 bool backend_get_row(struct backend *backend, struct revision rev, struct slice *out)
 {
     return get_row(backend, rev, LOOKUP_ONE, out);
@@ -236,6 +259,11 @@ bool backend_get_row_near(struct backend *backend, struct revision rev, bool is_
 uint64_t backend_pages_read(const struct backend *backend)
 {
     return bolt_walk_pages(backend->walk);
+}
+
+uint64_t backend_page_count(const struct backend *backend)
+{
+    return bolt_tx_size(backend->tree) / bolt_page_size(backend->db);
 }
 
 /* ---- scans ---------------------------------------------------------------------------------- */

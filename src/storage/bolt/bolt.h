@@ -198,10 +198,10 @@ void bolt_walk_enter(struct bolt_walk *walk, struct bolt_bucket *bucket);
  * but read into memory of the walk's own, a few of them at a time. Mapping what lies scattered over
  * a large file costs a page fault a row, and makes sixteen pages resident for each. */
 FALLIBLE bolt_walk_find(struct bolt_walk *walk, struct slice key, bool is_long, struct slice *out);
-/* A long find that copies bytes [skip, skip + len) of the value and verifies the copy, at a cost that
+/* A find that copies bytes [skip, skip + len) of the value and verifies the copy, at a cost that
  * does not depend on the rest of the value. Copies nothing if the value is shorter. */
-FALLIBLE bolt_walk_copy(struct bolt_walk *walk, struct slice key, size_t skip, size_t len,
-                        uint8_t *to, size_t *value_len_out);
+FALLIBLE bolt_walk_copy(struct bolt_walk *walk, struct slice key, bool is_long, size_t skip,
+                        size_t len, uint8_t *to, size_t *value_len_out);
 /* A walk for rows that are looked up in ascending order. It caches less: about 1 MiB. */
 struct bolt_walk *bolt_walk_new_ascending(void);
 /* As bolt_walk_enter(), for a bucket of the very state that the walk was in last: keeps its cache. */

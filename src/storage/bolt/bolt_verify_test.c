@@ -147,7 +147,7 @@ static FALLIBLE use_piece(struct bolt_bucket *bucket, const struct row *row)
     uint8_t piece[10];
     size_t len = 0;
     bolt_walk_enter(walk, bucket);
-    enum err err = bolt_walk_copy(walk, slice_str(row->key), row->len - sizeof(piece),
+    enum err err = bolt_walk_copy(walk, slice_str(row->key), true, row->len - sizeof(piece),
                                   sizeof(piece), piece, &len);
     bolt_walk_free(&walk);
     return err;

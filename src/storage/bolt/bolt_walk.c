@@ -353,12 +353,12 @@ FALLIBLE bolt_walk_find(struct bolt_walk *walk, struct slice key, bool is_long, 
     return ERR_OK;
 }
 
-FALLIBLE bolt_walk_copy(struct bolt_walk *walk, struct slice key, size_t skip, size_t len,
-                        uint8_t *to, size_t *value_len_out)
+FALLIBLE bolt_walk_copy(struct bolt_walk *walk, struct slice key, bool is_long, size_t skip,
+                        size_t len, uint8_t *to, size_t *value_len_out)
 {
     struct bolt_tx *tx = walk->bucket->tx;
     struct bolt_elem elem = {0};
-    TRY(find_row(walk, key, true, &elem));
+    TRY(find_row(walk, key, is_long, &elem));
     TRY(bolt__verify_mapped(tx, elem.key));
     if (skip <= elem.value.len && len <= elem.value.len - skip) {
         TRY(bolt__copy_verified(tx, slice_of(elem.value.data + skip, len), to));
