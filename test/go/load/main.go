@@ -100,6 +100,9 @@ func (s *settings) connect(count int) ([]*clientv3.Client, error) {
 
 // call is the context of one call.
 func (s *settings) call() (context.Context, context.CancelFunc) {
+	if s.timeout == 0 {
+		return context.WithCancel(context.Background())
+	}
 	return context.WithTimeout(context.Background(), s.timeout)
 }
 
@@ -140,7 +143,7 @@ func main() {
 	var info transport.TLSInfo
 	endpoints := flag.String("endpoints", "127.0.0.1:2379", "members, separated by commas")
 	flag.Float64Var(&s.seconds, "seconds", 3, "how long each case makes calls")
-	flag.DurationVar(&s.timeout, "timeout", 20*time.Second, "deadline of each call")
+	flag.DurationVar(&s.timeout, "timeout", 20*time.Second, "deadline of each call; 0 is none")
 	flag.IntVar(&s.connections, "connections", 0, "clients with a connection each (default: the case's)")
 	flag.IntVar(&s.workers, "workers", 0, "goroutines for each connection (default: the case's)")
 	flag.IntVar(&s.rows, "rows", 1000, "keys that a large read returns")
