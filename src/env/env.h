@@ -378,11 +378,6 @@ struct env {
     struct executor *pools[POOL_KIND_COUNT]; /* for env_pool(); NULL: that kind runs on `pool` */
     const struct resolver *resolver;         /* env/resolver.h; NULL: hosts have no names */
     mono_ns woken_at; /* when the last poll() stopped waiting and began to run handlers */
-    /* Turns the loop once, waiting for events; false: it has been told to stop. A poll() that does
-     * work of its own lets another thread call it meanwhile, so it may come from inside of poll(),
-     * and before the poll returns it has ended. NULL: nobody minds the loop for its thread. */
-    bool (*turn)(void *ctx);
-    void *turn_ctx;
     /* Returns an environment variable, or "" if it is unset. NULL: there are no variables. */
     const char *(*variable)(const char *name);
 };

@@ -198,11 +198,9 @@ static void run_phases(struct loop *loop)
 void loop_turn(struct loop *loop, bool block)
 {
     bool wait = block && !has_tasks(loop) && !atomic_load(&loop->stop);
-    uint64_t mark = work_done();
-    loop->work_mark = mark;
+    loop->work_mark = work_done();
     loop_charge(loop, NULL);
     env_poll(loop->env, wait ? next_deadline(loop) : 0);
-    loop->work_mark = mark; /* another thread may have turned the loop during the poll */
     run_phases(loop);
 }
 
@@ -213,26 +211,11 @@ void loop_turn_unpolled(struct loop *loop)
     run_phases(loop);
 }
 
-/* Does a turn for the thread that minds the loop while the thread of loop_run() works inside of a
- * poll. */
-static bool turn_for_another(void *ctx)
-{
-    struct loop *loop = ctx;
-    if (atomic_load(&loop->stop)) {
-        return false;
-    }
-    loop_turn(loop, true);
-    return true;
-}
-
 void loop_run(struct loop *loop)
 {
-    loop->env->turn_ctx = loop;
-    loop->env->turn = turn_for_another;
     while (!atomic_load(&loop->stop)) {
         loop_turn(loop, true);
     }
-    loop->env->turn = NULL;
     atomic_store(&loop->stop, false);
 }
 

@@ -150,24 +150,6 @@ static void spin(struct posix_env *env, mono_ns start, mono_ns until)
     }
 }
 
-/* Runs the job that is held for this thread, unless there is something to do: false. */
-static bool work_here(struct posix_env *env, mono_ns until)
-{
-    if (env->held == NULL) {
-        return false;
-    }
-    uv_run(&env->uv, UV_RUN_NOWAIT); /* tells epoll what is waited for */
-    if (env->is_awake) {
-        posix__executors_release(env);
-        return false;
-    }
-    posix__executors_run_held(env, until);
-    env->is_awake = false; /* whatever a stand-in has done meanwhile */
-    posix__awake(env);
-    posix__executors_reap(env);
-    return true;
-}
-
 /* Sleeps until a handler has run, or until `until`. */
 static void sleep_until(struct posix_env *env, mono_ns until)
 {
@@ -201,13 +183,10 @@ static void count_wait(struct posix_env *env, uint64_t worked_ns, uint64_t waite
     }
 }
 
-/* Waits for something to do, or until `until`: works, looks for it, or sleeps. */
+/* Waits for something to do, or until `until`: spins or sleeps. */
 static void wait_for_event(struct posix_env *env, mono_ns start, mono_ns until)
 {
     bool is_pause = !posix__executors_are_busy(env);
-    if (!is_pause && work_here(env, until)) {
-        return;
-    }
     if (is_pause) {
         spin(env, start, until);
     }
@@ -228,7 +207,6 @@ static void posix_poll(struct env *base, mono_ns until)
     uint64_t worked_ns = start - env->env.woken_at;
     env->is_awake = false;
     if (!posix__offload_submit(env, until > start)) {
-        posix__executors_release(env);
         uv_run(&env->uv, UV_RUN_NOWAIT);
     } else {
         wait_for_event(env, start, until);
@@ -370,7 +348,6 @@ void posix_env_free(struct env **base)
     executor_close(&env->env.pool);
     posix__blocking_fini(env);
     ASSERT(list_empty(&env->executors));
-    posix__stand_in_fini(env);
     posix__offload_fini(env);
     posix__net_fini(&env->net);
     posix__process_fini(env);

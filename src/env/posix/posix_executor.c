@@ -6,13 +6,7 @@
  *
  * A lone job costs one futex wake and one eventfd write; jobs that queue up meanwhile cost
  * neither. Threads start when work first finds nobody idle. If the system refuses one, as under a limit on
- * tasks, the large executors give up half of their threads permanently, so that every executor can have one.
- *
- * Waking a processor that sleeps takes 30 us and more in a virtual machine, twice a quarter of a
- * quick sync. So a job of a serial executor whose like has been quick and alone (no input while
- * it ran) is held until the loop has nothing to do, and then runs on the
- * loop's own thread, while a stand-in minds the loop (posix_standin.c). A pool's jobs have no
- * common length. */
+ * tasks, the large executors give up half of their threads permanently, so that every executor can have one. */
 #include "base/mem.h"
 #include "base/metrics.h"
 #include "env/posix/posix_priv.h"
@@ -22,11 +16,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#define TRIP_FIRST_NS (100 * NS_PER_US) /* what is expected of an executor at first */
-/* Longer ones gain too little on the loop's thread, compared with what a stand-in that has to take
- * the loop costs. */
-#define TRIP_HERE_MAX_NS (2 * NS_PER_MS)
-#define TRIPS_ALONE 4 /* so many in a row, and the next is expected to be alone as well */
 /* An executor's first thread is tried this often, a millisecond apart, while the others finish a job and exit. */
 #define FIRST_THREAD_TRIES 5000
 
@@ -45,7 +34,6 @@ struct posix_executor {
     size_t idle_count;      /* threads parked on `work` */
     unsigned surplus_count; /* The number of threads that must still exit. */
     bool is_closing;        /* threads leave once the queue is empty */
-    bool is_held; /* its only job runs on the loop's thread, or will: no thread may take one */
 
     /* The loop thread's. */
     pthread_t *threads;
@@ -53,12 +41,8 @@ struct posix_executor {
     unsigned thread_max;
     /* The number of `threads` that were told to exit. They are joined with the others. */
     unsigned retired_count;
-    size_t flying_count;  /* submitted, not yet done */
-    mono_ns submitted_at; /* when flying_count left 0 */
-    uint64_t trip_ns;     /* from submit to done, smoothed */
-    uint64_t input_count; /* the env's when flying_count left 0 */
-    unsigned alone_count; /* trips in which no input came, in a row */
-    struct list reaped;   /* done() is being called for these, in order */
+    size_t flying_count; /* submitted, not yet done */
+    struct list reaped;  /* done() is being called for these, in order */
     unsigned reap_depth;
     bool is_closed; /* freed by whoever reaps */
 };
@@ -70,14 +54,14 @@ static struct posix_executor *executor_of(struct executor *executor)
 
 static struct job *take_job(struct posix_executor *executor)
 {
-    while (list_empty(&executor->queue) || executor->is_held || executor->surplus_count > 0) {
+    while (list_empty(&executor->queue) || executor->surplus_count > 0) {
         if (executor->surplus_count > 0) {
             executor->surplus_count--;
             /* This thread may have taken the signal for a job. */
             pthread_cond_signal(&executor->work);
             return NULL;
         }
-        if (executor->is_closing && !executor->is_held) {
+        if (executor->is_closing) {
             return NULL;
         }
         executor->idle_count++;
@@ -188,47 +172,14 @@ void posix_executor_metrics(struct env *base, struct metrics *metrics)
     metrics_on_collect(metrics, collect_metrics, env);
 }
 
-/* Whether a job that is the only one is better run on the loop's thread. */
-static bool may_hold(const struct posix_executor *executor)
-{
-    return executor->thread_max == 1 && executor->alone_count >= TRIPS_ALONE &&
-           executor->trip_ns <= TRIP_HERE_MAX_NS && executor->env->held == NULL &&
-           posix__stand_in_ready(executor->env);
-}
-
-void posix__executors_release(struct posix_env *env)
-{
-    struct posix_executor *executor = env->held;
-    if (executor != NULL) {
-        env->held = NULL;
-        pthread_mutex_lock(&executor->lock);
-        executor->is_held = false;
-        pthread_mutex_unlock(&executor->lock);
-        pthread_cond_signal(&executor->work);
-    }
-}
-
 static void submit(struct executor *base, struct job *job)
 {
     struct posix_executor *executor = executor_of(base);
     ASSERT(!executor->is_closed);
-    bool is_alone = executor->flying_count++ == 0;
-    if (is_alone) {
-        executor->submitted_at = posix__now();
-        executor->input_count = executor->env->input_count;
-    } else if (executor->env->held == executor) {
-        posix__executors_release(executor->env);
-    }
-    bool is_held = is_alone && may_hold(executor);
+    executor->flying_count++;
     pthread_mutex_lock(&executor->lock);
     list_add_tail(&executor->queue, &job->link);
     executor->queue_len++;
-    if (is_held) {
-        executor->is_held = true;
-        pthread_mutex_unlock(&executor->lock);
-        executor->env->held = executor;
-        return;
-    }
     bool has_idle = executor->idle_count > 0;
     bool is_short = executor->queue_len > executor->idle_count;
     pthread_mutex_unlock(&executor->lock);
@@ -251,39 +202,6 @@ static void free_executor(struct posix_executor *executor)
     mem_free(executor);
 }
 
-static void count_done(struct posix_executor *executor)
-{
-    ASSERT(executor->flying_count > 0);
-    if (--executor->flying_count == 0) {
-        uint64_t trip_ns = posix__now() - executor->submitted_at;
-        executor->trip_ns = (executor->trip_ns * 7 + trip_ns) / 8;
-        bool is_alone = executor->input_count == executor->env->input_count;
-        executor->alone_count = is_alone ? executor->alone_count + 1 : 0;
-    }
-}
-
-/* The stand-in may turn the loop meanwhile, and even close the executor: it is not touched once its
- * job is on the list of those done. */
-void posix__executors_run_held(struct posix_env *env, mono_ns until)
-{
-    struct posix_executor *executor = env->held;
-    env->held = NULL;
-    pthread_mutex_lock(&executor->lock);
-    struct job *job = CONTAINER_OF(list_pop(&executor->queue), struct job, link);
-    executor->queue_len--;
-    pthread_mutex_unlock(&executor->lock);
-    posix__stand_in_arm(env, until);
-    job->run(job);
-    pthread_mutex_lock(&executor->lock);
-    list_add_tail(&executor->done, &job->link);
-    executor->is_held = false;
-    if (!list_empty(&executor->queue) || executor->is_closing) {
-        pthread_cond_broadcast(&executor->work);
-    }
-    pthread_mutex_unlock(&executor->lock);
-    posix__stand_in_disarm(env);
-}
-
 /* Calls done() for what is finished. A done() may close the executor, which reaps all there is and
  * leaves the freeing to the outermost reap(). */
 static void reap(struct posix_executor *executor)
@@ -295,7 +213,8 @@ static void reap(struct posix_executor *executor)
     for (struct list *node = list_pop(&executor->reaped); node != NULL;
          node = list_pop(&executor->reaped)) {
         struct job *job = CONTAINER_OF(node, struct job, link);
-        count_done(executor);
+        ASSERT(executor->flying_count > 0);
+        executor->flying_count--;
         job->done(job);
     }
     executor->reap_depth--;
@@ -308,9 +227,6 @@ static void close_executor(struct executor *base)
 {
     struct posix_executor *executor = executor_of(base);
     ASSERT(!executor->is_closed);
-    if (executor->env->held == executor) {
-        posix__executors_release(executor->env);
-    }
     pthread_mutex_lock(&executor->lock);
     executor->is_closing = true;
     pthread_mutex_unlock(&executor->lock);
@@ -342,7 +258,6 @@ struct executor *posix__executor_new(struct env *base, const char *name, unsigne
     list_init(&executor->reaped);
     executor->threads = mem_array(threads, sizeof(pthread_t));
     executor->thread_max = threads;
-    executor->trip_ns = TRIP_FIRST_NS;
     list_add_tail(&env->executors, &executor->link);
     return &executor->executor;
 }

@@ -459,7 +459,6 @@ void posix__offload_reap(struct posix_env *env)
     for (struct list *node = list_pop(&batch); node != NULL; node = list_pop(&batch)) {
         const struct offload *offload = CONTAINER_OF(node, struct offload, ready_link);
         uint32_t slot = offload->slot;
-        env->input_count += offload->wants_read && has_input(offload);
         pthread_mutex_unlock(&pool->lock);
         offload->fn(offload->ctx);
         pthread_mutex_lock(&pool->lock);

@@ -12,7 +12,7 @@
 
 #define POSIX_SIGNALS_MAX 16
 #define POSIX_POOL_THREADS 4
-/* As glibc's usual default. musl's 128 KiB is too little for the event loop, which the stand-in runs. */
+/* As glibc's usual default. musl's 128 KiB is too little for the TLS buffers, which are on the stack. */
 #define POSIX_STACK_BYTES ((size_t)8 << 20)
 #define POSIX_TIMER_SLACK_NS 1000 /* the system's own is 50 us */
 
@@ -44,13 +44,9 @@ struct posix_env {
     const struct list *reap_cursor; /* During a reap, this node of `executors` is no executor. */
     uint64_t thread_failure_count;
     struct metric *thread_failure_metric;
-    struct list flights;         /* posix_blocking.c */
-    struct flight *spare_flight; /* finished; its thread waits for the next one */
-    struct posix_executor *held; /* its only job waits for the next poll, to run on this thread */
-    struct posix_stand_in *stand_in; /* NULL: not needed so far, or */
-    bool has_no_stand_in;            /* there is none to be had */
-    struct posix_offload *offload;   /* NULL without I/O threads. */
-    uint64_t input_count;            /* how often a socket had input */
+    struct list flights;           /* posix_blocking.c */
+    struct flight *spare_flight;   /* finished; its thread waits for the next one */
+    struct posix_offload *offload; /* NULL without I/O threads. */
     struct posix_signal signals[POSIX_SIGNALS_MAX];
     unsigned signal_count;
     uv_poll_t input; /* standard input, once somebody waits for it */
@@ -83,25 +79,11 @@ struct executor *posix__executor_new(struct env *env, const char *name, unsigned
 bool posix__executors_are_busy(struct posix_env *env);
 /* Calls done() for what the threads have finished. */
 void posix__executors_reap(struct posix_env *env);
-/* The held job goes to its thread after all; safe when there is none. */
-void posix__executors_release(struct posix_env *env);
-/* Runs the held job here and now, while the stand-in minds the loop, which has nothing to do
- * before `until`. Afterwards the job is finished, and may have been reaped. */
-void posix__executors_run_held(struct posix_env *env, mono_ns until);
 
 /* Calls done() for the blocking calls that have returned. */
 void posix__blocking_reap(struct posix_env *env);
 /* Abandons the blocking calls in flight, all of which must be canceled. */
 void posix__blocking_fini(struct posix_env *env);
-
-/* Whether somebody can mind the loop now. */
-bool posix__stand_in_ready(struct posix_env *env);
-/* Lets the stand-in turn the loop until disarm(), on an event or a little after `until`. Every
- * interest in events has to be known to epoll: uv_run() comes first. */
-void posix__stand_in_arm(struct posix_env *env, mono_ns until);
-/* The loop is the caller's again; waits for the end of the stand-in's turn. */
-void posix__stand_in_disarm(struct posix_env *env);
-void posix__stand_in_fini(struct posix_env *env);
 
 /* Hands this iteration's requests to the I/O threads, before each poll. Returns `may_wait`, or false
  * if results are waiting. */

@@ -5,9 +5,8 @@ Needs a build with failpoints: build/asan, or the directory that ETCDC_FAILPOINT
 import subprocess
 import threading
 import time
-from pathlib import Path
 
-from harness import ETCDCTL, Server, contains, ctl, equal, long_tier, run, test, wait_until
+from harness import ETCDCTL, Server, contains, ctl, equal, long_tier, run, test
 from acked import Load, hash_kv
 from datadir import long_form
 from cluster import Cluster, same_state
@@ -111,16 +110,9 @@ def points_are_set_while_the_member_sleeps_at_one():
 def a_hanging_disk_holds_up_who_waits_for_it_and_nobody_else():
     points = Failpoints()
     server = server_with(points)
-    server.flags.append("--unsafe-no-fsync")  # on a busy disk, no sync is quick enough for the loop's thread
     server.start()
     lone, other = Client(server), Client(server)
-
-    def has_stand_in():
-        for i in range(200):  # alone for so long that its syncs run on the loop's own thread
-            equal(lone.kv("Put", put_request(b"k", b"v%d" % i))[0], "OK")
-        return "stand-in\n" in [path.read_text() for path in Path(f"/proc/{server.process.pid}/task").glob("*/comm")]
-
-    wait_until(has_stand_in, "a stand-in thread")
+    equal(lone.kv("Put", put_request(b"k", b"early"))[0], "OK")
     equal(points.call("PUT", "/raftBeforeSave", "1*sleep(\"3s\")")[0], 204)
     late = []
     put = threading.Thread(target=lambda: late.append(lone.kv("Put", put_request(b"k", b"late"))[0]))
@@ -130,7 +122,7 @@ def a_hanging_disk_holds_up_who_waits_for_it_and_nobody_else():
     for _ in range(5):
         code, _, reply = other.kv("Range", range_request(b"k", serializable=True))
         equal(code, "OK")
-        contains(reply, b"v199")
+        contains(reply, b"early")
         equal(server.get("/version")[0], 200)
     assert put.is_alive(), "the disk did not hang"
     equal(other.kv("Put", put_request(b"other", b"1"))[0], "OK")  # behind the first one
