@@ -7,7 +7,6 @@
  *   - budgets, and what a peer may not say on a stream that is over (h2_guard.h);
  *   - the server's refusal of a very long field, which ends only its stream (h2_long.h);
  *   - the server's check of header blocks (h2_fields.h) and of content-length against DATA;
- *   - a cache of header blocks, so that one that comes again costs little (hpack_cache.h);
  *   - header blocks of usual answers as they are given (h2.h): a third of what nghttp2 takes for an
  *     answer is the look-up of fields that are always the same;
  *   - RST_STREAM(NO_ERROR) after a complete answer to a request that is not complete, as
@@ -73,15 +72,6 @@ static void malformed(struct h2 *h2, int32_t id)
 
 /* ---- header blocks ---------------------------------------------------------------------- */
 
-static void *stream_open(struct h2 *h2, int32_t id)
-{
-    if (h2->known == NULL) {
-        return h2->handler.open(h2->ctx, id);
-    }
-    h2->fields = h2->known->fields;
-    return h2->handler.open_known(h2->ctx, id, h2->known->kept);
-}
-
 static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame, void *user)
 {
     struct h2 *h2 = user;
@@ -96,7 +86,7 @@ static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame
     }
     h2->block_stream = NULL;
     int32_t id = frame->hd.stream_id;
-    void *owner = h2->is_over ? NULL : stream_open(h2, id);
+    void *owner = h2->is_over ? NULL : h2->handler.open(h2->ctx, id);
     if (owner == NULL) {
         nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, id, NGHTTP2_REFUSED_STREAM);
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
@@ -162,12 +152,6 @@ static void on_headers_done(struct h2 *h2, struct h2_stream *stream, const nghtt
         h2->long_heads += stream->long_head;
     }
     h2->handler.headers(stream->owner, !is_first && is_end);
-    if (frame->headers.cat == NGHTTP2_HCAT_REQUEST && h2->fresh_block.len > 0) {
-        void *kept = h2->handler.keep(stream->owner);
-        if (kept != NULL) {
-            hpack_cache_learn(&h2->memo, h2->fresh_block, &h2->fields, kept);
-        }
-    }
 }
 
 static void on_message_frame(struct h2 *h2, const nghttp2_frame *frame)
@@ -582,7 +566,6 @@ struct h2 *h2_new(const struct h2_options *options, const struct h2_handler *han
     list_init(&h2->streams);
     h2_guard_init(&h2->guard, !options->is_client);
     h2_long_init(&h2->long_blocks, H2_LONG_STRING);
-    hpack_cache_init(&h2->memo, handler->drop);
     nghttp2_session_callbacks *callbacks = callbacks_new();
     nghttp2_option *option = option_new(options);
     nghttp2_mem mem = h2_mem_of(options->memory);
@@ -611,7 +594,6 @@ void h2_free(struct h2 **h2_ptr)
     }
     ASSERT(h2->out == NULL);
     nghttp2_session_del(h2->session);
-    hpack_cache_forget(&h2->memo);
     h2_long_fini(&h2->long_blocks);
     while (!list_empty(&h2->streams)) {
         h2__stream_free(h2, CONTAINER_OF(h2->streams.next, struct h2_stream, link));
@@ -649,56 +631,19 @@ static void feed(struct h2 *h2, struct slice in)
     }
 }
 
-/* RFC 9113 section 6.2: a HEADERS frame, whole. `is_new`: the first of its stream. */
-static void feed_block(struct h2 *h2, struct slice frame, bool is_new)
-{
-    struct slice block = slice_skip(frame, FRAME_HEAD_LEN);
-    uint8_t flags = frame.data[4];
-    bool is_plain = (flags & ~(unsigned)NGHTTP2_FLAG_END_STREAM) == NGHTTP2_FLAG_END_HEADERS;
-    if (!is_plain || block.len > HPACK_CACHE_BLOCK_MAX) {
-        hpack_cache_forget(&h2->memo);
-        feed(h2, frame);
-        return;
-    }
-    h2->known = is_new ? hpack_cache_find(&h2->memo, block) : NULL;
-    if (h2->known != NULL) {
-        uint8_t head[FRAME_HEAD_LEN] = {0}; /* no payload */
-        memcpy(head + 3, frame.data + 3, sizeof(head) - 3);
-        feed(h2, slice_of(head, sizeof(head)));
-        h2->known = NULL;
-        return;
-    }
-    bool is_neutral = hpack_is_neutral(block);
-    if (!is_neutral) {
-        hpack_cache_forget(&h2->memo);
-    }
-    h2->fresh_block = is_new && is_neutral ? block : SLICE_EMPTY;
-    feed(h2, frame);
-    h2->fresh_block = SLICE_EMPTY;
-}
-
-/* Feeds what the guard lets pass of `in`: one HEADERS frame, or the frames in front of the next one. Returns how many
- * bytes were consumed; 0: a frame head is incomplete, or *out ends the session. */
+/* Feeds what the guard lets pass of `in`. Returns how many bytes were consumed; 0: a frame head is incomplete, or
+ * *out ends the session.
+ *
+ * A server feeds one HEADERS frame, or the frames in front of the next one. If those end the session, nghttp2 must
+ * not see the later requests: it would refuse each of them after the GOAWAY. */
 static size_t feed_next(struct h2 *h2, struct slice in, uint64_t now_ns, struct h2_verdict *out)
 {
     size_t len = 0;
-    size_t at = h2->handler.keep == NULL ? in.len : h2_guard_block(&h2->guard, in, &len);
-    uint32_t last_id = h2->guard.last_id;
-    uint64_t blocks = h2->guard.blocks;
+    size_t at = h2->options.is_client ? in.len : h2_guard_block(&h2->guard, in, &len);
     in.len = at > 0 ? at : len;
-    bool is_block = at == 0 && !h2->guard.in_block;
-    size_t passed = h2_guard_pass(&h2->guard, in, now_ns, out);
-    is_block = is_block && passed == in.len;
-    in.len = passed;
-    if (is_block) {
-        feed_block(h2, in, h2->guard.last_id > last_id);
-        return passed;
-    }
-    if (h2->guard.blocks != blocks) {
-        hpack_cache_forget(&h2->memo); /* not in one piece */
-    }
+    in.len = h2_guard_pass(&h2->guard, in, now_ns, out);
     feed(h2, in);
-    return passed + out->drop;
+    return in.len + out->drop;
 }
 
 /* Feeds all frames of `in`. An incomplete frame head at its end is kept in h2->rest. */

@@ -74,13 +74,6 @@ struct h2_handler {
     void (*ping)(void *ctx, bool is_ack);
     /* Client: the server will accept no stream over last_id. May be NULL. */
     void (*goaway)(void *ctx, int32_t last_id, uint32_t code, struct slice debug);
-    /* Server, all three or none. keep(): after headers() of a stream; what its header block came
-     * to, for when the same block comes again; NULL: nothing to be kept. open_known(): open() and
-     * all field() in one, of such a block; headers() follows. drop(): it will not be asked for
-     * again. */
-    void *(*keep)(void *stream);
-    void *(*open_known)(void *ctx, int32_t id, void *kept);
-    void (*drop)(void *kept);
 };
 
 /* How most answers of a server begin and end: cheaper than others. The header blocks go out as they

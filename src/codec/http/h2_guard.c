@@ -247,7 +247,6 @@ static bool head_check(struct h2_guard *guard, const uint8_t *head, size_t head_
     }
     if (type == FRAME_HEADERS || type == FRAME_PUSH_PROMISE || type == FRAME_CONTINUATION) {
         guard->in_block = (flags & FLAG_END_HEADERS) == 0;
-        guard->blocks++;
     }
     return pay(guard, type, flags, len, now, out);
 }

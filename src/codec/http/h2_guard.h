@@ -48,7 +48,6 @@ struct h2_guard {
     uint32_t pings_left;
     uint32_t resets_left;
     uint32_t ends_left; /* DATA without a byte that ends its stream, as grpc-go sends it */
-    uint64_t blocks;    /* frames with a piece of a header block */
 };
 
 struct h2_verdict {

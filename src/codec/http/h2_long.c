@@ -2,7 +2,6 @@
 
 #include "base/mem.h"
 #include "codec/http/h2.h"
-#include "codec/http/hpack_cache.h"
 
 #define HEAD_LEN 9
 #define FRAME_LEN_MAX 16384 /* SETTINGS_MAX_FRAME_SIZE */
@@ -18,6 +17,28 @@ static size_t payload_len(const uint8_t *head)
 }
 
 /* ---- strings ---------------------------------------------------------------------------- */
+
+/* Moves *in, which is not empty, past an integer (RFC 7541 section 5.1) whose prefix has the bits of
+ * `mask`. Returns false if it is truncated, or has more than INT_BITS after the prefix. */
+static bool int_skip(struct slice *in, uint8_t mask, size_t *out)
+{
+    size_t value = in->data[0] & mask;
+    *in = slice_skip(*in, 1);
+    if (value < mask) {
+        *out = value;
+        return true;
+    }
+    for (unsigned shift = 0; shift < INT_BITS && in->len > 0; shift += 7) {
+        uint8_t byte = in->data[0];
+        *in = slice_skip(*in, 1);
+        value += (size_t)(byte & 0x7f) << shift;
+        if ((byte & 0x80) == 0) {
+            *out = value;
+            return true;
+        }
+    }
+    return false;
+}
 
 /* RFC 7541 section 5.2, without Huffman's code. */
 static void put_string(struct buf *out, size_t len)
@@ -40,7 +61,7 @@ static bool pass_string(struct slice *in, size_t string_max, unsigned *cuts, str
 {
     struct slice string = *in;
     size_t len;
-    if (in->len == 0 || !hpack_int_skip(in, 0x7f, INT_BITS, &len) || len > in->len) {
+    if (in->len == 0 || !int_skip(in, 0x7f, &len) || len > in->len) {
         return false;
     }
     *in = slice_skip(*in, len);
@@ -52,7 +73,7 @@ static bool pass_string(struct slice *in, size_t string_max, unsigned *cuts, str
     return true;
 }
 
-/* The representations of RFC 7541 section 6, as in hpack_cache.c. True when a string was cut. */
+/* The representations of RFC 7541 section 6. True when a string was cut. */
 static bool cut_strings(struct slice block, size_t string_max, struct buf *out)
 {
     unsigned cuts = 0;
@@ -65,7 +86,7 @@ static bool cut_strings(struct slice block, size_t string_max, struct buf *out)
                        : (first & 0x40) != 0 ? 0x3f
                        : (first & 0x20) != 0 ? 0x1f
                                              : 0x0f;
-        if (!hpack_int_skip(&block, mask, INT_BITS, &index)) {
+        if (!int_skip(&block, mask, &index)) {
             return false;
         }
         buf_append(out, field.data, field.len - block.len);

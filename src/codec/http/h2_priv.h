@@ -8,7 +8,6 @@
 #include "codec/http/h2_guard.h"
 #include "codec/http/h2_long.h"
 #include "codec/http/h2_mem.h"
-#include "codec/http/hpack_cache.h"
 
 /* A receive window that grows: see h2_options.window_max. */
 struct h2_window {
@@ -52,11 +51,8 @@ struct h2 {
     uint64_t long_heads;            /* of all streams, in bytes */
     struct h2_stream *block_stream; /* whose block it is, or NULL */
     struct h2_fields fields;        /* the same, server only */
-    struct hpack_cache memo;
-    const struct hpack_cached *known; /* the block of the frame being received came before */
-    struct slice fresh_block;         /* it did not, and may be remembered; else empty */
-    uint8_t ping[8];                  /* the payload of the last PING, while its answer waits */
-    bool owes_pong;                   /* it does */
+    uint8_t ping[8];                /* the payload of the last PING, while its answer waits */
+    bool owes_pong;                 /* it does */
     bool owes_table_size;  /* the next header block has to begin with it (RFC 7541 section 4.2) */
     bool has_new_window;   /* SETTINGS_INITIAL_WINDOW_SIZE came, and nothing has been sent since */
     const char *violation; /* for h2_take_violation() */

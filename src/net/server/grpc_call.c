@@ -32,8 +32,6 @@ static void call_recycle(struct outq_owner *owner)
     if (call->field_cap > CALL_FIELDS_INLINE) {
         mem_free(call->fields);
     }
-    grpc_call__head_unref(call->head);
-    call->head = NULL;
     usage_unref(&call->usage);
     http_origin_unref(&call->origin);
     outq_clear(&call->body);

@@ -32,19 +32,6 @@ struct call_field {
 
 #define CALL_FIELDS_INLINE 8
 
-/* What a request's header block came to, for the requests of its connection with the same block
- * (codec/http/h2.h, keep()). Never changes; counted. */
-struct grpc_head {
-    size_t refs;
-    const struct grpc_method *method;
-    struct slice path; /* as all texts, behind the fields */
-    struct slice subtype;
-    struct slice encoding;
-    uint64_t timeout_ns; /* UINT64_MAX: none */
-    size_t field_count;
-    struct call_field fields[];
-};
-
 struct grpc_call {
     struct outq_owner owner;
     struct http_server *server;
@@ -74,13 +61,11 @@ struct grpc_call {
     struct slice bad_type;   /* a content-type that is not gRPC's */
     struct slice bad_method; /* anything but POST */
     struct slice timeout;    /* grpc-timeout, as it came */
-    struct grpc_head *head;  /* it came before: where path, encoding and fields lie; or NULL */
     struct call_field *fields;
     size_t field_count;
-    size_t field_cap; /* 0: of the head, or none */
+    size_t field_cap;
     bool is_grpc;
     const char *head_error; /* a bad timeout or metadata, or NULL */
-    uint64_t timeout_ns;    /* grpc-timeout, if there is a deadline */
     mono_ns deadline;
     mono_ns started;
     struct timer timer;
@@ -169,7 +154,6 @@ void grpc_call__source_again(struct grpc_call *call);
 bool grpc_call__source_fill(struct grpc_call *call, size_t want);
 
 /* grpc_recv.c */
-void grpc_call__head_unref(struct grpc_head *head); /* safe on NULL */
 void grpc_call__resume_input(struct grpc_call *call);
 /* The method is known: the call is open, and a streaming handler hears of it. */
 void grpc_call__begin(struct grpc_call *call);
