@@ -1,12 +1,14 @@
 /* The least CPU time that a server needs to move the bytes of a request, for bench/bench-kubernetes.
  *
- *   floor DIRECTORY COUNT BYTES_IN BYTES_OUT BYTES_TO_DISK
+ *   floor DIRECTORY COUNT BYTES_IN BYTES_OUT BYTES_TO_DISK BYTES_FROM_FILE
  *
  * It receives and decrypts, encrypts and sends, and appends to a file, all on one thread and without looking at
  * the bytes. Records have TLS's size and cipher, AES-128-GCM. Two child processes are the other ends of the
- * loopback connections, and their time does not count. It prints the CPU time per request in microseconds. */
+ * loopback connections, and their time does not count. BYTES_FROM_FILE are read from a random place in a cached file, and
+ * checksummed, as a leaf of the database is. It prints the CPU time per request in microseconds. */
 #include <arpa/inet.h>
 #include <fcntl.h>
+#include <isa-l/crc.h>
 #include <openssl/evp.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -92,6 +94,21 @@ static double cpu_us(void)
     return (double)now.tv_sec * 1e6 + (double)now.tv_nsec / 1e3;
 }
 
+/* Fills the file with `count` leaves, and returns the CPU time of reading as many at random. */
+static double read_leaves_us(int file, long count, long len)
+{
+    check(len <= SYNC_BYTES && ftruncate(file, 0) == 0, "truncate");
+    for (long at = 0; at < count * len; at += SYNC_BYTES) {
+        check(pwrite(file, plain, SYNC_BYTES, at) == SYNC_BYTES, "fill");
+    }
+    double began = cpu_us();
+    for (long i = 0; len > 0 && i < count; i++) {
+        check(pread(file, plain, (size_t)len, i * 7919 % count * len) == len, "read");
+        check(crc32_iscsi(plain, (int)len, 0) == 0, "checksum"); /* The file holds zeros. */
+    }
+    return cpu_us() - began;
+}
+
 static long number(const char *text)
 {
     return strtol(text, NULL, 10);
@@ -99,8 +116,9 @@ static long number(const char *text)
 
 int main(int argc, char **argv)
 {
-    if (argc != 6 || number(argv[2]) <= 0) {
-        fputs("usage: floor DIRECTORY COUNT BYTES_IN BYTES_OUT BYTES_TO_DISK\n", stderr);
+    if (argc != 7 || number(argv[2]) <= 0) {
+        fputs("usage: floor DIRECTORY COUNT BYTES_IN BYTES_OUT BYTES_TO_DISK BYTES_FROM_FILE\n",
+              stderr);
         return 2;
     }
     long count = number(argv[2]);
@@ -115,7 +133,7 @@ int main(int argc, char **argv)
     int input = start_peer(true);
     int output = start_peer(false);
     check(chdir(argv[1]) == 0, argv[1]);
-    int file = open("floor", O_WRONLY | O_CREAT | O_EXCL, 0600);
+    int file = open("floor", O_RDWR | O_CREAT | O_EXCL, 0600);
     check(file >= 0 && unlink("floor") == 0, "create");
 
     double began = cpu_us();
@@ -135,7 +153,8 @@ int main(int argc, char **argv)
             check(write(file, plain, SYNC_BYTES) == SYNC_BYTES && fdatasync(file) == 0, "append");
         }
     }
-    printf("%.3f\n", (cpu_us() - began) / (double)count);
+    double moving_us = cpu_us() - began;
+    printf("%.3f\n", (moving_us + read_leaves_us(file, count, number(argv[6]))) / (double)count);
     check(close(output) == 0 && close(input) == 0 && close(file) == 0, "close");
     while (wait(NULL) > 0) {
     }
