@@ -78,7 +78,7 @@ asan unit failpoints sim-build sim-seeds: export CCACHE_NOHASHDIR = 1
 .DEFAULT_GOAL := debug
 .PHONY: help debug release install failpoints sim sim-build sim-seeds asan tsan fuzz-build run cluster \
         test test-full test-long test-kubernetes check unit corpus deps-unit main-programs \
-        e2e e2e-asan e2e-tsan soak fmt fmt-check lint lint-new layers docs-check fuzz fuzz-pack bench bench-compare bench-growth \
+        e2e e2e-asan e2e-tsan soak fmt fmt-check lint lint-new layers docs docs-flags docs-check fuzz fuzz-pack bench bench-compare bench-growth \
         bench-conditions bench-availability bench-kubernetes bench-replicas bench-fairness bench-tls bench-instructions cover cover-build clean deps deps-test deb dist image artifacts
 
 help: ## this list
@@ -165,7 +165,7 @@ artifacts: ## everything that a release publishes, in build/artifacts: archives,
 
 # A first `make run` skips link-time optimization, which halves the build. It never downgrades a build of `make release`,
 # which also adds the benchmark program, the library and the manual pages.
-ifeq ($(findstring b_lto=true,$(file <build/release/make-options))$(filter-out run cluster,$(MAKECMDGOALS)),)
+ifeq ($(findstring b_lto=true,$(file <build/release/make-options))$(filter-out run cluster docs-flags,$(MAKECMDGOALS)),)
 LTO := false
 endif
 main-programs: deps
@@ -309,6 +309,13 @@ fmt-check:
 
 layers: ## check the include rules between layers
 	@tools/layers
+
+docs: ## the manual as a searchable site, in build/site; fails on a dead link
+	@tools/setup docs
+	@tools/make-site build/site
+
+docs-flags: main-programs ## rewrite docs/reference/flags.md from `etcd --help`
+	@tools/flag-reference build/release/etcd docs/reference/flags.md
 
 docs-check: ## check the links, files, functions and flags that the docs name
 	@tools/check-docs

@@ -1,5 +1,6 @@
 # Every push and pull request runs the README's commands and the second test tier, and a weekly run has the third. A tag that
-# passes becomes a draft release. Only the last job has a token that can write, and it runs no code of the repository.
+# passes becomes a draft release. Only the jobs that publish have a token that can write, and they run no code of the repository.
+# To publish the manual from main, select GitHub Actions as the source of Pages and set the repository variable PUBLISH_DOCS to true.
 name: CI
 
 on:
@@ -86,6 +87,37 @@ jobs:
         with:
           name: logs-${{ matrix.tier }}
           path: build/test-logs
+
+  docs:
+    name: make docs
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    container: debian:12
+    steps:
+      - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: make docs
+      - uses: actions/upload-pages-artifact@v3
+        with:
+          path: build/site
+
+  pages:
+    name: publish the manual
+    if: github.event_name == 'push' && github.ref == 'refs/heads/main' && vars.PUBLISH_DOCS == 'true'
+    needs: [docs, readme, test]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      pages: write
+      id-token: write
+    environment:
+      name: github-pages
+      url: ${{ steps.deployment.outputs.page_url }}
+    steps:
+      - id: deployment
+        uses: actions/deploy-pages@v4
 
   build:
     name: make artifacts
