@@ -1,429 +1,515 @@
-"""Types the runbooks of docs/operations/runbooks as they stand, on machines that have lost what the page speaks of.
+"""Types the runbooks of docs/operations/runbooks as they stand, on the deployment that the manual recommends (packaged_hosts.py),
+after it has lost what the page speaks of.
 
-Each page is typed twice on the same machines, so that the second run meets what the first has left behind. No command is
-retried or delayed for the page: it must wait for itself. The checks of the README, to which each page links,
-run before and after it."""
-import glob
+Each page is typed twice on the same hosts, so that the second run meets what the first has left behind. The checks of the
+README, to which each page links, run before and after it."""
+import base64
+import contextlib
+import filecmp
+import http.client
+import json
 import os
 import re
 import shutil
-import signal
+import ssl
+import subprocess
+import threading
 import time
-import urllib.request
 
-from harness import BUILD, IS_SHORT, ROOT, Skip, alarm_comes, contains, ctl, equal, long_tier, official, run, scratch, test
-from alone import be_alone, need_to_be_alone
-from backup_files import cluster_of
-from cluster import Load, same_state, status
-from docs_session import Shell, sessions
+from harness import ETCD, IS_SHORT, ROOT, Skip, contains, equal, long_tier, official, run, scratch, test, wait_until
+from docs_session import sessions
 from mounts import fill, mounted
+from packaged_hosts import FOUNDERS, GUIDE, RUNBOOKS, SETTINGS, Site, read, section
 
-PAGES = os.path.join(ROOT, "docs/operations/runbooks")
-ADDRESSES = {f"m{number}": f"10.0.0.{number}" for number in (1, 2, 3, 4)}
-HEALTHY_SECONDS = 60
+PAGES = sorted(os.listdir(os.path.join(ROOT, "docs", RUNBOOKS)))
 RUNS = 1 if IS_SHORT else 2
 ROWS = 200
+WAL = "/var/lib/etcd/wal"
 
 
-def read(page: str) -> str:
-    with open(os.path.join(PAGES, page), encoding="utf-8") as file:
-        return file.read()
+def page(name):
+    return read(RUNBOOKS + name)
 
 
-def settings(name: str) -> str:
-    """The environment of a machine's etcd, made from what the page shows of m1's."""
-    lines = re.findall(r"^    (ETCD\w*=.*)$", read("README.md"), re.M)
-    equal(len(lines), 7)
-    own = [line if line.startswith(("ETCD_INITIAL_CLUSTER=", "ETCDCTL_ENDPOINTS="))
-           else line.replace("m1", name).replace(ADDRESSES["m1"], ADDRESSES[name]) for line in lines]
-    return "".join(f"export {line}\n" for line in own)
+def before(steps, text):
+    """Splits steps at the first command that contains the text."""
+    at = next(number for number, (_, command, _) in enumerate(steps) if text in command)
+    return steps[:at], steps[at:]
 
 
-class Machine(Shell):
-    """One shell and one etcd, with a folder and an address of their own. It looks like harness.Server to those
-    who only ask."""
+class Gateway:
+    """A client of one member's JSON gateway, which logs in as root unless `password` is None."""
 
-    def __init__(self, name: str, folder: str, programs: str, ids: dict[str, str]) -> None:
-        os.makedirs(os.path.join(folder, "etcd.c"))
-        os.symlink(BUILD, os.path.join(folder, "etcd.c/bin"))
-        super().__init__(folder)
-        self.name, self.ids = name, ids
-        self.url = f"http://{ADDRESSES[name]}:2379"
-        self.port = 2379
-        with open(self.state, "w", encoding="utf-8") as file:
-            file.write(f"{settings(name)}export HOME='{folder}'\nexport PATH='{programs}':'{folder}/bin':$PATH\n")
+    def __init__(self, host, password="top-secret"):
+        context = ssl.create_default_context(cafile=host.site["m1"].path("etc/etcd/ca.pem"))
+        self.connection = http.client.HTTPSConnection(host.address, 2379, context=context, timeout=15)
+        self.headers = {}
+        if password:
+            self.headers["Authorization"] = self.call("auth/authenticate", name="root", password=password)["token"]
 
-    def reach(self, backup: "BackupHost") -> None:
-        """Installs an scp that copies from the backup host, in the place of OpenSSH's."""
-        os.makedirs(os.path.join(self.folder, "bin"))
-        with open(os.path.join(self.folder, "bin/scp"), "w", encoding="utf-8") as file:
-            file.write(f'#!/bin/sh\nexec cp -r "{backup.folder}/${{2#10.0.0.9:}}" "$3"\n')
-            os.fchmod(file.fileno(), 0o755)
+    def call(self, path, **fields):
+        self.connection.request("POST", f"/v3/{path}", json.dumps(fields), self.headers)
+        response = self.connection.getresponse()
+        body = response.read()
+        if response.status != 200:
+            raise http.client.HTTPException(f"{path}: {body}")
+        return json.loads(body)
 
-    def serve(self, command: str) -> None:
-        """In the place of the one before; whoever types next waits for it."""
-        self.stop()
-        with open(os.path.join(self.folder, "server.log"), "ab") as log:
-            self.server = self.start(f"exec {command}", log)
-
-    def kill(self) -> None:
-        os.killpg(self.server.pid, signal.SIGKILL)
-        self.server.wait()
-        self.server.stdin.close()
-        self.server = None
-
-    def lose_all(self) -> None:
-        self.kill()
-        shutil.rmtree(os.path.join(self.folder, self.name + ".etcd"))
-
-    def program(self) -> str:
-        """The one that runs here."""
-        return os.readlink(f"/proc/{self.server.pid}/exe")
-
-    def logged(self) -> str:
-        with open(os.path.join(self.folder, "server.log"), encoding="utf-8", errors="replace") as log:
-            return log.read()
-
-    def wait_healthy(self) -> None:
-        end = time.monotonic() + HEALTHY_SECONDS
-        while time.monotonic() < end:
-            try:
-                with urllib.request.urlopen(self.url + "/health?exclude=NOSPACE", timeout=5) as answer:
-                    if b"true" in answer.read():
-                        return
-            except OSError:
-                time.sleep(0.05)
-        raise AssertionError(f"{self.name} is not healthy after {HEALTHY_SECONDS} s:\n{self.logged()[-3000:]}")
+    def put(self, key, value=""):
+        self.call("kv/put", key=base64.b64encode(key.encode()).decode(), value=base64.b64encode(value.encode()).decode())
 
 
-class BackupHost(Shell):
-    """The host of `etcdctl backup run`. It always has our programs."""
-    name = "backup"
-
-    def __init__(self, folder: str, ids: dict[str, str]) -> None:
-        os.makedirs(folder)
-        super().__init__(folder)
-        self.ids = ids
-        with open(self.state, "w", encoding="utf-8") as file:
-            file.write(f"{settings('m1')}export PATH='{BUILD}':$PATH\n")
-
-    def type(self, command: str, lines: list[str]) -> None:
-        if command.endswith(" &"):
-            self.stop()  # the page restarts the service
-        super().type(command, lines)
+def keys(host, prefix):
+    return set(host.output(f"ETCDCTL_ENDPOINTS=https://{host.address}:2379 etcdctl get {prefix} --prefix --keys-only").split())
 
 
-class Machines:
-    """Those of the runbooks: m1 to m3 are a cluster with data, m4 is new."""
+@contextlib.contextmanager
+def load(site, password="top-secret"):
+    """A client that knows all members writes new keys. Every acknowledged one must be on every member afterwards."""
+    hosts, acked, is_over = [site[name] for name in FOUNDERS], set(), threading.Event()
 
-    def __init__(self, programs: str = BUILD, disks: dict[str, str] | None = None, is_single: bool = False,
-                 has_backup: bool = False) -> None:
-        """`disks`: the folders of machines that have a file system of their own. `is_single`: m1 is alone at first.
-        `has_backup`: a continuous backup runs and has all the data."""
-        need_to_be_alone()
-        folder = scratch("machines")
-        ids: dict[str, str] = {}
-        self.all = {name: Machine(name, (disks or {}).get(name, os.path.join(folder, name)), programs, ids) for name in ADDRESSES}
-        self.founders = [self.all[name] for name in (("m1",) if is_single else ("m1", "m2", "m3"))]
-        if is_single:
-            self.all["m1"].type("export ETCD_INITIAL_CLUSTER=m1=http://10.0.0.1:2380", [])
-            for name in ("m2", "m3"):
-                self.all[name].type("unset ETCD_INITIAL_CLUSTER", [])
-        for name in ("m1", "m3", "m4"):  # Their WAL survives the loss of the data directory.
-            self.all[name].type(f"export ETCD_WAL_DIR={name}.wal", [])
-        for machine in self.founders:
-            machine.serve("etcd")
-        for machine in self.founders:
-            machine.wait_healthy()
-        self.backup = BackupHost(os.path.join(folder, "backup"), ids)
-        for machine in self.all.values():
-            machine.reach(self.backup)
-        if has_backup:
-            self.backup.type("etcdctl backup run --to backup &", [])
-        for number in range(ROWS):
-            ctl(self.founders[number % len(self.founders)], "put", f"row/{number}", "x" * number)
-        if has_backup:
-            self.type("README.md")
-
-    def running(self) -> list[Machine]:
-        return [machine for machine in self.all.values() if machine.server is not None]
-
-    def type(self, page: str, swap: tuple[str, str] | None = None, has_backup: bool = True) -> None:
-        """Every command of the page where its prompt says; with `each$ ` on m1, m2 and m3. `swap` exchanges two machines."""
-        text = read(page)
-        if swap:
-            one, other = swap
-            names = {one: other, other: one, ADDRESSES[one]: ADDRESSES[other], ADDRESSES[other]: ADDRESSES[one]}
-            text = re.sub("|".join(map(re.escape, names)), lambda found: names[found[0]], text)
-        for name, command, lines in sessions(text):
-            if name == "backup" and not has_backup:
-                continue
-            for machine in self.founders if name == "each" else [self.backup if name == "backup" else self.all[name]]:
-                try:
-                    machine.type(command, lines)
-                except AssertionError as difference:
-                    raise AssertionError(f"on {machine.name}: {difference}") from None
-
-    def check(self, names: list[str]) -> None:
-        """These are the cluster, all of them vote, and each has all of the data."""
-        running = self.running()
-        equal([machine.name for machine in running], names)
-        for machine in running:
-            machine.wait_healthy()
-            rows = [line.split(", ") for line in ctl(machine, "member", "list")[1].splitlines()]
-            equal(sorted((row[2], row[1], row[5]) for row in rows), [(name, "started", "false") for name in names])
-            equal(len(ctl(machine, "get", "row/", "--prefix", "--keys-only")[1].split()), ROWS)
-        same_state(running)
-        self.type("README.md", has_backup=bool(self.backup.background))
-
-    def __enter__(self) -> "Machines":
-        return self
-
-    def __exit__(self, *_error: object) -> None:
-        self.backup.stop()
-        for machine in self.running():
-            machine.stop()
+    def write():
+        while not is_over.is_set():
+            with contextlib.suppress(OSError, http.client.HTTPException):
+                client = Gateway(hosts[0], password)
+                while not is_over.wait(0.005):
+                    key = f"load/{time.monotonic_ns()}"
+                    client.put(key)
+                    acked.add(key)
+            hosts.append(hosts.pop(0))
+            time.sleep(0.02)
+    writer = threading.Thread(target=write, daemon=True)
+    writer.start()
+    try:
+        wait_until(lambda: acked, "a write")
+        yield
+    finally:
+        is_over.set()
+        writer.join()
+    for host in hosts:
+        equal(acked - keys(host, "load/"), set(), f"lost writes on {host.name}")
 
 
-def go_programs(version: str) -> str:
-    """The folder of Go's etcd and etcdctl. 3.4: Debian's."""
+def add_rows(site, password="top-secret"):
+    client = Gateway(site["m1"], password)
+    for number in range(ROWS):
+        client.put(f"row/{number}", "x" * number)
+
+
+def separate_wal(site, *names):
+    """Their WAL survives the loss of the data directory."""
+    for host in (site[name] for name in names):
+        host.configure(f"ETCD_WAL_DIR={WAL}")
+        host.type(f"sed -i 's| WAL= | WAL={WAL} |' /root/etcd-shell; . /root/etcd-shell")
+        host.type("systemctl stop etcd && mv $DATA/member/wal $WAL && systemctl start etcd")
+
+
+@contextlib.contextmanager
+def recommended(with_wal=(), disk=None):
+    """The recommended deployment, with data that its backup has. `disk` is mounted at m3's /var/lib/etcd."""
+    with Site() as site:
+        if disk:
+            site["m3"].path("var/lib/etcd").mkdir()
+            subprocess.run(["mount", "--bind", disk, site["m3"].path("var/lib/etcd")], check=True)
+        site.deploy()
+        separate_wal(site, *with_wal)
+        add_rows(site)
+        wait_until(lambda: "current to" in site["backup"].output("etcdctl backup status $BACKUP || true"), site["backup"].backup.tail)
+        site.check_result()
+        yield site
+
+
+spare = []  # (site, what closes it)
+
+
+@contextlib.contextmanager
+def reused(is_last=False):
+    """A deployment takes ten seconds, so the tests of CI pass theirs on, unless one fails."""
+    site, stack = spare.pop() if spare else (None, contextlib.ExitStack())
+    with stack:
+        site = site or stack.enter_context(recommended(with_wal=["m1", "m3"]))
+        yield site
+        if not is_last:
+            spare.append((site, stack.pop_all()))
+
+
+def upstream_programs(version):
+    """The directory of upstream's etcd and etcdctl. 3.4: Debian's."""
     if version != "3.4":
         return official(version)
-    folder = scratch("go")
+    directory = scratch("upstream")
     for program in ("etcd", "etcdctl"):
         path = shutil.which(program, path="/usr/bin")
         if path is None:
             raise Skip(f"Debian's {program} is not installed")
-        os.symlink(path, os.path.join(folder, program))
-    return folder
+        os.symlink(path, os.path.join(directory, program))
+    return directory
+
+
+def static_settings(host, members):
+    """Those of a member without --join."""
+    urls = [f"ETCD_{name}_URLS=https://{host.address}:{port}" for name, port in
+            (("LISTEN_CLIENT", 2379), ("ADVERTISE_CLIENT", 2379), ("LISTEN_PEER", 2380), ("INITIAL_ADVERTISE_PEER", 2380))]
+    cluster = ",".join(f"{name}=https://{host.site[name].address}:2380" for name in members)
+    host.configure(*urls, f"ETCD_INITIAL_CLUSTER={cluster}", without="ETCD_JOIN|ETCD_CLUSTER_SIZE")
+
+
+@contextlib.contextmanager
+def upstream(version, members=FOUNDERS, has_authentication=True):
+    """A cluster of upstream etcd, with the guide's certificates and data. The other founders are configured, but not installed."""
+    with Site(upstream_programs(version)) as site:
+        configuration, rest = before(sessions(read(GUIDE).replace("IP:10.99.0.3", "IP:10.99.0.3,IP:10.99.0.4")), "apt-get")
+        site.run(configuration + rest[-1:])
+        site.prepare(*FOUNDERS)
+        for host in (site[name] for name in members):
+            static_settings(host, members)
+            host.apt_get("install", "-y", "etcd-server", "etcd-client")
+        for name in members:
+            site[name].etcd.wait_ready()
+        # A member that joins before the cluster has decided on its version may exit.
+        site["m1"].type("wait_for 'etcdcluster\":\"3.[4-7]' curl -sS --cacert $ETCDCTL_CACERT https://10.99.0.1:2379/version", ["..."])
+        if has_authentication:
+            site["m1"].type("(unset ETCDCTL_USER; export ETCDCTL_ENDPOINTS=https://10.99.0.1:2379; "
+                            "etcdctl user add root:top-secret && etcdctl auth enable)", ["..."])
+        add_rows(site, "top-secret" if has_authentication else None)
+        yield site
+
+
+def check(site, names=FOUNDERS):
+    """These are the cluster, all of them vote, and each has all of the data."""
+    equal(sorted(name for name, host in site.items() if host.etcd.process), list(names))
+    site.check_result()
+    for host in (site[name] for name in names):
+        listed = host.output(f"ETCDCTL_ENDPOINTS=https://{host.address}:2379 etcdctl member list")
+        rows = [line.split(", ") for line in listed.splitlines() if not line.startswith("{")]
+        equal(sorted((row[2], row[1], row[5]) for row in rows), [(name, "started", "false") for name in names])
+        equal(len({key for key in keys(host, "row/") if key.startswith("row/")}), ROWS)
+        equal(re.findall("FORCE_NEW|RESTORE", host.path(SETTINGS).read_text()), [], "settings that were left")
+
+
+def count(host, pattern):
+    return len(list(host.path("var/lib/etcd").glob(pattern)))
+
+
+def runs_ours(host):
+    return filecmp.cmp(f"/proc/{host.etcd.process.pid}/exe", ETCD, shallow=False)
 
 
 @test
-def every_page_ends_by_comparing_hashes() -> None:
-    _, command, lines = sessions(read("README.md"))[-1]
+def every_page_ends_by_comparing_hashes():
+    _, command, lines = sessions(page("README.md"))[-1]
     equal(("endpoint hashkv --cluster --rev" in command, lines), (True, ["3 members agree"]))
-    for page in set(os.listdir(PAGES)) - {"README.md"}:
-        *_, last = (paragraph for paragraph in read(page).split("\n\n") if not paragraph.startswith("    "))
-        contains(last, "(README.md#comparing-the-members)", page)
+    for name in set(PAGES) - {"README.md"}:
+        assert re.search(r"Check the result.*\(README.md#comparing-the-members\)", page(name), re.S), name
 
 
 @test
-def a_lost_machine() -> None:
-    """Between the two runs, the repaired m3 replaces m4. So each new member but the first has old data."""
-    with Machines(has_backup=True) as machines:
-        for failed, new, swap in (("m3", "m4", None), ("m4", "m3", ("m3", "m4")), ("m3", "m4", None)):
-            machines.all[failed].kill()
-            machines.type("replace-machine.md", swap)
-            machines.check(["m1", "m2", new])
+def no_command_waits_forever_or_discards_its_errors():
+    for name in PAGES:
+        for _, command, _ in sessions(page(name)):
+            assert not re.search(r"\b(until|while)\b|2>", command), f"{name}: {command}"
 
 
 @test
-@long_tier
-def a_lost_disk() -> None:
-    with Machines(has_backup=True) as machines:
-        for lose in (Machine.lose_all, Machine.kill):
-            lose(machines.all["m3"])
-            machines.type("replace-disk.md")
-            machines.check(["m1", "m2", "m3"])
+def a_wait_that_times_out_prints_the_error():
+    function = re.search(r"^    wait_for\(\).*?^    }", page("README.md"), re.M | re.S)[0].replace("+ 60", "+ 1")
+    done = subprocess.run(["bash", "-c", f"{function}\nwait_for missing ls /missing"], capture_output=True, text=True, timeout=60, check=False)
+    equal((done.returncode, done.stdout), (1, ""))
+    contains(done.stderr, "Timed out: ls: ")
 
 
 @test
 @long_tier
-def a_lost_root_password() -> None:
-    with Machines() as machines:
-        first, _, last = machines.founders
-        ctl(first, "user", "add", "root:lost")
-        ctl(first, "auth", "enable")
-        for _ in range(RUNS):
-            machines.type("lost-root-password.md")
-        contains(ctl(last, "--user=root:lost", "--dial-timeout=50s", "user", "list", check=False)[2], "authentication failed")
-        machines.type("README.md", has_backup=False)
+def a_lost_disk():
+    with recommended(with_wal=["m3"]) as site:
+        m3 = site["m3"]
+        for runs, lose in enumerate((m3.lose_data, m3.kill), 1):
+            lose()
+            site.type(section(RUNBOOKS + "replace-disk.md"))
+            check(site)
+            equal((count(m3, "default.old-*/member/snap/db"), count(m3, "wal/old-*/*.wal")), (runs - 1, runs), "moved aside")
+        static_settings(m3, FOUNDERS)
+        m3.type("move_data_aside")
+        site.type(section(RUNBOOKS + "replace-disk.md", "Without `--join`"))
+        check(site)
 
 
 @test
 @long_tier
-def a_full_disk() -> None:
+def a_lost_root_password():
+    with recommended() as site:
+        for password in ("new-secret", "newer-secret"):
+            site.type(page("lost-root-password.md").replace("new-secret", password))
+            check(site)
+        contains(site["m3"].output("! ETCDCTL_USER=root:top-secret etcdctl user list"), "authentication failed")
+        site["m3"].lose_data()  # it needs the new password to rejoin
+        site.type(section(RUNBOOKS + "replace-disk.md"))
+
+
+@test
+@long_tier
+def a_full_disk():
     disk = mounted(400 << 20)
-    with Machines(disks={"m3": disk}) as machines:
+    with recommended(disk=disk) as site:
         for _ in range(RUNS):
             os.rename(fill(disk, 0), os.path.join(disk, "application.log"))
+            client = Gateway(site["m1"])
+            with contextlib.suppress(http.client.HTTPException):
+                for _ in range(200):
+                    client.put("big", "x" * 1_000_000)
+            wait_until(lambda: client.call("maintenance/alarm").get("alarms"), "the alarm")
+            site.type(page("database-space-exceeded.md"))
+            check(site)
+
+
+@test
+@long_tier
+def an_exceeded_quota():
+    with recommended() as site:
+        for host in (site[name] for name in FOUNDERS):
+            host.configure("ETCD_QUOTA_BACKEND_BYTES=8000000")
+            host.systemctl("restart", "etcd")
+        client = Gateway(site["m1"])
+        with contextlib.suppress(http.client.HTTPException):
             for _ in range(200):
-                if ctl(machines.founders[0], "put", "big", stdin="x" * 1_000_000, check=False)[0] != 0:
-                    break
-            alarm_comes(machines.founders[0])
-            machines.type("database-space-exceeded.md")
-            machines.check(["m1", "m2", "m3"])
+                client.put("big", "x" * 1_000_000)
+        wait_until(lambda: client.call("maintenance/alarm").get("alarms"), "the alarm")
+        for heading in ("Quota exceeded", "Check the result"):
+            site.type(section(RUNBOOKS + "database-space-exceeded.md", heading))
+        check(site)
 
 
-def a_lost_majority(programs: str) -> None:
-    """The directory that is left was written by that etcd. After one run it is ours, so only our test repeats the page."""
-    with Machines(programs, has_backup=True) as machines:
-        left, lost_disk, kept_disk = machines.founders
-        for runs in range(1, 1 + (RUNS if programs == BUILD else 1)):
-            lost_disk.lose_all()
-            kept_disk.kill()
-            left.stop()
-            for machine in machines.founders:
-                machine.type(f"export PATH={BUILD}:$PATH", [])
-            machines.type("quorum-loss.md")
-            machines.check(["m1", "m2", "m3"])
-            equal(len(glob.glob(f"{kept_disk.folder}/m3.etcd.old-*/member/snap/db")), runs, "databases moved aside")
-            equal(len(glob.glob(f"{left.folder}/m1.etcd.copy-*/member/snap/db")), runs, "copies")
-            equal(len(glob.glob(f"{left.folder}/m1.etcd.copy-*/member/wal/*.wal")), runs, "copies of the WAL")
-
-
-@test
-def a_lost_majority_of_ours() -> None:
-    a_lost_majority(BUILD)
+def expire(site):
+    """The certificate of all three ends in a second."""
+    m1 = site["m1"]
+    m1.machine.write("etc/etcd/brief.cnf", """[ca]\ndefault_ca=d\n[d]\ndatabase=index\ndefault_md=sha256\npolicy=p\nserial=next\nx509_extensions=x
+[p]\ncommonName=supplied\n[x]\nsubjectAltName=$ENV::NAMES\n""")
+    m1.type("""cd /etc/etcd; touch index; openssl req -new -key member.key -subj /CN=member -out brief.csr
+export NAMES=$(sed 's/.*=//' names)
+openssl ca -batch -config brief.cnf -keyfile ca.key -cert ca.pem -create_serial -outdir . -notext \\
+    -startdate 20200101000000Z -enddate $(date -u -d '+1 second' +%Y%m%d%H%M%SZ) -in brief.csr -out member.pem""", ["..."])
+    m1.type("for host in 10.99.0.2 10.99.0.3; do scp -q member.pem root@$host:/etc/etcd; done; sleep 2")
+    contains(m1.output("! etcdctl endpoint health"), "certificate has expired")
 
 
 @test
 @long_tier
-def a_lost_majority_of_3_4() -> None:
-    a_lost_majority(go_programs("3.4"))
+def expired_certificates():
+    with recommended() as site:
+        expire(site)
+        for _ in range(RUNS):
+            for heading in (None, "CA rotation"):
+                site.type(section(RUNBOOKS + "certificate-rotation.md", heading))
+                check(site)
+        site["m3"].systemctl("restart", "etcd")  # its peer connections are new
+        check(site)
+
+
+def recover_from_quorum_loss(site, runs, before_the_start=lambda: None):
+    """m2 has lost its disk, and m3 has kept it."""
+    site["m2"].lose_data()
+    site["m3"].kill()
+    preparation, recovery = before(sessions(page("quorum-loss.md")), "ETCD_FORCE_NEW_CLUSTER")
+    site.run(step for step in preparation if step[0] != "backup" or "backup" in site)
+    before_the_start()
+    site.run(recovery)
+    check(site)
+    equal(count(site["m3"], "default.old-*/member/snap/db"), runs, "databases moved aside")
+    equal(count(site["m1"], "default.copy-*/member/snap/db"), runs, "copies")
+    equal(count(site["m1"], "default.copy-*/member/wal/*.wal"), runs, "copies of the WAL")
 
 
 @test
-def a_lost_majority_of_3_5() -> None:
-    a_lost_majority(go_programs("3.5"))
-
-
-@test
-def a_lost_majority_of_3_6() -> None:
-    a_lost_majority(go_programs("3.6"))
-
-
-@test
-@long_tier
-def a_lost_majority_of_3_7() -> None:
-    a_lost_majority(go_programs("3.7"))
-
-
-@test
-def a_lost_cluster() -> None:
-    with Machines(has_backup=True) as machines:
-        backup = os.path.join(machines.backup.folder, "backup")
-        kept_disk, *others = machines.founders
-        cluster_ids = set()
+def a_lost_majority_of_ours():
+    with reused() as site:
         for runs in range(1, 1 + RUNS):
-            machines.backup.stop()
-            kept_disk.kill()
-            for machine in others:
-                machine.lose_all()
-            machines.type("restore-cluster.md")
-            machines.check(["m1", "m2", "m3"])
-            cluster_ids.add(cluster_of(kept_disk))
-            equal(len(glob.glob(f"{kept_disk.folder}/m1.etcd.old-*/member/snap/db")), runs, "databases moved aside")
-            equal(len({path.rpartition("_")[2] for path in glob.glob(f"{backup}/*.db")}), runs + 1, "timelines")
-        equal(len(cluster_ids), RUNS)
+            recover_from_quorum_loss(site, runs)
 
 
-def from_go_and_back(version: str, runs: int = 1) -> None:
-    """Under load, whose clients know all members."""
-    with Machines(go_programs(version)) as machines:
-        load = Load(machines.founders, writers=3)
-        before = [machine.program() for machine in machines.founders]
-        for _ in range(runs):
-            machines.type("migrate-from-upstream.md")
-        load.stop()
-        machines.check(["m1", "m2", "m3"])
-        equal([machine.program() for machine in machines.founders], before)
-        for machine in machines.founders:
-            load.check(machine)
-            contains(machine.logged(), '"caller":"config/startup_log.c')  # ours was there in between
+def a_lost_majority(version):
+    """The directory that is left was written by upstream etcd. The hosts get our packages and the guide's settings of --join."""
+    def switch():
+        for host in (site[name] for name in FOUNDERS):
+            host.install("etcd.c-server")
+            host.install("etcd.c-client")
+            host.configure(*re.findall(r"ETCD_(?:JOIN\w*|CLUSTER_SIZE)=[^\s\\]+", read(GUIDE)))
+    with upstream(version) as site:
+        recover_from_quorum_loss(site, 1, switch)
 
 
 @test
 @long_tier
-def from_3_4_and_back() -> None:
+def a_lost_majority_of_3_4():
+    a_lost_majority("3.4")
+
+
+@test
+def a_lost_majority_of_3_5():
+    a_lost_majority("3.5")
+
+
+@test
+def a_lost_majority_of_3_6():
+    a_lost_majority("3.6")
+
+
+@test
+@long_tier
+def a_lost_majority_of_3_7():
+    a_lost_majority("3.7")
+
+
+@test
+def a_lost_cluster():
+    """m1 keeps its disk. In the second run the cluster still works, and returns to the time before a mistake."""
+    with reused() as site:
+        m1, text = site["m1"], page("restore-cluster.md")
+
+        def header():
+            return json.loads(m1.output("etcdctl get any-key -w json").splitlines()[-1])["header"]
+
+        def timelines():
+            return len({path.name.rpartition("_")[2] for path in site["backup"].path("var/lib/etcd-backup").glob("*.db")})
+        for runs in range(1, 1 + RUNS):
+            old, old_timelines = header(), timelines()
+            preparation, restore = before(sessions(text), "systemctl start --no-block")
+            if runs == 1:
+                m1.kill()
+                site["m2"].lose_data()
+                site["m3"].lose_data()
+            else:
+                m1.type("etcdctl del row/ --prefix", [str(ROWS)])
+                site.check_result()
+                preparation.append(("each", f"echo ETCD_RESTORE_TO_REVISION={old['revision']} >>/etc/default/etcd", []))
+            site.run(preparation + restore)
+            check(site)
+            new = header()
+            assert new["cluster_id"] != old["cluster_id"] and new["revision"] >= old["revision"] + 10**9, (old, new)
+            equal(count(m1, "default.old-*/member/snap/db"), runs, "databases moved aside")
+            equal(timelines(), old_timelines + 1, "timelines")
+
+
+@test
+def a_lost_machine():
+    """In the second run, the repaired m3 replaces m4, and has old data."""
+    swapped = {"m3": "m4", "m4": "m3", "10.99.0.3": "10.99.0.4", "10.99.0.4": "10.99.0.3"}
+    with reused(is_last=True) as site:
+        site.prepare("m4")
+        site["m3"].kill()
+        site.type(page("replace-machine.md"))
+        check(site, ("m1", "m2", "m4"))
+        if RUNS > 1:
+            site["m4"].kill()
+            site["m3"].type("move_data_aside")
+            site.type(re.sub("|".join(map(re.escape, swapped)), lambda found: swapped[found[0]], page("replace-machine.md")))
+            check(site)
+
+
+def from_go_and_back(version, runs=1):
+    """Under load. The page shows m1, and tells the reader to repeat its commands on the others."""
+    with upstream(version) as site:
+        for _ in range(runs):
+            for heading in (None, "Roll back"):
+                with load(site):
+                    for name in FOUNDERS:
+                        site.type(section(RUNBOOKS + "migrate-from-upstream.md", heading).replace("m1$", f"{name}$"))
+                        equal(runs_ours(site[name]), heading is None)
+                check(site)
+
+
+@test
+@long_tier
+def from_3_4_and_back():
     from_go_and_back("3.4")
 
 
 @test
-def from_3_5_and_back() -> None:
+def from_3_5_and_back():
     from_go_and_back("3.5")
 
 
 @test
-def from_3_6_and_back() -> None:
+def from_3_6_and_back():
     from_go_and_back("3.6")
 
 
 @test
-def from_3_7_and_back() -> None:
+def from_3_7_and_back():
     from_go_and_back("3.7", RUNS)
 
 
-def one_from_go(version: str, runs: int = 1) -> None:
-    with Machines(go_programs(version), is_single=True) as machines:
-        first = machines.all["m1"]
+def one_from_go(version, runs=1):
+    with upstream(version, members=["m1"]) as site:
         for run_number in range(runs):
             if run_number > 0:  # The expansion is rolled back.
-                for name in ("m2", "m3"):
-                    first.type(f"until etcdctl member remove {status(machines.all[name])['id']:x} >/dev/null 2>&1; do sleep 1; done", [])
-                    machines.all[name].stop()
-                first.serve("etcd")
-                first.wait_healthy()
-            load = Load(machines.founders, writers=1)
-            machines.type("expand-upstream-member.md")
-            load.stop()
-            machines.check(["m1", "m2", "m3"])
-            load.check(machines.all["m3"])
+                site["m1"].type("export ETCDCTL_ENDPOINTS=https://10.99.0.1:2379")
+                for host in (site["m2"], site["m3"]):
+                    site["m1"].type(f"wait_for removed etcdctl member remove $(member_id {host.address})", ["..."])
+                    host.type("move_data_aside")
+                site["m1"].type("apt-get install -y etcd-server && systemctl start etcd")
+            with load(site):
+                site.type(page("expand-upstream-member.md"))
+            check(site)
+            equal([runs_ours(site[name]) for name in FOUNDERS], [True] * 3)
 
 
 @test
 @long_tier
-def one_from_3_4() -> None:
+def one_from_3_4():
     one_from_go("3.4")
 
 
 @test
 @long_tier
-def one_from_3_7() -> None:
+def one_from_3_7():
     one_from_go("3.7", RUNS)
 
 
-def a_trial_as_a_learner(version: str) -> None:
+def a_trial_as_a_learner(version):
     """Under load. The learner never votes, and the upstream members keep their processes and their leader."""
-    with Machines(go_programs(version)) as machines:
-        learner = machines.all["m4"]
-        before = [(machine.server.pid, status(machine)["term"]) for machine in machines.founders]
-        load = Load(machines.founders, writers=1)
-        *trial, removal = sessions(read("../../getting-started/try-as-a-learner.md"))
-        for name, command, lines in trial:
-            machines.all[name].type(command, lines)
-        equal(learner.program(), os.path.realpath(os.path.join(BUILD, "etcd")))
-        contains(ctl(machines.founders[0], "member", "list")[1], f"started, m4, http://10.0.0.4:2380, {learner.url}, true")
-        machines.all[removal[0]].type(*removal[1:])
-        equal(learner.server.wait(HEALTHY_SECONDS), 0)
-        learner.stop()
-        load.stop()
-        machines.check(["m1", "m2", "m3"])
-        load.check(machines.founders[0])
-        equal([(machine.server.pid, status(machine)["term"]) for machine in machines.founders], before)
+    def state():
+        return [(site[name].etcd.process.pid, Gateway(site[name], None).call("maintenance/status")["raftTerm"]) for name in FOUNDERS]
+    with upstream(version, has_authentication=False) as site:
+        learner, old = site["m4"], state()
+        site.prepare("m4")
+        site.run(before(sessions(page("replace-machine.md")), "getent")[1][:4])  # it gets m1's files
+        static_settings(learner, ["m4"])
+        *trial, removal = sessions(read("getting-started/try-as-a-learner.md"))
+        with load(site, None):
+            site.run(trial)
+            equal(runs_ours(learner), True)
+            contains(site["m1"].output("etcdctl member list"), "started, m4, https://10.99.0.4:2380, https://10.99.0.4:2379, true")
+            site.run([removal])
+            equal(learner.etcd.process.wait(60), 0)
+            learner.etcd.stop()
+        check(site)
+        equal(state(), old)
 
 
 @test
 @long_tier
-def a_trial_in_3_4() -> None:
+def a_trial_in_3_4():
     a_trial_as_a_learner("3.4")
 
 
 @test
-def a_trial_in_3_5() -> None:
+def a_trial_in_3_5():
     a_trial_as_a_learner("3.5")
 
 
 @test
-def a_trial_in_3_6() -> None:
+def a_trial_in_3_6():
     a_trial_as_a_learner("3.6")
 
 
 @test
-def a_trial_in_3_7() -> None:
+def a_trial_in_3_7():
     a_trial_as_a_learner("3.7")
 
 
 if __name__ == "__main__":
-    be_alone(list(ADDRESSES.values()))
-    run()
+    try:
+        run()
+    finally:
+        for _, closing in spare:
+            closing.close()

@@ -3,7 +3,7 @@
 A code block (indented or fenced) with a line that begins with `$ ` is a session: such a line is typed into
 bash, and the lines below it are what comes back. All sessions of a page are typed in order, into one shell,
 in a folder that holds build/ as the checkout does. Of headings and text nothing is read. What follows `m1$ ` is
-typed on the machine m1 (runbook_test.py).
+typed on the machine m1 (packaged_hosts.py).
 
 - A here-document is typed as it stands. Into a command with `-i` go the lines after each prompt (a line that
   ends with a colon), up to an empty line.

@@ -28,7 +28,7 @@ class Machine:
         if subprocess.run(["mount", "-t", "tmpfs", "none", self.place], capture_output=True, check=False).returncode:
             raise Unsupported("needs the right to mount")
         # Before the harness deletes its scratch directory, which would otherwise reach the host's /dev below.
-        atexit.register(subprocess.run, ["umount", "--lazy", self.place], check=False)
+        atexit.register(subprocess.run, ["umount", "--lazy", "--quiet", self.place], check=False)
         self.root = f"{self.place}/root"
         for name in ("root", "upper", "work"):
             os.mkdir(f"{self.place}/{name}")
@@ -69,21 +69,23 @@ class Machine:
     def state(self, package):
         return self.run("dpkg-query", "-W", "-f", "${db:Status-Status}", package, check=False)
 
-    def service_of(self, path=UNIT):
+    def service_of(self, path=UNIT, kind="notify"):
         """(command, variables): what systemd would run for this unit, and how."""
         with open(self.path(path), encoding="utf-8") as file:
             lines = re.findall(r"^(\w+)=(.*)$", file.read(), re.M)
         unit = dict(lines)
-        equal(unit["Type"], "notify")
+        equal(unit["Type"], kind)
         variables = dict(word.replace("%H", self.name).split("=", 1)
                          for name, value in lines if name == "Environment" for word in shlex.split(value))
         if "EnvironmentFile" in unit:
             settings = self.path(unit["EnvironmentFile"].replace("%p", "etcd").lstrip("-/"))
             with open(settings, encoding="utf-8") as file:
                 variables.update(re.findall(r"^([A-Z_]+)=(.*)$", file.read(), re.M))
-        command = [word for part in shlex.split(unit["ExecStart"])
+        line = re.sub(r"\$\{(\w+)\}", lambda found: variables[found[1]], unit["ExecStart"])
+        user = unit.get("User", "root")
+        command = [word for part in shlex.split(line)
                    for word in (variables.get(part[1:], "").split() if part[0] == "$" else [part])]
-        return [*self.inside, "chroot", f"--userspec={unit['User']}:{unit['User']}", self.root, *command], variables
+        return [*self.inside, "chroot", f"--userspec={user}:{user}", self.root, *command], variables
 
     def start(self):
         """Starts etcd.service, and waits until it is ready."""
