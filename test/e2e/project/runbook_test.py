@@ -114,7 +114,6 @@ def recommended(with_wal=(), disk=None):
         site.deploy()
         separate_wal(site, *with_wal)
         add_rows(site)
-        wait_until(lambda: "current to" in site["backup"].output("etcdctl backup status $BACKUP || true"), site["backup"].backup.tail)
         site.check_result()
         yield site
 

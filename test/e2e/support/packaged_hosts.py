@@ -276,6 +276,7 @@ class Site(dict):
             self.run([step])
         self.type(read(CHECKLIST))
         self.prepare(*FOUNDERS, "backup")
+        self["backup"].type("wait_for '' etcdctl backup verify $BACKUP", ["..."])  # it has its first snapshot
 
     def prepare(self, *names):
         self.type(section(RUNBOOKS + "README.md", "Conventions"), names)
