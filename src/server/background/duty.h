@@ -200,6 +200,8 @@ const struct mvcc_hash_result *compact_hashes_find(const struct server *server, 
 /* ---- this member among the others: publishing.c, transfer.c ----------------------------------- */
 
 void server__published(void *ctx, member_id id); /* machine_hooks.published */
+/* Call it after installing a snapshot, which may contain the entry that this member waits to apply. */
+void server__publish_after_snapshot(struct server *server);
 /* REQUEST_MOVE_LEADER */
 void server__move_leader(struct server *server, struct server_request *request);
 /* Makes a leader hand over to another member, because its own state is not fit to lead. */

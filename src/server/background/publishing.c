@@ -72,6 +72,14 @@ void server__published(void *ctx, member_id id)
     }
 }
 
+void server__publish_after_snapshot(struct server *server)
+{
+    if (!server->has_published) {
+        server->duties->publisher->is_on = false; /* turn() publishes again. */
+        server__kick(server);
+    }
+}
+
 static void open(struct server *server)
 {
     server->duties->publisher = NEW(struct publisher);

@@ -246,6 +246,7 @@ static void installed(struct server *server, raft_index index)
     FAILPOINT(raftAfterApplySnap);
     snapshotter_installed(server->duties->snapshotter, index);
     FAILPOINT(raftAfterWALRelease);
+    server__publish_after_snapshot(server);
     LOG_INFO(&server->log, "applied snapshot", log_u64("snapshot-index", index),
              log_duration("took", (int64_t)took));
 }
