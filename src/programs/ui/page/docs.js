@@ -6,19 +6,21 @@ import { getText } from './api.js';
 
 /** Those in the binary; meson.build names the same. */
 const PAGES = new Set([
-  'authentication.md', 'configuration.md', 'database-space-exceeded.md', 'disk-space.md', 'hardware.md', 'limits.md',
-  'membership.md', 'monitoring.md', 'noisy-clients.md', 'point-in-time-recovery.md', 'quorum-loss.md', 'reliability.md',
-  'replace-disk.md', 'replace-machine.md', 'restore-cluster.md', 'snapshots.md', 'tls.md', 'troubleshooting.md',
-  'tuning.md', 'upgrades.md',
+  'authentication.md', 'backup-rules.md', 'configuration.md', 'database-space-exceeded.md', 'disk-space.md',
+  'hardware.md', 'limits.md', 'membership-rules.md', 'membership.md', 'monitoring.md', 'noisy-clients.md',
+  'point-in-time-recovery.md', 'quorum-loss.md', 'reliability.md', 'replace-disk.md', 'replace-machine.md',
+  'restore-cluster.md', 'snapshots.md', 'tls.md', 'troubleshooting.md', 'tuning.md', 'upgrades.md',
 ]);
 
+const IMAGE = /!\[[^\]]*\]\([^)]+\)/g;
 const INLINE = /`([^`]+)`|\*\*([^*]+)\*\*|\[([^\]]+)\]\(([^)]+)\)/g;
 const BLOCK = /^(?:#+ |\||- |\d+\. | {4}|```)/;
 
-/** @param {string} text @returns {Leaf[]} code, bold words, and links to pages that are here */
-function inline(text) {
+/** @param {string} source @returns {Leaf[]} code, bold words, and links to pages that are here */
+function inline(source) {
   /** @type {Leaf[]} */
   const nodes = [];
+  const text = source.replace(IMAGE, ''); // The images are not embedded.
   let end = 0;
   for (const match of text.matchAll(INLINE)) {
     const [whole, code, bold, label, target] = match;
