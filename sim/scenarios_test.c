@@ -217,6 +217,33 @@ TEST(scenarios, a_member_that_joins_by_snapshot_is_ready_without_a_timeout)
     cluster_close(&c);
 }
 
+TEST(scenarios, a_member_killed_while_catching_up_is_ready_only_when_it_has_caught_up)
+{
+    struct cluster c;
+    open_three(&c, NULL);
+    unsigned slow = c.followers[0];
+    cluster_run(&c, NS_PER_SEC);
+    sim_kill(c.members[slow].host, SIM_DEATH_KILL);
+    write_large(&c, 8);
+    cluster_shape(&c, slow, NS_PER_MS, 2000000);
+    raft_index before = machine_at(&c, c.leader)->applied;
+    cluster_boot(&c, slow);
+    cluster_run(&c, NS_PER_SEC);
+    assert_true(machine_at(&c, c.leader)->applied > before); /* Its entry is committed. */
+    assert_false(cluster_server(&c, slow)->has_published);
+    sim_kill(c.members[slow].host, SIM_DEATH_KILL);
+    write_large(&c, 16);
+    cluster_boot(&c, slow);
+    for (unsigned ms = 0; c.members[slow].embed == NULL || !cluster_server(&c, slow)->has_published;
+         ms += 10) {
+        assert_true(ms < 30000);
+        cluster_run(&c, 10 * NS_PER_MS);
+    }
+    assert_int_equal(mvcc_revision(machine_at(&c, slow)->mvcc),
+                     mvcc_revision(machine_at(&c, c.leader)->mvcc));
+    cluster_close(&c);
+}
+
 TEST(scenarios, an_initial_member_without_data_is_refused)
 {
     struct cluster c;

@@ -199,6 +199,8 @@ const struct mvcc_hash_result *compact_hashes_find(const struct server *server, 
 
 /* ---- this member among the others: publishing.c, transfer.c ----------------------------------- */
 
+/* Call it before applying each entry, until this member has published. */
+void server__note_unpublished(struct server *server, const struct raft_entry *entry);
 void server__published(void *ctx, member_id id); /* machine_hooks.published */
 /* Call it after installing a snapshot, which may contain the entry that this member waits to apply. */
 void server__publish_after_snapshot(struct server *server);

@@ -2,11 +2,18 @@
  * When that entry is applied here, clients may be served. */
 #include "server/background/duties.h"
 
+#include "server/request/requests.h"
+
 struct publisher {
     bool is_on;          /* an entry of ours is on its way */
     bool is_v3;          /* in the form that etcd 3.7 needs */
     bool is_done_v3;     /* such an entry was applied */
     mono_ns proposed_at; /* it may be lost with a leader */
+    /* The request IDs of this process's first and latest entry; 0 before the first. An entry of an earlier
+     * process may still be in the log, and applying that one does not show that this member has caught up. */
+    uint64_t first_id;
+    uint64_t last_id;
+    bool is_applying_own; /* The entry being applied is in that range. Valid until has_published. */
 };
 
 static void publish(struct server *server)
@@ -17,9 +24,12 @@ static void publish(struct server *server)
     }
     bool is_v3 = versions_is_v3(server);
     struct raft_payload *payload = server__encode_publish(server, is_v3);
-    server->duties->publisher->is_on = true;
-    server->duties->publisher->is_v3 = is_v3;
-    server->duties->publisher->proposed_at = loop_now(server->loop);
+    struct publisher *publisher = server->duties->publisher;
+    publisher->is_on = true;
+    publisher->is_v3 = is_v3;
+    publisher->proposed_at = loop_now(server->loop);
+    publisher->last_id = server__request_id(raft_payload_slice(payload));
+    publisher->first_id = publisher->first_id == 0 ? publisher->last_id : publisher->first_id;
     node_propose(server->node, payload, false);
     raft_payload_unref(&payload);
     if (machine_is_alone(server->machine)) {
@@ -58,10 +68,22 @@ static void turn(struct server *server)
     }
 }
 
+void server__note_unpublished(struct server *server, const struct raft_entry *entry)
+{
+    struct publisher *publisher = server->duties->publisher;
+    ASSERT(!server->has_published);
+    uint64_t id = entry->type == RAFT_ENTRY_NORMAL
+                      ? server__request_id(raft_payload_slice(entry->payload))
+                      : 0;
+    publisher->is_applying_own =
+        id != 0 && id - publisher->first_id <= publisher->last_id - publisher->first_id;
+}
+
 void server__published(void *ctx, member_id id)
 {
     struct server *server = ctx;
-    if (id == server->machine->member_id && server->duties->publisher->is_on) {
+    if (id == server->machine->member_id && server->duties->publisher->is_on &&
+        (server->has_published || server->duties->publisher->is_applying_own)) {
         struct startup_log_member self = server__log_identity(server);
         startup_log_published(server->config, &self);
         server->duties->publisher->is_done_v3 |= server->duties->publisher->is_v3;

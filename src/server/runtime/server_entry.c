@@ -72,6 +72,9 @@ static bool apply_entry(struct server *server, const struct raft_entry *entry)
         return true; /* another member's state has it */
     }
     server__note_entry(server, entry);
+    if (!server->has_published) {
+        server__note_unpublished(server, entry);
+    }
     server__charge(server, request);
     if (request != NULL) {
         own = (struct machine_request){
