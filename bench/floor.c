@@ -4,8 +4,10 @@
  *
  * It receives and decrypts, encrypts and sends, and appends to a file, all on one thread and without looking at
  * the bytes. Records have TLS's size and cipher, AES-128-GCM. Two child processes are the other ends of the
- * loopback connections, and their time does not count. BYTES_FROM_FILE are read from a random place in a cached file, and
- * checksummed, as a leaf of the database is. It prints the CPU time per request in microseconds. */
+ * loopback connections, and their time does not count. It prints the CPU time per request in microseconds.
+ *
+ * A second number adds the time to read and checksum BYTES_FROM_FILE at a random place in a cached file. That is
+ * the floor of a server that verifies whole leaves of the database and does not keep the file resident. */
 #include <arpa/inet.h>
 #include <fcntl.h>
 #include <isa-l/crc.h>
@@ -154,7 +156,8 @@ int main(int argc, char **argv)
         }
     }
     double moving_us = cpu_us() - began;
-    printf("%.3f\n", (moving_us + read_leaves_us(file, count, number(argv[6]))) / (double)count);
+    double reading_us = read_leaves_us(file, count, number(argv[6]));
+    printf("%.3f %.3f\n", moving_us / (double)count, (moving_us + reading_us) / (double)count);
     check(close(output) == 0 && close(input) == 0 && close(file) == 0, "close");
     while (wait(NULL) > 0) {
     }
