@@ -117,7 +117,7 @@ static const struct rule any_rule = {.value_ok = any_ok};
 static const struct rule *rule_find(const struct rule *rules, size_t count, struct slice name)
 {
     for (size_t i = 0; i < count; i++) {
-        if (slice_eq(name, rules[i].name)) {
+        if (name.len == rules[i].name.len && slice_eq(name, rules[i].name)) {
             return &rules[i];
         }
     }

@@ -260,15 +260,21 @@ void grpc_metadata_encode(struct slice data, struct buf *out)
 
 bool grpc_metadata_is_reserved(struct slice name)
 {
-    static const char *const reserved[] = {
-        "content-type", "user-agent",  "grpc-message-type", "grpc-encoding",
-        "grpc-message", "grpc-status", "grpc-timeout",      "te",
+    static const struct slice reserved[] = {
+        SLICE("te"),
+        SLICE("content-type"),
+        SLICE("user-agent"),
+        SLICE("grpc-message-type"),
+        SLICE("grpc-encoding"),
+        SLICE("grpc-message"),
+        SLICE("grpc-status"),
+        SLICE("grpc-timeout"),
     };
     if (name.len > 0 && name.data[0] == ':') {
         return true;
     }
     for (size_t i = 0; i < ARRAY_LEN(reserved); i++) {
-        if (slice_eq_str(name, reserved[i])) {
+        if (name.len == reserved[i].len && slice_eq(name, reserved[i])) {
             return true;
         }
     }
