@@ -201,22 +201,6 @@ TEST(scenarios, payloads_stay_in_memory_only_while_a_member_lacks_them)
     cluster_close(&c);
 }
 
-/* The leader's snapshot waits for a database commit, and then contains the new member's own entry. */
-TEST(scenarios, a_member_that_joins_by_snapshot_is_ready_without_a_timeout)
-{
-    struct cluster c;
-    open_three(&c, NULL);
-    write_large(&c, 10);
-    for (unsigned joined = 1; joined <= 2; joined++) {
-        mono_ns began = loop_now(cluster_server(&c, c.leader)->loop);
-        cluster_add_replica(&c, NULL);
-        assert_int_equal(c.snapshots, joined);
-        assert_in_range(loop_now(cluster_server(&c, c.leader)->loop) - began, 0, 5 * NS_PER_SEC);
-        cluster_run(&c, 10 * NS_PER_SEC);
-    }
-    cluster_close(&c);
-}
-
 TEST(scenarios, a_member_killed_while_catching_up_is_ready_only_when_it_has_caught_up)
 {
     struct cluster c;

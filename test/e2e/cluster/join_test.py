@@ -121,6 +121,20 @@ def joins_again(first: Server, member: Server) -> None:
 
 
 @test
+def a_member_that_joins_by_snapshot_waits_for_no_timeout():
+    """Its first entry is usually part of the snapshot. With this election timeout, it would propose another only after 105 s."""
+    first = Server(name="m0").start()
+    for _ in range(8):
+        equal(ctl(first, "put", "large", stdin="v" * 1000000)[0], 0)
+    for number in range(1, 4):
+        replica = Local(f"m{number}", first, ("--read-replica", "--election-timeout=50000")).start(wait=False)
+        wait_until(lambda: "ready to serve client requests" in replica.logged(), "readiness")
+        contains(replica.logged(), "applied snapshot")
+        replica.stop()
+    first.stop()
+
+
+@test
 def one_host_becomes_three_and_an_emptied_one_joins_again() -> None:
     first = founder().start()
     joiners = [Joiner(number, first) for number in (1, 2)]
