@@ -107,7 +107,7 @@ auth disable
 def plain(text: str) -> str:
     """Without what differs from run to run."""
     text = "\n".join(line for line in text.splitlines() if not line.startswith('{"level"'))
-    text = re.sub(r"\b[0-9a-f]{15,19}\b|\b\d{17,20}\b", "ID", text)
+    text = re.sub(r"\b[0-9a-f]{10,19}\b|\b\d{17,20}\b", "ID", text)
     text = re.sub(r"\. took [\d.]+[mµ]?s\.", "", text)
     text = text.replace(" (valid values: read, write and readwrite)", "")  # more than the official one says
     return re.sub(r"127\.0\.0\.1:\d+", "HERE", text)
