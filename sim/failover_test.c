@@ -274,3 +274,62 @@ TEST(failover, a_deposed_leader_does_not_deny_a_lease_of_its_successor)
     cluster_wait_ok(&c, &renewals);
     cluster_close(&c);
 }
+
+static void set_cut(struct cluster *c, unsigned member, bool to_it, bool from_it)
+{
+    for (unsigned i = 0; i < 2; i++) {
+        cluster_link(c, c->followers[i], member)->is_cut = to_it;
+        cluster_link(c, member, c->followers[i])->is_cut = from_it;
+    }
+}
+
+/* Returns true if the old leader had not stepped down when the renewal arrived. */
+static bool expect_no_renewal_after_revocation(uint64_t seed, bool transfers)
+{
+    struct cluster c;
+    struct tally writes = {0};
+    struct tally renewals = {0};
+    cluster_open(&c, seed, 3, NULL);
+    unsigned old = c.leader;
+    cluster_grant(&c, old, 7, 60, &writes);
+    cluster_wait_ok(&c, &writes);
+    cluster_run(&c, seed * 100 * NS_PER_MS); /* varies the phase of the quorum check */
+    set_cut(&c, old, true, !transfers);
+    if (transfers) {
+        sim_enter(c.members[old].host);
+        server__transfer(cluster_server(&c, old),
+                         cluster_server(&c, c.followers[0])->machine->member_id);
+        sim_leave(c.members[old].host);
+    }
+    unsigned next = 0;
+    for (; !cluster_server(&c, c.followers[next % 2])->is_leader; next++) {
+        assert_true(next < 1000);
+        cluster_run(&c, 10 * NS_PER_MS);
+    }
+    Etcdserverpb__LeaseRevokeRequest revoke = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
+    revoke.id = 7;
+    cluster_submit(&c, c.followers[next % 2], REQUEST_LEASE_REVOKE, &revoke.base, &writes);
+    cluster_wait_ok(&c, &writes);
+    bool still_leads = cluster_server(&c, old)->is_leader;
+    cluster_renew(&c, old, 7, &renewals);
+    cluster_run(&c, 100 * NS_PER_MS);
+    set_cut(&c, old, false, false);
+    cluster_wait(&c, &renewals);
+    assert_int_equal(renewals.succeeded, 0);
+    cluster_close(&c);
+    return still_leads;
+}
+
+TEST(failover, a_leader_that_is_cut_off_does_not_renew_a_lease_that_its_successor_has_revoked)
+{
+    unsigned overlaps = 0;
+    for (uint64_t seed = 1; seed <= 10; seed++) {
+        overlaps += expect_no_renewal_after_revocation(seed, false);
+    }
+    assert_true(overlaps > 0);
+}
+
+TEST(failover, a_leader_that_has_transferred_does_not_renew_a_lease_that_its_successor_has_revoked)
+{
+    assert_true(expect_no_renewal_after_revocation(1, true));
+}

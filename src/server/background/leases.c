@@ -12,6 +12,8 @@
  *
  * A deposed leader lacks the grants of its successor. So "lease not found", which ends a client's
  * session for good, also waits for a read index that was requested after the request arrived.
+ * It lacks the successor's revocations too, and may go on leading for an election timeout. Renewals are
+ * too frequent for a read index each, so they wait for one only if a successor is possible.
  *
  * The turn that notices such a gap lets nothing run out either: a wait that the stop has broken off
  * returns without what lies in the sockets, and a renewal in there was sent in time.
@@ -31,6 +33,7 @@
 #include "base/planted.h"
 #include "codec/proto/pb.h"
 #include "codec/proto/pbwire.h"
+#include "server/standing/standing.h"
 
 /* Leases, and keys of theirs, that are let run out at a time. With a million others in memory each
  * costs 3 to 4 us to name, to propose and to take away: below a millisecond. */
@@ -52,6 +55,7 @@ struct lease_desk {
     struct timer timer;   /* wakes the loop for the next thing due */
     uint64_t term;        /* raft's term in which we are primary */
     uint64_t ticked;      /* time of the last tick */
+    uint64_t heard_since; /* A quorum has responded after this time. */
     bool is_sure;         /* nothing makes us doubt that we lead */
     bool was_stopped;     /* noticed in this turn */
     uint64_t looked;      /* lessor_changes() when the waiting were last looked at */
@@ -169,6 +173,9 @@ static void tick(struct server *server)
         if ((!desk->is_sure || desk->doubt.count > 0) && !is_asked) {
             request_confirmation(desk);
         }
+    }
+    if (server->is_leader && progress_hears_quorum(server)) {
+        desk->heard_since = desk->ticked;
     }
     desk->ticked = now;
     look_after_waiting(desk);
@@ -353,24 +360,41 @@ static bool is_behind(struct server *server, struct server_request *request)
     return server->machine->applied < request->committed;
 }
 
-/* Responds that the lease does not exist, or returns false until that is certain. */
-static bool try_deny(struct lease_desk *desk, struct server_request *request)
+/* Returns true once a quorum has confirmed that this member led after the request arrived. */
+static bool try_confirm(struct lease_desk *desk, struct server_request *request)
 {
-    if (is_behind(desk->server, request)) {
-        return false;
-    }
     if (request->round == 0) {
         request->round = desk->round + 1;
     }
     if (desk->confirmed_round >= request->round ||
         raft_decides_alone(node_raft(desk->server->node))) {
-        server__reply_no_lease(desk->server, request);
         return true;
     }
     if (desk->doubt.count == 0) {
         request_confirmation(desk);
     }
     return false;
+}
+
+/* Except in a transfer, followers elect a successor only after an election timeout without a message. Half of it is
+ * the margin for the time that their responses took. */
+static bool may_have_successor(const struct lease_desk *desk)
+{
+    struct server *server = desk->server;
+    struct raft_status raft;
+    raft_status(node_raft(server->node), &raft);
+    return raft.lead_transferee != RAFT_NONE ||
+           loop_now(server->loop) - desk->heard_since >= server__election_ns(server) / 2;
+}
+
+/* Responds that the lease does not exist, or returns false until that is certain. */
+static bool try_deny(struct lease_desk *desk, struct server_request *request)
+{
+    if (is_behind(desk->server, request) || !try_confirm(desk, request)) {
+        return false;
+    }
+    server__reply_no_lease(desk->server, request);
+    return true;
 }
 
 /* All members write the request before the header, so only the first field is read. */
@@ -420,6 +444,9 @@ static bool try_renew(struct lease_desk *desk, struct server_request *request)
         if (is_behind(server, request) && may_be_revoked(desk, request->committed, message->id)) {
             return false;
         }
+        if (may_have_successor(desk) && !try_confirm(desk, request)) {
+            return false;
+        }
         server__reply_renewed(server, request, ttl);
         return true;
     case LEASE_CLEAR:
@@ -442,6 +469,9 @@ static bool try_answer_time(struct lease_desk *desk, struct server_request *requ
     }
     if (is_behind(server, request) &&
         (message->keys || may_be_revoked(desk, request->committed, message->id))) {
+        return false;
+    }
+    if (may_have_successor(desk) && !try_confirm(desk, request)) {
         return false;
     }
     if (message->keys) {

@@ -115,12 +115,17 @@ static bool hears(const struct server *server, raft_id id, uint64_t ticks)
     return heard > voters / 2;
 }
 
+bool progress_hears_quorum(const struct server *server)
+{
+    return hears(server, RAFT_NONE, 2);
+}
+
 static void follow_contact(struct server *server, bool is_tick)
 {
     struct keeping_up *state = server->standing->progress;
     struct wait *wait = &state->contact;
-    bool has_contact =
-        server->is_leader ? hears(server, RAFT_NONE, 2) : state->has_message && !state->is_unheard;
+    bool has_contact = server->is_leader ? progress_hears_quorum(server)
+                                         : state->has_message && !state->is_unheard;
     if (!has_contact) {
         wait->age += is_tick;
     } else if (is_tick || is_delayed(server, wait)) {

@@ -49,6 +49,8 @@ bool standing_report(struct server *server, enum evidence evidence, const char *
 
 /* Returns true from the start until this member has caught up with a leader, or has found none. */
 bool progress_is_catching_up(const struct server *server);
+/* Returns true, on the leader at a tick, if a quorum has responded since the previous tick. */
+bool progress_hears_quorum(const struct server *server);
 /* Refuses the waiting requests that their clients will repeat elsewhere. Call it before failing the others. */
 void refusals_sweep(struct server *server);
 
