@@ -47,8 +47,8 @@ class Outcome(NamedTuple):
             alike = collections.defaultdict(list)
             for text in self.failures:
                 alike[re.sub(r"[\da-f]*\d[\da-f]*", "", text)].append(text)
-            lines += [f"  finding: {texts[0]}" + (f" (and {len(texts) - 1} like it)" if texts[1:] else "") for texts in alike.values()]
             lines += [f"  {line}" for line in (directory / "timeline").read_text().splitlines()]
+            lines += [f"  finding: {texts[0]}" + (f" (and {len(texts) - 1} like it)" if texts[1:] else "") for texts in alike.values()]
             lines.append(f"  logs: {directory}; to repeat: make soak SEED={self.plan.seed} STEPS={len(self.plan.steps)}")
         return "\n".join(lines)
 
