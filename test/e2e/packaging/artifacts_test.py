@@ -1,5 +1,5 @@
 """`make artifacts` from a Git URL on a minimal Debian 12, and its results on other minimal systems that have no checkout: a new
-cluster, and a rolling upgrade from 0.1 under load. Only with ETCDC_LONG=1."""
+cluster, and a rolling upgrade from 0.2 under load. Only with ETCDC_LONG=1."""
 import ctypes
 import functools
 import glob
@@ -22,7 +22,7 @@ from machine import UNIT, Machine
 from pbtiny import Client, put_request
 
 VERSION = re.match(r"[\d.]+", subprocess.check_output([f"{ROOT}/tools/version"], text=True))[0]
-PREVIOUS = "3b701f70"  # the last commit of 0.1
+PREVIOUS = "3acd4199"  # the last commit of 0.2
 ARCHITECTURES = ("amd64", "arm64")
 PACKAGES = ("etcd.c-server", "etcd.c-client")
 CLONE_NEWNS = 0x20000
@@ -175,7 +175,7 @@ def runs_a_cluster(kind: type[Host]) -> None:
 def upgrades_under_load(kind: type[Host]) -> None:
     new = release()
     cluster = cluster_of(kind, previous_release())
-    equal([host.running_version() for host in cluster.members], ["0.1.0"] * 3)
+    equal([host.running_version() for host in cluster.members], ["0.2.0"] * 3)
     writers = [Writer(cluster.members, number) for number in range(6)]
     for writer in writers:
         writer.start()
