@@ -200,7 +200,8 @@ def every_repetition_counts_and_runs_under_load() -> None:
             runs.write(b"x")
             assert runs.tell() != 2, "a write was lost"
     """, flags=["--repeat", "3", "made_up"])
-    equal((status, output.splitlines()[-2:]), (1, ["failed: made_up #2: it", "2 passed, 1 failed, 0 skipped"]), output)
+    summary = output.partition("\nfailed: made_up #2: it\n")[2].splitlines()
+    equal((status, summary[-2:]), (1, ["    # AssertionError: a write was lost", "2 passed, 1 failed, 0 skipped"]), output)
     equal(outcome("pass", flags=["--repeat", "0"]), (1, "tools/run-tests: --repeat must be at least 1\n"))
 
 
