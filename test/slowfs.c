@@ -27,6 +27,7 @@
 #define NS_PER_SECOND 1000000000LL
 /* Keeps the writeback of a large file from occupying the queue for long. */
 #define WRITE_BYTES_MAX (256 * 1024)
+#define HIDDEN_PREFIX ".fuse_hidden"
 
 /* Each waiting call occupies a thread. Since libfuse 3.12 there are only ten by default. */
 #if FUSE_VERSION >= FUSE_MAKE_VERSION(3, 12)
@@ -193,7 +194,9 @@ static int slowfs_readdir(const char *path, void *out, fuse_fill_dir_t add, off_
     }
     int status = 0;
     for (int i = 0; i < count; i++) {
-        if (add(out, entries[i]->d_name, NULL, 0, 0) != 0) {
+        /* libfuse renames a deleted file until its release, which arrives some time after close. */
+        int is_deleted = strncmp(entries[i]->d_name, HIDDEN_PREFIX, strlen(HIDDEN_PREFIX)) == 0;
+        if (!is_deleted && add(out, entries[i]->d_name, NULL, 0, 0) != 0) {
             status = -ENOMEM;
         }
         free(entries[i]);
