@@ -1,5 +1,5 @@
-"""`make artifacts` from a Git URL on a minimal Debian 12, and its results on other minimal systems that have no checkout: a new
-cluster, and a rolling upgrade from 0.2 under load. Only with ETCDC_LONG=1."""
+"""Archives and packages built from a Git URL on minimal Debian 12 and 13, on other minimal systems that have no checkout: a new
+cluster, and a rolling upgrade from 0.2 and its rollback under load. Only with ETCDC_LONG=1."""
 import ctypes
 import functools
 import glob
@@ -29,8 +29,8 @@ CLONE_NEWNS = 0x20000
 
 
 @functools.cache
-def builder() -> FreshSystem:
-    system = FreshSystem("bookworm")
+def builder(debian: str = "bookworm") -> FreshSystem:
+    system = FreshSystem(debian)
     system.run(f"git tag --force v{VERSION}")
     return system
 
@@ -39,6 +39,13 @@ def builder() -> FreshSystem:
 def release() -> Path:
     builder().run("git clone -q file:///src /first; make -C /first artifacts")
     return Path(builder().root, "first/build/artifacts")
+
+
+@functools.cache
+def built_on_debian_13() -> Path:
+    system = builder("trixie")
+    system.run("git clone -q file:///src /first; cd /first; make deb dist; cp build/deb/*.deb build/dist")
+    return Path(system.root, "first/build/dist")
 
 
 @functools.cache
@@ -63,9 +70,9 @@ class Host(Server):
     """A member on a minimal system of its own, started as its systemd unit says. The systems share this host's loopback."""
     unit = UNIT
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, debian: str) -> None:
         super().__init__(name=name)
-        self.machine = Machine(pristine("bookworm"))
+        self.machine = Machine(pristine(debian))
         shutil.copy("/etc/resolv.conf", self.machine.path("etc"))
 
     def settings(self) -> dict[str, str]:
@@ -151,18 +158,18 @@ def wait_for_writes(writers: list[Writer]) -> None:
     wait_until(lambda: all(len(writer.acked) >= goal for writer, goal in zip(writers, goals)), "200 more writes of each client")
 
 
-def cluster_of(kind: type[Host], directory: Path) -> Cluster:
+def cluster_of(kind: type[Host], directory: Path, systems: list[str]) -> Cluster:
     # The machines' mounts vanish with this process.
     equal(ctypes.CDLL(None).unshare(CLONE_NEWNS), 0, "unshare")
     subprocess.run(["mount", "--make-rprivate", "/"], check=True)
-    cluster = Cluster(members=[kind(f"m{number}") for number in (1, 2, 3)])
+    cluster = Cluster(members=[kind(f"m{number}", debian) for number, debian in enumerate(systems, 1)])
     for host in cluster.members:
         host.set_up(directory)
     return cluster.start()
 
 
 def runs_a_cluster(kind: type[Host]) -> None:
-    cluster = cluster_of(kind, release())
+    cluster = cluster_of(kind, release(), ["bookworm", "trixie", "trixie"])
     equal(cluster.members[0].installed_ctl("put", "greeting", "hello"), "OK\n")
     equal(cluster.members[0].installed_ctl("member", "list").count(", started, "), 3)
     for host in cluster.members:
@@ -172,21 +179,21 @@ def runs_a_cluster(kind: type[Host]) -> None:
     cluster.stop()
 
 
-def upgrades_under_load(kind: type[Host]) -> None:
-    new = release()
-    cluster = cluster_of(kind, previous_release())
+def upgrades_and_rolls_back(kind: type[Host], new: Path, debian: str) -> None:
+    cluster = cluster_of(kind, previous_release(), [debian] * 3)
     equal([host.running_version() for host in cluster.members], ["0.2.0"] * 3)
     writers = [Writer(cluster.members, number) for number in range(6)]
     for writer in writers:
         writer.start()
     try:
         wait_for_writes(writers)
-        leader = cluster.leader()
-        for host in [*cluster.others(leader), leader]:
-            host.upgrade(new)
-            host.restart()
-            equal(host.running_version(), VERSION)
-            wait_for_writes(writers)
+        for directory, version in ((new, VERSION), (previous_release(), "0.2.0")):
+            leader = cluster.leader()
+            for host in [*cluster.others(leader), leader]:
+                host.upgrade(directory)
+                host.restart()
+                equal(host.running_version(), version)
+                wait_for_writes(writers)
     finally:
         for writer in writers:
             writer.is_over = True
@@ -274,13 +281,23 @@ def the_packages_run_a_cluster() -> None:
 
 
 @test
-def the_archive_upgrades_a_cluster_under_load() -> None:
-    upgrades_under_load(ArchiveHost)
+def the_archive_upgrades_and_rolls_back_on_debian_12() -> None:
+    upgrades_and_rolls_back(ArchiveHost, release(), "bookworm")
 
 
 @test
-def the_packages_upgrade_a_cluster_under_load() -> None:
-    upgrades_under_load(PackageHost)
+def the_packages_upgrade_and_roll_back_on_debian_12() -> None:
+    upgrades_and_rolls_back(PackageHost, release(), "bookworm")
+
+
+@test
+def the_archive_upgrades_and_rolls_back_on_debian_13() -> None:
+    upgrades_and_rolls_back(ArchiveHost, built_on_debian_13(), "trixie")
+
+
+@test
+def the_packages_upgrade_and_roll_back_on_debian_13() -> None:
+    upgrades_and_rolls_back(PackageHost, built_on_debian_13(), "trixie")
 
 
 @test
