@@ -9,7 +9,8 @@ from typing import NamedTuple
 
 WRITES = ("put", "swap", "guard")
 # After these errors, a write has had no effect. That is not so for NOSPACE, as in upstream etcd.
-REFUSALS = r"limit exceeded|quota exceeded|permission denied|invalid auth token|revision of auth store is old|authentication failed"
+REFUSALS = (r"limit exceeded|quota exceeded|permission denied|invalid auth token|revision of auth store is old|authentication failed"
+            r"|raft proposal dropped")
 
 
 class Record(NamedTuple):
@@ -140,6 +141,8 @@ def unexplained_errors(records, facts):
                           ("learner", "not supported for learner")):
         if fact in facts:
             of_requests.append(pattern)
+    if "upstream" in facts:
+        of_requests.append("raft proposal dropped")  # from an upstream leader during a leadership transfer
     established = {(record.who, record.call) for record in records if record.op == "events"}
     for record in records:
         is_watch = record.op == "watched" and (record.who, record.call) in established
