@@ -273,6 +273,12 @@ def an_exceeded_quota():
             for _ in range(200):
                 client.put("big", "x" * 1_000_000)
         wait_until(lambda: client.call("maintenance/alarm").get("alarms"), "the alarm")
+        backup = site["backup"]
+        backup.systemctl("stop", "etcd-backup")
+        site["m1"].type("etcdctl del greeting", ["1"])
+        checks = [command for host, command, _ in sessions(section(RUNBOOKS + "database-space-exceeded.md", "Quota exceeded")) if host == "backup"]
+        backup.type("! { " + " && ".join(checks).replace("wait_for ''", "") + "; }", ["..."])
+        backup.systemctl("start", "etcd-backup")
         for heading in ("Quota exceeded", "Check the result"):
             site.type(section(RUNBOOKS + "database-space-exceeded.md", heading))
         check(site)
@@ -323,6 +329,29 @@ def a_lost_majority_of_ours():
     with reused() as site:
         for runs in range(1, 1 + RUNS):
             recover_from_quorum_loss(site, runs)
+
+
+@test
+@long_tier
+def a_lost_majority_at_new_addresses():
+    """m4 replaces m3, and m5 replaces m2."""
+    with recommended() as site:
+        site.prepare("m4", "m5")
+        site["m2"].kill()
+        site["m3"].kill()
+        steps = sessions(page("quorum-loss.md"))
+        site.run(before(steps, "move_data_aside")[0], each=["m1"])
+        text = page("replace-machine.md")
+        both = [sessions(text), sessions(text.replace("10.99.0.3", "10.99.0.2").replace("10.99.0.4", site["m5"].address).replace("m4$", "m5$"))]
+        for replacement in both:
+            site.run(before(replacement[1:], "scp")[0])
+        site["m1"].systemctl("restart", "etcd")
+        for replacement in both:
+            site.run(before(before(replacement, "getent")[1], "wait_for")[0])
+        site.run(steps[-1:])
+        for replacement in both:
+            site.run(replacement[-2:])
+        check(site, ("m1", "m4", "m5"))
 
 
 def a_lost_majority(version):
@@ -376,6 +405,8 @@ def a_lost_cluster():
                 m1.kill()
                 site["m2"].lose_data()
                 site["m3"].lose_data()
+                site["m3"].configure("ETCD_INITIAL_CLUSTER_STATE=existing")  # left by a replacement
+                m1.configure("ETCD_RESTORE_TO_REVISION=3")  # left by a first attempt
             else:
                 m1.type("etcdctl del row/ --prefix", [str(ROWS)])
                 site.check_result()

@@ -25,7 +25,7 @@ from docs_session import Shell, sessions
 from machine import QUIET, Machine, ours
 from netns import Network
 
-NAMES = ("m1", "m2", "m3", "m4", "backup")
+NAMES = ("m1", "m2", "m3", "m4", "backup", "m5")
 FOUNDERS = NAMES[:3]
 GUIDE = "deployment/three-member-cluster.md"
 CHECKLIST = "deployment/production-checklist.md"
