@@ -131,7 +131,13 @@ def check_locks(records):
             yield f"{one.who} and {other.who} both held {one.key} at revision {other.compared}"
 
 
-def unexplained_errors(records, facts):
+def has_lost_token(record, facts, starts):
+    """A restart invalidates simple tokens. clientv3 logs in before it opens a stream, but not again if the stream is rejected."""
+    return (record.client.startswith("clientv3") and record.op in ("renew", "lock") and "invalid auth token" in record.error
+            and "jwt" not in facts and any(record.call < start < record.done for start in starts))
+
+
+def unexplained_errors(records, facts, starts):
     """The records with an error that neither a fault nor a setting explains."""
     of_requests = [r"^(DeadlineExceeded|Unavailable|Canceled):", "requested lease not found", "session is expired", r"^Code\(103\)"]
     of_watches = ["$^"]
@@ -147,4 +153,5 @@ def unexplained_errors(records, facts):
     for record in records:
         is_watch = record.op == "watched" and (record.who, record.call) in established
         if record.error and not re.search("|".join(of_watches if is_watch else of_requests + of_watches), record.error):
-            yield record
+            if not has_lost_token(record, facts, starts):
+                yield record

@@ -4,6 +4,7 @@ import json
 import os
 import signal
 import subprocess
+import time
 import urllib.request
 from pathlib import Path
 
@@ -95,6 +96,7 @@ class Member(Host):
         self.flags = flags
         self.site.journal.facts.add(self.release)  # ETCDC_SOAK_RELEASE can add one that the plan lacks
         self.site.note(" ".join((f"start {self.name} ({self.release}, {self.address})", *flags)))
+        self.site.journal.starts.append(time.monotonic())
         super().start(wait=False)
         self.process.expect_exit(0, 1, 2)  # the soak judges these itself
 

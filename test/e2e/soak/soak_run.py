@@ -65,7 +65,7 @@ class Run:
             elif record.error.startswith(("DeadlineExceeded", "Unavailable")) and "-all-" in record.client and record.timeout > 1:
                 if any(began < record.call and record.done < ended for began, ended in self.masked_periods):
                     journal.report("availability", f"{record.who}: {record.op} fails beside a healthy majority, at {journal.when(record.done)}")
-        for record in soak_history.unexplained_errors(records, journal.facts):
+        for record in soak_history.unexplained_errors(records, journal.facts, journal.starts):
             journal.report("error", f"{record.who}: {record.op}: {record.error}, at {journal.when(record.done)}")
         journal.note(f"{sum(record.timeout > 0 for record in records)} calls, {sum(bool(record.error) for record in records)} errors")
 

@@ -54,6 +54,17 @@ def each_check_tells_a_wrong_history_from_a_right_one():
         equal(len(list(check(written + wrong))), 1, wrong)
 
 
+@test
+def an_error_needs_its_cause():
+    rejected = Record("clientv3-one-1", "w", "renew", 1, 2, error="Unauthenticated: etcdserver: invalid auth token")
+    dropped = put(0, "a", error="Unknown: raft proposal dropped")
+    for record, facts, starts, count in (
+            (rejected, set(), [1.5], 0), (rejected, set(), [0.5, 2.5], 1), (rejected, {"jwt"}, [1.5], 1),
+            (rejected._replace(client="library-one-2"), set(), [1.5], 1), (rejected._replace(op="put"), set(), [1.5], 1),
+            (dropped, {"upstream"}, [], 0), (dropped, set(), [], 1)):
+        equal(len(list(soak_history.unexplained_errors([record], facts, starts))), count, (record, facts, starts))
+
+
 def passes(seed, steps, subjects):
     plan = plan_of(seed, steps)
     assert set(subjects.split()) <= plan.features.union(*plan.steps), f"choose a new seed for {subjects}; this is {plan}"
