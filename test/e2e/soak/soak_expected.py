@@ -20,7 +20,6 @@ EXPECTED_FAILURES = (
           r"error: clientv3.*: lock: Unknown: rpc error: code = Unauthenticated .*invalid auth token"),
     Known("clientv3 ends a watch if the login for a new stream fails", "passwords",
           r"error: clientv3.*: watched: Unavailable: etcdserver: (request timed out|leader changed)"),
-    Known("an upstream leader renews a lease until it has applied the revocation", "upstream", r"lease: .*a revoked lease was renewed"),
     Known("an upstream member rejects a simple token until it has applied the login", "upstream passwords -jwt",
           r"error: clientv3.*: (renew|lock): .*invalid auth token"),
 )

@@ -60,7 +60,9 @@ class Run:
             for text in texts:
                 journal.report(check, text)
         for record in records:
-            if record.op == "violation":
+            if record.value == "a revoked lease was renewed" and journal.facts & {"upstream", "previous"}:
+                journal.note(f"{record.who}: {record.value}, which leaders of upstream etcd and 0.2 do until they have applied the revocation")
+            elif record.op == "violation":
                 journal.report(record.key, f"{record.who}: {record.value}, at {journal.when(record.done)}")
             elif record.error.startswith(("DeadlineExceeded", "Unavailable")) and "-all-" in record.client and record.timeout > 1:
                 if any(began < record.call and record.done < ended for began, ended in self.masked_periods):
