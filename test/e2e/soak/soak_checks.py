@@ -14,6 +14,7 @@ from soak_site import static_data
 DEFENCES = ("etcdc_server_data_inconsistent", "etcdc_server_data_disputed")
 # What a process may keep beyond the use of a new one, and may add per second under a steady load.
 SPARE_DESCRIPTORS, SPARE_KIB, GROWTH_KIB = 24, 96 << 10, 128
+CONNECTIONS_PER_PEER = 4  # two streams and two probes
 
 
 def check_members(site):
@@ -142,12 +143,23 @@ def check_tools(site):
     tool("snapshot", "save", scratch("snapshot") + "/db", at=site.members[-1].url)
 
 
+def descriptors_of(site, role, pid):
+    """Without the idle connections of upstream members, whose HTTP pool keeps one for each concurrent request of a burst."""
+    count = len(os.listdir(f"/proc/{pid}/fd"))
+    for peer in site.members:
+        if role == "member" and peer.release == "upstream":
+            incoming = subprocess.check_output(["nsenter", f"--target={pid}", "--net", "ss", "-Htn", "state", "established",
+                                                f"sport = :2380 and dst {peer.address}"]).splitlines()
+            count -= len(incoming[CONNECTIONS_PER_PEER:])
+    return count
+
+
 def usage(site, clients):
     """{(role, name): (descriptors, KiB of heap)} for the processes of this build."""
     processes = [("member", member) for member in site.members if member.release == "current"]
     processes += list(site.services.items()) + [("library", client) for client in clients.running if "library" in client.name]
     site.check_running()
-    return {(role, each.name): (len(os.listdir(f"/proc/{each.process.pid}/fd")),
+    return {(role, each.name): (descriptors_of(site, role, each.process.pid),
                                 int(re.search(r"RssAnon:\s*(\d+)", Path(f"/proc/{each.process.pid}/status").read_text())[1]))
             for role, each in processes}
 
