@@ -141,6 +141,7 @@ deb: release ## Debian packages of the server, the tools and the library in buil
 	@tools/make-deb
 
 dist: deps ## an archive of statically linked programs, in build/dist; ARCH=arm64 too
+	@tools/setup dist
 	$(call configure,static)
 	@$(NINJA) -C build/static programs
 	@tools/make-dist
@@ -158,7 +159,7 @@ image: dist ## a container image, without a container engine: build/image (OCI l
 
 artifacts: ## everything that a release publishes, in build/artifacts: archives, packages, image, SBOMs, checksums
 	@tools/make-artifacts --check
-	@tools/setup build deb image cross-arm64
+	@tools/setup build deb dist image cross-arm64
 	@$(MAKE) --no-print-directory dist ARCH=arm64
 	@$(MAKE) --no-print-directory deb
 	@tools/make-artifacts
