@@ -17,6 +17,9 @@ from soak_journal import Abort, Journal
 from soak_plan import FAULTS, plan_of
 from soak_site import Site
 
+# A leader of upstream etcd or of 0.2 responds to renewals from its own state, even if it lags or has a successor.
+STALE_RENEWALS = ("a revoked lease was renewed", "renew finds no lease")
+
 
 class Run:
     """A disaster recovery ends one history of the clients, and begins another."""
@@ -60,8 +63,8 @@ class Run:
             for text in texts:
                 journal.report(check, text)
         for record in records:
-            if record.value == "a revoked lease was renewed" and journal.facts & {"upstream", "previous"}:
-                journal.note(f"{record.who}: {record.value}, which leaders of upstream etcd and 0.2 do until they have applied the revocation")
+            if record.value.startswith(STALE_RENEWALS) and journal.facts & {"upstream", "previous"}:
+                journal.note(f"{record.who}: {record.value}, at {journal.when(record.done)}")
             elif record.op == "violation":
                 journal.report(record.key, f"{record.who}: {record.value}, at {journal.when(record.done)}")
             elif record.error.startswith(("DeadlineExceeded", "Unavailable")) and "-all-" in record.client and record.timeout > 1:
