@@ -595,6 +595,11 @@ static void on_response(struct client_watcher *watcher, struct slice message,
         return; /* canceled by its owner meanwhile */
     }
     if (response->canceled) {
+        /* Compatibility: upstream keeps a compacted watch until it is canceled, and meanwhile
+         * responds to no progress request of the stream. */
+        if (response->compact_revision != 0) {
+            send_cancel(watcher, watch->id);
+        }
         on_canceled(watch, response);
     } else if (is_progress && !response->fragment && watch->fragments.len == 0) {
         progress(watch, response);

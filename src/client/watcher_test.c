@@ -543,6 +543,8 @@ TEST(watcher, what_the_server_cancels_ends_with_its_reason)
         send_state(&world, cases[i].is_created ? -1 : 0, 0, cases[i].is_created, cases[i].reason,
                    cases[i].compact_revision);
         expect_told(&told[0], cases[i].told);
+        client_watcher_progress(world.watcher);
+        expect(&world, cases[i].compact_revision != 0 ? "cancel 0;progress;" : "progress;");
         /* The other one lives. */
         send_created(&world, 4, 10);
         send_events(&world, 4, 11, "b", false);

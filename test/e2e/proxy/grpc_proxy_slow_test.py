@@ -3,7 +3,7 @@ import re
 import signal
 import time
 
-from harness import Server, equal, run, test
+from harness import RECENT, Server, ctl, equal, official, run, test
 from grpc_proxy import Proxy
 from pbtiny import Client, put_request
 from watchlib import Response, Stream, create_request, progress_request
@@ -87,6 +87,24 @@ def a_progress_request_is_not_served_by_the_answer_to_an_earlier_one() -> None:
         server.process.send_signal(signal.SIGCONT)
     equal([stream.next().id for _ in range(2)], [-1, -1])
     stream.close()
+    proxy.stop()
+    server.stop()
+
+
+@test
+def a_compacted_watch_does_not_stop_the_progress_of_others_at_an_upstream_member() -> None:
+    server = Server(binary=official(RECENT) + "/etcd").start()
+    proxy = Proxy([server]).start()
+    for command in (("put", "a", "1"), ("put", "a", "2"), ("compaction", "3")):
+        equal(ctl(server, *command)[0], 0)
+    healthy, compacted = Stream(proxy), Stream(proxy)
+    equal(healthy.create(key=b"b", start=3).created, True)
+    equal(compacted.create(key=b"a", start=1).created, True)
+    equal(compacted.next().canceled, True)
+    healthy.send(progress_request())
+    equal(healthy.next().id, -1)
+    healthy.close()
+    compacted.close()
     proxy.stop()
     server.stop()
 
