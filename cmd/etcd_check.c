@@ -175,7 +175,7 @@ static void check_certificates(struct check *check)
     }
     tls_expiry_free(&expiry);
     for (size_t i = 0; i < ARRAY_LEN(uses); i++) {
-        tls_free(&loaded[i]);
+        tls_destroy(&loaded[i]);
     }
 }
 

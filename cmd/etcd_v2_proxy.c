@@ -213,9 +213,9 @@ FALLIBLE etcd_v2_proxy(struct env *env, struct loop *loop, struct config *config
     for (size_t i = 0; i < run.listener_count; i++) {
         listener_close(&run.listeners[i]);
     }
-    tls_free(&run.tls_for_clients);
-    tls_free(&run.tls_to_clients);
-    tls_free(&run.tls_to_peers);
+    tls_destroy(&run.tls_for_clients);
+    tls_destroy(&run.tls_to_clients);
+    tls_destroy(&run.tls_to_peers);
     arena_fini(&run.arena);
     return err;
 }

@@ -720,8 +720,8 @@ void bootstrap_free(struct bootstrap **bootstrap_ptr)
     clear_round(bootstrap);
     http_server_free(&bootstrap->server);
     http_client_free(&bootstrap->peer_client);
-    tls_free(&bootstrap->tls_for_clients);
-    tls_free(&bootstrap->tls_to_peers);
+    tls_destroy(&bootstrap->tls_for_clients);
+    tls_destroy(&bootstrap->tls_to_peers);
     member_set_free(&bootstrap->plan.members);
     arena_fini(&bootstrap->arena);
     mem_free(bootstrap);

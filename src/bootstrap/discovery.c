@@ -476,7 +476,7 @@ void discovery_free(struct discovery **discovery)
     client2_cancel(&d->call);
     client2_free(&d->client);
     http_client_free(&d->http);
-    tls_free(&d->tls);
+    tls_destroy(&d->tls);
     arena_fini(&d->round);
     arena_fini(&d->arena);
     mem_free(d);

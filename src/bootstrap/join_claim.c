@@ -107,7 +107,7 @@ void join_claim_close(struct join_claim **claim)
 {
     if (*claim != NULL) {
         http_server_free(&(*claim)->server);
-        tls_free(&(*claim)->tls);
+        tls_destroy(&(*claim)->tls);
         mem_free(*claim);
         *claim = NULL;
     }

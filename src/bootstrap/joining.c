@@ -332,7 +332,7 @@ void joining_free(struct joining **joining_ptr)
     http_fetch_cancel(&joining->fetch);
     member_set_free(&joining->joined.members);
     http_client_free(&joining->client);
-    tls_free(&joining->tls);
+    tls_destroy(&joining->tls);
     arena_fini(&joining->arena);
     mem_free(joining);
     *joining_ptr = NULL;

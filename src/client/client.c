@@ -608,7 +608,7 @@ void client_free(struct client **out)
     }
     client__rpcs_free(client);
     loop_task_remove(&client->login_task);
-    tls_free(&client->tls);
+    tls_destroy(&client->tls);
     buf_fini(&client->token);
     buf_fini(&client->login_request);
     arena_fini(&client->replies);

@@ -740,7 +740,7 @@ void surveyor_free(struct surveyor **surveyor)
         client_free(&old->spares[i].client);
         poller_fini(&old->spares[i]);
     }
-    tls_free(&old->tls);
+    tls_destroy(&old->tls);
     buf_fini(&old->list);
     mem_free(old);
     *surveyor = NULL;

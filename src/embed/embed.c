@@ -673,9 +673,9 @@ void embed_free(struct embed **member_ptr)
     audit_close(&member->audit);
     admission_free(&member->admission);
     tls_expiry_free(&member->expiry);
-    tls_free(&member->tls_for_clients);
-    tls_free(&member->tls_for_peers);
-    tls_free(&member->tls_to_peers);
+    tls_destroy(&member->tls_for_clients);
+    tls_destroy(&member->tls_for_peers);
+    tls_destroy(&member->tls_to_peers);
     process_metrics_free(&member->process);
     metrics_free(&member->metrics);
     mem_free(member->addresses);

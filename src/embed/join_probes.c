@@ -62,7 +62,7 @@ void join_probes_close(struct join_probes **probes)
 {
     if (*probes != NULL) {
         http_server_free(&(*probes)->server);
-        tls_free(&(*probes)->tls);
+        tls_destroy(&(*probes)->tls);
         mem_free(*probes);
         *probes = NULL;
     }

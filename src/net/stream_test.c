@@ -176,8 +176,8 @@ static void world_fini(struct world *w)
     stream_kill(&w->server.stream);
     stream_group_bury(&w->group);
     stream_group_fini(&w->group);
-    tls_free(&w->tls[0]);
-    tls_free(&w->tls[1]);
+    tls_destroy(&w->tls[0]);
+    tls_destroy(&w->tls[1]);
     metrics_free(&w->metrics);
     loop_free(&w->loop);
     posix_env_free(&w->env);

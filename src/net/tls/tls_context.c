@@ -592,7 +592,7 @@ FALLIBLE tls_new(struct env *env, struct loop *loop, const struct tls_options *o
 
 /* A handshake on another thread may hold the last reference until after the loop is freed, so no timer may wait
  * for that. */
-void tls_free(struct tls **tls)
+void tls_destroy(struct tls **tls)
 {
     if (*tls != NULL) {
         if ((*tls)->reading != NULL) {

@@ -173,8 +173,8 @@ static void world_fini(struct world *w)
     }
     net_connect_cancel(&w->dial);
     listener_close(&w->listener);
-    tls_free(&w->server);
-    tls_free(&w->client);
+    tls_destroy(&w->server);
+    tls_destroy(&w->client);
     loop_free(&w->loop);
     posix_env_free(&w->env);
 }
@@ -224,13 +224,13 @@ TEST(tls, a_server_with_another_name_or_authority_is_refused)
     assert_string_equal(w.why.text,
                         TLS_HANDSHAKE_FAILED "tls: failed to verify certificate: x509: certificate "
                                              "is not valid for the requested address");
-    tls_free(&w.client);
+    tls_destroy(&w.client);
     client_init(&w, &(struct tls_options){.trusts_any = true});
     connect_until_over(&w, "etcd.example");
     assert_string_equal(w.why.text, "");
     sock_close(&w.ends[0].sock);
     make_certificate(&w, "127.0.0.1"); /* which the next handshake shows */
-    tls_free(&w.client);
+    tls_destroy(&w.client);
     client_init(&w, &(struct tls_options){0});
     connect_until_over(&w, NULL);
     assert_string_equal(w.why.text, "");
@@ -245,7 +245,7 @@ TEST(tls, a_client_without_a_certificate_is_turned_away_where_one_is_wanted)
     connect_until_over(&w, NULL);
     assert_string_equal(w.why.text, TLS_HANDSHAKE_FAILED "remote error: tls: handshake failure");
     assert_null(w.ends[1].sock);
-    tls_free(&w.client);
+    tls_destroy(&w.client);
     client_init(&w, &(struct tls_options){.cert_file = path(&w, "cert.pem"),
                                           .key_file = path(&w, "key.pem")});
     connect_until_over(&w, NULL);
@@ -309,7 +309,7 @@ TEST(tls, a_handshake_that_outlasts_the_loop_leaves_no_timer)
     tls_refresh(held);
     assert_true(timer_running(&held->overdue));
     listener_close(&w.listener);
-    tls_free(&w.server);
+    tls_destroy(&w.server);
     assert_false(timer_running(&held->overdue));
     loop_free(&w.loop);
     tls__unref(held);

@@ -262,7 +262,7 @@ void probes_free(struct probes **probes)
     if (*probes != NULL) {
         http_fetch_cancel(&(*probes)->fetch);
         http_client_free(&(*probes)->http);
-        tls_free(&(*probes)->tls);
+        tls_destroy(&(*probes)->tls);
         mem_free(*probes);
         *probes = NULL;
     }

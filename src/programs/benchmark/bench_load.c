@@ -384,7 +384,7 @@ void bench_load_close(struct bench_load **load_in)
     for (size_t i = 0; i < load->client_count; i++) {
         buf_fini(&load->clients[i].request);
     }
-    tls_free(&load->tls);
+    tls_destroy(&load->tls);
     mem_free(load->draining);
     mem_free(load->links);
     mem_free(load->clients);

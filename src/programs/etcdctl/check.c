@@ -508,7 +508,7 @@ static double server_memory(struct ctl *ctl)
         if (fetch.sock != NULL) {
             sock_close(&fetch.sock);
         }
-        tls_free(&fetch.tls);
+        tls_destroy(&fetch.tls);
     }
     if (fetch.why.text[0] != 0) {
         buf_printf(&ctl->out, "fetch error: %s\n", fetch.why.text);

@@ -517,7 +517,7 @@ int ctl2_main(int argc, const char *const *argv, const char *const *environment,
     ctl2__flush(&ctl);
     client2_free(&ctl.client);
     http_client_free(&ctl.http);
-    tls_free(&ctl.tls);
+    tls_destroy(&ctl.tls);
     loop_free(&ctl.loop);
     buf_fini(&ctl.body);
     buf_fini(&ctl.out);

@@ -122,7 +122,7 @@ void ui_scraper_free(struct ui_scraper **scraper)
 {
     if (*scraper != NULL) {
         http_client_free(&(*scraper)->client);
-        tls_free(&(*scraper)->tls);
+        tls_destroy(&(*scraper)->tls);
         mem_free(*scraper);
         *scraper = NULL;
     }

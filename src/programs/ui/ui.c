@@ -460,7 +460,7 @@ void ui_free(struct ui **ui)
     ui_scraper_free(&old->scraper);
     ui_members_free(&old->members);
     client_free(&old->client);
-    tls_free(&old->tls);
+    tls_destroy(&old->tls);
     arena_fini(&old->arena);
     mem_free(old);
     *ui = NULL;
