@@ -148,7 +148,7 @@ def unexplained_errors(records, facts, starts):
         if fact in facts:
             of_requests.append(pattern)
     if "upstream" in facts:
-        of_requests.append("raft proposal dropped")  # from an upstream leader during a leadership transfer
+        of_requests.append("raft proposal dropped|raft: stopped")  # from an upstream member that transfers leadership, or stops
     established = {(record.who, record.call) for record in records if record.op == "events"}
     for record in records:
         is_watch = record.op == "watched" and (record.who, record.call) in established
