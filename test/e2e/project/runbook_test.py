@@ -104,10 +104,23 @@ def separate_wal(site, *names):
         host.type("systemctl stop etcd && mv $DATA/member/wal $WAL && systemctl start etcd")
 
 
+spare = []  # (site, what closes it)
+
+
+def close_spare():
+    while spare:
+        spare.pop()[1].close()
+
+
+def new_site(*arguments):
+    close_spare()  # all sites have the same addresses
+    return Site(*arguments)
+
+
 @contextlib.contextmanager
 def recommended(with_wal=(), disk=None):
     """The recommended deployment, with data that its backup has. `disk` is mounted at m3's /var/lib/etcd."""
-    with Site() as site:
+    with new_site() as site:
         if disk:
             site["m3"].path("var/lib/etcd").mkdir()
             subprocess.run(["mount", "--bind", disk, site["m3"].path("var/lib/etcd")], check=True)
@@ -116,9 +129,6 @@ def recommended(with_wal=(), disk=None):
         add_rows(site)
         site.check_result()
         yield site
-
-
-spare = []  # (site, what closes it)
 
 
 @contextlib.contextmanager
@@ -156,7 +166,7 @@ def static_settings(host, members):
 @contextlib.contextmanager
 def upstream(version, members=FOUNDERS, has_authentication=True):
     """A cluster of upstream etcd, with the guide's certificates and data. The other founders are configured, but not installed."""
-    with Site(upstream_programs(version)) as site:
+    with new_site(upstream_programs(version)) as site:
         configuration, rest = before(sessions(read(GUIDE).replace("IP:10.99.0.3", "IP:10.99.0.3,IP:10.99.0.4")), "apt-get")
         site.run(configuration + rest[-1:])
         site.prepare(*FOUNDERS)
@@ -541,5 +551,4 @@ if __name__ == "__main__":
     try:
         run()
     finally:
-        for _, closing in spare:
-            closing.close()
+        close_spare()
