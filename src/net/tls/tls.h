@@ -64,7 +64,7 @@ struct tls_options {
 /* Reads the files. ERR_INVALID, or what reading them failed with. */
 FALLIBLE tls_new(struct env *env, struct loop *loop, const struct tls_options *options,
                  struct tls **out, struct errbuf *why);
-/* Safe on NULL. It is not named tls_free(), because the static library of OpenSSL 3.5 defines that. */
+/* Safe on NULL. It is not named tls_free, because the static library of OpenSSL 3.5 defines that. */
 void tls_destroy(struct tls **tls);
 /* Reads the files now, so that the log tells of unusable ones before a peer comes. Safe on NULL. */
 void tls_refresh(struct tls *tls);
