@@ -21,7 +21,7 @@ class Journal:
         self.findings = []
         # What has happened so far, beyond the features: the conditions of expected failures can name it.
         self.facts = set()
-        self.starts = []  # of members, on the monotonic clock
+        self.lifetimes = []  # of the processes of members
 
     def when(self, moment):
         return f"{moment - self.began:.2f} s"

@@ -12,6 +12,7 @@ from harness import ETCD, official, scratch, wait_until
 from netns import Host
 from previous_release import release_0_2
 from slowfs import Disk, Stall, slow_disk
+from soak_leaders import Lifetime
 
 CLOUD_DISK = Disk(fsync_ms=2, bytes_per_second=125e6, read_ms=1)
 SMALL_QUOTA_BYTES = 32 << 20
@@ -34,6 +35,7 @@ class Member(Host):
         self.address = site.network.address(number)
         self.url, self.peer_url = (f"{site.scheme}://{self.address}:{port}" for port in (2379, 2380))
         self.log = f"{site.logs}/{name}.log"
+        self.lifetime = None
         self.stall = Stall()
         self.disk = site.cleanup.enter_context(slow_disk(CLOUD_DISK, self.stall)) if site.has("cloud-disk") else scratch("disk")
         self.data_dir = f"{self.disk}/data"
@@ -96,7 +98,8 @@ class Member(Host):
         self.flags = flags
         self.site.journal.facts.add(self.release)  # ETCDC_SOAK_RELEASE can add one that the plan lacks
         self.site.note(" ".join((f"start {self.name} ({self.release}, {self.address})", *flags)))
-        self.site.journal.starts.append(time.monotonic())
+        self.lifetime = Lifetime(self.release, self.log, time.monotonic())
+        self.site.journal.lifetimes.append(self.lifetime)
         super().start(wait=False)
         self.process.expect_exit(0, 1, 2)  # the soak judges these itself
 
@@ -105,14 +108,18 @@ class Member(Host):
             self.site.note(f"{signum.name} to {self.name}")
         elif self.process is not None and self in self.site.members:
             self.site.journal.report("stopped", self.exit_reason())
-        super().stop(signum)
-        self.process = None
+        self._terminate(signum)
 
     def accept_exit(self):
         """Stops a member that was allowed to exit by itself."""
         if self.process is not None:
             self.site.note(f"SIGKILL to {self.name}" if self.is_running() else self.exit_reason())
-        super().stop(signal.SIGKILL)
+        self._terminate(signal.SIGKILL)
+
+    def _terminate(self, signum):
+        super().stop(signum)
+        if self.process is not None:
+            self.lifetime.ended = time.monotonic()
         self.process = None
 
     def is_running(self):

@@ -14,11 +14,9 @@ import soak_operations
 from soak_checks import check_backup, check_diagnosis_of_recovery, check_members, check_resources, check_tools, usage
 from soak_clients import LIBRARY_ENV, Clients
 from soak_journal import Abort, Journal
+from soak_leaders import excused_renewals, other_leaders
 from soak_plan import FAULTS, plan_of
 from soak_site import Site
-
-# A leader of upstream etcd or of 0.2 responds to renewals from its own state, even if it lags or has a successor.
-STALE_RENEWALS = ("a revoked lease was renewed", "renew finds no lease")
 
 
 class Run:
@@ -62,15 +60,16 @@ class Run:
                              ("watch", soak_history.check_watches(records)), ("lock", soak_history.check_locks(records))):
             for text in texts:
                 journal.report(check, text)
+        excused = list(excused_renewals(records, list(other_leaders(journal.lifetimes))))
         for record in records:
-            if record.value.startswith(STALE_RENEWALS) and journal.facts & {"upstream", "previous"}:
-                journal.note(f"{record.who}: {record.value}, at {journal.when(record.done)}")
+            if record.op == "violation" and record in excused:
+                journal.note(f"{record.who}: {record.value} under a leader of another release, at {journal.when(record.done)}")
             elif record.op == "violation":
                 journal.report(record.key, f"{record.who}: {record.value}, at {journal.when(record.done)}")
             elif record.error.startswith(("DeadlineExceeded", "Unavailable")) and "-all-" in record.client and record.timeout > 1:
                 if any(began < record.call and record.done < ended for began, ended in self.masked_periods):
                     journal.report("availability", f"{record.who}: {record.op} fails beside a healthy majority, at {journal.when(record.done)}")
-        for record in soak_history.unexplained_errors(records, journal.facts, journal.starts):
+        for record in soak_history.unexplained_errors(records, journal.facts, [life.began for life in journal.lifetimes]):
             journal.report("error", f"{record.who}: {record.op}: {record.error}, at {journal.when(record.done)}")
         journal.note(f"{sum(record.timeout > 0 for record in records)} calls, {sum(bool(record.error) for record in records)} errors")
 

@@ -1,11 +1,15 @@
 """Fixed seeds of the soak, and wrong histories that its checks must reject."""
 import functools
+import time
+from datetime import datetime, timezone
+from pathlib import Path
 
-from harness import equal, run, test
+from harness import equal, run, scratch, test
 import soak_history
 from soak import prepare, run_seed
 from soak_clients import LIBRARY_ENV
 from soak_history import Record
+from soak_leaders import Lifetime, excused_renewals, other_leaders
 from soak_plan import plan_of
 
 KEY = "app/register/0"
@@ -63,6 +67,21 @@ def an_error_needs_its_cause():
             (rejected._replace(client="library-one-2"), set(), [1.5], 1), (rejected._replace(op="put"), set(), [1.5], 1),
             (dropped, {"upstream"}, [], 0), (dropped, set(), [], 1)):
         equal(len(list(soak_history.unexplained_errors([record], facts, starts))), count, (record, facts, starts))
+
+
+@test
+def a_stale_renewal_needs_a_leader_of_another_release():
+    def line(moment, role):
+        stamp = datetime.fromtimestamp(moment + time.time() - time.monotonic(), timezone.utc)
+        return f'{{"ts":"{stamp:%FT%T.%fZ}","msg":"1a became {role} at term 2"}}\n'
+    log = Path(scratch("log"), "m1.log")
+    log.write_text("".join(line(*each) for each in ((10, "leader"), (20, "follower"), (30, "leader"), (50, "leader"), (70, "leader"))))
+    periods = list(other_leaders([Lifetime("upstream", log, 0, 40), Lifetime("current", log, 45, 60), Lifetime("previous", log, 65)]))
+    stale = "a revoked lease was renewed"
+    for call, done, text, count in ((5, 6, stale, 0), (8, 11, stale, 1), (19, 24, stale, 1), (25, 26, stale, 0), (35, 36, stale, 1),
+                                    (41, 42, stale, 0), (55, 56, stale, 0), (75, 76, stale, 1), (15, 16, "put finds no lease", 0)):
+        records = [Record("c", "w", "renew", call, done), Record("c", "w", "violation", done, done, key="lease", value=text)]
+        equal(len(list(excused_renewals(records, periods))), count, (call, done, text))
 
 
 def passes(seed, steps, subjects):
