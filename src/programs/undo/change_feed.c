@@ -23,7 +23,9 @@
  * to way 4.
  *
  * A read limit of etcd.c withholds events and progress responses too, for any length of time. So before the feed
- * leaves way 2 or times out, it makes a request that only etcd.c serves, and that waits for the same limit. */
+ * leaves way 2 or times out, it makes a request that only etcd.c serves, and that waits for the same limit.
+ * Our proxy passes it to the members in turn. If only some serve it, the feed leaves way 2, because an upstream
+ * member may drop the proxy's progress requests, but it does not take silence for the end. */
 #include "programs/undo/change_feed.h"
 
 #include "client/watcher.h"
@@ -42,6 +44,8 @@
 #define FULL_PATIENCE 10
 /* Behind a proxy, the feed fails after this many silent watches that follow a full response. */
 #define SILENT_WATCHES_MAX 4
+/* So many limit checks reach every member behind a proxy. */
+#define LIMIT_CHECKS 8
 
 enum route {
     ROUTE_UNKNOWN,
@@ -64,7 +68,8 @@ struct change_feed {
     struct cursor cursor;
     struct client_rpc *status;
     struct client_rpc *limit_check;
-    bool is_unlimited; /* The endpoint does not implement that request. */
+    unsigned unimplemented_checks;
+    bool may_be_limited; /* A member has served that request. */
     struct timer timer;
     struct stream main;
     struct stream probe;
@@ -309,31 +314,37 @@ static uint64_t patience(const struct change_feed *feed)
     return feed->responses > 0 ? QUIET_NS : feed->read_ns;
 }
 
+static bool suspect_limit(struct change_feed *feed);
+
 static void feed_on_limit_check(void *ctx, const struct client_result *result, void *reply)
 {
     struct change_feed *feed = ctx;
     feed->limit_check = NULL;
     if (reply != NULL) {
-        feed->route = ROUTE_DIRECT;
+        feed->may_be_limited = true;
+        feed->route = feed->route == ROUTE_OLD_SERVER ? ROUTE_DIRECT : feed->route;
         feed->main.heard = now_of(feed);
+        feed->probe.heard = feed->main.heard;
     } else if (result->status == GRPC_UNIMPLEMENTED) {
-        feed->is_unlimited = true;
+        feed->unimplemented_checks++;
+        (void)suspect_limit(feed);
     } else if (!feed->is_over) {
         end_feed(feed, result->error);
     }
 }
 
-/* Returns true unless a limit is ruled out as the cause of a silence, and starts to check that. */
+/* Returns true until a server without limits is known to be a possible cause of a silence, and starts to check that. */
 static bool suspect_limit(struct change_feed *feed)
 {
     const struct undo_store *store = feed->options.store;
     Etcdcpb__PointsRequest request = ETCDCPB__POINTS_REQUEST__INIT;
+    bool is_suspected = feed->unimplemented_checks < (feed->may_be_limited ? 1 : LIMIT_CHECKS);
     request.limit = 1;
-    if (!feed->is_unlimited && feed->limit_check == NULL) {
+    if (is_suspected && feed->limit_check == NULL) {
         feed->limit_check = client_rpc_start(store->client, METHOD_POINTS, &request,
                                              undo_store_deadline(store), feed_on_limit_check, feed);
     }
-    return !feed->is_unlimited;
+    return is_suspected;
 }
 
 static void judge_silence(struct change_feed *feed, mono_ns now)
@@ -352,7 +363,8 @@ static void judge_silence(struct change_feed *feed, mono_ns now)
             restart_soon(feed);
         } else if (feed->route == ROUTE_PROXY_WIDE) {
             narrow(feed);
-        } else if (feed->route != ROUTE_OLD_SERVER && feed->expects_more) {
+        } else if (feed->route != ROUTE_OLD_SERVER &&
+                   (feed->expects_more || feed->may_be_limited)) {
             if (++feed->silent_watches < SILENT_WATCHES_MAX) {
                 restart_soon(feed);
             } else {

@@ -11,13 +11,16 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from harness import (ETCD, ETCDCTL, Server, contains, ctl, equal, if_official, long_tier, memory_within, official, pick_seed, run,
-                     scratch, test)
+                     scratch, test, wait_until)
 import backup_files
+from cluster import Cluster
 from faster import Faster
 from grpc_proxy import Proxy
 from ui_session import Ui, b64
+from watchlib import Stream
 
 IS_LONG = os.environ.get("ETCDC_LONG", "0") not in ("", "0")
+WATCHERS = "etcd_debugging_mvcc_watcher_total"
 
 
 def call(server, path, **request):
@@ -366,6 +369,34 @@ def the_history_is_complete_behind_upstreams_proxy():
         other.communicate()
         proxy.kill()
         server.stop()
+
+
+@test
+def the_history_ends_if_an_upstream_member_drops_the_progress_requests_of_a_proxy():
+    """It does while another client watches from a revision that the idle cluster has not reached."""
+    cluster = Cluster(2, binaries=[ETCD, os.path.join(official("3.7"), "etcd")]).start()
+    server, upstream = cluster.members
+    for key, value in (("a", "1"), ("a", "2"), ("z", "1")):
+        put(server, key, value)
+    proxy = Proxy([upstream, server]).start()
+
+    def watch_at_upstream():
+        """The proxy opens its shared stream at any member."""
+        stream = Stream(proxy)
+        equal(stream.create(key=b"other").created, True)
+        wait_until(lambda: sum(each.metric(WATCHERS) for each in cluster.members) == 1, "the proxy watches")
+        if upstream.metric(WATCHERS) == 1:
+            return stream
+        stream.close()
+        wait_until(lambda: server.metric(WATCHERS) == 0, "the proxy cancels its watch")
+        ctl(proxy, "get", "a")  # advances its rotation
+        return None
+    other = wait_until(watch_at_upstream, "a watch at the upstream member")
+    for _ in range(3):
+        equal(len(ctl(proxy, "history", "a", "-w", "json", "--command-timeout=5s")[1].splitlines()), 2)
+    other.close()
+    for each in (proxy, server, upstream):
+        each.kill()
 
 
 # ---- Kubernetes ------------------------------------------------------------------------------------------------------
