@@ -176,6 +176,8 @@ void server_on_service(struct server *server, void (*notify)(void *ctx, bool is_
                        void *ctx);
 /* Returns a static sentence while this member sends clients to other members, and otherwise NULL. */
 const char *server_unavailable_reason(const struct server *server);
+/* Returns true if another member ran upstream etcd or 0.2 when it was last heard of. */
+bool server_has_other_release(const struct server *server);
 /* Returns false if this member is cut off or removed. */
 bool server_may_reach_leader(const struct server *server);
 /* Returns true if this member has just exchanged messages with its leader, or as the leader with a quorum. */

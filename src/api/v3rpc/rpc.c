@@ -251,6 +251,15 @@ void rpc__reply(struct grpc_call *call, struct slice message)
     grpc_call_reply(call, message);
 }
 
+/* A watch that another member has sent away may resume at a learner, and clientv3 would end it after the error. */
+static bool is_for_learners(const struct grpc_call *call)
+{
+    const struct rpc_method *method = rpc__method(call);
+    return method->spec.is_for_learners ||
+           (method->handler == &rpc__watch_handler && rpc__api(call)->config->client_failover &&
+            rpc__fails_over(call));
+}
+
 enum status rpc__start(struct grpc_call *call)
 {
     struct api *api = rpc__api(call);
@@ -269,7 +278,7 @@ enum status rpc__start(struct grpc_call *call)
     if (is_stream && server_is_fenced(api->server)) {
         return STATUS_FENCED;
     }
-    if (server_is_learner(api->server) && !rpc__method(call)->spec.is_for_learners) {
+    if (server_is_learner(api->server) && !is_for_learners(call)) {
         return STATUS_NOT_FOR_LEARNER;
     }
     if (rpc__lacks_leader(call)) {

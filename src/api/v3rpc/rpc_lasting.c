@@ -50,8 +50,13 @@ static void lastings_on_service(void *ctx, bool is_newly_fenced)
     if (server_unavailable_reason(api->server) == NULL) {
         return;
     }
+    /* Other releases fail a login during an election, which would end a watch that can outlast it here. */
+    bool login_may_fail = server_has_other_release(api->server);
     LIST_FOR_EACH (&api->lasting.calls, link) {
         struct rpc_lasting *lasting = CONTAINER_OF(link, struct rpc_lasting, link);
+        if (lasting->needs_login && login_may_fail) {
+            continue;
+        }
         if (lasting->failover == RPC_MOVES_IF_UNAVAILABLE ||
             (lasting->failover == RPC_MOVES_IF_CUT_OFF && !server_may_reach_leader(api->server))) {
             lasting->stop(lasting, STATUS_NOT_SERVING);
@@ -86,7 +91,7 @@ bool rpc__needs_leader(const struct grpc_call *call)
 }
 
 /* An application's own user agent precedes that of grpc-go. */
-bool rpc__fails_over(const struct grpc_call *call)
+bool rpc__is_clientv3(const struct grpc_call *call)
 {
     struct slice value;
     if (grpc_call_metadata(call, "client-api-version", 0, &value) &&
@@ -100,7 +105,13 @@ bool rpc__fails_over(const struct grpc_call *call)
             return true;
         }
     }
-    return grpc_call_metadata(call, METHOD_FAILOVER_METADATA, 0, &value);
+    return false;
+}
+
+bool rpc__fails_over(const struct grpc_call *call)
+{
+    struct slice value;
+    return rpc__is_clientv3(call) || grpc_call_metadata(call, METHOD_FAILOVER_METADATA, 0, &value);
 }
 
 /* A stream that was sent away and comes back gets as much time as if it had stayed. */

@@ -133,6 +133,7 @@ struct rpc_lasting {
     bool needs_leader;
     /* Set by a stream that its client resumes elsewhere. It gets STATUS_NOT_SERVING, repeatedly until it ends. */
     enum { RPC_STAYS, RPC_MOVES_IF_UNAVAILABLE, RPC_MOVES_IF_CUT_OFF } failover;
+    bool needs_login; /* The client logs in before it resumes, and gives up if that fails. */
 };
 void rpc__lasting_begin(struct grpc_call *call, struct rpc_lasting *lasting, rpc_stop_fn *stop);
 /* The same of another kind of request; it needs no leader. */
@@ -140,6 +141,7 @@ void api__lasting_begin(struct api *api, struct rpc_lasting *lasting, rpc_stop_f
 void rpc__lasting_end(struct rpc_lasting *lasting);
 /* Its metadata say that it is to be served only while the member knows a leader. */
 bool rpc__needs_leader(const struct grpc_call *call);
+bool rpc__is_clientv3(const struct grpc_call *call);
 /* Returns true if the client repeats the call after STATUS_NOT_SERVING. Other clients would report an error, so
  * their calls wait. */
 bool rpc__fails_over(const struct grpc_call *call);

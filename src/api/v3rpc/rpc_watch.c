@@ -686,6 +686,7 @@ static void on_start(struct grpc_call *call)
     w->stream = watch_stream_open(server_watch_hub(watch->api->server), &watch_sink, w);
     rpc__lasting_begin(call, &w->lasting, on_stop);
     w->lasting.failover = fails_over ? RPC_MOVES_IF_UNAVAILABLE : RPC_STAYS;
+    w->lasting.needs_login = rpc__is_clientv3(call) && grpc_call_token(call).len > 0;
     w->compacted = compact_revision_of(watch);
     timer_init(&w->tick, on_tick);
     list_add_tail(&watch->calls, &w->link);

@@ -64,8 +64,7 @@ void server__note_recipient(struct server *server, raft_id leader)
     }
 }
 
-/* A queued message may reach the recipient's next process, which may be another release. */
-static bool has_other_release(const struct server *server)
+bool server_has_other_release(const struct server *server)
 {
     for (size_t i = 0; i < server->connected.count; i++) {
         enum peer_family family = peers_release(server->peers, server->connected.ids[i]).family;
@@ -93,7 +92,8 @@ void server__note_entry(struct server *server, const struct raft_entry *entry)
     }
     state->seen_index = entry->index;
     state->seen_term = entry->term;
-    if (!begins_term || has_other_release(server)) {
+    /* A queued message may reach the recipient's next process, which may be another release. */
+    if (!begins_term || server_has_other_release(server)) {
         return;
     }
     LIST_FOR_EACH (requests_in(server, REQUEST_PROPOSED), link) {

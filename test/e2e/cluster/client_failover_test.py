@@ -1,10 +1,12 @@
 """What a member that is cut off tells each kind of client. sim/availability_test.c has the other faults and the timing."""
+import json
 import signal
 
-from harness import contains, ctl, equal, run, test, wait_until
-from cluster import Cluster, wait_for_log
+from harness import ETCD, RECENT, Server, contains, ctl, equal, official, run, test, wait_until
+from cluster import Cluster, added, wait_for_log
 from h2raw import Peer, grpc_call
 from pbtiny import put_request, range_request
+from watchlib import create_request
 
 CLIENTV3 = (("client-api-version", "3.5"), ("user-agent", "app/1 grpc-go/1.60.0"))
 REASON = "this member is cut off from the quorum"
@@ -68,6 +70,67 @@ def only_clients_that_repeat_a_call_are_refused():
     equal(member.metric("etcdc_server_refusals_total"), len(calls) + 1)
     equal(ctl(member, "get", "--prefix", "", "--keys-only")[1].split(), ["k", "patient"])
     for one in (member, *others):
+        one.kill()
+
+
+def watch(member, fields):
+    """A stream with a watch of the key "k", after the first response or the error."""
+    peer = Peer(member.port)
+    peer.send(grpc_call(1, "/etcdserverpb.Watch/Watch", create_request(key=b"k"), *fields))
+    assert peer.until(lambda _: peer.body(1) or "grpc-status" in peer.fields(1))
+    return peer
+
+
+def expect_event(peer, value):
+    peer.send(b"")
+    assert peer.until(lambda _: value in peer.body(1) or "grpc-status" in peer.fields(1))
+    equal(peer.fields(1).get("grpc-message"), None)
+
+
+def enable_authentication(member):
+    """Returns the metadata with a token of root."""
+    for words in ("user add root:r", "user grant-role root root", "auth enable"):
+        ctl(member, *words.split())
+    return ("token", json.loads(member.get("/v3/auth/authenticate", "POST", data=b'{"name":"root","password":"r"}')[2])["token"])
+
+
+@test
+def a_watch_can_resume_at_a_learner():
+    voter, = Cluster(1, ["--bcrypt-cost=4"]).start().members
+    learner = added(voter, Server(name="learner"), "--learner")
+    learner.start(wait=False)
+    ctl(voter, "put", "k", "v")
+    wait_until(lambda: ctl(learner, "get", "k", "--consistency=s", check=False)[1] == "k\nv\n", "the learner catches up")
+    wait_until(lambda: learner.metric("etcdc_server_serving") == 1, "the learner serves")
+    token = enable_authentication(voter)
+    equal(watch(learner, [token]).fields(1)["grpc-message"], "etcdserver: rpc not supported for learner")
+    resumed = watch(learner, [*CLIENTV3, token])
+    ctl(voter, "--user=root:r", "put", "k", "at the learner")
+    expect_event(resumed, b"at the learner")
+    voter.pause()
+    expect_refusal(resumed)
+    expect_refusal(watch(learner, [*CLIENTV3, token]))
+    for one in (voter, learner):
+        one.kill()
+
+
+@test
+def a_watch_stays_if_clientv3_could_fail_to_log_in_at_an_upstream_member():
+    member, other = Cluster(2, ["--bcrypt-cost=4"], [ETCD, official(RECENT) + "/etcd"]).start().members
+    anonymous = watch(member, CLIENTV3)
+    other.pause()
+    expect_refusal(anonymous)
+    other.process.send_signal(signal.SIGCONT)
+    member.wait_healthy()
+    token = enable_authentication(member)
+    stays, moves = watch(member, [*CLIENTV3, token]), watch(member, [("etcdc-failover", "true"), token])
+    other.pause()
+    expect_refusal(moves)
+    other.process.send_signal(signal.SIGCONT)
+    member.wait_healthy()
+    ctl(member, "--user=root:r", "put", "k", "after the outage")
+    expect_event(stays, b"after the outage")
+    for one in (member, other):
         one.kill()
 
 
