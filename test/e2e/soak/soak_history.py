@@ -133,7 +133,7 @@ def check_locks(records):
 
 def has_lost_token(record, facts, starts):
     """A restart invalidates simple tokens. clientv3 logs in before it opens a stream, but not again if the stream is rejected."""
-    return (record.client.startswith("clientv3") and record.op in ("renew", "lock") and "invalid auth token" in record.error
+    return (record.client.startswith("clientv3") and record.op in ("renew", "lock", "watched") and "invalid auth token" in record.error
             and "jwt" not in facts and any(record.call < start < record.done for start in starts))
 
 

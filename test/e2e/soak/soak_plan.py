@@ -45,7 +45,7 @@ class Plan(NamedTuple):
 
 
 def meets(conditions, facts):
-    return all(word[1:] not in facts if word[0] == "-" else word in facts for word in conditions)
+    return all(word[1:] not in facts if word[0] == "-" else any(name in facts for name in word.split("|")) for word in conditions)
 
 
 def plan_of(seed, length=STEPS_PER_SEED):
