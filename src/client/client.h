@@ -106,6 +106,7 @@ struct client_call {
     bool
         is_persistent; /* A repeatable call that belongs to an object, and ends only as client/recovery.h says. */
     bool is_established;                  /* That object is. */
+    bool reports_throttle;                /* overrides the client's waits_for_limits */
     const struct grpc_metadata *metadata; /* its own, CLIENT_METADATA_OWN_MAX at most; borrowed */
     size_t metadata_count;
     struct grpc_sink *sink; /* Receives a large response of each attempt; may be NULL. */

@@ -187,7 +187,8 @@ static void call_failed(struct client_call *call, const struct grpc_result *resu
         call_again(call);
         return;
     }
-    if (!is_past && client->waits_for_limits && client_error_is_throttle(result->message)) {
+    if (!is_past && client->waits_for_limits && !call->reports_throttle &&
+        client_error_is_throttle(result->message)) {
         call_throttled(call, result->message);
         return;
     }

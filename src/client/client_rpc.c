@@ -106,6 +106,11 @@ struct client_rpc *client_rpc_start(struct client *client, enum method_id method
     return client_rpc_start_encoded(client, NULL, method, &encoded, deadline, done, ctx);
 }
 
+void client_rpc_report_throttle(struct client_rpc *rpc)
+{
+    rpc->call.reports_throttle = true;
+}
+
 void client_rpc_persist(struct client_rpc *rpc, bool is_established)
 {
     ASSERT(!rpc->call.was_sent);

@@ -38,6 +38,8 @@ struct client_rpc *client_rpc_start_encoded(struct client *client, const struct 
 /* Makes an idempotent call outlast outages, as a step of an object that is new or established (client/recovery.h).
  * It must be called before the loop turns. */
 void client_rpc_persist(struct client_rpc *rpc, bool is_established);
+/* Makes a rejection by a rate limit end the call. It must be called before the loop turns. */
+void client_rpc_report_throttle(struct client_rpc *rpc);
 /* Adds metadata, which is borrowed until done() or client_rpc_abort(). It must be called before the loop turns. */
 void client_rpc_set_metadata(struct client_rpc *rpc, const struct grpc_metadata *metadata,
                              size_t count);

@@ -44,8 +44,8 @@
 #define FULL_PATIENCE 10
 /* Behind a proxy, the feed fails after this many silent watches that follow a full response. */
 #define SILENT_WATCHES_MAX 4
-/* So many limit checks reach every member behind a proxy. */
-#define LIMIT_CHECKS 8
+/* So many limit checks almost surely reach every member behind a proxy, even among other requests. */
+#define LIMIT_CHECKS 32
 
 enum route {
     ROUTE_UNKNOWN,
@@ -69,7 +69,7 @@ struct change_feed {
     struct client_rpc *status;
     struct client_rpc *limit_check;
     unsigned unimplemented_checks;
-    bool may_be_limited; /* A member has served that request. */
+    bool may_be_limited; /* A member has served or throttled that request. */
     struct timer timer;
     struct stream main;
     struct stream probe;
@@ -320,7 +320,7 @@ static void feed_on_limit_check(void *ctx, const struct client_result *result, v
 {
     struct change_feed *feed = ctx;
     feed->limit_check = NULL;
-    if (reply != NULL) {
+    if (reply != NULL || client_error_is_throttle(result->message)) {
         feed->may_be_limited = true;
         feed->route = feed->route == ROUTE_OLD_SERVER ? ROUTE_DIRECT : feed->route;
         feed->main.heard = now_of(feed);
@@ -343,6 +343,8 @@ static bool suspect_limit(struct change_feed *feed)
     if (is_suspected && feed->limit_check == NULL) {
         feed->limit_check = client_rpc_start(store->client, METHOD_POINTS, &request,
                                              undo_store_deadline(store), feed_on_limit_check, feed);
+        /* A repetition could reach another member, and hide the limit. */
+        client_rpc_report_throttle(feed->limit_check);
     }
     return is_suspected;
 }

@@ -385,6 +385,27 @@ def a_throttled_watch_is_not_taken_for_the_end_of_the_history():
 
 @test
 @long_tier
+def a_throttled_history_is_complete_or_fails_behind_a_proxy_with_an_upstream_member():
+    server, upstream = Cluster(2, binaries=[ETCD, os.path.join(official("3.7"), "etcd")]).start().members
+    client = Client(server)
+    for i in range(30):
+        client.kv("Put", put_request(b"k%d" % i, b"x" * 20000))
+        client.kv("DeleteRange", delete_request(b"k%d" % i))
+    ctl(server, "put", "z", "1")
+    ctl(server, "limit", "set", "default", "--read-bytes-per-second=100000")
+    proxy = Proxy([server, upstream]).start()
+    for _ in range(5):
+        status, output, error = ctl(proxy, "history", "k", "--prefix", "-w", "json", check=False)
+        if status == 0:
+            equal(len(output.splitlines()), 60)
+        else:
+            contains(error, "connect to a member instead")
+    for each in (proxy, server, upstream):
+        each.kill()
+
+
+@test
+@long_tier
 def v2_requests_and_observers_are_delayed():
     server = Server(flags=["--enable-v2"]).start()
     client = Client(server)
