@@ -7,6 +7,8 @@ import re
 import subprocess
 from typing import NamedTuple
 
+from soak_plan import SHORT_TOKEN_SECONDS
+
 WRITES = ("put", "swap", "guard")
 # After these errors, a write has had no effect. That is not so for NOSPACE, as in upstream etcd.
 REFUSALS = (r"limit exceeded|quota exceeded|permission denied|invalid auth token|revision of auth store is old|authentication failed"
@@ -132,9 +134,14 @@ def check_locks(records):
 
 
 def has_lost_token(record, facts, starts):
-    """A restart invalidates simple tokens. clientv3 logs in before it opens a stream, but not again if the stream is rejected."""
-    return (record.client.startswith("clientv3") and record.op in ("renew", "lock", "watched") and "invalid auth token" in record.error
-            and "jwt" not in facts and any(record.call < start < record.done for start in starts))
+    """clientv3 logs in before it opens a stream, but not again if the stream is rejected. Meanwhile the token can expire, for example
+    at a paused member, and a restart invalidates a simple token."""
+    if not (record.client.startswith("clientv3") and record.op in ("renew", "lock", "watched") and "invalid auth token" in record.error):
+        return False
+    # The expiry of a JWT is rounded down to a whole second.
+    if record.op == "renew" and "short-tokens" in facts and record.done - record.call > SHORT_TOKEN_SECONDS - 1:
+        return True
+    return "jwt" not in facts and any(record.call < start < record.done for start in starts)
 
 
 def unexplained_errors(records, facts, starts):

@@ -13,10 +13,10 @@ from netns import Host
 from previous_release import release_0_2
 from slowfs import Disk, Stall, slow_disk
 from soak_leaders import Lifetime
+from soak_plan import SHORT_TOKEN_SECONDS
 
 CLOUD_DISK = Disk(fsync_ms=2, bytes_per_second=125e6, read_ms=1)
 SMALL_QUOTA_BYTES = 32 << 20
-SHORT_TOKEN_SECONDS = 3
 
 
 @functools.cache

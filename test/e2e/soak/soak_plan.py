@@ -5,6 +5,7 @@ import itertools
 import random
 from typing import NamedTuple
 
+SHORT_TOKEN_SECONDS = 3
 STEPS_PER_SEED = 5
 
 # The share of the seeds that have each feature.

@@ -65,7 +65,8 @@ def an_error_needs_its_cause():
     for record, facts, starts, count in (
             (rejected, set(), [1.5], 0), (rejected, set(), [0.5, 2.5], 1), (rejected, {"jwt"}, [1.5], 1),
             (rejected._replace(client="library-one-2"), set(), [1.5], 1), (rejected._replace(op="put"), set(), [1.5], 1),
-            (dropped, {"upstream"}, [], 0), (dropped, set(), [], 1)):
+            (rejected, {"short-tokens"}, [], 1), (rejected._replace(done=3.5), {"short-tokens"}, [], 0),
+            (rejected._replace(done=3.5), set(), [], 1), (dropped, {"upstream"}, [], 0), (dropped, set(), [], 1)):
         equal(len(list(soak_history.unexplained_errors([record], facts, starts))), count, (record, facts, starts))
 
 
