@@ -57,11 +57,12 @@ def compact_and_defragment(run, site, choose):
 
 
 def exceed_space(run, site, choose):
-    for _ in range(4 * SMALL_QUOTA_BYTES // 10**6):
-        if not site.ctl("put", "filler", stdin="x" * 10**6, done_on="database space exceeded"):
+    # Automatic compaction would free the versions of a single key as fast as a busy machine writes them.
+    for number in range(2 * SMALL_QUOTA_BYTES // 10**6):
+        if not site.ctl("put", f"filler/{number}", stdin="x" * 10**6, done_on="database space exceeded"):
             break
     eventually("fault", lambda: None if "NOSPACE" in site.ctl("alarm", "list") else "there is no NOSPACE alarm")
-    site.ctl("del", "filler")
+    site.ctl("del", "filler/", "--prefix")
     _reclaim_space(site)
 
 
