@@ -44,7 +44,7 @@
 #define FULL_PATIENCE 10
 /* Behind a proxy, the feed fails after this many silent watches that follow a full response. */
 #define SILENT_WATCHES_MAX 4
-/* So many limit checks almost surely reach every member behind a proxy, even among other requests. */
+/* The number of limit checks that almost surely reach every member behind a busy proxy. */
 #define LIMIT_CHECKS 32
 
 enum route {
