@@ -23,9 +23,11 @@
  * to way 4.
  *
  * A read limit of etcd.c withholds events and progress responses too, for any length of time. So before the feed
- * leaves way 2 or times out, it makes a request that only etcd.c serves, and that waits for the same limit.
- * Our proxy passes it to the members in turn. If only some serve it, the feed leaves way 2, because an upstream
- * member may drop the proxy's progress requests, but it does not take silence for the end. */
+ * leaves way 2, times out, or trusts the silence of a server that seems old, it makes a request that only etcd.c serves,
+ * and that waits for the same limit. Our proxy passes it to the members in turn. If only some serve it, the feed leaves
+ * way 2, because an upstream member may drop the proxy's progress requests, but it does not take silence for the end.
+ * The same applies if that request keeps succeeding while the watch is silent: our proxy gets no progress response while
+ * another client's watch on the same stream is throttled, or starts at a future revision. */
 #include "programs/undo/change_feed.h"
 
 #include "client/watcher.h"
@@ -46,6 +48,8 @@
 #define SILENT_WATCHES_MAX 4
 /* The number of limit checks that almost surely reach every member behind a busy proxy. */
 #define LIMIT_CHECKS 32
+/* After this many successful limit checks without an event, a limit no longer explains the silence. */
+#define PASSED_CHECKS_MAX 8
 
 enum route {
     ROUTE_UNKNOWN,
@@ -69,7 +73,8 @@ struct change_feed {
     struct client_rpc *status;
     struct client_rpc *limit_check;
     unsigned unimplemented_checks;
-    bool may_be_limited; /* A member has served or throttled that request. */
+    unsigned passed_checks; /* since the last event */
+    bool may_be_limited;    /* A member has served or throttled that request. */
     struct timer timer;
     struct stream main;
     struct stream probe;
@@ -166,6 +171,7 @@ static void handle_event(struct change_feed *feed, const Mvccpb__Event *event)
 static void handle_events(struct change_feed *feed, const Etcdserverpb__WatchResponse *response)
 {
     feed->main.heard = now_of(feed);
+    feed->passed_checks = 0;
     if (!feed->is_in_response) {
         feed->revisions = 0;
         if (feed->responses > 0 && feed->route != ROUTE_DIRECT &&
@@ -322,7 +328,8 @@ static void feed_on_limit_check(void *ctx, const struct client_result *result, v
     feed->limit_check = NULL;
     if (reply != NULL || client_error_is_throttle(result->message)) {
         feed->may_be_limited = true;
-        feed->route = feed->route == ROUTE_OLD_SERVER ? ROUTE_DIRECT : feed->route;
+        feed->passed_checks += reply != NULL;
+        feed->route = feed->route == ROUTE_OLD_SERVER ? ROUTE_UNKNOWN : feed->route;
         feed->main.heard = now_of(feed);
         feed->probe.heard = feed->main.heard;
     } else if (result->status == GRPC_UNIMPLEMENTED) {
@@ -333,12 +340,13 @@ static void feed_on_limit_check(void *ctx, const struct client_result *result, v
     }
 }
 
-/* Returns true until a server without limits is known to be a possible cause of a silence, and starts to check that. */
+/* Returns true while a read limit is the likely cause of a silence, and starts to check that. */
 static bool suspect_limit(struct change_feed *feed)
 {
     const struct undo_store *store = feed->options.store;
     Etcdcpb__PointsRequest request = ETCDCPB__POINTS_REQUEST__INIT;
-    bool is_suspected = feed->unimplemented_checks < (feed->may_be_limited ? 1 : LIMIT_CHECKS);
+    bool is_suspected = feed->unimplemented_checks < (feed->may_be_limited ? 1 : LIMIT_CHECKS) &&
+                        feed->passed_checks < PASSED_CHECKS_MAX;
     request.limit = 1;
     if (is_suspected && feed->limit_check == NULL) {
         feed->limit_check = client_rpc_start(store->client, METHOD_POINTS, &request,
@@ -373,7 +381,7 @@ static void judge_silence(struct change_feed *feed, mono_ns now)
                 end_feed(feed, "the gRPC proxy may have sent only a part of the history: connect "
                                "to a member instead");
             }
-        } else if (feed->seen >= feed->known) {
+        } else if (feed->seen >= feed->known && !suspect_limit(feed)) {
             end_feed(feed, NULL);
         }
     }
@@ -450,7 +458,7 @@ static bool has_ordered_progress(const char *version)
 }
 
 /* One member's version stands for all; they differ only during an upgrade. A server that does not
- * report its version is treated as an old one. */
+ * report its version is treated as an old one, until it serves a limit check. */
 static void feed_on_status(void *ctx, const struct client_result *result, void *reply)
 {
     struct change_feed *feed = ctx;

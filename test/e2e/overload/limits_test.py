@@ -406,6 +406,50 @@ def a_throttled_history_is_complete_or_fails_behind_a_proxy_with_an_upstream_mem
 
 @test
 @long_tier
+def a_throttled_history_is_complete_or_fails_when_a_stalled_member_gets_its_status_request():
+    cluster = Cluster(3).start()
+    leader = cluster.leader()
+    stalled = next(member for member in cluster.members if member is not leader)
+    client = Client(leader)
+    for i in range(24):
+        client.kv("Put", put_request(b"k%d" % i, b"x" * 50000))
+        client.kv("DeleteRange", delete_request(b"k%d" % i))
+    ctl(leader, "put", "z", "1")
+    for earlier_requests in (0, 1, 2) * 2:  # The proxy uses the members in turn.
+        proxy = Proxy(cluster.members).start()
+        ctl(leader, "limit", "del", "default", check=False)
+        ctl(leader, "limit", "set", "default", "--read-bytes-per-second=150000")
+        for _ in range(earlier_requests):
+            ctl(proxy, "get", "z")
+        stalled.pause()
+        status, output, error = ctl(proxy, "history", "k", "--prefix", "-w", "json", "--command-timeout=1s", check=False)
+        stalled.process.send_signal(signal.SIGCONT)
+        proxy.kill()
+        if status == 0:
+            equal(len(output.splitlines()), 48)
+        else:
+            contains(error, "Error: ")
+
+
+@test
+@long_tier
+def history_ends_behind_a_proxy_while_another_watch_starts_at_a_future_revision():
+    server = Server().start()
+    for words in (["put", "k", "1"], ["del", "k"], ["put", "z", "1"]):
+        ctl(server, *words)
+    proxy = Proxy([server]).start()
+    with subprocess.Popen([ETCDCTL, f"--endpoints={proxy.url}", "watch", "other", "--rev=1000"]) as other:
+        try:
+            wait_until(lambda: server.metric("etcd_debugging_mvcc_watcher_total") == 1, "the other watch has begun")
+            equal(len(ctl(proxy, "history", "k", "-w", "json")[1].splitlines()), 2)
+        finally:
+            other.kill()
+    proxy.kill()
+    server.stop()
+
+
+@test
+@long_tier
 def v2_requests_and_observers_are_delayed():
     server = Server(flags=["--enable-v2"]).start()
     client = Client(server)
