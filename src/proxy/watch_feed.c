@@ -37,6 +37,14 @@
  * with longer keys than this therefore gets a stream of its own. */
 #define SHARED_KEYS_LEN_MAX ((size_t)256 * 1024)
 
+enum feed_kind {
+    FEED_NORMAL,
+    FEED_SLOW, /* It is made for a receiver that had been taken off. */
+    /* The cluster has not reached its start. A member answers no progress request on a stream with
+     * such a watch, so these feeds share a stream only with each other. */
+    FEED_FUTURE,
+};
+
 /* A stream of watches in the cluster, with one token. */
 struct upstream {
     struct map_node node;    /* hub->upstreams, if it is shared */
@@ -48,6 +56,7 @@ struct upstream {
     size_t feed_count;
     mono_ns resumed_at; /* The time at which a dedicated stream was made or last resumed. */
     bool is_shared;
+    bool is_future;    /* The stream is the shared one for FEED_FUTURE. */
     bool is_dedicated; /* The stream has one feed, which was made for a slow receiver. */
     bool is_paused;    /* The feed's only receiver is not writable. */
 };
@@ -80,7 +89,7 @@ struct feed_hub {
     struct grpc_proxy *proxy;
     struct map ranges;
     uint64_t seed;
-    struct map upstreams; /* the shared ones, by token */
+    struct map upstreams; /* the shared ones, by struct upstream_key */
     struct list idle;     /* upstreams that wait for `sweep` */
     struct list resuming; /* for `resume` */
     struct list asking;   /* for `ask` */
@@ -161,16 +170,23 @@ static struct upstream *upstream_new(struct feed_hub *hub, struct slice token)
     return upstream;
 }
 
-static bool upstream_has_token(const struct map_node *node, const void *token)
+struct upstream_key {
+    struct slice token;
+    bool is_future;
+};
+
+static bool upstream_eq(const struct map_node *node, const void *key)
 {
-    return slice_eq(buf_slice(&CONTAINER_OF_CONST(node, struct upstream, node)->token),
-                    *(const struct slice *)token);
+    const struct upstream *upstream = CONTAINER_OF_CONST(node, struct upstream, node);
+    const struct upstream_key *wanted = key;
+    return upstream->is_future == wanted->is_future &&
+           slice_eq(buf_slice(&upstream->token), wanted->token);
 }
 
 static struct upstream *upstream_get(struct feed_hub *hub, const struct feed_range *range,
-                                     struct slice token, bool is_for_slow)
+                                     struct slice token, enum feed_kind kind)
 {
-    if (is_for_slow && hub->dedicated_count < DEDICATED_MAX) {
+    if (kind == FEED_SLOW && hub->dedicated_count < DEDICATED_MAX) {
         struct upstream *upstream = upstream_new(hub, token);
         upstream->is_dedicated = true;
         upstream->resumed_at = loop_now(hub->proxy->loop);
@@ -180,13 +196,15 @@ static struct upstream *upstream_get(struct feed_hub *hub, const struct feed_ran
     if (range->key.len + range->range_end.len > SHARED_KEYS_LEN_MAX) {
         return upstream_new(hub, token);
     }
+    const struct upstream_key wanted = {token, kind == FEED_FUTURE};
     uint64_t hash = hash64(hub->seed, token);
-    struct map_node *node = map_find(&hub->upstreams, hash, upstream_has_token, &token);
+    struct map_node *node = map_find(&hub->upstreams, hash, upstream_eq, &wanted);
     if (node != NULL) {
         return CONTAINER_OF(node, struct upstream, node);
     }
     struct upstream *upstream = upstream_new(hub, token);
     upstream->is_shared = true;
+    upstream->is_future = wanted.is_future;
     map_insert(&hub->upstreams, &upstream->node, hash);
     return upstream;
 }
@@ -371,8 +389,9 @@ static void find_feed(struct feed_hub *hub, struct receiver *receiver, int64_t n
     }
     struct watch_feed *feed = feed_new(hub, receiver->range, receiver->next, newest);
     feed->is_for_slow = arrival == ARRIVAL_SLOW;
-    feed_attach(feed, upstream_get(hub, feed->range, receiver->token, feed->is_for_slow),
-                is_established);
+    enum feed_kind kind = receiver->has_begun ? FEED_NORMAL : FEED_FUTURE;
+    kind = feed->is_for_slow ? FEED_SLOW : kind;
+    feed_attach(feed, upstream_get(hub, feed->range, receiver->token, kind), is_established);
     put_on(feed, receiver);
 }
 
@@ -427,11 +446,24 @@ static void strip_keys(struct slice prefix, const Etcdserverpb__WatchResponse *r
     }
 }
 
-/* Pauses a dedicated stream for its only receiver, or gives it up when it is no longer needed. */
-static void pace_dedicated(struct watch_feed *feed)
+static void move_to_normal_stream(struct watch_feed *feed)
+{
+    /* The old stream, and so its token, lives until the next sweep. */
+    struct slice token = buf_slice(&feed->upstream->token);
+    feed_detach(feed);
+    feed_attach(feed, upstream_get(feed->hub, feed->range, token, FEED_NORMAL), true);
+}
+
+/* Runs after the feed has advanced. Pauses a dedicated stream for its only receiver, and leaves a
+ * dedicated or future stream that the feed no longer needs. */
+static void review_stream(struct watch_feed *feed)
 {
     struct feed_hub *hub = feed->hub;
     struct upstream *upstream = feed->upstream;
+    if (upstream->is_future && feed->receiver_count > 0) {
+        move_to_normal_stream(feed);
+        return;
+    }
     if (!upstream->is_dedicated || feed->receiver_count == 0) {
         return;
     }
@@ -441,8 +473,7 @@ static void pace_dedicated(struct watch_feed *feed)
         client_watcher_pause(upstream->watcher, true);
         proxy__watch_waits(first);
     } else if (loop_now(hub->proxy->loop) - upstream->resumed_at >= DEDICATED_IDLE_NS) {
-        feed_detach(feed);
-        feed_attach(feed, upstream_get(hub, feed->range, buf_slice(&upstream->token), false), true);
+        move_to_normal_stream(feed);
     }
 }
 
@@ -473,7 +504,7 @@ static void on_events(struct watch_feed *feed, const Etcdserverpb__WatchResponse
     feed->next = max(feed->next, news.last + 1);
     feed->told = max(feed->told, news.last);
     watch_news_fini(&news);
-    pace_dedicated(feed);
+    review_stream(feed);
     settle(feed);
 }
 
@@ -498,7 +529,7 @@ static void on_progress(struct watch_feed *feed, const Etcdserverpb__WatchRespon
             watch_send(receiver->call, &note);
         }
     }
-    pace_dedicated(feed);
+    review_stream(feed);
     settle(feed);
 }
 

@@ -24,10 +24,9 @@
  *
  * A read limit of etcd.c withholds events and progress responses too, for any length of time. So before the feed
  * leaves way 2, times out, or trusts the silence of a server that seems old, it makes a request that only etcd.c serves,
- * and that waits for the same limit. Our proxy passes it to the members in turn. If only some serve it, the feed leaves
- * way 2, because an upstream member may drop the proxy's progress requests, but it does not take silence for the end.
- * The same applies if that request keeps succeeding while the watch is silent: our proxy gets no progress response while
- * another client's watch on the same stream is throttled, or starts at a future revision. */
+ * and that waits for the same limit. Its success does not end the suspicion, because a watch also waits for its turn
+ * among other watches. Our proxy passes it to the members in turn. If only some serve it, the feed leaves way 2, because
+ * an upstream member may drop the proxy's progress requests, but it does not take silence for the end. */
 #include "programs/undo/change_feed.h"
 
 #include "client/watcher.h"
@@ -48,8 +47,6 @@
 #define SILENT_WATCHES_MAX 4
 /* The number of limit checks that almost surely reach every member behind a busy proxy. */
 #define LIMIT_CHECKS 32
-/* After this many successful limit checks without an event, a limit no longer explains the silence. */
-#define PASSED_CHECKS_MAX 8
 
 enum route {
     ROUTE_UNKNOWN,
@@ -73,8 +70,7 @@ struct change_feed {
     struct client_rpc *status;
     struct client_rpc *limit_check;
     unsigned unimplemented_checks;
-    unsigned passed_checks; /* since the last event */
-    bool may_be_limited;    /* A member has served or throttled that request. */
+    bool may_be_limited; /* A member has served or throttled that request. */
     struct timer timer;
     struct stream main;
     struct stream probe;
@@ -171,7 +167,6 @@ static void handle_event(struct change_feed *feed, const Mvccpb__Event *event)
 static void handle_events(struct change_feed *feed, const Etcdserverpb__WatchResponse *response)
 {
     feed->main.heard = now_of(feed);
-    feed->passed_checks = 0;
     if (!feed->is_in_response) {
         feed->revisions = 0;
         if (feed->responses > 0 && feed->route != ROUTE_DIRECT &&
@@ -328,7 +323,6 @@ static void feed_on_limit_check(void *ctx, const struct client_result *result, v
     feed->limit_check = NULL;
     if (reply != NULL || client_error_is_throttle(result->message)) {
         feed->may_be_limited = true;
-        feed->passed_checks += reply != NULL;
         feed->route = feed->route == ROUTE_OLD_SERVER ? ROUTE_UNKNOWN : feed->route;
         feed->main.heard = now_of(feed);
         feed->probe.heard = feed->main.heard;
@@ -340,13 +334,12 @@ static void feed_on_limit_check(void *ctx, const struct client_result *result, v
     }
 }
 
-/* Returns true while a read limit is the likely cause of a silence, and starts to check that. */
+/* Returns true until a server without limits is known to be a possible cause of a silence, and starts to check that. */
 static bool suspect_limit(struct change_feed *feed)
 {
     const struct undo_store *store = feed->options.store;
     Etcdcpb__PointsRequest request = ETCDCPB__POINTS_REQUEST__INIT;
-    bool is_suspected = feed->unimplemented_checks < (feed->may_be_limited ? 1 : LIMIT_CHECKS) &&
-                        feed->passed_checks < PASSED_CHECKS_MAX;
+    bool is_suspected = feed->unimplemented_checks < (feed->may_be_limited ? 1 : LIMIT_CHECKS);
     request.limit = 1;
     if (is_suspected && feed->limit_check == NULL) {
         feed->limit_check = client_rpc_start(store->client, METHOD_POINTS, &request,
