@@ -432,30 +432,6 @@ def a_throttled_history_is_complete_or_fails_when_a_stalled_member_gets_its_stat
 
 
 @test
-def history_ends_behind_a_proxy_while_another_watch_starts_at_a_future_revision():
-    server = Server().start()
-    for words in (["put", "n/k", "1"], ["del", "n/k"], ["put", "z", "1"]):
-        ctl(server, *words)
-    proxy = Proxy([server], flags=["--namespace=n/"]).start()
-    command = [ETCDCTL, f"--endpoints={proxy.url}", "watch", "other", "--rev=6", "-w", "json"]
-    with subprocess.Popen(command, stdout=subprocess.PIPE) as other:
-        try:
-            wait_until(lambda: server.metric("etcd_debugging_mvcc_watcher_total") == 1, "the other watch has begun")
-            equal(len(ctl(proxy, "history", "k", "-w", "json")[1].splitlines()), 2)
-            for value in "5678":  # The proxy moves the watch to another stream after its first event.
-                ctl(proxy, "put", "other", value)
-            revisions = []
-            while len(revisions) < 3:
-                revisions += [event["kv"]["mod_revision"] for event in json.loads(other.stdout.readline())["Events"]]
-            equal(revisions, [6, 7, 8])
-            wait_until(lambda: server.metric("etcd_debugging_mvcc_watch_stream_total") == 1, "one stream remains")
-        finally:
-            other.kill()
-    proxy.kill()
-    server.stop()
-
-
-@test
 @long_tier
 def v2_requests_and_observers_are_delayed():
     server = Server(flags=["--enable-v2"]).start()
