@@ -37,14 +37,6 @@
  * with longer keys than this therefore gets a stream of its own. */
 #define SHARED_KEYS_LEN_MAX ((size_t)256 * 1024)
 
-enum feed_kind {
-    FEED_NORMAL,
-    FEED_SLOW, /* It is made for a receiver that had been taken off. */
-    /* The cluster has not reached its start. A member answers no progress request on a stream with
-     * such a watch, so these feeds share a stream only with each other. */
-    FEED_FUTURE,
-};
-
 /* A stream of watches in the cluster, with one token. */
 struct upstream {
     struct map_node node;    /* hub->upstreams, if it is shared */
@@ -56,7 +48,6 @@ struct upstream {
     size_t feed_count;
     mono_ns resumed_at; /* The time at which a dedicated stream was made or last resumed. */
     bool is_shared;
-    bool is_future;    /* The stream is the shared one for FEED_FUTURE. */
     bool is_dedicated; /* The stream has one feed, which was made for a slow receiver. */
     bool is_paused;    /* The feed's only receiver is not writable. */
 };
@@ -89,7 +80,7 @@ struct feed_hub {
     struct grpc_proxy *proxy;
     struct map ranges;
     uint64_t seed;
-    struct map upstreams; /* the shared ones, by struct upstream_key */
+    struct map upstreams; /* the shared ones, by token */
     struct list idle;     /* upstreams that wait for `sweep` */
     struct list resuming; /* for `resume` */
     struct list asking;   /* for `ask` */
@@ -170,23 +161,16 @@ static struct upstream *upstream_new(struct feed_hub *hub, struct slice token)
     return upstream;
 }
 
-struct upstream_key {
-    struct slice token;
-    bool is_future;
-};
-
-static bool upstream_eq(const struct map_node *node, const void *key)
+static bool upstream_has_token(const struct map_node *node, const void *token)
 {
-    const struct upstream *upstream = CONTAINER_OF_CONST(node, struct upstream, node);
-    const struct upstream_key *wanted = key;
-    return upstream->is_future == wanted->is_future &&
-           slice_eq(buf_slice(&upstream->token), wanted->token);
+    return slice_eq(buf_slice(&CONTAINER_OF_CONST(node, struct upstream, node)->token),
+                    *(const struct slice *)token);
 }
 
 static struct upstream *upstream_get(struct feed_hub *hub, const struct feed_range *range,
-                                     struct slice token, enum feed_kind kind)
+                                     struct slice token, bool is_for_slow)
 {
-    if (kind == FEED_SLOW && hub->dedicated_count < DEDICATED_MAX) {
+    if (is_for_slow && hub->dedicated_count < DEDICATED_MAX) {
         struct upstream *upstream = upstream_new(hub, token);
         upstream->is_dedicated = true;
         upstream->resumed_at = loop_now(hub->proxy->loop);
@@ -196,15 +180,13 @@ static struct upstream *upstream_get(struct feed_hub *hub, const struct feed_ran
     if (range->key.len + range->range_end.len > SHARED_KEYS_LEN_MAX) {
         return upstream_new(hub, token);
     }
-    const struct upstream_key wanted = {token, kind == FEED_FUTURE};
     uint64_t hash = hash64(hub->seed, token);
-    struct map_node *node = map_find(&hub->upstreams, hash, upstream_eq, &wanted);
+    struct map_node *node = map_find(&hub->upstreams, hash, upstream_has_token, &token);
     if (node != NULL) {
         return CONTAINER_OF(node, struct upstream, node);
     }
     struct upstream *upstream = upstream_new(hub, token);
     upstream->is_shared = true;
-    upstream->is_future = wanted.is_future;
     map_insert(&hub->upstreams, &upstream->node, hash);
     return upstream;
 }
@@ -389,9 +371,8 @@ static void find_feed(struct feed_hub *hub, struct receiver *receiver, int64_t n
     }
     struct watch_feed *feed = feed_new(hub, receiver->range, receiver->next, newest);
     feed->is_for_slow = arrival == ARRIVAL_SLOW;
-    enum feed_kind kind = receiver->has_begun ? FEED_NORMAL : FEED_FUTURE;
-    kind = feed->is_for_slow ? FEED_SLOW : kind;
-    feed_attach(feed, upstream_get(hub, feed->range, receiver->token, kind), is_established);
+    feed_attach(feed, upstream_get(hub, feed->range, receiver->token, feed->is_for_slow),
+                is_established);
     put_on(feed, receiver);
 }
 
@@ -446,24 +427,11 @@ static void strip_keys(struct slice prefix, const Etcdserverpb__WatchResponse *r
     }
 }
 
-static void move_to_normal_stream(struct watch_feed *feed)
-{
-    /* The old stream, and so its token, lives until the next sweep. */
-    struct slice token = buf_slice(&feed->upstream->token);
-    feed_detach(feed);
-    feed_attach(feed, upstream_get(feed->hub, feed->range, token, FEED_NORMAL), true);
-}
-
-/* Runs after the feed has advanced. Pauses a dedicated stream for its only receiver, and leaves a
- * dedicated or future stream that the feed no longer needs. */
-static void review_stream(struct watch_feed *feed)
+/* Pauses a dedicated stream for its only receiver, or gives it up when it is no longer needed. */
+static void pace_dedicated(struct watch_feed *feed)
 {
     struct feed_hub *hub = feed->hub;
     struct upstream *upstream = feed->upstream;
-    if (upstream->is_future && feed->receiver_count > 0) {
-        move_to_normal_stream(feed);
-        return;
-    }
     if (!upstream->is_dedicated || feed->receiver_count == 0) {
         return;
     }
@@ -473,7 +441,8 @@ static void review_stream(struct watch_feed *feed)
         client_watcher_pause(upstream->watcher, true);
         proxy__watch_waits(first);
     } else if (loop_now(hub->proxy->loop) - upstream->resumed_at >= DEDICATED_IDLE_NS) {
-        move_to_normal_stream(feed);
+        feed_detach(feed);
+        feed_attach(feed, upstream_get(hub, feed->range, buf_slice(&upstream->token), false), true);
     }
 }
 
@@ -504,7 +473,7 @@ static void on_events(struct watch_feed *feed, const Etcdserverpb__WatchResponse
     feed->next = max(feed->next, news.last + 1);
     feed->told = max(feed->told, news.last);
     watch_news_fini(&news);
-    review_stream(feed);
+    pace_dedicated(feed);
     settle(feed);
 }
 
@@ -529,7 +498,7 @@ static void on_progress(struct watch_feed *feed, const Etcdserverpb__WatchRespon
             watch_send(receiver->call, &note);
         }
     }
-    review_stream(feed);
+    pace_dedicated(feed);
     settle(feed);
 }
 

@@ -3,7 +3,7 @@ import re
 import signal
 import time
 
-from harness import RECENT, Server, ctl, equal, official, run, test, wait_until
+from harness import RECENT, Server, ctl, equal, official, run, test
 from grpc_proxy import Proxy
 from pbtiny import Client, put_request
 from watchlib import Response, Stream, create_request, progress_request
@@ -105,27 +105,6 @@ def a_compacted_watch_does_not_stop_the_progress_of_others_at_an_upstream_member
     equal(healthy.next().id, -1)
     healthy.close()
     compacted.close()
-    proxy.stop()
-    server.stop()
-
-
-@test
-def a_watch_from_a_future_revision_does_not_stop_the_progress_of_others() -> None:
-    server = Server().start()
-    proxy = Proxy([server]).start()
-    present, near, far = Stream(proxy), Stream(proxy), Stream(proxy)
-    for stream, key, start in ((far, b"far", 1000), (near, b"near", 3), (present, b"present", 0)):
-        equal(stream.create(key=key, start=start).created, True)
-    wait_until(lambda: server.metric("etcd_debugging_mvcc_watcher_total") == 3, "the member has all watches")
-    present.send(progress_request())
-    equal(present.next().id, -1)
-    for value in "2345":  # equal to the revision
-        ctl(server, "put", "near", value)
-    equal([event.value for event in near.events(3)], [b"3", b"4", b"5"])
-    near.send(progress_request())  # It has begun, so it no longer waits for the other future watch.
-    equal(near.next().id, -1)
-    for stream in (present, near, far):
-        stream.close()
     proxy.stop()
     server.stop()
 
