@@ -247,6 +247,17 @@ size_t client__metadata(const struct client *client, bool with_token,
     return count;
 }
 
+bool client__has_token(const struct grpc_metadata *metadata, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (slice_eq(metadata[i].name, SLICE("token")) ||
+            slice_eq(metadata[i].name, SLICE("authorization"))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* A member without a leader lets a call wait for one until the server's timeout, though the others
  * may have elected long ago. Asked for a leader (etcd's metadata "hasleader"), it refuses before it
  * looks at the request. After a round of refusals the cluster is about to elect, and waiting at any
@@ -299,7 +310,7 @@ static void call_send(struct client_call *call)
     call->stranded_at = 0;
     call->at = remote;
     call->sent_at = loop_now(client->loop);
-    call->had_token = client->token.len > 0;
+    call->had_token = client__has_token(metadata, count);
     call->login_count = client->login_count;
     call->stream = grpc_unary(remote->conn, call->path, call->request, metadata, count,
                               attempt_deadline(call), call_reply, call);

@@ -164,6 +164,8 @@ static inline size_t client__metadata_own(const struct grpc_metadata *own, size_
     }
     return count;
 }
+/* Returns true if the metadata has a token: the client's, or one that a proxy forwards. */
+bool client__has_token(const struct grpc_metadata *metadata, size_t count);
 /* Serve it only while the member knows a leader; one more beside those. */
 extern const struct grpc_metadata client__needs_leader;
 /* Gets a new token, when that is not under way; calls and streams that wait go on then. Does nothing for a

@@ -19,6 +19,7 @@
 #define ATTEMPT_DOUBLINGS_MAX 3
 
 /* A token holds the auth revision of its login, so a new login is needed after users or roles have changed.
+ * A client without a password cannot replace a token, whether it was given one or forwards another's.
  * A request with a client certificate gets the current revision each time: sending it again is enough.
  * Without a token, which is the state when authentication is enabled after the login, the server checks the
  * permissions of the certificate's common name. Its refusal says nothing about the user's permissions. */
@@ -26,7 +27,7 @@ static bool is_token_stale(const struct client *client, bool had_token, const ch
 {
     bool is_old = strcmp(message, "etcdserver: revision of auth store is old") == 0;
     if (!client__has_credentials(client)) {
-        return is_old && client->token.len == 0;
+        return is_old && !had_token;
     }
     return is_old || strcmp(message, "etcdserver: user name is empty") == 0 ||
            strcmp(message, "etcdserver: invalid auth token") == 0 ||

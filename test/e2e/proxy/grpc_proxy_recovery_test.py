@@ -4,10 +4,11 @@ import queue
 import shutil
 import signal
 import subprocess
+from pathlib import Path
 
 import grpc
 
-from harness import ETCDCTL, Server, contains, ctl, equal, run, test, wait_until
+from harness import ETCDCTL, Server, contains, ctl, equal, run, scratch, test, wait_until
 from grpc_proxy import Proxy
 from pbtiny import Client, message, parse, put_request, range_request
 from watchlib import Stream, progress_request
@@ -102,6 +103,28 @@ def a_denied_renewal_ends_no_other_client() -> None:
     for stream, lease, want in (good, 1, 1), (denied, 2, "PERMISSION_DENIED"), (good, 1, 1):
         stream.send(lease)
         equal(stream.receive(), want)
+    client.close()
+
+
+@test
+def a_watch_that_resumes_with_an_outdated_jwt_asks_for_a_new_token() -> None:
+    secret = Path(scratch("jwt"), "secret")
+    secret.write_text("x" * 40)
+    server = Server(flags=["--bcrypt-cost=4", f"--auth-token=jwt,priv-key={secret},sign-method=HS256,ttl=10m"]).start()
+    proxy = Proxy([server]).start()
+    for command in "user add root:pw", "auth enable":
+        ctl(server, *command.split())
+    client = Client(proxy)
+    token = dict(parse(client.call("/etcdserverpb.Auth/Authenticate", message(f1="root", f2="pw"))[2]))[2].decode()
+    streams = [Stream(proxy, [("token", token)]) for _ in range(3)]
+    for number, stream in enumerate(streams):
+        equal(stream.create(key=b"k%d" % number).canceled, False)
+    wait_until(lambda: server.metric("etcd_debugging_mvcc_watcher_total") == 3, "the member has the watches")
+    ctl(server, "--user=root:pw", "user", "add", "other:pw")
+    server.restart()
+    for stream in streams:
+        equal(stream.next(), None)
+        equal(stream.error.details(), "the cluster requires a new auth token")
     client.close()
 
 
