@@ -284,6 +284,26 @@ TEST(backup_service, a_compaction_of_unrecorded_changes_leaves_a_gap_in_the_same
     rig_fini(&rig);
 }
 
+/* Only that snapshot could show that the cluster is still the same. */
+TEST(backup_service, a_lost_connection_between_a_gap_and_its_snapshot_starts_a_new_timeline)
+{
+    struct rig rig;
+    begin(&rig, 9);
+    rig_cut(&rig, true);
+    rig_write(&rig, 5);
+    rig_compact(&rig);
+    rig_cut(&rig, false);
+    RIG_AWAIT(&rig,
+              rig.service->backup.needed != 0 && rig.service->backup.state == BACKUP_RECORDING);
+    rig_cut(&rig, true);
+    rig_write(&rig, 5);
+    rig_cut(&rig, false);
+    rig_catch_up(&rig);
+    expect_backup(&rig, 2, 1, 1);
+    assert_non_null(strstr(buf_cstr(&rig.log_text), "revision is newer than the backup"));
+    rig_fini(&rig);
+}
+
 /* ---- other histories ------------------------------------------------------------------------- */
 
 /* In every case, the cluster has its new history before the service reconnects. */

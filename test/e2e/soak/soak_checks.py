@@ -1,4 +1,5 @@
 """Checks of the running deployment, for times without faults unless they say otherwise."""
+import itertools
 import json
 import os
 import re
@@ -102,11 +103,18 @@ def wait_for_backup(site, revision):
     eventually("backup", obstacle)
 
 
+def unverifiable_gaps(site):
+    """Counts the timelines that began because the service had to verify the cluster between a gap and its snapshot."""
+    log = Path(site.services["backup"].log).read_text(encoding="utf-8", errors="replace")
+    events = re.findall("the backup has a gap|took a snapshot|new backup timeline.*revision is newer than the backup", log)
+    return sum("has a gap" in first and "timeline" in second for first, second in itertools.pairwise(events))
+
+
 def check_backup(site):
-    """The backup restores the present state, and has started a timeline only for a recovery."""
+    """The backup restores the present state, and has started a timeline only where it had to."""
     revision, wanted = contents(site)
     wait_for_backup(site, revision)
-    if len(timelines := {span[0] for span in spans(site.backup_dir)}) > 1 + site.recoveries:
+    if len(timelines := {span[0] for span in spans(site.backup_dir)}) > 1 + site.recoveries + unverifiable_gaps(site):
         site.journal.report("backup", f"it has {len(timelines)} timelines after {site.recoveries} recoveries")
     status, output, errors = backup_ctl("verify", site.backup_dir, check=False)
     may_have_gap = site.journal.facts & {"compaction", "compact_and_defragment", "exceed_space"}
