@@ -247,15 +247,26 @@ size_t client__metadata(const struct client *client, bool with_token,
     return count;
 }
 
-bool client__has_token(const struct grpc_metadata *metadata, size_t count)
+/* A JWT has three parts, and a simple token two. */
+static bool is_jwt(struct slice token)
+{
+    size_t dots = 0;
+    for (size_t i = 0; i < token.len; i++) {
+        dots += token.data[i] == '.';
+    }
+    return dots == 2;
+}
+
+bool client__has_token(const struct client *client, const struct grpc_metadata *own, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
-        if (slice_eq(metadata[i].name, SLICE("token")) ||
-            slice_eq(metadata[i].name, SLICE("authorization"))) {
+        bool is_token =
+            slice_eq(own[i].name, SLICE("token")) || slice_eq(own[i].name, SLICE("authorization"));
+        if (is_token && is_jwt(own[i].value)) {
             return true;
         }
     }
-    return false;
+    return client->token.len > 0;
 }
 
 /* A member without a leader lets a call wait for one until the server's timeout, though the others
@@ -310,7 +321,7 @@ static void call_send(struct client_call *call)
     call->stranded_at = 0;
     call->at = remote;
     call->sent_at = loop_now(client->loop);
-    call->had_token = client__has_token(metadata, count);
+    call->had_token = client__has_token(client, call->metadata, call->metadata_count);
     call->login_count = client->login_count;
     call->stream = grpc_unary(remote->conn, call->path, call->request, metadata, count,
                               attempt_deadline(call), call_reply, call);

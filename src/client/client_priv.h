@@ -164,8 +164,9 @@ static inline size_t client__metadata_own(const struct grpc_metadata *own, size_
     }
     return count;
 }
-/* Returns true if the metadata has a token: the client's, or one that a proxy forwards. */
-bool client__has_token(const struct grpc_metadata *metadata, size_t count);
+/* Returns true if a request with this metadata of its own carries the client's token or a forwarded JWT. A forwarded
+ * simple token does not count: like a certificate, it gets the current auth revision with each attempt. */
+bool client__has_token(const struct client *client, const struct grpc_metadata *own, size_t count);
 /* Serve it only while the member knows a leader; one more beside those. */
 extern const struct grpc_metadata client__needs_leader;
 /* Gets a new token, when that is not under way; calls and streams that wait go on then. Does nothing for a

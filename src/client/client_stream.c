@@ -167,7 +167,7 @@ static void stream_start(struct client_stream *stream)
     stream->state = STREAM_RUNNING;
     stream->at = remote;
     stream->sent_at = loop_now(client->loop);
-    stream->had_token = client__has_token(metadata, count);
+    stream->had_token = client__has_token(client, stream->metadata, stream->metadata_count);
     stream->login_count = client->login_count;
     stream->is_token_refused = false;
     stream->stream = grpc_stream_open(remote->conn, stream->path, metadata, count, stream->deadline,

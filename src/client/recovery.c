@@ -19,7 +19,7 @@
 #define ATTEMPT_DOUBLINGS_MAX 3
 
 /* A token holds the auth revision of its login, so a new login is needed after users or roles have changed.
- * A client without a password cannot replace a token, whether it was given one or forwards another's.
+ * A client without a password cannot replace a token, whether it was given one or forwards another's JWT.
  * A request with a client certificate gets the current revision each time: sending it again is enough.
  * Without a token, which is the state when authentication is enabled after the login, the server checks the
  * permissions of the certificate's common name. Its refusal says nothing about the user's permissions. */

@@ -129,6 +129,24 @@ def a_watch_that_resumes_with_an_outdated_jwt_asks_for_a_new_token() -> None:
 
 
 @test
+def a_request_with_a_simple_token_outlasts_role_changes() -> None:
+    server = Server(flags=["--bcrypt-cost=4"]).start()
+    direct, proxied = Client(server), Client(Proxy([server]).start())
+    for command in "user add root:pw", "auth enable":
+        ctl(server, *command.split())
+    token = [("token", dict(parse(direct.call("/etcdserverpb.Auth/Authenticate", message(f1="root", f2="pw"))[2]))[2].decode())]
+    add_role = direct.channel.unary_unary("/etcdserverpb.Auth/RoleAdd")
+    put = proxied.channel.unary_unary("/etcdserverpb.KV/Put")
+    for number in range(50):
+        change = add_role.future(message(f1=f"role{number}"), metadata=token, timeout=60)
+        put(put_request(b"k", b"v"), metadata=token, timeout=60)
+        change.result()
+    contains(ctl(server, "--user=root:pw", "get", "k", "-w", "json")[1], '"version":50')
+    direct.close()
+    proxied.close()
+
+
+@test
 def a_renewal_is_not_served_by_one_that_was_sent_before_it() -> None:
     """A client counts the TTL from its request, so it would overestimate the lease."""
     server = Server().start()
