@@ -449,6 +449,11 @@ static void pace_dedicated(struct watch_feed *feed)
 static void on_events(struct watch_feed *feed, const Etcdserverpb__WatchResponse *response)
 {
     struct watch_news news;
+    /* A pending progress response would be out of date after these events. */
+    if (!list_empty(&feed->hub->answer.link)) {
+        loop_task_remove(&feed->hub->answer);
+        proxy__watch_progress(feed->hub->proxy);
+    }
     strip_keys(feed->hub->proxy->rewriting.prefix, response);
     watch_news_init(&news, response);
     /* History for one receiver shares no memory, so it is queued only for a client that has shown that it reads. */
@@ -616,7 +621,10 @@ void watch_receiver_ask(const struct receiver *receiver)
 int64_t watch_receiver_told(const struct receiver *receiver)
 {
     const struct watch_feed *feed = receiver->feed;
-    return feed == NULL ? 0 : max(max(feed->told, feed->asked), receiver->next - 1);
+    if (feed == NULL || (!receiver->has_begun && feed->asked < receiver->next - 1)) {
+        return 0;
+    }
+    return max(max(feed->told, feed->asked), receiver->next - 1);
 }
 
 /* ---- the hub --------------------------------------------------------------------------------- */

@@ -69,7 +69,8 @@ void feed_hub_leave(struct feed_hub *hub, struct receiver *receiver);
 /* Asks the cluster how far the receiver's feed is; proxy__watch_progress() comes when it has said so.
  * The calls of one event-loop iteration share one request on each of the cluster's streams. */
 void watch_receiver_ask(const struct receiver *receiver);
-/* All events up to this revision have been told to the receiver; 0: taken off. */
+/* All events up to this revision have been told to the receiver. Returns 0 if it was taken off, or if the
+ * cluster is not known to have reached its start. */
 int64_t watch_receiver_told(const struct receiver *receiver);
 
 /* ---- watch_serve.c, called by the hub ---------------------------------------------------------- */

@@ -397,18 +397,22 @@ static void ask_progress(struct watch_call *w)
     }
 }
 
-/* What all watches of the stream have been told; 0: one of them waits for its client. */
+/* Returns the revision up to which all watches of the stream are complete, or 0 if the response must wait. clientv3
+ * resumes every watch after this revision, so it must not precede any watch's start or last event. */
 static int64_t told_by_all(const struct watch_call *w)
 {
     int64_t told = INT64_MAX;
+    int64_t passed = 0;
     for (const struct list *node = w->receivers.next; node != &w->receivers; node = node->next) {
-        int64_t one = watch_receiver_told(CONTAINER_OF_CONST(node, struct receiver, link));
+        const struct receiver *receiver = CONTAINER_OF_CONST(node, struct receiver, link);
+        int64_t one = watch_receiver_told(receiver);
         if (one == 0) {
             return 0;
         }
         told = one < told ? one : told;
+        passed = receiver->next - 1 > passed ? receiver->next - 1 : passed;
     }
-    return told == INT64_MAX ? 0 : told;
+    return told == INT64_MAX || told < passed ? 0 : told;
 }
 
 void proxy__watch_progress(struct grpc_proxy *proxy)
