@@ -34,6 +34,7 @@ struct watch_call {
     int64_t next_id;
     Etcdserverpb__ResponseHeader header; /* whose cluster it is, as last heard */
     struct list asking_link; /* on proxy->asking while its client waits for a progress note */
+    mono_ns asked_at;        /* When the pending request was first forwarded. */
     bool must_ask_again;     /* The client has sent another progress request meanwhile. */
     /* The watch that is being made. */
     struct client_call check;
@@ -195,13 +196,13 @@ static unsigned flags_of(const Etcdserverpb__WatchCreateRequest *create)
     return flags;
 }
 
-/* Sends a progress note: all watches of the stream are complete up to the header's revision. */
-static void send_note(struct watch_call *w, Etcdserverpb__ResponseHeader *header)
+/* Sends a progress note: the watch, or with ID_NONE every watch of the stream, is complete up to the header's revision. */
+static void send_note(struct watch_call *w, int64_t id, Etcdserverpb__ResponseHeader header)
 {
     Etcdserverpb__WatchResponse response;
     etcdserverpb__watch_response__init(&response);
-    response.header = header;
-    response.watch_id = ID_NONE;
+    response.header = &header;
+    response.watch_id = id;
     watch_send(w->call, &response);
 }
 
@@ -269,7 +270,7 @@ static void on_checked(struct client_call *check, const struct client_result *re
         if (w->create != NULL) {
             begin(w, range->header);
         } else {
-            send_note(w, range->header);
+            send_note(w, ID_NONE, *range->header);
         }
         grpc_call_pause(w->call, !grpc_call_writable(w->call)); /* may hand over the next request */
     }
@@ -346,6 +347,9 @@ static void cancel(struct watch_call *w, int64_t id)
         return;
     }
     header.revision = watch_receiver_told(receiver);
+    if (header.revision == 0 && w->header.revision < receiver->next) {
+        header.revision = w->header.revision; /* The watch has missed nothing up to there. */
+    }
     response.header = &header;
     response.watch_id = id;
     response.canceled = true;
@@ -389,6 +393,7 @@ static void ask_progress(struct watch_call *w)
     if (w->must_ask_again) {
         return; /* The answer in flight may predate a write that the client has seen since. */
     }
+    w->asked_at = loop_now(proxy->loop);
     ask_cluster(w);
     list_add_tail(&proxy->asking, &w->asking_link);
     if (!timer_running(&proxy->ask_again)) {
@@ -397,35 +402,46 @@ static void ask_progress(struct watch_call *w)
     }
 }
 
-/* Returns the revision up to which all watches of the stream are complete, or 0 if the response must wait. clientv3
- * resumes every watch after this revision, so it must not precede any watch's start or last event. */
-static int64_t told_by_all(const struct watch_call *w)
+/* Responds to a progress request, or returns false if it must wait. clientv3 resumes every watch after the revision
+ * of a response for the stream, so that revision must not precede any watch's start or last event. */
+static bool respond_with_progress(struct watch_call *w)
 {
     int64_t told = INT64_MAX;
     int64_t passed = 0;
-    for (const struct list *node = w->receivers.next; node != &w->receivers; node = node->next) {
-        const struct receiver *receiver = CONTAINER_OF_CONST(node, struct receiver, link);
+    LIST_FOR_EACH (&w->receivers, node) {
+        const struct receiver *receiver = CONTAINER_OF(node, struct receiver, link);
         int64_t one = watch_receiver_told(receiver);
-        if (one == 0) {
-            return 0;
-        }
         told = one < told ? one : told;
         passed = receiver->next - 1 > passed ? receiver->next - 1 : passed;
     }
-    return told == INT64_MAX || told < passed ? 0 : told;
+    if (told == 0 || told == INT64_MAX) {
+        return false;
+    }
+    if (told >= passed) {
+        send_note(w, ID_NONE, header_at(w, told));
+        return true;
+    }
+    if (loop_now(w->proxy->loop) - w->asked_at < ASK_AGAIN_NS) {
+        return false;
+    }
+    /* Feeds at different members may have no revision in common for as long as writes continue. */
+    LIST_FOR_EACH (&w->receivers, node) {
+        const struct receiver *receiver = CONTAINER_OF(node, struct receiver, link);
+        send_note(w, receiver->id, header_at(w, watch_receiver_told(receiver)));
+    }
+    return true;
 }
 
 void proxy__watch_progress(struct grpc_proxy *proxy)
 {
     LIST_FOR_EACH (&proxy->asking, node) {
         struct watch_call *w = CONTAINER_OF(node, struct watch_call, asking_link);
-        Etcdserverpb__ResponseHeader header = header_at(w, told_by_all(w));
-        if (header.revision <= 0) {
+        if (!respond_with_progress(w)) {
             continue;
         }
-        send_note(w, &header);
         if (w->must_ask_again) {
             w->must_ask_again = false;
+            w->asked_at = loop_now(proxy->loop);
             ask_cluster(w);
         } else {
             list_del(node);

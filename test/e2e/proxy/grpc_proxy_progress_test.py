@@ -5,7 +5,7 @@ import threading
 from harness import Server, ctl, equal, run, test
 from grpc_proxy import Proxy
 from pbtiny import Client, message, parse, put_request
-from watchlib import Stream, create_request, progress_request
+from watchlib import Stream, cancel_request, create_request, progress_request
 
 
 def start_with_authentication():
@@ -29,13 +29,15 @@ def open_stream(proxy, token, *keys, start=0):
     return stream
 
 
-def next_progress(stream, previous=0):
-    """Returns the revision of the next progress response, which must separate earlier events from later ones."""
-    last_event = 0
-    while (response := stream.next()).id != -1:
-        assert response.events[0].mod > previous, f"{response} follows progress at {previous}"
-        last_event = response.events[-1].mod
-    assert response.revision >= last_event, f"progress at {response.revision} follows an event at {last_event}"
+def next_progress(stream, positions=None):
+    """Returns the revision of the next progress response. `positions` has the revision after which each watch would resume."""
+    positions = {} if positions is None else positions
+    while (response := stream.next()).events:
+        assert response.events[0].mod > positions.get(response.id, 0), f"{response} follows {positions}"
+        positions[response.id] = response.events[-1].mod
+    for watch in positions if response.id == -1 else [response.id]:
+        assert response.revision >= positions.get(watch, 0), f"{response} follows {positions}"
+        positions[watch] = response.revision
     return response.revision
 
 
@@ -79,11 +81,12 @@ def responses_are_ordered_with_events_when_watches_are_shared_between_tokens():
     writer = threading.Thread(target=write)
     writer.start()
     try:
-        revisions = [0] * len(streams)
-        while min(revisions) < 500:
+        positions = [{0: 0}, {0: 0, 1: 0}, {0: 0, 1: 0}]
+        while positions[0][0] < 500:
             for stream in streams:
                 stream.send(progress_request())
-            revisions = [next_progress(stream, previous) for stream, previous in zip(streams, revisions, strict=True)]
+            for stream, own in zip(streams, positions, strict=True):
+                next_progress(stream, own)
     finally:
         is_done.set()
         writer.join()
@@ -109,6 +112,26 @@ def a_stream_with_a_future_watch_gets_no_response_before_that_revision():
         equal(client.call("/etcdserverpb.KV/Put", put_request(b"unwatched", b"v"), token)[0], "OK")
     equal([next_progress(alone), next_progress(mixed)], [4, 4])
     for each in (alone, mixed, other, client):
+        each.close()
+    proxy.stop()
+    server.stop()
+
+
+@test
+def watches_without_a_common_revision_get_a_response_each():
+    server, proxy = start_with_authentication()
+    client = Client(proxy)
+    token = log_in(client)
+    blocker = open_stream(proxy, log_in(client), b"future", start=1000)  # The cluster reports no progress to this token.
+    equal(blocker.create(key=b"shared").canceled, False)
+    stream = open_stream(proxy, token, b"shared", b"busy")
+    equal(client.call("/etcdserverpb.KV/Put", put_request(b"busy", b"v"), token)[0], "OK")
+    equal([event.mod for event in stream.events(1)], [2])
+    stream.send(progress_request())
+    equal([(response.id, response.revision) for response in (stream.next(), stream.next())], [(0, 1), (1, 2)])
+    blocker.send(cancel_request(0))
+    equal(blocker.next().revision, 1, "the header of a canceled future watch")
+    for each in (blocker, stream, client):
         each.close()
     proxy.stop()
     server.stop()
