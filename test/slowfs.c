@@ -184,6 +184,12 @@ static int slowfs_fallocate(const char *path, int mode, off_t at, off_t len,
     return result(fallocate(fd_of(file), mode, at, len));
 }
 
+/* libfuse renames a deleted file until its release, which arrives some time after close. */
+static int is_deleted(const struct dirent *entry)
+{
+    return strncmp(entry->d_name, HIDDEN_PREFIX, strlen(HIDDEN_PREFIX)) == 0;
+}
+
 static int slowfs_readdir(const char *path, void *out, fuse_fill_dir_t add, off_t at,
                           struct fuse_file_info *file, enum fuse_readdir_flags flags)
 {
@@ -194,9 +200,7 @@ static int slowfs_readdir(const char *path, void *out, fuse_fill_dir_t add, off_
     }
     int status = 0;
     for (int i = 0; i < count; i++) {
-        /* libfuse renames a deleted file until its release, which arrives some time after close. */
-        int is_deleted = strncmp(entries[i]->d_name, HIDDEN_PREFIX, strlen(HIDDEN_PREFIX)) == 0;
-        if (!is_deleted && add(out, entries[i]->d_name, NULL, 0, 0) != 0) {
+        if (!is_deleted(entries[i]) && add(out, entries[i]->d_name, NULL, 0, 0) != 0) {
             status = -ENOMEM;
         }
         free(entries[i]);
@@ -210,8 +214,21 @@ static int slowfs_mkdir(const char *path, mode_t mode)
     return result(mkdirat(root, relative(path), mode));
 }
 
+/* Deleted files do not count as contents. libfuse never removes one whose release raced with its rename. */
 static int slowfs_rmdir(const char *path)
 {
+    int directory = openat(root, relative(path), O_RDONLY | O_DIRECTORY);
+    if (directory < 0) {
+        return -errno;
+    }
+    struct dirent **entries = NULL;
+    int count = scandirat(directory, ".", &entries, is_deleted, NULL);
+    for (int i = 0; i < count; i++) {
+        unlinkat(directory, entries[i]->d_name, 0); /* A file that remains fails the call below. */
+        free(entries[i]);
+    }
+    free(entries);
+    close(directory);
     return result(unlinkat(root, relative(path), AT_REMOVEDIR));
 }
 

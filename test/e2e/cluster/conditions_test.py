@@ -50,6 +50,16 @@ def timed(function, *args):
 
 
 @test
+def a_deleted_file_that_is_still_open_does_not_keep_its_directory_on_a_slow_disk():
+    with slow_disk(Disk(0, 1e9, 0)) as point:
+        os.mkdir(directory := point + "/member")
+        with open(directory + "/file", "wb"):
+            os.unlink(directory + "/file")
+            os.rmdir(directory)
+        equal(os.listdir(point), [])
+
+
+@test
 def a_slow_link_has_its_rtt_and_its_bandwidth_in_both_directions():
     client, size = HOSTS - 1, 500_000
     profile = Profile.uniform(Link(3, 80 * MBIT), PROFILES["edge"].disks[0]).uneven(link=client)

@@ -8,7 +8,7 @@ import time
 import urllib.request
 from pathlib import Path
 
-from harness import ETCD, official, scratch, wait_until
+from harness import ETCD, official, scratch
 from netns import Host
 from previous_release import release_0_2
 from slowfs import Disk, Stall, slow_disk
@@ -132,9 +132,7 @@ class Member(Host):
 
     def erase(self, keeps_wal=False):
         assert not self.is_running()
-        command = ["rm", "-rf", self.data_dir, *([self.wal_dir] if self.wal_dir and not keeps_wal else [])]
-        # FUSE releases the files of a process after its exit, and keeps a deleted file in its directory until then.
-        wait_until(lambda: subprocess.run(command, check=False).returncode == 0, f"the deletion of {self.data_dir}")
+        subprocess.run(["rm", "-rf", self.data_dir, *([self.wal_dir] if self.wal_dir and not keeps_wal else [])], check=True)
 
     def _fetch(self, path):
         """The body of a response from the metrics port, or an empty text."""
