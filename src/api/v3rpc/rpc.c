@@ -251,13 +251,19 @@ void rpc__reply(struct grpc_call *call, struct slice message)
     grpc_call_reply(call, message);
 }
 
-/* A watch that another member has sent away may resume at a learner, and clientv3 would end it after the error. */
-static bool is_for_learners(const struct grpc_call *call)
+/* A watch may resume at a learner: another member has sent it away, or its own member is rejoining. clientv3 would end
+ * the watch if the learner rejected the stream, or the login that precedes each stream. */
+static bool may_resume_watch(const struct grpc_call *call)
 {
     const struct rpc_method *method = rpc__method(call);
-    return method->spec.is_for_learners ||
-           (method->handler == &rpc__watch_handler && rpc__api(call)->config->client_failover &&
-            rpc__fails_over(call));
+    return (method->handler == &rpc__watch_handler ||
+            (method->handler == NULL && method->request == REQUEST_AUTHENTICATE)) &&
+           rpc__api(call)->config->client_failover && rpc__fails_over(call);
+}
+
+static bool is_for_learners(const struct grpc_call *call)
+{
+    return rpc__method(call)->spec.is_for_learners || may_resume_watch(call);
 }
 
 enum status rpc__start(struct grpc_call *call)
@@ -513,7 +519,8 @@ static void unary_on_message(struct grpc_call *call, struct slice bytes)
         status = rpc->wait != NULL ? STATUS_OK : rpc__who(call, &rpc->request.who);
     }
     /* Compatibility: a learner gives out what it has, and does not find out whether that is up to date. */
-    if (status == STATUS_OK && !rpc->request.is_serializable && server_is_learner(api->server)) {
+    if (status == STATUS_OK && !rpc->request.is_serializable && server_is_learner(api->server) &&
+        !may_resume_watch(call)) {
         status = STATUS_NOT_FOR_LEARNER;
     }
     if (status != STATUS_OK) {

@@ -5,7 +5,7 @@ import signal
 from harness import ETCD, RECENT, Server, contains, ctl, equal, official, run, test, wait_until
 from cluster import Cluster, added, wait_for_log
 from h2raw import Peer, grpc_call
-from pbtiny import put_request, range_request
+from pbtiny import message, parse, put_request, range_request
 from watchlib import create_request
 
 CLIENTV3 = (("client-api-version", "3.5"), ("user-agent", "app/1 grpc-go/1.60.0"))
@@ -94,6 +94,12 @@ def enable_authentication(member):
     return ("token", json.loads(member.get("/v3/auth/authenticate", "POST", data=b'{"name":"root","password":"r"}')[2])["token"])
 
 
+def log_in(member, fields, password=b"r"):
+    call = begin(member, "/etcdserverpb.Auth/Authenticate", message(f1=b"root", f2=password), fields)
+    assert call.ended(1)
+    return call
+
+
 @test
 def a_watch_can_resume_at_a_learner():
     voter, = Cluster(1, ["--bcrypt-cost=4"]).start().members
@@ -104,12 +110,18 @@ def a_watch_can_resume_at_a_learner():
     wait_until(lambda: learner.metric("etcdc_server_serving") == 1, "the learner serves")
     token = enable_authentication(voter)
     equal(watch(learner, [token]).fields(1)["grpc-message"], "etcdserver: rpc not supported for learner")
+    equal(log_in(learner, []).fields(1)["grpc-message"], "etcdserver: rpc not supported for learner")
+    equal(log_in(learner, CLIENTV3, b"wrong").fields(1)["grpc-message"], "etcdserver: authentication failed, invalid user ID or password")
+    login = log_in(learner, CLIENTV3)  # clientv3 logs in before each stream.
+    equal(login.fields(1)["grpc-status"], "0")
+    token = ("token", dict(parse(login.body(1)[5:]))[2].decode())
     resumed = watch(learner, [*CLIENTV3, token])
     ctl(voter, "--user=root:r", "put", "k", "at the learner")
     expect_event(resumed, b"at the learner")
     voter.pause()
     expect_refusal(resumed)
     expect_refusal(watch(learner, [*CLIENTV3, token]))
+    expect_refusal(log_in(learner, CLIENTV3))
     for one in (voter, learner):
         one.kill()
 
