@@ -251,19 +251,24 @@ void rpc__reply(struct grpc_call *call, struct slice message)
     grpc_call_reply(call, message);
 }
 
-/* A watch may resume at a learner: another member has sent it away, or its own member is rejoining. clientv3 would end
- * the watch if the learner rejected the stream, or the login that precedes each stream. */
-static bool may_resume_watch(const struct grpc_call *call)
+/* clientv3 logs in before each stream, and with one endpoint it ends its watches if that fails. So a member that is a
+ * learner only while it joins serves logins. Other learners may lag or have other token settings: they reject logins,
+ * which sends a client to its next endpoint. */
+static bool is_login_while_joining(const struct grpc_call *call)
 {
     const struct rpc_method *method = rpc__method(call);
-    return (method->handler == &rpc__watch_handler ||
-            (method->handler == NULL && method->request == REQUEST_AUTHENTICATE)) &&
-           rpc__api(call)->config->client_failover && rpc__fails_over(call);
+    const struct config *config = rpc__api(call)->config;
+    return method->handler == NULL && method->request == REQUEST_AUTHENTICATE &&
+           config->join.count > 0 && config->client_failover && rpc__fails_over(call);
 }
 
+/* A watch that another member has sent away may resume at a learner, and clientv3 would end it after the error. */
 static bool is_for_learners(const struct grpc_call *call)
 {
-    return rpc__method(call)->spec.is_for_learners || may_resume_watch(call);
+    const struct rpc_method *method = rpc__method(call);
+    return method->spec.is_for_learners || is_login_while_joining(call) ||
+           (method->handler == &rpc__watch_handler && rpc__api(call)->config->client_failover &&
+            rpc__fails_over(call));
 }
 
 enum status rpc__start(struct grpc_call *call)
@@ -520,7 +525,7 @@ static void unary_on_message(struct grpc_call *call, struct slice bytes)
     }
     /* Compatibility: a learner gives out what it has, and does not find out whether that is up to date. */
     if (status == STATUS_OK && !rpc->request.is_serializable && server_is_learner(api->server) &&
-        !may_resume_watch(call)) {
+        !is_login_while_joining(call)) {
         status = STATUS_NOT_FOR_LEARNER;
     }
     if (status != STATUS_OK) {

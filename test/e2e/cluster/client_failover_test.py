@@ -101,6 +101,25 @@ def log_in(member, fields, password=b"r"):
 
 
 @test
+def a_joining_member_serves_the_login_that_precedes_a_watch():
+    voter, = Cluster(1, ["--bcrypt-cost=4"], [official(RECENT) + "/etcd"]).start().members
+    enable_authentication(voter)  # This leader accepts no automatic promotion.
+    learner = Server(name="learner", flags=[f"--join={voter.url}", "--join-user=root:r"])
+    learner.start(wait=False)
+    wait_for_log(learner, "ready to serve client requests")
+    wait_until(lambda: learner.metric("etcdc_server_serving") == 1, "the learner serves")
+    equal(log_in(learner, []).fields(1)["grpc-message"], "etcdserver: rpc not supported for learner")
+    contains(log_in(learner, CLIENTV3, b"wrong").fields(1)["grpc-message"], "authentication failed")
+    login = log_in(learner, CLIENTV3)
+    equal(login.fields(1)["grpc-status"], "0")
+    resumed = watch(learner, [*CLIENTV3, ("token", dict(parse(login.body(1)[5:]))[2].decode())])
+    ctl(voter, "--user=root:r", "put", "k", "at the learner")
+    expect_event(resumed, b"at the learner")
+    for one in (voter, learner):
+        one.kill()
+
+
+@test
 def a_watch_can_resume_at_a_learner():
     voter, = Cluster(1, ["--bcrypt-cost=4"]).start().members
     learner = added(voter, Server(name="learner"), "--learner")
@@ -110,18 +129,13 @@ def a_watch_can_resume_at_a_learner():
     wait_until(lambda: learner.metric("etcdc_server_serving") == 1, "the learner serves")
     token = enable_authentication(voter)
     equal(watch(learner, [token]).fields(1)["grpc-message"], "etcdserver: rpc not supported for learner")
-    equal(log_in(learner, []).fields(1)["grpc-message"], "etcdserver: rpc not supported for learner")
-    equal(log_in(learner, CLIENTV3, b"wrong").fields(1)["grpc-message"], "etcdserver: authentication failed, invalid user ID or password")
-    login = log_in(learner, CLIENTV3)  # clientv3 logs in before each stream.
-    equal(login.fields(1)["grpc-status"], "0")
-    token = ("token", dict(parse(login.body(1)[5:]))[2].decode())
+    equal(log_in(learner, CLIENTV3).fields(1)["grpc-message"], "etcdserver: rpc not supported for learner")
     resumed = watch(learner, [*CLIENTV3, token])
     ctl(voter, "--user=root:r", "put", "k", "at the learner")
     expect_event(resumed, b"at the learner")
     voter.pause()
     expect_refusal(resumed)
     expect_refusal(watch(learner, [*CLIENTV3, token]))
-    expect_refusal(log_in(learner, CLIENTV3))
     for one in (voter, learner):
         one.kill()
 

@@ -15,6 +15,8 @@ EXPECTED_FAILURES = (
     # Faults of other programs.
     Known("a learner of another release ends a watch that resumes there", "learner upstream|previous",
           r"error: .*: watched: .*not supported for learner"),
+    Known("clientv3 with one endpoint ends a watch if a manually added learner rejects its login", "passwords replace_disk -join",
+          r"error: clientv3-one.*: watched: .*not supported for learner"),
     Known("clientv3 creates a watch with the old token of its stream (etcd#12385)", "passwords short-tokens|rotate_password",
           r"error: clientv3.*: watched: .*(invalid auth token|revision of auth store is old)"),
     Known("clientv3 waits for a lock with such a watch", "passwords short-tokens",
