@@ -222,13 +222,32 @@ static void count_handled(struct grpc_call *call, enum grpc_status status, const
     }
 }
 
+static bool is_login(const struct grpc_call *call)
+{
+    const struct rpc_method *method = rpc__method(call);
+    return method->handler == NULL && method->request == REQUEST_AUTHENTICATE;
+}
+
+/* clientv3 logs in without a deadline before it resumes a watch, and ends the watch after any of etcd's own errors,
+ * even a timeout. It repeats the login after a refusal, which is safe: a repeated login only leaves an unused token.
+ * "No leader" is not replaced, because only a client that has asked for it gets it. */
+static bool should_repeat_login(const struct grpc_call *call, const char *text)
+{
+    return is_login(call) && rpc__is_clientv3(call) && grpc_call_deadline(call) == UINT64_MAX &&
+           rpc__api(call)->config->client_failover && text != status_row(STATUS_NO_LEADER)->text;
+}
+
 void rpc__finish(struct grpc_call *call, enum grpc_status status, const char *text)
 {
-    if (status == GRPC_UNAVAILABLE && text == status_row(STATUS_NOT_SERVING)->text) {
-        grpc_call_set_reason(call, server_count_refusal(rpc__api(call)->server));
-    }
+    const char *refusal = status_row(STATUS_NOT_SERVING)->text;
     count_handled(call, status, text);
     rpc__log_end(call, status, text);
+    if (status == GRPC_UNAVAILABLE && text == refusal) {
+        grpc_call_set_reason(call, server_count_refusal(rpc__api(call)->server));
+    } else if (status == GRPC_UNAVAILABLE && should_repeat_login(call, text)) {
+        grpc_call_set_reason(call, text);
+        text = refusal;
+    }
     grpc_call_finish(call, status, text);
 }
 
@@ -256,10 +275,9 @@ void rpc__reply(struct grpc_call *call, struct slice message)
  * which sends a client to its next endpoint. */
 static bool is_login_while_joining(const struct grpc_call *call)
 {
-    const struct rpc_method *method = rpc__method(call);
     const struct config *config = rpc__api(call)->config;
-    return method->handler == NULL && method->request == REQUEST_AUTHENTICATE &&
-           config->join.count > 0 && config->client_failover && rpc__fails_over(call);
+    return is_login(call) && config->join.count > 0 && config->client_failover &&
+           rpc__fails_over(call);
 }
 
 /* A watch that another member has sent away may resume at a learner, and clientv3 would end it after the error. */

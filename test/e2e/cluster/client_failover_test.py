@@ -6,6 +6,7 @@ from harness import ETCD, RECENT, Server, contains, ctl, equal, official, run, t
 from cluster import Cluster, added, wait_for_log
 from h2raw import Peer, grpc_call
 from pbtiny import message, parse, put_request, range_request
+from slowfs import Disk, Stall, slow_disk
 from watchlib import create_request
 
 CLIENTV3 = (("client-api-version", "3.5"), ("user-agent", "app/1 grpc-go/1.60.0"))
@@ -98,6 +99,31 @@ def log_in(member, fields, password=b"r"):
     call = begin(member, "/etcdserverpb.Auth/Authenticate", message(f1=b"root", f2=password), fields)
     assert call.ended(1)
     return call
+
+
+@test
+def a_login_that_times_out_is_refused_if_its_error_would_end_a_watch():
+    stall, refusal, timeout = Stall(), "there is no connection available", "etcdserver: request timed out"
+    flags = ["--bcrypt-cost=4", "--heartbeat-interval=20", "--election-timeout=100"]
+    with slow_disk(Disk(0, 1e9, 0), stall) as disk:
+        # A single member never sends its clients away, so its requests time out.
+        default, disabled = (Server(data_dir=f"{disk}/{value}", flags=[*flags, f"--client-failover={value}"]) for value in ("true", "false"))
+        for member in (default, disabled):
+            member.start()
+            enable_authentication(member)
+        stall.set(60_000)
+        cases = [(default, CLIENTV3, refusal, timeout), (default, [*CLIENTV3, ("grpc-timeout", "60S")], timeout, None),
+                 (default, [], timeout, None), (disabled, CLIENTV3, timeout, None)]
+        calls = [begin(member, "/etcdserverpb.Auth/Authenticate", message(f1=b"root", f2=b"r"), fields) for member, fields, _, _ in cases]
+        try:
+            assert all(call.ended(1) for call in calls)
+        finally:
+            stall.set(0)
+        equal([tuple(call.fields(1).get(name) for name in ("grpc-message", "etcdc-reason")) for call in calls], [case[2:] for case in cases])
+        equal(log_in(default, CLIENTV3).fields(1)["grpc-status"], "0")
+        contains(log_in(default, CLIENTV3, b"wrong").fields(1)["grpc-message"], "authentication failed")
+        for member in (default, disabled):
+            member.kill()
 
 
 @test
