@@ -7,7 +7,7 @@ import re
 import subprocess
 from typing import NamedTuple
 
-from soak_plan import SHORT_TOKEN_SECONDS
+from soak_tokens import has_lost_token
 
 WRITES = ("put", "swap", "guard")
 # After these errors, a write has had no effect. That is not so for NOSPACE, as in upstream etcd.
@@ -133,18 +133,7 @@ def check_locks(records):
             yield f"{one.who} and {other.who} both held {one.key} at revision {other.compared}"
 
 
-def has_lost_token(record, facts, starts):
-    """clientv3 logs in before it opens a stream, but not again if the stream is rejected. Meanwhile the token can expire, for example
-    at a paused member, and a restart invalidates a simple token."""
-    if not (record.client.startswith("clientv3") and record.op in ("renew", "lock", "watched") and "invalid auth token" in record.error):
-        return False
-    # The expiry of a JWT is rounded down to a whole second.
-    if record.op == "renew" and "short-tokens" in facts and record.done - record.call > SHORT_TOKEN_SECONDS - 1:
-        return True
-    return "jwt" not in facts and any(record.call < start < record.done for start in starts)
-
-
-def unexplained_errors(records, facts, starts):
+def unexplained_errors(records, facts, starts, snapshots=()):
     """The records with an error that neither a fault nor a setting explains."""
     of_requests = [r"^(DeadlineExceeded|Unavailable|Canceled):", "requested lease not found", "session is expired", r"^Code\(103\)"]
     of_watches = ["$^"]
@@ -160,5 +149,5 @@ def unexplained_errors(records, facts, starts):
     for record in records:
         is_watch = record.op == "watched" and (record.who, record.call) in established
         if record.error and not re.search("|".join(of_watches if is_watch else of_requests + of_watches), record.error):
-            if not has_lost_token(record, facts, starts):
+            if not has_lost_token(record, facts, starts, snapshots):
                 yield record

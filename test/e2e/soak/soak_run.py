@@ -17,6 +17,7 @@ from soak_journal import Abort, Journal
 from soak_leaders import excused_renewals, other_leaders
 from soak_plan import FAULTS, plan_of
 from soak_site import Site
+from soak_tokens import received_snapshots
 
 
 class Run:
@@ -69,7 +70,8 @@ class Run:
             elif record.error.startswith(("DeadlineExceeded", "Unavailable")) and "-all-" in record.client and record.timeout > 1:
                 if any(began < record.call and record.done < ended for began, ended in self.masked_periods):
                     journal.report("availability", f"{record.who}: {record.op} fails beside a healthy majority, at {journal.when(record.done)}")
-        for record in soak_history.unexplained_errors(records, journal.facts, [life.began for life in journal.lifetimes]):
+        starts, snapshots = [life.began for life in journal.lifetimes], list(received_snapshots(journal.lifetimes))
+        for record in soak_history.unexplained_errors(records, journal.facts, starts, snapshots):
             journal.report("error", f"{record.who}: {record.op}: {record.error}, at {journal.when(record.done)}")
         journal.note(f"{sum(record.timeout > 0 for record in records)} calls, {sum(bool(record.error) for record in records)} errors")
 

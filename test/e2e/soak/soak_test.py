@@ -68,6 +68,10 @@ def an_error_needs_its_cause():
             (rejected, {"short-tokens"}, [], 1), (rejected._replace(done=3.5), {"short-tokens"}, [], 0),
             (rejected._replace(done=3.5), set(), [], 1), (dropped, {"upstream"}, [], 0), (dropped, set(), [], 1)):
         equal(len(list(soak_history.unexplained_errors([record], facts, starts))), count, (record, facts, starts))
+    lock = rejected._replace(op="lock", call=11, done=12, timeout=5)
+    for record, facts, snapshots, count in ((rejected, set(), [1.5], 0), (rejected, set(), [0.5, 2.5], 1), (rejected, {"jwt"}, [1.5], 1),
+                                            (lock, set(), [7], 0), (lock, set(), [5, 13], 1)):
+        equal(len(list(soak_history.unexplained_errors([record], facts, [], snapshots))), count, (record, facts, snapshots))
 
 
 @test
