@@ -142,9 +142,10 @@ def check_tools(site):
 
     entry = site.single_endpoint()
     tool("lock", "tool-lock", "echo", "held", at=entry, is_right=lambda output: "held" in output)
-    tool("history", "marker", at=entry, is_right=lambda output: str(site.marker) in output)
+    tool("history", "marker", at=entry, is_right=lambda output: str(site.marker) in output,
+         repeats_on="has been compacted|compacted while it was read")
     site.ctl("del", "data/01", "--prefix")
-    tool("undelete", "data/01", "--prefix", repeats_on="$^")
+    tool("undelete", "data/01", "--prefix", repeats_on="compacted while it was read")
     tool("export", "data/", at=entry, is_right=lambda output: exported(output) == static_data())
     tool("grep", "-l", "value 123", "data/", is_right=lambda output: output == "data/123\n")
     tool("du", is_right=lambda output: re.search(r"^(?=.*data/).*\b400\b", output, re.M))
