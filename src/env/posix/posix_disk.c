@@ -407,38 +407,66 @@ static enum err write_zeros(struct file *file, uint64_t from, uint64_t end, stru
     return ERR_OK;
 }
 
-/* Writes zeros into every hole, and behind the end, on file systems that cannot allocate ahead
- * (some of the network, some in user space). Etcd only makes the file longer, and meets a full disk
- * when it writes what it has to keep. */
-static enum err fill_holes(struct file *file, uint64_t len, struct errbuf *why)
+typedef enum err fill_fn(struct file *file, uint64_t from, uint64_t end, struct errbuf *why);
+
+/* Calls `fill` for every hole that begins below `len`, which is at most the file's size. Space that
+ * is allocated but not written can count as a hole. */
+static enum err fill_holes(struct file *file, uint64_t len, fill_fn *fill, struct errbuf *why)
 {
-    uint64_t size;
     uint64_t end = 0;
-    TRY(size_of_file(file, &size, why));
-    while (end < size && end < len) {
+    while (end < len) {
         off_t hole = TEMP_FAILURE_RETRY(lseek(file_of(file)->fd, (off_t)end, SEEK_HOLE));
-        if (hole < 0 || (uint64_t)hole >= size) {
+        if (hole < 0 || (uint64_t)hole >= len) {
             break; /* there is none, or the file system does not know */
         }
         TRY(next_data_of_file(file, (uint64_t)hole, &end, why));
-        TRY(write_zeros(file, (uint64_t)hole, end, why));
+        TRY(fill(file, (uint64_t)hole, end, why));
     }
-    return write_zeros(file, size, len, why);
+    return ERR_OK;
 }
 
+static int allocate_range(struct file *file, uint64_t from, uint64_t end)
+{
+    return (int)TEMP_FAILURE_RETRY(
+        fallocate(file_of(file)->fd, 0, (off_t)from, (off_t)(end - from)));
+}
+
+static enum err allocate_in_steps(struct file *file, uint64_t from, uint64_t end,
+                                  struct errbuf *why)
+{
+    const uint64_t step = (uint64_t)1 << 20;
+    for (; from < end; from += step) {
+        if (allocate_range(file, from, end - from < step ? end : from + step) != 0) {
+            return fail_file(why, "fallocate", file);
+        }
+    }
+    return ERR_OK;
+}
+
+/* XFS wants as much free space as the whole range, including the part that is allocated already. So
+ * after ENOSPC, this asks for the new part alone, and then for the holes in small steps.
+ *
+ * Some network and FUSE file systems cannot allocate ahead, and get zeros instead. Upstream only
+ * extends the file there, and meets a full disk when it writes what it has to keep. */
 static enum err preallocate_file(struct file *file, uint64_t len, struct errbuf *why)
 {
-    int failed;
-    do {
-        failed = fallocate(file_of(file)->fd, 0, 0, (off_t)len);
-    } while (failed != 0 && errno == EINTR);
-    if (failed == 0) {
+    if (allocate_range(file, 0, len) == 0) {
         return ERR_OK;
     }
-    if (errno != EOPNOTSUPP && errno != ENOSYS) {
+    bool is_unsupported = errno == EOPNOTSUPP || errno == ENOSYS;
+    if (!is_unsupported && errno != ENOSPC) {
         return fail_file(why, "fallocate", file);
     }
-    return fill_holes(file, len, why);
+    uint64_t size;
+    TRY(size_of_file(file, &size, why));
+    if (is_unsupported) {
+        TRY(fill_holes(file, size < len ? size : len, write_zeros, why));
+        return write_zeros(file, size, len, why);
+    }
+    if (size < len && allocate_range(file, size, len) != 0) {
+        return fail_file(why, "fallocate", file);
+    }
+    return fill_holes(file, size < len ? size : len, allocate_in_steps, why);
 }
 
 static enum err sync_file(struct file *file, struct errbuf *why)
