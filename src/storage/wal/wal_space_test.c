@@ -213,12 +213,12 @@ TEST(wal_space, without_room_for_the_next_segment_the_last_one_grows_and_is_cut_
 }
 
 /* A sector of a batch that was never acknowledged, far behind the last record. */
-static void leave_stray_sector(struct space_world *w)
+static void leave_stray_sector(struct space_world *w, uint64_t offset)
 {
     struct file *file = NULL;
     char *path = wal__path("/wal", (struct wal__segment){0});
     assert_int_equal(disk_open(w->disk, path, FILE_READ | FILE_WRITE, &file, NULL), ERR_OK);
-    assert_int_equal(file_pwrite(file, "stray", 5, SEGMENT_BYTES - 1000, NULL), ERR_OK);
+    assert_int_equal(file_pwrite(file, "stray", 5, offset, NULL), ERR_OK);
     assert_int_equal(file_sync(file, NULL), ERR_OK);
     file_close(&file);
     mem_free(path);
@@ -243,7 +243,7 @@ TEST(wal_space, a_log_whose_space_was_taken_while_it_was_opened_begins_out_of_sp
         append(&w);
     }
     wal_close(&w.wal);
-    leave_stray_sector(&w);
+    leave_stray_sector(&w, SEGMENT_BYTES - 1000);
     sim_disk_on_op(w.disk, take_space, &w);
     struct wal_contents contents = open_log(&w);
     sim_disk_on_op(w.disk, NULL, NULL);
@@ -364,4 +364,29 @@ TEST(wal_space, a_log_gives_back_what_it_holds_in_advance_and_goes_on)
     }
     recovers(&w, SIM_CRASH_LOSE);
     teardown(&w);
+}
+
+TEST(wal_space, a_log_that_gave_space_back_is_not_out_of_space_after_a_restart)
+{
+    for (unsigned is_torn = 0; is_torn < 2; is_torn++) {
+        struct space_world w;
+        setup(&w);
+        append(&w);
+        wal_give_back(w.wal, UINT64_MAX);
+        turn(&w);
+        uint64_t offset = wal__tail_offset(w.wal);
+        wal_close(&w.wal);
+        if (is_torn) {
+            leave_stray_sector(&w, offset + ENTRY_BYTES);
+        }
+        sim_disk_set_capacity(w.disk, sim_disk_used(w.disk));
+        w.space = WAL_SPACE_OK;
+        struct wal_contents contents = open_log(&w);
+        check_entries(&w, &contents);
+        wal_contents_fini(&contents);
+        append(&w);
+        assert_int_equal(w.space, WAL_SPACE_LOW);
+        recovers(&w, SIM_CRASH_LOSE);
+        teardown(&w);
+    }
 }

@@ -196,6 +196,65 @@ def a_full_tmpfs_is_waited_out():
     full_and_back("tmpfs", 0, 100000)
 
 
+def restarts_after_a_late_commit(kind):
+    """A slow database learns late that the disk is full, and needs part of the WAL's preallocated space."""
+    point = mounted(kind, 320 * MIB)
+    stall = os.path.join(scratch("stall"), "on")
+    server = Server(data_dir=os.path.join(point, "data"), env={"LD_PRELOAD": shim(), "BADFS_HANG": f"snap/db:{stall}"}).start()
+    fill(point, 0)
+    open(stall, "w").close()
+    client = Client(server)
+    acked = {b"k%d" % number: os.urandom(900000) for number in range(28)}
+    for key, value in acked.items():
+        must(client.kv("Put", put_request(key, value)))
+    client.close()
+    database = os.path.join(server.data_dir, "member/snap/db")
+    os.unlink(stall)
+    waits_for("the database's growth", lambda: os.path.getsize(database) > 28 * 900000)
+    for key in b"k0", b"k1", b"k2":
+        server.kill()
+        serving(server.start(wait=False))
+        waits_for("the full disk", lambda: not has_space(server))
+        equal(ctl(server, "del", key.decode())[1], "1\n")
+        del acked[key]
+    holds(server, acked)
+    equal(server.stop(), -15)
+    check_db(database)
+    unmount(point)
+
+
+@test
+def a_restart_keeps_the_space_that_the_wal_has_left_for_deletes():
+    for kind in "tmpfs", "xfs":
+        restarts_after_a_late_commit(kind)
+
+
+@test
+def a_database_on_xfs_grows_with_less_free_space_than_its_size():
+    point = mounted("xfs", 320 * MIB)
+    server = Server(data_dir=os.path.join(point, "data"), flags=["--wal-dir", os.path.join(scratch("wal"), "wal")]).start()
+    acked = {}
+
+    def write(count):
+        client = Client(server)
+        for _ in range(count):
+            key, value = b"k%d" % len(acked), os.urandom(900000)
+            must(client.kv("Put", put_request(key, value)), f"{key}")
+            acked[key] = value
+        client.close()
+        equal(server.stop(), -15)
+        assert has_space(server), "the member reported a full disk"
+    write(70)
+    fill(point, 55 * MIB)
+    serving(server.start(wait=False))
+    write(35)
+    serving(server.start(wait=False))
+    holds(server, acked)
+    equal(server.stop(), -15)
+    check_db(os.path.join(server.data_dir, "member/snap/db"))
+    unmount(point)
+
+
 @test
 def a_disk_full_of_the_member_s_own_data_has_a_way_out_from_inside():
     """Only its own log and database can give space back."""
