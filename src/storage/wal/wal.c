@@ -95,9 +95,11 @@ static void prepare_spare(struct wal *wal)
     spare->wal = wal;
     spare->disk = wal->env->disk;
     spare->bytes = wal->segment_bytes;
-    /* Old segments that a snapshot makes needless give space back; the first has none before it. */
+    /* Old segments that a snapshot makes needless give space back; the first has none before it.
+     * Once it is used up, though, a short segment is the only way to accept deletes again. */
     bool is_first = wal->segments[wal->segment_count - 1].segment.seq == 0;
-    spare->bytes_min = is_first ? wal->segment_bytes : wal->segment_bytes / WAL_KEPT_PART;
+    bool must_be_whole = is_first && wal->space != WAL_SPACE_OUT;
+    spare->bytes_min = must_be_whole ? wal->segment_bytes : wal->segment_bytes / WAL_KEPT_PART;
     spare->path = mem_printf("%s/%u.tmp", wal->dir, wal->spare_seq++ % 2);
     wal->preparing = spare;
     executor_submit(wal->env->pool, &spare->job);

@@ -127,8 +127,9 @@ static FALLIBLE rest_is_zero(const struct wal__open_tail *tail, uint64_t size, b
 static FALLIBLE cut_rest(struct wal *wal, struct errbuf *why)
 {
     struct wal__open_tail *tail = &wal->tail;
-    const uint64_t sizes[] = {tail->room, tail->offset + wal->segment_bytes / WAL_KEPT_PART,
-                              tail->offset + wal->segment_bytes / WAL_RESERVE_PART};
+    uint64_t kept = tail->offset + wal->segment_bytes / WAL_KEPT_PART;
+    uint64_t reserve = tail->offset + wal->segment_bytes / WAL_RESERVE_PART;
+    const uint64_t sizes[] = {tail->room, kept, (kept + reserve) / 2, reserve};
     enum err err = ERR_NOSPACE;
     for (size_t i = 0; i < ARRAY_LEN(sizes) && err == ERR_NOSPACE; i++) {
         /* This also releases what a failed attempt has allocated. */

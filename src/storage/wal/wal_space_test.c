@@ -379,7 +379,8 @@ TEST(wal_space, a_log_that_gave_space_back_is_not_out_of_space_after_a_restart)
         if (is_torn) {
             leave_stray_sector(&w, offset + ENTRY_BYTES);
         }
-        sim_disk_set_capacity(w.disk, sim_disk_used(w.disk));
+        /* A file system may not return all the space of a truncated file. */
+        sim_disk_set_capacity(w.disk, sim_disk_used(w.disk) - is_torn);
         w.space = WAL_SPACE_OK;
         struct wal_contents contents = open_log(&w);
         check_entries(&w, &contents);
@@ -389,4 +390,23 @@ TEST(wal_space, a_log_that_gave_space_back_is_not_out_of_space_after_a_restart)
         recovers(&w, SIM_CRASH_LOSE);
         teardown(&w);
     }
+}
+
+TEST(wal_space, a_first_segment_that_is_used_up_is_followed_by_a_shorter_one)
+{
+    struct space_world w;
+    setup(&w);
+    sim_disk_set_capacity(w.disk, sim_disk_used(w.disk) + SEGMENT_BYTES * 3 / 4);
+    while (w.space != WAL_SPACE_OUT) {
+        wal_retry(w.wal);
+        append(&w);
+    }
+    wal_retry(w.wal);
+    turn(&w);
+    assert_int_equal(w.space, WAL_SPACE_OK);
+    while (wal_segment_count(w.wal) < 2) {
+        append(&w);
+        recovers_with(&w, SIM_CRASH_LOSE, 2 * ENTRY_BYTES); /* the crash loses the spare */
+    }
+    teardown(&w);
 }
