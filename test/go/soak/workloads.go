@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -19,6 +20,8 @@ const (
 	leaseTTL     = 3
 	// Longer than any outage of the soak, so such a session must survive.
 	longSessionTTL = 90
+	// A late lock key must be gone within this many successful reads, 100 ms apart.
+	lateKeyReads = 50
 )
 
 // The pauses keep a process near 35 requests per second, so that several clusters fit on one core.
@@ -191,6 +194,7 @@ func (w *worker) useLease() bool {
 func (w *worker) useLocks(ttl int64) {
 	var current session
 	isReleased := map[string]bool{} // by the key of a claim; false for good once an outcome is unknown
+	heldAt := map[string]int64{}    // a revision at which the claim existed, or 0
 	w.repeat(1000, func() bool {
 		if current != nil && current.isLost() {
 			if ttl == longSessionTTL {
@@ -209,10 +213,10 @@ func (w *worker) useLocks(ttl int64) {
 		if was, isUsed := isReleased[key]; isUsed && !was {
 			return false // a late request of the failed call could delete the new claim
 		}
-		isReleased[key] = w.holdLock(current, name)
+		isReleased[key], heldAt[key] = w.holdLock(current, name)
 		got, _ := w.do(request{op: opList, key: "app/lock/"}, usualTimeout)
 		for _, claimed := range got.pairs {
-			if isReleased[claimed.Key] {
+			if isReleased[claimed.Key] && (claimed.Revision <= heldAt[claimed.Key] || !w.removesLateKey(claimed)) {
 				isReleased[claimed.Key] = false
 				w.report("lock", "%s exists after its release", claimed.Key)
 			}
@@ -224,11 +228,31 @@ func (w *worker) useLocks(ttl int64) {
 	}
 }
 
-// holdLock writes twice under a lock, and returns true if it has acquired and released it.
-func (w *worker) holdLock(current session, name string) bool {
+// removesLateKey waits for the deletion of a lock key that was created after its release. The library repeats a stalled
+// request at another member, so the first attempt can still apply; its session then deletes the key. clientv3 makes one attempt.
+func (w *worker) removesLateKey(late pair) bool {
+	if _, repeats := w.store.(library); !repeats {
+		return false
+	}
+	for reads := 0; reads < lateKeyReads; {
+		if !sleep(w.ctx, 100*time.Millisecond) {
+			return true
+		}
+		if got, err := w.do(request{op: opList, key: "app/lock/"}, usualTimeout); err == nil {
+			if !slices.Contains(got.pairs, late) {
+				return true
+			}
+			reads++
+		}
+	}
+	return false
+}
+
+// holdLock writes twice under a lock. It returns true if it has acquired and released it, and a revision at which it held it, or 0.
+func (w *worker) holdLock(current session, name string) (bool, int64) {
 	var held claim
 	if !w.attempt("lock", name, func() (err error) { held, err = current.lock(name, usualTimeout); return }) {
-		return false
+		return false, 0
 	}
 	write := func() response {
 		got, _ := w.do(request{op: opGuard, guard: held.key, key: "app/guarded", value: w.unique()}, usualTimeout)
@@ -239,7 +263,7 @@ func (w *worker) holdLock(current session, name string) bool {
 	if last := write(); first.succeeded && last.succeeded {
 		w.emit(record{Op: "held", Call: began, Key: name, Compared: first.revision, Revision: last.revision}, nil)
 	}
-	return w.attempt("release", name, func() error { return held.release(usualTimeout) })
+	return w.attempt("release", name, func() error { return held.release(usualTimeout) }), first.revision
 }
 
 // useWatches watches all keys of the workloads. A watch continues the previous one, or begins at the present.
