@@ -216,11 +216,12 @@ def a_full_or_corrupt_replica_raises_no_alarm():
     ctl(voter, "put", "a", "sound")
     replica = Replica("r1", [voter], [*PATIENT, checks, "--quota-backend-bytes=200000"]).start()
     client = Client(voter)
+    # The warning comes earlier, when a large put would not fit but a small one still does.
     wait_until(lambda: client.kv("Put", put_request(b"large", b"x" * 100000))[0] == "OK" and
-               "exceeds --quota-backend-bytes" in replica.logged(), "the replica exceeds its quota")
+               "database space exceeded" in ctl(replica, "endpoint", "status")[1], "the replica exceeds its quota")
     client.close()
     contains(error_of(replica, "put", "b", "1"), "database space exceeded")
-    contains(ctl(replica, "endpoint", "status")[1], "database space exceeded")
+    wait_for_log(replica, "exceeds --quota-backend-bytes")
     replica.stop()
     subprocess.run([built(DAMAGE), os.path.join(replica.data_dir, "member/snap/db"), "sound", "wrong"], check=True)
     replica.start(wait=False)
