@@ -81,6 +81,14 @@ static void users(void)
     etcd_close(&client);
 }
 
+/* Upstream 3.4 acknowledges a membership change before Raft counts it as applied, and drops a change
+ * that follows within that time. A write that has completed in between rules this out. */
+static void await_change(struct etcd_client *client)
+{
+    struct etcd_error error;
+    OK(etcd_put(client, "barrier", "", &error));
+}
+
 static void members(void)
 {
     struct etcd_client *client = open_with(NULL);
@@ -109,6 +117,7 @@ static void members(void)
     CHECK(etcd_result_member(result, 3) == NULL);
     uint64_t id = member->id;
     etcd_result_free(&result);
+    await_change(client);
     op = etcd_op_member(ETCD_MEMBER_PROMOTE, id, etcd_str(""));
     IS(etcd_do(client, &op, NULL, &error), ETCD_FAILED_PRECONDITION); /* it has never run */
     op = etcd_op_member(ETCD_MEMBER_UPDATE, id, etcd_str("http://127.0.0.1:3"));
@@ -117,10 +126,12 @@ static void members(void)
         CHECK(member->id != id || strcmp(member->peer_urls[0], "http://127.0.0.1:3") == 0);
     }
     etcd_result_free(&result);
+    await_change(client);
     op = etcd_op_member(ETCD_MEMBER_REMOVE, id, etcd_str(""));
     result = ask(client, &op);
     CHECK(etcd_result_member(result, 0) != NULL && etcd_result_member(result, 1) == NULL);
     etcd_result_free(&result);
+    await_change(client);
     IS(etcd_do(client, &op, NULL, &error), ETCD_NOT_FOUND);
     etcd_close(&client);
 }
