@@ -71,6 +71,7 @@ units += [
   ['h2_guard', files('http/h2_guard_test.c'), codec_dep],
   ['h2_long', files('http/h2_long_test.c'), codec_dep],
   ['h2_answer', files('http/h2_answer_test.c'), codec_dep],
+  ['h2_shutdown', files('http/h2_shutdown_test.c'), codec_dep],
   ['http1', files('http/http1_test.c'), codec_dep],
   ['http1_answer', files('http/http1_answer_test.c'), codec_dep],
   ['json', files('json/json_test.c'), codec_dep],

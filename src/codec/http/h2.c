@@ -21,6 +21,9 @@
 
 #define FRAME_HEAD_LEN 9
 
+/* The payload tells the PING of a shutdown from a keepalive that was sent before it. */
+static const uint8_t drain_ping[8] = {'s', 'h', 'u', 't', 'd', 'o', 'w', 'n'};
+
 /* nghttp2 has it from 1.67 on, and the library at run time may be newer than these headers. */
 __attribute__((weak)) void nghttp2_option_set_glitch_rate_limit(nghttp2_option *option,
                                                                 uint64_t burst, uint64_t rate);
@@ -86,11 +89,13 @@ static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame
     }
     h2->block_stream = NULL;
     int32_t id = frame->hd.stream_id;
-    void *owner = h2->is_over ? NULL : h2->handler.open(h2->ctx, id);
+    /* nghttp2 honors a GOAWAY only once it has left. */
+    void *owner = h2->is_over || id > h2->goaway_id ? NULL : h2->handler.open(h2->ctx, id);
     if (owner == NULL) {
         nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, id, NGHTTP2_REFUSED_STREAM);
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
     }
+    h2->accepted_id = id;
     h2->block_stream = h2__stream_new(h2, owner);
     nghttp2_session_set_stream_user_data(session, id, h2->block_stream);
     return 0;
@@ -225,6 +230,10 @@ static void on_ping_recv(struct h2 *h2, const nghttp2_ping *ping)
         memcpy(h2->ping, ping->opaque_data, sizeof(h2->ping));
         h2->owes_pong = !h2->is_over;
     }
+    if (is_ack && h2->drain == H2_DRAIN_PING &&
+        memcmp(ping->opaque_data, drain_ping, sizeof(drain_ping)) == 0) {
+        h2->drain = H2_DRAIN_ACKED;
+    }
     if (h2->handler.ping != NULL) {
         h2->handler.ping(h2->ctx, is_ack);
     }
@@ -333,8 +342,12 @@ static int on_invalid_frame(nghttp2_session *session, const nghttp2_frame *frame
 
 /* RFC 9113 section 6.9.2: a changed initial window that takes a stream over the maximum is an error
  * of the connection; nghttp2 makes one of the stream of it. */
-static void on_reset_send(struct h2 *h2, uint32_t code)
+static void on_reset_send(struct h2 *h2, int32_t id, uint32_t code)
 {
+    if (code == NGHTTP2_REFUSED_STREAM && !h2->options.is_client) {
+        const struct h2_stream *accepted = h2__stream_of(h2, id);
+        ASSERT(accepted == NULL || accepted->is_read_only); /* The client will repeat it. */
+    }
     if (code == NGHTTP2_FLOW_CONTROL_ERROR && h2->has_new_window) {
         h2_terminate(h2, H2_FLOW_CONTROL_ERROR,
                      "the initial window size makes a stream's window exceed 2^31 - 1");
@@ -344,15 +357,31 @@ static void on_reset_send(struct h2 *h2, uint32_t code)
     }
 }
 
+/* Sees every GOAWAY, also those with which nghttp2 ends a session. */
+static void on_goaway_send(struct h2 *h2, int32_t last_id)
+{
+    ASSERT(last_id >= h2->accepted_id); /* The client will repeat the later requests. */
+    h2->goaway_id = last_id < h2->goaway_id ? last_id : h2->goaway_id;
+    if (h2->drain == H2_DRAIN_NOTICE) {
+        h2->drain = H2_DRAIN_PING;
+        int rv = nghttp2_submit_ping(h2->session, NGHTTP2_FLAG_NONE, drain_ping);
+        ASSERT(rv == 0);
+    } else if (h2->drain == H2_DRAIN_FINAL) {
+        h2->drain = H2_DRAIN_NONE;
+    }
+}
+
 static int on_frame_send(nghttp2_session *session, const nghttp2_frame *frame, void *user)
 {
     struct h2 *h2 = user;
     if (frame->hd.type == NGHTTP2_RST_STREAM) {
         h2->resets_due -= h2->resets_due > 0;
-        on_reset_send(h2, frame->rst_stream.error_code);
+        on_reset_send(h2, frame->hd.stream_id, frame->rst_stream.error_code);
         return 0;
     }
-    if (frame->hd.type == NGHTTP2_DATA) {
+    if (frame->hd.type == NGHTTP2_GOAWAY) {
+        on_goaway_send(h2, frame->goaway.last_stream_id);
+    } else if (frame->hd.type == NGHTTP2_DATA) {
         h2_guard_data_sent(&h2->guard);
     } else if (h2->options.is_client && frame->hd.type == NGHTTP2_HEADERS) {
         h2_guard_request_sent(&h2->guard);
@@ -563,6 +592,7 @@ struct h2 *h2_new(const struct h2_options *options, const struct h2_handler *han
     h2->ctx = ctx;
     h2->options = *options;
     h2->window.size = options->connection_window;
+    h2->goaway_id = INT32_MAX;
     list_init(&h2->streams);
     h2_guard_init(&h2->guard, !options->is_client);
     h2_long_init(&h2->long_blocks, H2_LONG_STRING);
@@ -729,6 +759,10 @@ bool h2_send(struct h2 *h2, struct outq *out, size_t limit)
     h2->out = out;
     h2->out_limit = limit;
     bool is_limited = false;
+    if (h2->drain == H2_DRAIN_ACKED && !h2->is_over) {
+        h2->drain = H2_DRAIN_FINAL;
+        h2__goaway(h2, H2_NO_ERROR, SLICE_EMPTY);
+    }
     if (h2->owes_pong && nghttp2_session_want_write(h2->session) != 0) {
         h2_pong(h2);
     }

@@ -157,7 +157,11 @@ int32_t h2_request(struct h2 *h2, const struct h2_field *fields, size_t count, b
                    void *stream);
 void h2_trailers(struct h2 *h2, int32_t id, const struct h2_field *fields, size_t count);
 void h2_resume(struct h2 *h2, int32_t id); /* pull() may have something again */
+/* A server must not pass H2_REFUSED_STREAM, which claims that the request was not processed. */
 void h2_reset(struct h2 *h2, int32_t id, enum h2_code code);
+/* Server: abandons the response to a request that only reads. The code is REFUSED_STREAM, the only one after which
+ * gRPC clients retry. */
+void h2_abandon_read(struct h2 *h2, int32_t id);
 void h2_consume(struct h2 *h2, int32_t id, size_t len); /* bytes that data() kept */
 /* Widens the receive window of a stream whose headers have been sent to at least `size`. A fixed
  * window does not grow with h2_options.window_max. */
@@ -169,10 +173,13 @@ bool h2_owes_pong(const struct h2 *h2); /* the answer to a PING waits */
 void h2_pong(struct h2 *h2);            /* until now */
 /* Returns the peer's SETTINGS_MAX_CONCURRENT_STREAMS. */
 uint32_t h2_peer_streams_max(struct h2 *h2);
-/* GOAWAY with the largest id: the peer should open no more streams. */
-void h2_shutdown_notice(struct h2 *h2);
-/* GOAWAY with the last stream seen: streams in progress go on. */
+/* Server: begins a graceful shutdown (RFC 9113 section 6.8). A GOAWAY with the largest ID leaves, and then a PING. Its
+ * acknowledgment shows that no more requests are in flight, and the final GOAWAY follows. Open streams continue.
+ *
+ * Clients silently repeat a request above the last ID of a GOAWAY, so open() never accepts such a stream. */
 void h2_shutdown(struct h2 *h2);
+/* Returns true from h2_shutdown() until the final GOAWAY has left. */
+bool h2_is_draining(const struct h2 *h2);
 /* GOAWAY and the end. `debug` must outlive the session. */
 void h2_terminate(struct h2 *h2, enum h2_code code, const char *debug);
 /* Returns the text of h2_terminate() once, and otherwise NULL. */

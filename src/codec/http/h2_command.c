@@ -82,6 +82,14 @@ void h2_reset(struct h2 *h2, int32_t id, enum h2_code code)
     ASSERT(rv == 0);
 }
 
+void h2_abandon_read(struct h2 *h2, int32_t id)
+{
+    struct h2_stream *stream = h2__stream_of(h2, id);
+    ASSERT(stream != NULL);
+    stream->is_read_only = true;
+    h2_reset(h2, id, H2_REFUSED_STREAM);
+}
+
 void h2_consume(struct h2 *h2, int32_t id, size_t len)
 {
     struct h2_stream *stream = h2__stream_of(h2, id);
@@ -144,23 +152,27 @@ void h2_pong(struct h2 *h2)
     }
 }
 
-void h2_shutdown_notice(struct h2 *h2)
-{
-    int rv = nghttp2_submit_shutdown_notice(h2->session);
-    ASSERT(rv == 0);
-}
-
-static void goaway(struct h2 *h2, enum h2_code code, struct slice debug)
+void h2__goaway(struct h2 *h2, enum h2_code code, struct slice debug)
 {
     int32_t last = nghttp2_session_get_last_proc_stream_id(h2->session);
-    int rv = nghttp2_submit_goaway(h2->session, NGHTTP2_FLAG_NONE, last, (uint32_t)code, debug.data,
-                                   debug.len);
+    h2->goaway_id = last < h2->goaway_id ? last : h2->goaway_id;
+    int rv = nghttp2_submit_goaway(h2->session, NGHTTP2_FLAG_NONE, h2->goaway_id, (uint32_t)code,
+                                   debug.data, debug.len);
     ASSERT(rv == 0 || rv == NGHTTP2_ERR_INVALID_ARGUMENT);
 }
 
 void h2_shutdown(struct h2 *h2)
 {
-    goaway(h2, H2_NO_ERROR, SLICE_EMPTY);
+    ASSERT(h2->drain == H2_DRAIN_NONE);
+    h2->drain = H2_DRAIN_NOTICE;
+    /* After a GOAWAY of either side this sends nothing, and the session ends with its last stream. */
+    int rv = nghttp2_submit_shutdown_notice(h2->session);
+    ASSERT(rv == 0);
+}
+
+bool h2_is_draining(const struct h2 *h2)
+{
+    return h2->drain != H2_DRAIN_NONE;
 }
 
 const char *h2_take_violation(struct h2 *h2)
@@ -175,6 +187,6 @@ void h2_terminate(struct h2 *h2, enum h2_code code, const char *debug)
     h2->violation = debug;
     if (!h2->is_over) {
         h2->is_over = true;
-        goaway(h2, code, slice_str(debug));
+        h2__goaway(h2, code, slice_str(debug));
     }
 }

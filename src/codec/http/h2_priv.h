@@ -27,8 +27,18 @@ struct h2_stream {
     uint64_t opened_at;   /* server: h2->now_ns when its request came */
     bool is_answered;     /* server: a header block has left on it */
     bool is_malformed;    /* reset for it: what still comes is not told */
+    bool is_read_only;    /* see h2_abandon_read() */
     bool head_is_usual;   /* its next header block is options.usual.head, nghttp2's is empty */
     bool end_is_usual;    /* its last DATA frame has options.usual.trailers behind it */
+};
+
+/* The steps of h2_shutdown(). */
+enum h2_drain {
+    H2_DRAIN_NONE,
+    H2_DRAIN_NOTICE, /* The first GOAWAY is queued. nghttp2 would let a PING overtake it. */
+    H2_DRAIN_PING,   /* The PING is not acknowledged yet. */
+    H2_DRAIN_ACKED,  /* h2_send() queues the final GOAWAY, which then covers all input so far. */
+    H2_DRAIN_FINAL,  /* The final GOAWAY is queued. */
 };
 
 struct h2 {
@@ -46,6 +56,9 @@ struct h2 {
     size_t rest_len;
     struct h2_long long_blocks;
     struct list streams;
+    enum h2_drain drain;
+    int32_t accepted_id;  /* the highest stream that open() has accepted */
+    int32_t goaway_id;    /* the lowest last ID of a queued or sent GOAWAY; INT32_MAX at first */
     uint32_t block_bytes; /* of the header block being received */
     uint32_t block_count;
     uint64_t long_heads;            /* of all streams, in bytes */
@@ -66,6 +79,7 @@ static inline struct h2_stream *h2__stream_of(struct h2 *h2, int32_t id)
 
 struct h2_stream *h2__stream_new(struct h2 *h2, void *owner);
 void h2__stream_free(struct h2 *h2, struct h2_stream *stream);
+void h2__goaway(struct h2 *h2, enum h2_code code, struct slice debug);
 /* Reads the body of any stream: pull() and write() of its owner. */
 extern const nghttp2_data_provider h2__provider;
 

@@ -438,14 +438,11 @@ TEST(h2, going_away_in_two_steps)
     struct side *server = side_new(false, 65535);
     struct test_stream *first = request(client, "/1", false);
     settle(client, server, 1000);
-    h2_shutdown_notice(server->h2);
-    h2_ping(server->h2);
-    settle(client, server, 1000);
-    assert_int_equal(client->goaways, 1);
-    assert_int_equal(client->goaway_code, H2_NO_ERROR);
-    assert_int_equal(server->acks, 1);
     h2_shutdown(server->h2);
     settle(client, server, 1000);
+    assert_int_equal(client->goaways, 2);
+    assert_int_equal(client->goaway_code, H2_NO_ERROR);
+    assert_false(h2_is_draining(server->h2));
     assert_false(first->closed);
     assert_false(h2_is_done(server->h2));
     respond(&server->streams[0], false);

@@ -569,7 +569,7 @@ enum h2_pull grpc_call__pull(void *stream, size_t max, size_t *len_out)
     struct grpc_call *call = stream;
     if (call->has_source && !grpc_call__source_fill(call, max)) {
         if (call->source.is_repeatable) {
-            h2_reset(call->conn->h2, call->id, H2_REFUSED_STREAM);
+            h2_abandon_read(call->conn->h2, call->id);
         }
         return H2_PULL_FAIL;
     }

@@ -615,10 +615,6 @@ static void on_ping(void *ctx, bool is_ack)
     struct http_conn *conn = ctx;
     if (is_ack) {
         conn->keepalive_out = false;
-        if (conn->drain_out) {
-            conn->drain_out = false;
-            h2_shutdown(conn->h2);
-        }
         return;
     }
     if (http__web_is_here(conn)) {

@@ -2,7 +2,8 @@
  * full now and then and a clock that jumps.
  *
  * Input: one byte of options (1: the preface and SETTINGS are put in front; 2: small writes; 4: the
- * peer resets at the end; 8: HTTP/2 carries more than gRPC), then records: a byte that says how much
+ * peer resets at the end; 8: HTTP/2 carries more than gRPC; 16: the server stops gracefully
+ * after the first second), then records: a byte that says how much
  * follows (0: one second passes), and that many bytes.
  *
  * Properties: no assertion of the server fails; every call that a handler was given can be
@@ -18,6 +19,7 @@ struct target {
     size_t held_count;
     struct http_request *waits;  /* of a path with /h */
     struct http_request *paused; /* the body of a path with /e */
+    bool stops;
     uint64_t begun;
     uint64_t finished;
 };
@@ -212,6 +214,11 @@ static void output_check(struct slice out, bool is_closed)
     ASSERT(is_closed || out.len < 9 + 16384);
 }
 
+static void on_stopped(void *ctx)
+{
+    UNUSED(ctx);
+}
+
 static void play(struct loop *loop, struct env *env, struct http_server *server,
                  struct target *target, struct fake_sock *sock, struct slice in, bool small)
 {
@@ -223,6 +230,10 @@ static void play(struct loop *loop, struct env *env, struct http_server *server,
         if (len == 0) {
             fake_env_advance(env, NS_PER_SEC);
             held_finish(target);
+        }
+        if (len == 0 && target->stops) {
+            target->stops = false;
+            http_server_stop(server, loop_now(loop) + 10 * NS_PER_SEC, on_stopped, NULL);
         }
         fake_sock_send(sock, slice_of(in.data, len));
         in = slice_skip(in, len);
@@ -246,7 +257,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     struct env *env = fake_env_new();
     struct loop *loop = loop_new(env);
-    struct target target = {0};
+    struct target target = {.stops = (data[0] & 16) != 0};
     struct http_options options = {.grpc_message_max = 2000,
                                    .http_body_max = 2000,
                                    .running_max = 2,

@@ -53,7 +53,7 @@ void http__h2_start(struct http_conn *conn)
 
 void http__h2_check_idle(struct http_conn *conn)
 {
-    if (conn->is_stopping && !conn->drain_out && conn->call_count == 0 &&
+    if (conn->is_stopping && !h2_is_draining(conn->h2) && conn->call_count == 0 &&
         !conn->stream.is_finishing) {
         http__conn_finish(conn);
     }
@@ -146,16 +146,12 @@ void http__h2_timer(struct http_conn *conn)
     timer_rearm(conn, later(now, options->keepalive_timeout_ns));
 }
 
-/* First the largest id, so that requests on their way are still taken; the answer to the ping says
- * that the client has read it, then GOAWAY is final (RFC 9113 section 6.8). */
 void http__h2_stop(struct http_conn *conn)
 {
     if (conn->stream.is_dead || conn->stream.is_finishing) {
         return;
     }
-    conn->drain_out = true;
-    h2_shutdown_notice(conn->h2);
-    h2_ping(conn->h2);
+    h2_shutdown(conn->h2);
     stream_touch(&conn->stream);
 }
 

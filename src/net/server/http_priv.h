@@ -93,7 +93,6 @@ struct http_conn {
     unsigned ping_strikes;
     bool has_sent;      /* headers or data since the client's last ping */
     bool keepalive_out; /* our ping is not answered yet */
-    bool drain_out;     /* the ping that ends the shutdown notice is not answered yet */
 
     /* HTTP/1 */
     struct http1 *http1;

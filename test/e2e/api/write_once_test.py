@@ -4,7 +4,7 @@ import socket
 import time
 import types
 
-from harness import equal, run, test, wait_until
+from harness import Server, equal, run, test, wait_until
 from cluster import Cluster
 from grpc_proxy import Proxy
 from h2raw import GOAWAY, HEADERS, PING, PREFACE, RST_STREAM, Peer, frame, grpc_call, literal, reset, settings
@@ -63,6 +63,22 @@ def a_shutdown_excludes_no_write_that_has_begun():
         assert all(int.from_bytes(one[3][:4], "big") >= STREAMS[-1] for one in peer.says(GOAWAY))
         equal(peer.says(RST_STREAM), [])
         assert not {peer.fields(stream).get("grpc-status") for stream in STREAMS} & {"0", "1", "4"}
+
+
+@test
+def a_write_that_arrives_with_the_last_ping_is_not_called_unprocessed():
+    """jetcd sends both in one packet under load."""
+    server = Server().start()
+    peer = Peer(server.port)
+    peer.send(grpc_call(1, *PUT))
+    assert peer.ended(1)
+    server.process.terminate()
+    ping = peer.until(lambda one: one[0] == PING)[3]
+    peer.send(frame(PING, 1, 0, ping) + grpc_call(3, *PUT))
+    peer.goaway()
+    equal([int.from_bytes(one[3][:4], "big") for one in peer.says(GOAWAY)], [2**31 - 1, 3])
+    equal(peer.fields(3)["grpc-status"], "0")
+    server.stop()
 
 
 def next_call(connection):
