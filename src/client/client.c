@@ -263,11 +263,19 @@ static bool takes_calls(const struct remote *remote)
     return remote->is_up && !remote->is_removed && !grpc_conn_is_draining(remote->conn);
 }
 
-struct remote *client__pick(struct client *client, const struct remote *only)
+struct remote *client__pick(struct client *client, const struct remote *only, unsigned retries)
 {
     struct remote *doubtful = NULL;
     if (only != NULL) {
         return takes_calls(only) ? (struct remote *)(uintptr_t)only : NULL;
+    }
+    /* A suspicion may be outdated, and the shared round robin may give a caller the same endpoint each time. So after
+     * two rounds, every other attempt follows the caller's own round robin. */
+    if (retries >= 2 * client->count && retries % 2 == 0) {
+        struct remote *due = client->remotes[retries / 2 % client->count];
+        if (takes_calls(due)) {
+            return due;
+        }
     }
     for (size_t i = 0; i < client->count; i++) {
         struct remote *remote = client->remotes[(client->next + i) % client->count];

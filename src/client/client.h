@@ -126,14 +126,14 @@ struct client_call {
     mono_ns sent_at;      /* likewise */
     uint64_t login_count; /* likewise */
     struct client_recovery recovery;
+    unsigned attempts;
     unsigned timeouts;
     unsigned leaderless; /* members that refused it because they have no leader */
     unsigned refusals;   /* by members that cannot serve */
     int state;
     bool is_login;
     bool needs_leader; /* this attempt is for a member that has one */
-    bool was_sent;
-    bool is_moving; /* The attempt was canceled at a stalled member. */
+    bool is_moving;    /* The attempt was canceled at a stalled member. */
     bool has_stray_attempt;
     bool had_token; /* in the last attempt */
 };

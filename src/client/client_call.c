@@ -295,7 +295,9 @@ static bool is_method(const struct client_call *call, enum method_id method)
 static void call_send(struct client_call *call)
 {
     struct client *client = call->client;
-    struct remote *remote = client__pick(client, call->remote);
+    /* An election or a rate limit is no reason to risk a write at a stalled member, which it could not leave. */
+    unsigned retries = call->attempts - call->leaderless - call->refusals - call->throttles;
+    struct remote *remote = client__pick(client, call->remote, retries);
     if (remote == NULL) {
         call->state = CALL_WAITING;
         timer_start(client->loop, &call->timer, call->deadline);
@@ -316,7 +318,7 @@ static void call_send(struct client_call *call)
               log_u64("attempt", call->recovery.failures));
     timer_stop(client->loop, &call->timer);
     call->state = CALL_RUNNING;
-    call->was_sent = true;
+    call->attempts++;
     call->is_moving = false;
     call->stranded_at = 0;
     call->at = remote;
@@ -502,7 +504,7 @@ void client_call_start(struct client *client, struct client_call *call)
     call->has_stray_attempt = false;
     call->leaderless = 0;
     call->refusals = 0;
-    call->was_sent = false;
+    call->attempts = 0;
     call->began = loop_now(client->loop);
     call->timeout_ns = call->deadline > call->began ? call->deadline - call->began : 0;
     call->throttles = 0;
@@ -515,7 +517,7 @@ void client_call_start(struct client *client, struct client_call *call)
 
 bool client__call_cancel_unsent(struct client_call *call)
 {
-    if (call->was_sent) {
+    if (call->attempts > 0) {
         return false;
     }
     list_del(&call->link);

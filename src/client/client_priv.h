@@ -136,8 +136,9 @@ static inline uint64_t client__id_hash(int64_t id)
 }
 
 /* The next endpoint that stands, in turn; NULL when none does. One that seems to hang comes last.
- * `only` (may be NULL) restricts it to one. */
-struct remote *client__pick(struct client *client, const struct remote *only);
+ * `only` (may be NULL) restricts it to one. `retries` counts the caller's consecutive failed attempts: as it grows,
+ * every connected endpoint is returned, whatever is known about it. */
+struct remote *client__pick(struct client *client, const struct remote *only, unsigned retries);
 /* The endpoint's connection may carry calls. */
 void client__remote_up(struct remote *remote);
 /* The endpoint's connection must not be used. It is replaced after a pause. */

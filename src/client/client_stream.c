@@ -64,6 +64,7 @@ static void on_message(struct grpc_stream *grpc, struct slice message, void *ctx
     ASSERT(stream->stream == grpc);
     stream->quiet_since = loop_now(stream->client->loop);
     stream->awaits_response = false;
+    stream->attempts = 0;
     stream->handler->message(stream, message);
 }
 
@@ -146,7 +147,7 @@ static void stream_start(struct client_stream *stream)
         timer_start(client->loop, &stream->timer, stream->deadline);
         return;
     }
-    struct remote *remote = client__pick(client, stream->remote);
+    struct remote *remote = client__pick(client, stream->remote, stream->attempts);
     if (remote == NULL) {
         stream->state = STREAM_WAITING;
         timer_start(client->loop, &stream->timer, stream->deadline);
@@ -166,6 +167,7 @@ static void stream_start(struct client_stream *stream)
     timer_stop(client->loop, &stream->timer);
     stream->state = STREAM_RUNNING;
     stream->at = remote;
+    stream->attempts++;
     stream->sent_at = loop_now(client->loop);
     stream->had_token = client__has_token(client, stream->metadata, stream->metadata_count);
     stream->login_count = client->login_count;

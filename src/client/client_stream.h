@@ -47,6 +47,7 @@ struct client_stream {
         timer; /* while it waits: its deadline; while it runs: the next check for a stall */
     mono_ns quiet_since; /* the last response, check, or first request after those */
     mono_ns sent_at;
+    unsigned attempts; /* since the last response; it outlasts end() */
     bool awaits_response;
     struct grpc_stream *stream;
     struct buf unsent; /* messages behind their lengths, while it waits */

@@ -30,6 +30,7 @@ client_dep = declare_dependency(link_with: client_lib, dependencies: [net_dep, c
 
 units += [
   ['client', files('client_test.c', 'endpoint_test.c'), client_dep],
+  ['retry', files('retry_test.c'), client_dep],
   ['client_stream', files('client_stream_test.c'), client_dep],
   ['health', files('health_test.c'), client_dep],
   ['keeper', files('keeper_test.c'), client_dep],
