@@ -111,7 +111,9 @@ static void on_head(struct http_call *call, unsigned status, void *ctx)
     }
     struct slice version;
     if (http_call_field(call, "X-Server-Version", &version)) {
-        peer__identify(peer, PEER_UNIDENTIFIED, version);
+        struct slice upstream = SLICE_EMPTY;
+        http_call_field(call, PEER_UPSTREAM_FIELD, &upstream);
+        peer__identify(peer, PEER_UNIDENTIFIED, version, upstream);
     }
     peer__activate(peer);
     if (in->kind == PEER_STREAM_MESSAGE) {

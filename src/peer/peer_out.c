@@ -191,6 +191,7 @@ void peer_out__attach(struct peer_out *out, struct http_request *request)
     const struct http_field fields[] = {
         {SLICE("X-Etcd-Cluster-Id"), slice_str(peers->cluster_text)},
         {SLICE("X-Server-Version"), slice_str(peers->options.version)},
+        peers__upstream_field(peers),
     };
     if (out->request != NULL) {
         http_reply_end(detach(out));

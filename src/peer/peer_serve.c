@@ -145,11 +145,14 @@ static struct peer_program program_of(const struct http_request *request)
     return program;
 }
 
-static struct slice version_text(const struct http_request *request)
+static void identify_sender(struct peer *peer, enum peer_family family,
+                            const struct http_request *request)
 {
     struct slice version = SLICE_EMPTY;
+    struct slice upstream = SLICE_EMPTY;
     http_header(request, "X-Server-Version", &version);
-    return version;
+    http_header(request, PEER_UPSTREAM_FIELD, &upstream);
+    peer__identify(peer, family, version, upstream);
 }
 
 static enum peer_family family_of(const struct http_request *request, bool is_etcdc)
@@ -214,7 +217,7 @@ static void serve_stream(struct peers *peers, struct http_request *request, stru
         return;
     }
     peer->program = program_of(request);
-    peer__identify(peer, family_of(request, peer->program.is_etcdc), version_text(request));
+    identify_sender(peer, family_of(request, peer->program.is_etcdc), request);
     peer_out__attach(&peer->out[kind], request);
 }
 
@@ -222,7 +225,7 @@ static void serve_stream(struct peers *peers, struct http_request *request, stru
 
 struct posted {
     struct peers *peers;
-    struct slice version;
+    const struct http_request *request;
     bool is_accepted;
 };
 
@@ -233,7 +236,7 @@ static void on_message(void *ctx, const struct raft_message *message, size_t len
     struct peer *peer = peers__find(peers, message->from);
     if (peer != NULL) {
         metric_add(peer->metrics->received_bytes, (double)len);
-        peer__identify(peer, PEER_UNIDENTIFIED, posted->version);
+        identify_sender(peer, PEER_UNIDENTIFIED, posted->request);
     }
     posted->is_accepted = peers__accepts(peers, message);
     if (posted->is_accepted) {
@@ -245,7 +248,7 @@ static void on_message(void *ctx, const struct raft_message *message, size_t len
  * code intends 403, which the sender would take for its own removal. */
 static void take_message(struct peers *peers, struct http_request *request, struct slice body)
 {
-    struct posted posted = {.peers = peers, .version = version_text(request), .is_accepted = true};
+    struct posted posted = {.peers = peers, .request = request, .is_accepted = true};
     struct errbuf why;
     if (peer_decode_bare(body, on_message, &posted, &why) != ERR_OK) {
         LOG_WARN(&peers->log, "failed to unmarshal Raft message",

@@ -392,12 +392,18 @@ struct peer_streams peers_streams(const struct peers *peers, raft_id id)
                                  .is_accepted = peer->out[PEER_STREAM_MESSAGE].request != NULL};
 }
 
-void peer__identify(struct peer *peer, enum peer_family family, struct slice version)
+void peer__identify(struct peer *peer, enum peer_family family, struct slice version,
+                    struct slice upstream)
 {
     const struct peers_hooks *hooks = &peer->peers->options.hooks;
     struct peer_release release = {.family = family == PEER_UNIDENTIFIED ? PEER_UPSTREAM : family};
     if (version_read_patch(version, &release.version, &release.patch) != ERR_OK) {
         return;
+    }
+    uint64_t dialect = 0;
+    release.reports_upstream = slice_to_u64(upstream, &dialect) == ERR_OK && dialect <= UINT32_MAX;
+    if (release.reports_upstream && dialect != 0 && hooks->upstream_reported != NULL) {
+        hooks->upstream_reported(hooks->ctx, (uint32_t)dialect);
     }
     /* Every release of etcd.c reports the first release of a minor version, from 3.6 on. */
     bool may_be_etcdc =
@@ -528,7 +534,15 @@ void peer__told_removed(const struct peer *peer)
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-size_t peers__fields(const struct peers *peers, struct http_field out[PEER_FIELDS_MAX])
+struct http_field peers__upstream_field(struct peers *peers)
+{
+    const struct peers_hooks *hooks = &peers->options.hooks;
+    snprintf(peers->dialect_text, sizeof(peers->dialect_text), "%u",
+             hooks->upstream_dialect == NULL ? 0 : hooks->upstream_dialect(hooks->ctx));
+    return (struct http_field){SLICE(PEER_UPSTREAM_FIELD), slice_str(peers->dialect_text)};
+}
+
+size_t peers__fields(struct peers *peers, struct http_field out[PEER_FIELDS_MAX])
 {
     size_t count = 0;
     out[count++] = (struct http_field){SLICE("X-Server-From"), slice_str(peers->id_text)};
@@ -536,6 +550,7 @@ size_t peers__fields(const struct peers *peers, struct http_field out[PEER_FIELD
         (struct http_field){SLICE("X-Server-Version"), slice_str(peers->options.version)};
     out[count++] = (struct http_field){SLICE("X-Min-Cluster-Version"), SLICE("3.0.0")};
     out[count++] = (struct http_field){SLICE("X-Etcd-Cluster-Id"), slice_str(peers->cluster_text)};
+    out[count++] = peers__upstream_field(peers);
     if (peers->own_urls != NULL) {
         out[count++] = (struct http_field){SLICE("X-Peerurls"), slice_str(peers->own_urls)};
     }

@@ -52,6 +52,10 @@ struct peers_hooks {
     void (*room)(void *ctx);
     /* peers_release() may have changed. Called before the messages of that connection. May be NULL. */
     void (*identified)(void *ctx);
+    /* Returns the dialect (state/dialect.h) of the upstream members that this member knows of, or 0. May be NULL. */
+    uint32_t (*upstream_dialect)(void *ctx);
+    /* A peer's upstream_dialect() was not 0. Called before the messages of that connection. May be NULL. */
+    void (*upstream_reported)(void *ctx, uint32_t dialect);
     /* A peer says that this member has been removed from the cluster; it may repeat that. */
     void (*removed)(void *ctx, raft_id reporter);
     /* Was this member removed? Its streams are answered with 410. */
@@ -170,6 +174,7 @@ struct peer_release {
     } family;
     struct version version;
     uint32_t patch;
+    bool reports_upstream; /* see peers_hooks.upstream_reported */
 };
 struct peer_release peers_release(const struct peers *peers, raft_id id);
 

@@ -146,7 +146,8 @@ struct peers {
     struct log log;
     char id_text[PEER_ID_TEXT];
     char cluster_text[PEER_ID_TEXT];
-    char *own_urls; /* "url,url", or NULL */
+    char dialect_text[PEER_ID_TEXT]; /* of the last peers__upstream_field() */
+    char *own_urls;                  /* "url,url", or NULL */
     struct http_client *client;
     struct list all;
     struct list gone; /* freed in the close phase: their callbacks may run */
@@ -169,8 +170,8 @@ const char *peers__stream_name(enum peer_stream_kind kind); /* as etcd's log cal
 struct peer *peers__find(const struct peers *peers, raft_id id);
 void peers__add_remote(struct peers *peers, raft_id id, struct slice urls);
 /* The fields of every request; returns how many. */
-#define PEER_FIELDS_MAX 10
-size_t peers__fields(const struct peers *peers, struct http_field out[PEER_FIELDS_MAX]);
+#define PEER_FIELDS_MAX 11
+size_t peers__fields(struct peers *peers, struct http_field out[PEER_FIELDS_MAX]);
 /* Members of etcd.c recognize each other by this field of their requests. Go's etcd ignores it. */
 #define PEER_PROGRAM_FIELD "X-Server-Program"
 #define PEER_PROGRAM "etcd.c"
@@ -180,8 +181,13 @@ size_t peers__fields(const struct peers *peers, struct http_field out[PEER_FIELD
 #define PEER_DIALECTS_FIELD "X-Dialects"
 /* This field carries peers_hooks.succession in hexadecimal, unless that is 0. */
 #define PEER_SUCCESSION_FIELD "X-Succession"
-/* `version` is the value of X-Server-Version. `family` is PEER_UNIDENTIFIED if the exchange does not name it. */
-void peer__identify(struct peer *peer, enum peer_family family, struct slice version);
+/* This field carries peers_hooks.upstream_dialect in decimal, in requests and in the responses of streams. */
+#define PEER_UPSTREAM_FIELD "X-Upstream-Dialect"
+struct http_field peers__upstream_field(struct peers *peers);
+/* `version` and `upstream` are the values of X-Server-Version and PEER_UPSTREAM_FIELD, or empty. `family` is
+ * PEER_UNIDENTIFIED if the exchange does not name it. */
+void peer__identify(struct peer *peer, enum peer_family family, struct slice version,
+                    struct slice upstream);
 uint64_t peers__dial_ns(const struct peers *peers);
 void peers__received(struct peers *peers, const struct raft_message *message);
 /* False: it was not for us. */

@@ -34,6 +34,7 @@ enum {
     /* The outermost Ranges of a Txn need neither a permission nor an available revision. Upstream members skip them in
      * entries that other members have proposed. */
     DIALECT_UNCHECKED_READS = 1 << 8,
+    DIALECT_ALL = (1 << 9) - 1,
 
     /* The flags that omit permission checks. They never apply to the checks before a proposal. */
     DIALECT_UNCHECKED =

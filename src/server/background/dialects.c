@@ -5,6 +5,10 @@
  * state no dialect come from 0.1 or 0.2, and are native. Those releases apply every entry so, and prevail as soon as
  * no upstream member is known.
  *
+ * An upstream member that is down cannot identify itself. So each member reports the dialect that it follows to its
+ * peers, ahead of its messages. Where reports may be missing, an unidentified peer counts as upstream etcd of the
+ * recorded cluster version. That assumption applies only to proposals, and is neither stored nor reported.
+ *
  * The log does not name the release that proposed an entry, and an upstream snapshot would drop any record of it. The
  * choice is therefore local. member/dialect keeps it for the replay of the WAL, and a new member gets a snapshot
  * instead of such entries. A member that has never met upstream etcd has no such file. */
@@ -33,12 +37,19 @@ struct peer_survey {
     struct peer_release oldest_upstream; /* PEER_UNIDENTIFIED if there is none */
     bool may_have_upstream;
     bool has_0_2;
+    bool lacks_report; /* A peer runs 0.3, which does not report what it knows. */
 };
 
-/* The upstream member that proposes an entry checks its reads, and its client gets that result. */
-static struct dialects beside_upstream(struct version version, uint32_t patch)
+static const struct version v3_4 = {3, 4};
+
+static bool follows_upstream(const struct server *server)
 {
-    dialect_flags dialect = dialect_of_upstream(version, patch);
+    return server->machine->dialects.unstated_until == UINT64_MAX;
+}
+
+/* The upstream member that proposes an entry checks its reads, and its client gets that result. */
+static struct dialects beside_upstream(dialect_flags dialect)
+{
     return (struct dialects){.own = dialect,
                              .unstated = dialect & ~(dialect_flags)DIALECT_UNCHECKED_READS,
                              .unstated_until = UINT64_MAX};
@@ -69,7 +80,8 @@ static bool is_older(struct peer_release a, struct peer_release b)
 
 static void follow_upstream(struct server *server, struct peer_release release)
 {
-    if (set_dialects(server, beside_upstream(release.version, release.patch))) {
+    if (set_dialects(server,
+                     beside_upstream(dialect_of_upstream(release.version, release.patch)))) {
         char text[2 * VERSION_TEXT];
         snprintf(text, sizeof(text), "%u.%u.%u", release.version.major, release.version.minor,
                  release.patch);
@@ -87,6 +99,7 @@ static struct peer_survey survey_peers(const struct server *server)
         survey.may_have_upstream |=
             release.family == PEER_UPSTREAM ||
             (release.family == PEER_UNIDENTIFIED && !replica_id_matches(id));
+        survey.lacks_report |= release.family == PEER_ETCDC && !release.reports_upstream;
         survey.has_0_2 |= release.family == PEER_ETCDC_0_2;
         if (release.family == PEER_UPSTREAM && (survey.oldest_upstream.family != PEER_UPSTREAM ||
                                                 is_older(release, survey.oldest_upstream))) {
@@ -96,12 +109,28 @@ static struct peer_survey survey_peers(const struct server *server)
     return survey;
 }
 
+/* Returns the dialect for proposals while no upstream member is known. etcd.c alone records version 3.4. */
+static dialect_flags assume_dialect(const struct server *server, const struct peer_survey *survey)
+{
+    struct version recorded;
+    if (!survey->may_have_upstream || survey->has_0_2) {
+        return DIALECT_NATIVE;
+    }
+    const char *text = member_set_cluster_version(server->machine->members);
+    if (version_read(slice_str(text), &recorded) == ERR_OK && version_cmp(recorded, v3_4) > 0) {
+        return dialect_of_upstream(recorded, PATCH_LATEST);
+    }
+    return survey->lacks_report ? dialect_of_upstream(v3_4, PATCH_3_4) : DIALECT_NATIVE;
+}
+
 static void follow_peers(struct server *server, const struct peer_survey *survey)
 {
     struct dialects dialects = server->machine->dialects;
     if (survey->oldest_upstream.family == PEER_UPSTREAM) {
         follow_upstream(server, survey->oldest_upstream);
-    } else if (survey->has_0_2 && dialects.unstated_until == UINT64_MAX) {
+    } else if (!follows_upstream(server)) {
+        server->machine->dialects.own = assume_dialect(server, survey);
+    } else if (survey->has_0_2) {
         (void)set_dialects(server, (struct dialects){.unstated = dialects.unstated,
                                                      .unstated_until = server->machine->applied});
     }
@@ -116,6 +145,34 @@ void dialects_on_peer_identified(void *ctx)
     }
 }
 
+uint32_t dialects_report_upstream(void *ctx)
+{
+    const struct server *server = ctx;
+    return follows_upstream(server) ? server->machine->dialects.own : DIALECT_NATIVE;
+}
+
+/* Members notice the end of a migration at different times, so one that has seen it ignores late reports. */
+void dialects_on_upstream_report(void *ctx, uint32_t dialect)
+{
+    struct server *server = ctx;
+    struct peer_survey survey = survey_peers(server);
+    bool has_seen_end =
+        server->machine->dialects.unstated != DIALECT_NATIVE && !survey.may_have_upstream;
+    if (server->is_stopping || follows_upstream(server) || survey.has_0_2 || has_seen_end) {
+        return;
+    }
+    (void)set_dialects(server, beside_upstream((dialect & DIALECT_ALL) | DIALECT_UPSTREAM));
+    LOG_INFO(&server->log, "applying entries by the rules of the upstream members",
+             log_str("reason", "another member has met them"));
+}
+
+bool dialects_may_have_3_7(const struct server *server)
+{
+    dialect_flags own = server->machine->dialects.own;
+    return (own & (DIALECT_UPSTREAM | DIALECT_TREE_BY_KEY)) == DIALECT_UPSTREAM ||
+           versions_has_newer_etcd(server, (struct version){3, 7});
+}
+
 /* A member of etcd.c identifies itself when it dials, which may be later than its first entries. The wait is
  * bounded, because it may be unable to dial. */
 bool dialects_pause_apply(const struct server *server)
@@ -124,7 +181,7 @@ bool dialects_pause_apply(const struct server *server)
     if (!state_file_is_idle(server->duties->dialect_choice->file)) {
         return true;
     }
-    if (machine->dialects.own == DIALECT_NATIVE || machine->applied < machine->replay_end ||
+    if (!follows_upstream(server) || machine->applied < machine->replay_end ||
         loop_now(server->loop) - server->duties->dialect_choice->started >=
             2 * server__election_ns(server)) {
         return false;
@@ -153,7 +210,7 @@ static void on_caught_up_with_upstream(struct server_request *request)
     choice->is_reading = false;
     arena_reset(&choice->arena);
     if (request->status != STATUS_OK || server->is_stopping ||
-        survey_peers(server).may_have_upstream || server->machine->dialects.own == DIALECT_NATIVE) {
+        survey_peers(server).may_have_upstream || !follows_upstream(server)) {
         return;
     }
     struct raft_status raft;
@@ -177,12 +234,11 @@ static void dialects_tick(struct server *server)
     if (!server->has_published) {
         return; /* it still replays old entries, under an old membership */
     }
-    bool is_mixed = machine->dialects.own != DIALECT_NATIVE || survey.has_0_2;
+    bool is_mixed = follows_upstream(server) || survey.has_0_2;
     if (machine->has_unstated_auth || (is_mixed && auth_is_enabled(machine->auth))) {
         prevent_replay(server);
     }
-    if (machine->dialects.own != DIALECT_NATIVE && !survey.may_have_upstream &&
-        !choice->is_reading) {
+    if (follows_upstream(server) && !survey.may_have_upstream && !choice->is_reading) {
         choice->is_reading = true;
         choice->read = (struct server_request){
             .kind = REQUEST_AUTH_STATUS,
@@ -199,7 +255,6 @@ static void dialects_tick(struct server *server)
  * etcd 3.4 stores an index without its term. */
 static bool infer_upstream(struct backend *backend, struct dialects *out)
 {
-    static const struct version v3_4 = {3, 4};
     struct version version = {0};
     struct slice row;
     if (!backend_get(backend, BUCKET_CLUSTER, SLICE("clusterVersion"), &row) ||
@@ -207,11 +262,11 @@ static bool infer_upstream(struct backend *backend, struct dialects *out)
         return false;
     }
     if (version_cmp(version, v3_4) > 0) {
-        *out = beside_upstream(version, PATCH_LATEST);
+        *out = beside_upstream(dialect_of_upstream(version, PATCH_LATEST));
         return true;
     }
     if (!backend_get(backend, BUCKET_META, SLICE("term"), &row)) {
-        *out = beside_upstream(v3_4, PATCH_3_4);
+        *out = beside_upstream(dialect_of_upstream(v3_4, PATCH_3_4));
         return true;
     }
     return false;
@@ -237,8 +292,7 @@ static void dialects_start(struct server *server)
 {
     struct dialects inferred;
     server->duties->dialect_choice->started = loop_now(server->loop);
-    if (server->machine->dialects.own == DIALECT_NATIVE &&
-        infer_upstream(server->machine->backend, &inferred)) {
+    if (!follows_upstream(server) && infer_upstream(server->machine->backend, &inferred)) {
         (void)set_dialects(server, inferred);
     }
 }

@@ -150,6 +150,11 @@ void peer_hashes_cancel(struct peer_hashes *hashes); /* done() does not come */
 
 /* The hook peers_hooks.identified; `ctx` is the server. */
 void dialects_on_peer_identified(void *ctx);
+/* The hooks peers_hooks.upstream_dialect and peers_hooks.upstream_reported. */
+uint32_t dialects_report_upstream(void *ctx);
+void dialects_on_upstream_report(void *ctx, uint32_t dialect);
+/* Returns true if a member runs upstream etcd 3.7 or later, or did when it was last seen. */
+bool dialects_may_have_3_7(const struct server *server);
 /* Returns true while new entries must wait, because their dialect is not stored yet or the leader may turn out to run 0.2. */
 bool dialects_pause_apply(const struct server *server);
 /* An entry has been refused when it was applied. */

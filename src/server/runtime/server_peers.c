@@ -224,6 +224,8 @@ void server__peers_open(struct server *server)
                   .snapshot = on_snapshot,
                   .unreachable = on_unreachable,
                   .identified = dialects_on_peer_identified,
+                  .upstream_dialect = dialects_report_upstream,
+                  .upstream_reported = dialects_on_upstream_report,
                   .room = on_peer_room,
                   .removed = succession_on_removal_report,
                   .succession = forks_succession_id,

@@ -3,7 +3,7 @@ mixed_random_test.py covers clusters whose members are all up."""
 from harness import ETCD, RECENT, Server, contains, ctl, equal, official, run, test, wait_until, which
 from cluster import Cluster, added, status, wait_for_log
 from pbtiny import Client, message, op, parse, put_request, range_request, txn_request
-from previous_release import release_0_2
+from previous_release import release_0_2, release_0_3
 
 FLAGS = ["--bcrypt-cost=4", "--strict-reconfig-check=false"]
 UNCOMMITTED = "--backend-batch-interval=1h"  # a killed member replays its entries
@@ -124,6 +124,35 @@ def a_new_member_that_meets_no_upstream_member_gets_the_same_roles():
     cluster.members.append(added(ours[0], Server(name="new"), ROOT).start())
     equal(role_at(cluster.members[-1]), role_at(ours[0]))
     cluster.stop()
+
+
+def grant_at_a_new_member(others, absent):
+    """Returns the role after a repeated grant at a member that has never met the third one."""
+    cluster = Cluster(binaries=[others, others, absent], flags=FLAGS).start()
+    first, _, third = cluster.members
+    enable_auth(third)
+    third.stop()
+    first.wait_healthy()
+    new = added(first, Server(name="new"), ROOT).start()
+    wait_for_log(new, "stream-writer-type")  # a peer has identified itself
+    narrow_grant(new)
+    role = role_at(new)
+    equal(role_at(third.start()), role)
+    for member in (*cluster.members, new):
+        member.kill()
+    return role
+
+
+@test
+def a_new_member_follows_an_upstream_member_that_is_down():
+    kept = grant_at_a_new_member(ETCD, which("etcd"))
+    assert grant_at_a_new_member(ETCD, ETCD) != kept, "without upstream members, a grant replaces the permission"
+
+
+@test
+def a_new_member_beside_0_3_takes_an_unknown_member_for_upstream():
+    for absent in (which("etcd"), official("3.7") + "/etcd"):
+        grant_at_a_new_member(release_0_3(), absent)
 
 
 @test
