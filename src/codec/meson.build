@@ -45,6 +45,7 @@ codec_lib = static_library('codec', files(
   'proto/methods.c',
   'http/outq.c',
   'proto/pb.c',
+  'proto/pb_text.c',
   'json/pbjson_in.c',
   'json/pbjson_out.c',
   'json/pbjson_pieces.c',

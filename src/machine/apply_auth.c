@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "base/password.h"
 #include "codec/proto/pb.h"
+#include "codec/proto/pb_text.h"
 #include "state/auth/gosort.h"
 #include "storage/bolt/bolt.h"
 
@@ -36,11 +37,6 @@ static enum status changed(struct machine *machine, struct arena *arena, struct 
 {
     auth_count_change(machine->auth);
     return done(machine, arena, reply_out);
-}
-
-static ProtobufCBinaryData text_of(const char *text)
-{
-    return (ProtobufCBinaryData){.data = (uint8_t *)(uintptr_t)text, .len = strlen(text)};
 }
 
 /* Authentication could not be disabled without the user root and its role. */
@@ -123,13 +119,13 @@ enum status machine__apply_user_add(struct machine *machine, const void *message
     if (add->name[0] == 0) {
         return STATUS_USER_EMPTY;
     }
-    if (strlen(add->name) > BOLT_KEY_MAX) {
+    if (pb_text_put(slice_str(add->name), NULL) > BOLT_KEY_MAX) {
         return STATUS_NAME_TOO_LONG;
     }
     if (auth_user(machine->auth, slice_str(add->name)) != NULL) {
         return STATUS_USER_EXISTS;
     }
-    user.name = text_of(add->name);
+    user.name = pb_binary(pb_text_bytes(arena, slice_str(add->name)));
     user.options = add->options == NULL ? &options : add->options;
     if (!user.options->no_password &&
         !decode_hash(machine, add->hashedpassword, add->password, arena, &user.password)) {
@@ -246,13 +242,13 @@ enum status machine__apply_role_add(struct machine *machine, const void *message
     if (add->name[0] == 0) {
         return STATUS_ROLE_EMPTY;
     }
-    if (strlen(add->name) > BOLT_KEY_MAX) {
+    if (pb_text_put(slice_str(add->name), NULL) > BOLT_KEY_MAX) {
         return STATUS_NAME_TOO_LONG;
     }
     if (auth_role(machine->auth, slice_str(add->name)) != NULL) {
         return STATUS_ROLE_EXISTS;
     }
-    role.name = text_of(add->name);
+    role.name = pb_binary(pb_text_bytes(arena, slice_str(add->name)));
     auth_put_role(machine->auth, &role);
     return changed(machine, arena, reply_out);
 }

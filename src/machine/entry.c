@@ -13,6 +13,7 @@
 #include "base/budget.h"
 #include "base/planted.h"
 #include "codec/proto/pb.h"
+#include "codec/proto/pb_text.h"
 #include "codec/proto/pbwire.h"
 #include "machine/apply_v2.h"
 
@@ -108,6 +109,10 @@ static void apply_request(struct machine *machine, const struct machine_request 
     if (allowed != STATUS_OK) {
         tell(machine, request, began, allowed, SLICE_EMPTY, NULL, NULL);
         return;
+    }
+    /* etcd 3.7 exits on an entry with such a name. After the name's deletion, the snapshot hides all of them. */
+    if (type->right == RIGHT_ADMIN_TWICE && !pb_text_is_utf8(request->message, NULL, NULL)) {
+        machine->exempt_index = machine->entry.index;
     }
     budget_spend(budget, type->work == NULL ? 0 : type->work(request->message));
     enum status status =
@@ -250,7 +255,7 @@ static FALLIBLE repeat_in_memory(struct machine *machine, struct slice bytes, st
 {
     Etcdserverpb__InternalRaftRequest *request = NULL;
     TRY(pb_decode_limits(&machine->scratch, &etcdserverpb__internal_raft_request__descriptor, bytes,
-                         PB_LIMITS_NONE, &request, why));
+                         PB_LIMITS_STORED, &request, why));
     note_unstated_auth(machine, request);
     if (request->v2 != NULL) {
         (void)machine__apply_v2_request(machine, request->v2, NULL, NULL);
@@ -274,7 +279,7 @@ static void apply_bytes(struct machine *machine, const struct raft_entry *entry,
     if (is_v2(bytes)) {
         Etcdserverpb__Request *v2 = NULL;
         err = pb_decode_limits(&machine->scratch, &etcdserverpb__request__descriptor, bytes,
-                               PB_LIMITS_NONE, &v2, &why);
+                               PB_LIMITS_STORED, &v2, &why);
         if (err == ERR_OK) {
             apply_v2(machine, v2, writes, budget);
         }
@@ -283,7 +288,7 @@ static void apply_bytes(struct machine *machine, const struct raft_entry *entry,
     } else {
         Etcdserverpb__InternalRaftRequest *request = NULL;
         err = pb_decode_limits(&machine->scratch, &etcdserverpb__internal_raft_request__descriptor,
-                               bytes, PB_LIMITS_NONE, &request, &why);
+                               bytes, PB_LIMITS_STORED, &request, &why);
         if (err == ERR_OK) {
             note_unstated_auth(machine, request);
             apply_decoded(machine, request, budget);

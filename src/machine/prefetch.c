@@ -160,7 +160,7 @@ void prefetch_entry(struct machine *machine, const struct raft_entry *entry,
     arena_init(&arena);
     /* What does not decode is a request of the v2 API, or is reported when it is applied. */
     if (pb_decode_limits(&arena, &etcdserverpb__internal_raft_request__descriptor,
-                         raft_payload_slice(entry->payload), PB_LIMITS_NONE, &request,
+                         raft_payload_slice(entry->payload), PB_LIMITS_STORED, &request,
                          &why) == ERR_OK) {
         if (request->put != NULL) {
             add_put(&search, request->put);

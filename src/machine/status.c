@@ -54,6 +54,8 @@ static const struct status_row rows[STATUS_COUNT] = {
     /* A name is a key of the database file. Upstream etcd exits on a longer one. */
     [STATUS_NAME_TOO_LONG] = {GRPC_INVALID_ARGUMENT,
                               "etcdserver: user or role name is longer than 32768 bytes"},
+    [STATUS_INVALID_UTF8] =
+        {GRPC_INTERNAL, "grpc: error unmarshalling request: string field contains invalid UTF-8"},
     [STATUS_ROLE_EMPTY] = {GRPC_INVALID_ARGUMENT, "etcdserver: role name is empty"},
     [STATUS_ROLE_EXISTS] = {GRPC_FAILED_PRECONDITION, "etcdserver: role name already exists"},
     [STATUS_ROLE_NOT_GRANTED] = {GRPC_FAILED_PRECONDITION,

@@ -87,7 +87,8 @@ struct server_request {
     struct usage *usage;    /* pays for the work; the server takes this reference; may be NULL */
     struct slice token;     /* of `who`, to forward to the leader; may be empty */
     const void *message;    /* the decoded protobuf, of the type that kind tells */
-    struct slice encoded;   /* the same message as bytes */
+    struct slice
+        encoded;         /* as received, for limits and logs; only that of REQUEST_V2 is proposed */
     const char *letters; /* of the token for a login whose message has only their digest; or NULL */
     struct arena *arena;
     mono_ns started;

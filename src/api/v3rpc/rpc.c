@@ -83,7 +83,6 @@ static enum status check_alarm(const struct api *api, struct server_request *req
         Etcdserverpb__AlarmRequest *harmless = arena_dup(request->arena, alarm, sizeof(*alarm));
         harmless->action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE;
         request->message = harmless;
-        request->encoded = pb_encode_arena(harmless, request->arena);
     }
     return STATUS_OK;
 }

@@ -13,6 +13,7 @@
  * Only the field types that occur in proto/ are known here; another one is a bug of ours. */
 #include "codec/proto/pb_priv.h"
 
+#include "codec/proto/pb_text.h"
 #include "codec/proto/pbwire.h"
 
 _Static_assert(sizeof(protobuf_c_boolean) == 4, "a bool is read as a 32-bit number");
@@ -45,6 +46,21 @@ static bool is_scalar(pb_field *field)
 {
     return field->type != PROTOBUF_C_TYPE_STRING && field->type != PROTOBUF_C_TYPE_BYTES &&
            field->type != PROTOBUF_C_TYPE_MESSAGE;
+}
+
+static const void *load_pointer(const void *slot)
+{
+    const void *pointer;
+    memcpy(&pointer, slot, sizeof(pointer));
+    return pointer;
+}
+
+static bool is_chosen(const void *message, pb_field *field)
+{
+    uint32_t which;
+    memcpy(&which, (const uint8_t *)message + field->quantifier_offset, sizeof(which));
+    return which == field->id && (field->type != PROTOBUF_C_TYPE_MESSAGE ||
+                                  load_pointer(field_at_const(message, field)) != NULL);
 }
 
 /* Fields are sorted by number, and mostly numbered without holes. */
@@ -193,8 +209,13 @@ static void go_name(const char *name, char *out, size_t cap)
     out[len] = '\0';
 }
 
-static enum err fail_wire_type(struct decoder *d, pb_field *field, unsigned wire_type)
+static FALLIBLE skip_unknown(struct decoder *d, unsigned wire_type);
+
+static FALLIBLE on_wrong_wire_type(struct decoder *d, pb_field *field, unsigned wire_type)
 {
+    if (d->limits.origin == PB_FROM_STORAGE) {
+        return skip_unknown(d, wire_type);
+    }
     char name[64];
     go_name(field->name, name, sizeof(name));
     return errf(d->why, ERR_CORRUPT, "proto: wrong wireType = %u for field %s", wire_type, name);
@@ -274,7 +295,7 @@ static FALLIBLE decode_scalar(struct decoder *d, pb_field *field, unsigned wire_
         return decode_packed(d, field);
     }
     if (wire_type != PBWIRE_VARINT) {
-        return fail_wire_type(d, field, wire_type);
+        return on_wrong_wire_type(d, field, wire_type);
     }
     uint64_t value = 0;
     void *slot;
@@ -286,15 +307,15 @@ static FALLIBLE decode_scalar(struct decoder *d, pb_field *field, unsigned wire_
 
 static FALLIBLE decode_string(struct decoder *d, pb_field *field, struct slice bytes)
 {
-    if (bytes.len > 0 && memchr(bytes.data, 0, bytes.len) != NULL) {
+    if (d->limits.origin == PB_FROM_CLIENT && bytes.len > 0 &&
+        (memchr(bytes.data, 0, bytes.len) != NULL || pb_text_put(bytes, NULL) != bytes.len)) {
         char name[64];
         go_name(field->name, name, sizeof(name));
         return errf(d->why, ERR_CORRUPT, "proto: zero byte in string field %s", name);
     }
     void *slot;
     TRY(field_slot(d, field, &slot));
-    char *text = bytes.len == 0 ? arena_strndup(d->arena, "", 0)
-                                : arena_strndup(d->arena, (const char *)bytes.data, bytes.len);
+    char *text = pb_text_escape(d->arena, bytes);
     memcpy(slot, &text, sizeof(text));
     return ERR_OK;
 }
@@ -317,8 +338,11 @@ static FALLIBLE decode_message(struct decoder *d, pb_field *field, struct slice 
     if (!is_repeated(field)) { /* an element counts itself */
         TRY(count_element(d));
     }
+    bool merges = pb__is_oneof(field)
+                      ? d->limits.origin == PB_FROM_CLIENT && is_chosen(top(d)->message, field)
+                      : !is_repeated(field);
     TRY(field_slot(d, field, &slot));
-    if (!is_repeated(field) && !pb__is_oneof(field)) {
+    if (merges) {
         memcpy(&message, slot, sizeof(message));
     }
     if (message == NULL) {
@@ -335,7 +359,7 @@ static FALLIBLE decode_known(struct decoder *d, pb_field *field, unsigned wire_t
         return decode_scalar(d, field, wire_type);
     }
     if (wire_type != PBWIRE_BYTES) {
-        return fail_wire_type(d, field, wire_type);
+        return on_wrong_wire_type(d, field, wire_type);
     }
     struct slice bytes;
     TRY(take_prefixed(d, &bytes));
@@ -479,13 +503,6 @@ static struct slice load_bytes(pb_field *field, const void *slot)
     return pb_bytes(binary);
 }
 
-static const void *load_pointer(const void *slot)
-{
-    const void *pointer;
-    memcpy(&pointer, slot, sizeof(pointer));
-    return pointer;
-}
-
 static bool is_zero(pb_field *field, const void *slot)
 {
     if (pb__element_size(field) == 8) {
@@ -503,14 +520,6 @@ static bool has_quantifier(const void *message, pb_field *field)
     protobuf_c_boolean has;
     memcpy(&has, (const uint8_t *)message + field->quantifier_offset, sizeof(has));
     return has != 0;
-}
-
-static bool is_chosen(const void *message, pb_field *field)
-{
-    uint32_t which;
-    memcpy(&which, (const uint8_t *)message + field->quantifier_offset, sizeof(which));
-    return which == field->id && (field->type != PROTOBUF_C_TYPE_MESSAGE ||
-                                  load_pointer(field_at_const(message, field)) != NULL);
 }
 
 /* Does a singular field leave? A message never set does not, whatever the label says. The most
@@ -551,7 +560,9 @@ static size_t value_size(pb_field *field, const void *slot)
         return pbwire_varint_size(load_scalar(field, slot));
     }
     size_t len = field->type == PROTOBUF_C_TYPE_MESSAGE ? pb_size(load_pointer(slot))
-                                                        : load_bytes(field, slot).len;
+                 : field->type == PROTOBUF_C_TYPE_STRING
+                     ? pb_text_put(load_bytes(field, slot), NULL)
+                     : load_bytes(field, slot).len;
     return pbwire_varint_size(len) + len;
 }
 
@@ -610,6 +621,9 @@ static uint8_t *back_value(uint8_t *at, pb_field *field, const void *slot)
     const uint8_t *end = at;
     if (field->type == PROTOBUF_C_TYPE_MESSAGE) {
         at = back_message(at, load_pointer(slot));
+    } else if (field->type == PROTOBUF_C_TYPE_STRING) {
+        at -= pb_text_put(load_bytes(field, slot), NULL);
+        pb_text_put(load_bytes(field, slot), at);
     } else {
         struct slice bytes = load_bytes(field, slot);
         at -= bytes.len;
@@ -646,11 +660,18 @@ static uint8_t *back_message(uint8_t *at, const void *message)
 {
     const ProtobufCMessage *base = message;
     pb_type *type = base->descriptor;
+    /* Go writes a oneof after the other fields. */
+    for (size_t i = type->n_fields; i > 0; i--) {
+        pb_field *field = &type->fields[i - 1];
+        if (pb__is_oneof(field) && is_chosen(message, field)) {
+            at = back_tag(back_value(at, field, field_at_const(message, field)), field);
+        }
+    }
     for (size_t i = type->n_fields; i > 0; i--) {
         pb_field *field = &type->fields[i - 1];
         if (is_repeated(field)) {
             at = back_repeated(at, message, field);
-        } else if (is_present(message, field)) {
+        } else if (!pb__is_oneof(field) && is_present(message, field)) {
             at = back_value(at, field, field_at_const(message, field));
             at = back_tag(at, field);
         }

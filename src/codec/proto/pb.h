@@ -7,13 +7,12 @@
  * the sentence that gogo/protobuf has for it, because etcd's clients see that sentence.
  *
  * As etcd 3.4 to 3.6 (gogo) do:
- *   - strings are not checked for UTF-8; from 3.7 on Go checks them
+ *   - strings are not checked for UTF-8; from 3.7 on Go checks them (pb_text_is_utf8())
  *   - a single sub-message that comes twice is merged, in a oneof the last one wins
  *   - unknown fields and unknown groups are skipped, and dropped
  *   - enum values outside the enum are kept
  * Unlike Go:
- *   - a string with a zero byte inside is refused: our strings end at the zero byte, and two
- *     different user names must not become one
+ *   - a zero byte in a string is escaped (codec/proto/pb_text.h)
  *   - limits on depth and on the number of elements (struct pb_limits)
  *
  * Ownership: everything decoded lives in the arena, except the bytes of `bytes` fields, which stay
@@ -27,7 +26,16 @@
 
 #include <protobuf-c/protobuf-c.h>
 
+enum pb_origin {
+    PB_FROM_SERVER,
+    /* A zero byte in a string is refused. A sub-message that comes twice is merged in a oneof too, as by etcd 3.7. */
+    PB_FROM_CLIENT,
+    /* A field of the wrong wire type is unknown. etcd 3.7 passes such fields from a request to the log and its rows. */
+    PB_FROM_STORAGE,
+};
+
 struct pb_limits {
+    enum pb_origin origin;
     size_t depth;    /* messages inside messages, the outermost counts 1 */
     size_t elements; /* sub-messages and elements of repeated fields, in all */
 };
@@ -38,12 +46,16 @@ struct pb_limits {
  * 1.5 MiB; at about 150 bytes of arena for one element a request costs less than 40 MiB. */
 #define PB_DEPTH_MAX ((size_t)128)
 #define PB_ELEMENTS_MAX ((size_t)1 << 18)
-#define PB_LIMITS_REQUEST ((struct pb_limits){.depth = PB_DEPTH_MAX, .elements = PB_ELEMENTS_MAX})
+#define PB_LIMITS_REQUEST                                                                          \
+    ((struct pb_limits){                                                                           \
+        .origin = PB_FROM_CLIENT, .depth = PB_DEPTH_MAX, .elements = PB_ELEMENTS_MAX})
 
 /* What is already agreed or stored: an entry of the log, a row, a server's reply. The length of
  * the input is the only bound; the decoder itself needs no stack. Whoever walks a decoded
  * transaction recursively still has to bound its depth. */
 #define PB_LIMITS_NONE ((struct pb_limits){.depth = SIZE_MAX, .elements = SIZE_MAX})
+#define PB_LIMITS_STORED                                                                           \
+    ((struct pb_limits){.origin = PB_FROM_STORAGE, .depth = SIZE_MAX, .elements = SIZE_MAX})
 
 /* Decodes one message of type `type` under PB_LIMITS_REQUEST. `out` is the address of a pointer to
  * the generated struct: `Etcdserverpb__PutRequest *put; pb_decode(arena, &…, in, &put, why)`.
@@ -63,7 +75,7 @@ void *pb_new(struct arena *arena, const ProtobufCMessageDescriptor *type);
 bool pb_has_password(const ProtobufCMessageDescriptor *type);
 
 /* Encoded size; and encoding, appended to `out`, or into the arena. Field order, zero omission of
- * proto3 and presence of proto2 are those of Go. `message` is any generated struct. */
+ * proto3 and presence of proto2 are those of etcd 3.7. `message` is any generated struct. */
 size_t pb_size(const void *message);
 void pb_encode(const void *message, struct buf *out);
 struct slice pb_encode_arena(const void *message, struct arena *arena);

@@ -319,7 +319,6 @@ static void turn_late(struct server *server)
 
 void lease_desk_complete_grant(struct server *server, struct server_request *request)
 {
-    enum { GRANT_TTL = 1, GRANT_ID = 2 };
     const Etcdserverpb__LeaseGrantRequest *asked = request->message;
     int64_t ttl_min = ttl_min_s(server->config);
     if (asked->id != 0 && asked->ttl >= ttl_min) {
@@ -330,24 +329,7 @@ void lease_desk_complete_grant(struct server *server, struct server_request *req
     while (chosen->id == 0) {
         chosen->id = (int64_t)(id_generator_next(&server->ids) & INT64_MAX);
     }
-    /* The last field of a number is the one that counts. */
-    size_t len = request->encoded.len;
-    len += chosen->ttl == asked->ttl ? 0 : pbwire_uint_size(GRANT_TTL, (uint64_t)chosen->ttl);
-    len += chosen->id == asked->id ? 0 : pbwire_uint_size(GRANT_ID, (uint64_t)chosen->id);
-    uint8_t *encoded = arena_alloc(request->arena, len);
-    if (request->encoded.len > 0) {
-        memcpy(encoded, request->encoded.data, request->encoded.len);
-    }
-    uint8_t *end = encoded + request->encoded.len;
-    if (chosen->ttl != asked->ttl) {
-        end = pbwire_put_uint(end, GRANT_TTL, (uint64_t)chosen->ttl);
-    }
-    if (chosen->id != asked->id) {
-        end = pbwire_put_uint(end, GRANT_ID, (uint64_t)chosen->id);
-    }
-    ASSERT(end == encoded + len);
     request->message = chosen;
-    request->encoded = slice_of(encoded, len);
 }
 
 /* Returns true while entries that were committed when the request arrived are not applied. Another member may
@@ -397,7 +379,7 @@ static bool try_deny(struct lease_desk *desk, struct server_request *request)
     return true;
 }
 
-/* All members write the request before the header, so only the first field is read. */
+/* All members write a revocation before the header, so only the first field is read. */
 static void note_revocation(struct lease_desk *desk, const struct raft_entry *entry)
 {
     enum { REVOKE_ID = 1 };

@@ -55,7 +55,9 @@ static void count_mismatch(struct upstream_check *check)
         LOG_ERROR(
             &check->server->log,
             "data inconsistency detected: this member differs from an upstream member; compare "
-            "all with \"etcdctl endpoint hashkv --cluster\" and replace the minority",
+            "all with \"etcdctl endpoint hashkv --cluster\" and save a snapshot of each side "
+            "before you "
+            "replace a member, because the majority may be wrong",
             log_hex("local-member-id", check->server->machine->member_id),
             log_hex("remote-peer-id", check->member),
             log_i64("revision", check->hashes->of[0].revision));

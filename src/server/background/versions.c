@@ -362,7 +362,6 @@ static void propose_downgrade(struct server *server, struct server_request *requ
     request->kind = REQUEST_DOWNGRADE_SET;
     request->handed_at = 0; /* Raft has had only its read index. */
     request->message = set;
-    request->encoded = pb_encode_arena(set, request->arena);
     struct raft_payload *payload = server__encode(server, request);
     server__attach(server, request, payload);
     server__move(server, request, REQUEST_PROPOSED);

@@ -3,6 +3,7 @@
 #include "server/request/requests_priv.h"
 
 #include "codec/proto/pb.h"
+#include "codec/proto/pb_text.h"
 #include "machine/reply.h"
 #include "server/request/signed_tokens.h"
 #include "server/request/tokens.h"
@@ -213,8 +214,7 @@ static void name_add(void *ctx, struct slice name)
         naming->names = grown;
         naming->cap = cap;
     }
-    naming->names[naming->count++] =
-        arena_strndup(naming->arena, (const char *)name.data, name.len);
+    naming->names[naming->count++] = pb_text_escape(naming->arena, name);
 }
 
 static Etcdserverpb__ResponseHeader *header_new(struct server *server, struct arena *arena)

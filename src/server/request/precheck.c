@@ -1,7 +1,9 @@
 #include "server/request/precheck.h"
 
 #include "base/planted.h"
+#include "base/text/utf8.h"
 #include "codec/proto/pb.h"
+#include "codec/proto/pb_text.h"
 #include "machine/machine.h"
 #include "storage/bolt/bolt.h"
 
@@ -79,10 +81,30 @@ static enum status validate_auth_change(enum request_kind kind, const void *mess
     return strlen(name) > BOLT_KEY_MAX ? STATUS_NAME_TOO_LONG : STATUS_OK;
 }
 
+static bool is_stored_name(void *ctx, struct slice name)
+{
+    return auth_user(ctx, name) != NULL || auth_role(ctx, name) != NULL;
+}
+
+bool precheck_is_utf8(const struct identity *who, const void *message)
+{
+    return utf8_valid(who->user) && pb_text_is_utf8(message, NULL, NULL);
+}
+
+/* Releases before etcd 3.7 accepted any bytes in names. Their users and roles stay usable, but no more are created. */
+static bool has_valid_strings(struct auth *auth, const struct identity *who, enum request_kind kind,
+                              const void *message)
+{
+    bool is_new = kind == REQUEST_USER_ADD || kind == REQUEST_ROLE_ADD;
+    return (utf8_valid(who->user) || is_stored_name(auth, who->user)) &&
+           pb_text_is_utf8(message, is_new ? NULL : is_stored_name, auth);
+}
+
 bool precheck_passes(struct machine *machine, const struct identity *who, enum request_kind kind,
                      const void *message)
 {
     return (PLANTED(rights_once) || permit_is_evident(machine, who, kind, message)) &&
+           has_valid_strings(machine->auth, who, kind, message) &&
            (kind == REQUEST_TXN ? txn_passes(machine, message)
                                 : validate_auth_change(kind, message) == STATUS_OK);
 }
@@ -91,6 +113,9 @@ enum status precheck_refusal(struct machine *machine, const struct identity *who
                              enum request_kind kind, const void *message)
 {
     enum status status = permit_request(machine, who, kind, message);
+    if (status == STATUS_OK && !has_valid_strings(machine->auth, who, kind, message)) {
+        return STATUS_INVALID_UTF8;
+    }
     return status != STATUS_OK ? status : validate_auth_change(kind, message);
 }
 

@@ -9,6 +9,8 @@
 
 #include "machine/permit.h"
 
+/* Returns true if etcd 3.7 can decode the write's entry. It exits otherwise. */
+bool precheck_is_utf8(const struct identity *who, const void *message);
 /* Returns true if the write can be proposed without further checks. The cost is linear in the size of the message,
  * which has the limited depth of a client's request. */
 bool precheck_passes(struct machine *machine, const struct identity *who, enum request_kind kind,

@@ -5,7 +5,9 @@
  * read it, which all do since 3.5. */
 #include "server/request/requests_priv.h"
 
+#include "base/text/utf8.h"
 #include "codec/proto/pb.h"
+#include "codec/proto/pb_text.h"
 #include "codec/proto/pbwire.h"
 #include "codec/proto/raftpb.h"
 #include "server/request/precheck.h"
@@ -25,34 +27,43 @@ enum {
     V2_ID = 1
 };
 
-/* The client's bytes behind a tag, then the header with the request's id and who asks: nothing is
- * encoded that was not encoded already. */
+/* Encodes an InternalRaftRequest as etcd 3.7 does. The client's own bytes never enter the log, because releases read
+ * other encodings differently: up to 3.6, a range_end that is present but empty means all later keys. Keys and values
+ * are still copied only once, since the decoded message borrows them. */
 static struct raft_payload *envelope(uint64_t id, const struct identity *who, dialect_flags dialect,
-                                     enum request_kind kind, const void *message,
-                                     struct slice encoded)
+                                     enum request_kind kind, const void *message)
 {
     uint32_t field = request_type(kind)->field;
     bool has_dialect = precheck_needs_dialect(dialect, who, kind, message);
     ASSERT(id != 0);
     ASSERT(field != 0); /* requests of this kind go through the log */
-    bool has_user = who->user.len > 0;
+    size_t user_len = pb_text_put(who->user, NULL);
+    bool has_revision = user_len > 0 && who->auth_revision != 0;
     size_t head_len = pbwire_uint_size(HEADER_ID, id);
-    if (has_user) {
-        head_len += pbwire_bytes_size(HEADER_USER, who->user.len) +
-                    pbwire_uint_size(HEADER_REVISION, who->auth_revision);
-    }
+    head_len += user_len > 0 ? pbwire_bytes_size(HEADER_USER, user_len) : 0;
+    head_len += has_revision ? pbwire_uint_size(HEADER_REVISION, who->auth_revision) : 0;
     head_len += has_dialect ? pbwire_uint_size(HEADER_DIALECT, dialect + 1) : 0;
-    size_t len = pbwire_bytes_size(field, encoded.len) + pbwire_bytes_size(HEADER, head_len);
+    size_t body_len = pb_size(message);
+    size_t len = pbwire_bytes_size(field, body_len) + pbwire_bytes_size(HEADER, head_len);
     struct raft_payload *payload = raft_payload_new(len);
-    uint8_t *at = pbwire_put_bytes(payload->bytes, field, encoded);
+    uint8_t *at = payload->bytes;
+    if (field < HEADER) {
+        at = pb_put(pbwire_put_head(at, field, body_len), body_len, message);
+    }
     at = pbwire_put_head(at, HEADER, head_len);
     at = pbwire_put_uint(at, HEADER_ID, id);
-    if (has_user) {
-        at = pbwire_put_bytes(at, HEADER_USER, who->user);
+    if (user_len > 0) {
+        at = pbwire_put_head(at, HEADER_USER, user_len);
+        at += pb_text_put(who->user, at);
+    }
+    if (has_revision) {
         at = pbwire_put_uint(at, HEADER_REVISION, who->auth_revision);
     }
     if (has_dialect) {
         at = pbwire_put_uint(at, HEADER_DIALECT, dialect + 1);
+    }
+    if (field > HEADER) {
+        at = pb_put(pbwire_put_head(at, field, body_len), body_len, message);
     }
     ASSERT(at == payload->bytes + len);
     return payload;
@@ -77,8 +88,7 @@ struct raft_payload *server__encode(struct server *server, struct server_request
     if (request->kind == REQUEST_V2) {
         return bare(request->id, request->encoded);
     }
-    return envelope(request->id, &request->who, request->dialect, request->kind, request->message,
-                    request->encoded);
+    return envelope(request->id, &request->who, request->dialect, request->kind, request->message);
 }
 
 /* Compatibility: the limit applies to the entry as upstream would write it, without a dialect. */
@@ -119,14 +129,9 @@ uint64_t server__request_id(struct slice entry)
 struct raft_payload *server__encode_own(struct server *server, enum request_kind kind,
                                         const void *message)
 {
-    struct buf encoded = {0};
     struct identity self = server_own_identity(server);
-    pb_encode(message, &encoded);
-    struct raft_payload *payload =
-        envelope(id_generator_next(&server->ids), &self, server->machine->dialects.own, kind,
-                 message, buf_slice(&encoded));
-    buf_fini(&encoded);
-    return payload;
+    return envelope(id_generator_next(&server->ids), &self, server->machine->dialects.own, kind,
+                    message);
 }
 
 struct raft_payload *server__encode_nospace(struct server *server)
@@ -165,6 +170,20 @@ static struct raft_payload *v2_put(struct server *server, struct slice path, str
     return server__encode_v2(server, put, path, value, 0);
 }
 
+/* Replaces what is not UTF-8 by U+FFFD, as the JSON of the member's row does. */
+static char *as_utf8(struct arena *arena, const char *text)
+{
+    struct buf valid = {0};
+    for (struct slice rest = slice_str(text); rest.len > 0;) {
+        size_t len = utf8_len(rest);
+        buf_append_slice(&valid, len == 0 ? SLICE("\xef\xbf\xbd") : slice_of(rest.data, len));
+        rest = slice_skip(rest, len == 0 ? 1 : len);
+    }
+    char *copy = pb_text_escape(arena, buf_slice(&valid));
+    buf_fini(&valid);
+    return copy;
+}
+
 static struct raft_payload *v3_publish(struct server *server)
 {
     const struct url_list *urls = &server->config->advertise_client_urls;
@@ -173,12 +192,10 @@ static struct raft_payload *v3_publish(struct server *server)
     Membershippb__ClusterMemberAttrSetRequest *set =
         pb_new(&arena, &membershippb__cluster_member_attr_set_request__descriptor);
     Membershippb__Attributes *attributes = pb_new(&arena, &membershippb__attributes__descriptor);
-    attributes->name = arena_strndup(&arena, server->config->name, strlen(server->config->name));
+    attributes->name = as_utf8(&arena, server->config->name);
     attributes->client_urls = arena_alloc(&arena, (urls->count + 1) * sizeof(char *));
     for (size_t i = 0; i < urls->count; i++) {
-        const char *text = urls->items[i].text;
-        attributes->client_urls[attributes->n_client_urls++] =
-            arena_strndup(&arena, text, strlen(text));
+        attributes->client_urls[attributes->n_client_urls++] = as_utf8(&arena, urls->items[i].text);
     }
     set->member_id = server->machine->member_id;
     set->member_attributes = attributes;

@@ -3,6 +3,7 @@
 #include "server/runtime/runtime.h"
 
 #include "codec/proto/pb.h"
+#include "server/request/precheck.h"
 #include "state/rule.h"
 
 /* A limit or a quota may use the reserves as a delete does, because it stops the client that takes the space. */
@@ -18,6 +19,10 @@ static enum status refuses(struct server *server, const struct server_request *r
 {
     if (request->kind == REQUEST_V2 && !server__may_propose_v2(server)) {
         return STATUS_NOT_CAPABLE;
+    }
+    if (server->machine->dialects.own != DIALECT_NATIVE &&
+        !precheck_is_utf8(&request->who, request->message) && dialects_may_have_3_7(server)) {
+        return STATUS_INVALID_UTF8;
     }
     if (server_commit_index(server) > server->machine->applied + SERVER_APPLY_GAP_MAX) {
         return STATUS_TOO_MANY_REQUESTS;

@@ -3,6 +3,7 @@
 #include "server/runtime/runtime.h"
 
 #include "codec/proto/pb.h"
+#include "codec/proto/pb_text.h"
 #include "codec/proto/raftpb.h"
 #include "server/background/priority.h"
 #include "server/background/replicas.h"
@@ -56,6 +57,9 @@ static enum status change_update(struct server *server, struct server_request *r
 static enum status make_change(struct server *server, struct server_request *request,
                                struct raftpb_conf_change *change, struct buf *context)
 {
+    if (!pb_text_is_utf8(request->message, NULL, NULL)) {
+        return STATUS_INVALID_UTF8;
+    }
     if (request->kind == REQUEST_MEMBER_ADD || request->kind == REQUEST_REPLICA_ADD) {
         return change_add(server, request, change, context);
     }

@@ -5,6 +5,7 @@
 #include "base/digest.h"
 #include "base/mem.h"
 #include "codec/proto/pb.h"
+#include "codec/proto/pb_text.h"
 #include "state/auth/permission_tree.h"
 #include "storage/backend/backend.h"
 
@@ -69,9 +70,14 @@ static bool has_name(const struct map_node *node, const void *key)
     return slice_eq(entry->name, *(const struct slice *)key);
 }
 
+/* `name` may come from a string field, with its zero bytes escaped. */
 static struct entry *find(const struct auth *auth, enum kind kind, struct slice name)
 {
+    struct arena arena;
+    arena_init(&arena);
+    name = pb_text_bytes(&arena, name);
     struct map_node *node = map_find(&auth->all[kind], hash_of(name), has_name, &name);
+    arena_fini(&arena);
     return node == NULL ? NULL : CONTAINER_OF(node, struct entry, node);
 }
 
@@ -95,7 +101,7 @@ static FALLIBLE keep(struct auth *auth, enum kind kind, struct slice name, struc
     entry->name = slice_of(arena_dup(&entry->arena, name.data, name.len), name.len);
     bytes = slice_of(arena_dup(&entry->arena, bytes.data, bytes.len), bytes.len);
     enum err err =
-        pb_decode_limits(&entry->arena, type_of(kind), bytes, PB_LIMITS_NONE, &entry->row, why);
+        pb_decode_limits(&entry->arena, type_of(kind), bytes, PB_LIMITS_STORED, &entry->row, why);
     if (err != ERR_OK) {
         arena_fini(&entry->arena);
         mem_free(entry);
@@ -281,16 +287,23 @@ void auth_put_role(struct auth *auth, const Authpb__Role *role)
     put(auth, ROLES, role->name, role);
 }
 
+static void delete_row(struct auth *auth, enum kind kind, struct slice name)
+{
+    struct entry *entry = find(auth, kind, name);
+    if (entry != NULL) {
+        backend_delete(auth->backend, buckets[kind], entry->name);
+        drop(auth, kind, entry);
+    }
+}
+
 void auth_delete_user(struct auth *auth, struct slice name)
 {
-    backend_delete(auth->backend, BUCKET_AUTH_USERS, name);
-    drop(auth, USERS, find(auth, USERS, name));
+    delete_row(auth, USERS, name);
 }
 
 void auth_delete_role(struct auth *auth, struct slice name)
 {
-    backend_delete(auth->backend, BUCKET_AUTH_ROLES, name);
-    drop(auth, ROLES, find(auth, ROLES, name));
+    delete_row(auth, ROLES, name);
 }
 
 void auth_enable(struct auth *auth, bool is_enabled)

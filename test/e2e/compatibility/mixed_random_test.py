@@ -2,7 +2,9 @@
 
 A single server of the other release is the oracle. It gets the same requests, and must give the same responses. All members
 must have its keys, users, roles, leases and alarms. Meanwhile the leader moves, learners come and go, our members are killed,
-and a member migrates. The exceptions are those of docs/deployment/mixed-clusters.md.
+and a member migrates. In the end all migrate, and roll back. The exceptions are those of docs/deployment/mixed-clusters.md.
+
+Half of the requests reach the cluster in an unusual encoding, and some names have arbitrary bytes.
 
 The long form sends 100,000 requests beside each release."""
 import collections
@@ -17,6 +19,7 @@ from harness import (ETCD, IS_SHORT, Server, equal, free_port, long_tier, offici
                      which)
 from certificates import Authority, SecureServer
 from cluster import Cluster
+from odd_encodings import Encoder
 from pbtiny import Client, message, parse, put_request, range_request, without_identity
 from previous_release import release_0_2
 from random_requests import LEASES, PASSWORD, ROLES, USERS, Generator, Request
@@ -29,6 +32,7 @@ FLAGS = ("--bcrypt-cost=4", "--unsafe-no-fsync", "--strict-reconfig-check=false"
 STALE = ("invalid auth token", "revision of auth store is old")
 DENIED = ("permission denied", "user name is empty", "user name not found", *STALE)
 ALARMED = ("database space exceeded", "corrupt cluster")
+NOT_UTF8 = "string field contains invalid UTF-8"
 INVALID_TXN = ("key not found", "lease not found", "has been compacted", "future revision")
 os.environ["GOMAXPROCS"] = "1"  # requests come one at a time, and idle Go threads spin
 
@@ -57,7 +61,7 @@ class Run:
     def __init__(self, release, binary, seed):
         self.release, self.seed, self.rng = release, seed, random.Random(seed)
         self.identity = ("simple", "jwt", "certificate")[seed % 3]
-        self.generator = Generator(self.rng)
+        self.generator = Generator(self.rng, has_odd_names=release != "0.2")
         self.oracle = self.new_server("oracle", binary)
         self.members = [self.new_server(f"m{i}", one) for i, one in enumerate((ETCD, binary, binary))]
         self.servers = [*self.members, self.oracle]
@@ -144,8 +148,10 @@ class Run:
 
     def is_stricter(self, request, error):
         """Whether this is a refusal of ours that the oracle would not give. No member may apply the request then."""
-        if "fatal" in request.traits:
+        if "fatal" in request.traits or "zero byte in string" in error:
             return True
+        if error.endswith(NOT_UTF8) and self.release != "3.7":
+            return request.method.endswith("Add") or self.call(self.oracle, request.method, request.body, request.user)[0] != ""
         if self.release != "3.4":
             return False
         is_unchecked = request.method == "KV/Txn" and "unchecked" in request.traits
@@ -159,7 +165,18 @@ class Run:
         """Releases differ in the order of their checks, so a request with several faults may get either error."""
         if self.generator.alarm and all(error.endswith(ALARMED + DENIED) for error in errors):
             return True
+        if errors[1].endswith(NOT_UTF8) and errors[0].endswith(DENIED):
+            return True
         return errors[0] == errors[1] or (request.method == "KV/Txn" and all(error.endswith(INVALID_TXN) for error in errors))
+
+    def encode_for(self, member, request):
+        is_ours = member.binary == ETCD
+        is_current = is_ours or self.release == "3.7"
+        only_reads = request.method == "KV/Range" or (request.method == "KV/Txn" and not request.traits & {"put", "delete"})
+        # Up to 3.6, upstream misreads an empty range_end in a request that it does not encode again.
+        if self.rng.random() < 0.5 or (not is_current and (only_reads or self.release == "0.2")):
+            return request.body
+        return Encoder(self.rng, is_current, mistypes=is_current and not is_ours).encode(request.method, request.body)
 
     def send(self, request, member):
         """Returns the error message, or ""."""
@@ -172,8 +189,9 @@ class Run:
         # A second member of 3.4 to 3.6 would apply a Txn that the first refuses for its reads.
         if expected and expected[0] and "reads" in request.traits and "3.4" <= self.release <= "3.6" and len(self.ours()) == 1:
             member = self.members[0]
-        error, reply = self.call(member, *arguments)
-        self.recent.append(f"{member.name} {request.user} {request.method} {request.body[:300]!r}: {error}")
+        encoded = self.encode_for(member, request)
+        error, reply = self.call(member, request.method, encoded, request.user)
+        self.recent.append(f"{member.name} {request.user} {request.method} {encoded[:300]!r}: {error}")
         self.outcomes[request.method, not error] += 1
         if error and member.binary == ETCD and self.is_stricter(request, error):
             return error
@@ -202,7 +220,7 @@ class Run:
                 self.must(server, "Maintenance/Hash")
         elif request.method in ("Auth/UserAdd", "Auth/UserChangePassword") and self.release == "3.4":
             update = self.locked_on_3_4.add if member.binary == ETCD else self.locked_on_3_4.discard
-            update(fields(request.body, 1)[0].decode())
+            update(fields(request.body, 1)[0].decode(errors="replace"))
         elif request.method == ("Auth/AuthDisable" if self.is_enabled else "Auth/AuthEnable"):
             self.is_enabled = not self.is_enabled
             self.log_in_all()
@@ -214,8 +232,10 @@ class Run:
                  "leases": sorted(fields(self.must(server, "Lease/LeaseLeases"), 2))}
         for kind in ("User", "Role"):
             state[kind] = fields(self.must(server, f"Auth/{kind}List"), 2)
-            for name in sorted(set(state[kind]) - {b"root"}):
-                state[kind, name] = fields(self.must(server, f"Auth/{kind}Get", message(f1=name)), 2)
+            for name in (one for one in state[kind] if one != b"root" and b"\0" not in one):
+                found = fields(self.must(server, f"Auth/{kind}Get", message(f1=name)), 2)
+                # Upstream stores the unknown fields of a permission.
+                state[kind, name] = found if kind == "User" else [[fields(one, at) for at in (1, 2, 3)] for one in found]
         for lease in LEASES:
             reply = self.must(server, "Lease/LeaseTimeToLive", message(f1=lease, f2=True))
             state["lease", lease] = fields(reply, 4), sorted(fields(reply, 5))
@@ -250,6 +270,18 @@ class Run:
         member.start()
         self.log_in_all()
 
+    def restart_all_as(self, binary):
+        self.disconnect()
+        for member in self.members:
+            member.stop()
+            member.binary = binary
+        for member in self.members:
+            member.start(wait=False)
+        for member in self.members:
+            member.wait_healthy()
+        self.log_in_all()
+        self.compare_states()
+
     def add_and_remove_learner(self):
         request = message(f1=f"http://127.0.0.1:{free_port()}", f2=True)
         learner = fields(self.must(self.rng.choice(self.members), "Cluster/MemberAdd", request), 2)[0]
@@ -272,6 +304,8 @@ class Run:
                 events.get(number // (REQUESTS // 7), lambda: self.make_leader(self.rng.choice(self.members)))()
         for member in self.ours():
             assert "data inconsistency" not in member.logged(), f"{member.name} reports a difference"
+        self.restart_all_as(ETCD)
+        self.restart_all_as(self.oracle.binary)
 
 
 def agrees_with(release, binary):

@@ -7,6 +7,7 @@ from pbtiny import compare, delete_request, field, message, op, put_request, ran
 KEYS = (b"\0", b"a", b"a\0", b"a/1", b"a/2", b"a0", b"b", b"b/1", b"c", b"d", b"e", b"\xff")
 USERS = ("ann", "bob", "eve")
 ROLES = ("r1", "r2", "r3")
+ODD_NAMES = (b"ren\xe9", b"\xed\xa0\x80", b"root\0", b"\0", "\u00e9\n".encode())
 LEASES = (1, 2, 3, -4)
 PASSWORD = "secret"
 NO_MEMBER = 7  # no member disarms an alarm with this ID
@@ -30,8 +31,9 @@ class Generator:
     A Txn also has the kinds of its operations as traits: range, put, delete and txn.
     """
 
-    def __init__(self, rng):
+    def __init__(self, rng, has_odd_names=False):
         self.rng = rng
+        self.has_odd_names = has_odd_names
         self.revision = 1  # the caller keeps it current
         self.alarm = 0  # the type of the active alarm; the same
         self.traits = set()
@@ -96,6 +98,8 @@ class Generator:
                            [self.operation(depth) for _ in range(self.rng.choice((0, 0, 1)))])
 
     def name(self, names):
+        if self.has_odd_names and self.chance(0.15):
+            return self.rng.choice(ODD_NAMES) if self.chance(0.9) else self.rng.randbytes(3)
         return "" if self.chance(0.02) else self.rng.choice(names)
 
     def role(self):
