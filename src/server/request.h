@@ -51,23 +51,36 @@ struct reply_source {
     void *ctx;
 };
 
-/* What it waits for; server/request/queue.c has the moves. */
+/* What a request waits for, and what holds meanwhile. server/request/states.c has the table of its life. */
 enum request_state {
+    /* It is inside server_submit(), and on no list. */
     REQUEST_NEW,
-    REQUEST_LOCAL,     /* a read of local state: for this turn's persist phase */
-    REQUEST_ASKING,    /* a linearizable read: for the next read index to be asked for */
-    REQUEST_READING,   /* for the read index that was asked for */
-    REQUEST_CONFIRMED, /* for its read index to be applied */
-    REQUEST_RANGING,   /* a read of unknown cost: for its first or next step */
-    REQUEST_WAITING,   /* for the lessor */
-    REQUEST_MOVING,    /* for another member to lead */
-    REQUEST_PROMOTING, /* for the leader to promote or replace a member, or to be one who stays */
-    REQUEST_HELD, /* a write waits for the checks of earlier ones, or until the member may propose */
-    REQUEST_PROPOSED, /* in the log, not applied */
-    REQUEST_REMOVING, /* a physical compaction, applied: for its rows to go */
-    REQUEST_WORKING,  /* a job, or the machine, reads it: cannot be given up */
-    REQUEST_REFUSING, /* for its refusal, which is paced */
-    REQUEST_DONE,     /* for done() to be called */
+    /* It needs no read index, or no other one, and runs in the next persist phase. */
+    REQUEST_LOCAL,
+    /* It needs a read index that is requested after its arrival, so not the one in flight. */
+    REQUEST_ASKING,
+    /* It shares the one read index request in flight. */
+    REQUEST_AWAITS_READ_INDEX,
+    /* It runs once `read_index` is applied. */
+    REQUEST_CONFIRMED,
+    /* It is a read of unknown cost, or the check of a held write, and waits in its lane for a step. */
+    REQUEST_RANGING,
+    /* It is a renewal or a TTL query, and waits for the lessor or for the leader's response. */
+    REQUEST_AWAITS_LEASE,
+    /* It waits for a leadership transfer, or for the leader to promote or replace a member. */
+    REQUEST_AWAITS_LEADER,
+    /* Its entry is attached, but not proposed: an earlier write is being checked, or the member may not propose. */
+    REQUEST_HELD,
+    /* Its entry is attached, and not applied. While `handed_at` is 0, ending the request withdraws it. */
+    REQUEST_PROPOSED,
+    /* It is a physical compaction that has been applied, and waits for the removal of its rows. */
+    REQUEST_REMOVING,
+    /* A job or the state machine uses its memory, and only that can end it. */
+    REQUEST_WORKING,
+    /* It has not begun, and gets STATUS_NOT_SERVING after `refusal_sweeps`. */
+    REQUEST_REFUSING,
+    /* It has its status and no entry, and waits for done(). */
+    REQUEST_DONE,
     REQUEST_STATE_COUNT,
 };
 
@@ -100,27 +113,27 @@ struct server_request {
     enum request_state state;
     dialect_flags dialect; /* of a write's entry */
     void *attachment;      /* the log entry's payload while proposed: a reference */
-    union {
-        uint64_t id;    /* in the entry of a write */
-        uint64_t round; /* the confirmation of leadership that a lease request waits for, or 0 */
-    };
+    uint64_t id;           /* in the entry of a write */
+    uint64_t position;     /* of its proposal, for node_settled() */
     struct list held_link; /* while a write is held before its proposal */
-    union {
-        uint64_t position;  /* of its proposal, for node_settled() */
-        uint64_t committed; /* the commit index when a lease request first ran here, or 0 */
-    };
     struct map_node by_id;
+    uint64_t read_index; /* while it is CONFIRMED */
+    /* `kind` selects the member. */
     union {
-        /* the read index to wait for; of a waiting renewal, the revision it met; of a change of the
-         * membership, the member's id */
-        uint64_t index;
-        uint64_t term; /* in which any other write was appended or forwarded */
+        uint64_t proposed_term;  /* a write: the term in which it was appended or forwarded */
+        uint64_t changed_member; /* a membership change that this member has proposed */
+        uint64_t former_leader;  /* MoveLeader */
+        struct request_lease {
+            uint64_t round;     /* the confirmation of leadership that it waits for, or 0 */
+            uint64_t committed; /* the commit index when it first ran here, or 0 */
+            int64_t revision;   /* for the header of a renewal */
+        } lease;
     };
     struct backend_read *rows;       /* that a read waits for while it is WORKING, or NULL */
     struct server_read *read;        /* while it is RANGING, once it has begun */
     struct list lane_link;           /* while it is RANGING */
-    struct lease_question *question; /* to the leader, while it is WAITING */
-    struct peer_call *call;          /* the same while it is PROMOTING */
+    struct lease_question *question; /* to the leader, in AWAITS_LEASE */
+    struct peer_call *call;          /* the same in AWAITS_LEADER */
     mono_ns handed_at;               /* raft has it; 0: not yet, or it needs none */
     mono_ns began_at;                /* when it was its turn to be applied or answered */
     mono_ns ended_at;

@@ -116,7 +116,7 @@ static size_t waiting_renewals(struct world *w)
     grpc_unary(w->conn, "/etcdserverpb.Maintenance/Status", slice_of(request, sizeof(request)),
                NULL, 0, UINT64_MAX, on_status, &is_done);
     member_world_turn_until(&w->member, &is_done);
-    LIST_FOR_EACH (requests_in(w->member.server, REQUEST_WAITING), link) {
+    LIST_FOR_EACH (requests_in(w->member.server, REQUEST_AWAITS_LEASE), link) {
         count++;
     }
     return count;

@@ -144,17 +144,8 @@ static void wait_on(struct server *server, struct server_request *request)
 
 static void look_after_waiting(struct lease_desk *desk)
 {
-    struct server *server = desk->server;
-    mono_ns now = loop_now(server->loop);
-    mono_ns patience = (mono_ns)config_request_timeout_ns(server->config);
-    LIST_FOR_EACH (requests_in(server, REQUEST_WAITING), link) {
-        struct server_request *request = CONTAINER_OF(link, struct server_request, link);
-        if (now - request->started >= patience) {
-            server__finish(server, request,
-                           server->leader == RAFT_NONE ? STATUS_NO_LEADER : STATUS_TIMEOUT);
-        } else {
-            wait_on(server, request);
-        }
+    LIST_FOR_EACH (requests_in(desk->server, REQUEST_AWAITS_LEASE), link) {
+        wait_on(desk->server, CONTAINER_OF(link, struct server_request, link));
     }
 }
 
@@ -336,19 +327,19 @@ void lease_desk_complete_grant(struct server *server, struct server_request *req
  * have applied them, and acknowledged a grant or a revocation. */
 static bool is_behind(struct server *server, struct server_request *request)
 {
-    if (request->committed == 0) {
-        request->committed = server_commit_index(server);
+    if (request->lease.committed == 0) {
+        request->lease.committed = server_commit_index(server);
     }
-    return server->machine->applied < request->committed;
+    return server->machine->applied < request->lease.committed;
 }
 
 /* Returns true once a quorum has confirmed that this member led after the request arrived. */
 static bool try_confirm(struct lease_desk *desk, struct server_request *request)
 {
-    if (request->round == 0) {
-        request->round = desk->round + 1;
+    if (request->lease.round == 0) {
+        request->lease.round = desk->round + 1;
     }
-    if (desk->confirmed_round >= request->round ||
+    if (desk->confirmed_round >= request->lease.round ||
         raft_decides_alone(node_raft(desk->server->node))) {
         return true;
     }
@@ -423,7 +414,8 @@ static bool try_renew(struct lease_desk *desk, struct server_request *request)
     case LEASE_UNKNOWN:
         return try_deny(desk, request);
     case LEASE_RENEWED:
-        if (is_behind(server, request) && may_be_revoked(desk, request->committed, message->id)) {
+        if (is_behind(server, request) &&
+            may_be_revoked(desk, request->lease.committed, message->id)) {
             return false;
         }
         if (may_have_successor(desk) && !try_confirm(desk, request)) {
@@ -450,7 +442,7 @@ static bool try_answer_time(struct lease_desk *desk, struct server_request *requ
         return try_deny(desk, request);
     }
     if (is_behind(server, request) &&
-        (message->keys || may_be_revoked(desk, request->committed, message->id))) {
+        (message->keys || may_be_revoked(desk, request->lease.committed, message->id))) {
         return false;
     }
     if (may_have_successor(desk) && !try_confirm(desk, request)) {
@@ -480,9 +472,9 @@ void lease_desk_run(struct server *server, struct server_request *request)
     struct lease_desk *desk = server->duties->leases;
     /* Compatibility: a renewal's header is taken before it is done, so that a lease revoked at
      * revision 3 is not said to live at 4. */
-    request->index = (uint64_t)mvcc_revision(server->machine->mvcc);
+    request->lease.revision = mvcc_revision(server->machine->mvcc);
     if (!try_answer(desk, request)) {
-        server__move(server, request, REQUEST_WAITING);
+        server__move(server, request, REQUEST_AWAITS_LEASE);
         wait_on(server, request);
     }
 }
@@ -513,7 +505,7 @@ static void look_at_waiting(struct lease_desk *desk)
     if (!has_changed) {
         return;
     }
-    LIST_FOR_EACH (requests_in(desk->server, REQUEST_WAITING), link) {
+    LIST_FOR_EACH (requests_in(desk->server, REQUEST_AWAITS_LEASE), link) {
         (void)try_answer(desk, CONTAINER_OF(link, struct server_request, link));
     }
 }
@@ -521,7 +513,7 @@ static void look_at_waiting(struct lease_desk *desk)
 static void turn(struct server *server)
 {
     lead(server->duties->leases);
-    if (!list_empty(requests_in(server, REQUEST_WAITING))) {
+    if (!list_empty(requests_in(server, REQUEST_AWAITS_LEASE))) {
         look_at_waiting(server->duties->leases);
     }
 }
@@ -545,7 +537,6 @@ static void load(struct server *server)
 static void stop(struct server *server)
 {
     timer_stop(server->loop, &server->duties->leases->timer);
-    server__finish_all(server, REQUEST_WAITING, STATUS_STOPPED);
 }
 
 static void free_desk(struct server *server)

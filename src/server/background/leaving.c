@@ -157,7 +157,7 @@ static void confirm_own_removal(struct server *server)
     LIST_FOR_EACH (requests_in(server, REQUEST_PROPOSED), link) {
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
         if (request->kind == REQUEST_MEMBER_REMOVE &&
-            request->index == server->machine->member_id) {
+            request->changed_member == server->machine->member_id) {
             request->reply = server__members_reply(server, request);
             server__finish(server, request, STATUS_OK);
         }
@@ -188,11 +188,7 @@ static void turn_late(struct server *server)
     if (!server__is_applying(server)) {
         confirm_own_removal(server);
         refusals_sweep(server);
-        server__finish_all(server, REQUEST_HELD,
-                           server->config->client_failover ? STATUS_NOT_SERVING : STATUS_STOPPED);
-        server__finish_all(server, REQUEST_PROPOSED, STATUS_STOPPED);
-        server__finish_all(server, REQUEST_ASKING, STATUS_STOPPED);
-        server__finish_all(server, REQUEST_READING, STATUS_STOPPED);
+        server__interrupt(server, REQUEST_ON_REMOVAL, NULL);
     }
 }
 

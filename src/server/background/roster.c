@@ -385,7 +385,7 @@ void roster_note_proposal(struct server *server, const struct server_request *re
         request != &server->duties->roster->request) {
         metric_add(server->duties->roster->actions[ROSTER_REPLACE], 1);
         LOG_WARN(&server->log, "removing a member because a joining host has taken its peer URL",
-                 log_hex("member-id", request->index));
+                 log_hex("member-id", request->changed_member));
     }
 }
 

@@ -46,13 +46,13 @@ static void log_finished(struct server *server, raft_id from, mono_ns began)
 /* Answers whoever has waited for the member that leads now. */
 static void answer_moved(struct server *server)
 {
-    LIST_FOR_EACH (requests_in(server, REQUEST_MOVING), link) {
+    LIST_FOR_EACH (requests_in(server, REQUEST_AWAITS_LEADER), link) {
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
         const Etcdserverpb__MoveLeaderRequest *message = request->message;
-        if (message->targetid != server->leader) {
+        if (request->kind != REQUEST_MOVE_LEADER || message->targetid != server->leader) {
             continue;
         }
-        log_finished(server, request->index, request->started);
+        log_finished(server, request->former_leader, request->started);
         server__finish(server, request, STATUS_OK); /* compatibility: without a header */
     }
 }
@@ -66,12 +66,12 @@ void server__move_leader(struct server *server, struct server_request *request)
     } else if (target == NULL || target->is_learner) {
         server__finish(server, request, STATUS_BAD_TRANSFEREE);
     } else {
-        request->index = server->leader;
+        request->former_leader = server->leader;
         priority_hold(server, target->id);
         if (target->id != server->leader) {
             server__transfer(server, target->id);
         }
-        server__move(server, request, REQUEST_MOVING);
+        server__move(server, request, REQUEST_AWAITS_LEADER);
         answer_moved(server);
     }
 }

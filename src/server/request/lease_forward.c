@@ -6,7 +6,7 @@
  * connections per round trip. That window grows while requests queue, and so adapts to any round
  * trip without a storm of TLS handshakes at the leader.
  *
- * Meanwhile the request stays WAITING. What fails, or was sent to a member that leads no more, is
+ * Meanwhile the request stays in AWAITS_LEASE. What fails, or was sent to a member that leads no more, is
  * asked again at a later tick, until the request times out. A renewal done twice is done once. */
 #include "server/request/requests_priv.h"
 
@@ -114,7 +114,7 @@ static void on_answer(void *ctx, const struct peer_answer *answer)
     struct lease_question *question = ctx;
     struct server *server = question->server;
     struct server_request *request = question->request;
-    ASSERT(request->state == REQUEST_WAITING);
+    ASSERT(request->state == REQUEST_AWAITS_LEASE);
     ASSERT(server->requests->lease_window.in_flight > 0);
     question->call = NULL;
     server->requests->lease_window.in_flight--;
@@ -170,7 +170,7 @@ static void ask(struct lease_question *question)
 void server__ask_leader(struct server *server, struct server_request *request)
 {
     struct lease_question *question = request->question;
-    ASSERT(request->state == REQUEST_WAITING);
+    ASSERT(request->state == REQUEST_AWAITS_LEASE);
     bool is_under_way =
         question != NULL && (question->call != NULL || !list_empty(&question->link));
     if (is_under_way && question->leader == server->leader) {

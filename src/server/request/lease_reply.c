@@ -23,7 +23,7 @@ void server__reply_renewed(struct server *server, struct server_request *request
     uint8_t bytes[96];
     struct buf out = {.data = bytes, .cap = sizeof(bytes)}; /* six numbers: never grows */
     struct reply_header header = apply_header(server->machine->apply);
-    header.revision = (int64_t)request->index;
+    header.revision = request->lease.revision;
     reply_put_header(&out, 1, &header);
     reply_put_uint(&out, 2, (uint64_t)message->id);
     reply_put_uint(&out, 3, (uint64_t)ttl);

@@ -57,7 +57,7 @@ struct slice server_member_list(struct server *server, struct arena *arena)
 struct slice server__members_reply(struct server *server, struct server_request *request)
 {
     bool adds = request->kind == REQUEST_MEMBER_ADD || request->kind == REQUEST_REPLICA_ADD;
-    member_id added = adds ? request->index : 0;
-    member_id removed = request->kind == REQUEST_MEMBER_REMOVE ? request->index : 0;
+    member_id added = adds ? request->changed_member : 0;
+    member_id removed = request->kind == REQUEST_MEMBER_REMOVE ? request->changed_member : 0;
     return member_list(server, request->arena, added, removed);
 }

@@ -111,9 +111,9 @@ static void ask(struct server *server, struct server_request *request)
 
 void server__promote_tick(struct server *server)
 {
-    LIST_FOR_EACH (&server->requests->in_state[REQUEST_PROMOTING], link) {
+    LIST_FOR_EACH (&server->requests->in_state[REQUEST_AWAITS_LEADER], link) {
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
-        if (request->call != NULL) {
+        if (request->call != NULL || !request_changes_members(request->kind)) {
             continue;
         }
         if (server->is_leader ||

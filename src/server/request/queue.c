@@ -1,12 +1,5 @@
 /* Where requests wait. A request is in one state, and on the list of that state; server__move()
- * takes it from one to the next.
- *
- *   LOCAL ---------------------> RANGING, WORKING, WAITING, MOVING -> DONE   this member's state
- *   ASKING -> READING -> CONFIRMED -> the same ------------> DONE   linearizable reads
- *   PROPOSED ------------------> WORKING, REMOVING --------> DONE   writes
- *   ASKING -> ... -> RANGING -> HELD -> PROPOSED                    writes that held.c checks first
- *
- * A request that waits for cold rows is WORKING. If they were only prefetched, it is LOCAL afterwards.
+ * takes it from one to the next, as states.c allows.
  *
  * done() of what is DONE is called at the end of the persist phase, before the output of this turn
  * leaves, and never from inside another function. */
@@ -14,35 +7,9 @@
 
 _Static_assert(REQUEST_KIND_COUNT <= 64, "succeeded_kinds has a bit for each");
 
-#define BIT(state) (1U << (state))
-
-/* Who may follow whom. */
-static const unsigned next[REQUEST_STATE_COUNT] = {
-    [REQUEST_NEW] = BIT(REQUEST_LOCAL) | BIT(REQUEST_ASKING) | BIT(REQUEST_CONFIRMED) |
-                    BIT(REQUEST_HELD) | BIT(REQUEST_PROPOSED) | BIT(REQUEST_PROMOTING) |
-                    BIT(REQUEST_REFUSING) | BIT(REQUEST_DONE),
-    [REQUEST_LOCAL] = BIT(REQUEST_RANGING) | BIT(REQUEST_WORKING) | BIT(REQUEST_WAITING) |
-                      BIT(REQUEST_MOVING) | BIT(REQUEST_DONE),
-    [REQUEST_ASKING] = BIT(REQUEST_READING) | BIT(REQUEST_DONE),
-    [REQUEST_READING] = BIT(REQUEST_CONFIRMED) | BIT(REQUEST_DONE),
-    [REQUEST_CONFIRMED] = BIT(REQUEST_RANGING) | BIT(REQUEST_WORKING) | BIT(REQUEST_WAITING) |
-                          BIT(REQUEST_PROPOSED) | BIT(REQUEST_DONE),
-    [REQUEST_RANGING] = BIT(REQUEST_RANGING) | BIT(REQUEST_WORKING) | BIT(REQUEST_WAITING) |
-                        BIT(REQUEST_HELD) | BIT(REQUEST_DONE),
-    [REQUEST_HELD] = BIT(REQUEST_PROPOSED) | BIT(REQUEST_DONE),
-    [REQUEST_WAITING] = BIT(REQUEST_RANGING) | BIT(REQUEST_DONE),
-    [REQUEST_PROMOTING] = BIT(REQUEST_PROPOSED) | BIT(REQUEST_ASKING) | BIT(REQUEST_DONE),
-    [REQUEST_REFUSING] = BIT(REQUEST_DONE),
-    [REQUEST_MOVING] = BIT(REQUEST_DONE),
-    [REQUEST_PROPOSED] = BIT(REQUEST_WORKING) | BIT(REQUEST_REMOVING) | BIT(REQUEST_DONE),
-    [REQUEST_REMOVING] = BIT(REQUEST_DONE),
-    [REQUEST_WORKING] = BIT(REQUEST_WORKING) | BIT(REQUEST_LOCAL) | BIT(REQUEST_DONE),
-    [REQUEST_DONE] = 0,
-};
-
 void server__move(struct server *server, struct server_request *request, enum request_state state)
 {
-    ASSERT((next[request->state] & BIT(state)) != 0);
+    ASSERT(request_may_move(request->state, state));
     list_del(&request->link);
     if (request->state == REQUEST_RANGING) {
         list_del(&request->lane_link);
@@ -118,6 +85,7 @@ struct server_request *server__proposer(struct server *server, const struct raft
 
 void server__finish(struct server *server, struct server_request *request, enum status status)
 {
+    ASSERT(request_may_end_with(request, status));
     server__detach(server, request);
     server__end_hold(server, request);
     if (request->read != NULL) {
@@ -137,27 +105,31 @@ void server__finish(struct server *server, struct server_request *request, enum 
     server__move(server, request, REQUEST_DONE);
 }
 
-void server__finish_all(struct server *server, enum request_state state, enum status status)
+static void interrupt(struct server *server, struct server_request *request, enum status status)
 {
-    LIST_FOR_EACH (&server->requests->in_state[state], link) {
-        server__finish(server, CONTAINER_OF(link, struct server_request, link), status);
+    if (request->state == REQUEST_WORKING) {
+        server__abandon_rows(request, status);
+    } else if (status == STATUS_NOT_SERVING && !server->config->client_failover) {
+        server__finish(server, request, STATUS_STOPPED);
+    } else {
+        server__finish(server, request, status);
     }
 }
 
-void server__refuse_waiting(struct server *server, enum status status)
+void server__interrupt(struct server *server, enum request_event event, request_filter_fn *spares)
 {
-    static const enum request_state states[] = {
-        REQUEST_PROPOSED,  REQUEST_ASKING, REQUEST_MOVING,  REQUEST_PROMOTING, REQUEST_READING,
-        REQUEST_CONFIRMED, REQUEST_LOCAL,  REQUEST_RANGING, REQUEST_HELD,
-    };
-    for (size_t i = 0; i < ARRAY_LEN(states); i++) {
-        server__finish_all(server, states[i], status);
+    for (enum request_state state = 0; state < REQUEST_STATE_COUNT; state++) {
+        if (!request_state_reacts(state, event)) {
+            continue;
+        }
+        LIST_FOR_EACH (requests_in(server, state), link) {
+            struct server_request *request = CONTAINER_OF(link, struct server_request, link);
+            enum status status = request_outcome(request, event);
+            if (status != STATUS_OK && (spares == NULL || !spares(server, request))) {
+                interrupt(server, request, status);
+            }
+        }
     }
-    LIST_FOR_EACH (&server->requests->in_state[REQUEST_WORKING], link) {
-        server__abandon_rows(CONTAINER_OF(link, struct server_request, link), status);
-    }
-    server__stop_sources(server);
-    server__finish_all(server, REQUEST_REMOVING, status);
 }
 
 void server__call_done(struct server *server)

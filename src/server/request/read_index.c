@@ -1,5 +1,5 @@
 /* Reads, from their coming to their turn: linearizable ones share a read index, which raft's leader
- * confirms (server/request/queue.c has the states). read_queue.c runs them. */
+ * confirms (server/request/states.c has the states). read_queue.c runs them. */
 #include "server/request/requests_priv.h"
 
 #include "base/planted.h"
@@ -40,7 +40,7 @@ bool read_attempts_match(const struct read_attempts *attempts, struct slice cont
 void server__retry_read_index(struct server *server)
 {
     struct read_attempts *attempts = &server->requests->read_attempts;
-    if (!list_empty(&server->requests->in_state[REQUEST_READING]) &&
+    if (!list_empty(&server->requests->in_state[REQUEST_AWAITS_READ_INDEX]) &&
         loop_now(server->loop) - attempts->sent_at >= SERVER_READ_RETRY_NS) {
         server_metrics_read_index(server->metrics, SERVER_READ_LATE);
         LOG_WARN(&server->log, "waiting for ReadIndex response took too long, retrying",
@@ -54,7 +54,7 @@ void server__retry_read_index(struct server *server)
  * "leader changed"; any leader's read index is as good. */
 void server__ask_new_leader(struct server *server)
 {
-    if (!list_empty(&server->requests->in_state[REQUEST_READING])) {
+    if (!list_empty(&server->requests->in_state[REQUEST_AWAITS_READ_INDEX])) {
         server_metrics_read_index(server->metrics, SERVER_READ_FAILED);
         server__ask_read_index(server, &server->requests->read_attempts);
     }
@@ -64,11 +64,11 @@ void server__ask_new_leader(struct server *server)
 void server__begin_reads(struct server *server)
 {
     if (!list_empty(&server->requests->in_state[REQUEST_ASKING]) &&
-        list_empty(&server->requests->in_state[REQUEST_READING])) {
+        list_empty(&server->requests->in_state[REQUEST_AWAITS_READ_INDEX])) {
         LIST_FOR_EACH (&server->requests->in_state[REQUEST_ASKING], link) {
             struct server_request *request = CONTAINER_OF(link, struct server_request, link);
             request->handed_at = loop_now(server->loop);
-            server__move(server, request, REQUEST_READING);
+            server__move(server, request, REQUEST_AWAITS_READ_INDEX);
         }
         server->requests->read_attempts.count = 0; /* earlier attempts precede these reads */
         server__ask_read_index(server, &server->requests->read_attempts);
@@ -94,9 +94,9 @@ void server__on_read_index(void *ctx, raft_index index, struct slice context)
                                                    index, server->requests->read_attempts.commit)) {
         return;
     }
-    LIST_FOR_EACH (&server->requests->in_state[REQUEST_READING], link) {
+    LIST_FOR_EACH (&server->requests->in_state[REQUEST_AWAITS_READ_INDEX], link) {
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
-        request->index = index;
+        request->read_index = index;
         server__move(server, request, REQUEST_CONFIRMED);
     }
 }

@@ -128,7 +128,7 @@ static bool run_ready(struct server *server, enum request_state state, uint64_t 
     }
     LIST_FOR_EACH (ready, link) {
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
-        if (is_confirmed && request->index > server->machine->applied) {
+        if (is_confirmed && request->read_index > server->machine->applied) {
             break; /* later ones have later indices */
         }
         if (server->left.reads <= reserve) {

@@ -8,6 +8,7 @@
 #ifndef SERVER_REQUEST_REQUESTS_H
 #define SERVER_REQUEST_REQUESTS_H
 
+#include "server/request/states.h"
 #include "server/server_priv.h"
 
 /* The ReadIndex requests sent for one batch of reads. All were sent after those reads began, so the
@@ -28,7 +29,7 @@ struct request_hooks {
     enum status (*admit_write)(struct server *server, struct server_request *request);
     /* Returns true while no write may be proposed. */
     bool (*holds_writes)(const struct server *server);
-    /* Proposes a change of the membership, finishes it, or moves it to REQUEST_PROMOTING. */
+    /* Proposes a change of the membership, finishes it, or moves it to REQUEST_AWAITS_LEADER. */
     void (*change_members)(struct server *server, struct server_request *request);
     /* Returns true if a read index with this context was requested by somebody else. */
     bool (*takes_read_index)(struct server *server, raft_index index, struct slice context);
@@ -89,9 +90,9 @@ void server__detach(struct server *server, struct server_request *request);
 /* The request that waits for this entry, or NULL. */
 struct server_request *server__proposer(struct server *server, const struct raft_entry *entry);
 void server__finish(struct server *server, struct server_request *request, enum status status);
-void server__finish_all(struct server *server, enum request_state state, enum status status);
-/* Ends all waiting requests, except those that wait for the lessor or for a job. */
-void server__refuse_waiting(struct server *server, enum status status);
+typedef bool request_filter_fn(const struct server *server, const struct server_request *request);
+/* Ends the requests that the event ends (states.h), except those for which `spares` returns true. It may be NULL. */
+void server__interrupt(struct server *server, enum request_event event, request_filter_fn *spares);
 void server__call_done(struct server *server);
 
 /* resubmit.c. The first three are node_hooks.taken, .returned and .holds. */
@@ -145,7 +146,7 @@ struct raft_payload *server__encode_own(struct server *server, enum request_kind
                                         const void *message);
 
 /* lease_forward.c */
-/* Asks the leader about the lease of a request that is WAITING, unless that question is under
+/* Asks the leader about the lease of a request in AWAITS_LEASE, unless that question is under
  * way. */
 void server__ask_leader(struct server *server, struct server_request *request);
 void server__drop_question(struct server_request *request);

@@ -62,7 +62,7 @@ struct requests {
     struct list in_state[REQUEST_STATE_COUNT]; /* each in the order of their coming */
     struct map proposed;                       /* writes of a member among others, by their id */
     mono_ns asked_at;                          /* when the last request came */
-    struct read_attempts read_attempts;        /* for the requests that are READING */
+    struct read_attempts read_attempts;        /* for the requests in AWAITS_READ_INDEX */
 
     struct list lanes[READ_LANES]; /* the requests that are RANGING, by their connection */
     uint64_t busy_lanes;           /* bit i is set if lane i may have requests */

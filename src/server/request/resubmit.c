@@ -24,8 +24,8 @@ void server__on_proposal_taken(void *ctx, void *attached, uint64_t position)
     request->handed_at = loop_now(server->loop);
     request->position = position;
     if (!request_changes_members(request->kind)) {
-        request->term = raft_current_term(node_raft(server->node));
-        server->requests->resubmission.proposed_term = request->term;
+        request->proposed_term = raft_current_term(node_raft(server->node));
+        server->requests->resubmission.proposed_term = request->proposed_term;
     }
 }
 
@@ -50,7 +50,7 @@ void server__on_proposal_returned(void *ctx, const struct raft_entry *entry, raf
     struct server_request *request =
         entry->type == RAFT_ENTRY_NORMAL ? server__proposer(ctx, entry) : NULL;
     if (request != NULL && is_in_flight(request) &&
-        (request->term == term || PLANTED(late_return_counts))) {
+        (request->proposed_term == term || PLANTED(late_return_counts))) {
         propose_again(ctx, request, is_overtaken);
     }
 }
@@ -79,7 +79,7 @@ bool server_has_other_release(const struct server *server)
 static bool ends_before(const struct server *server, const struct server_request *request,
                         raft_term term)
 {
-    return is_in_flight(request) && request->term < term && request->by_id.hash != 0 &&
+    return is_in_flight(request) && request->proposed_term < term && request->by_id.hash != 0 &&
            request->handed_at > server->requests->resubmission.unprovable_until;
 }
 
@@ -99,7 +99,7 @@ void server__note_entry(struct server *server, const struct raft_entry *entry)
     LIST_FOR_EACH (requests_in(server, REQUEST_PROPOSED), link) {
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
         if (ends_before(server, request, entry->term)) {
-            propose_again(server, request, state->proposed_term > request->term);
+            propose_again(server, request, state->proposed_term > request->proposed_term);
         }
     }
     server__kick(server);

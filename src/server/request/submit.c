@@ -86,7 +86,7 @@ static void begin(struct server *server, struct server_request *request)
     }
     if (request->is_forwarded) {
         /* What the other member knows to be committed is to be applied here, too. */
-        request->index = server_commit_index(server);
+        request->read_index = server_commit_index(server);
         server__move(server, request, REQUEST_CONFIRMED);
     } else {
         bool is_local =
@@ -111,7 +111,8 @@ static void reset(struct server_request *request)
     request->call = NULL;
     request->handed_at = request->began_at = request->ended_at = 0;
     request->wal_queued_at = request->wal_synced_at = request->committed_at = 0;
-    request->position = 0; /* and `committed` */
+    request->position = 0;
+    request->lease = (struct request_lease){0}; /* the largest member of its union */
     request->reply = SLICE_EMPTY;
     request->source = (struct reply_source){0};
     request->state = REQUEST_NEW;
@@ -147,9 +148,12 @@ void server_submit(struct server *server, struct server_request *request)
 
 void server_cancel(struct server *server, struct server_request *request, enum status why)
 {
-    server__abandon_rows(request, why);
-    if (request->state == REQUEST_DONE || request->state == REQUEST_WORKING) {
-        return; /* done() is due, or comes with the job, which reads the request */
+    if (request_outcome(request, REQUEST_ON_CANCEL) == STATUS_OK) {
+        return;
+    }
+    if (request->state == REQUEST_WORKING) {
+        server__abandon_rows(request, why);
+        return;
     }
     server__give_up(server, request, why);
 }

@@ -6,7 +6,10 @@ static enum status timeout_of(const struct server *server, const struct server_r
 {
     mono_ns elected = server->leader_since;
     mono_ns since = 0;
-    if (request->state == REQUEST_MOVING) {
+    if (request->state == REQUEST_AWAITS_LEASE) {
+        return server->leader == RAFT_NONE ? STATUS_NO_LEADER : STATUS_TIMEOUT;
+    }
+    if (request->kind == REQUEST_MOVE_LEADER) {
         return STATUS_TIMEOUT_TRANSFER;
     }
     if (request->started < elected &&
@@ -26,10 +29,11 @@ static void time_out(struct server *server, enum request_state state)
     mono_ns patience = (mono_ns)config_request_timeout_ns(server->config);
     LIST_FOR_EACH (&server->requests->in_state[state], link) {
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
-        if (now - request->started < patience) {
-            return; /* in the order of their start */
+        if (now - request->started >= patience) {
+            server__give_up(server, request, timeout_of(server, request));
+        } else if (state != REQUEST_AWAITS_LEASE) {
+            return; /* The other lists are in the order of arrival. */
         }
-        server__give_up(server, request, timeout_of(server, request));
     }
 }
 
@@ -68,46 +72,26 @@ static void give_up_lost(struct server *server)
     }
 }
 
-/* Refuses requests after an election timeout without a leader. What raft has not got did not
- * happen, so the client may ask another member. */
-static void refuse_without_leader(struct server *server, enum request_state state)
+void server__time_out(struct server *server)
 {
-    LIST_FOR_EACH (&server->requests->in_state[state], link) {
-        struct server_request *request = CONTAINER_OF(link, struct server_request, link);
-        if (request->needs_leader && (request->handed_at == 0 || state != REQUEST_PROPOSED)) {
-            server__finish(server, request, STATUS_NO_LEADER);
+    enum request_event event = REQUEST_ON_TIMEOUT;
+    give_up_lost(server);
+    if (server_lacks_leader(server)) {
+        server__interrupt(server, REQUEST_ON_NO_LEADER, NULL);
+        event = REQUEST_ON_LEADERLESS_TIMEOUT;
+    }
+    bool has_read_index_request = !list_empty(requests_in(server, REQUEST_AWAITS_READ_INDEX));
+    for (enum request_state state = 0; state < REQUEST_STATE_COUNT; state++) {
+        if (request_state_reacts(state, event)) {
+            time_out(server, state);
         }
     }
-}
-
-/* The last of those who share a read index gives it up. */
-static void time_out_read_index(struct server *server)
-{
-    bool is_asked = !list_empty(&server->requests->in_state[REQUEST_READING]);
-    time_out(server, REQUEST_READING);
-    if (is_asked && list_empty(&server->requests->in_state[REQUEST_READING])) {
+    if (has_read_index_request && list_empty(requests_in(server, REQUEST_AWAITS_READ_INDEX))) {
         server_metrics_read_index(server->metrics, SERVER_READ_LATE);
         LOG_WARN(&server->log,
                  "timed out waiting for read index response (local node might have slow network)",
                  log_duration("timeout", config_request_timeout_ns(server->config)));
     }
-}
-
-void server__time_out(struct server *server)
-{
-    give_up_lost(server);
-    if (server_lacks_leader(server)) {
-        refuse_without_leader(server, REQUEST_PROPOSED);
-        refuse_without_leader(server, REQUEST_HELD);
-        refuse_without_leader(server, REQUEST_ASKING);
-        refuse_without_leader(server, REQUEST_READING);
-        time_out(server, REQUEST_CONFIRMED); /* its entries may never arrive */
-    }
-    time_out(server, REQUEST_PROPOSED);
-    time_out_read_index(server);
     time_out_held(server);
-    time_out(server, REQUEST_ASKING);
-    time_out(server, REQUEST_MOVING);
-    time_out(server, REQUEST_PROMOTING);
     server__promote_tick(server);
 }

@@ -102,12 +102,12 @@ static bool yields_first(struct server *server, struct server_request *request, 
         waits >= server__election_ns(server)) {
         return false;
     }
-    if (request->state != REQUEST_PROMOTING) {
+    if (request->state != REQUEST_AWAITS_LEADER) {
         LOG_INFO(&server->log, "transferring leadership before removing the leader",
                  log_hex("requested-member-id", removed));
         raft_id successor = priority_successor(server);
         raft_transfer_leader(node_raft(server->node), successor);
-        server__move(server, request, REQUEST_PROMOTING);
+        server__move(server, request, REQUEST_AWAITS_LEADER);
         server__kick(server);
     }
     return true;
@@ -120,8 +120,8 @@ void server__change_members(struct server *server, struct server_request *reques
     enum status status = make_change(server, request, &change, &context);
     change.context = buf_slice(&context);
     if (status == STATUS_NOT_LEADER && !request->is_forwarded) {
-        if (request->state != REQUEST_PROMOTING) {
-            server__move(server, request, REQUEST_PROMOTING);
+        if (request->state != REQUEST_AWAITS_LEADER) {
+            server__move(server, request, REQUEST_AWAITS_LEADER);
         }
     } else if (status == STATUS_OK && change.type == RAFTPB_REMOVE_NODE &&
                yields_first(server, request, change.node_id)) {
@@ -130,7 +130,7 @@ void server__change_members(struct server *server, struct server_request *reques
         struct raft_payload *payload = raft_payload_new(raftpb_conf_change_size(&change));
         raftpb_conf_change_put(payload->bytes, &change);
         request->id = change.id;
-        request->index = change.node_id;
+        request->changed_member = change.node_id;
         server__attach(server, request, payload);
         server__move(server, request, REQUEST_PROPOSED);
         node_propose_change(server->node, payload);

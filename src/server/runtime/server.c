@@ -280,7 +280,8 @@ void server_stop(struct server *server, void (*done)(void *ctx), void *ctx)
     }
     node_stop(server->node);
     backend_defrag_cancel(server->machine->backend, ERR_CLOSED, "stopping the member");
-    server__refuse_waiting(server, STATUS_STOPPED);
+    server__interrupt(server, REQUEST_ON_STOP, NULL);
+    server__stop_sources(server);
     loop_hook_add(server->loop, LOOP_CLOSE, &server->runtime->stop_hook, on_stopping);
     server__kick(server);
 }

@@ -6,7 +6,6 @@
 #include "server/standing/standing_priv.h"
 
 #include "base/digest.h"
-#include "base/planted.h"
 
 #define SWEEPS_PER_REQUEST_TIMEOUT 90
 /* A client also repeats a read after each request timeout, up to its deadline. So a call that keeps coming back for
@@ -112,35 +111,20 @@ bool server_turns_away(struct server *server, struct server_request *request)
     return true;
 }
 
-static bool is_refusable(const struct server *server, const struct server_request *request)
+static bool is_still_served(const struct server *server, const struct server_request *request)
 {
-    if (request->state == REQUEST_PROPOSED) {
-        /* A repeated login only leaves an unused token. */
-        return request->handed_at == 0 || request->kind == REQUEST_AUTHENTICATE ||
-               PLANTED(refuse_forwarded);
-    }
-    if (request->state == REQUEST_WAITING) {
+    if (request->state == REQUEST_AWAITS_LEASE) {
         /* The leader renews leases for this member, whatever its disk does. */
-        return !server_may_reach_leader(server) ||
-               loop_now(server->loop) - request->started >= server__election_ns(server);
+        return server_may_reach_leader(server) &&
+               loop_now(server->loop) - request->started < server__election_ns(server);
     }
-    /* A promotion reads the member list after it has taken effect. */
-    return !request_changes_members(request->kind) &&
-           !(server_is_fenced(server) && request_type(request->kind)->is_for_fenced);
+    return server_is_fenced(server) && request_type(request->kind)->is_for_fenced;
 }
 
 void refusals_sweep(struct server *server)
 {
-    static const enum request_state states[] = {REQUEST_HELD,      REQUEST_PROPOSED,
-                                                REQUEST_ASKING,    REQUEST_READING,
-                                                REQUEST_CONFIRMED, REQUEST_WAITING};
-    for (size_t i = 0; i < ARRAY_LEN(states) && server->config->client_failover; i++) {
-        LIST_FOR_EACH (requests_in(server, states[i]), link) {
-            struct server_request *request = CONTAINER_OF(link, struct server_request, link);
-            if (request->refusal_sweeps > 0 && is_refusable(server, request)) {
-                server__finish(server, request, STATUS_NOT_SERVING);
-            }
-        }
+    if (server->config->client_failover) {
+        server__interrupt(server, REQUEST_ON_REFUSAL, is_still_served);
     }
 }
 
@@ -182,7 +166,10 @@ void refusals_update(struct server *server)
     } else {
         LOG_INFO(&server->log, "accepting all clients again");
         timer_stop(server->loop, &refusals->sweep);
-        server__finish_all(server, REQUEST_REFUSING, STATUS_NOT_SERVING);
+        LIST_FOR_EACH (requests_in(server, REQUEST_REFUSING), link) {
+            server__finish(server, CONTAINER_OF(link, struct server_request, link),
+                           STATUS_NOT_SERVING);
+        }
     }
 }
 
@@ -207,7 +194,6 @@ static void refusals_stop(struct server *server)
 {
     server->standing->refusals->reason = "this member is stopping";
     timer_stop(server->loop, &server->standing->refusals->sweep);
-    server__finish_all(server, REQUEST_REFUSING, STATUS_NOT_SERVING);
 }
 
 static void refusals_free(struct server *server)

@@ -191,9 +191,8 @@ bool standing_report(struct server *server, enum evidence evidence, const char *
     refusals_update(server);
     if ((lost & MAY_SHOW_DATA) != 0) {
         refusals_sweep(server);
-        /* Proposed writes may still be applied. */
-        server__finish_all(server, REQUEST_PROPOSED, STATUS_TIMEOUT);
-        server__refuse_waiting(server, STATUS_FENCED);
+        server__interrupt(server, REQUEST_ON_FENCE, NULL);
+        server__stop_sources(server);
         standing->is_newly_fenced = true;
         standing->has_news = true;
     }
