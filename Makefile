@@ -188,6 +188,7 @@ test: ## the tests for every commit, in ten minutes: unit tests, planted bugs, s
 test-full: deps-test ## the rest of CI: end-to-end tests with upstream 3.7, format and linters
 	@$(MAKE) --no-print-directory fmt-check asan release
 	@tools/go-etcd 3.7 >/dev/null || true # without it, the comparisons are skipped
+	@tools/raft-scripts || true # likewise
 	@$(RUN_TESTS) full
 
 # The programs that put a cluster under load for TSan.

@@ -5,6 +5,7 @@
 #include "client/client_rpc.h"
 #include "client/watcher.h"
 #include "net/client/grpc_client.h"
+#include "peer/peers_priv.h"
 
 #include "unit.h"
 
@@ -426,6 +427,37 @@ TEST(availability, a_write_that_a_snapshot_has_skipped_is_not_proposed_again)
     assert_true(applied == 1);
     assert_int_equal(skipped.last_failure, STATUS_TIMEOUT_LEADER_FAILED);
     cluster_close(&c);
+}
+
+/* Returns the outcome of a write that is lost on its way to a leader of that family. By the next term, the leader has
+ * been identified as this release, as after an upgrade. */
+static struct tally lose_write_to(enum peer_family family)
+{
+    struct cluster c;
+    struct tally put = {0};
+    cluster_open(&c, 1, MEMBERS, NULL);
+    cluster_run(&c, NS_PER_SEC);
+    unsigned origin = c.followers[0];
+    struct peer *leader =
+        peers__find(cluster_server(&c, origin)->peers, cluster_raft(&c, c.leader).id);
+    cluster_link(&c, origin, c.leader)->is_cut = true;
+    leader->release.family = family;
+    cluster_put(&c, origin, "k", 1, 0, &put);
+    cluster_run(&c, NS_PER_MS);
+    leader->release.family = PEER_ETCDC;
+    hand_over(&c, c.followers[1]);
+    cluster_wait(&c, &put);
+    cluster_close(&c);
+    return put;
+}
+
+/* Other releases relay a proposal to the next leader, so a new term does not prove its loss. */
+TEST(availability, a_write_forwarded_to_another_release_is_not_proposed_again)
+{
+    assert_int_equal(lose_write_to(PEER_ETCDC).succeeded, 1);
+    for (enum peer_family family = PEER_UNIDENTIFIED; family < PEER_ETCDC; family++) {
+        assert_int_equal(lose_write_to(family).last_failure, STATUS_TIMEOUT_LEADER_FAILED);
+    }
 }
 
 /* The return arrives before, during and after the second proposal. */

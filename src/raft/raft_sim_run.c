@@ -101,6 +101,10 @@ static void snapshot_keeping(struct world *w, struct node *node, raft_index keep
     raft_snapshot_unref(&disk->snapshot);
     disk->snapshot = snapshot;
     (void)!raft_compact(node->raft, node->applied - keep);
+    /* Like the server, it frees the payloads of some entries that it keeps. */
+    if (keep > 1 && keep < node->applied) {
+        (void)raft_release(node->raft, node->applied - keep / 2);
+    }
 }
 
 static void snapshot_and_compact(struct world *w, struct node *node)

@@ -1,7 +1,7 @@
 /* Replays transcripts: blocks of a command, its input, "----" and what it answers.
  *
  * test/raft/ tells our stories; REWRITE=1 writes down what is answered today. The scripts of
- * etcd-io/raft are not part of this repository: they are found beside it, or skipped. */
+ * etcd-io/raft are not part of this repository: tools/raft-scripts takes them from the Go module. */
 #include "raft/raft_transcript.h"
 
 #include "unit.h"
@@ -11,7 +11,7 @@
 #include <stdlib.h>
 
 #define OURS "test/raft"
-#define ORACLE "../shared/oracles/raft-testdata"
+#define ORACLE "build/raft-scripts"
 
 struct script {
     struct buf text;
@@ -237,7 +237,7 @@ TEST(raft_transcript, the_scripts_of_etcd_raft_get_its_answers)
     int differing;
     DIR *dir = opendir(ORACLE);
     if (dir == NULL) {
-        TEST_SKIP("the scripts of etcd's raft are not in " ORACLE);
+        TEST_SKIP("the scripts of etcd's raft are not in " ORACLE "; run tools/raft-scripts");
     }
     closedir(dir);
     folder_run(ORACLE, true, &count, &differing);
