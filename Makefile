@@ -73,11 +73,11 @@ endif
 
 # Lets ccache, if it is installed, share these objects between checkouts. Their debug information may then name
 # another checkout as the compilation directory.
-asan unit failpoints sim-build sim-seeds: export CCACHE_NOHASHDIR = 1
+asan unit mutants failpoints sim-build sim-seeds: export CCACHE_NOHASHDIR = 1
 
 .DEFAULT_GOAL := debug
 .PHONY: help debug release install failpoints sim sim-build sim-seeds asan tsan fuzz-build run cluster \
-        test test-full test-long test-kubernetes check unit corpus deps-unit main-programs \
+        test test-full test-long test-kubernetes check unit mutants asan-setup corpus deps-unit main-programs \
         e2e e2e-asan e2e-tsan soak fmt fmt-check lint lint-new layers docs docs-flags docs-check fuzz fuzz-pack bench bench-compare bench-growth \
         bench-conditions bench-availability bench-kubernetes bench-replicas bench-fairness bench-tls bench-instructions cover cover-build clean deps deps-test deb dist image artifacts
 
@@ -102,8 +102,11 @@ release: deps ## optimised, hardened build, assertions on: build/release/{etcd,e
 	$(call configure,release)
 	@$(NINJA) -C build/release
 
-asan: deps-unit ## build with ASan, UBSan, failpoints and planted bugs in build/asan
+asan-setup: deps-unit
 	$(call configure,asan)
+	@$(NINJA) -C build/asan build.ninja
+
+asan: asan-setup ## build with ASan, UBSan, failpoints and planted bugs in build/asan
 	@$(NINJA) -C build/asan
 
 tsan: deps-unit ## build with TSan and run the unit tests
@@ -221,6 +224,9 @@ unit: deps-unit ## unit tests; T=wal builds and runs only one module's
 	$(call configure,asan)
 	@$(NINJA) -C build/asan $(T:%=test/%_test)
 	@$(MESON) test -C build/asan --no-rebuild --print-errorlogs --suite unit $(T)
+
+mutants: ## change one comparison, clause or statement at a time in F=paths or since DIFF=commit, and list what no test notices
+	@tools/mutants $(F) $(DIFF:%=--diff=%) $(N:%=--count=%) $(SEED:%=--seed=%) --tests='$(T)'
 
 corpus: asan ## replay every fuzz corpus
 	@$(MESON) test -C build/asan --no-rebuild --print-errorlogs --suite corpus
