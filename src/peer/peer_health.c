@@ -49,7 +49,7 @@ void peer_health__probed(struct peer *peer)
     }
 }
 
-bool peers_health(const struct peers *peers, raft_id id, struct peer_health *out)
+bool peers_health(const struct peers *peers, raft_id id, struct peer_link_health *out)
 {
     const struct peer *peer = peers__find(peers, id);
     if (peer == NULL || peer->is_remote) {
@@ -57,7 +57,7 @@ bool peers_health(const struct peers *peers, raft_id id, struct peer_health *out
     }
     const struct peer_history *history = &peer->history;
     struct peer_streams streams = peers_streams(peers, id);
-    *out = (struct peer_health){
+    *out = (struct peer_link_health){
         .outbound = history->outbound,
         .inbound = history->inbound,
         .is_outbound_failing =

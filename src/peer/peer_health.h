@@ -13,7 +13,7 @@ struct peer_error {
 };
 
 /* The fields are those of etcdcpb.PeerLink. */
-struct peer_health {
+struct peer_link_health {
     struct peer_error outbound;
     struct peer_error inbound;
     bool is_outbound_failing;
@@ -23,6 +23,6 @@ struct peer_health {
 };
 
 /* Returns false if this member does not dial that peer. */
-bool peers_health(const struct peers *peers, raft_id id, struct peer_health *out);
+bool peers_health(const struct peers *peers, raft_id id, struct peer_link_health *out);
 
 #endif

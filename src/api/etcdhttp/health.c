@@ -294,7 +294,7 @@ static void report_bootstrap(const struct web *web, struct http_request *request
     append_rejection(server, http_arena(request), &lines);
     for (size_t i = 0; i < member_set_count(members); i++) {
         const struct member *member = member_set_at(members, i);
-        struct peer_health link;
+        struct peer_link_health link;
         if (peers_health(server_peers(server), member->id, &link) && link.is_outbound_failing) {
             buf_printf(&lines, "cannot connect to %s: %s\n",
                        member->name[0] == 0 ? "a new member" : member->name, link.outbound.text);

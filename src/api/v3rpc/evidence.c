@@ -17,7 +17,7 @@ static void write_links(const struct api *api, const Etcdcpb__ReportResponse *re
     out->links =
         (Etcdcpb__PeerLink **)arena_alloc(arena, (report->n_members + 1) * sizeof(*out->links));
     for (size_t i = 0; i < report->n_members && peers != NULL; i++) {
-        struct peer_health *health = ARENA_NEW(arena, struct peer_health);
+        struct peer_link_health *health = ARENA_NEW(arena, struct peer_link_health);
         if (!peers_health(peers, report->members[i]->id, health)) {
             continue;
         }
