@@ -263,35 +263,53 @@ static bool takes_calls(const struct remote *remote)
     return remote->is_up && !remote->is_removed && !grpc_conn_is_draining(remote->conn);
 }
 
-struct remote *client__pick(struct client *client, const struct remote *only, unsigned retries)
+/* Returns the index of the first endpoint from `first` on that seems healthy, else of the least doubtful one, or
+ * SIZE_MAX if none is connected. */
+static size_t pick_best(const struct client *client, size_t first)
 {
-    struct remote *doubtful = NULL;
-    if (only != NULL) {
-        return takes_calls(only) ? (struct remote *)(uintptr_t)only : NULL;
-    }
-    /* A suspicion may be outdated, and the shared round robin may give a caller the same endpoint each time. So after
-     * two rounds, every other attempt follows the caller's own round robin. */
-    if (retries >= 2 * client->count && retries % 2 == 0) {
-        struct remote *due = client->remotes[retries / 2 % client->count];
-        if (takes_calls(due)) {
-            return due;
-        }
-    }
+    size_t doubtful = SIZE_MAX;
     for (size_t i = 0; i < client->count; i++) {
-        struct remote *remote = client->remotes[(client->next + i) % client->count];
+        size_t at = (first + i) % client->count;
+        const struct remote *remote = client->remotes[at];
         if (!takes_calls(remote)) {
             continue;
         }
         if (remote->stall.state == STALL_NONE && !grpc_conn_is_silent(remote->conn)) {
-            client->next = (client->next + i + 1) % client->count;
-            return remote;
+            return at;
         }
-        if (doubtful == NULL || remote->stall.state < doubtful->stall.state) {
-            doubtful = remote;
+        if (doubtful == SIZE_MAX || remote->stall.state < client->remotes[doubtful]->stall.state) {
+            doubtful = at;
         }
     }
-    client->next = (client->next + (doubtful != NULL)) % client->count;
     return doubtful;
+}
+
+/* A suspicion may be outdated. So after two rounds of failures, every other attempt goes to each endpoint in turn. One
+ * whose stall is confirmed waits for two more rounds, because a write could not leave it. */
+static size_t pick_overdue(const struct client *client, unsigned tries)
+{
+    size_t at = tries / 2 % client->count;
+    const struct remote *remote = client->remotes[at];
+    size_t rounds = remote->stall.state == STALL_CONFIRMED ? 4 : 2;
+    return tries % 2 == 0 && tries >= rounds * client->count && takes_calls(remote) ? at : SIZE_MAX;
+}
+
+struct remote *client__pick(struct client *client, const struct remote *only,
+                            struct client_rotation *rotation)
+{
+    if (only != NULL) {
+        return takes_calls(only) ? (struct remote *)(uintptr_t)only : NULL;
+    }
+    /* Only first attempts share a round robin, which could give a retry the same endpoint each time. */
+    bool is_first = rotation->next == 0;
+    size_t at = pick_overdue(client, rotation->tries);
+    at = at != SIZE_MAX ? at : pick_best(client, is_first ? client->next : rotation->next);
+    if (at == SIZE_MAX) {
+        return NULL;
+    }
+    client->next = is_first ? (at + 1) % client->count : client->next;
+    *rotation = (struct client_rotation){.next = at + 1, .tries = rotation->tries + 1};
+    return client->remotes[at];
 }
 
 const struct remote *client_endpoint(const struct client *client, struct slice text)

@@ -97,6 +97,12 @@ struct client_result {
 typedef void client_done_fn(struct client_call *call, const struct client_result *result,
                             struct slice reply);
 
+/* The position of a retry loop among the endpoints. It is zero before the first attempt. */
+struct client_rotation {
+    size_t next;    /* 1 + the index of the last attempt's endpoint */
+    unsigned tries; /* consecutive attempts without progress */
+};
+
 struct client_call {
     const char *path;            /* "/etcdserverpb.KV/Range"; borrowed until done */
     struct slice request;        /* borrowed until done */
@@ -126,14 +132,15 @@ struct client_call {
     mono_ns sent_at;      /* likewise */
     uint64_t login_count; /* likewise */
     struct client_recovery recovery;
-    unsigned attempts;
+    struct client_rotation rotation;
     unsigned timeouts;
     unsigned leaderless; /* members that refused it because they have no leader */
     unsigned refusals;   /* by members that cannot serve */
     int state;
     bool is_login;
     bool needs_leader; /* this attempt is for a member that has one */
-    bool is_moving;    /* The attempt was canceled at a stalled member. */
+    bool was_sent;
+    bool is_moving; /* The attempt was canceled at a stalled member. */
     bool has_stray_attempt;
     bool had_token; /* in the last attempt */
 };

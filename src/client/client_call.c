@@ -117,8 +117,7 @@ static void call_again(struct client_call *call)
     timer_start(client->loop, &call->timer, at < call->deadline ? at : call->deadline);
 }
 
-/* Concurrent calls share the round robin, so a call may meet the same member several times. After many refusals,
- * no member can serve: the call then waits at one, whose error names the cause. */
+/* After many refusals, no member can serve: the call then waits at one, whose error names the cause. */
 static bool fails_over(const struct client_call *call)
 {
     enum { REFUSALS_MAX = 20 };
@@ -184,11 +183,14 @@ static void call_failed(struct client_call *call, const struct grpc_result *resu
     struct client *client = call->client;
     bool is_past = past(client, call);
     if (!is_past && is_turned_away(call, result)) {
+        /* An election is no reason to try a stalled member. A call gets a bounded number of these refusals. */
+        call->rotation.tries = result->unseen ? call->rotation.tries : 0;
         call_again(call);
         return;
     }
     if (!is_past && client->waits_for_limits && !call->reports_throttle &&
         client_error_is_throttle(result->message)) {
+        call->rotation.tries = 0;
         call_throttled(call, result->message);
         return;
     }
@@ -295,9 +297,7 @@ static bool is_method(const struct client_call *call, enum method_id method)
 static void call_send(struct client_call *call)
 {
     struct client *client = call->client;
-    /* An election or a rate limit is no reason to risk a write at a stalled member, which it could not leave. */
-    unsigned retries = call->attempts - call->leaderless - call->refusals - call->throttles;
-    struct remote *remote = client__pick(client, call->remote, retries);
+    struct remote *remote = client__pick(client, call->remote, &call->rotation);
     if (remote == NULL) {
         call->state = CALL_WAITING;
         timer_start(client->loop, &call->timer, call->deadline);
@@ -318,7 +318,7 @@ static void call_send(struct client_call *call)
               log_u64("attempt", call->recovery.failures));
     timer_stop(client->loop, &call->timer);
     call->state = CALL_RUNNING;
-    call->attempts++;
+    call->was_sent = true;
     call->is_moving = false;
     call->stranded_at = 0;
     call->at = remote;
@@ -500,11 +500,12 @@ void client_call_start(struct client *client, struct client_call *call)
     call->client = client;
     call->stream = NULL;
     call->recovery = (struct client_recovery){0};
+    call->rotation = (struct client_rotation){0};
     call->timeouts = 0;
     call->has_stray_attempt = false;
     call->leaderless = 0;
     call->refusals = 0;
-    call->attempts = 0;
+    call->was_sent = false;
     call->began = loop_now(client->loop);
     call->timeout_ns = call->deadline > call->began ? call->deadline - call->began : 0;
     call->throttles = 0;
@@ -517,7 +518,7 @@ void client_call_start(struct client *client, struct client_call *call)
 
 bool client__call_cancel_unsent(struct client_call *call)
 {
-    if (call->attempts > 0) {
+    if (call->was_sent) {
         return false;
     }
     list_del(&call->link);

@@ -136,9 +136,10 @@ static inline uint64_t client__id_hash(int64_t id)
 }
 
 /* The next endpoint that stands, in turn; NULL when none does. One that seems to hang comes last.
- * `only` (may be NULL) restricts it to one. `retries` counts the caller's consecutive failed attempts: as it grows,
- * every connected endpoint is returned, whatever is known about it. */
-struct remote *client__pick(struct client *client, const struct remote *only, unsigned retries);
+ * `only` (may be NULL) restricts it to one. Counts the attempt in `rotation`: while attempts keep failing, every
+ * connected endpoint is returned, whatever is known about it. */
+struct remote *client__pick(struct client *client, const struct remote *only,
+                            struct client_rotation *rotation);
 /* The endpoint's connection may carry calls. */
 void client__remote_up(struct remote *remote);
 /* The endpoint's connection must not be used. It is replaced after a pause. */

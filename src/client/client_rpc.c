@@ -113,7 +113,7 @@ void client_rpc_report_throttle(struct client_rpc *rpc)
 
 void client_rpc_persist(struct client_rpc *rpc, bool is_established)
 {
-    ASSERT(rpc->call.attempts == 0);
+    ASSERT(!rpc->call.was_sent);
     ASSERT(rpc->call.is_repeatable);
     rpc->call.is_persistent = true;
     rpc->call.is_established = is_established;
@@ -122,7 +122,7 @@ void client_rpc_persist(struct client_rpc *rpc, bool is_established)
 void client_rpc_set_metadata(struct client_rpc *rpc, const struct grpc_metadata *metadata,
                              size_t count)
 {
-    ASSERT(rpc->call.attempts == 0);
+    ASSERT(!rpc->call.was_sent);
     rpc->call.metadata = metadata;
     rpc->call.metadata_count = count;
 }

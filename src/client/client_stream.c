@@ -46,6 +46,11 @@ static void stream_end(struct client_stream *stream, uint32_t status, const char
     if (failure == CLIENT_FAILURE_TOKEN) {
         client__stream_refuse_token(stream);
     }
+    /* A response alone does not show progress, because it may be the rejection of a watch. */
+    if (stream->state == STREAM_RUNNING && stream->has_responded &&
+        loop_now(client->loop) - stream->sent_at >= CLIENT_IDLE_NS) {
+        stream->rotation.tries = 0;
+    }
     detach(stream);
     struct client_result result = {.status = status,
                                    .failure = failure,
@@ -64,7 +69,7 @@ static void on_message(struct grpc_stream *grpc, struct slice message, void *ctx
     ASSERT(stream->stream == grpc);
     stream->quiet_since = loop_now(stream->client->loop);
     stream->awaits_response = false;
-    stream->attempts = 0;
+    stream->has_responded = true;
     stream->handler->message(stream, message);
 }
 
@@ -147,7 +152,7 @@ static void stream_start(struct client_stream *stream)
         timer_start(client->loop, &stream->timer, stream->deadline);
         return;
     }
-    struct remote *remote = client__pick(client, stream->remote, stream->attempts);
+    struct remote *remote = client__pick(client, stream->remote, &stream->rotation);
     if (remote == NULL) {
         stream->state = STREAM_WAITING;
         timer_start(client->loop, &stream->timer, stream->deadline);
@@ -167,7 +172,7 @@ static void stream_start(struct client_stream *stream)
     timer_stop(client->loop, &stream->timer);
     stream->state = STREAM_RUNNING;
     stream->at = remote;
-    stream->attempts++;
+    stream->has_responded = false;
     stream->sent_at = loop_now(client->loop);
     stream->had_token = client__has_token(client, stream->metadata, stream->metadata_count);
     stream->login_count = client->login_count;

@@ -47,8 +47,9 @@ struct client_stream {
         timer; /* while it waits: its deadline; while it runs: the next check for a stall */
     mono_ns quiet_since; /* the last response, check, or first request after those */
     mono_ns sent_at;
-    unsigned attempts; /* since the last response; it outlasts end() */
+    struct client_rotation rotation; /* It outlasts end(). */
     bool awaits_response;
+    bool has_responded; /* in this attempt */
     struct grpc_stream *stream;
     struct buf unsent; /* messages behind their lengths, while it waits */
     bool is_half_closed;

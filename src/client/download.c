@@ -127,9 +127,6 @@ static void on_finished(struct task *task)
 static void open_stream(struct timer *retry)
 {
     struct download *download = CONTAINER_OF(retry, struct download, retry);
-    download->stream = (struct client_stream){.path = method_path(METHOD_SNAPSHOT),
-                                              .handler = &download_handler,
-                                              .deadline = download->deadline};
     client_stream_open(download->client, &download->stream);
     client_stream_send(&download->stream, SLICE_EMPTY); /* a SnapshotRequest has no fields */
     client_stream_close_send(&download->stream);
@@ -140,6 +137,9 @@ void download_start(struct download *download)
     snapshot_digest_init(&download->digest);
     task_init(&download->end, on_finished);
     timer_init(&download->retry, open_stream);
+    download->stream = (struct client_stream){.path = method_path(METHOD_SNAPSHOT),
+                                              .handler = &download_handler,
+                                              .deadline = download->deadline};
     open_stream(&download->retry);
 }
 

@@ -85,17 +85,22 @@ static void site_open(struct site *site, size_t count, size_t voter)
     site->client->remotes[voter]->stall.state = STALL_CONFIRMED;
 }
 
+static void site_close(struct site *site)
+{
+    client_free(&site->client);
+    http_server_free(&site->servers[0]);
+    http_server_free(&site->servers[1]);
+    loop_free(&site->loop);
+    posix_env_free(&site->env);
+}
+
 static void site_expect_success(struct site *site)
 {
     while (!site->is_over) {
         loop_turn(site->loop, true);
     }
     assert_int_equal(site->status, GRPC_OK);
-    client_free(&site->client);
-    http_server_free(&site->servers[0]);
-    http_server_free(&site->servers[1]);
-    loop_free(&site->loop);
-    posix_env_free(&site->env);
+    site_close(site);
 }
 
 static void on_call_done(struct client_call *call, const struct client_result *result,
@@ -130,9 +135,28 @@ TEST(retry, a_call_reaches_a_suspected_endpoint)
     }
 }
 
-TEST(retry, a_learner_draws_no_call_away_from_a_slow_voter)
+TEST(retry, a_persistent_call_stays_at_a_slow_voter)
 {
     run_call(2, 0, true, 3 * CLIENT_OVERDUE_NS);
+}
+
+/* Other calls keep the shared round robin at one endpoint. */
+TEST(retry, a_stalled_endpoint_comes_after_all_others)
+{
+    struct site site;
+    struct client_rotation rotation = {0};
+    unsigned tried = 0;
+    site_open(&site, ENDPOINTS_MAX, 0);
+    site.client->remotes[3]->stall.state = STALL_CHECKING;
+    while ((tried & 1) == 0) {
+        site.client->next = 1;
+        assert_non_null(client__pick(site.client, NULL, &rotation));
+        tried |= 1U << (rotation.next - 1);
+        assert_true(rotation.tries != 2 || tried == 0x6);
+        assert_true(rotation.tries < STREAM_ATTEMPTS_MAX);
+    }
+    assert_int_equal(tried, 0xf);
+    site_close(&site);
 }
 
 static void open_stream(struct site *site, struct client_stream *stream)
@@ -144,7 +168,7 @@ static void open_stream(struct site *site, struct client_stream *stream)
 
 static void on_stream_message(struct client_stream *stream, struct slice message)
 {
-    assert_int_equal(stream->attempts, 0);
+    assert_int_equal(message.len, 0);
 }
 
 static void on_stream_end(struct client_stream *stream, const struct client_result *result)

@@ -36,14 +36,11 @@ static void evacuate(struct remote *remote, mono_ns before)
     client__streams_leave(remote->client, remote, before);
 }
 
-/* A learner may serve a watch, but would only reject the calls, so these stay at a voter that may be merely slow. */
-static void evacuate_suspects(struct client *client, bool is_to_learner)
+static void evacuate_suspects(struct client *client)
 {
     for (size_t i = 0; i < client->count; i++) {
         struct remote *remote = client->remotes[i];
-        if (remote->stall.state == STALL_SUSPECT && is_to_learner) {
-            client__streams_leave(client, remote, UINT64_MAX);
-        } else if (remote->stall.state == STALL_SUSPECT) {
+        if (remote->stall.state == STALL_SUSPECT) {
             remote->stall.state = STALL_CONFIRMED;
             LOG_INFO(client->log, "avoiding a stalled endpoint",
                      log_str("endpoint", remote->endpoint.text));
@@ -80,7 +77,6 @@ static void check_on_end(struct grpc_stream *stream, const struct grpc_result *r
         client_failure_of(client, result->status, result->message, true) != CLIENT_FAILURE_OUTAGE;
     bool is_refused =
         result->status == GRPC_UNAUTHENTICATED || result->status == GRPC_INVALID_ARGUMENT;
-    bool is_learner = strcmp(result->message, CLIENT_LEARNER_ERROR) == 0;
     bool is_current = stream == stall->check;
     bool is_replacement =
         stall->state >= STALL_SUSPECT && is_current && remote->dialed_at > stall->since;
@@ -105,7 +101,7 @@ static void check_on_end(struct grpc_stream *stream, const struct grpc_result *r
         evacuate(remote, remote->dialed_at);
     }
     if (has_passed && !remote->stall.is_health_check) {
-        evacuate_suspects(client, is_learner);
+        evacuate_suspects(client);
     }
 }
 

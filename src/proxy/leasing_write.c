@@ -404,7 +404,7 @@ static void on_written(struct client_call *step, const struct client_result *res
         join_ranges(write);
         attempt(leased);
     } else {
-        if (step->attempts > 0 && is_open(result)) {
+        if (step->was_sent && is_open(result)) {
             give_up_keys(leasing, write);
         }
         end_write(leased, result->status == GRPC_OK ? &senseless : result);
