@@ -12,6 +12,7 @@
 
 #include "base/budget.h"
 #include "base/planted.h"
+#include "base/text/utf8.h"
 #include "codec/proto/pb.h"
 #include "codec/proto/pb_text.h"
 #include "codec/proto/pbwire.h"
@@ -56,6 +57,15 @@ enum status machine__apply_lease_checkpoint(struct machine *machine, const void 
 
 /* ---- requests ------------------------------------------------------------------------------- */
 
+/* etcd 3.7 exits on an entry with a name that is not UTF-8. A snapshot after the name's deletion, and after the refused
+ * writes that were in flight then, hides all of them from it. */
+static void note_odd_names(struct machine *machine, const void *message, struct slice user)
+{
+    if (!pb_text_is_utf8(message, NULL, NULL) || !utf8_valid(user)) {
+        machine->exempt_index = machine->entry.index;
+    }
+}
+
 static void tell(struct machine *machine, const struct machine_request *request, mono_ns began,
                  enum status status, struct slice reply, struct reply_stream *stream,
                  const struct txn_summary *summary)
@@ -73,6 +83,11 @@ static void tell(struct machine *machine, const struct machine_request *request,
         .user = request->who.user,
         .summary = summary,
     };
+    if (request_type(request->kind)->right == RIGHT_ADMIN_TWICE ||
+        (status != STATUS_OK && request->kind == REQUEST_AUTHENTICATE) ||
+        (!utf8_valid(request->who.user) && auth_user(machine->auth, request->who.user) == NULL)) {
+        note_odd_names(machine, request->message, request->who.user);
+    }
     machine->options.hooks.done(machine->options.hooks.ctx, &done);
 }
 
@@ -110,10 +125,6 @@ static void apply_request(struct machine *machine, const struct machine_request 
         tell(machine, request, began, allowed, SLICE_EMPTY, NULL, NULL);
         return;
     }
-    /* etcd 3.7 exits on an entry with such a name. After the name's deletion, the snapshot hides all of them. */
-    if (type->right == RIGHT_ADMIN_TWICE && !pb_text_is_utf8(request->message, NULL, NULL)) {
-        machine->exempt_index = machine->entry.index;
-    }
     budget_spend(budget, type->work == NULL ? 0 : type->work(request->message));
     enum status status =
         type->apply != NULL
@@ -149,17 +160,24 @@ static void note_unstated_auth(struct machine *machine,
         (request->header == NULL || request->header->dialect == 0);
 }
 
+/* Returns NULL if the entry is of another kind. */
+static const void *message_of(const Etcdserverpb__InternalRaftRequest *request,
+                              enum request_kind kind)
+{
+    const struct request_type *type = request_type(kind);
+    const void *slot = (const char *)request + type->offset;
+    return type->field == 0 ? NULL : *(const void *const *)slot;
+}
+
 static void apply_decoded(struct machine *machine, const Etcdserverpb__InternalRaftRequest *request,
                           uint64_t *budget)
 {
     for (unsigned kind = 0; kind < REQUEST_KIND_COUNT; kind++) {
-        const struct request_type *type = request_type((enum request_kind)kind);
-        const void *const *message =
-            (const void *const *)(const void *)((const char *)request + type->offset);
-        if (type->field != 0 && *message != NULL) {
+        const void *message = message_of(request, (enum request_kind)kind);
+        if (message != NULL) {
             struct machine_request own = {
                 .kind = (enum request_kind)kind,
-                .message = *message,
+                .message = message,
                 .arena = &machine->scratch,
                 .dialect = machine->entry.index <= machine->dialects.unstated_until
                                ? machine->dialects.unstated
@@ -233,8 +251,8 @@ static void apply_v2(struct machine *machine, const Etcdserverpb__Request *reque
 }
 
 /* The database has this entry already. What lives in memory is repeated: what concerns the v2
- * store, the version and the names of members in the form of etcd 3.5 and later, and has_unstated_auth.
- * Others need not be decoded for that. */
+ * store, the version and the names of members in the form of etcd 3.5 and later, has_unstated_auth and
+ * exempt_index. Others need not be decoded for that. */
 static bool affects_memory(struct slice bytes)
 {
     struct pbwire_iter it = pbwire_iter_init(bytes);
@@ -242,7 +260,8 @@ static bool affects_memory(struct slice bytes)
     while (pbwire_next(&it, &field)) {
         if (field.number == request_type(REQUEST_V2)->field ||
             field.number == request_type(REQUEST_AUTH_ENABLE)->field ||
-            field.number == request_type(REQUEST_GRANT_PERMISSION)->field ||
+            (field.number >= request_type(REQUEST_USER_ADD)->field &&
+             field.number <= request_type(REQUEST_REVOKE_PERMISSION)->field) ||
             field.number == request_type(REQUEST_VERSION_SET)->field ||
             field.number == request_type(REQUEST_ATTRIBUTES_SET)->field) {
             return true;
@@ -257,6 +276,12 @@ static FALLIBLE repeat_in_memory(struct machine *machine, struct slice bytes, st
     TRY(pb_decode_limits(&machine->scratch, &etcdserverpb__internal_raft_request__descriptor, bytes,
                          PB_LIMITS_STORED, &request, why));
     note_unstated_auth(machine, request);
+    for (enum request_kind kind = 0; kind < REQUEST_KIND_COUNT; kind++) {
+        const void *message = message_of(request, kind);
+        if (message != NULL) {
+            note_odd_names(machine, message, SLICE_EMPTY);
+        }
+    }
     if (request->v2 != NULL) {
         (void)machine__apply_v2_request(machine, request->v2, NULL, NULL);
     }

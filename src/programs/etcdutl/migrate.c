@@ -84,8 +84,9 @@ static struct version entry_version(struct arena *arena, const struct raft_entry
     Etcdserverpb__InternalRaftRequest *request = NULL;
     struct version version = {0};
     if (entry->type == RAFT_ENTRY_NORMAL && entry->payload != NULL &&
-        pb_decode(arena, &etcdserverpb__internal_raft_request__descriptor,
-                  raft_payload_slice(entry->payload), &request, NULL) == ERR_OK &&
+        pb_decode_limits(arena, &etcdserverpb__internal_raft_request__descriptor,
+                         raft_payload_slice(entry->payload), PB_LIMITS_STORED, &request,
+                         NULL) == ERR_OK &&
         request->downgrade_version_test != NULL &&
         (version_read_short(slice_str(request->downgrade_version_test->ver), &version) != ERR_OK ||
          version_cmp(version, version_marked) < 0)) {

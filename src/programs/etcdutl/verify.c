@@ -234,8 +234,10 @@ static bool note_entry(struct verification *v, const struct raft_entry *entry)
     if (entry->type != RAFT_ENTRY_NORMAL || entry->payload == NULL) {
         return true;
     }
-    if (pb_decode(&v->ctl->arena, &etcdserverpb__internal_raft_request__descriptor,
-                  raft_payload_slice(entry->payload), &request, NULL) != ERR_OK) {
+    struct pb_limits limits = PB_LIMITS_REQUEST; /* note_ops() is recursive. */
+    limits.origin = PB_FROM_STORAGE;
+    if (pb_decode_limits(&v->ctl->arena, &etcdserverpb__internal_raft_request__descriptor,
+                         raft_payload_slice(entry->payload), limits, &request, NULL) != ERR_OK) {
         return false;
     }
     if (request->put != NULL) {

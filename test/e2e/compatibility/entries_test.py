@@ -7,6 +7,7 @@ from harness import ETCD, Server, contains, equal, official, pick_seed, run, tes
 from cluster import Cluster, added, status, wait_for_log
 from odd_encodings import Encoder
 from pbtiny import Client, compare, delete_request, field, message, op, parse, put_request, range_request, txn_request
+from previous_release import release_0_3
 
 FLAGS = ["--bcrypt-cost=4", "--strict-reconfig-check=false"]
 LATIN = b"ren\xe9"
@@ -102,6 +103,15 @@ def a_stored_name_that_is_not_utf8_works_until_it_is_deleted_for_a_rollback():
     switch(server, official("3.7") + "/etcd")
     equal(len(must(server, "KV/Range", range_request(b"k"), log_in(server, "root"))), 1)
     server.stop()
+
+
+@test
+def such_a_name_in_an_old_wal_is_hidden_by_a_snapshot():
+    server = Server(release_0_3(), flags=FLAGS).start()
+    contains(call(server, "Auth/RoleDelete", message(f1=LATIN))[0], "not found")
+    must(server, "KV/Put", put_request(b"k"))
+    wait_for_log(switch(server, ETCD), "saved snapshot to disk")
+    switch(server, official("3.7") + "/etcd").stop()
 
 
 @test
