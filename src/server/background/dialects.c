@@ -6,8 +6,9 @@
  * no upstream member is known.
  *
  * An upstream member that is down cannot identify itself. So each member reports the dialect that it follows to its
- * peers, ahead of its messages. Where reports may be missing, an unidentified peer counts as upstream etcd of the
- * recorded cluster version. That assumption applies only to proposals, and is neither stored nor reported.
+ * peers, ahead of its messages. A recorded cluster version above 3.4 is evidence too. Only etcd 3.4 among peers of
+ * 0.3, which send no reports, leaves none. So there a member that joins takes an unidentified peer for 3.4. That
+ * assumption applies only to its proposals, and is neither stored nor reported.
  *
  * The log does not name the release that proposed an entry, and an upstream snapshot would drop any record of it. The
  * choice is therefore local. member/dialect keeps it for the replay of the WAL, and a new member gets a snapshot
@@ -35,7 +36,8 @@ struct dialect_choice {
 
 struct peer_survey {
     struct peer_release oldest_upstream; /* PEER_UNIDENTIFIED if there is none */
-    bool may_have_upstream;
+    bool has_unidentified;
+    bool may_have_upstream; /* A peer that is not connected may have been rolled back. */
     bool has_0_2;
     bool lacks_report; /* A peer runs 0.3, which does not report what it knows. */
 };
@@ -96,9 +98,11 @@ static struct peer_survey survey_peers(const struct server *server)
     for (size_t i = 0; i < server->connected.count; i++) {
         raft_id id = server->connected.ids[i];
         struct peer_release release = peers_release(server->peers, id);
-        survey.may_have_upstream |=
-            release.family == PEER_UPSTREAM ||
-            (release.family == PEER_UNIDENTIFIED && !replica_id_matches(id));
+        if (!replica_id_matches(id)) {
+            survey.has_unidentified |= release.family == PEER_UNIDENTIFIED;
+            survey.may_have_upstream |= !peers_streams(server->peers, id).is_dialed;
+        }
+        survey.may_have_upstream |= release.family == PEER_UPSTREAM || survey.has_unidentified;
         survey.lacks_report |= release.family == PEER_ETCDC && !release.reports_upstream;
         survey.has_0_2 |= release.family == PEER_ETCDC_0_2;
         if (release.family == PEER_UPSTREAM && (survey.oldest_upstream.family != PEER_UPSTREAM ||
@@ -109,18 +113,35 @@ static struct peer_survey survey_peers(const struct server *server)
     return survey;
 }
 
-/* Returns the dialect for proposals while no upstream member is known. etcd.c alone records version 3.4. */
-static dialect_flags assume_dialect(const struct server *server, const struct peer_survey *survey)
+/* Returns 3.4, which etcd.c alone records, if there is none. */
+static struct version recorded_version(const struct server *server)
 {
     struct version recorded;
-    if (!survey->may_have_upstream || survey->has_0_2) {
-        return DIALECT_NATIVE;
-    }
     const char *text = member_set_cluster_version(server->machine->members);
-    if (version_read(slice_str(text), &recorded) == ERR_OK && version_cmp(recorded, v3_4) > 0) {
-        return dialect_of_upstream(recorded, PATCH_LATEST);
+    return version_read(slice_str(text), &recorded) == ERR_OK ? recorded : v3_4;
+}
+
+static void follow_absent(struct server *server, dialect_flags dialect, const char *evidence)
+{
+    (void)set_dialects(server, beside_upstream(dialect));
+    LOG_INFO(&server->log, "applying entries by the rules of the upstream members",
+             log_str("evidence", evidence));
+}
+
+/* Called while no upstream member is known. The replay of the WAL passes through old cluster versions. */
+static void judge_absent(struct server *server, const struct peer_survey *survey)
+{
+    struct machine *machine = server->machine;
+    struct version recorded = recorded_version(server);
+    if (survey->has_0_2 || !survey->may_have_upstream) {
+        machine->dialects.own = DIALECT_NATIVE;
+    } else if (version_cmp(recorded, v3_4) > 0 && machine->applied >= machine->replay_end) {
+        follow_absent(server, dialect_of_upstream(recorded, PATCH_LATEST), "the cluster version");
+    } else {
+        bool is_unknown =
+            server->options.joined != NULL && survey->has_unidentified && survey->lacks_report;
+        machine->dialects.own = is_unknown ? dialect_of_upstream(v3_4, PATCH_3_4) : DIALECT_NATIVE;
     }
-    return survey->lacks_report ? dialect_of_upstream(v3_4, PATCH_3_4) : DIALECT_NATIVE;
 }
 
 static void follow_peers(struct server *server, const struct peer_survey *survey)
@@ -129,7 +150,7 @@ static void follow_peers(struct server *server, const struct peer_survey *survey
     if (survey->oldest_upstream.family == PEER_UPSTREAM) {
         follow_upstream(server, survey->oldest_upstream);
     } else if (!follows_upstream(server)) {
-        server->machine->dialects.own = assume_dialect(server, survey);
+        judge_absent(server, survey);
     } else if (survey->has_0_2) {
         (void)set_dialects(server, (struct dialects){.unstated = dialects.unstated,
                                                      .unstated_until = server->machine->applied});
@@ -161,16 +182,16 @@ void dialects_on_upstream_report(void *ctx, uint32_t dialect)
     if (server->is_stopping || follows_upstream(server) || survey.has_0_2 || has_seen_end) {
         return;
     }
-    (void)set_dialects(server, beside_upstream((dialect & DIALECT_ALL) | DIALECT_UPSTREAM));
-    LOG_INFO(&server->log, "applying entries by the rules of the upstream members",
-             log_str("reason", "another member has met them"));
+    follow_absent(server, (dialect & DIALECT_ALL) | DIALECT_UPSTREAM, "the report of a peer");
 }
 
 bool dialects_may_have_3_7(const struct server *server)
 {
     dialect_flags own = server->machine->dialects.own;
     return (own & (DIALECT_UPSTREAM | DIALECT_TREE_BY_KEY)) == DIALECT_UPSTREAM ||
-           versions_has_newer_etcd(server, (struct version){3, 7});
+           versions_has_newer_etcd(server, (struct version){3, 7}) ||
+           (survey_peers(server).has_unidentified &&
+            version_cmp(recorded_version(server), (struct version){3, 6}) >= 0);
 }
 
 /* A member of etcd.c identifies itself when it dials, which may be later than its first entries. The wait is

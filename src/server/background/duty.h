@@ -148,12 +148,12 @@ void peer_hashes_cancel(struct peer_hashes *hashes); /* done() does not come */
 
 /* ---- members of upstream etcd: dialects.c, upstream_check.c ----------------------------------- */
 
-/* The hook peers_hooks.identified; `ctx` is the server. */
+/* The hook peers_hooks.identified, which is also called for a new cluster version; `ctx` is the server. */
 void dialects_on_peer_identified(void *ctx);
 /* The hooks peers_hooks.upstream_dialect and peers_hooks.upstream_reported. */
 uint32_t dialects_report_upstream(void *ctx);
 void dialects_on_upstream_report(void *ctx, uint32_t dialect);
-/* Returns true if a member runs upstream etcd 3.7 or later, or did when it was last seen. */
+/* Returns true if a member runs upstream etcd 3.7 or later, or if one that is down may. */
 bool dialects_may_have_3_7(const struct server *server);
 /* Returns true while new entries must wait, because their dialect is not stored yet or the leader may turn out to run 0.2. */
 bool dialects_pause_apply(const struct server *server);

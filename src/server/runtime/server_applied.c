@@ -105,6 +105,9 @@ void server__applied(void *ctx, const struct machine_done *done)
     if ((int64_t)took > server->config->warning_apply_duration_ns) {
         warn_slow(server, done, took);
     }
+    if (done->kind == REQUEST_VERSION_SET) {
+        dialects_on_peer_identified(server);
+    }
     follow_up(server, done->kind, done->message, done->status);
     if (request != NULL) {
         answer(server, request, done);

@@ -1,8 +1,11 @@
 """An entry keeps its effect when it is replayed, caught up on or sent to a new member, also after a migration.
 mixed_random_test.py covers clusters whose members are all up."""
+import time
+
 from harness import ETCD, RECENT, Server, contains, ctl, equal, official, run, test, wait_until, which
 from cluster import Cluster, added, status, wait_for_log
 from pbtiny import Client, message, op, parse, put_request, range_request, txn_request
+from peer_gate import PeerGate
 from previous_release import release_0_2, release_0_3
 
 FLAGS = ["--bcrypt-cost=4", "--strict-reconfig-check=false"]
@@ -153,6 +156,35 @@ def a_new_member_follows_an_upstream_member_that_is_down():
 def a_new_member_beside_0_3_takes_an_unknown_member_for_upstream():
     for absent in (which("etcd"), official("3.7") + "/etcd"):
         grant_at_a_new_member(release_0_3(), absent)
+
+
+@test
+def an_upgrade_from_0_3_with_a_member_down_keeps_our_rules():
+    cluster = Cluster(binaries=[release_0_3()] * 3, flags=FLAGS).start()
+    first, _, third = cluster.members
+    enable_auth(first)
+    third.stop()
+    narrow_grant(migrate(first))
+    equal(txn_as_app(first, op(put=put_request(b"app/a"))), DENIED)
+    cluster.stop()
+
+
+@test
+def a_member_that_has_missed_a_rollback_follows_it():
+    cluster = Cluster(flags=FLAGS)
+    gate = PeerGate(cluster)
+    first, cut_off, third = cluster.start().members
+    gate.cut(cut_off)
+    enable_auth(migrate(third, which("etcd")))
+    third.stop()
+    gate.join()
+    for member in (first, cut_off):
+        member.wait_healthy()
+    time.sleep(0.5)  # in which it must not conclude that all members run etcd.c
+    narrow_grant(cut_off)
+    equal(role_at(third.start()), role_at(cut_off))
+    for member in cluster.members:
+        member.kill()
 
 
 @test
