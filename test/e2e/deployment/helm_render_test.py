@@ -1,6 +1,7 @@
 """What the Helm chart renders: a real API server accepts it, and it agrees with the alerts and the example StatefulSet."""
 import json
 import re
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -49,6 +50,19 @@ def package():
     subprocess.run([f"{ROOT}/tools/make-chart", directory], check=True)
     archive, = Path(directory).iterdir()
     return str(archive)
+
+
+@test
+def the_chart_can_be_a_conditional_dependency():
+    parent = Path(scratch("parent"))
+    shutil.copytree(CHART, parent / "charts/etcd-c")
+    dependency = {"name": "etcd-c", "version": "*", "alias": "store", "condition": "store.enabled", "tags": ["storage"]}
+    (parent / "Chart.yaml").write_text(json.dumps({"apiVersion": "v2", "name": "app", "version": "1.0.0", "dependencies": [dependency]}))
+    for version in (HELM_3, HELM_4):
+        for is_enabled in (True, False):
+            values = {**EVERYTHING, "enabled": is_enabled, "tags": {"storage": True}, "exports": {"data": {"port": 2379}}}
+            equal(render({"global": {"team": "a"}, "store": values}, chart=str(parent), version=version),
+                  render(EVERYTHING, version=version) if is_enabled else {})
 
 
 @test
