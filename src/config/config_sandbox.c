@@ -73,6 +73,7 @@ static void allow_data(struct sandbox *sandbox, struct arena *arena, const struc
         sandbox_allow(sandbox, SANDBOX_CONTENTS,
                       arena_printf(arena, "%s/%s", config->data_dir, contents[i]));
     }
+    sandbox_allow(sandbox, SANDBOX_NEW_FILE, config_backend_path(config));
     sandbox_allow(sandbox, SANDBOX_DIRECTORY, config->wal_dir);
     sandbox_allow(sandbox, SANDBOX_CONTENTS, config->wal_dir);
     if (config->wal_dir[0] != 0 && config->join.count > 0) {

@@ -27,6 +27,8 @@ enum sandbox_access {
     SANDBOX_DIRECTORY,
     /* A path inside such a directory, where symbolic links may lead to other disks. It need not exist. */
     SANDBOX_CONTENTS,
+    /* A file among those contents that the process creates, also through a symbolic link without a target. */
+    SANDBOX_NEW_FILE,
     /* A log file that is rotated or reopened. */
     SANDBOX_LOG,
     /* A Unix socket to listen on. */

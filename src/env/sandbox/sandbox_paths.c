@@ -77,6 +77,17 @@ static const char *link_target(struct sandbox *sandbox, const char *path)
                                            (int)len, target);
 }
 
+/* Unlike realpath(), it also finds a target that does not exist. */
+static const char *final_target(struct sandbox *sandbox, const char *path)
+{
+    const char *target = link_target(sandbox, path);
+    for (unsigned i = 0; target != NULL && i < LINKS_MAX; i++) {
+        path = target;
+        target = link_target(sandbox, path);
+    }
+    return path;
+}
+
 static bool is_granted(const struct sandbox *sandbox, enum grant_kind kind, const char *real)
 {
     LIST_FOR_EACH (&sandbox->grants, node) {
@@ -163,15 +174,18 @@ static void allow_log(struct sandbox *sandbox, const char *path)
         grant(sandbox, GRANT_LOG, path);
         return;
     }
-    const char *target = link_target(sandbox, path);
-    if (target != NULL) {
+    if (link_target(sandbox, path) != NULL) {
         grant(sandbox, GRANT_LOG_LINK, parent_of(sandbox, path));
     }
-    for (unsigned i = 0; target != NULL && i < LINKS_MAX; i++) {
-        path = target;
-        target = link_target(sandbox, path);
+    grant(sandbox, GRANT_LOG, parent_of(sandbox, final_target(sandbox, path)));
+}
+
+/* The file is not created here, because the server must see that it is missing. */
+static void allow_new_file(struct sandbox *sandbox, const char *path)
+{
+    if (access(path, F_OK) != 0 && errno == ENOENT) {
+        grant(sandbox, GRANT_DATA, parent_of(sandbox, final_target(sandbox, path)));
     }
-    grant(sandbox, GRANT_LOG, parent_of(sandbox, path));
 }
 
 /* The kernel creates a core dump with the rights of the process, unless it passes the dump to a program or socket. */
@@ -313,6 +327,9 @@ FALLIBLE sandbox__resolve(struct sandbox *sandbox, struct errbuf *why)
             break;
         case SANDBOX_CONTENTS:
             allow_contents(sandbox, request->path, CONTENTS_DEPTH);
+            break;
+        case SANDBOX_NEW_FILE:
+            allow_new_file(sandbox, request->path);
             break;
         case SANDBOX_LOG:
             allow_log(sandbox, request->path);

@@ -219,6 +219,19 @@ def parts_of_the_data_directory_may_be_links_to_other_disks():
 
 
 @test
+def the_database_may_be_a_link_to_a_file_that_does_not_exist_yet():
+    server, disk = Server(flags=["--sandbox=strict"]), scratch("disk")
+    os.makedirs(f"{server.data_dir}/member/snap", 0o700)
+    os.mkdir(f"{disk}/etcd")
+    os.symlink("etcd/db", f"{disk}/link")
+    os.symlink(f"{disk}/link", f"{server.data_dir}/member/snap/db")
+    ctl(server.start(), "put", "key", "in the target")
+    server.stop()
+    with open(f"{disk}/etcd/db", "rb") as file:
+        assert b"in the target" in file.read()
+
+
+@test
 def the_wal_directory_may_be_anywhere():
     for place in ("{outside}/new/wal", "{outside}", "{outside}/", "{data}/member/wal", "{data}/elsewhere/wal", "relative",
                   "{data}/new/../../beside"):
