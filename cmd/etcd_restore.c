@@ -6,7 +6,11 @@
  *   3. the WAL. Until then the member has a database without a WAL, with which no server starts. */
 #include "etcd_restore.h"
 
+#include "backup/snapshot.h"
 #include "bootstrap/join_record.h"
+#include "env/posix/posix_process.h"
+#include "offline/snapshot_file.h"
+#include "programs/common/restore_point.h"
 #include "programs/etcdutl/utl.h"
 #include "storage/password_file.h"
 #include "storage/side_file.h"
@@ -286,13 +290,39 @@ void etcd_restore_warn_ignored(const struct config *config, const char *reason)
     }
 }
 
+static FALLIBLE read_source(struct env *env, const struct config *config, struct errbuf *why)
+{
+    const char *path = config->restore_from;
+    struct file_info source;
+    TRY(check_source(env->disk, config, &source, why));
+    if (source.is_dir) {
+        const struct restore_point_wish wish = {.directory = path,
+                                                .timeline = config->restore_timeline,
+                                                .revision = (int64_t)config->restore_to_revision,
+                                                .time = config->restore_to_time,
+                                                .needs_lineage = true};
+        return restore_point_check(env, &wish, why);
+    }
+    if (posix_is_stream(path)) {
+        return ERR_OK; /* Reading would use up a pipe. */
+    }
+    TRY(snapshot_file_check(env->disk, path, why));
+    return backup_snapshot_copy(env->disk, path, NULL, why);
+}
+
 FALLIBLE etcd_restore_check(struct env *env, const struct config *config, struct arena *arena,
                             struct errbuf *why)
 {
-    struct file_info source;
-    if (!restores_without_join(config)) {
-        return ERR_OK; /* With --join, another host may be the one that has the source. */
+    if (restores_without_join(config)) {
+        TRY(name_flag(check_is_alone(config, arena, why), why));
+        return name_flag(read_source(env, config, why), why);
     }
-    TRY(name_flag(check_is_alone(config, arena, why), why));
-    return name_flag(check_source(env->disk, config, &source, why), why);
+    if (config->join.count == 0) {
+        etcd_restore_warn_ignored(config, "--initial-cluster-state is existing");
+    } else if (config->restore_from[0] != 0 && read_source(env, config, why) != ERR_OK) {
+        /* The cluster may exist, or another host may be the one that has the source. */
+        struct log log = config_log(config);
+        LOG_WARN(&log, "this host cannot use --restore-from", log_error(why->text));
+    }
+    return ERR_OK;
 }

@@ -17,7 +17,7 @@ FALLIBLE etcd_restore(struct env *env, const struct config *config, struct errbu
 /* Logs that the flag has no effect, if it is set. */
 void etcd_restore_warn_ignored(const struct config *config, const char *reason);
 
-/* For --check-config: checks the settings of a member without data, but not the contents of the source. */
+/* For --check-config: checks the settings of a member without data, and reads the source. */
 FALLIBLE etcd_restore_check(struct env *env, const struct config *config, struct arena *arena,
                             struct errbuf *why);
 

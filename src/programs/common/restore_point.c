@@ -360,3 +360,18 @@ bool restore_point_avoid_unreadable(struct ctl *ctl, struct restore_point *momen
     ctl__flush(ctl);
     return true;
 }
+
+FALLIBLE restore_point_check(struct env *env, const struct restore_point_wish *wish,
+                             struct errbuf *why)
+{
+    struct ctl ctl = {.env = env};
+    struct restore_point moment;
+    arena_init(&ctl.arena);
+    enum err err = restore_point_open(&ctl, wish, &moment, why);
+    if (err == ERR_OK) {
+        restore_point_fini(&moment);
+    }
+    buf_fini(&ctl.err);
+    arena_fini(&ctl.arena);
+    return err;
+}

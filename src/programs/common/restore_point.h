@@ -34,6 +34,9 @@ struct restore_point {
  * and ERR_INVALID for an invalid or ambiguous time or timeline. */
 FALLIBLE restore_point_open(struct ctl *ctl, const struct restore_point_wish *wish,
                             struct restore_point *out, struct errbuf *why);
+/* Returns what restore_point_open() would, and prints nothing. */
+FALLIBLE restore_point_check(struct env *env, const struct restore_point_wish *wish,
+                             struct errbuf *why);
 /* Warns if the selected timeline began with an empty or unrelated cluster. */
 void restore_point_warn_of_lineage(struct ctl *ctl, struct backup_folder *folder);
 /* Only opens the directory and selects the timeline. */
