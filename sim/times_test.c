@@ -26,6 +26,7 @@ struct run {
     struct tally puts;
     mono_ns paused_until[CLUSTER_MEMBERS_MAX];
     int64_t clock_offset_ms;
+    int64_t clock_error_s; /* of member 0 */
     /* The truth: when the first member applied each revision. */
     int64_t written_ms[REVISIONS_MAX];
     int64_t revision;
@@ -299,5 +300,93 @@ TEST(times, a_paused_follower_admits_it_and_the_others_know)
     find(run, ms, found);
     assert_int_equal(found[paused].result, TIME_POINT_GAP);
     assert_true(is_right(run, &found[3], ms, TIMELINE_STEP_MS));
+    run_free(&run);
+}
+
+/* ---- wrong clocks ---------------------------------------------------------------------------- */
+
+/* A host boots with the true time. Its first log line precedes the start of the server. */
+static void set_clock_at_boot(void *ctx, const struct sim_member *member, struct slice line)
+{
+    int64_t *seconds = ctx;
+    UNUSED(line);
+    sim_env_jump_wall(sim_host_env(member->host), *seconds * (int64_t)NS_PER_SEC);
+    *seconds = 0;
+}
+
+static void step_clock(struct run *run, int64_t seconds, bool restarts)
+{
+    struct sim_member *member = &run->cluster.members[0];
+    run->clock_error_s += seconds;
+    if (!restarts) {
+        sim_env_jump_wall(sim_host_env(member->host), seconds * (int64_t)NS_PER_SEC);
+        return;
+    }
+    sim_kill(member->host, SIM_DEATH_KILL);
+    write_for(run, 1000, 500);
+    seconds = run->clock_error_s;
+    member->log = set_clock_at_boot;
+    member->log_ctx = &seconds;
+    cluster_boot(&run->cluster, 0);
+    member->log = NULL;
+    member->log_ctx = NULL;
+    assert_int_equal(seconds, 0);
+}
+
+/* Requires the right revision from member 0 and from all together, or else an error. */
+static void expect_times(struct run *run, int64_t ms, int64_t end_ms, bool may_fail)
+{
+    for (; ms < end_ms; ms += 2 * QUERY_EVERY_MS) {
+        struct time_point found[4] = {0};
+        find(run, ms, found);
+        for (unsigned at = 0; at <= run->cluster.count; at += run->cluster.count) {
+            assert_true((may_fail && found[at].result != TIME_POINT_FOUND) ||
+                        is_right(run, &found[at], ms, TIMELINE_WINDOW_MS + AGING_MS));
+        }
+    }
+}
+
+TEST(times, a_wrong_clock_leaves_no_wrong_time)
+{
+    static const int64_t errors_s[] = {-3600, -6, 6, 3600};
+    for (unsigned i = 0; i < 8 * ARRAY_LEN(errors_s); i++) {
+        if ((i & 4) != 0 && !test_is_long()) {
+            continue; /* Three members take several times as long. */
+        }
+        bool boots_wrong = (i & 1) != 0;
+        bool boots_right = (i & 2) != 0;
+        struct run *run = run_new(i + 1, (i & 4) != 0 ? 3 : 1);
+        int64_t begin_ms = true_ms(run);
+        print_message("# case %u\n", i);
+        write_for(run, 8000, 900);
+        step_clock(run, errors_s[i / 8], boots_wrong);
+        write_for(run, 10000, 900);
+        step_clock(run, -errors_s[i / 8], boots_right);
+        write_for(run, 8000, 900);
+        int64_t end_ms = true_ms(run);
+        for (unsigned starts = 0; starts < 2; starts++) {
+            write_for(run, 4000, 900);
+            expect_times(run, begin_ms, begin_ms + 5000, boots_right);
+            expect_times(run, begin_ms + 5000, end_ms - 3000, true);
+            expect_times(run, end_ms - 3000, end_ms, false);
+            step_clock(run, 0, true);
+        }
+        run_free(&run);
+    }
+}
+
+TEST(times, a_step_after_a_long_run_leaves_the_earlier_times_unverified)
+{
+    struct run *run = run_new(1, 1);
+    struct time_point found[2] = {0};
+    int64_t ms = true_ms(run) + 5000;
+    write_for(run, 700000, 60000);
+    step_clock(run, 60, false);
+    cluster_run(&run->cluster, 5 * NS_PER_SEC);
+    find(run, ms, found);
+    assert_int_equal(found[0].result, TIME_POINT_FOUND);
+    assert_false(found[0].is_verified);
+    find(run, true_ms(run) + 59000, found);
+    assert_true(found[0].is_verified);
     run_free(&run);
 }

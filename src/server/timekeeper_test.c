@@ -210,8 +210,8 @@ TEST(timekeeper, a_clock_set_back_takes_the_later_times_away)
     pass(&w, 10);
     put(&w); /* revision 2 */
     int64_t first = wall_ms(&w);
-    pass(&w, 100);
-    put(&w); /* 3 */
+    pass(&w, 600); /* The points of a shorter run would all be removed. */
+    put(&w);       /* 3 */
     pass(&w, 100);
     sim_env_jump_wall(w.env, -150 * (int64_t)NS_PER_SEC);
     put(&w); /* 4 */

@@ -15,11 +15,27 @@
 /* A record whose time is this plus confirmed_ms verifies the point in the next record. Older releases
  * take it for a point from a clock that was far ahead, which the next one supersedes. */
 #define CONFIRMED_BASE (INT64_C(1) << 62)
+/* A confirmation of this revision plus set_back_by_ms holds set_back_to_ms. Older releases ignore it. */
+#define SET_BACK_BASE (INT64_C(1) << 62)
+/* Time synchronization corrects a wrong clock within minutes, so the points of a clock that is stepped sooner than
+ * this are removed. A clock that lasted longer was more likely right, as before a suspension of the host, so its
+ * points only become unverified. */
+#define SETTLED_MS (10 * 60 * 1000)
 
 void timeline_fini(struct timeline *timeline)
 {
     mem_free(timeline->points);
     *timeline = (struct timeline){0};
+}
+
+void timeline_copy(struct timeline *target, const struct timeline *source)
+{
+    timeline_fini(target);
+    *target = *source;
+    if (source->points != NULL) {
+        target->points = mem_zalloc(source->cap * sizeof(source->points[0]));
+        memcpy(target->points, source->points, source->count * sizeof(source->points[0]));
+    }
 }
 
 int64_t timeline_confirmed(struct timeline_point point)
@@ -65,19 +81,47 @@ static void make_room(struct timeline *timeline)
     }
 }
 
+static void set_back(struct timeline *timeline, int64_t from_ms, int64_t to_ms)
+{
+    while (timeline->count > 0 && timeline->points[timeline->count - 1].ms >= to_ms) {
+        timeline->count--;
+    }
+    int64_t by_ms = from_ms - to_ms;
+    if (by_ms <= TIMELINE_WINDOW_MS) {
+        return;
+    }
+    if (timeline->set_back_by_ms == 0 || to_ms < timeline->set_back_to_ms) {
+        timeline->set_back_to_ms = to_ms;
+    }
+    /* Either of two steps may be undone, so the smaller one counts. Repeated boots at about the same wrong time,
+     * however, are one error, whose size is the larger step. */
+    bool is_repeated = to_ms - timeline->set_back_to_ms < SETTLED_MS;
+    if (timeline->set_back_by_ms == 0 || (by_ms > timeline->set_back_by_ms) == is_repeated) {
+        timeline->set_back_by_ms = by_ms;
+    }
+}
+
+bool timeline_is_extension(const struct timeline *timeline, struct timeline_point point)
+{
+    if (timeline->count < 2) {
+        return false;
+    }
+    const struct timeline_point *first = &timeline->points[timeline->count - 2];
+    return first->revision == point.revision && first[1].ms <= point.ms &&
+           (first->confirmed_ms != 0 || point.confirmed_ms == 0);
+}
+
 void timeline_add(struct timeline *timeline, struct timeline_point point)
 {
     struct timeline_point *points = timeline->points;
     if (timeline->count > 0 && points[timeline->count - 1].revision > point.revision) {
         timeline->count = 0;
     }
-    while (timeline->count > 0 && points[timeline->count - 1].ms >= point.ms) {
-        timeline->count--;
+    if (timeline->count > 0) {
+        set_back(timeline, points[timeline->count - 1].ms, point.ms);
     }
-    size_t count = timeline->count;
-    if (count > 1 && points[count - 1].revision == point.revision &&
-        points[count - 2].revision == point.revision) {
-        points[count - 1] = point; /* nothing was written all the while */
+    if (timeline_is_extension(timeline, point)) {
+        points[timeline->count - 1] = point;
         return;
     }
     make_room(timeline);
@@ -106,6 +150,78 @@ void timeline_begin_discarded(struct timeline *timeline)
     memmove(timeline->points, timeline->points + old,
             timeline->count * sizeof(timeline->points[0]));
     timeline->discarded_until_ms = 0;
+}
+
+/* Handles the points of a period in which the clock may have been wrong; see SETTLED_MS. */
+static void distrust(struct timeline *timeline, int64_t from_ms, int64_t until_ms)
+{
+    bool is_settled = until_ms - from_ms >= SETTLED_MS;
+    int64_t next_ms = 0;
+    size_t kept = 0;
+    for (size_t i = 0; i < timeline->count; i++) {
+        struct timeline_point point = timeline->points[i];
+        bool is_inside = point.ms >= from_ms && point.ms <= until_ms;
+        next_ms = next_ms == 0 && point.ms > until_ms ? point.ms : next_ms;
+        point.confirmed_ms = is_inside ? 0 : point.confirmed_ms;
+        if (!is_inside || is_settled) {
+            timeline->points[kept++] = point;
+        }
+    }
+    timeline->count = kept;
+    if (!is_settled && timeline->discarded_until_ms >= from_ms &&
+        timeline->discarded_until_ms <= until_ms) {
+        timeline->discarded_until_ms = next_ms;
+    }
+}
+
+/* Looks for an interval without points in which a clock that was set back may have been corrected. Points before the
+ * last one count only within the repeated period, because release 0.3 has left such excursions in its files. */
+static bool undo_set_back(struct timeline *timeline, int64_t now_ms)
+{
+    int64_t to_ms = timeline->set_back_to_ms;
+    int64_t by_ms = timeline->set_back_by_ms;
+    int64_t next_ms = now_ms;
+    for (size_t i = timeline->count; by_ms != 0 && i > 0; i--) {
+        int64_t ms = timeline->points[i - 1].ms;
+        if (ms >= to_ms && next_ms - ms >= by_ms - TIMELINE_STEP_MS &&
+            (i == timeline->count || ms - to_ms < by_ms)) {
+            distrust(timeline, to_ms, ms);
+            timeline->set_back_by_ms = 0;
+            return true;
+        }
+        next_ms = ms;
+    }
+    return false;
+}
+
+void timeline_step(struct timeline *timeline, int64_t since_ms, int64_t from_ms, int64_t to_ms)
+{
+    distrust(timeline, since_ms, from_ms);
+    if (to_ms < from_ms) {
+        set_back(timeline, from_ms, to_ms);
+    } else {
+        undo_set_back(timeline, to_ms);
+    }
+}
+
+bool timeline_resume(struct timeline *timeline, int64_t now_ms)
+{
+    const struct timeline_point *points = timeline->points;
+    size_t count = timeline->count;
+    if (count == 0 || points[count - 1].ms - now_ms <= TIMELINE_WINDOW_MS) {
+        return undo_set_back(timeline, now_ms);
+    }
+    /* If the former clock was the wrong one, it was so from the beginning, or since it skipped the difference. */
+    struct timeline_point last = points[count - 1];
+    size_t at = 1;
+    while (at < count && points[at].ms - points[at - 1].ms < last.ms - now_ms) {
+        at++;
+    }
+    if (last.confirmed_ms != 0) { /* The points of a backup are from another host's clock. */
+        distrust(timeline, points[at < count ? at : 0].ms, last.ms);
+    }
+    set_back(timeline, last.ms, now_ms);
+    return true;
 }
 
 size_t timeline_at(const struct timeline *timeline, int64_t ms)
@@ -158,6 +274,14 @@ void timeline_write_head(uint64_t cluster_id, struct buf *out)
     write_record(MAGIC, cluster_id, out);
 }
 
+void timeline_write_set_back(const struct timeline *timeline, struct buf *out)
+{
+    if (timeline->set_back_by_ms != 0) {
+        write_record((uint64_t)(CONFIRMED_BASE + timeline->set_back_to_ms),
+                     (uint64_t)(SET_BACK_BASE + timeline->set_back_by_ms), out);
+    }
+}
+
 void timeline_write(struct timeline_point point, struct buf *out)
 {
     if (point.confirmed_ms != 0) {
@@ -193,12 +317,15 @@ size_t timeline_read(struct timeline *timeline, uint64_t cluster_id, struct slic
             break;
         }
         at += TIMELINE_RECORD_LEN;
-        if (point.ms >= CONFIRMED_BASE) {
+        if (point.ms >= CONFIRMED_BASE && point.revision < SET_BACK_BASE) {
             confirmation = point;
             confirmation.ms -= CONFIRMED_BASE;
             continue;
         }
-        if (point.revision == DISCARDED_FROM) {
+        if (point.ms >= CONFIRMED_BASE) {
+            timeline->set_back_to_ms = point.ms - CONFIRMED_BASE;
+            timeline->set_back_by_ms = point.revision - SET_BACK_BASE;
+        } else if (point.revision == DISCARDED_FROM) {
             timeline->discarded_from_ms = point.ms;
         } else if (point.revision == DISCARDED_UNTIL) {
             timeline->discarded_until_ms = point.ms;

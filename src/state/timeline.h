@@ -24,7 +24,8 @@
 struct timeline_point {
     int64_t ms; /* since 1970-01-01T00:00:00Z */
     int64_t revision;
-    /* Not after `ms`. 0: the point is unverified, because it is from a backup or an older release. */
+    /* Not after `ms`. 0: the point is unverified, because it is from a backup, an older release
+     * or a clock that may have been wrong. */
     int64_t confirmed_ms;
 };
 
@@ -37,10 +38,17 @@ struct timeline {
      * sides may have the same revision. The end is the member's first start, and 0 until then. */
     int64_t discarded_from_ms; /* 0: the store was not restored */
     int64_t discarded_until_ms;
+    /* The clock was set back to this time, and by this much. If it skips as much later, it was wrong in between. */
+    int64_t set_back_to_ms;
+    int64_t set_back_by_ms; /* 0: it was not set back */
 };
 
 void timeline_fini(struct timeline *timeline);
+/* Replaces the contents of `target`. */
+void timeline_copy(struct timeline *target, const struct timeline *source);
 
+/* Returns true if the point would replace the last one, because it only extends a period without writes. */
+bool timeline_is_extension(const struct timeline *timeline, struct timeline_point point);
 /* Adds a point. First removes points with a later time, because the clock was set back, and all
  * points if the last one has a higher revision, because they belong to another store. */
 void timeline_add(struct timeline *timeline, struct timeline_point point);
@@ -50,6 +58,12 @@ void timeline_compact(struct timeline *timeline, int64_t revision);
 /* Begins a discarded period at the last confirmation. There is room for only one, so the points before the end of an
  * earlier period are removed. The timeline must have a point. */
 void timeline_begin_discarded(struct timeline *timeline);
+
+/* Revises the points after a step of the clock, which had run steadily from `since_ms` to `from_ms`. */
+void timeline_step(struct timeline *timeline, int64_t since_ms, int64_t from_ms, int64_t to_ms);
+/* Revises the points after a downtime, in which the clock may have been stepped unobserved. Returns true if the
+ * timeline has changed. */
+bool timeline_resume(struct timeline *timeline, int64_t now_ms);
 
 /* Position of the last point at or before a time, or with a revision below the given one. 0 also
  * if there is none. */
@@ -67,6 +81,8 @@ bool timeline_is_known(struct timeline_point before, struct timeline_point after
 
 /* The first record of a file, of the cluster with this id. */
 void timeline_write_head(uint64_t cluster_id, struct buf *out);
+/* Writes a record if the clock was set back. It belongs before the first point. */
+void timeline_write_set_back(const struct timeline *timeline, struct buf *out);
 /* Writes one record, or two for a verified point. */
 void timeline_write(struct timeline_point point, struct buf *out);
 /* Writes the ends of the discarded period that are known. */

@@ -149,3 +149,20 @@ TEST(timeline, older_releases_read_the_same_points)
     timeline_fini(&old);
     buf_fini(&file);
 }
+
+/* Release 0.3 has only appended the points of a clock that was an hour behind for three seconds. */
+TEST(timeline, an_excursion_in_an_older_file_becomes_a_gap)
+{
+    static const struct timeline_point points[] = {
+        {1000, 1, 0},    {9000000, 2, 0}, {9004000, 3, 0}, {5405000, 3, 0},
+        {5408000, 3, 0}, {9009000, 3, 0}, {9010000, 4, 0}};
+    struct timeline timeline = {0};
+    for (size_t i = 0; i < ARRAY_LEN(points); i++) {
+        timeline_add(&timeline, points[i]);
+    }
+    assert_true(timeline_resume(&timeline, 9020000));
+    assert_int_equal(timeline.count, 3);
+    assert_int_equal(timeline.points[1].ms, 9009000);
+    assert_false(timeline_resume(&timeline, 90200000));
+    timeline_fini(&timeline);
+}

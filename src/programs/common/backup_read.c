@@ -205,6 +205,10 @@ static FALLIBLE restore(struct ctl *ctl, const char *database, const char *data_
         .is_temporary = true,
         .times = &reading_of(ctl)->times,
     };
+    if (options.times->set_back_by_ms != 0) {
+        buf_append_str(&ctl->err, "Warning: The clock of the backup host was set back, so the "
+                                  "times of revisions may be wrong.\n");
+    }
     enum log_level level = log_level_get(ctl->log_core);
     log_level_set(ctl->log_core, LOG_LEVEL_ERROR);
     enum err err = restore_run(&options, why);

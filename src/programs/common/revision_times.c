@@ -25,8 +25,11 @@ static struct time_poll *ask(struct ctl *ctl, const Etcdcpb__PointsRequest *requ
     const struct undo_store store = changes_store(ctl, ctl->client);
     bool is_done = false;
     struct time_poll *poll =
-        time_poll_start(&store, request, only, revision_times_on_done, &is_done);
+        time_poll_start(ctl->env, &store, request, only, revision_times_on_done, &is_done);
     ctl__wait(ctl, &is_done);
+    if (only == NULL && time_poll_result(poll)->clock_warning != NULL) {
+        buf_printf(&ctl->err, "Warning: %s\n", time_poll_result(poll)->clock_warning);
+    }
     return poll;
 }
 
@@ -61,6 +64,12 @@ static int refuse(struct ctl *ctl, const struct time_poll_result *polled,
                          print_after(ctl, reply->discarded_from),
                          print_after(ctl, reply->discarded_until));
     }
+    if (found->result == TIME_POINT_FUTURE) {
+        return ctl__fail(ctl, CTL_ERROR,
+                         "cannot map the requested time to a revision: it is in the future by the "
+                         "clock of %s. Specify a revision, or correct the clock",
+                         polled->endpoints[found->source]);
+    }
     if (found->result == TIME_POINT_CONFLICT) {
         return ctl__fail(ctl, CTL_ERROR,
                          "cannot map the requested time to a revision: %s and %s contradict each "
@@ -72,9 +81,11 @@ static int refuse(struct ctl *ctl, const struct time_poll_result *polled,
         ctl, CTL_ERROR,
         "cannot map the requested time to a revision: %s, between revision %lld at '%s' and "
         "revision %lld at '%s'. Specify a revision%s",
-        ctl->source != NULL ? "the backup has a gap at that time"
-                            : arena_printf(&ctl->arena, "%s was down or lagging at that time",
-                                           polled->endpoints[found->source]),
+        ctl->source != NULL
+            ? "the backup has a gap at that time"
+            : arena_printf(&ctl->arena,
+                           "%s was down or lagging at that time, or its clock has jumped",
+                           polled->endpoints[found->source]),
         (long long)found->before.revision, print_after(ctl, found->before.ms),
         (long long)found->after.revision, print_after(ctl, found->after.ms),
         ctl->source != NULL ? "" : ", or pass the endpoints of all members");
@@ -164,14 +175,16 @@ int revision_times_load(struct ctl *ctl, struct revision_times *out)
     return code;
 }
 
-bool revision_times_of(const struct revision_times *times, int64_t revision, int64_t *ms_out)
+static bool find_earliest(const struct revision_times *times, int64_t revision, bool is_verified,
+                          int64_t *ms_out)
 {
     int64_t earliest_ms = INT64_MAX;
     bool is_known = false;
     for (size_t i = 0; i < times->count; i++) {
         const struct timeline *timeline = &times->members[i].timeline;
         size_t at = timeline_below(timeline, revision);
-        if (at + 1 < timeline->count && timeline->points[at].revision < revision) {
+        if (at + 1 < timeline->count && timeline->points[at].revision < revision &&
+            (!is_verified || timeline->points[at + 1].confirmed_ms != 0)) {
             const struct timeline_point *before = &timeline->points[at];
             is_known = is_known || timeline_is_known(before[0], before[1], times->members[i].now);
             earliest_ms = before[1].ms < earliest_ms ? before[1].ms : earliest_ms;
@@ -179,6 +192,28 @@ bool revision_times_of(const struct revision_times *times, int64_t revision, int
     }
     *ms_out = is_known ? earliest_ms : *ms_out;
     return is_known;
+}
+
+bool revision_times_of(struct revision_times *times, int64_t revision, int64_t *ms_out)
+{
+    if (find_earliest(times, revision, true, ms_out)) {
+        return true;
+    }
+    bool is_known = find_earliest(times, revision, false, ms_out);
+    if (is_known && revision > times->last_unverified) {
+        times->last_unverified = revision;
+    }
+    return is_known;
+}
+
+void revision_times_warn(struct ctl *ctl, const struct revision_times *times)
+{
+    if (times->last_unverified != 0 && ctl->source == NULL) {
+        buf_printf(&ctl->err,
+                   "Warning: Times up to revision %" PRId64 " may be wrong, because some come from "
+                   "an older release, a backup or a clock that has jumped since.\n",
+                   times->last_unverified);
+    }
 }
 
 void revision_times_fini(struct revision_times *times)

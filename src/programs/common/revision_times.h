@@ -21,11 +21,14 @@ struct member_times {
 struct revision_times {
     struct member_times *members; /* in the run's arena */
     size_t count;                 /* 0: the servers know no times */
+    int64_t last_unverified;      /* the highest revision whose unverified time was returned */
 };
 int revision_times_load(struct ctl *ctl, struct revision_times *out);
 /* Returns false if no member knows the time. Otherwise it is the earliest one, which is late by no
  * more than timeline_is_known() allows. */
-bool revision_times_of(const struct revision_times *times, int64_t revision, int64_t *ms_out);
+bool revision_times_of(struct revision_times *times, int64_t revision, int64_t *ms_out);
+/* Prints a warning if revision_times_of() has returned an unverified time. */
+void revision_times_warn(struct ctl *ctl, const struct revision_times *times);
 void revision_times_fini(struct revision_times *times);
 
 #endif

@@ -99,7 +99,7 @@ static bool has_times(const struct history *history)
     return history->times.count > 0;
 }
 
-static void show_time(const struct history *history, int64_t revision, struct buf *out)
+static void show_time(struct history *history, int64_t revision, struct buf *out)
 {
     int64_t ms = 0;
     if (revision_times_of(&history->times, revision, &ms)) {
@@ -126,7 +126,7 @@ static void show_who(const struct history *history, int64_t revision, struct buf
     buf_printf(out, "%*s  ", columns < wanted ? (int)(wanted - columns) : 0, "");
 }
 
-static void show_line(const struct history *history, const Mvccpb__Event *event, struct buf *out)
+static void show_line(struct history *history, const Mvccpb__Event *event, struct buf *out)
 {
     const Mvccpb__KeyValue *kv = event->kv;
     buf_printf(out, "%8lld  ", (long long)kv->mod_revision);
@@ -166,7 +166,7 @@ static void show_line(const struct history *history, const Mvccpb__Event *event,
     }
 }
 
-static void show_json(const struct history *history, const Mvccpb__Event *event, struct buf *out)
+static void show_json(struct history *history, const Mvccpb__Event *event, struct buf *out)
 {
     const Mvccpb__KeyValue *kv = event->kv;
     const char *who = audit_log_who(&history->who, kv->mod_revision);
@@ -376,6 +376,7 @@ static int history_run(const struct command_call *call)
         code = read_changes(&history, call->flags);
     }
     audit_log_fini(&history.who);
+    revision_times_warn(ctl, &history.times);
     revision_times_fini(&history.times);
     return code;
 }

@@ -185,6 +185,8 @@ static void ui_undo_on_points(void *ctx)
         if (!found.is_verified) {
             slot->time_warning =
                 arena_printf(&slot->arena, TIME_POINT_UNVERIFIED, found.before.revision);
+        } else if (polled->clock_warning != NULL) {
+            slot->time_warning = arena_printf(&slot->arena, "%s", polled->clock_warning);
         }
         start_plan(slot);
         return;
@@ -192,6 +194,10 @@ static void ui_undo_on_points(void *ctx)
         reject(slot, GRPC_FAILED_PRECONDITION,
                "the members contradict each other about that time, so their clocks differed: enter "
                "a revision");
+        return;
+    case TIME_POINT_FUTURE:
+        reject(slot, GRPC_FAILED_PRECONDITION,
+               "that time is in the future by the server's clock: enter a revision");
         return;
     case TIME_POINT_TOO_OLD:
         reject(slot, GRPC_OUT_OF_RANGE,
@@ -202,12 +208,11 @@ static void ui_undo_on_points(void *ctx)
                "a restore has discarded the history of that time: " UNDO_BACKUP_HINT);
         return;
     case TIME_POINT_GAP:
-        reject(
-            slot, GRPC_FAILED_PRECONDITION,
-            arena_printf(&slot->arena,
-                         "the server was down or lagging at that time, between revisions %" PRId64
-                         " and %" PRId64 ": enter a revision",
-                         found.before.revision, found.after.revision));
+        reject(slot, GRPC_FAILED_PRECONDITION,
+               arena_printf(&slot->arena,
+                            "the server was down or lagging at that time, or its clock has jumped, "
+                            "between revisions %" PRId64 " and %" PRId64 ": enter a revision",
+                            found.before.revision, found.after.revision));
         return;
     }
 }
@@ -347,7 +352,7 @@ static void serve_preview(struct ui_undo *undo, struct http_request *request,
     }
     const Etcdcpb__PointsRequest points = time_point_request(slot->time_ms);
     const struct undo_store store = store_of(ui);
-    slot->points = time_poll_start(&store, &points, NULL, ui_undo_on_points, slot);
+    slot->points = time_poll_start(ui->options.env, &store, &points, NULL, ui_undo_on_points, slot);
 }
 
 /* ---- apply ------------------------------------------------------------------------------------ */

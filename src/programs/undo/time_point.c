@@ -44,6 +44,10 @@ static struct time_point find_in(const Etcdcpb__PointsResponse *reply, int64_t m
     if (found.before.ms > ms) {
         return found;
     }
+    if (ms - TIMELINE_WINDOW_MS > reply->now) {
+        found.result = TIME_POINT_FUTURE;
+        return found;
+    }
     /* Later points of the same revision confirm it for longer. */
     while (at + 1 < reply->n_times && reply->revisions[at + 1] == found.before.revision) {
         at++;
@@ -56,7 +60,7 @@ static struct time_point find_in(const Etcdcpb__PointsResponse *reply, int64_t m
     }
     bool is_discarded =
         ms - TIMELINE_STEP_MS > reply->discarded_from && ms < reply->discarded_until;
-    found.is_verified = last.confirmed_ms != 0;
+    found.is_verified = found.before.confirmed_ms != 0 && last.confirmed_ms != 0;
     found.result = found.before.revision < reply->compact_revision ? TIME_POINT_TOO_OLD
                    : is_discarded                                  ? TIME_POINT_DISCARDED
                    : is_known                                      ? TIME_POINT_FOUND
@@ -111,7 +115,8 @@ struct time_point time_point_find(const Etcdcpb__PointsResponse *const *replies,
         }
         struct time_point found = find_in(replies[i], ms);
         found.source = i;
-        if (found.before.ms <= ms && found.before.revision > newest.revision) {
+        if (found.result != TIME_POINT_FUTURE && found.before.ms <= ms &&
+            found.before.revision > newest.revision) {
             newest = found.before;
         }
         is_verified = is_verified || (found.result == TIME_POINT_FOUND && found.is_verified);

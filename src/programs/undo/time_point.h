@@ -16,16 +16,18 @@
 
 /* The warning for a result that is not verified. It takes the revision. */
 #define TIME_POINT_UNVERIFIED                                                                      \
-    "The times of that period come from an older release or a backup, and are not verified: if "   \
-    "the member lagged then, revision %" PRId64 " is too old."
+    "The times of that period are not verified, because they come from an older release, a "       \
+    "backup "                                                                                      \
+    "or a clock that has jumped since: revision %" PRId64 " may be from another time."
 
 /* If the results of members differ, the first one of this list is reported. */
 enum time_point_result {
     TIME_POINT_CONFLICT,  /* Members contradict each other: their clocks or clusters differ. */
     TIME_POINT_DISCARDED, /* The cluster was later restored to a state before the time. */
     TIME_POINT_FOUND,
-    TIME_POINT_GAP,     /* The member was down or lagged between `before` and `after`. */
+    TIME_POINT_GAP, /* The member was down, lagged or had a wrong clock between `before` and `after`. */
     TIME_POINT_TOO_OLD, /* The time is before the response's `earliest`. */
+    TIME_POINT_FUTURE,  /* The member's clock has not reached the time. */
 };
 
 struct time_point {

@@ -11,6 +11,8 @@ struct poll_call {
 };
 
 struct time_poll {
+    struct env *env;
+    int64_t started_ms;
     struct loop *loop;
     struct arena arena;
     struct time_poll_result result;
@@ -55,6 +57,20 @@ static bool is_sufficient(const struct time_poll *poll)
            (found.result == TIME_POINT_FOUND && found.is_verified);
 }
 
+/* A member cannot tell that its clock is wrong until it is corrected. */
+static void compare_clocks(struct time_poll *poll, size_t index)
+{
+    int64_t ours = env_now_wall(poll->env) / (int64_t)NS_PER_MS;
+    int64_t theirs = poll->result.replies[index]->now;
+    if (theirs < poll->started_ms - TIMELINE_WINDOW_MS || theirs > ours + TIMELINE_WINDOW_MS) {
+        poll->result.clock_warning =
+            arena_printf(&poll->arena,
+                         "The clock of %s differs from this host's by %+" PRId64
+                         " seconds, so its times may be wrong.",
+                         poll->result.endpoints[index], theirs / 1000 - ours / 1000);
+    }
+}
+
 static void time_poll_on_reply(void *ctx, const struct client_result *result, void *reply)
 {
     struct poll_call *call = ctx;
@@ -69,6 +85,7 @@ static void time_poll_on_reply(void *ctx, const struct client_result *result, vo
                                  &copy, NULL) == ERR_OK) {
         poll->result.replies[call - poll->calls] = copy;
         poll->has_reply = true;
+        compare_clocks(poll, (size_t)(call - poll->calls));
     } else {
         poll->result.error = "the server returned a malformed list of revision timestamps";
     }
@@ -79,7 +96,7 @@ static void time_poll_on_reply(void *ctx, const struct client_result *result, vo
     }
 }
 
-struct time_poll *time_poll_start(const struct undo_store *store,
+struct time_poll *time_poll_start(struct env *env, const struct undo_store *store,
                                   const Etcdcpb__PointsRequest *request, const char *only,
                                   void (*done)(void *ctx), void *ctx)
 {
@@ -87,8 +104,13 @@ struct time_poll *time_poll_start(const struct undo_store *store,
     struct time_poll_result *result = &poll->result;
     size_t count = only != NULL ? 1 : client_endpoint_count(store->client);
     ASSERT(count > 0);
-    *poll = (struct time_poll){
-        .loop = store->loop, .waiting = count, .time_ms = request->time, .done = done, .ctx = ctx};
+    *poll = (struct time_poll){.env = env,
+                               .started_ms = env_now_wall(env) / (int64_t)NS_PER_MS,
+                               .loop = store->loop,
+                               .waiting = count,
+                               .time_ms = request->time,
+                               .done = done,
+                               .ctx = ctx};
     arena_init(&poll->arena);
     timer_init(&poll->end, time_poll_on_end);
     result->count = count;

@@ -16,10 +16,11 @@ struct time_poll_result {
     const Etcdcpb__PointsResponse **replies; /* valid, or NULL for an endpoint that has failed */
     const char *error;                       /* NULL unless all endpoints have failed */
     bool is_unsupported;                     /* They failed, and one is upstream etcd. */
+    const char *clock_warning; /* NULL unless the clock of a member differs from this host's */
 };
 
 /* `only` restricts the poll to one endpoint, or is NULL. */
-struct time_poll *time_poll_start(const struct undo_store *store,
+struct time_poll *time_poll_start(struct env *env, const struct undo_store *store,
                                   const Etcdcpb__PointsRequest *request, const char *only,
                                   void (*done)(void *ctx), void *ctx);
 /* Cancels the poll if it is in progress. Safe on NULL. */

@@ -12,6 +12,10 @@
  * The requests bypass the queue of reads, where a client's read would wait for their round trip.
  * They are sent at whole seconds of the wall clock, so that all members sample the same moments.
  *
+ * A step of the wall clock shows that it was wrong before or is wrong now. The member then distrusts
+ * the points since the previous step, and clients compare its present clock with their own. If the
+ * next step returns to the former clock, as after a boot with a wrong one, its points are valid again.
+ *
  * The file is a log of points. It is written anew once half of it is compacted or thinned out, and
  * after a failure. It is not synced: after a power cut its end may be missing, which a start finds
  * out by the checksums and by the revision that the store has reached.
@@ -37,8 +41,17 @@
 #define CONFIRM_EVERY_MS ((int64_t)KNOB(confirm_every_ms, TIMELINE_STEP_MS))
 /* While nothing is written, a point is saved this often: a crash makes so much unknown at most. */
 #define QUIET_NS (60 * NS_PER_SEC)
+/* The loop looks for a step of the clock at most this often, and is not woken up for it. */
+#define CLOCK_CHECK_NS (100 * NS_PER_MS)
 /* After a failure the whole file is written: on a full disk not with each point. */
 #define FAILURE_NS (60 * NS_PER_SEC)
+
+/* A period without a step of the wall clock. */
+struct steady_clock {
+    int64_t since_ms;
+    int64_t offset_ms;   /* the wall clock minus the monotonic clock */
+    bool is_lower_bound; /* The clock is an earlier process's, so the offset lacks the downtime. */
+};
 
 struct timekeeper {
     struct server *server;
@@ -58,7 +71,13 @@ struct timekeeper {
     raft_index index;     /* The read index that has to be applied next, ... */
     int64_t index_ms;     /* ... and when it was requested; 0: there is none. */
 
+    struct steady_clock clock;
+    mono_ns clock_read_at;
+    struct steady_clock former_clock; /* before the last step */
+    struct timeline former_timeline;  /* likewise; without points if there is none */
+
     /* The file. */
+    bool is_outdated; /* It has points that were revised. */
     char *path;
     struct file *file;  /* NULL: it has to be written anew */
     uint64_t size;      /* of its good part */
@@ -115,6 +134,7 @@ static void write_all(const struct timekeeper *keeper, struct buf *out)
     const struct timeline *timeline = &keeper->timeline;
     buf_reset(out);
     timeline_write_head(keeper->server->machine->cluster_id, out);
+    timeline_write_set_back(timeline, out);
     for (size_t i = 0; i < timeline->count; i++) {
         timeline_write(timeline->points[i], out);
     }
@@ -123,7 +143,7 @@ static void write_all(const struct timekeeper *keeper, struct buf *out)
 
 static void write_pending(struct timekeeper *keeper)
 {
-    if (keeper->is_writing || keeper->pending.len == 0) {
+    if (keeper->is_writing || (keeper->pending.len == 0 && !keeper->is_outdated)) {
         return;
     }
     if (keeper->has_failed && loop_now(keeper->server->loop) - keeper->failed_at < FAILURE_NS) {
@@ -131,8 +151,9 @@ static void write_pending(struct timekeeper *keeper)
         return;
     }
     uint64_t points = keeper->size / (2 * TIMELINE_RECORD_LEN);
-    keeper->is_rewrite =
-        keeper->file == NULL || points > 2 * (uint64_t)keeper->timeline.count + POINTS_MIN;
+    keeper->is_rewrite = keeper->file == NULL || keeper->is_outdated ||
+                         points > 2 * (uint64_t)keeper->timeline.count + POINTS_MIN;
+    keeper->is_outdated = false;
     buf_reset(&keeper->writing);
     if (keeper->is_rewrite) {
         write_all(keeper, &keeper->writing);
@@ -231,8 +252,12 @@ static void save_last(struct timekeeper *keeper)
 static void add_point(struct timekeeper *keeper, int64_t ms)
 {
     struct timeline *timeline = &keeper->timeline;
-    const struct timeline_point *last = last_of(keeper);
-    bool is_extension = timeline->count > 1 && last[-1].revision == keeper->seen && last->ms <= ms;
+    struct timeline_point point = point_at(keeper, ms, keeper->confirmed_ms);
+    bool is_extension = timeline_is_extension(timeline, point);
+    struct timeline *former = &keeper->former_timeline;
+    if (former->count > 0 && former->points[former->count - 1].revision > point.revision) {
+        timeline_fini(former); /* It belongs to another store. */
+    }
     if (timeline->discarded_from_ms != 0 && timeline->discarded_until_ms == 0) {
         timeline->discarded_until_ms = ms;
         timeline_write_discarded(timeline, &keeper->pending);
@@ -240,7 +265,7 @@ static void add_point(struct timekeeper *keeper, int64_t ms)
     if (!is_extension) {
         save_last(keeper);
     }
-    timeline_add(timeline, point_at(keeper, ms, keeper->confirmed_ms));
+    timeline_add(timeline, point);
     keeper->is_last_unsaved = true;
     if (!is_extension || loop_now(keeper->server->loop) - keeper->saved_at >= QUIET_NS) {
         save_last(keeper);
@@ -272,17 +297,100 @@ static void forget_compacted(struct timekeeper *keeper)
     }
 }
 
-/* ---- confirmations --------------------------------------------------------------------------- */
+/* ---- the clock ------------------------------------------------------------------------------- */
+
+static int64_t mono_ms(const struct timekeeper *keeper)
+{
+    return (int64_t)(env_now_mono(keeper->server->options.env) / NS_PER_MS);
+}
+
+/* Returns a period that begins now. A pause between reading the two clocks must not look like a step. */
+static struct steady_clock sample_clock(const struct timekeeper *keeper)
+{
+    for (;;) {
+        int64_t mono = mono_ms(keeper);
+        int64_t now = now_ms(keeper);
+        if (mono_ms(keeper) - mono < TIMELINE_STEP_MS) {
+            return (struct steady_clock){.since_ms = now, .offset_ms = now - mono};
+        }
+    }
+}
+
+static bool continues(struct steady_clock before, struct steady_clock after)
+{
+    int64_t step_ms = after.offset_ms - before.offset_ms;
+    return step_ms >= -TIMELINE_WINDOW_MS &&
+           (step_ms <= TIMELINE_WINDOW_MS || before.is_lower_bound);
+}
+
+static void warn_of_step(const struct timekeeper *keeper, int64_t step_ms)
+{
+    LOG_WARN(&keeper->server->log,
+             "the system clock has jumped, so `etcdctl get --at` may fail or warn for earlier "
+             "times; keys are not affected",
+             log_i64("step-seconds", step_ms / 1000));
+}
+
+static void follow_step(struct timekeeper *keeper, struct steady_clock clock)
+{
+    int64_t now = clock.since_ms;
+    int64_t step_ms = clock.offset_ms - keeper->clock.offset_ms;
+    warn_of_step(keeper, step_ms);
+    if (keeper->former_timeline.count > 0 && continues(keeper->former_clock, clock)) {
+        timeline_copy(&keeper->timeline, &keeper->former_timeline);
+        timeline_fini(&keeper->former_timeline);
+        timeline_resume(&keeper->timeline, now);
+        timeline_compact(&keeper->timeline, keeper->compacted);
+        clock.since_ms = keeper->former_clock.since_ms;
+    } else {
+        timeline_copy(&keeper->former_timeline, &keeper->timeline);
+        keeper->former_clock = keeper->clock;
+        timeline_step(&keeper->timeline, keeper->clock.since_ms, now - step_ms, now);
+    }
+    keeper->clock = clock;
+    keeper->id++; /* Requests in flight carry times of the former clock. */
+    keeper->seen_ms = now;
+    keeper->confirmed_ms = keeper->index_ms = 0;
+    keeper->is_alone = false;
+    keeper->leader_since = 0;
+    keeper->is_last_unsaved = false;
+    keeper->is_outdated = true;
+    write_pending(keeper);
+}
+
+static void start_clock(struct timekeeper *keeper)
+{
+    keeper->clock = sample_clock(keeper);
+    int64_t now = keeper->clock.since_ms;
+    int64_t last_ms = last_of(keeper) == NULL ? 0 : last_of(keeper)->ms;
+    if (last_ms - now > TIMELINE_WINDOW_MS) {
+        warn_of_step(keeper, now - last_ms);
+        timeline_copy(&keeper->former_timeline, &keeper->timeline);
+        keeper->former_clock =
+            (struct steady_clock){.since_ms = last_ms + 1,
+                                  .offset_ms = keeper->clock.offset_ms + last_ms - now,
+                                  .is_lower_bound = true};
+    }
+    keeper->is_outdated = timeline_resume(&keeper->timeline, now);
+}
 
 /* Reads the wall clock, and forgets the times that are in its future because it was set back. */
 static int64_t read_clock(struct timekeeper *keeper)
 {
-    int64_t now = now_ms(keeper);
+    struct steady_clock clock = sample_clock(keeper);
+    int64_t now = clock.since_ms;
+    if (!continues(keeper->clock, clock)) {
+        follow_step(keeper, clock);
+    }
+    keeper->clock.offset_ms = clock.offset_ms;
+    keeper->clock_read_at = loop_now(keeper->server->loop);
     keeper->seen_ms = keeper->seen_ms < now ? keeper->seen_ms : now;
     keeper->confirmed_ms = keeper->confirmed_ms <= now ? keeper->confirmed_ms : 0;
     keeper->index_ms = keeper->index_ms <= now ? keeper->index_ms : 0;
     return now;
 }
+
+/* ---- confirmations --------------------------------------------------------------------------- */
 
 static bool is_only_member(const struct server *server)
 {
@@ -392,6 +500,9 @@ static void turn(struct server *server)
     if (keeper == NULL || server->is_stopping) {
         return;
     }
+    if (loop_now(server->loop) - keeper->clock_read_at >= CLOCK_CHECK_NS) {
+        (void)read_clock(keeper);
+    }
     observe(keeper);
     if (!keeper->is_alone && keeper->leader_since != server->leader_since) {
         request_confirmation(keeper);
@@ -446,7 +557,8 @@ static void append_present(const struct timekeeper *keeper, const struct server_
 void server__times(struct server *server, struct server_request *request)
 {
     const Etcdcpb__PointsRequest *message = request->message;
-    const struct timekeeper *keeper = server->duties->timekeeper;
+    struct timekeeper *keeper = server->duties->timekeeper;
+    int64_t now = read_clock(keeper);
     const struct timeline *timeline = &keeper->timeline;
     struct arena *arena = request->arena;
     struct reply_header header = apply_header(server->machine->apply);
@@ -466,7 +578,7 @@ void server__times(struct server *server, struct server_request *request)
     int64_t compacted = mvcc_compact_revision(server->machine->mvcc);
     out->compact_revision = compacted > 0 ? compacted : 0;
     out->earliest = earliest(keeper, compacted);
-    out->now = now_ms(keeper);
+    out->now = now;
     if (timeline->discarded_from_ms != 0) {
         out->discarded_from = timeline->discarded_from_ms;
         out->discarded_until =
@@ -516,6 +628,7 @@ static void start(struct server *server)
     if (server->config->force_new_cluster) {
         discard_outage(keeper);
     }
+    start_clock(keeper);
 }
 
 static void stop(struct server *server)
@@ -538,6 +651,7 @@ static void free_timekeeper(struct server *server)
     ASSERT(!keeper->is_writing);
     file_close(&keeper->file);
     timeline_fini(&keeper->timeline);
+    timeline_fini(&keeper->former_timeline);
     buf_fini(&keeper->pending);
     buf_fini(&keeper->writing);
     mem_free(keeper->path);

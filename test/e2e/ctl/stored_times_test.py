@@ -9,6 +9,7 @@ import subprocess
 import time
 
 from harness import BUILD, ETCDCTL, Server, binaries, contains, ctl, equal, run, test
+from backups import Clock
 from cluster import Cluster
 
 STEP = 1.2  # seconds: a server notes one point a second
@@ -199,6 +200,18 @@ def gos_etcd_needs_revisions() -> None:
               "Error: cannot look up a time, because this server records no timestamps for revisions: use --rev, or --backup\n")
         contains(refused(server, "history", "a", "--since", "1m"), "use --since with a revision")
         contains(ctl(server, "history", "a")[1], "REVISION  CHANGE  VERSION")
+        server.stop()
+
+
+@test
+def a_clock_that_is_still_wrong_gives_an_error_or_a_warning():
+    clock = Clock()
+    for offset in (-3600, 3600):
+        clock.set(offset)
+        server = Server(env=clock.env).start()
+        ctl(server, "put", "a", "1")
+        contains(refused(server, "revert", "a", "--at", "1s"), "Warning: The clock of")
+        contains(ctl(server, "history", "a")[2], "Warning: The clock of")
         server.stop()
 
 
