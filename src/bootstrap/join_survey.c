@@ -30,6 +30,8 @@ void join_client_options(const struct config *config, struct client_options *out
         .tls = {.cert_file = has_cert ? config->join_cert : own->cert_file,
                 .key_file = has_cert ? config->join_key : own->key_file,
                 .ca_file = config->join_cacert[0] != 0 ? config->join_cacert : own->trusted_ca_file,
+                .ca_flag = config->join_cacert[0] != 0 ? "--join-cacert" : "--trusted-ca-file",
+                .needs_ca = config->is_check,
                 .trusts_any = config->join_insecure_skip_tls_verify},
     };
 }

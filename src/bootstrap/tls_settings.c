@@ -37,6 +37,8 @@ static struct tls_options options_of(const struct config *config, const struct c
         .cert_file = tls->cert_file,
         .key_file = tls->key_file,
         .ca_file = tls->trusted_ca_file,
+        .ca_flag = tls == &config->peer_tls ? "--peer-trusted-ca-file" : "--trusted-ca-file",
+        .needs_ca = config->is_check,
         .crl_file = tls->crl_file,
         .allowed_cns = names_of(&tls->allowed_cns),
         .allowed_hosts = names_of(&tls->allowed_hostnames),

@@ -39,8 +39,10 @@ struct tls_options {
     const char *cert_pem;
     const char *key_pem;
     const char *ca_pem;
-    bool wants_cert; /* server: who has no good certificate is turned away */
-    bool trusts_any; /* client: whatever the server shows */
+    const char *ca_flag; /* names ca_file in warnings; borrowed. NULL: only a server warns */
+    bool needs_ca;       /* A ca_file without a certificate is always an error. */
+    bool wants_cert;     /* server: who has no good certificate is turned away */
+    bool trusts_any;     /* client: whatever the server shows */
     /* Its own certificate must have no common name: it is shown on behalf of others, and a server may take
      * the name for the user's. */
     bool is_nameless;

@@ -107,11 +107,41 @@ static FALLIBLE use_certificate(SSL_CTX *context, const struct tls *tls, struct 
     return err;
 }
 
-/* Compatibility: a server starts without any, and then trusts no client. One that runs keeps those it has:
- * the file is being written. */
+static void warn_of_ca_file(const struct tls *tls, const char *message)
+{
+    const struct tls_options *options = &tls->options;
+    if (may_log(tls) && (options->is_server || has(options->ca_flag))) {
+        LOG_WARN(options->log, message,
+                 log_str("setting", has(options->ca_flag) ? options->ca_flag : "--trusted-ca-file"),
+                 log_str("path", options->ca_file));
+    }
+}
+
+/* Compatibility: upstream refuses PEM blocks other than certificates, but starts with a file that has no block.
+ * A running server keeps the CAs that it has, because the file may be half written. */
+static FALLIBLE check_ca_without_certificate(const struct tls *tls, struct errbuf *why)
+{
+    const struct tls_options *options = &tls->options;
+    struct slice text = buf_slice(&tls->files[TLS_FILE_CA]);
+    struct slice label;
+    struct buf der = {0};
+    bool has_block = tls__pem_next(&text, &label, &der);
+    buf_fini(&der);
+    if (tls->context != NULL
+            ? tls->is_ca_changed
+            : (options->needs_ca && !options->trusts_any) || (has_block && options->is_server)) {
+        return errf(why, ERR_INVALID, "%s: the file contains no certificate", options->ca_file);
+    }
+    warn_of_ca_file(
+        tls,
+        "the CA file contains no certificate in PEM format, so no certificate can be verified");
+    return ERR_OK;
+}
+
 static FALLIBLE use_authorities(SSL_CTX *context, const struct tls *tls, struct errbuf *why)
 {
     size_t count = 0;
+    bool has_issuer = false;
     X509_STORE *store = SSL_CTX_get_cert_store(context);
     struct slice certs = buf_slice(&tls->files[TLS_FILE_CA]);
     X509 *cert = NULL;
@@ -123,16 +153,20 @@ static FALLIBLE use_authorities(SSL_CTX *context, const struct tls *tls, struct 
         if (X509_check_purpose(cert, -1, 0) != 1) {
             ERR_clear_error();
         }
+        has_issuer = has_issuer || X509_check_ca(cert) != 0 ||
+                     (X509_get_extension_flags(cert) & EXFLAG_SI) != 0;
         X509_STORE_add_cert(store, cert);
         if (tls->options.is_server) {
             SSL_CTX_add_client_CA(context, cert); /* clients with several pick by these */
         }
         X509_free(cert);
     }
-    return count > 0 || tls->context == NULL || !tls->is_ca_changed
-               ? ERR_OK
-               : errf(why, ERR_INVALID, "%s: the file contains no certificate",
-                      tls->options.ca_file);
+    if (count > 0 && !has_issuer) {
+        warn_of_ca_file(
+            tls,
+            "the CA file contains only leaf certificates, so no other certificate can be verified");
+    }
+    return count > 0 ? ERR_OK : check_ca_without_certificate(tls, why);
 }
 
 /* ---- judging a peer's certificate ------------------------------------------------------------ */
