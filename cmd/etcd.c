@@ -8,6 +8,8 @@
 #include "base/metrics.h"
 #include "bootstrap/discovery_v3.h"
 #include "bootstrap/join_cluster.h"
+#include "bootstrap/join_survey.h"
+#include "client/client.h"
 #include "config/config.h"
 #include "config/startup_log.h"
 #include "embed/embed.h"
@@ -23,6 +25,7 @@
 #include "env/resolver.h"
 #include "proxy/proxy.h"
 #include "state/membership/member.h"
+#include "storage/wal/wal.h"
 
 #include "etcd_check.h"
 #include "etcd_restore.h"
@@ -197,6 +200,12 @@ static FALLIBLE restore_cluster(struct process *p, struct errbuf *why)
 /* --join: finds the addresses to bind. */
 static FALLIBLE meet_cluster(struct process *p, struct errbuf *why)
 {
+    /* The clients of the join do not log, so this load of their files gives the warnings. */
+    struct log log = config_log(p->config);
+    struct client_options options;
+    join_client_options(p->config, &options);
+    options.log = &log;
+    TRY(client_check_options(p->env, p->loop, &options, why));
     TRY(join_probes_open(p->env, p->loop, p->config, &p->join_probes, why));
     p->join_cluster = join_cluster_new(p->env, p->loop, p->config);
     join_cluster_find_host(p->join_cluster, on_cluster, p);
@@ -348,12 +357,25 @@ static FALLIBLE start_member(struct process *p, struct errbuf *why)
     return embed_start(&options, &p->member, why);
 }
 
+static FALLIBLE check_first_start(struct process *p, struct errbuf *why)
+{
+    bool has_wal = false;
+    p->stage = STAGE_OPENING;
+    /* Opening the data directory reports an error with its remedy. */
+    if (wal_exists(p->env->disk, config_wal_dir(p->config), &has_wal, NULL) == ERR_OK && !has_wal) {
+        TRY(config_check_first_start(p->config, why));
+    }
+    p->stage = STAGE_FINDING;
+    return ERR_OK;
+}
+
 /* Runs the member until it has stopped. After a rollback, it starts again as a new member. */
 static FALLIBLE run_member(struct process *p, struct errbuf *why)
 {
 #ifdef FAILPOINTS
     TRY(failpoints_start(&p->failpoints, why));
 #endif
+    TRY(check_first_start(p, why));
     TRY(config_discover(p->config, p->env->disk, &posix_resolver, why));
     TRY(start_io_threads(p, why));
     p->disk_gauge = disk_gauge_new(p->env, p->loop, p->config->data_dir, config_wal_dir(p->config),
@@ -431,6 +453,7 @@ static void fatal_line(const char *sentence)
 __attribute__((noreturn)) static void fail_to_start(const struct process *p, const char *why)
 {
     char text[9000];
+    config_log_suspects(p->config, why);
     LOG_FATAL(&fatal_log, title(p, why), log_error(why), remedy(why, text, sizeof(text)));
     exit(1);
 }

@@ -4,6 +4,7 @@
 #include "base/password.h"
 #include "bootstrap/discovery_v3.h"
 #include "bootstrap/founding.h"
+#include "bootstrap/join_cluster.h"
 #include "bootstrap/join_contact.h"
 #include "bootstrap/join_survey.h"
 #include "bootstrap/joining.h"
@@ -34,6 +35,7 @@ struct check {
 static void judge(struct check *check, const char *title, enum err err, const struct errbuf *why)
 {
     if (err != ERR_OK) {
+        config_log_suspects(check->config, why->text);
         LOG_ERROR(&check->log, title, log_error(why->text));
         check->is_faulty = true;
     }
@@ -81,6 +83,11 @@ static FALLIBLE check_new_member(const struct check *check, struct arena *arena,
     struct url_map map;
     struct founding founding;
     bool is_joining = false;
+    TRY(config_check_first_start(config, why));
+    /* An interrupted restore leaves a database without a WAL. */
+    if (config->restore_from[0] == 0) {
+        TRY(join_cluster_check_empty(config, env->disk, why));
+    }
     TRY(check_root_password(check, arena, why));
     TRY(etcd_restore_check(env, config, arena, why));
     if (config->join.count > 0) {

@@ -61,6 +61,7 @@ static void ask(struct discovery_v3 *d, enum step step);
 
 static void fail(struct discovery_v3 *d, const char *why)
 {
+    config_log_suspects(d->config, why);
     LOG_ERROR(&d->log, "discovery failed to join cluster", log_str("cluster", ""), log_error(why));
     d->done(d->ctx, NULL);
 }
@@ -304,6 +305,8 @@ static struct client_options discovery_client_options(const struct config *confi
         .tls = {.cert_file = config->discovery_cert,
                 .key_file = config->discovery_key,
                 .ca_file = config->discovery_cacert,
+                .ca_flag = "--discovery-cacert",
+                .needs_ca = config->is_check,
                 .server_name = config->discovery_server_name,
                 .trusts_any = config->discovery_insecure_skip_tls_verify},
         .log = log,

@@ -85,8 +85,8 @@ struct join_cluster {
 
 /* A database with entries and no WAL usually means a wrong or unmounted --wal-dir. The server would refuse to
  * start, but only after the join has removed this member from the cluster. */
-static FALLIBLE check_database_is_empty(const struct config *config, struct disk *disk,
-                                        struct errbuf *why)
+FALLIBLE join_cluster_check_empty(const struct config *config, struct disk *disk,
+                                  struct errbuf *why)
 {
     const char *path = config_backend_path(config);
     const struct bolt_options options = {.read_only = true};
@@ -139,7 +139,7 @@ FALLIBLE join_cluster_recall(struct config *config, struct env *env, bool *is_du
         TRY(own_host_recall(config, env, why));
         TRY(join_record_load(config, env->disk, joined_out, why));
     } else if (joins) {
-        TRY(check_database_is_empty(config, env->disk, why));
+        TRY(join_cluster_check_empty(config, env->disk, why));
     }
     *is_due_out = joins && !has_log;
     return ERR_OK;

@@ -47,4 +47,8 @@ struct joined join_cluster_result(struct join_cluster *join);
 /* NULLs; safe on NULL. Not from done(). */
 void join_cluster_free(struct join_cluster **join);
 
+/* For a member without a WAL. ERR_CORRUPT: its database has entries. It changes nothing. */
+FALLIBLE join_cluster_check_empty(const struct config *config, struct disk *disk,
+                                  struct errbuf *why);
+
 #endif

@@ -328,17 +328,75 @@ static const char *const *settings_beside_file(const struct config *config, size
     return names;
 }
 
+/* A guarded setting from a flag or variable, before the file replaces it. */
+struct guarded {
+    const char *name; /* as typed; NULL: it was not given */
+    const char *value;
+};
+
+static struct guarded read_guarded(struct config *config, const struct config_row *row)
+{
+    if (row->guard == CONFIG_GUARD_NONE ||
+        (row->guard == CONFIG_GUARD_CHECK && !config->is_check)) {
+        return (struct guarded){0};
+    }
+    if (config__given(config, row->name)) {
+        return (struct guarded){config__typed(config, row), config__show(config, row)};
+    }
+    const char *variable = config__env_name(config, row->name);
+    const char *value = config__getenv(config, variable);
+    struct errbuf ignored;
+    if (value == NULL) {
+        return (struct guarded){0};
+    }
+    bool is_valid = config__set_text(config, row, value, &ignored) == ERR_OK;
+    return (struct guarded){variable, is_valid ? config__show(config, row) : value};
+}
+
+static void note_overridden(struct config *config, const struct config_row *row,
+                            struct guarded given)
+{
+    struct config_priv *priv = config->priv;
+    /* Service units and images have defaults for upstream's settings, which a file is meant to replace. */
+    if (given.name == NULL || strcmp(given.value, config__show(config, row)) == 0 ||
+        (row->guard == CONFIG_GUARD_CHECK && config__differs(config, row))) {
+        return;
+    }
+    priv->overridden = priv->overridden == NULL
+                           ? given.name
+                           : arena_printf(&priv->arena, "%s, %s", priv->overridden, given.name);
+}
+
+FALLIBLE config_check_first_start(const struct config *config, struct errbuf *why)
+{
+    if (config->priv->overridden == NULL) {
+        return ERR_OK;
+    }
+    return errf(why, ERR_INVALID,
+                "with a configuration file, this new member would ignore settings that protect "
+                "data or access; "
+                "move them into %s, or remove them: %s",
+                config->config_file, config->priv->overridden);
+}
+
 static enum err from_file(struct config *config, struct errbuf *why)
 {
     struct config_priv *priv = config->priv;
     size_t ignored_count = 0;
     const char *const *ignored = settings_beside_file(config, &ignored_count);
+    struct guarded guarded[CONFIG_ROWS_MAX] = {{0}};
+    for (size_t i = 0; i < config__row_count; i++) {
+        guarded[i] = read_guarded(config, &config__rows[i]);
+    }
     /* Flags do not count any more: begin again from the defaults. */
     const char *path = config->config_file;
     memset(priv->origins, 0, sizeof(priv->origins));
     memset(priv->gates, 0, sizeof(priv->gates));
     config__set_defaults(config);
     enum err err = config__from_file(config, path, why);
+    for (size_t i = 0; i < config__row_count; i++) {
+        note_overridden(config, &config__rows[i], guarded[i]);
+    }
     if (err == ERR_OK) {
         err = config__gates_finish(config, why);
     }
@@ -434,6 +492,7 @@ static enum err load(struct config *config, struct errbuf *why)
 static void log_refusal(const struct config *config, const struct errbuf *why)
 {
     struct log log = config_log(config);
+    config_log_suspects(config, why->text);
     LOG_WARN(&log, "failed to verify flags", log_error(why->text));
     if (strstr(why->text, "--advertise-client-urls is required") == why->text) {
         LOG_WARN(&log, "advertise client URLs are not set", log_error(why->text));
@@ -478,16 +537,20 @@ static enum config_verdict run(struct config *config, int *status)
         return CONFIG_EXIT;
     }
     if (config__derive(config, &why) != ERR_OK) {
+        config_log_suspects(config, why.text);
         LOG_FATAL(&log, "cannot start: invalid configuration", log_error(why.text));
         return CONFIG_EXIT;
     }
+    config__check_slips(config);
     if (config->is_check && priv->unknown_keys > 0) {
         LOG_FATAL(&log, "the configuration file has unknown keys",
                   log_u64("count", priv->unknown_keys));
         return CONFIG_EXIT;
     }
     if (config->is_check && priv->lost_settings > 0) {
-        LOG_FATAL(&log, "the configuration has settings without effect; see the warnings above",
+        LOG_FATAL(&log,
+                  "the configuration has settings without effect or with implausible values; see "
+                  "the warnings above",
                   log_u64("count", priv->lost_settings));
         return CONFIG_EXIT;
     }

@@ -337,6 +337,12 @@ FALLIBLE config_discover(struct config *config, struct disk *disk, const struct 
                          struct errbuf *why);
 void config_free(struct config **config); /* safe on NULL; closes log files */
 
+/* For a member without data. ERR_INVALID: --config-file has overridden a flag or variable that protects data or access. */
+FALLIBLE config_check_first_start(const struct config *config, struct errbuf *why);
+/* Logs the names of the given settings whose values appear in `error`. Call it before logging that error: lower layers
+ * and upstream's texts name a path or a value, but not its setting. */
+void config_log_suspects(const struct config *config, const char *error);
+
 /* Confines the process to what this configuration needs (env/sandbox/sandbox.h), and creates the data and WAL
  * directories for that. It fails if one of them cannot be created. */
 FALLIBLE config_enter_sandbox(const struct config *config, struct errbuf *why);

@@ -211,6 +211,7 @@ FALLIBLE config_identify_dir(const struct config *config, struct disk *disk, enu
     struct errbuf why;
     enum err err = disk_list(disk, config->data_dir, look_at, &look, &why);
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        config_log_suspects(config, why.text);
         LOG_FATAL(&log, "failed to list data directory", log_str("dir", config->data_dir),
                   log_error(why.text));
         return err;

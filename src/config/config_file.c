@@ -235,6 +235,10 @@ static enum err set_row(struct config *config, const struct config_row *row,
                  log_str("setting", key), log_str("reason", why->text));
         return ERR_OK;
     }
+    if (err != ERR_OK && strstr(why->text, key) == NULL) {
+        LOG_WARN(&priv->early, "invalid value in the configuration file", log_str("key", key),
+                 log_u64("line", node->line));
+    }
     TRY(err);
     priv->origins[config__row_index(row)] = CONFIG_ORIGIN_FILE;
     return ERR_OK;

@@ -10,18 +10,12 @@ static const struct idle idle[] = {
     {"log-package-levels", "per-package log levels are not supported: use --log-level"},
 };
 
-static bool differs(const struct config *config, const struct config_row *row)
-{
-    const char *value = config__show(config, row);
-    return strcmp(value, config__show(&config->priv->defaults, row)) != 0;
-}
-
 void config__warn_of_idle(const struct config *config)
 {
     struct log log = config_log(config);
     for (size_t i = 0; i < ARRAY_LEN(idle); i++) {
         const struct config_row *row = config__row(idle[i].flag);
-        if (differs(config, row)) {
+        if (config__differs(config, row)) {
             LOG_WARN(&log, "ignoring an unsupported configuration setting",
                      log_str("setting", config__typed(config, row)),
                      log_str("reason", idle[i].sentence));

@@ -9,9 +9,8 @@
 
 #include <strings.h>
 
-#define PART_LEN_LEAST 5          /* "name" and "file" are parts of too many names */
-#define DISTANCE_MAX 3            /* edits between a name and what was probably meant */
-#define DURATION_LEAST_NS 1000000 /* no setting of this program is meant to be shorter */
+#define PART_LEN_LEAST 5 /* "name" and "file" are parts of too many names */
+#define DISTANCE_MAX 3   /* edits between a name and what was probably meant */
 /* Unknown keys that are named: each is compared with all that there are. */
 #define TOLD_MAX 32
 /* Bytes of a value that are looked at; aliases may repeat a large one. */
@@ -194,12 +193,15 @@ static void check_value(const struct log *log, const char *path, const struct ya
 }
 
 /* Compatibility: a plain number is nanoseconds, as in etcd; who writes 5 means another unit. */
-static void check_duration(const struct log *log, const struct config_row *row,
+static void check_duration(const struct config *config, const struct config_row *row,
                            const struct yaml_node *node)
 {
-    if (row->kind == CONFIG_KIND_DURATION && node->kind == YAML_KIND_INT && node->i64 > 0 &&
-        node->i64 < DURATION_LEAST_NS) {
-        LOG_WARN(log, "a duration without a unit is interpreted as nanoseconds",
+    if (config__lacks_unit(row, node)) {
+        struct log log = config_log(config);
+        config->priv->lost_settings++;
+        LOG_WARN(&log,
+                 row->is_own ? "ignoring a duration without a unit, such as 30s or 1h"
+                             : "a duration without a unit is interpreted as nanoseconds",
                  log_str("key", config__key(row)), log_u64("line", node->line));
     }
 }
@@ -286,7 +288,7 @@ static void check_map(const struct config *config, const struct yaml_node *map, 
             check_map(config, pair->value, inner, depth + 1, unknown);
         } else if (kind == KEY_SETTING) {
             check_value(&log, path, pair->value);
-            check_duration(&log, row, pair->value);
+            check_duration(config, row, pair->value);
         } else {
             *unknown += kind == KEY_UNKNOWN;
             if (*unknown <= TOLD_MAX) {

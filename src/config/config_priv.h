@@ -36,6 +36,13 @@ enum config_kind {
     CONFIG_KIND_IGNORED,  /* takes anything, does nothing, says so */
 };
 
+/* What a first start does if --config-file overrides the flag or variable with another value. */
+enum config_guard {
+    CONFIG_GUARD_NONE,
+    CONFIG_GUARD_CHECK, /* It protects data or access, but upstream starts, so only --check-config fails. */
+    CONFIG_GUARD_START, /* It protects data or access, and upstream lacks it, so the start fails too. */
+};
+
 struct config_row {
     const char *section; /* the help section that begins here, or NULL */
     const char *name;
@@ -48,6 +55,7 @@ struct config_row {
     const char *successor; /* what the flag is called today; NULL: it is no older name */
     const char *warning;   /* logged when it is given; NULL: none */
     enum config_gate gate; /* CONFIG_KIND_GATE */
+    enum config_guard guard;
     bool is_own;  /* CONFIG_KIND_DURATION: not upstream's flag, so base/text/duration.h parses it */
     bool is_size; /* CONFIG_KIND_UINT: not upstream's flag, so base/text/size.h parses it */
     bool is_file_only; /* it has no flag or variable; these rows are the last in the table */
@@ -120,7 +128,8 @@ struct config_priv {
     size_t unknown_keys;           /* of the file */
     uint32_t second_document_line; /* of the file; 0: it has one document */
     size_t
-        lost_settings; /* other settings that were logged as having no effect; they fail a check */
+        lost_settings; /* other settings that were logged as ineffective or implausible; they fail a check */
+    const char *overridden; /* the names for config_check_first_start(); NULL: none */
     enum config_gate_state gates[CONFIG_GATE_NAMES_MAX];
     const char *gates_given; /* CONFIG_KIND_GATES in the file */
     struct log early;        /* before the configured logger: JSON on standard error */
@@ -157,6 +166,11 @@ FALLIBLE config__set_text(struct config *config, const struct config_row *row, c
 FALLIBLE config__set_node(struct config *config, const struct config_row *row,
                           const struct yaml_node *node, struct errbuf *why);
 
+/* Returns false unless the node is a whole number. */
+bool config__whole(const struct yaml_node *node, int64_t *out);
+/* Returns true if the value is not the default. It is false for the row of an older name. */
+bool config__differs(const struct config *config, const struct config_row *row);
+
 /* What encoding/json calls the node's kind: "string", "array". */
 const char *config__kind_name(const struct yaml_node *node);
 
@@ -186,6 +200,13 @@ const char *config__oddity(const char *value);
 /* Warns of keys that have no effect, with the nearest that has, and of characters that a word processor
  * has put into values. Returns how many keys are unknown. */
 size_t config__warn_of_keys(const struct config *config, const struct yaml_node *root);
+
+/* ---- implausible values (config_slips.c) ----------------------------------------------------- */
+
+/* Warns of each, and disables a --dead-member-timeout that is too short. */
+void config__check_slips(struct config *config);
+/* Returns true if the row is a duration, and the node a number that is implausible as nanoseconds. */
+bool config__lacks_unit(const struct config_row *row, const struct yaml_node *node);
 
 /* ---- gates (config_gates.c) ------------------------------------------------------------------ */
 

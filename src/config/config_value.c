@@ -425,7 +425,7 @@ static const char *number_type(const struct config_row *row)
 }
 
 /* A whole number: YAML has 1e3 as a float, which JSON then shows without its exponent. */
-static bool whole(const struct yaml_node *node, int64_t *out)
+bool config__whole(const struct yaml_node *node, int64_t *out)
 {
     if (node->kind == YAML_KIND_INT) {
         *out = node->i64;
@@ -442,7 +442,7 @@ static bool whole(const struct yaml_node *node, int64_t *out)
 static enum err set_int_node(int64_t *place, const struct config_row *row,
                              const struct yaml_node *node, struct errbuf *why)
 {
-    if (!whole(node, place)) {
+    if (!config__whole(node, place)) {
         return wrong_kind(row, node, number_type(row), why);
     }
     return ERR_OK;
@@ -457,7 +457,7 @@ static enum err set_uint_node(uint64_t *place, const struct config_row *row,
         *place = node->u64;
         return ERR_OK;
     }
-    if (!whole(node, &number) || number < 0 || (is_small && number > UINT32_MAX)) {
+    if (!config__whole(node, &number) || number < 0 || (is_small && number > UINT32_MAX)) {
         return wrong_kind(row, node, number_type(row), why);
     }
     *place = (uint64_t)number;
@@ -628,6 +628,9 @@ static enum err set_number_node(struct config *config, const struct config_row *
     if (node->kind == YAML_KIND_STRING) {
         return set_as_flag(config, row, node, number_type(row), why);
     }
+    if (row->is_own && config__lacks_unit(row, node)) {
+        return ERR_OK; /* The default is safer. config__warn_of_keys() reports it. */
+    }
     return row->kind == CONFIG_KIND_INT || row->kind == CONFIG_KIND_DURATION
                ? set_int_node(place, row, node, why)
                : set_uint_node(place, row, node, why);
@@ -727,4 +730,9 @@ const char *config__show_in(const struct config *config, const struct config_row
         return "";
     }
     UNREACHABLE();
+}
+
+bool config__differs(const struct config *config, const struct config_row *row)
+{
+    return strcmp(config__show(config, row), config__show(&config->priv->defaults, row)) != 0;
 }

@@ -14,6 +14,7 @@ config_lib = static_library('config', files(
   'config_join.c',
   'config_sandbox.c',
   'config_secrets.c',
+  'config_slips.c',
   'config_validate.c',
   'config_value.c',
   'log_compress.c',
