@@ -65,6 +65,7 @@ units += [
 'bolt/bolt_txn_test.c', 'bolt/bolt_model.c'), storage_dep],
   ['snap', files('snap_test.c'), storage_dep],
   ['wal', files('wal/wal_test.c', 'wal/wal_fixture.c'), storage_dep],
+  ['wal_model', files('wal/wal_model_test.c', 'wal/wal_fixture.c'), storage_dep],
   ['wal_crash', files('wal/wal_crash_test.c'), storage_dep],
   ['group_commit', files('wal/group_commit_test.c'), storage_dep],
   ['wal_space', files('wal/wal_space_test.c'), storage_dep],

@@ -283,14 +283,11 @@ void wal_defer_state(struct wal *wal, const struct raft_hard_state *state)
 
 void wal_release_to(struct wal *wal, raft_index index)
 {
-    size_t above = 0;
-    while (above < wal->segment_count && wal->segments[above].segment.first < index) {
-        above++;
+    /* Searches backwards, as wal__select() does: the first indexes are not sorted. */
+    size_t released = wal->segment_count - 1;
+    while (released > 0 && wal->segments[released].segment.first >= index) {
+        released--;
     }
-    if (above < 2) {
-        return;
-    }
-    size_t released = above - 1; /* never the last one */
     for (size_t i = 0; i < released; i++) {
         file_close(&wal->segments[i].file);
     }
@@ -398,7 +395,6 @@ void wal_check(const struct wal *wal)
     for (size_t i = 1; i < wal->segment_count; i++) {
         const struct wal__segment *before = &wal->segments[i - 1].segment;
         ASSERT(wal->segments[i].segment.seq == before->seq + 1);
-        ASSERT(wal->segments[i].segment.first >= before->first);
     }
     if (!wal->is_running) {
         ASSERT(wal->tail.offset <= wal->tail.room);

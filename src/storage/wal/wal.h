@@ -75,7 +75,7 @@ FALLIBLE wal_read(struct disk *disk, const char *dir, struct wal_position start,
  * server, once no other process appends. Changes no byte. */
 FALLIBLE wal_settle(struct disk *disk, const char *dir, struct errbuf *why);
 
-/* Every snapshot record that counts: index at most the last hard state's commit, oldest first. The
+/* Every snapshot record that counts: index at most the last hard state's commit, by index. The
  * newest of them that is also a loadable .snap file is where to start. *out is mem_free()d. */
 FALLIBLE wal_snapshots(struct disk *disk, const char *dir, struct wal_position **out,
                        size_t *count_out, struct errbuf *why);
@@ -177,7 +177,8 @@ struct wal_write;
 typedef void wal_done_fn(struct wal_write *write);
 struct wal_write {
     struct list link; /* the wal's */
-    /* Record of a snapshot file that is durable already; NULL: none. Always synced. */
+    /* Record of a snapshot file that is durable already; NULL: none. Always synced. It is omitted if a
+     * newer snapshot was appended since wal_open(). */
     const struct wal_snapshot *snapshot;
     const struct raft_entry *entries; /* may be NULL when entry_count is 0 */
     size_t entry_count;
@@ -212,7 +213,7 @@ void wal_give_back(struct wal *wal, uint64_t bytes);
 
 /* A snapshot at `index` is durable: segments that only hold older entries need not be kept, so
  * their locks go and wal_purge() may take them. Keeps the last segment that begins below `index`,
- * as etcd does. */
+ * and all later ones. */
 void wal_release_to(struct wal *wal, raft_index index);
 
 /* ---- observers -------------------------------------------------------------------------- */

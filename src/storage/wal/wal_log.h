@@ -31,6 +31,7 @@ struct wal__open_tail {
     mono_ns retry_at; /* a segment that could not be made is tried again from then on */
     uint32_t crc;
     raft_index last_index;
+    raft_index snapshot_index;    /* of the last record written since wal_open() */
     struct raft_hard_state state; /* last one written: begins the next segment */
     struct buf out;               /* encoded and not yet written */
     bool is_dirty;                /* written and not yet synced */

@@ -24,6 +24,28 @@ static FALLIBLE lock_segments(struct wal *wal, const struct wal__segments *segme
     return ERR_OK;
 }
 
+/* Also locks the segments before those that were read, so that wal_purge() keeps them until the next snapshot. */
+static FALLIBLE lock_earlier_segments(struct wal *wal, struct errbuf *why)
+{
+    struct wal__segments earlier;
+    struct wal__open_segment *later = wal->segments;
+    size_t later_count = wal->segment_count;
+    TRY(wal__list(wal->env->disk, wal->dir, &earlier, why));
+    wal__drop_before_hole(&earlier);
+    while (earlier.count > 0 && earlier.list[earlier.count - 1].seq >= later[0].segment.seq) {
+        earlier.count--;
+    }
+    wal->segments = NULL;
+    wal->segment_count = wal->segment_cap = 0;
+    enum err err = lock_segments(wal, &earlier, why);
+    for (size_t i = 0; i < later_count; i++) {
+        wal__segments_add(wal, later[i]);
+    }
+    mem_free(later);
+    wal__segments_fini(&earlier);
+    return err;
+}
+
 static size_t without_last_zeros(const uint8_t *data, size_t len)
 {
     while (len > 0 && data[len - 1] == 0) {
@@ -256,7 +278,8 @@ FALLIBLE wal__open_log(struct wal *wal, struct wal_position start_at, raft_index
         wal->tail.last_index = read.last_index;
         wal->tail.state = contents->hard_state;
         buf_append_slice(&wal->metadata, buf_slice(&contents->metadata));
-        err = settle(wal, why);
+        err = read.is_start_earlier ? lock_earlier_segments(wal, why) : ERR_OK;
+        err = err == ERR_OK ? settle(wal, why) : err;
         if (err != ERR_OK) {
             wal_contents_fini(contents);
         }

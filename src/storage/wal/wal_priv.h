@@ -27,7 +27,9 @@
 
 struct wal__segment {
     uint64_t seq;
-    raft_index first; /* of the first entry that may be in it */
+    /* The index after the log's last entry when the segment began: earlier segments have no valid entry from there on.
+     * It is lower than in the previous segment if a new leader has replaced entries with fewer ones. */
+    raft_index first;
 };
 
 struct wal__segments {
@@ -105,6 +107,7 @@ struct wal__tail {
     uint32_t crc;          /* and the checksum it continues */
     raft_index last_index; /* of the last entry or, if higher, snapshot record */
     bool is_torn;
+    bool is_start_earlier; /* The record of the snapshot precedes the segments that were read. */
 };
 
 /* Reads `segments` from snapshot `start`. A torn end is told, not mended. */

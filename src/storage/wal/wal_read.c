@@ -171,6 +171,24 @@ static FALLIBLE replay_record(struct replay *replay, const struct raftpb_record 
     }
 }
 
+/* Looks for the record of the snapshot `start` in all segments. After a restart, upstream names the next segment after
+ * its last entry even if a snapshot is newer, so wal__select() can skip the segment with that record. */
+static FALLIBLE find_earlier_start(struct replay *replay, struct errbuf *why)
+{
+    struct wal_position start = replay->start;
+    struct wal_position *list = NULL;
+    size_t count = 0;
+    TRY(wal_snapshots(replay->reader.disk, replay->reader.dir, &list, &count, why));
+    for (size_t i = 0; i < count; i++) {
+        replay->has_start |= list[i].index == start.index && list[i].term == start.term;
+    }
+    mem_free(list);
+    if (replay->last_index < start.index) {
+        replay->last_index = start.index;
+    }
+    return ERR_OK;
+}
+
 static FALLIBLE replay_run(struct replay *replay, struct wal__tail *tail_out, struct errbuf *why)
 {
     struct raftpb_record record;
@@ -182,6 +200,10 @@ static FALLIBLE replay_run(struct replay *replay, struct wal__tail *tail_out, st
         }
         TRY(replay_record(replay, &record, why));
     }
+    bool is_start_earlier = !replay->has_start;
+    if (is_start_earlier) {
+        TRY(find_earlier_start(replay, why));
+    }
     if (!replay->has_start) {
         return errf(
             why, ERR_NOT_FOUND,
@@ -192,7 +214,8 @@ static FALLIBLE replay_run(struct replay *replay, struct wal__tail *tail_out, st
     *tail_out = (struct wal__tail){.offset = replay->reader.offset,
                                    .crc = replay->reader.crc,
                                    .last_index = replay->last_index,
-                                   .is_torn = next == WAL_NEXT_TORN};
+                                   .is_torn = next == WAL_NEXT_TORN,
+                                   .is_start_earlier = is_start_earlier};
     return ERR_OK;
 }
 
@@ -320,8 +343,11 @@ static bool collect_snapshot(struct snapshot_list *found, struct slice data)
         size_t cap = found->count == 0 ? 1 : 2 * found->count;
         found->list = mem_realloc(found->list, cap * sizeof(found->list[0]));
     }
-    found->list[found->count++] =
-        (struct wal_position){.index = message.index, .term = message.term};
+    size_t at = found->count++;
+    for (; at > 0 && found->list[at - 1].index > message.index; at--) {
+        found->list[at] = found->list[at - 1];
+    }
+    found->list[at] = (struct wal_position){.index = message.index, .term = message.term};
     return true;
 }
 

@@ -82,15 +82,15 @@ static void turn(struct space_world *w)
 }
 
 /* One entry, durable; and what that sets off. */
-static void append(struct space_world *w)
+static void append_bytes(struct space_world *w, size_t len, bool has_hard_state)
 {
-    struct raft_payload *payload = raft_payload_new(ENTRY_BYTES);
+    struct raft_payload *payload = raft_payload_new(len);
     w->last++;
-    memset(payload->bytes, (int)(w->last & 0xff), ENTRY_BYTES);
+    memset(payload->bytes, (int)(w->last & 0xff), len);
     struct raft_entry entry = {.index = w->last, .term = 1, .payload = payload};
     struct wal_write write = {.entries = &entry,
                               .entry_count = 1,
-                              .has_hard_state = true,
+                              .has_hard_state = has_hard_state,
                               .hard_state = {.term = 1, .vote = 1, .commit = w->last},
                               .must_sync = true,
                               .done = set_done};
@@ -101,6 +101,11 @@ static void append(struct space_world *w)
     turn(w);
     wal_check(w->wal);
     raft_payload_unref(&payload);
+}
+
+static void append(struct space_world *w)
+{
+    append_bytes(w, ENTRY_BYTES, true);
 }
 
 static void check_entries(const struct space_world *w, const struct wal_contents *contents)
@@ -408,5 +413,20 @@ TEST(wal_space, a_first_segment_that_is_used_up_is_followed_by_a_shorter_one)
         append(&w);
         recovers_with(&w, SIM_CRASH_LOSE, 2 * ENTRY_BYTES); /* the crash loses the spare */
     }
+    teardown(&w);
+}
+
+TEST(wal_space, a_short_segment_grows_for_the_entry_that_begins_it)
+{
+    struct space_world w;
+    setup(&w);
+    sim_disk_set_capacity(w.disk, sim_disk_used(w.disk) + SEGMENT_BYTES * 3 / 8);
+    while (w.space != WAL_SPACE_OUT) {
+        append(&w);
+    }
+    wal_retry(w.wal);
+    turn(&w);
+    append_bytes(&w, SEGMENT_BYTES / 3, false);
+    assert_int_equal(wal_segment_count(w.wal), 2);
     teardown(&w);
 }

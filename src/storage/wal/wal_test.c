@@ -523,3 +523,24 @@ TEST(wal, foreign_files_are_left_alone)
     wal_contents_fini(&contents);
     wal_world_fini(&w);
 }
+
+/* Upstream and older releases may record their own snapshot after a newer one from the leader. */
+TEST(wal, snapshots_are_listed_by_index)
+{
+    struct wal_world w = wal_world_new();
+    struct wal_contents contents;
+    struct wal_position *list = NULL;
+    size_t count = 0;
+    wal_world_open_new(&w, WAL_SMALL);
+    wal_world_append(&w, 1, 9, 1, 8);
+    wal_world_save_snapshot(&w, 9, 1);
+    wal_world_reopen(&w, WAL_SMALL, WAL_ORIGIN, &contents);
+    wal_world_save_snapshot(&w, 5, 1);
+    assert_int_equal(wal_snapshots(w.env->disk, w.dir, &list, &count, NULL), ERR_OK);
+    assert_int_equal(count, 3);
+    assert_int_equal(list[1].index, 5);
+    assert_int_equal(list[2].index, 9);
+    mem_free(list);
+    wal_contents_fini(&contents);
+    wal_world_fini(&w);
+}

@@ -218,6 +218,7 @@ static void make_room(struct wal *wal, size_t need)
         err = file_preallocate(tail->file, room, &why);
     }
     if (err == ERR_NOSPACE && need < wal->segment_bytes / 2 && cut(wal)) {
+        make_room(wal, need); /* The new segment may be a short one. */
         return;
     }
     if (err != ERR_OK) {
@@ -262,11 +263,14 @@ static size_t snapshot_bytes_max(const struct wal_snapshot *snapshot)
 static void put_write(struct wal *wal, const struct wal_write *write)
 {
     struct wal__open_tail *tail = &wal->tail;
-    if (write->snapshot != NULL) {
+    /* A snapshot from the leader can overtake this member's own. Upstream 3.7 starts from the last record, and would
+     * find a gap after the older one. */
+    if (write->snapshot != NULL && write->snapshot->index >= tail->snapshot_index) {
         const struct wal_snapshot *snapshot = write->snapshot;
         struct wal_position at = {.index = snapshot->index, .term = snapshot->term};
         make_room(wal, snapshot_bytes_max(snapshot));
         wal__put_snapshot(&tail->out, &tail->crc, at, &snapshot->conf_state);
+        tail->snapshot_index = snapshot->index;
         if (tail->last_index < snapshot->index) {
             tail->last_index = snapshot->index;
         }
