@@ -69,11 +69,11 @@ static Etcdserverpb__RequestOp *make_range(struct worker *worker, unsigned numbe
     return op;
 }
 
-/* Some are long, so that a write of the log takes several sectors, and may be torn. */
+/* Some are long, so that a write of the log takes several sectors and may be torn, or fills a tiny segment. */
 static ProtobufCBinaryData new_value(struct worker *worker)
 {
     ProtobufCBinaryData value = text(worker, "w%u-%u", worker->number, worker->record->values++);
-    if (!worker_chance(worker, 10)) {
+    if (!worker_chance(worker, world_of(worker)->options.tiny_segment_bytes != 0 ? 40 : 10)) {
         return value;
     }
     size_t len = value.len + 1 + worker_below(worker, 3000);

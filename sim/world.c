@@ -152,13 +152,21 @@ static void draw_options(struct world *world, uint64_t seed, const struct world_
     }
     placement_draw(world, seed, wish->is_placement);
     faults_flags_draw(world, wish->faults);
+    if (sim_rng_chance(rng, 25)) {
+        options->tiny_segment_bytes = (uint64_t)512 << sim_rng_below(rng, 3);
+        options->knobs.purge_ns = 500 * NS_PER_MS;
+        /* A deposed leader's entries are then replaced a few at a time, so a segment can end among them. */
+        options->knobs.message_bytes = 1024;
+        options->knobs.inflight_bytes = 4096;
+        options->faults |= wish->faults == NULL ? 1u << FAULT_LONELY : 0;
+    }
     char *text = world->result->options;
     size_t size = sizeof(world->result->options);
     size_t len = (size_t)snprintf(
         text, size,
         "members=%u/%u workers=%u keys=%u think=%llums disk=%lluus link=%lluus heartbeat=%u "
         "election=%u snapshot-count=%u pre-vote=%d users=%d time=%llus pause=%llums "
-        "window=%llu pool=%u priorities=%d replica=%d faults=%s",
+        "segment=%llu window=%llu pool=%u priorities=%d replica=%d faults=%s",
         options->members, options->hosts, options->workers * CLIENT_HOSTS, options->keys,
         (unsigned long long)(options->think_ns / NS_PER_MS),
         (unsigned long long)(options->disk_ns / NS_PER_US),
@@ -166,6 +174,7 @@ static void draw_options(struct world *world, uint64_t seed, const struct world_
         options->election_ms, options->snapshot_count, options->pre_vote, options->has_users,
         (unsigned long long)(options->faults_ns / NS_PER_SEC),
         (unsigned long long)(options->pause_ns / NS_PER_MS),
+        (unsigned long long)options->tiny_segment_bytes,
         (unsigned long long)options->knobs.inflight_bytes, options->hardware.pool_threads,
         options->has_priorities, options->has_replica, options->changes_flags ? "flags," : "");
     for (unsigned i = 0; i < FAULT_COUNT; i++) {
@@ -231,6 +240,10 @@ static void configure_for_faults(const struct options *options, struct world_mem
 {
     member->member.log_kept_bytes = 1; /* who was away for a while gets the database */
     member->member.pending_bytes_max = options->keys % 4 == 1 ? 1024 : 0; /* a few entries */
+    if (options->tiny_segment_bytes != 0) {
+        member->member.wal_segment_bytes = options->tiny_segment_bytes;
+        sim_member_flag(&member->member, "--max-wals=1");
+    }
     sim_member_flag(&member->member, "--strict-reconfig-check=%s",
                     options->is_strict ? "true" : "false");
     sim_member_flag(&member->member, "--backend-batch-interval=20ms");
@@ -455,6 +468,7 @@ static void witness(struct world *world, struct world_member *member)
     struct mvcc *store = server->machine->mvcc;
     places_witness(world, server);
     check_raft_look(world->raft, name_of(member), &member->raft, node_raft(server->node));
+    wal_check(node_wal(server->node));
     witness_voters(world, member, server);
     witness_state(world, member, server->machine);
     int64_t revision = mvcc_revision(store);

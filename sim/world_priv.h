@@ -58,6 +58,7 @@ struct options {
     unsigned heartbeat_ms;
     unsigned election_ms;
     unsigned snapshot_count;
+    uint64_t tiny_segment_bytes; /* of the WAL, less than many values; 0: the usual size */
     bool pre_vote;
     bool is_strict;     /* --strict-reconfig-check */
     bool has_users;     /* rights are checked, and change */

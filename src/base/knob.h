@@ -24,6 +24,7 @@ struct knobs {
     uint64_t expiry_window; /* at most the product's */
     uint64_t log_compaction_step;
     uint64_t log_release_bytes;
+    uint64_t purge_ns;
     uint64_t compaction_debt;
     uint64_t retained_bytes;
     uint64_t read_ahead_bytes;

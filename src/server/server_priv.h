@@ -33,7 +33,7 @@
 /* A read index that has not come by then is requested again; the earlier request stays valid. */
 #define SERVER_READ_RETRY_NS KNOB(read_retry_ns, 500 * NS_PER_MS)
 /* Old segments and snapshot files are looked for this often. */
-#define SERVER_PURGE_NS (30 * NS_PER_SEC)
+#define SERVER_PURGE_NS KNOB(purge_ns, 30 * NS_PER_SEC)
 /* The cluster version that a new directory records: that of the oldest etcd that can read it. An
  * etcd refuses a directory with a higher version than its own, so with 3.6.0 here nobody could go
  * back to 3.4 or 3.5. What clients are told is CONFIG_ETCD_VERSION, because they choose features by
