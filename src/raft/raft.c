@@ -712,6 +712,7 @@ FALLIBLE raft_new(const struct raft_config *config, struct errbuf *errbuf, struc
         raft->vote = RAFT_NONE;
     }
     raftlog_commit_to(&raft->log, normal.hard_state.commit);
+    raft->log.syncs_conf_commits = normal.syncs_conf_commits; /* The above came from the disk. */
     if (normal.applied > 0) {
         (void)raftlog_applied_to(&raft->log, normal.applied);
     }

@@ -92,6 +92,9 @@ struct raft_config {
     bool repeats_probes_empty;
     /* A follower omits acknowledgements without news (raft_follower.c), and confirms its own reads (raft_read.c). */
     bool saves_messages;
+    /* The commit index of a membership change is synced before the change is applied, and before a leader announces
+     * a removal. Otherwise a restarted member could need the vote of one that has already left. */
+    bool syncs_conf_commits;
     bool check_quorum;            /* a leader that hears no majority steps down */
     bool pre_vote;                /* ask before disturbing: no new term without a chance to win */
     bool proposal_forwarding_off; /* a follower drops proposals */
@@ -244,7 +247,7 @@ struct raft_ready {
 
     bool has_hard_state; /* write it */
     struct raft_hard_state hard_state;
-    bool must_sync; /* entries, snapshot, term or vote; a new commit alone need not sync */
+    bool must_sync; /* entries, snapshot, term or vote; a commit only with syncs_conf_commits */
     struct raft_entry *entries; /* write them; a lower index than before replaces what was there */
     size_t entry_count;
     struct raft_snapshot *snapshot; /* install it before `entries`; NULL: none */

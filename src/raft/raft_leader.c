@@ -61,6 +61,26 @@ static size_t entries_to_send(const struct raft *raft, const struct progress *pr
     return raftlog_fit(&raft->log, pr->next, raft->log.last + 1, raft->config.message_bytes_max);
 }
 
+static bool removes_member(const struct raft_entry *entry)
+{
+    struct raft_conf_change change;
+    if (raft_conf_change_decode(entry->type, raft_payload_slice(entry->payload), &change) !=
+        ERR_OK) {
+        return false;
+    }
+    /* A joint change may remove members too. */
+    return change.change_count != 1 || change.changes[0].type == RAFT_CONF_REMOVE_NODE;
+}
+
+/* Returns the commit index to send to followers. A member exits when it learns of its removal, so the leader must
+ * first be sure to remember it after a crash. Other changes leave the old quorum available, and all members sync them
+ * concurrently. */
+static raft_index announced_commit(const struct raftlog *log)
+{
+    raft_index change = log->unsynced_last;
+    return change != 0 && removes_member(raftlog_at(log, change)) ? change - 1 : log->committed;
+}
+
 bool raft__maybe_send_append(struct raft *raft, struct progress *pr, bool send_if_empty)
 {
     struct raftlog *log = &raft->log;
@@ -84,6 +104,7 @@ bool raft__maybe_send_append(struct raft *raft, struct progress *pr, bool send_i
             bytes += raft_payload_slice(entries[i].payload).len;
         }
     }
+    pr->sent_commit = announced_commit(log);
     raft__send_append_message(raft, (struct raft_message){
                                         .type = RAFT_MSG_APP,
                                         .to = pr->id,
@@ -91,10 +112,9 @@ bool raft__maybe_send_append(struct raft *raft, struct progress *pr, bool send_i
                                         .log_term = prev_term,
                                         .entries = entries,
                                         .entry_count = count,
-                                        .commit = log->committed,
+                                        .commit = pr->sent_commit,
                                     });
     progress_sent_entries(pr, count, bytes);
-    pr->sent_commit = log->committed;
     return true;
 }
 
@@ -116,13 +136,14 @@ void raft__bcast_heartbeat(struct raft *raft)
 {
     uint8_t storage[8];
     struct slice context = raft__read_context(raft, storage);
+    raft_index announced = announced_commit(&raft->log);
     for (uint32_t i = 0; i < raft->tracker.peer_count; i++) {
         struct progress *pr = &raft->tracker.peers[i];
         if (pr->id == raft->config.id) {
             continue;
         }
         /* It may not commit what we do not know it to have. */
-        raft_index commit = pr->match < raft->log.committed ? pr->match : raft->log.committed;
+        raft_index commit = pr->match < announced ? pr->match : announced;
         raft__send(raft, (struct raft_message){
                              .type = RAFT_MSG_HEARTBEAT,
                              .to = pr->id,
@@ -130,6 +151,15 @@ void raft__bcast_heartbeat(struct raft *raft)
                              .context = context,
                          });
         pr->sent_commit = commit;
+    }
+}
+
+void raft__commit_synced(struct raft *raft, raft_index commit)
+{
+    raft_index announced = announced_commit(&raft->log);
+    raftlog_stable_commit(&raft->log, commit);
+    if (raft->state == RAFT_LEADER && announced_commit(&raft->log) > announced) {
+        raft__bcast_append(raft);
     }
 }
 
@@ -339,7 +369,7 @@ static void handle_append_accepted(struct raft *raft, struct progress *pr,
     if (raft__maybe_commit(raft)) {
         raft__read_release(raft);
         raft__bcast_append(raft);
-    } else if (!is_self && progress_can_bump_commit(pr, raft->log.committed)) {
+    } else if (!is_self && progress_can_bump_commit(pr, announced_commit(&raft->log))) {
         raft__send_append(raft, pr);
     }
     /* There may be room in its window again: fill it. */

@@ -187,6 +187,8 @@ void raft__send_append(struct raft *raft, struct progress *pr);
 bool raft__maybe_send_append(struct raft *raft, struct progress *pr, bool send_if_empty);
 void raft__bcast_append(struct raft *raft);
 void raft__bcast_heartbeat(struct raft *raft);
+/* A hard state with this commit index is durable. A leader announces the removal that waited for it. */
+void raft__commit_synced(struct raft *raft, raft_index commit);
 /* Once an election timeout: a leader that is no voter any more asks another to take its place. */
 void raft__hand_over_if_removed(struct raft *raft);
 

@@ -304,7 +304,8 @@ void raft_ready(struct raft *raft, struct raft_ready *out)
     /* Upstream leaves the snapshot out, because its server syncs snapshots by themselves. */
     out->must_sync = out->entry_count > 0 || out->snapshot != NULL ||
                      out->hard_state.term != raft->hard_handed.term ||
-                     out->hard_state.vote != raft->hard_handed.vote;
+                     out->hard_state.vote != raft->hard_handed.vote ||
+                     raft->log.unsynced_last > raft->hard_handed.commit;
     raft->hard_handed = out->hard_state;
     hand_out_committed(raft, out);
     hand_out_box(&raft->now, &out->messages, &out->message_count, &out->message_cap,
@@ -352,6 +353,9 @@ void raft_persisted(struct raft *raft, const struct raft_ready *ready)
     }
     ASSERT(ready->persist.number == raft->persists_done + 1);
     raft->persists_done++;
+    if (ready->must_sync) {
+        raft__commit_synced(raft, ready->hard_state.commit);
+    }
     for (size_t i = 0; i < ready->after_count; i++) {
         if (ready->after[i].to == raft->config.id) {
             enum err err = raft__step(raft, &ready->after[i]);

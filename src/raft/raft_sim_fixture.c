@@ -223,6 +223,8 @@ static struct raft_config config_draw(struct world *w, const struct node *node)
     config.inflight_max = 1 + (uint32_t)below(&w->rng, 4);
     config.repeats_probes_empty = config.inflight_max % 2 == 0;
     config.saves_messages = config.inflight_max > 1;
+    /* The extra syncs would make a planted bug too rare to find. */
+    config.syncs_conf_commits = config.saves_messages && w->bug == RAFT_BUG_NONE;
     config.message_bytes_max = chance(&w->rng, 50) ? 1 : 1 + below(&w->rng, 100);
     config.committed_bytes_max = chance(&w->rng, 70) ? 1 << 20 : 0;
     config.trace = w->is_traced ? trace_line : NULL;

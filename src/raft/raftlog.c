@@ -235,10 +235,24 @@ raft_index raftlog_conflict_by_term(const struct raftlog *log, raft_index index,
     return 0;
 }
 
+/* Records the membership changes in (after, last]. */
+static void note_unsynced_changes(struct raftlog *log, raft_index after, raft_index last)
+{
+    for (raft_index i = after + 1; i <= last; i++) {
+        if (slot(log, i)->type != RAFT_ENTRY_NORMAL) {
+            log->unsynced_first = log->unsynced_first == 0 ? i : log->unsynced_first;
+            log->unsynced_last = i;
+        }
+    }
+}
+
 void raftlog_commit_to(struct raftlog *log, raft_index index)
 {
     if (index > log->committed) {
         ASSERT(index <= log->last);
+        if (log->syncs_conf_commits) {
+            note_unsynced_changes(log, log->committed, index);
+        }
         log->committed = index;
     }
 }
@@ -343,10 +357,20 @@ void raftlog_stable_to(struct raftlog *log, raft_index index, raft_term term)
     }
 }
 
+void raftlog_stable_commit(struct raftlog *log, raft_index commit)
+{
+    raft_index last = log->unsynced_last;
+    if (commit >= log->unsynced_first) {
+        log->unsynced_first = log->unsynced_last = 0;
+        note_unsynced_changes(log, commit, last);
+    }
+}
+
 static raft_index appliable(const struct raftlog *log, bool allow_unstable)
 {
-    if (allow_unstable || log->committed < log->offset) {
-        return log->committed;
+    raft_index last = log->unsynced_first == 0 ? log->committed : log->unsynced_first - 1;
+    if (allow_unstable || last < log->offset) {
+        return last;
     }
     return log->offset - 1;
 }
@@ -423,6 +447,7 @@ void raftlog_restore(struct raftlog *log, struct raft_snapshot *snapshot)
     log->base_term = snapshot->term;
     log->last = snapshot->index;
     log->committed = snapshot->index;
+    log->unsynced_first = log->unsynced_last = 0;
     log->offset = snapshot->index + 1;
     log->in_progress = log->offset;
     struct raft_snapshot *old = log->pending;
@@ -518,6 +543,8 @@ void raftlog_check(const struct raftlog *log)
     ASSERT(log->applied <= log->applying);
     ASSERT(log->applying <= log->committed);
     ASSERT(log->base <= log->committed);
+    ASSERT(log->unsynced_first == 0 || log->unsynced_first > log->applying);
+    ASSERT(log->unsynced_first == 0 || log->unsynced_first > log->base);
     if (log->pending == NULL) {
         ASSERT(log->base <= log->applied);
     } else {

@@ -52,6 +52,12 @@ struct raftlog {
     raft_index applying; /* handed out to be applied */
     raft_index applied;
 
+    bool syncs_conf_commits; /* see raft_config */
+    /* The first and the last committed membership change that no durable commit index covers; 0: none. Applying stops
+     * before the first. */
+    raft_index unsynced_first;
+    raft_index unsynced_last;
+
     raft_index offset;      /* first index not known to be durable */
     raft_index in_progress; /* first index not handed out to be persisted */
 
@@ -119,6 +125,8 @@ bool raftlog_has_next_unstable(const struct raftlog *log); /* not handed out yet
 void raftlog_accept_unstable(struct raftlog *log);         /* everything is handed out now */
 /* The entry (index, term) and all before it are durable, if they are still what they were. */
 void raftlog_stable_to(struct raftlog *log, raft_index index, raft_term term);
+/* A hard state with this commit index is durable. */
+void raftlog_stable_commit(struct raftlog *log, raft_index commit);
 
 /* --- applying --- */
 

@@ -292,3 +292,30 @@ TEST(raftlog, whoever_is_cut_off_lets_go_of_what_was_attached)
     assert_int_equal(detached, 2);
     raftlog_fini(&log);
 }
+
+static raft_index last_to_apply(const struct raftlog *log)
+{
+    raft_index lo;
+    raft_index hi;
+    return raftlog_next_committed(log, true, &lo, &hi) ? hi - 1 : 0;
+}
+
+TEST(raftlog, each_membership_change_waits_for_a_durable_commit_index_that_covers_it)
+{
+    struct raftlog log;
+    raftlog_init(&log, 0, 0, UINT64_MAX, (struct raft_trace){0});
+    log.syncs_conf_commits = true;
+    for (raft_index i = 1; i <= 6; i++) {
+        raftlog_push(&log, 1, i % 2 == 0 ? RAFT_ENTRY_CONF_CHANGE : RAFT_ENTRY_NORMAL, NULL);
+    }
+    raftlog_commit_to(&log, 6);
+    for (raft_index durable = 0; durable < 6; durable++) {
+        raftlog_stable_commit(&log, durable);
+        assert_int_equal(last_to_apply(&log), durable % 2 == 0 ? durable + 1 : durable);
+    }
+    struct raft_snapshot *snapshot = raft_snapshot_new(9, 1, &(struct raft_conf_state){0}, NULL);
+    raftlog_restore(&log, snapshot); /* It covers the change that still waits. */
+    raftlog_check(&log);
+    raft_snapshot_unref(&snapshot);
+    raftlog_fini(&log);
+}

@@ -193,7 +193,7 @@ void node_snapshot_installed(struct node *node)
  * Any other commit index that moved alone is written with the next append: losing it costs a
  * restarted member a little replay. Such a ready vouches for nothing: the entries before it are
  * those of the writes that carry them. What it promises to others rests on those, too, so it makes
- * no trip through the log's thread. */
+ * no trip through the log's thread. Raft sets `must_sync` if the index commits a membership change. */
 static void persist(struct node *node, struct slot *slot)
 {
     struct raft_ready *ready = &slot->ready;
@@ -216,9 +216,11 @@ static void persist(struct node *node, struct slot *slot)
         .must_sync = ready->must_sync,
         .done = written,
     };
-    if (ready->entry_count > 0 && raft_decides_alone(node->raft)) {
+    if (raft_decides_alone(node->raft)) {
+        struct raft_status status;
+        raft_status(node->raft, &status);
         slot->write.has_hard_state = true;
-        slot->write.hard_state.commit = ready->entries[ready->entry_count - 1].index;
+        slot->write.hard_state.commit = status.last_index;
     }
     if (ready->snapshot != NULL) {
         persist_snapshot(node, slot);

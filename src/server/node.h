@@ -9,7 +9,8 @@
  * is on disk. One that has no write of its own or before it to wait for leaves at once.
  *
  * Several writes may be in flight; their completions come back as loop events, in order. A commit
- * index that moved alone is not worth a sync: it travels with the next write.
+ * index that moved alone is not worth a sync: it travels with the next write, unless it commits a
+ * membership change.
  *
  * Backpressure: proposals wait here while too much is in flight (server/write_window.h), the leader has too
  * much unapplied or the connection to it is full. They leave fairly among clients (server/proposal_queue.h).

@@ -536,6 +536,7 @@ static FALLIBLE make_raft(struct boot *boot, struct raft **out)
     config.inflight_bytes_max = PLANTED(unbounded_inflight) ? 0 : SERVER_INFLIGHT_BYTES_MAX;
     config.repeats_probes_empty = !PLANTED(probe_resent);
     config.saves_messages = true;
+    config.syncs_conf_commits = true;
     config.trace = trace;
     config.trace_priv = server;
     if (boot->has_snap) {
