@@ -61,6 +61,7 @@ if cmocka_dep.found()
     ['queue_order', files('queue_order_test.c'), sim_dep],
     ['write_order', files('write_order_test.c', 'cluster_fixture.c', 'order_fixture.c'), sim_dep],
     ['priority', files('priority_test.c', 'cluster_fixture.c'), sim_dep],
+    ['reconfig', files('reconfig_test.c', 'cluster_fixture.c'), sim_dep],
     ['replay', files('replay_test.c', 'cluster_fixture.c'), world_dep],
     ['replica', files('replica_test.c', 'cluster_fixture.c'), sim_dep],
     ['resync', files('resync_test.c', 'cluster_fixture.c'), sim_dep],

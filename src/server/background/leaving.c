@@ -17,6 +17,7 @@
 struct leaving {
     struct server *server;
     bool is_on;
+    bool needs_confirmation; /* Possibly no remaining voter knows that the removal is committed. */
     mono_ns leave_by;
     struct timer timer;
     struct peer_call *call; /* This asks for the member list. */
@@ -132,6 +133,13 @@ static void ask_next_member(struct server *server)
                               &question, on_member_list, server);
 }
 
+/* A leader that commits its own removal may be the only one to know. If the others crash now, they need its vote,
+ * so it neither acknowledges the removal nor exits before one of them has applied it. */
+static bool awaits_confirmation(const struct server *server)
+{
+    return server->duties->leaving->needs_confirmation && !succession_is_removal_confirmed(server);
+}
+
 static void on_leave(struct timer *timer)
 {
     struct server *server = CONTAINER_OF(timer, struct leaving, timer)->server;
@@ -143,15 +151,16 @@ static void on_leave(struct timer *timer)
     } else if (server->config->join.count > 0 && server->config->join_replace &&
                !server->has_published) {
         ask_next_member(server);
-    } else if (server__is_applying(server) &&
-               loop_now(server->loop) < server->duties->leaving->leave_by) {
+    } else if (awaits_confirmation(server) ||
+               (server__is_applying(server) &&
+                loop_now(server->loop) < server->duties->leaving->leave_by)) {
         timer_start(server->loop, timer, loop_now(server->loop) + FOLLOWER_LEAVE_NS);
     } else {
         announce_removal(server);
     }
 }
 
-/* The others may have told this member that it is removed, and not sent the entry that did it. */
+/* Acknowledges this member's removal, whether it has applied the entry or only heard of it from the others. */
 static void confirm_own_removal(struct server *server)
 {
     LIST_FOR_EACH (requests_in(server, REQUEST_PROPOSED), link) {
@@ -165,11 +174,22 @@ static void confirm_own_removal(struct server *server)
 }
 
 /* Nobody needs to hear from a follower, and until it stops, clients that repeat no call keep sending it requests. */
-static uint64_t leave_delay_ns(const struct server *server)
+static void begin_leaving(struct server *server)
 {
+    struct leaving *leaving = server->duties->leaving;
+    mono_ns now = loop_now(server->loop);
     bool follows = server->has_published && server->leader != RAFT_NONE &&
                    server->leader != server->machine->member_id;
-    return follows ? FOLLOWER_LEAVE_NS : LEAVE_NS;
+    leaving->is_on = true;
+    leaving->needs_confirmation =
+        server->has_published && !follows &&
+        member_set_is_removed(server->machine->members, server->machine->member_id);
+    leaving->leave_by = now + LEAVE_NS;
+    timer_start(server->loop, &leaving->timer, now + (follows ? FOLLOWER_LEAVE_NS : LEAVE_NS));
+    if (awaits_confirmation(server)) {
+        LOG_INFO(&server->log, "this member was removed; waiting for a remaining voter to apply "
+                               "the removal before exiting");
+    }
 }
 
 /* Refuses requests that wait for the others: they would wait in vain, and their clients do better to
@@ -181,11 +201,9 @@ static void turn_late(struct server *server)
         return;
     }
     if (!leaving->is_on) {
-        leaving->is_on = true;
-        leaving->leave_by = loop_now(server->loop) + LEAVE_NS;
-        timer_start(server->loop, &leaving->timer, loop_now(server->loop) + leave_delay_ns(server));
+        begin_leaving(server);
     }
-    if (!server__is_applying(server)) {
+    if (!server__is_applying(server) && !awaits_confirmation(server)) {
         confirm_own_removal(server);
         refusals_sweep(server);
         server__interrupt(server, REQUEST_ON_REMOVAL, NULL);

@@ -58,6 +58,11 @@ static void warn_slow(struct server *server, const struct machine_done *done, ui
 static void answer(struct server *server, struct server_request *request,
                    const struct machine_done *done)
 {
+    if (request->kind == REQUEST_MEMBER_REMOVE && done->status == STATUS_OK &&
+        request->changed_member == server->machine->member_id &&
+        standing_state(server).phase == PHASE_REMOVED) {
+        return; /* answered by confirm_own_removal() in server/background/leaving.c */
+    }
     if (request->kind != REQUEST_DOWNGRADE_SET) { /* it has its answer since it was proposed */
         request->reply = done->reply;
     }

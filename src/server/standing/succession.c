@@ -39,6 +39,7 @@ struct succession {
     struct inquiry inquiries[RAFT_MEMBERS_MAX];
     size_t next; /* This slot is reused next. */
     mono_ns next_log_at;
+    bool is_removal_confirmed;
 };
 
 static bool is_newly_restored(const struct server *server)
@@ -69,10 +70,18 @@ void succession_log_predecessor(struct server *server, raft_id id, const char *e
     }
 }
 
+bool succession_is_removal_confirmed(const struct server *server)
+{
+    return server->standing->succession->is_removal_confirmed;
+}
+
 void succession_on_removal_report(void *ctx, raft_id reporter)
 {
     struct server *server = ctx;
     bool is_proven = has_published(server, reporter);
+    server->standing->succession->is_removal_confirmed |=
+        !succession_is_unproven(server, reporter) &&
+        !raft_id_set_has(&server->machine->conf_state.learners, reporter);
     (void)standing_report(server, is_proven ? EVIDENCE_REMOVAL : EVIDENCE_ALLEGED_REMOVAL, NULL);
     if (succession_is_unproven(server, reporter)) {
         succession_log_predecessor(server, reporter,
