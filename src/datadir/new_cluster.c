@@ -237,6 +237,17 @@ static void write_entries(struct forced *forced, raft_index last)
     }
 }
 
+/* A torn write can leave entries without the hard state of their term. As in raft_new(), that term counts. */
+static void adopt_last_term(struct wal_contents *contents)
+{
+    raft_term term =
+        contents->entry_count == 0 ? 0 : contents->entries[contents->entry_count - 1].term;
+    if (contents->hard_state.term < term) {
+        contents->hard_state.term = term;
+        contents->hard_state.vote = RAFT_NONE;
+    }
+}
+
 static FALLIBLE force(struct forced *forced, const struct snap *snap, struct errbuf *why)
 {
     struct raftpb_metadata metadata;
@@ -250,6 +261,7 @@ static FALLIBLE force(struct forced *forced, const struct snap *snap, struct err
     if (forced->is_removed || is_removed_in(snap, forced->self)) {
         return refuse_removed(forced->options->config, why);
     }
+    adopt_last_term(&forced->contents);
     make_entries(forced, last);
     /* A power failure may have cut an earlier attempt off between its entries and their commit index. */
     if (contents->has_hard_state ? contents->hard_state.commit < last + forced->count
