@@ -125,7 +125,8 @@ TEST(alarm, a_row_is_etcds)
 
 TEST(alarm, a_row_that_is_no_alarm_is_refused_with_a_sentence)
 {
-    static const char *const rows[] = {"\x08", "\x0a\x05x", "\x08\xff\xff\xff\xff\xff\xff\xff\xff"};
+    static const char *const rows[] = {"\x08", "\x18\x01", "\x0a\x05x",
+                                       "\x08\xff\xff\xff\xff\xff\xff\xff\xff"};
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct world w;
         struct errbuf why = {""};

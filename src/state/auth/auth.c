@@ -92,6 +92,12 @@ static void drop(struct auth *auth, enum kind kind, struct entry *entry)
     }
 }
 
+static struct slice name_in_row(enum kind kind, const void *row)
+{
+    return pb_bytes(kind == USERS ? ((const Authpb__User *)row)->name
+                                  : ((const Authpb__Role *)row)->name);
+}
+
 static FALLIBLE keep(struct auth *auth, enum kind kind, struct slice name, struct slice bytes,
                      struct errbuf *why)
 {
@@ -102,6 +108,9 @@ static FALLIBLE keep(struct auth *auth, enum kind kind, struct slice name, struc
     bytes = slice_of(arena_dup(&entry->arena, bytes.data, bytes.len), bytes.len);
     enum err err =
         pb_decode_limits(&entry->arena, type_of(kind), bytes, PB_LIMITS_STORED, &entry->row, why);
+    if (err == ERR_OK && !slice_eq(name_in_row(kind, entry->row), name)) {
+        err = errf(why, ERR_CORRUPT, "the name in the record differs from its key");
+    }
     if (err != ERR_OK) {
         arena_fini(&entry->arena);
         mem_free(entry);

@@ -191,3 +191,18 @@ TEST(auth, a_restart_finds_users_roles_and_revision)
     assert_null(auth_user(w.auth, SLICE("root")));
     world_fini(&w);
 }
+
+TEST(auth, a_row_under_another_name_is_corrupt)
+{
+    static const enum backend_bucket buckets[] = {BUCKET_AUTH_USERS, BUCKET_AUTH_ROLES};
+    struct world w;
+    struct errbuf why;
+    world_init(&w);
+    auth_close(&w.auth);
+    for (size_t i = 0; i < ARRAY_LEN(buckets); i++) {
+        backend_put(w.backend, buckets[i], SLICE("tom"), SLICE("\x0a\x03tim"));
+        assert_int_equal(auth_open(w.backend, &w.auth, &why), ERR_CORRUPT);
+        backend_delete(w.backend, buckets[i], SLICE("tom"));
+    }
+    world_fini(&w);
+}

@@ -24,13 +24,17 @@
 #define FORGET_ROWS 200000
 #define RETRY_MS 1000 /* between two tries of a commit that met a full disk */
 
-static FALLIBLE write_rows(const struct batch *batch, struct bolt_bucket *bucket)
+static FALLIBLE write_rows(const struct batch *batch, struct bolt_bucket *bucket,
+                           struct errbuf *why)
 {
     uint8_t key[TOMBSTONE_LEN];
     for (size_t i = 0; i < batch->gone_count; i++) {
         const struct row_name *name = &batch->gone[i];
         enum err err = bolt_delete(bucket, revision_encode(name->rev, name->is_tombstone, key));
-        ASSERT(err != ERR_NOT_FOUND);
+        if (err == ERR_NOT_FOUND) {
+            return errf(why, ERR_CORRUPT, "the record of revision %lld.%u is missing",
+                        (long long)name->rev.main, name->rev.sub);
+        }
         TRY(err);
     }
     for (size_t i = 0; i < batch->row_count; i++) {
@@ -58,7 +62,8 @@ static FALLIBLE write_map(const struct pending_map *map, struct bolt_bucket *buc
     return ERR_OK;
 }
 
-static FALLIBLE write_batch(const struct batch *batch, struct bolt_tx *tx)
+/* Sets `why` only for an error that bolt_tx_why() does not describe. */
+static FALLIBLE write_batch(const struct batch *batch, struct bolt_tx *tx, struct errbuf *why)
 {
     for (unsigned i = 0; i < BUCKET_COUNT; i++) {
         bool is_key = i == BUCKET_KEY;
@@ -69,7 +74,7 @@ static FALLIBLE write_batch(const struct batch *batch, struct bolt_tx *tx)
         TRY(bolt_bucket(bolt_root(tx), slice_str(backend_bucket_name(i)), &bucket));
         if (is_key) {
             bolt_bucket_set_fill(bucket, BACKEND_FILL_ASCENDING);
-            TRY(write_rows(batch, bucket));
+            TRY(write_rows(batch, bucket, why));
         } else {
             TRY(write_map(&batch->map[i], bucket));
         }
@@ -84,14 +89,15 @@ static FALLIBLE commit_batches(struct backend *backend, size_t count, struct err
     TRY(bolt_write_begin(backend->db, &tx, why));
     FAILPOINT(afterStartDBTxn);
     enum err err = ERR_OK;
+    struct errbuf reason = {""};
     for (size_t i = 0; i < count && err == ERR_OK; i++) {
-        err = write_batch(backend->commit_batch[i], tx);
+        err = write_batch(backend->commit_batch[i], tx, &reason);
     }
     if (err == ERR_OK) {
         err = backend__shrink_move(backend, tx);
     }
     if (err != ERR_OK) {
-        errf(why, err, "%s", bolt_tx_why(tx));
+        errf(why, err, "%s", reason.text[0] != '\0' ? reason.text : bolt_tx_why(tx));
         bolt_rollback(&tx);
         return err;
     }
