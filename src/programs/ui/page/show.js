@@ -165,11 +165,15 @@ export function clockTime(time) {
   return time.toDateString() === new Date().toDateString() ? time.toLocaleTimeString('sv-SE') : time.toLocaleString('sv-SE');
 }
 
+/** The time of a revision that comes from an older release, a backup or a clock that has jumped since. */
+export class UnverifiedTime extends Date {}
+
 /** @param {Date} time @returns {string} local time with its zone, such as 2026-12-23 10:41:07 UTC+01:00 */
 export function zonedTime(time) {
+  const doubt = time instanceof UnverifiedTime ? ' (unverified)' : '';
   const minutes = -time.getTimezoneOffset();
   const offset = new Date(Math.abs(minutes) * 60_000).toISOString().slice(11, 16);
-  return `${time.toLocaleString('sv-SE')} UTC${minutes === 0 ? '' : (minutes < 0 ? '-' : '+') + offset}`;
+  return `${time.toLocaleString('sv-SE')} UTC${minutes === 0 ? '' : (minutes < 0 ? '-' : '+') + offset}${doubt}`;
 }
 
 /** @param {number} bytes @returns {string} */

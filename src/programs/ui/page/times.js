@@ -1,5 +1,6 @@
 /** The times of revisions. etcd.c records them; upstream etcd does not, so they are unknown there. */
 import { call, Refusal, UNIMPLEMENTED } from './api.js';
+import { UnverifiedTime } from './show.js';
 
 /** @typedef {{times?: string[], revisions?: string[], confirmed?: string[], now?: string}} PointsAnswer revisions[i] was current at times[i] */
 /** @typedef {{after: number, last: number, time: Date | null}} Span the revisions in (after, last] share a time */
@@ -38,7 +39,8 @@ function addSpans(answer) {
   for (let i = 1; i < times.length; i++) {
     const isExact = times[i] - (confirmed[i - 1] || times[i - 1]) <= windowMax(confirmed[i - 1] > 0, Number(answer.now) - times[i]);
     if (revisions[i] > revisions[i - 1]) {
-      spans.push({ after: revisions[i - 1], last: revisions[i], time: isExact && confirmed[i] !== 0 ? new Date(times[i]) : null });
+      const time = new (confirmed[i] === 0 ? UnverifiedTime : Date)(times[i]);
+      spans.push({ after: revisions[i - 1], last: revisions[i], time: isExact ? time : null });
     }
   }
 }
@@ -51,7 +53,7 @@ function findSpan(revision) {
 /**
  * @param {number} revision
  * @param {() => boolean} isWanted is called before a request is sent; rows scroll out of view while they wait
- * @returns {Promise<Date | null>} accurate to a second; null if the time is unknown or unverified, or cannot be read
+ * @returns {Promise<Date | null>} accurate to a second; null if the time is unknown or cannot be read
  */
 export async function timeOf(revision, isWanted = () => true) {
   if (!findSpan(revision)) {
