@@ -9,7 +9,8 @@
 
 enum role { LEADER, FOLLOWER };
 
-static const char *const flags[] = {"--strict-reconfig-check=false", "--backend-batch-interval=1h", NULL};
+static const char *const flags[] = {"--strict-reconfig-check=false", "--backend-batch-interval=1h",
+                                    NULL};
 
 static unsigned in_role(const struct cluster *c, enum role role)
 {
@@ -53,7 +54,8 @@ TEST(reconfig, the_survivor_of_two_members_has_a_quorum)
         unsigned removed = in_role(&c, variant & 1 ? LEADER : FOLLOWER);
         unsigned survivor = 1 - removed;
         sim_host_delay(c.members[survivor].host, SLOW_SYNC_NS);
-        cluster_remove(&c, variant & 2 ? removed : survivor, machine_at(&c, removed)->member_id, &change);
+        cluster_remove(&c, variant & 2 ? removed : survivor, machine_at(&c, removed)->member_id,
+                       &change);
         crash_at_response(&c, &change, variant & 4 ? SIM_DEATH_KILL : SIM_DEATH_POWER);
         cluster_boot(&c, survivor);
         assert_writable(&c, 1);
@@ -108,7 +110,9 @@ TEST(reconfig, a_removed_leader_stays_until_the_crashed_survivor_returns)
 
 TEST(reconfig, followers_learn_of_a_removal_without_waiting_for_a_heartbeat)
 {
-    static const char *const slow_ticks[] = {"--strict-reconfig-check=false", "--heartbeat-interval=2000", "--election-timeout=10000", NULL};
+    static const char *const slow_ticks[] = {"--strict-reconfig-check=false",
+                                             "--heartbeat-interval=2000",
+                                             "--election-timeout=10000", NULL};
     struct cluster c;
     struct tally change = {0};
     cluster_open(&c, 1, 3, slow_ticks);

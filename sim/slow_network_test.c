@@ -399,7 +399,17 @@ static bool install_under_writes(struct cluster *c, unsigned boot_ms, enum docum
         cluster_put(c, c->leader, "k", 10, 0, &puts);
         cluster_wait_ok(c, &puts);
     }
-    sim_host_delay(c->members[c->leader].host, 90 * NS_PER_MS);
+    if (change == CHANGE_MEMBERSHIP) {
+        /* The change waits for a WAL sync, which has to end during a database commit. */
+        const struct sim_hardware slow_database = {
+            .data = {.bytes_per_second = 1 << 30, .sync_ns = 100 * NS_PER_MS},
+            .wal = {.bytes_per_second = 1 << 30, .sync_ns = NS_PER_MS},
+            .pool_threads = SIM_THREADS_MAX,
+        };
+        sim_host_hardware(c->members[c->leader].host, &slow_database);
+    } else {
+        sim_host_delay(c->members[c->leader].host, 90 * NS_PER_MS);
+    }
     cluster_link(c, c->followers[1], c->leader)->delay_ns = 200 * NS_PER_MS;
     cluster_run(c, NS_PER_SEC);
     for (unsigned ms = 0; ms <= boot_ms || lacks_snapshot(c, late); ms++) {

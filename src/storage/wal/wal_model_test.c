@@ -31,7 +31,8 @@ static void save(struct model *m, const struct wal_snapshot *snapshot, size_t co
         struct raft_payload *payload = raft_payload_new(len);
         m->terms[++m->last] = m->state.term;
         memset(payload->bytes, (int)(m->last & 0xff), len);
-        pending.entries[i] = (struct raft_entry){.index = m->last, .term = m->state.term, .payload = payload};
+        pending.entries[i] =
+            (struct raft_entry){.index = m->last, .term = m->state.term, .payload = payload};
     }
     pending.write = (struct wal_write){
         .snapshot = snapshot,
@@ -49,7 +50,8 @@ static void save(struct model *m, const struct wal_snapshot *snapshot, size_t co
 static void append(struct model *m)
 {
     bool is_large = draw(m, 2) == 0;
-    save(m, NULL, is_large ? 1 : 1 + draw(m, BATCH_MAX), is_large ? 1 + draw(m, 2 * SEGMENT_BYTES) : 1);
+    save(m, NULL, is_large ? 1 : 1 + draw(m, BATCH_MAX),
+         is_large ? 1 + draw(m, 2 * SEGMENT_BYTES) : 1);
 }
 
 static void purge(struct model *m)
@@ -67,7 +69,8 @@ static void record_snapshot(struct model *m, struct wal_position at)
     m->snapshot = at.index > m->snapshot.index ? at : m->snapshot;
     assert_int_equal(wal__list(m->world.env->disk, m->world.dir, &left, NULL), ERR_OK);
     for (size_t i = 1; i < left.count; i++) {
-        assert_true(left.list[i].first >= at.index); /* Otherwise the segments before it are obsolete. */
+        assert_true(left.list[i].first >=
+                    at.index); /* Otherwise the segments before it are obsolete. */
     }
     wal__segments_fini(&left);
 }
@@ -91,7 +94,8 @@ static bool note_snapshot_index(int64_t type, uint32_t crc, struct slice data, v
     struct raftpb_wal_snapshot record;
     struct arena arena;
     arena_init(&arena);
-    if (type == WAL_RECORD_SNAPSHOT && raftpb_wal_snapshot_decode(&arena, data, &record) == ERR_OK) {
+    if (type == WAL_RECORD_SNAPSHOT &&
+        raftpb_wal_snapshot_decode(&arena, data, &record) == ERR_OK) {
         *(raft_index *)ctx = record.index;
     }
     arena_fini(&arena);
@@ -113,8 +117,10 @@ static void restart(struct model *m)
     struct wal_world *w = &m->world;
     struct wal_contents contents;
     raft_index last_record = 0;
-    assert_int_equal(wal_dump(w->env->disk, w->dir, note_snapshot_index, &last_record, NULL), ERR_OK);
-    assert_int_equal(last_record, m->snapshot.index); /* Upstream 3.7 starts from the last record. */
+    assert_int_equal(wal_dump(w->env->disk, w->dir, note_snapshot_index, &last_record, NULL),
+                     ERR_OK);
+    assert_int_equal(last_record,
+                     m->snapshot.index); /* Upstream 3.7 starts from the last record. */
     assert_int_equal(wal_read(w->env->disk, w->dir, m->snapshot, &contents, NULL), ERR_OK);
     check_contents(m, &contents);
     wal_world_reopen(w, SEGMENT_BYTES, m->snapshot, &contents);
