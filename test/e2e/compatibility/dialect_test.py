@@ -164,7 +164,9 @@ def an_upgrade_from_0_3_with_a_member_down_keeps_our_rules():
     first, _, third = cluster.members
     enable_auth(first)
     third.stop()
-    narrow_grant(migrate(first))
+    migrate(first)
+    time.sleep(0.5)  # in which the peer of 0.3 identifies itself
+    narrow_grant(first)
     equal(txn_as_app(first, op(put=put_request(b"app/a"))), DENIED)
     cluster.stop()
 
