@@ -93,7 +93,8 @@ static void check_sign(const struct config *config, const struct config_row *row
 static bool has_tls(const struct url_list *urls)
 {
     for (size_t i = 0; i < urls->count; i++) {
-        if (strcmp(urls->items[i].scheme, "https") == 0 || strcmp(urls->items[i].scheme, "unixs") == 0) {
+        if (strcmp(urls->items[i].scheme, "https") == 0 ||
+            strcmp(urls->items[i].scheme, "unixs") == 0) {
             return true;
         }
     }
@@ -110,7 +111,8 @@ static void warn_of_unused_tls(const struct config *config, size_t offset, const
         const struct config_row *row = &config__rows[i];
         if (row->offset >= offset && row->offset < offset + sizeof(struct config_tls) &&
             config__differs(config, row)) {
-            warn(config, row, arena_printf(&config->priv->arena,
+            warn(config, row,
+                 arena_printf(&config->priv->arena,
                               "it protects no listener, because --%s has no https URL", urls));
         }
     }
@@ -148,15 +150,18 @@ void config__check_slips(struct config *config)
     }
     if (config->compaction_mode == CONFIG_COMPACTION_PERIODIC && config->compaction_retention > 0 &&
         config->compaction_retention < GO_NS_PER_SEC) {
-        report(config, config__row("auto-compaction-retention"), "it keeps less than 1s of history");
+        report(config, config__row("auto-compaction-retention"),
+               "it keeps less than 1s of history");
     }
-    if (config->metrics[0] != 0 && strcmp(config->metrics, "basic") != 0 && strcmp(config->metrics, "extensive") != 0) {
+    if (config->metrics[0] != 0 && strcmp(config->metrics, "basic") != 0 &&
+        strcmp(config->metrics, "extensive") != 0) {
         report(config, config__row("metrics"), "it is neither basic nor extensive");
     }
     for (size_t i = 0; i < config->sandbox_read_paths.count; i++) {
         const char *path = config->sandbox_read_paths.items[i];
         if (path[0] != 0 && !disk_exists(config->priv->in->disk, path)) {
-            warn(config, config__row("sandbox-read-paths"), arena_printf(&config->priv->arena, "%s does not exist", path));
+            warn(config, config__row("sandbox-read-paths"),
+                 arena_printf(&config->priv->arena, "%s does not exist", path));
         }
     }
     check_combinations(config);
@@ -218,13 +223,15 @@ void config_log_suspects(const struct config *config, const char *error)
     size_t count = 0;
     for (size_t i = 0; i < config__row_count; i++) {
         const struct config_row *row = &config__rows[i];
-        if (config->priv->origins[i] != CONFIG_ORIGIN_NONE && !config__is_secret(slice_str(row->name)) &&
+        if (config->priv->origins[i] != CONFIG_ORIGIN_NONE &&
+            !config__is_secret(slice_str(row->name)) &&
             mentions_part(error, config__show(config, row), &config->priv->arena)) {
             names[count++] = config__typed(config, row);
         }
     }
     if (count > 0) {
         struct log log = config_log(config);
-        LOG_WARN(&log, "the next error mentions the values of these settings", log_strs("settings", names, count));
+        LOG_WARN(&log, "the next error mentions the values of these settings",
+                 log_strs("settings", names, count));
     }
 }
