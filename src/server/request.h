@@ -113,16 +113,21 @@ struct server_request {
     enum request_state state;
     dialect_flags dialect; /* of a write's entry */
     void *attachment;      /* the log entry's payload while proposed: a reference */
-    uint64_t id;           /* in the entry of a write */
-    uint64_t position;     /* of its proposal, for node_settled() */
     struct list held_link; /* while a write is held before its proposal */
     struct map_node by_id;
-    uint64_t read_index; /* while it is CONFIRMED */
-    /* `kind` selects the member. */
+    /* The kinds share these words, because memory limits count the size of waiting requests. */
     union {
-        uint64_t proposed_term;  /* a write: the term in which it was appended or forwarded */
-        uint64_t changed_member; /* a membership change that this member has proposed */
-        uint64_t former_leader;  /* MoveLeader */
+        struct {
+            uint64_t id;       /* in the entry of a write */
+            uint64_t position; /* of its proposal, for node_settled() */
+            union {
+                uint64_t read_index; /* any kind, while it is CONFIRMED */
+                uint64_t
+                    proposed_term; /* a write: the term in which it was appended or forwarded */
+                uint64_t changed_member; /* a membership change that this member has proposed */
+                uint64_t former_leader;  /* MoveLeader */
+            };
+        };
         struct request_lease {
             uint64_t round;     /* the confirmation of leadership that it waits for, or 0 */
             uint64_t committed; /* the commit index when it first ran here, or 0 */

@@ -112,7 +112,7 @@ static void reset(struct server_request *request)
     request->handed_at = request->began_at = request->ended_at = 0;
     request->wal_queued_at = request->wal_synced_at = request->committed_at = 0;
     request->position = 0;
-    request->lease = (struct request_lease){0}; /* the largest member of its union */
+    request->lease = (struct request_lease){0};
     request->reply = SLICE_EMPTY;
     request->source = (struct reply_source){0};
     request->state = REQUEST_NEW;
