@@ -353,18 +353,23 @@ static struct guarded read_guarded(struct config *config, const struct config_ro
     return (struct guarded){variable, is_valid ? config__show(config, row) : value};
 }
 
+void config__note_lost_guard(const struct config *config, const char *name)
+{
+    struct config_priv *priv = config->priv;
+    priv->overridden = priv->overridden == NULL
+                           ? arena_printf(&priv->arena, "%s", name)
+                           : arena_printf(&priv->arena, "%s, %s", priv->overridden, name);
+}
+
 static void note_overridden(struct config *config, const struct config_row *row,
                             struct guarded given)
 {
-    struct config_priv *priv = config->priv;
     /* Service units and images have defaults for upstream's settings, which a file is meant to replace. */
     if (given.name == NULL || strcmp(given.value, config__show(config, row)) == 0 ||
         (row->guard == CONFIG_GUARD_CHECK && config__differs(config, row))) {
         return;
     }
-    priv->overridden = priv->overridden == NULL
-                           ? given.name
-                           : arena_printf(&priv->arena, "%s, %s", priv->overridden, given.name);
+    config__note_lost_guard(config, given.name);
 }
 
 FALLIBLE config_check_first_start(const struct config *config, struct errbuf *why)
@@ -373,9 +378,9 @@ FALLIBLE config_check_first_start(const struct config *config, struct errbuf *wh
         return ERR_OK;
     }
     return errf(why, ERR_INVALID,
-                "with a configuration file, this new member would ignore settings that protect "
-                "data or access; "
-                "move them into %s, or remove them: %s",
+                "with its configuration file, a member without data would ignore settings that "
+                "protect data or access; "
+                "set them correctly in %s, or remove them: %s",
                 config->config_file, config->priv->overridden);
 }
 

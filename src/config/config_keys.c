@@ -213,6 +213,11 @@ static void warn_of_key(const struct config *config, const char *path, enum key_
     const struct log_field none = {.kind = LOG_KIND_SKIP};
     const char *nearest = nearest_key(config, path);
     const char *odd = odd_character(slice_str(path));
+    const struct config_row *meant = NULL;
+    if (kind == KEY_UNKNOWN && nearest != NULL && kind_of(nearest, &meant) == KEY_SETTING &&
+        meant->guard == CONFIG_GUARD_START && !config__differs(config, meant)) {
+        config__note_lost_guard(config, path);
+    }
     if (kind == KEY_FLAG_ONLY) {
         LOG_WARN(&log,
                  "this setting is ignored in the configuration file: it exists only as a "

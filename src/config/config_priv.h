@@ -255,4 +255,7 @@ void config__redact_args(struct config *config);
 /* The host's name, in `arena`, or NULL. */
 const char *config__host_name(struct disk *disk, struct arena *arena);
 
+/* Makes config_check_first_start() fail, and name this flag, variable or key. */
+void config__note_lost_guard(const struct config *config, const char *name);
+
 #endif

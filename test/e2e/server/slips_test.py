@@ -161,6 +161,15 @@ def a_protection_that_the_file_overrides_stops_only_the_first_start():
 
 
 @test
+def a_misspelled_protection_stops_the_first_start():
+    for key in ("restore_from", "inital-root-password-file"):
+        server = Server()
+        status, error = outcome(server, *as_file(server, {key: EMPTY}))
+        equal(status, 1, key)
+        contains(error, key)
+
+
+@test
 def the_check_reads_the_snapshot_and_the_database():
     server = Server().start()
     snapshot = Path(server.dir, "snapshot")
