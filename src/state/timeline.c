@@ -21,6 +21,10 @@
  * this are removed. A clock that lasted longer was more likely right, as before a suspension of the host, so its
  * points only become unverified. */
 #define SETTLED_MS (10 * 60 * 1000)
+/* A clock that was set back may be corrected in several steps, or by less if it had been ahead. So a downtime of this
+ * part of the step, or of this long, may hide a correction. A quick restart does not. */
+#define CORRECTION_PARTS 8
+#define CORRECTION_MS (2 * 60 * 1000)
 
 void timeline_fini(struct timeline *timeline)
 {
@@ -191,16 +195,33 @@ static bool undo_set_back(struct timeline *timeline, int64_t now_ms)
         }
         next_ms = ms;
     }
+    int64_t last_ms = timeline->count == 0 ? 0 : timeline->points[timeline->count - 1].ms;
+    int64_t gap_ms = now_ms - last_ms;
+    if (last_ms >= to_ms && last_ms - to_ms < by_ms && gap_ms > TIMELINE_WINDOW_MS &&
+        (gap_ms >= by_ms / CORRECTION_PARTS || gap_ms >= CORRECTION_MS)) {
+        distrust(timeline, to_ms, last_ms);
+        return true;
+    }
     return false;
 }
 
 void timeline_step(struct timeline *timeline, int64_t since_ms, int64_t from_ms, int64_t to_ms)
 {
+    bool was_set_back = timeline->set_back_by_ms != 0 &&
+                        from_ms - timeline->set_back_to_ms < timeline->set_back_by_ms;
+    int64_t earlier_ms =
+        timeline->count == 0 ? 0 : timeline->points[timeline_at(timeline, since_ms - 1)].ms;
+    bool had_skipped = since_ms - earlier_ms >= from_ms - to_ms;
     distrust(timeline, since_ms, from_ms);
     if (to_ms < from_ms) {
         set_back(timeline, from_ms, to_ms);
     } else {
         undo_set_back(timeline, to_ms);
+    }
+    /* Unless the error has a visible beginning, earlier processes may have had the same clock. */
+    bool has_beginning = to_ms < from_ms ? had_skipped : was_set_back;
+    for (size_t i = 0; i < timeline->count && !has_beginning; i++) {
+        timeline->points[i].confirmed_ms = 0;
     }
 }
 

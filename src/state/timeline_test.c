@@ -166,3 +166,45 @@ TEST(timeline, an_excursion_in_an_older_file_becomes_a_gap)
     assert_false(timeline_resume(&timeline, 90200000));
     timeline_fini(&timeline);
 }
+
+/* Adds the points of a process that runs for five seconds without a write. */
+static void run_process(struct timeline *timeline, int64_t ms, int64_t revision)
+{
+    timeline_resume(timeline, ms);
+    timeline_add(timeline, (struct timeline_point){ms, revision, ms});
+    timeline_add(timeline, (struct timeline_point){ms + 5000, revision, ms + 5000});
+}
+
+TEST(timeline, two_boots_with_wrong_clocks_verify_no_later_revision_for_an_earlier_time)
+{
+    static const int64_t errors_s[] = {-7200, -3600, -1800, -200, 0, 200, 3600};
+    const int64_t begin = 100000000;
+    for (size_t i = 0; i < ARRAY_LEN(errors_s) * ARRAY_LEN(errors_s); i++) {
+        struct timeline timeline = {0};
+        run_process(&timeline, begin, 1);
+        run_process(&timeline, begin + 6000 + 1000 * errors_s[i % ARRAY_LEN(errors_s)], 2);
+        run_process(&timeline, begin + 12000 + 1000 * errors_s[i / ARRAY_LEN(errors_s)], 3);
+        run_process(&timeline, begin + 18000, 3);
+        struct timeline_point found = timeline.points[timeline_at(&timeline, begin + 2000)];
+        assert_true(found.revision == 1 || found.ms > begin + 2000 || found.confirmed_ms == 0);
+        timeline_fini(&timeline);
+    }
+}
+
+TEST(timeline, a_step_also_concerns_earlier_processes_unless_the_clock_has_skipped_it)
+{
+    static const struct {
+        int64_t start_ms;
+        int64_t step_ms;
+        bool is_verified;
+    } cases[] = {{1006000, 9000, false}, {1006000, -9000, false}, {1015000, -9000, true}};
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct timeline timeline = {0};
+        int64_t now = cases[i].start_ms + 5000;
+        run_process(&timeline, 1000000, 1);
+        run_process(&timeline, cases[i].start_ms, 2);
+        timeline_step(&timeline, cases[i].start_ms, now, now + cases[i].step_ms);
+        assert_int_equal(timeline.points[0].confirmed_ms != 0, cases[i].is_verified);
+        timeline_fini(&timeline);
+    }
+}
