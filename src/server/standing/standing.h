@@ -70,7 +70,7 @@ void guard_on_invalid_message(struct server *server, const struct raft_message *
 void succession_on_removal_report(void *ctx, raft_id reporter);
 uint64_t forks_succession_id(void *ctx);
 bool forks_lacks_term(void *ctx, uint64_t id);
-/* Returns true if a voter has reported this member's removal, which it therefore has on its disk. */
+/* Returns true if a voter has reported this member's removal. From 0.4 on, that means that the commit is on its disk. */
 bool succession_is_removal_confirmed(const struct server *server);
 /* Returns true if a machine of the predecessor may still run under the ID of this member of the cluster. */
 bool succession_is_unproven(const struct server *server, member_id id);
