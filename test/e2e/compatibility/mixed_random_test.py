@@ -210,6 +210,8 @@ class Run:
     def follow(self, request, member, reply):
         if request.method.startswith("KV/"):
             self.generator.revision = fields(fields(reply, 1)[0], 3)[0]
+            if {"deletes tail", "put"} <= request.traits:
+                self.generator.recreating_revisions.add(self.generator.revision)
         elif not request.method.startswith("Lease/"):
             self.catch_up()  # a member that lags would judge tokens by old users and roles
             self.has_current_jwt.clear()

@@ -36,6 +36,7 @@ class Generator:
         self.has_odd_names = has_odd_names
         self.revision = 1  # the caller keeps it current
         self.alarm = 0  # the type of the active alarm; the same
+        self.recreating_revisions = set()  # the same
         self.traits = set()
         # Some seeds build long permission lists, on which Go's sort is not stable.
         self.revoke_weight = rng.choice((0.3, 3, 8))
@@ -54,6 +55,11 @@ class Generator:
 
     def some_revision(self):
         return self.rng.choice((-2, -1, 1, *(self.revision + step for step in (-20, -3, -1, 0, 1, 9))))
+
+    def compactable_revision(self):
+        """Upstream loses a key, and exits on reading it, after a compaction at a revision that deleted it and put it again."""
+        revision = max(1, self.some_revision())
+        return 1 if revision in self.recreating_revisions else revision
 
     def range(self):
         order = self.rng.randrange(3)
@@ -141,7 +147,7 @@ class Generator:
             (4, "Lease/LeaseGrant", lambda: message(f1=rng.choice((3600, 7200, 1 << 60)), f2=rng.choice(LEASES))),
             (2, "Lease/LeaseRevoke", lambda: message(f1=rng.choice(LEASES))))
         of_root = (
-            (1, "KV/Compact", lambda: message(f1=max(1, self.some_revision()), f2=True)),
+            (1, "KV/Compact", lambda: message(f1=self.compactable_revision(), f2=True)),
             (8 if self.alarm else 0.4, "Maintenance/Alarm", self.toggle_alarm),
             (9, "Auth/RoleGrantPermission", self.grant),
             (self.revoke_weight, "Auth/RoleRevokePermission", self.revoke),
