@@ -60,6 +60,7 @@ _servers = []
 _tests = []
 _long_tier_names = set()
 _skipped_parts = set()
+_status = None  # of run(), once it has ended
 
 # A shell starts what it puts in the background with SIGINT ignored, and programs started here would inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -498,6 +499,11 @@ def _clean():
         _comment("\n".join(late))
         print("not ok - nothing failed after the last test", flush=True)
         os._exit(1)  # an exit handler has no other way to set the status
+    if _status is not None:
+        # Finalizing the interpreter can crash it while a thread is inside grpcio, as that of an open stream is.
+        sys.stdout.flush()
+        sys.stderr.flush()
+        os._exit(1 if hasattr(sys, "last_value") else _status)  # an uncaught exception sets last_value
 
 
 atexit.register(_clean)
@@ -505,6 +511,7 @@ atexit.register(_clean)
 
 def run():
     """Runs the tests in order of definition, prints TAP, and exits. Arguments select tests by parts of their names."""
+    global _status
     if unknown := [part for part in sys.argv[1:] if not any(part in t.__name__ for t in _tests)]:
         sys.exit(f"no test has {unknown[0]} in its name")
     tests = [t for t in _tests if any(part in t.__name__ for part in sys.argv[1:] or [""])]
@@ -533,4 +540,5 @@ def run():
             print(f"ok {number} - {title} # SKIP {skip}", flush=True)
         else:
             print(f"ok {number} - {title} # {time.monotonic() - began:.1f} s", flush=True)
-    sys.exit(1 if failed else 0)
+    _status = 1 if failed else 0
+    sys.exit(_status)
