@@ -2,6 +2,7 @@
 MESON := meson
 JOBS ?= $(shell nproc)
 T ?=
+J ?=
 F ?=
 B ?=
 C ?=
@@ -77,7 +78,7 @@ asan unit mutants failpoints sim-build sim-seeds: export CCACHE_NOHASHDIR = 1
 
 .DEFAULT_GOAL := debug
 .PHONY: help debug release install failpoints sim sim-build sim-seeds asan tsan fuzz-build run cluster \
-        test test-full test-long test-kubernetes check unit mutants asan-setup corpus deps-unit main-programs \
+        test test-full test-long test-kubernetes check unit unit-long mutants asan-setup corpus deps-unit main-programs \
         e2e e2e-asan e2e-tsan soak fmt fmt-check lint lint-new layers docs docs-flags docs-check fuzz fuzz-pack bench bench-compare bench-growth \
         bench-conditions bench-availability bench-kubernetes bench-replicas bench-fairness bench-tls bench-instructions cover cover-build clean deps deps-test deb dist image artifacts
 
@@ -109,10 +110,15 @@ asan-setup: deps-unit
 asan: asan-setup ## build with ASan, UBSan, failpoints and planted bugs in build/asan
 	@$(NINJA) -C build/asan
 
-tsan: deps-unit ## build with TSan and run the unit tests
+# The unit tests that use real threads. The others run on simulated devices, in one thread.
+THREADED_UNITS := posix posix_blocking posix_disk posix_executor posix_limits posix_net posix_offload posix_process posix_profile \
+    posix_trim backend bench bolt_txn client client2 client_stream ctl grpc_client grpc_local http http_client http_fetch http_raw \
+    http_web keeper logging proxy_range_cache retry rpc_lease rpc_watch stream tls tracer wal watcher
+
+tsan: deps-unit ## build the unit tests that use threads with TSan, and run them
 	$(call configure,tsan)
-	@$(NINJA) -C build/tsan
-	@$(MESON) test -C build/tsan --no-rebuild --print-errorlogs --timeout-multiplier 5 --suite unit
+	@$(NINJA) -C build/tsan $(THREADED_UNITS:%=test/%_test)
+	@$(MESON) test -C build/tsan --no-rebuild --print-errorlogs --timeout-multiplier 5 --suite unit $(THREADED_UNITS)
 
 failpoints: deps ## the server with failpoints, for crash tests, in build/failpoints
 	$(call configure,failpoints)
@@ -123,7 +129,7 @@ SEEDED_TESTS = $(patsubst sim/%.c,test/%,$(shell grep -l '"SEEDS"' sim/*_test.c)
 
 sim-build: deps-unit
 	$(call configure,sim)
-	@$(NINJA) -C build/sim sim/sim test/week_test $(SEEDED_TESTS)
+	@$(NINJA) -C build/sim sim/sim test/week_test test/queue_order_test $(SEEDED_TESTS)
 
 sim: sim-build ## simulated clusters under faults: SEED=7 for one, N=1000 for a thousand; BUG=name plants a bug
 	@tools/sim --seed $(or $(SEED),1) --count $(or $(N),$(if $(SEED),1,300)) $(if $(BUG),--bug $(BUG))
@@ -197,22 +203,8 @@ test-full: deps-test ## the rest of CI: end-to-end tests with upstream 3.7, form
 # The programs that put a cluster under load for TSan.
 TSAN_E2E := io_threads cluster migration cluster_upkeep backup_storm bench_kubernetes
 
-test-long: ## both of these, then for hours: all upstream versions, long forms, sanitizers, fuzzing, upstream's suites
-	@$(MAKE) --no-print-directory test
-	@$(MAKE) --no-print-directory test-full
-	@tools/setup long
-	@ETCDC_UPSTREAM= $(MAKE) --no-print-directory e2e-asan
-	@$(MAKE) --no-print-directory tsan
-	@ETCDC_UPSTREAM= $(MAKE) --no-print-directory e2e-tsan
-	@$(MAKE) --no-print-directory sim-build
-	@SIM_FIRST_SEED=$$((0x$$(git rev-parse --short=8 HEAD 2>/dev/null || echo 1))) $(RUN_TESTS) long
-	@$(MAKE) --no-print-directory fuzz
-	@for suite in common e2e; do tools/upstream-suite $$suite build/release --mixed || exit; done
-	@$(MAKE) --no-print-directory failpoints
-	@mkdir -p build/robustness
-	@cp build/failpoints/etcd build/release/etcdctl build/release/etcdutl build/robustness
-	@tools/upstream-suite robustness build/robustness --jobs 1 --timeout 60m
-	@$(MAKE) --no-print-directory test-kubernetes
+test-long: deps ## hours of independent jobs: those that have not passed on this commit, or J="sim fuzz"; J=--summary runs none
+	@tools/test-long $(J)
 
 test-kubernetes: deps-test image ## kubeadm and the Helm chart under a real kubelet, in an emulated amd64 guest (root, micromamba)
 	@tools/setup guest
@@ -225,13 +217,17 @@ unit: deps-unit ## unit tests; T=wal builds and runs only one module's
 	@$(NINJA) -C build/asan $(T:%=test/%_test)
 	@$(MESON) test -C build/asan --no-rebuild --print-errorlogs --suite unit $(T)
 
+unit-long: deps-test asan ## unit tests and corpora in their long forms
+	@tools/raft-scripts
+	@$(RUN_TESTS) long
+
 mutants: ## change one comparison, clause or statement at a time in F=paths or since DIFF=commit, and list what no test notices
 	@tools/mutants $(F) $(DIFF:%=--diff=%) $(N:%=--count=%) $(SEED:%=--seed=%) --tests='$(T)'
 
 corpus: asan ## replay every fuzz corpus
 	@$(MESON) test -C build/asan --no-rebuild --print-errorlogs --suite corpus
 
-E2E_BUILDS := deps-test asan release $(if $(ETCDC_LONG),$(if $(filter sim,$(or $(T),sim)),sim-build))
+E2E_BUILDS := deps-test asan release $(if $(ETCDC_LONG),$(if $(filter sim%,$(or $(T),sim)),sim-build))
 
 e2e: $(E2E_BUILDS) ## only the tests that start the real binary; T=book for one
 	@$(RUN_TESTS) e2e $(T)

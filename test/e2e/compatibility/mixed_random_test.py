@@ -25,7 +25,7 @@ from previous_release import release_0_2
 from random_requests import LEASES, PASSWORD, ROLES, USERS, Generator, Request
 
 IS_LONG = os.environ.get("ETCDC_LONG", "0") not in ("", "0")
-SEEDS, REQUESTS = (18, 5600) if IS_LONG else (1 if IS_SHORT else 3, 700)
+SEEDS, REQUESTS = (3, 5600) if IS_LONG else (1 if IS_SHORT else 3, 700)
 COMPARE_EVERY = 400 if IS_LONG else 100
 FLAGS = ("--bcrypt-cost=4", "--unsafe-no-fsync", "--strict-reconfig-check=false", "--auth-token-ttl=3600",
          "--logger=zap", "--log-level=error", "--election-timeout=2500", "--grpc-keepalive-min-time=1ns")

@@ -1,4 +1,4 @@
-"""The README's two commands on a minimal Debian 12, in either order, and on Debian 13. Only with ETCDC_LONG=1."""
+"""The README's two commands on minimal Debian 12 and 13, in either order. Only with ETCDC_LONG=1."""
 import os
 import re
 import signal
@@ -32,33 +32,21 @@ def make_test_passes(system: FreshSystem, command: str = "make test") -> None:
 
 
 @test
-def make_run_then_make_test() -> None:
-    system = FreshSystem("bookworm")
-    make_run_serves(system)
-    make_test_passes(system)
-
-
-@test
-def make_test_then_make_run() -> None:
-    system = FreshSystem("bookworm")
-    make_test_passes(system)
-    make_run_serves(system)
-
-
-@test
-def both_commands_work_on_debian_13() -> None:
+def on_debian_13_each_command_installs_what_it_needs() -> None:
     system = FreshSystem("trixie")
-    make_test_passes(system)
     make_run_serves(system)
+    make_test_passes(system)
+    system.run("make deps-test")
 
 
 @test
-def make_test_needs_few_packages_and_then_no_root() -> None:
+def on_debian_12_make_test_needs_few_packages_and_then_no_root() -> None:
     system = FreshSystem("bookworm")
     sizes = "dpkg-query --show --showformat='${Installed-Size}\\n' | awk '{ sum += $1 } END { print sum }'"
     before, after = (int(system.run(f"tools/setup {sets}; {sizes}").split()[-1]) for sets in ("build", "test"))
     assert after - before < 150_000, f"{after - before} KiB of packages"
     make_test_passes(system, "useradd --create-home user; chown -R user /src; runuser -u user -- make test")
+    make_run_serves(system)
 
 
 run()

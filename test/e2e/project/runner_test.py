@@ -130,6 +130,18 @@ def a_sanitizer_report_is_red_even_if_status_and_output_are_discarded():
 
 
 @test
+def a_program_cleans_up_but_does_not_finalize_the_interpreter() -> None:
+    """A destructor stands for the threads of grpcio, which crash only rarely."""
+    path = scratch("removed-at-exit")
+    is_green(f"""
+        atexit.register(os.rmdir, {path!r})
+        sys.bomb = type("Bomb", (), dict(__del__=staticmethod(os.abort)))()
+    """)
+    assert not os.path.exists(path)
+    is_red("test(lambda: None)\ntry:\n    run()\nfinally:\n    1 / 0", "exited with status 1", is_test=False)
+
+
+@test
 def a_program_that_stops_early_or_has_no_tests_is_red():
     is_red("os._exit(0)", "a planned test did not run")
     is_red("run()", "the program has no tests", is_test=False)
@@ -227,12 +239,10 @@ def a_test_of_the_long_tier_runs_unless_it_is_reported_as_skipped_or_another_is_
 
 
 @test
-def ci_runs_or_reports_every_program_and_the_long_tier_runs_all_of_each() -> None:
+def ci_runs_or_reports_every_program() -> None:
     def programs(jobs: list) -> set[tuple[str, str]]:
         return {(job.name, job.command[0]) for job in jobs}
     every = RUNNER["meson_jobs"]() + [RUNNER["e2e_job"](name) for name in RUNNER["PATHS"]]
-    long = RUNNER["long_jobs"]()
-    equal([job.title for job in every if job not in long], [])
     left_out = {name for name, _ in programs(every) - programs(RUNNER["quick_jobs"]() + RUNNER["full_jobs"]())}
     equal(left_out, {result.name for result in RUNNER["left_to_long"]() if not result.name.startswith("unit ")})
     subjects = {name: os.path.dirname(path) for name, path in RUNNER["PATHS"].items()}
