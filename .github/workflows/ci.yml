@@ -1,4 +1,4 @@
-# Every push and pull request runs the README's commands and the second test tier, and a weekly run has the third. A tag that
+# Every push and pull request runs the README's commands and the second test tier, and a daily run has the third. A tag that
 # passes becomes a draft release. Only the jobs that publish have a token that can write, and they run no code of the repository.
 # To publish the manual from main, select GitHub Actions as the source of Pages and set the repository variable PUBLISH_DOCS to true.
 name: CI
@@ -9,7 +9,7 @@ on:
     tags: ["v*"]
   pull_request:
   schedule:
-    - cron: "17 2 * * 6"
+    - cron: "17 2 * * *"
 
 permissions:
   contents: read
@@ -55,14 +55,28 @@ jobs:
           name: logs-readme-${{ strategy.job-index }}
           path: build/test-logs
 
+  plan:
+    name: choose the tests
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      jobs: ${{ github.event_name == 'schedule' && steps.list.outputs.jobs || '["full"]' }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - id: list
+        run: echo "jobs=$(tools/test-long --list)" >>"$GITHUB_OUTPUT"
+
   test:
-    name: make ${{ matrix.tier }}
+    name: test ${{ matrix.job }}
+    needs: plan
     strategy:
       fail-fast: false
       matrix:
-        tier: ${{ fromJSON(github.event_name == 'schedule' && '["test-long"]' || '["test-full"]') }}
+        job: ${{ fromJSON(needs.plan.outputs.jobs) }}
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ matrix.tier == 'test-long' && 360 || 90 }}
+    timeout-minutes: ${{ (matrix.job == 'guest' || matrix.job == 'artifacts') && 180 || 90 }}
     container:
       # Debian 12, with the Go that builds upstream etcd.
       image: golang:1.26-bookworm
@@ -81,12 +95,17 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: make ${{ matrix.tier }} STRICT=true WERROR=true
+      - run: make test-long J=${{ matrix.job }} STRICT=true WERROR=true
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
-          name: logs-${{ matrix.tier }}
-          path: build/test-logs
+          name: logs-${{ matrix.job }}
+          path: |
+            build/test-logs
+            build/test-long
+            build/upstream-suite
+            build/fuzz/crash
+            build/sim/seed-*.log
 
   docs:
     name: make docs

@@ -1,6 +1,8 @@
 """The workflow for GitHub Actions, as far as it can be checked without GitHub, and the checks before a release is built."""
+import json
 import os
 import re
+import runpy
 import shutil
 import subprocess
 from pathlib import Path
@@ -45,7 +47,7 @@ def only_a_job_without_a_checkout_can_write_and_only_after_the_tests():
     equal((jobs["publish"]["needs"], jobs["build"]["needs"]), ("build", ["readme", "test"]))
     checkouts = {name: step["with"]["persist-credentials"] for name, job in jobs.items() for step in job["steps"]
                  if step.get("uses", "").startswith("actions/checkout@")}
-    equal(checkouts, {"readme": False, "test": False, "docs": False, "build": False})
+    equal(checkouts, {"readme": False, "plan": False, "test": False, "docs": False, "build": False})
 
 
 @test
@@ -55,6 +57,15 @@ def both_commands_of_the_readme_run_on_debian_12_and_13() -> None:
     commands = re.findall(r"^make \S+", "\n".join(step.get("run", "") for step in job["steps"] if "if" not in step), re.M)
     equal(commands, re.findall(r"^    (make \S+)", Path(ROOT, "README.md").read_text(), re.M)[:2])
     equal(commands, ["make run", "make test"])
+
+
+@test
+def the_daily_matrix_has_every_job_of_the_long_tier() -> None:
+    jobs = yaml.safe_load(WORKFLOW.read_text())["jobs"]
+    output = Path(scratch("plan"), "output")
+    subprocess.run(["sh", "-ec", jobs["plan"]["steps"][-1]["run"]], cwd=ROOT, env=dict(os.environ, GITHUB_OUTPUT=str(output)), check=True)
+    equal(json.loads(output.read_text().removeprefix("jobs=")), list(runpy.run_path(f"{ROOT}/tools/test-long")["JOBS"]))
+    equal(jobs["test"]["strategy"], {"fail-fast": False, "matrix": {"job": "${{ fromJSON(needs.plan.outputs.jobs) }}"}})
 
 
 @test
