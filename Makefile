@@ -222,7 +222,7 @@ unit-long: deps-test asan ## unit tests and corpora in their long forms
 	@$(RUN_TESTS) long
 
 mutants: ## change one comparison, clause or statement at a time in F=paths or since DIFF=commit, and list what no test notices
-	@tools/mutants $(F) $(DIFF:%=--diff=%) $(N:%=--count=%) $(SEED:%=--seed=%) --tests='$(T)'
+	@tools/mutants $(F) $(DIFF:%=--diff=%) $(N:%=--count=%) $(SEED:%=--seed=%) $(AGAIN:%=--again=%) --time=$(TIME) --tests='$(T)'
 
 corpus: asan ## replay every fuzz corpus
 	@$(MESON) test -C build/asan --no-rebuild --print-errorlogs --suite corpus

@@ -97,6 +97,12 @@ int main(int argc, char **argv)
             tests[kept++] = tests[i];
         }
     }
+    if (test_number("LIST", 0) == 1) { /* tools/mutants runs the tests one by one. */
+        for (size_t i = 0; i < kept; i++) {
+            puts(tests[i].name);
+        }
+        return 0;
+    }
     if (getenv("CMOCKA_MESSAGE_OUTPUT") == NULL) {
         cmocka_set_message_output(CM_OUTPUT_TAP);
     }
