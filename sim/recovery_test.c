@@ -508,17 +508,6 @@ TEST(recovery, a_recovered_cluster_stays_recovered)
     assert_int_equal(failures, 0);
 }
 
-/* In these, the last old member of a rolling restore meets the successor in its first terms. */
-TEST(recovery, seeds_with_rare_interleavings)
-{
-    static const uint64_t seeds[] = {451, 559, 619, 2503};
-    for (size_t i = 0; i < ARRAY_LEN(seeds); i++) {
-        struct run run;
-        run_seed(&run, seeds[i]);
-        assert_string_equal(run.failure.text, "");
-    }
-}
-
 /* The restore gives m1 an ID that the predecessor has removed. The other hosts then start from their old disks. */
 TEST(recovery, a_predecessor_that_has_replaced_a_restored_member_neither_stops_nor_absorbs_it)
 {

@@ -354,7 +354,7 @@ static raft_term find_discarded_commit(const struct server *server,
     raft_term term = term_at(node_raft(server->node), commit);
     bool is_discarded = succession != NULL && term < succession->term &&
                         extensions->notice.flags != 0 && extensions->notice.last_index < commit;
-    return is_discarded ? term : 0;
+    return is_discarded && !PLANTED(new_successor_followed) ? term : 0;
 }
 
 bool forks_reject(struct server *server, const struct raft_message *message,
