@@ -73,6 +73,7 @@ if cmocka_dep.found()
     ['three_members', files('three_members_test.c'), sim_dep],
   ]
   subdir('growth')
+  subdir('scripted')
   if get_option('planted') and get_option('b_sanitize') == 'none' # sanitizers would take minutes for a day
     units += [['week', files('week_test.c'), sim_dep]]
   endif

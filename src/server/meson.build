@@ -104,6 +104,8 @@ units += [
   ['node_cluster', files('node_cluster_test.c'), server_dep],
   ['transitions', files('standing/transitions_test.c'), server_dep],
   ['request_states', files('request/states_test.c'), server_dep],
+  ['read_ahead', files('request/read_ahead_test.c'), server_dep],
+  ['tokens', files('request/tokens_test.c'), server_dep],
   ['pacer', files('pacer_test.c'), server_dep],
   ['server_cold', files('server_cold_test.c'), server_dep],
   ['request', files('request_test.c'), server_dep],

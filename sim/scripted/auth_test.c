@@ -1,0 +1,244 @@
+/* request/auth.c and submit.c: identities, the lifetime of tokens, and when a refusal is certain. */
+#include "stage.h"
+
+#include "server/request/tokens.h"
+
+#include "raft_internal.pb-c.h"
+
+static struct call *as(const char *user, struct call *call)
+{
+    call->request.who = (struct identity){.user = slice_str(user),
+                                          .auth_revision = server_auth_revision(stage.server)};
+    return stage_submit(call);
+}
+
+static void change(struct call *call)
+{
+    assert_ends(as("root", call), STATUS_OK);
+}
+
+/* The user u may use the key "mine". */
+static void open_with_users(void)
+{
+    stage_open_follower(3, NULL);
+    change(CALL(USER_ADD, auth_user_add, "{'name':'root','hashedPassword':'aGFzaA=='}"));
+    change(CALL(USER_ADD, auth_user_add, "{'name':'u','hashedPassword':'aGFzaA=='}"));
+    change(CALL(ROLE_ADD, auth_role_add, "{'name':'root'}"));
+    change(CALL(ROLE_ADD, auth_role_add, "{'name':'r'}"));
+    change(CALL(GRANT_ROLE, auth_user_grant_role, "{'user':'root','role':'root'}"));
+    change(CALL(GRANT_ROLE, auth_user_grant_role, "{'user':'u','role':'r'}"));
+    change(CALL(GRANT_PERMISSION, auth_role_grant_permission,
+                "{'name':'r','perm':{'permType':'READWRITE','key':'mine'}}"));
+    change(CALL(AUTH_ENABLE, auth_enable, "{}"));
+}
+
+static struct slice login(const char *user, bool hides_letters)
+{
+    char letters[TOKEN_DIGEST_LEN + 1] = "letters";
+    char json[128];
+    if (hides_letters) {
+        tokens_digest(SLICE("letters"), letters);
+    }
+    snprintf(json, sizeof(json), "{'name':'%s','simple_token':'%s'}", user, letters);
+    struct call *call = CALL(AUTHENTICATE, internal_authenticate, json);
+    call->request.letters = hides_letters ? "letters" : NULL;
+    const ProtobufCMessageDescriptor *type = &etcdserverpb__authenticate_response__descriptor;
+    assert_non_null(strstr(reply_as_json(stage_submit(call), type), "token"));
+    return slice_str(((Etcdserverpb__AuthenticateResponse *)call_reply(call, type))->token);
+}
+
+/* Returns the token's user, or "invalid". */
+static const char *user_of(struct slice token)
+{
+    static char name[16];
+    struct identity who = {.is_member = true};
+    struct arena arena;
+    arena_init(&arena);
+    enum status status = server_identify(stage.server, token, &arena, &who);
+    assert_false(who.is_member);
+    assert_int_equal(who.auth_revision, who.user.len > 0 ? server_auth_revision(stage.server) : 0);
+    snprintf(name, sizeof(name), "%s",
+             who.user.len > 0 ? arena_strndup(&arena, (const char *)who.user.data, who.user.len)
+                              : "");
+    arena_fini(&arena);
+    return status == STATUS_INVALID_AUTH_TOKEN ? "invalid" : name;
+}
+
+TEST(auth, a_token_ends_with_its_password_its_user_authentication_or_a_gap_in_the_log)
+{
+    open_with_users();
+    struct slice root = login("root", false);
+    struct slice token = login("u", true);
+    assert_string_equal(user_of(token), "u");
+    assert_string_equal(user_of(SLICE_EMPTY), "");
+    change(CALL(USER_PASSWORD, auth_user_change_password, "{'name':'u','hashedPassword':'bmV3'}"));
+    assert_string_equal(user_of(token), "invalid");
+    token = login("u", true);
+    assert_true(server_has_user(stage.server, SLICE("u")));
+    change(CALL(USER_DELETE, auth_user_delete, "{'name':'u'}"));
+    assert_string_equal(user_of(token), "invalid");
+
+    server__auth_installed(stage.server, server_auth_revision(stage.server));
+    assert_string_equal(user_of(root), "root");
+    server__auth_installed(stage.server, server_auth_revision(stage.server) - 1);
+    assert_string_equal(user_of(root), "invalid");
+    root = login("root", true);
+    change(CALL(AUTH_DISABLE, auth_disable, "{}"));
+    assert_string_equal(user_of(root), "");
+    change(CALL(AUTH_ENABLE, auth_enable, "{}"));
+    assert_string_equal(user_of(root), "invalid");
+    stage_close();
+}
+
+TEST(auth, a_token_is_early_only_if_it_names_an_entry_that_is_not_applied_yet)
+{
+    char next[32];
+    open_with_users();
+    assert_false(server_token_is_early(stage.server, login("u", true)));
+    snprintf(next, sizeof(next), "a.%u", (unsigned)stage.server->machine->applied);
+    assert_true(server_token_is_early(stage.server, slice_str(next)));
+    assert_false(server_token_is_early(stage.server, SLICE("999")));
+    assert_false(server_token_is_early(stage.server, SLICE("a.999x")));
+
+    assert_true(server_hides_tokens(stage.server));
+    fake.of[BOB].family = PEER_UNIDENTIFIED;
+    assert_false(server_hides_tokens(stage.server));
+    fake.of[BOB].family = PEER_UPSTREAM;
+    assert_false(server_hides_tokens(stage.server));
+    stage_close();
+}
+
+TEST(auth, a_signed_token_outlasts_a_restart_but_not_its_key)
+{
+    static const char flag[] = "--auth-token=jwt,sign-method=HS256,priv-key=/key";
+    struct buf token = {0};
+    open_with_users();
+    assert_int_equal(disk_write_file(stage.disk, "/key", SLICE("one"), NULL), ERR_OK);
+    stage_restart(flag);
+    stage_elect(ANN);
+    char simple[32];
+    snprintf(simple, sizeof(simple), "letters.%u", (unsigned)stage.server->machine->applied);
+    assert_false(server_token_is_early(stage.server, slice_str(simple)));
+    buf_append_slice(&token, login("u", false));
+    assert_string_equal(user_of(slice_str(simple)), "invalid");
+    stage_restart(flag);
+    assert_string_equal(user_of(buf_slice(&token)), "u");
+
+    assert_int_equal(disk_unlink(stage.disk, "/key", NULL), ERR_OK);
+    stage_ticks(110);
+    assert_string_equal(user_of(buf_slice(&token)), "u");
+    assert_int_equal(disk_write_file(stage.disk, "/key", SLICE("two"), NULL), ERR_OK);
+    stage_ticks(110);
+    assert_string_equal(user_of(buf_slice(&token)), "invalid");
+    assert_int_equal(stage_logged("failed to reload the key"), 1);
+    assert_int_equal(stage_logged("reloaded the JWT key"), 1);
+
+    stage_stall_disk(true);
+    server_reload(stage.server);
+    server_reload(stage.server);
+    server_stop(stage.server, world_on_stopped, &stage.world);
+    assert_false(requests_are_idle(stage.server));
+    stage_stall_disk(false);
+    server_reload(stage.server);
+    assert_true(requests_are_idle(stage.server));
+    buf_fini(&token);
+    stage_close();
+}
+
+static void count_change(void *ctx, bool has_gap)
+{
+    ((unsigned *)ctx)[has_gap]++;
+}
+
+TEST(auth, streams_hear_of_each_change_of_users_and_of_no_other_entry)
+{
+    unsigned counts[2] = {0};
+    open_with_users();
+    server_on_auth_change(stage.server, count_change, counts);
+    change(call_put("k", "v"));
+    (void)login("u", true);
+    change(CALL(REVOKE_ROLE, auth_user_revoke_role, "{'name':'u','role':'r'}"));
+    server__auth_installed(stage.server, 1);
+    assert_int_equal(counts[false], 1);
+    assert_int_equal(counts[true], 1);
+    stage_close();
+}
+
+TEST(auth, users_and_roles_are_read_as_stored_but_root_may_do_everything)
+{
+    struct slice hash = SLICE_EMPTY;
+    open_with_users();
+    assert_replies(as("root", CALL(AUTH_STATUS, auth_status, "{}")), auth_status,
+                   "{'enabled':true,'authRevision':'8'}");
+    assert_replies(as("root", CALL(USER_LIST, auth_user_list, "{}")), auth_user_list,
+                   "{'users':['root','u']}");
+    assert_replies(as("u", CALL(USER_GET, auth_user_get, "{'name':'u'}")), auth_user_get,
+                   "{'roles':['r']}");
+    assert_replies(as("u", CALL(ROLE_GET, auth_role_get, "{'role':'r'}")), auth_role_get,
+                   "{'perm':[{'permType':'READWRITE','key':'mine'}]}");
+    assert_replies(as("root", CALL(ROLE_GET, auth_role_get, "{'role':'root'}")), auth_role_get,
+                   "{'perm':[{'permType':'READWRITE','range_end':'AA=='}]}");
+    for (char json[] = "{'name':'a'}"; json[9] < 'q'; json[9]++) {
+        change(CALL(ROLE_ADD, auth_role_add, json));
+    }
+    struct call *list = as("root", CALL(ROLE_LIST, auth_role_list, "{}"));
+    assert_replies(
+        list, auth_role_list,
+        "{'roles':['a','b','c','d','e','f','g','h','i','j','k','l','m','n','o','p','r','root']}");
+    change(CALL(USER_ADD, auth_user_add, "{'name':'n','options':{'no_password':true}}"));
+    assert_int_equal(server_password(stage.server, "n", &list->arena, &hash),
+                     STATUS_NO_PASSWORD_USER);
+    assert_int_equal(server_password(stage.server, "x", &list->arena, &hash), STATUS_AUTH_FAILED);
+    assert_int_equal(server_password(stage.server, "u", &list->arena, &hash), STATUS_OK);
+    assert_true(slice_eq_str(hash, "hash"));
+    struct identity self = server_own_identity(stage.server);
+    assert_true(slice_eq_str(self.user, "root"));
+    assert_int_equal(self.auth_revision, server_auth_revision(stage.server));
+    stage_close();
+}
+
+TEST(auth, a_user_is_refused_only_after_a_read_index_and_leaves_no_entry)
+{
+    open_with_users();
+    raft_index last = stage_raft().last_index;
+    stage.drops_reads = true;
+    assert_ends(as("", call_put("k", "v")), STATUS_USER_EMPTY);
+    assert_ends(as("", call_get("k")), STATUS_USER_EMPTY);
+    assert_ends(as("u", CALL(MEMBER_REMOVE, member_remove, "{'ID':1}")), STATUS_PERMISSION_DENIED);
+    assert_ends(as("u", CALL(DEFRAGMENT, defragment, "{}")), STATUS_PERMISSION_DENIED);
+    assert_ends(as("u", call_compact(1, false)), STATUS_PERMISSION_DENIED);
+    const struct call *calls[] = {as("u", call_put("k", "v")), as("u", call_get("k")),
+                                  as("u", CALL(USER_LIST, auth_user_list, "{}")),
+                                  as("u", CALL(ROLE_ADD, auth_role_add, "{'name':'x'}"))};
+    for (size_t i = 0; i < ARRAY_LEN(calls); i++) {
+        assert_waits(calls[i]);
+    }
+    stage.drops_reads = false;
+    stage_ticks(6);
+    for (size_t i = 0; i < ARRAY_LEN(calls); i++) {
+        assert_ends(calls[i], STATUS_PERMISSION_DENIED);
+    }
+    assert_int_equal(stage_raft().last_index, last);
+    stage_close();
+}
+
+TEST(auth, the_list_of_leases_needs_every_attached_key_and_a_peers_renewal_needs_no_user)
+{
+    open_with_users();
+    stage_elect(SELF);
+    for (char json[] = "{'ID':1,'TTL':60}"; json[6] <= '9'; json[6]++) {
+        change(CALL(LEASE_GRANT, lease_grant, json));
+    }
+    change(CALL(PUT, put, "{'key':'mine','lease':1}"));
+    assert_ends(as("u", CALL(LEASE_LIST, lease_leases, "{}")), STATUS_OK);
+    struct call *stale = CALL(LEASE_LIST, lease_leases, "{}");
+    stale->request.who = (struct identity){.user = SLICE("u"), .auth_revision = 1};
+    assert_ends(stage_submit(stale), STATUS_AUTH_OLD_REVISION);
+    change(CALL(PUT, put, "{'key':'your','lease':5}"));
+    assert_ends(as("u", CALL(LEASE_LIST, lease_leases, "{}")), STATUS_PERMISSION_DENIED);
+    assert_ends(as("root", CALL(LEASE_LIST, lease_leases, "{}")), STATUS_OK);
+    struct call *forwarded = CALL(LEASE_RENEW, lease_keep_alive, "{'ID':5}");
+    forwarded->request.is_forwarded = true;
+    assert_replies(stage_submit(forwarded), lease_keep_alive, "{'ID':'5','TTL':'60'}");
+    stage_close();
+}

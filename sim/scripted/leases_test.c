@@ -1,0 +1,140 @@
+/* request/lease_*.c: what a follower asks its leader about leases, and what clients are told. */
+#include "stage.h"
+
+#define RENEW "/leases$"
+#define TIME "/leases/internal"
+
+/* Protobuf: field 2 is the lease, 3 its TTL, 4 the granted TTL and 5 a key. */
+#define RENEWED(id) SLICE("\x10" id "\x18\x3c")
+#define TIME_OF(id) SLICE("\x0a\x0c\x10" id "\x18\x05\x20\x3c\x2a\x01x\x2a\x01y")
+
+static struct call *renew(void)
+{
+    return stage_submit(CALL(LEASE_RENEW, lease_keep_alive, "{'ID':7}"));
+}
+
+static struct call *ask_time(void)
+{
+    return stage_submit(CALL(LEASE_TIME_TO_LIVE, lease_time_to_live, "{'ID':7,'keys':true}"));
+}
+
+TEST(leases, a_follower_asks_again_until_the_leader_responds_about_that_lease)
+{
+    const struct {
+        unsigned status;
+        struct slice renewal, time;
+    } answers[] = {{500, RENEWED("\7"), TIME_OF("\7")},
+                   {200, SLICE("\xff"), SLICE("\xff")},
+                   {200, SLICE_EMPTY, SLICE_EMPTY},
+                   {200, RENEWED("\6"), TIME_OF("\6")},
+                   {200, RENEWED("\7"), TIME_OF("\7")}};
+    stage_open_follower(3, NULL);
+    struct call *renewal = renew();
+    struct call *time = ask_time();
+    assert_true(slice_eq_str(buf_slice(&fake_call(ANN, RENEW)->body), "\x08\7"));
+    assert_true(slice_eq_str(buf_slice(&fake_call(ANN, TIME)->body), "\x0a\4\x08\7\x10\1"));
+    assert_ends(stage_submit(call_put("k", "v")), STATUS_OK);
+    for (size_t i = 0; i < ARRAY_LEN(answers); i++) {
+        stage_ticks(2);
+        assert_int_equal(stage_metric("etcdc_server_lease_forwards_in_flight"), 2);
+        stage_answer(ANN, RENEW, answers[i].status, answers[i].renewal);
+        stage_answer(ANN, TIME, answers[i].status, answers[i].time);
+    }
+    assert_replies(renewal, lease_keep_alive, "{'ID':'7','TTL':'60'}");
+    assert_replies(time, lease_time_to_live,
+                   "{'ID':'7','TTL':'5','grantedTTL':'60','keys':['eA==','eQ==']}");
+    const Etcdserverpb__LeaseKeepAliveResponse *reply =
+        call_reply(renewal, &etcdserverpb__lease_keep_alive_response__descriptor);
+    assert_int_equal(reply->header->revision, 1); /* from before the renewal */
+
+    renewal = renew();
+    time = ask_time();
+    stage_answer(ANN, RENEW, 404, SLICE_EMPTY);
+    stage_answer(ANN, TIME, 404, SLICE_EMPTY);
+    assert_replies(renewal, lease_keep_alive, "{'ID':'7'}");
+    assert_replies(time, lease_time_to_live, "{'ID':'7','TTL':'-1'}");
+    stage_close();
+}
+
+TEST(leases, a_question_follows_the_leadership_also_to_this_member)
+{
+    stage_open_follower(3, NULL);
+    assert_ends(stage_submit(CALL(LEASE_GRANT, lease_grant, "{'ID':7,'TTL':60}")), STATUS_OK);
+    assert_ends(stage_submit(CALL(PUT, put, "{'key':'keyA','lease':7}")), STATUS_OK);
+    struct call *time = ask_time();
+    stage_elect(BOB);
+    stage_ticks(1);
+    assert_null(fake_call(ANN, TIME));
+    const struct peer_call *asked = fake_call(BOB, TIME);
+    stage_ticks(1);
+    assert_ptr_equal(fake_call(BOB, TIME), asked);
+    stage.withholds_acks = true;
+    stage_elect(SELF);
+    stage_ticks(1);
+    assert_int_equal(stage_metric("etcdc_server_lease_forwards_in_flight"), 0);
+    stage.withholds_acks = false;
+    stage_ticks(1);
+    assert_replies(time, lease_time_to_live,
+                   "{'ID':'7','TTL':'61','grantedTTL':'60','keys':['keyA']}");
+
+    struct call *forwarded = CALL(LEASE_RENEW, lease_keep_alive, "{'ID':8}");
+    forwarded->request.is_forwarded = true;
+    assert_ends(stage_submit(forwarded), STATUS_LEASE_NOT_FOUND);
+    stage_close();
+}
+
+static size_t burst(enum who leader, unsigned count)
+{
+    for (; count > 0; count--) {
+        (void)renew();
+    }
+    return fake_call_count(leader, RENEW);
+}
+
+static void answer_all(enum who leader)
+{
+    while (fake_call(leader, RENEW) != NULL) {
+        stage_answer(leader, RENEW, 200, RENEWED("\7"));
+    }
+    assert_true(list_empty(requests_in(stage.server, REQUEST_AWAITS_LEASE)));
+}
+
+TEST(leases, connections_to_the_leader_grow_with_the_queues_age_and_start_over_after_a_pause)
+{
+    stage_open_follower(3, NULL);
+    assert_int_equal(burst(ANN, 70), 32);
+    stage_ticks(1); /* The member's tick comes after 50 ms. */
+    assert_int_equal(burst(ANN, 0), 32 + 25);
+    answer_all(ANN);
+    stage_ticks(290);
+    assert_int_equal(burst(ANN, 50), 50);
+    stage_elect(BOB);
+    stage_ticks(1);
+    assert_int_equal(burst(BOB, 0), 32);
+    answer_all(BOB);
+    stage_ticks(301);
+    assert_int_equal(burst(BOB, 40), 32);
+    stage_close();
+}
+
+TEST(leases, the_list_is_ordered_by_deadline_and_then_by_id)
+{
+    stage_open_leader(1, NULL);
+    assert_replies(stage_submit(CALL(LEASE_LIST, lease_leases, "{}")), lease_leases, "{}");
+    static const char *const grants[] = {"{'ID':1,'TTL':70}", "{'ID':4,'TTL':60}",
+                                         "{'ID':2,'TTL':60}", "{'ID':3,'TTL':50}"};
+    for (size_t i = 0; i < ARRAY_LEN(grants); i++) {
+        assert_ends(stage_submit(CALL(LEASE_GRANT, lease_grant, grants[i])), STATUS_OK);
+    }
+    stage.server->per_turn.reads = 4;
+    assert_replies(stage_submit(CALL(LEASE_LIST, lease_leases, "{}")), lease_leases,
+                   "{'leases':[{'ID':'3'},{'ID':'2'},{'ID':'4'},{'ID':'1'}]}");
+    for (char json[] = "{'key':'keyA','lease':1}"; json[11] <= 'E'; json[11]++) {
+        assert_ends(stage_submit(CALL(PUT, put, json)), STATUS_OK);
+    }
+    assert_replies(
+        stage_submit(CALL(LEASE_TIME_TO_LIVE, lease_time_to_live, "{'ID':1,'keys':true}")),
+        lease_time_to_live,
+        "{'ID':'1','TTL':'70','grantedTTL':'70','keys':['keyA','keyB','keyC','keyD','keyE']}");
+    stage_close();
+}

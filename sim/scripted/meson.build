@@ -1,0 +1,22 @@
+# fake_peers.c defines all that the server uses of peer/peers.h, so the linker leaves the real transport out.
+units += [['scripted', files(
+  'fake_peers.c',
+  'stage.c',
+  'stage_peers.c',
+  'auth_test.c',
+  'comparison_leader_test.c',
+  'comparison_test.c',
+  'digests_test.c',
+  'divergence_test.c',
+  'forks_test.c',
+  'leases_test.c',
+  'members_test.c',
+  'progress_test.c',
+  'proposals_test.c',
+  'reads_test.c',
+  'refusals_test.c',
+  'retries_test.c',
+  'standing_test.c',
+  'succession_test.c',
+  'survey_test.c',
+), [server_dep, offline_dep]]]

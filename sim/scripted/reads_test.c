@@ -1,0 +1,180 @@
+/* request/range.c, source.c, read_queue.c and maintenance.c: reads that are refused or abandoned. */
+#include "stage.h"
+
+#include "net/server/admission.h"
+
+/* The filter makes the member visit each key. */
+#define ALL "{'key':'AA==','range_end':'AA==','min_mod_revision':2}"
+
+static void open_with_data(size_t value_len)
+{
+    char *value = memset(mem_zalloc(value_len + 1), 'v', value_len);
+    stage_open_follower(3, NULL);
+    assert_ends(stage_submit(call_put("a", "v")), STATUS_OK);
+    assert_ends(stage_submit(call_put("large", value)), STATUS_OK);
+    mem_free(value);
+    stage_ticks(3);
+}
+
+static void assert_no_read_is_open(void)
+{
+    struct mvcc_stats stats;
+    mvcc_stats(stage.server->machine->mvcc, &stats);
+    assert_int_equal(stats.open_reads, 0);
+}
+
+static uint64_t memory_used;
+
+static uint64_t measure_memory(void)
+{
+    return memory_used;
+}
+
+TEST(reads, when_memory_is_short_large_responses_are_refused_first_and_health_checks_never)
+{
+    const uint64_t percent = (uint64_t)100 << 20;
+    unsigned only_small = 0;
+    open_with_data(ADMISSION_REPLY_BULK);
+    struct admission_options options = {.loop = stage.world.loop,
+                                        .requests_max = percent,
+                                        .memory_max = 100 * percent,
+                                        .memory = measure_memory};
+    for (memory_used = 100 * percent; memory_used >= 60 * percent; memory_used -= 5 * percent) {
+        stage.server->options.admission = admission_new(&options);
+        struct call *own = call_get("a");
+        own->request.who.is_member = true;
+        assert_ends(stage_submit(own), STATUS_OK);
+        const struct server_request *small = &stage_submit(call_get("a"))->request;
+        const struct server_request *large = &stage_submit(CALL(RANGE, range, ALL))->request;
+        only_small += small->status == STATUS_OK && large->status == STATUS_MEMORY_SHORT;
+        if (memory_used == 100 * percent) {
+            assert_int_equal(small->status, STATUS_MEMORY_SHORT);
+            assert_non_null(strstr(small->text, "--max-memory-bytes"));
+        }
+        admission_free(&stage.server->options.admission);
+    }
+    assert_true(only_small > 0);
+    assert_no_read_is_open();
+    stage_close();
+}
+
+TEST(reads, a_fence_ends_the_responses_that_are_being_sent)
+{
+    struct reply_piece piece;
+    open_with_data(300000);
+    struct call *call = CALL(RANGE, range, ALL);
+    call->request.takes_source = true;
+    const struct reply_source *source = &stage_submit(call)->request.source;
+    stage_stall_disk(true);
+    assert_int_equal(source->next(source->ctx, 100, &piece), ERR_AGAIN);
+    assert_true(source->wait(source->ctx, world_on_ready, &stage.world));
+    stage.world.is_ready = false;
+    assert_true(standing_report(stage.server, EVIDENCE_UNLIKE_MAJORITY, NULL));
+    assert_true(stage.world.is_ready);
+    assert_int_equal(source->next(source->ctx, 100, &piece), ERR_CANCELED);
+    stage_stall_disk(false);
+    assert_int_equal(stage_metric("etcdc_server_read_ahead_bytes"), 0);
+    assert_no_read_is_open();
+    source->close(source->ctx);
+    stage_close();
+}
+
+TEST(reads, a_read_that_is_canceled_between_two_steps_leaves_nothing_open)
+{
+    open_with_data(1);
+    for (int i = 0; i < 30; i++) {
+        char key[16];
+        snprintf(key, sizeof(key), "%d", i);
+        assert_ends(stage_submit(call_put(key, "v")), STATUS_OK);
+    }
+    stage_elect(SELF);
+    stage_change(RAFTPB_REMOVE_NODE, ANN);
+    stage_change(RAFTPB_REMOVE_NODE, BOB);
+    stage.server->per_turn.reads = 4;
+    struct call *calls[] = {CALL(RANGE, range, ALL),
+                            CALL(TXN_READ, txn, "{'success':[{'request_range':" ALL "}]}"),
+                            CALL(TXN, txn,
+                                 "{'compare':[{'key':'AA==','range_end':'AA==','version':1}],"
+                                 "'failure':[{'request_range':{'key':'AA==','revision':99}}]}")};
+    for (size_t i = 0; i < ARRAY_LEN(calls); i++) {
+        (void)call_submit(&stage.world, calls[i]);
+        while (calls[i]->request.read == NULL) {
+            assert_waits(calls[i]);
+            loop_turn(stage.world.loop, true);
+        }
+        server_cancel(stage.server, &calls[i]->request, STATUS_CANCELED);
+        call_end(&stage.world, calls[i], STATUS_CANCELED);
+        assert_no_read_is_open();
+    }
+    stage_close();
+}
+
+TEST(reads, more_reads_than_an_iteration_has_budget_for_wait_for_no_timer)
+{
+    open_with_data(1);
+    stage.server->per_turn.reads = 40;
+    for (int is_serializable = 0; is_serializable < 2; is_serializable++) {
+        struct call *calls[50];
+        for (size_t i = 0; i < ARRAY_LEN(calls); i++) {
+            calls[i] = call_get("a");
+            calls[i]->request.is_serializable = is_serializable;
+            (void)call_submit(&stage.world, calls[i]);
+        }
+        stage_settle();
+        for (size_t i = 0; i < ARRAY_LEN(calls); i++) {
+            assert_ends(calls[i], STATUS_OK);
+            call_free(calls[i]);
+        }
+    }
+    assert_ends(stage_submit(CALL(RANGE, range, "{'key':'keyA','revision':99}")),
+                STATUS_FUTURE_REVISION);
+    assert_int_equal(stage_metric("etcd_server_range_duration_seconds_count{success=\"true\"}"),
+                     100);
+    assert_int_equal(
+        stage_metric(
+            "etcd_server_request_duration_seconds_count{success=\"false\",type=\"Range\"}"),
+        1);
+    stage_close();
+}
+
+TEST(reads, a_defragmentation_reports_its_failure_or_the_stop)
+{
+    open_with_data(1);
+    sim_disk_fail(stage.disk, SIM_OP_CREATE, "snap/", 1, 1, ERR_IO);
+    const struct call *call = stage_submit(CALL(DEFRAGMENT, defragment, "{}"));
+    assert_ends(call, STATUS_TOLD);
+    assert_non_null(strstr(call->request.text, "snap/"));
+    assert_int_equal(stage_metric("etcd_disk_defrag_inflight"), 0);
+    stage_stall_disk(true);
+    call = stage_submit(CALL(DEFRAGMENT, defragment, "{}"));
+    assert_int_equal(stage_metric("etcd_disk_defrag_inflight"), 1);
+    server_stop(stage.server, world_on_stopped, &stage.world);
+    stage_stall_disk(false);
+    assert_ends(call, STATUS_STOPPED);
+    stage_close();
+}
+
+static void count_pin(void *ctx, struct bolt_tx *tx)
+{
+    assert_non_null(tx);
+    (*(unsigned *)ctx)++;
+}
+
+TEST(reads, a_pin_delays_the_stop_unless_it_has_ended_also_before_its_commit)
+{
+    unsigned pinned = 0;
+    open_with_data(1);
+    struct server_pin *pin = server_pin_begin(stage.server, count_pin, &pinned);
+    server_pin_end(&pin);
+    server_pin_end(&pin);
+    pin = server_pin_begin(stage.server, count_pin, &pinned);
+    stage_ticks(1);
+    assert_int_equal(pinned, 1);
+    server_stop(stage.server, world_on_stopped, &stage.world);
+    stage_settle();
+    assert_false(stage.world.is_stopped);
+    server_pin_end(&pin);
+    stage_settle();
+    assert_true(stage.world.is_stopped);
+    stage_close();
+}

@@ -1,0 +1,206 @@
+/* standing/refusals.c: which requests a member that may not serve refuses, and when. */
+#include "stage.h"
+
+static struct call *fails_over(struct call *call)
+{
+    call->request.refusal_sweeps = 1;
+    return stage_submit(call);
+}
+
+static struct call *local_get(void)
+{
+    struct call *call = call_get("k");
+    call->request.is_serializable = true;
+    return call;
+}
+
+static struct call *lease_time(void)
+{
+    return CALL(LEASE_TIME_TO_LIVE, lease_time_to_live, "{}");
+}
+
+static void assert_is_turned_away(struct call *call)
+{
+    assert_int_equal(fails_over(call)->request.state, REQUEST_REFUSING);
+    stage_ticks(1);
+    assert_ends(call, STATUS_NOT_SERVING);
+}
+
+static void cut_off(void)
+{
+    fake.of[ANN].is_silent = true;
+    stage_ticks(9);
+}
+
+TEST(refusals, a_member_that_is_cut_off_refuses_only_what_needs_the_others_and_can_move)
+{
+    stage_open_follower(3, NULL);
+    assert_int_equal(stage_metric("etcdc_server_serving"), 1);
+    stage.drops_proposals = stage.drops_reads = true;
+    struct call *forwarded = fails_over(call_put("k", "1"));
+    struct call *read = fails_over(call_get("k"));
+    struct call *lease = fails_over(lease_time());
+    cut_off();
+    assert_ends(read, STATUS_NOT_SERVING);
+    assert_ends(lease, STATUS_NOT_SERVING);
+    struct call *loyal = stage_submit(call_put("k", "2"));
+    assert_is_turned_away(call_put("k", "3"));
+    assert_is_turned_away(call_get("k"));
+    assert_is_turned_away(lease_time());
+    assert_ends(fails_over(local_get()), STATUS_OK);
+    assert_waits(forwarded);
+    assert_waits(loyal);
+    assert_int_equal(stage_metric("etcdc_server_serving"), 0);
+
+    struct call *last = fails_over(call_put("k", "4"));
+    fake.of[ANN].is_silent = stage.drops_proposals = false;
+    stage_heartbeat();
+    assert_ends(last, STATUS_NOT_SERVING);
+    assert_ends(loyal, STATUS_OK);
+    assert_non_null(strstr(server_count_refusal(stage.server), "cut off"));
+    assert_int_equal(stage_metric("etcdc_server_refusals_total"), 1);
+    assert_int_equal(stage_metric("etcdc_server_serving"), 1);
+    read = fails_over(call_get("k"));
+    stage_ticks(3);
+    assert_waits(read);
+    stage_close();
+}
+
+TEST(refusals, a_member_that_is_behind_gives_the_leader_an_election_timeout_for_leases)
+{
+    stage_open_follower(3, NULL);
+    stage.applied_ahead = 1;
+    stage_ticks(10);
+    struct call *lease = fails_over(lease_time());
+    stage_ticks(9);
+    assert_waits(lease);
+    stage_ticks(2);
+    assert_ends(lease, STATUS_NOT_SERVING);
+    stage_close();
+}
+
+TEST(refusals, a_fence_refuses_writes_and_gives_reads_its_own_error)
+{
+    stage_open_follower(3, NULL);
+    stage.drops_proposals = stage.drops_reads = true;
+    struct call *moving = fails_over(call_get("k"));
+    struct call *loyal = stage_submit(call_get("k"));
+    struct call *forwarded = fails_over(call_put("k", "1"));
+    assert_true(standing_report(stage.server, EVIDENCE_UNLIKE_MAJORITY, NULL));
+    stage_settle();
+    assert_ends(moving, STATUS_NOT_SERVING);
+    assert_ends(loyal, STATUS_FENCED);
+    assert_ends(forwarded, STATUS_TIMEOUT);
+    struct call *alarms = fails_over(CALL(ALARM_LIST, alarm, "{}"));
+    assert_non_null(strstr(server_unavailable_reason(stage.server), "inconsistent"));
+    assert_is_turned_away(call_put("k", "2"));
+    assert_is_turned_away(CALL(TXN_READ, txn, "{}"));
+    assert_ends(fails_over(call_get("k")), STATUS_FENCED);
+    stage.drops_reads = false;
+    stage_ticks(6);
+    assert_ends(alarms, STATUS_OK);
+
+    stage_restart("--client-failover=false");
+    assert_null(server_unavailable_reason(stage.server));
+    assert_ends(fails_over(call_put("k", "2")), STATUS_FENCED);
+    stage_close();
+}
+
+TEST(refusals, a_removed_member_refuses_held_writes_unless_failover_is_off)
+{
+    for (int has_failover = 0; has_failover < 2; has_failover++) {
+        stage_open_follower(3, has_failover ? NULL : "--client-failover=false");
+        stage.drops_reads = true;
+        struct call *read = fails_over(call_get("k"));
+        stage_change(RAFTPB_REMOVE_NODE, SELF);
+        assert_ends(read, has_failover ? STATUS_NOT_SERVING : STATUS_STOPPED);
+        assert_ends(stage_submit(call_put("k", "v")),
+                    has_failover ? STATUS_NOT_SERVING : STATUS_STOPPED);
+        assert_false(server_may_reach_leader(stage.server));
+        if (has_failover) {
+            assert_non_null(strstr(server_unavailable_reason(stage.server), "no longer"));
+        }
+        server_stop(stage.server, world_on_stopped, &stage.world);
+        assert_non_null(strstr(server_count_refusal(stage.server), "stopping"));
+        stage_close();
+    }
+}
+
+static struct call *patient_get(const char *key)
+{
+    struct call *call = call_get(key);
+    call->request.refusal_sweeps = server_refusal_sweeps(stage.server, true, UINT64_MAX);
+    return stage_submit(call);
+}
+
+/* Repeats the read after each refusal, until one takes more than a tick. Returns the attempts. */
+static unsigned attempts_until_slowed(const char *key)
+{
+    for (unsigned attempts = 1;; attempts++) {
+        const struct call *call = patient_get(key);
+        while (call->done == 0 &&
+               loop_now(stage.world.loop) - call->request.started < NS_PER_SEC * 2) {
+            loop_turn(stage.world.loop, true);
+        }
+        assert_ends(call, STATUS_NOT_SERVING);
+        if (loop_now(stage.world.loop) - call->request.started > 100 * NS_PER_MS ||
+            attempts == 99) {
+            return attempts;
+        }
+    }
+}
+
+TEST(refusals, a_read_that_keeps_returning_is_refused_more_slowly_the_more_time_it_has)
+{
+    stage_open_follower(3, NULL);
+    assert_int_equal(server_refusal_sweeps(stage.server, true, UINT64_MAX), 1);
+    cut_off();
+    mono_ns now = loop_now(stage.world.loop);
+    assert_int_equal(server_refusal_sweeps(stage.server, false, UINT64_MAX), 1);
+    assert_int_equal(server_refusal_sweeps(stage.server, true, now - 1), 1);
+    assert_int_equal(server_refusal_sweeps(stage.server, true, now + 8 * NS_PER_SEC), 5);
+    assert_int_equal(attempts_until_slowed("a"), 13);
+    assert_int_equal(attempts_until_slowed("a"), 1);
+    assert_int_equal(attempts_until_slowed("b"), 13);
+    assert_int_equal(attempts_until_slowed("a"), 13); /* after a pause */
+    stage_heartbeat();
+    while (standing_may(stage.server, MAY_SERVE)) {
+        loop_turn(stage.world.loop, true);
+    }
+    assert_int_equal(attempts_until_slowed("a"), 13); /* in another outage */
+    stage_close();
+}
+
+struct notifications {
+    unsigned all;
+    unsigned fences;
+};
+
+static void on_service(void *ctx, bool is_newly_fenced)
+{
+    struct notifications *seen = ctx;
+    seen->all++;
+    seen->fences += is_newly_fenced;
+}
+
+TEST(refusals, streams_hear_of_an_outage_while_it_lasts_and_of_a_fence_once)
+{
+    struct notifications seen = {0};
+    stage_open_follower(3, NULL);
+    server_on_service(stage.server, on_service, &seen);
+    assert_true(standing_report(stage.server, EVIDENCE_UNLIKE_MAJORITY, NULL));
+    stage_ticks(10);
+    assert_in_range(seen.all, 10, 15);
+    assert_int_equal(seen.fences, 1);
+    seen.all = 0;
+    assert_true(standing_report(stage.server, EVIDENCE_LIKE_MAJORITY, NULL));
+    stage_ticks(10);
+    assert_int_equal(seen.all, 1);
+
+    stage_restart("--client-failover=false");
+    server_on_service(stage.server, on_service, &seen);
+    assert_true(standing_report(stage.server, EVIDENCE_UNLIKE_MAJORITY, NULL));
+    stage_settle();
+    assert_int_equal(seen.fences, 2);
+    stage_close();
+}

@@ -1,0 +1,111 @@
+/* standing/standing.c: what a member stores about its state, and how it acts on it. */
+#include "stage.h"
+
+#include "datadir/state_file.h"
+#include "server/standing/standing_priv.h"
+
+#define MARK "/data/member/rolled-back"
+
+TEST(standing, an_unreadable_or_unknown_verdict_fences_until_an_operator_chooses_the_data)
+{
+    const struct slice contents[] = {SLICE("\1"), SLICE("\7\1"), SLICE_EMPTY};
+    for (size_t i = 0; i < ARRAY_LEN(contents); i++) {
+        stage_open_follower(3, NULL);
+        state_file_store_now(stage.server->standing->file, contents[i]);
+        if (contents[i].len == 0) {
+            assert_true(sim_disk_flip(stage.disk, "/data/member/standing", 0, 0));
+        }
+        stage_restart(NULL);
+        assert_int_equal(stage_state().data, DATA_UNVERIFIED);
+        assert_true(stage.server->standing->is_copy);
+        assert_non_null(strstr(comparison_error(stage.server), "member/standing"));
+        assert_ends(stage_submit(call_get("k")), STATUS_FENCED);
+        stage_stop();
+        if (i == 0) {
+            stage_restore();
+            assert_int_equal(
+                disk_rename(stage.disk, "/old/member/standing", "/data/member/standing", NULL),
+                ERR_OK);
+        }
+        stage_start(i == 0 ? NULL : "--force-new-cluster");
+        assert_int_equal(stage_state().data, DATA_SOUND);
+        stage_close();
+    }
+}
+
+TEST(standing, a_fenced_member_campaigns_only_after_three_election_timeouts_without_a_leader)
+{
+    stage_open_follower(3, NULL);
+    assert_true(standing_report(stage.server, EVIDENCE_UNLIKE_MAJORITY, NULL));
+    assert_false(standing_report(stage.server, EVIDENCE_UNLIKE_MAJORITY, NULL));
+    stage_send(ANN, (struct raft_message){.type = RAFT_MSG_TIMEOUT_NOW, .term = stage.term});
+    fake.of[ANN].is_silent = true;
+    stage_ticks(29);
+    assert_int_equal(stage_count(BOB, RAFT_MSG_PRE_VOTE) + stage_count(BOB, RAFT_MSG_VOTE), 0);
+    stage_ticks(25);
+    assert_true(stage_count(BOB, RAFT_MSG_PRE_VOTE) > 0);
+    stage_close();
+}
+
+TEST(standing, a_removed_member_stays_removed_after_a_restart)
+{
+    stage_open_follower(3, "--snapshot-count=1");
+    stage_change(RAFTPB_REMOVE_NODE, SELF);
+    stage_restart(NULL);
+    assert_int_equal(stage_state().phase, PHASE_REMOVED);
+    stage_close();
+}
+
+static uint64_t mark_size(void)
+{
+    struct buf mark = {0};
+    assert_int_equal(disk_read_file(stage.disk, MARK, 9999, &mark, NULL), ERR_OK);
+    uint64_t size = mark.len;
+    buf_fini(&mark);
+    return size;
+}
+
+TEST(standing, an_exit_binds_its_mark_to_the_wal_unless_a_write_hangs_for_two_seconds)
+{
+    for (int hangs = 0; hangs < 2; hangs++) {
+        stage_open_follower(3, NULL);
+        stage_stall_disk(true);
+        stage_append(RAFT_ENTRY_NORMAL, NULL);
+        assert_true(standing_report(stage.server, EVIDENCE_LOST_ENTRIES, "the evidence"));
+        uint64_t unbound = mark_size();
+        stage_ticks(19);
+        stage_stall_disk(hangs);
+        stage_ticks(2);
+        assert_non_null(strstr(stage.last_words.text, "the evidence"));
+        assert_int_equal(mark_size() > unbound, !hangs);
+        stage_close();
+    }
+}
+
+static unsigned rejoins;
+
+static void on_rolled_back(void *ctx)
+{
+    rejoins++;
+}
+
+TEST(standing, only_a_rolled_back_member_with_join_and_a_stored_mark_rejoins)
+{
+    enum { REJOINS, HAS_DIVERGED, LACKS_JOIN, LACKS_MARK, LACKS_OWNER, CASES };
+    for (int which = 0; which < CASES; which++) {
+        stage_open_follower(3, NULL);
+        rejoins = 0;
+        stage.config->join.count = which != LACKS_JOIN;
+        stage.server->options.on_rolled_back = which == LACKS_OWNER ? NULL : on_rolled_back;
+        if (which == LACKS_MARK) {
+            sim_disk_fail(stage.disk, SIM_OP_CREATE, "rolled-back", 1, UINT64_MAX, ERR_IO);
+        }
+        assert_true(standing_report(
+            stage.server, which == HAS_DIVERGED ? EVIDENCE_CONTRADICTED : EVIDENCE_LOST_ENTRIES,
+            "why"));
+        stage_ticks(10);
+        assert_int_equal(rejoins, which == REJOINS);
+        assert_int_equal(stage.last_words.text[0] == 0, which == REJOINS);
+        stage_close();
+    }
+}
