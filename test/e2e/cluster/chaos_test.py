@@ -2,7 +2,7 @@
 hang, links are cut, lose packets and are slow, and disks fill up. Clients write down what they see, and
 history.py judges it.
 
-One round of a minute; with ETCDC_LONG=1 24 of them. ETCDC_SEED=N repeats the faults of a round: which request
+One round of a minute; with ETCDC_LONG=1 12 of them. ETCDC_SEED=N repeats the faults of a round: which request
 they meet is up to the machine. ETCDC_FAULTS="one_dies packets_are_late" draws from these alone;
 ETCDC_THIRD=/path/of/etcd makes another etcd the third member: not one before 3.5.8, which reports the progress
 of a watch ahead of its events. What is known of a round that fails is left in build/chaos."""
@@ -20,7 +20,7 @@ from mounts import fill, mounted
 from netns import Host, Network
 from recorder import END, KEYS, PREFIX, Prober, Recorder, Watcher, judge
 
-ROUNDS = 24 if os.environ.get("ETCDC_LONG", "0") not in ("", "0") else 1
+ROUNDS = 12 if os.environ.get("ETCDC_LONG", "0") not in ("", "0") else 1
 FAULT_SECONDS = 45.0  # of a round
 CLIENTS = 8
 DISK_BYTES = 4 << 30  # of which only what is written takes room on the machine

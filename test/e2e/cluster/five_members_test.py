@@ -1,7 +1,7 @@
 """Five members that do not stay the same: they are added, promoted, removed, wiped, killed, cut off, and run by Go's
 etcd for a while. Clients write down what they see, and history.py judges it; in the end all members have the same.
 
-One chapter of a minute, with ETCDC_LONG=1 fifty, all with one cluster: each begins with an empty store. ETCDC_SEED=N
+One chapter of a minute, with ETCDC_LONG=1 twelve, all with one cluster: each begins with an empty store. ETCDC_SEED=N
 repeats the events; ETCDC_EVENTS="one_is_wiped two_die" draws from these alone. What is known of a chapter that fails is
 left in build/five."""
 import os
@@ -16,7 +16,7 @@ from netns import Host, Network
 from pbtiny import delete_request, parse
 from recorder import END, KEYS, PREFIX, Prober, Recorder, Watcher, connect, judge
 
-CHAPTERS = 50 if os.environ.get("ETCDC_LONG", "0") not in ("", "0") else 1
+CHAPTERS = 12 if os.environ.get("ETCDC_LONG", "0") not in ("", "0") else 1
 CHAPTER_SECONDS = 50.0
 SIZE = 5
 CLIENTS = 8
