@@ -5,7 +5,8 @@ from typing import NamedTuple
 
 NOT_CODE = re.compile(r"""/\*.*?\*/|//[^\n]*|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|^#(?:\\\n|[^\n])*""", re.S | re.M)
 # No test can notice a weaker assertion, and few read the log.
-NOT_LOGIC = re.compile(r"\b(?:\w*ASSERT|_Static_assert|LOG_[A-Z]+|TRACE|UNUSED|UNREACHABLE|FAILPOINT\w*|MARK\w*)\([^;]*;")
+NOT_LOGIC = re.compile(r"\b(?:\w*ASSERT|_Static_assert|LOG_[A-Z]+|\w*TRACE|UNUSED|UNREACHABLE|FAILPOINT\w*)\([^;]*;")
+PLANTED_BRANCH = re.compile(r"\b(?:if|while) \(PLANTED\(\w+\)(?: &&[^{|]*)?\) \{[^{}]*\}")
 # These two rely on clang-format's layout. A statement is a call or an assignment; a declaration begins with two words.
 FUNCTION_BODY = re.compile(r"^\{.*?^\}", re.S | re.M)
 STATEMENT = re.compile(r"(?<=[;{}])\s*\n +([*\w][\w.>\[\]-]*(?:\(| [-+|&]?=|\+\+|--)[^;{}]*;)")
@@ -58,7 +59,8 @@ def conditions(code: str) -> Iterator[tuple[int, int, str, int]]:
 def mutants_of(path: str, text: str) -> list[Mutant]:
     """A mutant precedes those that it encloses."""
     code = NOT_CODE.sub(lambda match: re.sub(r"[^\n]", "0" if match[0][0] in "\"'" else " ", match[0]), text)
-    code = NOT_LOGIC.sub(lambda match: re.sub(r"[^\n]", ";", match[0]), code)
+    for pattern in NOT_LOGIC, PLANTED_BRANCH:
+        code = pattern.sub(lambda match: re.sub(r"[^\n]", ";", match[0]), code)
     bodies = [range(*match.span()) for match in FUNCTION_BODY.finditer(code)]
     edits = [*conditions(code), *((*match.span(1), "nothing", 0) for match in STATEMENT.finditer(code))]
     edits = sorted((edit for edit in edits if any(edit[0] in body for body in bodies)), key=lambda edit: (edit[0], -edit[1], edit[3]))
