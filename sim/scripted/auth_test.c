@@ -207,9 +207,11 @@ TEST(auth, a_user_is_refused_only_after_a_read_index_and_leaves_no_entry)
     assert_ends(as("u", CALL(MEMBER_REMOVE, member_remove, "{'ID':1}")), STATUS_PERMISSION_DENIED);
     assert_ends(as("u", CALL(DEFRAGMENT, defragment, "{}")), STATUS_PERMISSION_DENIED);
     assert_ends(as("u", call_compact(1, false)), STATUS_PERMISSION_DENIED);
-    const struct call *calls[] = {as("u", call_put("k", "v")), as("u", call_get("k")),
-                                  as("u", CALL(USER_LIST, auth_user_list, "{}")),
-                                  as("u", CALL(ROLE_ADD, auth_role_add, "{'name':'x'}"))};
+    const struct call *calls[] = {
+        as("u", CALL(TXN, txn, "{'success':[{'request_put':{'key':'your'}}]}")),
+        as("u", call_put("k", "v")), as("u", call_get("k")),
+        as("u", CALL(USER_LIST, auth_user_list, "{}")),
+        as("u", CALL(ROLE_ADD, auth_role_add, "{'name':'x'}"))};
     for (size_t i = 0; i < ARRAY_LEN(calls); i++) {
         assert_waits(calls[i]);
     }

@@ -113,3 +113,14 @@ TEST(digests, entries_before_a_restart_or_long_ago_have_no_digest)
     assert_int_equal(hash_at(last).status, STATE_HASH_MISSED);
     stage_close();
 }
+
+TEST(digests, another_value_at_the_same_revision_has_another_hash)
+{
+    uint64_t hashes[2];
+    for (size_t i = 0; i < ARRAY_LEN(hashes); i++) {
+        stage_open_follower(3, NULL);
+        hashes[i] = hash_at(applied(call_put("k", i == 0 ? "1" : "2"))).hash;
+        stage_close();
+    }
+    assert_int_not_equal(hashes[0], hashes[1]);
+}

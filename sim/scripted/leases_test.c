@@ -138,3 +138,23 @@ TEST(leases, the_list_is_ordered_by_deadline_and_then_by_id)
         "{'ID':'1','TTL':'70','grantedTTL':'70','keys':['keyA','keyB','keyC','keyD','keyE']}");
     stage_close();
 }
+
+TEST(leases, a_long_list_cannot_be_canceled_while_a_thread_sorts_it)
+{
+    static struct call *grants[1025];
+    stage_open_leader(1, NULL);
+    for (size_t i = 0; i < ARRAY_LEN(grants); i++) {
+        grants[i] = call_submit(&stage.world, CALL(LEASE_GRANT, lease_grant, "{'TTL':60}"));
+    }
+    for (size_t i = 0; i < ARRAY_LEN(grants); i++) {
+        call_end(&stage.world, grants[i], STATUS_OK);
+    }
+    stage_stall_disk(true);
+    struct call *list = stage_submit(CALL(LEASE_LIST, lease_leases, "{}"));
+    server_cancel(stage.server, &list->request, STATUS_CANCELED);
+    stage_stall_disk(false);
+    const Etcdserverpb__LeaseLeasesResponse *reply =
+        call_reply(list, &etcdserverpb__lease_leases_response__descriptor);
+    assert_int_equal(reply->n_leases, ARRAY_LEN(grants));
+    stage_close();
+}

@@ -58,19 +58,46 @@ TEST(reads, when_memory_is_short_large_responses_are_refused_first_and_health_ch
     stage_close();
 }
 
+static void count_wake(void *ctx)
+{
+    (*(unsigned *)ctx)++;
+}
+
+TEST(reads, a_receiver_is_woken_once_when_its_rows_are_read_unless_it_has_left)
+{
+    open_with_data(300000);
+    for (int leaves = 0; leaves < 2; leaves++) {
+        unsigned wakes = 0;
+        struct call *call = CALL(RANGE, range, ALL);
+        const struct reply_source *source = &call->request.source;
+        call->request.takes_source = call->request.is_serializable = true;
+        assert_int_equal(call_wait(&stage.world, call_submit(&stage.world, call)), STATUS_OK);
+        stage_stall_disk(true);
+        assert_int_equal(source->next(source->ctx, 100, &(struct reply_piece){0}), ERR_AGAIN);
+        assert_true(source->wait(source->ctx, count_wake, &wakes));
+        stage_stall_disk(leaves);
+        source->close(source->ctx);
+        call_free(call);
+        stage_stall_disk(false);
+        assert_int_equal(wakes, !leaves);
+        assert_int_equal(stage_metric("etcdc_server_read_ahead_bytes"), 0);
+    }
+    stage_close();
+}
+
 TEST(reads, a_fence_ends_the_responses_that_are_being_sent)
 {
     struct reply_piece piece;
+    unsigned wakes = 0;
     open_with_data(300000);
     struct call *call = CALL(RANGE, range, ALL);
     call->request.takes_source = true;
     const struct reply_source *source = &stage_submit(call)->request.source;
     stage_stall_disk(true);
     assert_int_equal(source->next(source->ctx, 100, &piece), ERR_AGAIN);
-    assert_true(source->wait(source->ctx, world_on_ready, &stage.world));
-    stage.world.is_ready = false;
+    assert_true(source->wait(source->ctx, count_wake, &wakes));
     assert_true(standing_report(stage.server, EVIDENCE_UNLIKE_MAJORITY, NULL));
-    assert_true(stage.world.is_ready);
+    assert_int_equal(wakes, 1);
     assert_int_equal(source->next(source->ctx, 100, &piece), ERR_CANCELED);
     stage_stall_disk(false);
     assert_int_equal(stage_metric("etcdc_server_read_ahead_bytes"), 0);

@@ -214,3 +214,55 @@ TEST(retries, a_read_takes_the_response_to_any_of_its_own_requests_and_to_no_ear
     assert_false(read_attempts_match(&many, SLICE("\0\0\0\0\0\0\3\xe8")));
     stage_close();
 }
+
+TEST(retries, a_write_of_the_new_term_is_not_lost_with_the_old_one)
+{
+    stage_open_follower(3, NULL);
+    begin_next_term();
+    const struct call *call = lost_put();
+    stage_append(RAFT_ENTRY_NORMAL, NULL);
+    stage_ticks(15);
+    assert_waits(call);
+    assert_int_equal(stage_count(BOB, RAFT_MSG_PROP), 1);
+    stage_close();
+}
+
+TEST(retries, an_entry_is_applied_from_its_bytes_after_its_request_has_been_freed)
+{
+    for (enum who leader = SELF; leader <= ANN; leader++) {
+        stage_open_follower(3, NULL);
+        stage_elect(leader);
+        stage.withholds_acks = stage.withholds_commits = true;
+        struct call *call = call_submit(&stage.world, call_put("k", "v"));
+        stage_settle();
+        server_cancel(stage.server, &call->request, STATUS_CANCELED);
+        call_end(&stage.world, call, STATUS_CANCELED);
+        stage.withholds_acks = stage.withholds_commits = false;
+        assert_int_equal(stage_submit(call_put("k", "v"))->request.revision, 3);
+        stage_close();
+    }
+}
+
+/* Streams and background tasks submit the same struct again. */
+TEST(retries, a_request_keeps_nothing_of_its_previous_use)
+{
+    stage_open_follower(3, NULL);
+    struct call *calls[] = {call_put("k", "v"), call_get("k"), CALL(DEFRAGMENT, defragment, "{}"),
+                            call_get("k")};
+    for (size_t i = 0; i < ARRAY_LEN(calls); i++) {
+        struct server_request *request = &calls[i]->request;
+        size_t start = offsetof(struct server_request, link);
+        memset((uint8_t *)request + start, 1, sizeof(*request) - start);
+        if (i + 1 == ARRAY_LEN(calls)) {
+            server_reject(stage.server, request, STATUS_TOO_MANY_REQUESTS);
+            assert_true(loop_due(stage.world.loop) <= loop_now(stage.world.loop));
+            assert_int_equal(request->reply.len + request->handed_at + request->committed_at, 0);
+            call_end(&stage.world, calls[i], STATUS_TOO_MANY_REQUESTS);
+        } else {
+            assert_ends(stage_submit(calls[i]), STATUS_OK);
+            assert_int_equal(request->source.len, 0);
+            assert_null(request->rows);
+        }
+    }
+    stage_close();
+}

@@ -57,6 +57,8 @@ TEST(succession, a_restored_member_admits_only_the_first_election_without_an_inq
             stage_admits(ANN, (struct raft_message){.type = response, .term = 2, .reject = true}));
     }
     assert_false(admits(ANN, RAFT_MSG_HEARTBEAT, 1));
+    fake.of[EVE].extensions.history = &succession; /* It may be that of an earlier recovery. */
+    assert_false(admits(EVE, RAFT_MSG_HEARTBEAT, 2));
     stage.withholds_acks = true;
     stage_elect(SELF);
     assert_true(admits(BOB, RAFT_MSG_APP_RESP, 2));

@@ -284,3 +284,35 @@ TEST(server_slow_reader, at_the_memory_limit_compaction_waits_and_only_a_stalled
     download_finish(&w, &slow);
     close_world(&w, &config);
 }
+
+TEST(server_slow_reader, a_reader_delays_a_compaction_for_30_s_without_progress_and_600_s_in_all)
+{
+    enum { STEP_S = 10 };
+    struct world w;
+    struct config *config;
+    struct download trickling;
+    struct download stalling;
+    RangeRequest request = all_keys();
+    open_world(&w, &config);
+    w.server->machine->mvcc->options.retained_bytes_max = VALUE_BYTES;
+    put_all(&w, 0);
+    download_open(&w, &trickling, REQUEST_RANGE, &request.base);
+    download_open(&w, &stalling, REQUEST_RANGE, &request.base);
+    put_all(&w, 1);
+    pass(&w, 60); /* Nobody waits for them yet. */
+    struct call *compaction = compaction_begin(&w);
+    for (unsigned seconds = STEP_S; seconds <= 600; seconds += STEP_S) {
+        pass(&w, STEP_S);
+        assert_int_equal(download_take(&w, &trickling, 1), ERR_OK);
+        if (seconds == 20 || seconds == 60) {
+            assert_int_equal(download_take(&w, &stalling, 1),
+                             seconds == 20 ? ERR_OK : ERR_CANCELED);
+        }
+    }
+    pass(&w, STEP_S);
+    assert_int_equal(download_take(&w, &trickling, 1), ERR_CANCELED);
+    call_end(&w, compaction, STATUS_OK);
+    download_close(&stalling);
+    download_close(&trickling);
+    close_world(&w, &config);
+}
