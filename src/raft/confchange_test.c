@@ -198,3 +198,42 @@ TEST(confchange, damaged_bytes_are_refused)
         ERR_OK);
     assert_int_equal(change.changes[0].node_id, 5);
 }
+
+TEST(confchange, unknown_fields_and_fields_of_another_wire_type_are_skipped)
+{
+    /* Fields 1 to 4 as fixed32, and field 9 as varint, fixed64 and bytes. */
+    const struct slice unknown =
+        SLICE("\x0dwxyz\x15wxyz\x1dwxyz\x25wxyz\x48\x07\x49stuvwxyz\x4a\x01z");
+    for (int is_v1 = 0; is_v1 <= 1; is_v1++) {
+        struct raft_conf_change sent = {.is_v1 = is_v1,
+                                        .id = is_v1 ? 5 : 0,
+                                        .change_count = 1,
+                                        .changes = {{RAFT_CONF_REMOVE_NODE, 128}},
+                                        .context = SLICE("context")};
+        struct raft_conf_change got;
+        struct buf bytes = {0};
+        enum raft_entry_type type = raft_conf_change_encode(&sent, &bytes);
+        buf_append_slice(&bytes, unknown);
+        if (!is_v1) { /* A second change has only such fields. */
+            buf_append_byte(&bytes, 0x12);
+            buf_append_byte(&bytes, (uint8_t)unknown.len);
+            buf_append_slice(&bytes, unknown);
+        }
+        assert_int_equal(raft_conf_change_decode(type, buf_slice(&bytes), &got), ERR_OK);
+        assert_int_equal(got.is_v1, is_v1);
+        assert_int_equal(got.id, sent.id);
+        assert_int_equal(got.change_count, is_v1 ? 1 : 2);
+        assert_int_equal(got.changes[0].type, RAFT_CONF_REMOVE_NODE);
+        assert_int_equal(got.changes[0].node_id, 128);
+        assert_int_equal(got.changes[1].node_id, RAFT_NONE);
+        assert_true(slice_eq(got.context, sent.context));
+        buf_fini(&bytes);
+    }
+}
+
+TEST(confchange, field_number_zero_is_refused)
+{
+    struct raft_conf_change got;
+    assert_int_equal(raft_conf_change_decode(RAFT_ENTRY_CONF_CHANGE_V2, SLICE("\x00\x01"), &got),
+                     ERR_CORRUPT);
+}

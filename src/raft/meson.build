@@ -37,5 +37,9 @@ units += [
   ['raftlog', files('raftlog_test.c'), raft_dep],
   ['confchange', files('confchange_test.c'), raft_dep],
 ]
-units += [['raft', files('raft_test.c'), raft_dep]]
+units += [
+  ['raft', files('raft_test.c', 'raft_conf_test.c', 'raft_follower_test.c', 'raft_guard_test.c',
+    'raft_leader_test.c', 'raft_read_test.c', 'raft_start_test.c', 'raft_vote_test.c',
+    'raft_fixture.c'), raft_dep],
+]
 benches += [['raft', files('raft_bench.c'), raft_dep]]

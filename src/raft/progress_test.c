@@ -163,3 +163,15 @@ TEST(progress, prints_as_etcd_does)
                         "StateReplicate match=0 next=4 paused inflight=3[full]");
     inflights_fini(&pr.inflights);
 }
+
+TEST(inflights, a_ring_that_has_wrapped_keeps_its_order_when_it_grows)
+{
+    struct inflights in;
+    inflights_init(&in, 100, RAFT_NO_LIMIT);
+    for (raft_index index = 1; index <= 60; index++) {
+        inflights_add(&in, index, 1);
+        inflights_free_to(&in, index / 2);
+        assert_int_equal(in.count, index - index / 2);
+    }
+    inflights_fini(&in);
+}

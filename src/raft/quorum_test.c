@@ -198,3 +198,10 @@ TEST(conf_state, nonsense_is_not_valid)
     bad.voters.count = 0;
     assert_false(raft_conf_state_is_valid(&bad)); /* no voters */
 }
+
+TEST(id_set, a_prefix_is_not_equal)
+{
+    struct raft_id_set one = {.count = 1, .ids = {1}};
+    struct raft_id_set two = {.count = 2, .ids = {1, 2}};
+    assert_false(raft_id_set_eq(&one, &two));
+}

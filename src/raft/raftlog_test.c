@@ -319,3 +319,56 @@ TEST(raftlog, each_membership_change_waits_for_a_durable_commit_index_that_cover
     raft_snapshot_unref(&snapshot);
     raftlog_fini(&log);
 }
+
+static void keep_line(void *priv, enum raft_trace_level level, const char *line)
+{
+    buf_append_str(priv, line);
+}
+
+TEST(raftlog, a_long_trace_line_is_not_truncated)
+{
+    for (int len = 510; len < 515; len++) {
+        struct buf line = {0};
+        raft__trace_line(&(struct raft_trace){.fn = keep_line, .priv = &line}, RAFT_INFO, "%*d",
+                         len, 7);
+        assert_int_equal(line.len, len);
+        assert_int_equal(line.data[len - 1], '7');
+        buf_fini(&line);
+    }
+}
+
+TEST(raftlog, entries_that_are_compacted_before_their_write_completes_count_as_durable)
+{
+    static const raft_index cases[] = {1, 3 * RAFTLOG_SEGMENT_LEN};
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct raftlog log;
+        raftlog_init(&log, 0, 0, RAFT_NO_LIMIT, (struct raft_trace){0});
+        while (log.last < cases[i]) {
+            raftlog_push(&log, 2, RAFT_ENTRY_NORMAL, NULL);
+        }
+        raftlog_commit_to(&log, log.last);
+        (void)raftlog_applied_to(&log, log.last);
+        raftlog_compact(&log, log.last);
+        assert_false(raftlog_has_unstable(&log));
+        assert_false(raftlog_has_next_unstable(&log));
+        assert_int_equal(raftlog_last_term(&log), 2);
+        raftlog_fini(&log);
+    }
+}
+
+static void refuse_detach(struct raft_payload *payload)
+{
+    fail_msg("nothing is attached");
+}
+
+TEST(raftlog, a_payload_is_detached_only_if_it_has_both_an_attachment_and_a_function)
+{
+    struct raft_payload *payload = raft_payload_new(0);
+    assert_null(payload->attached);
+    payload->detach = refuse_detach;
+    raft_payload_unref(&payload);
+    payload = raft_payload_new(0);
+    assert_true(payload->detach == NULL);
+    payload->attached = payload;
+    raft_payload_unref(&payload);
+}
