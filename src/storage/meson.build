@@ -64,7 +64,9 @@ units += [
   ['bolt_txn', files(
 'bolt/bolt_txn_test.c', 'bolt/bolt_model.c'), storage_dep],
   ['snap', files('snap_test.c'), storage_dep],
-  ['wal', files('wal/wal_test.c', 'wal/wal_fixture.c'), storage_dep],
+  ['wal', files('wal/wal_test.c', 'wal/wal_allocation_test.c', 'wal/wal_durable_test.c',
+    'wal/wal_fault_test.c', 'wal/wal_reader_test.c', 'wal/wal_replay_test.c',
+    'wal/wal_sim_fixture.c', 'wal/wal_fixture.c'), storage_dep],
   ['wal_model', files('wal/wal_model_test.c', 'wal/wal_fixture.c'), storage_dep],
   ['wal_crash', files('wal/wal_crash_test.c'), storage_dep],
   ['group_commit', files('wal/group_commit_test.c'), storage_dep],

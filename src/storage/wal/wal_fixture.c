@@ -85,6 +85,9 @@ void wal_world_submit(struct wal_world *w, struct wal_pending *p, raft_index fir
 void wal_world_wait(struct wal_world *w, struct wal_pending *p)
 {
     while (p->order == 0) {
+        /* A write that is lost or never started must fail the test, not block it. */
+        assert_false(wal_is_idle(w->wal));
+        wal_check(w->wal);
         loop_turn(w->loop, true);
     }
     for (size_t i = 0; i < p->write.entry_count; i++) {
