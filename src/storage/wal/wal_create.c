@@ -5,14 +5,12 @@
 
 struct finder {
     bool has_log;
-    bool has_any;
 };
 
 static void find_one(const char *name, void *ctx)
 {
     struct finder *finder = ctx;
     size_t len = strlen(name);
-    finder->has_any = true;
     if (len >= 4 && strcmp(name + len - 4, ".wal") == 0) {
         finder->has_log = true;
     }
