@@ -126,11 +126,13 @@ TEST(auth, a_signed_token_outlasts_a_restart_but_not_its_key)
 
     assert_int_equal(disk_unlink(stage.disk, "/key", NULL), ERR_OK);
     stage_ticks(110);
+    assert_int_equal(disk_write_file(stage.disk, "/key", SLICE_EMPTY, NULL), ERR_OK);
+    stage_ticks(160);
     assert_string_equal(user_of(buf_slice(&token)), "u");
     assert_int_equal(disk_write_file(stage.disk, "/key", SLICE("two"), NULL), ERR_OK);
     stage_ticks(110);
     assert_string_equal(user_of(buf_slice(&token)), "invalid");
-    assert_int_equal(stage_logged("failed to reload the key"), 1);
+    assert_int_equal(stage_logged("failed to reload the key"), 2);
     assert_int_equal(stage_logged("reloaded the JWT key"), 1);
 
     stage_stall_disk(true);

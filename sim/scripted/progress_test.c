@@ -220,8 +220,9 @@ TEST(progress, without_failover_or_other_voters_a_member_keeps_its_clients)
     assert_false(progress_is_catching_up(stage.server));
     stage_close();
     stage_open_leader(1, NULL);
-    stage_send(EVE, (struct raft_message){.type = RAFT_MSG_HEARTBEAT_RESP, .term = stage.term + 1});
-    stage_stall_disk(true);
+    stage_stall_disk(true); /* It cannot elect itself again. */
+    stage_send(EVE, (struct raft_message){.type = RAFT_MSG_HEARTBEAT, .term = stage.term + 1});
+    assert_false(stage.server->is_leader);
     stays(SERVICE_NORMAL, 12);
     stage_close();
 }

@@ -160,6 +160,8 @@ TEST(retries, a_timeout_names_its_likely_cause_as_upstream_does)
         assert_ends(read, expected[which]);
         assert_ends(renewal, which == NO_LEADER ? STATUS_NO_LEADER : STATUS_TIMEOUT);
         assert_int_equal(stage_logged("timed out waiting for read index"), 1);
+        assert_int_equal(stage_metric("etcd_server_slow_read_indexes_total"),
+                         1 + stage_logged("took too long, retrying"));
         stage_close();
     }
 }

@@ -31,6 +31,31 @@ TEST(read_ahead, stalled_responses_get_small_windows_and_then_none)
     read_ahead_pool_free(&pool);
 }
 
+TEST(read_ahead, a_slow_receivers_window_shrinks_to_its_first_size_when_memory_is_in_demand)
+{
+    struct read_ahead_pool *pool = read_ahead_pool_new();
+    struct read_ahead slow;
+    struct read_ahead others;
+    struct reply_piece piece;
+    read_ahead_init(&slow, pool);
+    read_ahead_init(&others, pool);
+    size_t first = slow.window;
+    slow.window *= 4;
+    others.window = READ_AHEAD_BYTES_MAX / 4;
+    for (int is_in_demand = 0; is_in_demand < 2; is_in_demand++) {
+        for (int i = 0; i < 10; i++) {
+            (void)fill(&slow);
+            assert_true(read_ahead_take(&slow, SIZE_MAX, &piece));
+            piece.release(piece.ctx);
+        }
+        assert_int_equal(slow.window, is_in_demand ? first : 4 * first);
+        (void)fill(&others);
+    }
+    read_ahead_fini(&slow);
+    read_ahead_fini(&others);
+    read_ahead_pool_free(&pool);
+}
+
 TEST(read_ahead, no_piece_is_empty_and_each_may_outlive_the_pool)
 {
     struct read_ahead_pool *pool = read_ahead_pool_new();
