@@ -95,7 +95,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: make test-long J=${{ matrix.job }} STRICT=true WERROR=true
+      - run: make test-long J=${{ matrix.job }} WERROR=true
       - if: failure()
         uses: actions/upload-artifact@v4
         with:

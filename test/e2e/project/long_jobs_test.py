@@ -1,4 +1,5 @@
 """tools/test-long leaves no test out, continues after a failure, and counts a result only for the tree that it tested."""
+import os
 import re
 import runpy
 import shutil
@@ -22,11 +23,12 @@ def new_checkout():
     return tree
 
 
-def outcome(tree, *arguments, b="true"):
+def outcome(tree, *arguments, b="true", **env):
     """Runs the tool with the jobs a, b and c. Returns its status, the jobs that it ran, and those that have not passed."""
     script = (f"import runpy, sys; tool = runpy.run_path('tools/test-long'); tool['JOBS'].clear();"
               f"tool['JOBS'].update(a='true', b={b!r}, c='true'); sys.exit(tool['main']())")
-    done = subprocess.run([sys.executable, "-c", script, *arguments], cwd=tree, capture_output=True, text=True, check=False)
+    done = subprocess.run([sys.executable, "-c", script, *arguments], cwd=tree, capture_output=True, text=True, check=False,
+                          env=os.environ | env)
     return done.returncode, " ".join(re.findall(r"^== job (\w)", done.stdout, re.M)), done.stdout.partition("; not: ")[2].strip()
 
 
@@ -50,6 +52,16 @@ def a_failure_stops_no_other_job_and_the_next_run_resumes():
     equal(outcome(tree), (0, "b", ""))
     equal(outcome(tree, "b", b="kill -INT $PPID"), (130, "b", "b"))
     equal(outcome(tree, "a", "d"), (2, "", ""))
+
+
+@test
+def a_job_is_strict_whatever_it_inherits_and_has_the_checkout_to_itself():
+    tree = new_checkout()
+    (tree / "Makefile").write_text("LTO := true\nall:\n\t@echo '$(STRICT) $(LTO) <$(T)$(ETCDC_SHORT)>'; false\n")
+    equal(outcome(tree, "b", b="make", MAKEFLAGS="i -- T=x", T="x", ETCDC_SHORT="1", LTO="false")[0], 1)
+    contains((tree / "build/test-long/b.log").read_text(), "true false <>")
+    equal(outcome(tree, "b", b=f"{sys.executable} tools/test-long quick")[0], 1)
+    contains((tree / "build/test-long/b.log").read_text(), "another job is running")
 
 
 @test
