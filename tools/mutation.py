@@ -9,7 +9,7 @@ NOT_LOGIC = re.compile(r"\b(?:\w*ASSERT|_Static_assert|LOG_[A-Z]+|\w*TRACE|UNUSE
 PLANTED_BRANCH = re.compile(r"\b(?:if|while) \(PLANTED\(\w+\)(?: &&[^{|]*)?\) \{[^{}]*\}")
 # These two rely on clang-format's layout. A statement is a call or an assignment; a declaration begins with two words.
 FUNCTION_BODY = re.compile(r"^\{.*?^\}", re.S | re.M)
-STATEMENT = re.compile(r"(?<=[;{}])\s*\n +([*\w][\w.>\[\]-]*(?:\(| [-+|&]?=|\+\+|--)[^;{}]*;)")
+STATEMENT = re.compile(r"(?<=[;{}])\s*\n +(?!\w+\([^()]*\) +[*\w])([*\w][\w.>\[\]-]*(?:\(| [-+|&]?=|\+\+|--)[^;{}]*;)")
 COMPARISONS = {"<": "<=", "<=": "<", ">": ">=", ">=": ">", "==": "!=", "!=": "=="}
 TOKEN = re.compile(r"&&|\|\||\breturn\b| [-+*/%^|&]?=\s|[()\[\]{};,?:]|(?<= )(?:[<>]=?|[=!]=)(?=\s)")
 PLANTED_BUG = re.compile(r"!?(PLANTED|RAFT_HAS_BUG)\b")

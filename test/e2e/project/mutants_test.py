@@ -13,7 +13,7 @@ SOURCE = """#include <stdio.h>
 static const int constant = 1 < 2; /* a < b && c */
 static int f(int a, int b, int n)
 {
-    int m = n << 1;
+    _Atomic(int) m = n << 1;
     ASSERT(n > 0 && a != 0); if (PLANTED(bug) && a) { m = a < b; }
     m += a != b;
     puts("x == y; z");
