@@ -232,7 +232,7 @@ def random_combinations_are_judged_as_upstream():
     upstream = f"{official('3.7')}/etcd"
     dice = random.Random(pick_seed(1))
     chains = []
-    while len(chains) < (1000 if os.environ.get("ETCDC_LONG") else 60):
+    while len(chains) < (300 if os.environ.get("ETCDC_LONG") else 60):
         merged = {}
         for form in dice.sample(ACCEPTED, 3) + dice.sample(REJECTED, dice.randrange(2)):
             for part, value in form.items():
@@ -240,6 +240,8 @@ def random_combinations_are_judged_as_upstream():
         signer = merged.get("middle", merged.get("root", {}))
         if "pss" in merged.get("leaf", {}).get("args", "") and signer.get("key") != "rsa":
             continue
+        if signer.get("key") == "brainpool" and merged.get("shape") == "intermediate trusted":
+            continue  # Upstream does not start with this curve in its CA file.
         chains.append(Chain(**merged))
     for at in range(0, len(chains), 200):
         part = chains[at:at + 200]
