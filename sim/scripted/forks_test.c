@@ -224,16 +224,13 @@ TEST(forks, the_log_overrules_a_stored_history_of_another_log)
     }
 }
 
-TEST(forks, a_member_stops_although_it_cannot_store_its_history_or_its_verdict)
+TEST(forks, a_stopping_member_tries_once_more_to_store_its_history)
 {
     stage_open_follower(3, NULL);
     sim_disk_fail(stage.disk, SIM_OP_WRITE, "member/terms", 1, UINT64_MAX, ERR_IO);
-    sim_disk_fail(stage.disk, SIM_OP_WRITE, "member/standing", 1, UINT64_MAX, ERR_IO);
-    stage_elect(BOB);
-    standing_on_copy(stage.server);
-    stage_ticks(1);
-    server_stop(stage.server, world_on_stopped, &stage.world);
-    stage_settle();
-    assert_true(stage.world.is_stopped);
+    assert_true(admits(ANN, RAFT_MSG_HEARTBEAT, 2, HISTORY({2, 21, 4, 4})));
+    sim_disk_heal(stage.disk);
+    stage_restart(NULL);
+    assert_int_equal(own_record(2).id, 21);
     stage_close();
 }

@@ -545,8 +545,13 @@ TEST(server_cold, a_stop_answers_the_requests_that_wait_for_rows)
     }
     loop_turn(p.cold.w.loop, false);
     assert_true(p.cold.w.server->working > 0);
+    bool waited[ARRAY_LEN(calls)];
+    for (size_t i = 0; i < ARRAY_LEN(calls); i++) {
+        waited[i] = calls[i]->request.state == REQUEST_WORKING;
+    }
     pair_close(&p);
     for (size_t i = 0; i < ARRAY_LEN(calls); i++) {
+        assert_true(!waited[i] || calls[i]->request.status == STATUS_STOPPED);
         call_free(calls[i]);
     }
 }
