@@ -1,4 +1,4 @@
-/* request/auth.c and submit.c: identities, the lifetime of tokens, and when a refusal is certain. */
+/* server/request/auth.c and submit.c: identities, the lifetime of tokens, and when a refusal is certain. */
 #include "stage.h"
 
 #include "server/request/tokens.h"

@@ -1,4 +1,4 @@
-/* standing/comparison_leader.c: when a leader checks the members' data, and how it counts hashes. */
+/* server/standing/comparison_leader.c: when a leader checks the members' data, and how it counts hashes. */
 #include "stage.h"
 
 enum { OTHER = 1001, THIRD = 1003 };

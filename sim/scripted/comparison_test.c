@@ -1,4 +1,4 @@
-/* standing/comparison.c: what a follower concludes from its leader's digests and hashes. */
+/* server/standing/comparison.c: what a follower concludes from its leader's digests and hashes. */
 #include "stage.h"
 
 enum { OTHER = 1001, THIRD = 1003 };

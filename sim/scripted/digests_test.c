@@ -1,4 +1,4 @@
-/* standing/digests.c: a digest or a state hash is that of the named entry, or there is none. */
+/* server/standing/digests.c: a digest or a state hash is that of the named entry, or there is none. */
 #include "stage.h"
 
 #include "server/standing/digests.h"

@@ -1,4 +1,4 @@
-/* standing/divergence.c and guard.c: a member exits only on proof that its log is not the cluster's. */
+/* server/standing/divergence.c and guard.c: a member exits only on proof that its log is not the cluster's. */
 #include "stage.h"
 
 static bool admits(enum who from, enum raft_message_type type, raft_term term)

@@ -1,4 +1,4 @@
-/* standing/forks.c: how members exchange, keep and compare their histories of terms.
+/* server/standing/forks.c: how members exchange, keep and compare their histories of terms.
  *
  * In a new cluster of three, entries 1 to 3 have term 1, and the first leader's term 2 begins at 4. */
 #include "stage.h"

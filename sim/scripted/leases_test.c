@@ -1,4 +1,4 @@
-/* request/lease_*.c: what a follower asks its leader about leases, and what clients are told. */
+/* server/request/lease_*.c: what a follower asks its leader about leases, and what clients are told. */
 #include "stage.h"
 
 #define RENEW "/leases$"

@@ -1,4 +1,4 @@
-/* request/reconfig_check.c, promote.c and member_list.c: requests that change the membership. */
+/* server/request/reconfig_check.c, promote.c and member_list.c: requests that change the membership. */
 #include "stage.h"
 
 #include <inttypes.h>

@@ -1,4 +1,4 @@
-/* standing/progress.c and electorate.c: when a member holds writes, and when it sends clients away. */
+/* server/standing/progress.c and electorate.c: when a member holds writes, and when it sends clients away. */
 #include "stage.h"
 
 #define CONTACT "/members/contact"

@@ -1,4 +1,4 @@
-/* request/precheck.c, held.c and propose.c: which writes enter the log, in what order and in what form. */
+/* server/request/precheck.c, held.c and propose.c: which writes enter the log, in what order and in what form. */
 #include "stage.h"
 
 #include "server/request/precheck.h"
@@ -131,8 +131,10 @@ TEST(proposals, held_writes_leave_in_their_order_and_time_out_in_any_state)
 
 static struct call *named(enum request_kind kind, char *name)
 {
-    Etcdserverpb__AuthUserAddRequest user = ETCDSERVERPB__AUTH_USER_ADD_REQUEST__INIT;
-    Etcdserverpb__AuthRoleAddRequest role = ETCDSERVERPB__AUTH_ROLE_ADD_REQUEST__INIT;
+    Etcdserverpb__AuthUserAddRequest user;
+    Etcdserverpb__AuthRoleAddRequest role;
+    etcdserverpb__auth_user_add_request__init(&user);
+    etcdserverpb__auth_role_add_request__init(&role);
     user.name = role.name = name;
     return call_new(kind, kind == REQUEST_USER_ADD ? &user.base : &role.base);
 }
@@ -170,7 +172,8 @@ TEST(proposals, names_and_permissions_that_would_stop_upstream_stay_out_of_the_l
     assert_true(is_proposed_at_once(named(REQUEST_ROLE_ADD, long_name + 1)));
 
     /* What an older release has stored stays usable. */
-    Etcdserverpb__AuthUserGrantRoleRequest grant = ETCDSERVERPB__AUTH_USER_GRANT_ROLE_REQUEST__INIT;
+    Etcdserverpb__AuthUserGrantRoleRequest grant;
+    etcdserverpb__auth_user_grant_role_request__init(&grant);
     grant.user = names[0];
     grant.role = names[1];
     assert_ends(stage_call(REQUEST_GRANT_ROLE, &grant.base), STATUS_OK);

@@ -1,4 +1,4 @@
-/* request/range.c, source.c, read_queue.c and maintenance.c: reads that are refused or abandoned. */
+/* server/request/range.c, source.c, read_queue.c and maintenance.c: reads that are refused or abandoned. */
 #include "stage.h"
 
 #include "net/server/admission.h"

@@ -1,4 +1,4 @@
-/* standing/refusals.c: which requests a member that may not serve refuses, and when. */
+/* server/standing/refusals.c: which requests a member that may not serve refuses, and when. */
 #include "stage.h"
 
 static struct call *fails_over(struct call *call)

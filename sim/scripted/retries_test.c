@@ -1,4 +1,4 @@
-/* request/resubmit.c, read_index.c and timeout.c: what happens to a request that gets no response. */
+/* server/request/resubmit.c, read_index.c and timeout.c: what happens to a request that gets no response. */
 #include "stage.h"
 
 /* Returns a put that the leader has received and not appended. */

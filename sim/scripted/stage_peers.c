@@ -104,7 +104,7 @@ void stage_change(enum raftpb_conf_change_type type, enum who who)
     member_urls_add(&member.peer_urls, slice_str(url));
     member_encode_row(&member, &row);
     const struct raftpb_conf_change change = {
-        .type = type, .node_id = member.id, .context = buf_slice(&row)};
+        .type = (int32_t)type, .node_id = member.id, .context = buf_slice(&row)};
     struct raft_payload *payload = raft_payload_new(raftpb_conf_change_size(&change));
     raftpb_conf_change_put(payload->bytes, &change);
     buf_fini(&row);

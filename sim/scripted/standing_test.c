@@ -1,4 +1,4 @@
-/* standing/standing.c: what a member stores about its state, and how it acts on it. */
+/* server/standing/standing.c: what a member stores about its state, and how it acts on it. */
 #include "stage.h"
 
 #include "datadir/state_file.h"

@@ -1,4 +1,4 @@
-/* standing/succession.c: whom a restored or forced member listens to, and whom it sends entries. */
+/* server/standing/succession.c: whom a restored or forced member listens to, and whom it sends entries. */
 #include "stage.h"
 
 #include "server/standing/forks.h"

@@ -1,4 +1,4 @@
-/* standing/survey.c: what a member concludes from the clusters that the endpoints of --join serve. */
+/* server/standing/survey.c: what a member concludes from the clusters that the endpoints of --join serve. */
 #include "stage.h"
 
 #include "bootstrap/join_survey.h"
