@@ -562,7 +562,15 @@ static FALLIBLE make_raft(struct boot *boot, struct raft **out)
     if (server->options.joined != NULL && is_founder(boot) && !boot->contents.has_hard_state) {
         config.entry_count = 0;
     }
-    return raft_new(&config, boot->why, out);
+    struct errbuf cause;
+    enum err err = raft_new(&config, &cause, out);
+    if (err == ERR_CORRUPT) {
+        return errf(
+            boot->why, err,
+            "the WAL in %s is corrupt (%s): restore this member from a snapshot or replace it",
+            config_wal_dir(boot->config), cause.text);
+    }
+    return err == ERR_OK ? ERR_OK : errf(boot->why, err, "%s", cause.text);
 }
 
 static FALLIBLE found(struct boot *boot, struct raft *raft)

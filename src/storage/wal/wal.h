@@ -86,7 +86,7 @@ FALLIBLE wal_snapshots(struct disk *disk, const char *dir, struct wal_position *
 FALLIBLE wal_snapshot_conf_state(struct disk *disk, const char *dir, raft_index index,
                                  struct raft_conf_state *out, struct errbuf *why);
 
-/* Checks everything that wal_read() checks and keeps no entries; gives the last hard state. */
+/* Checks the records as wal_read() does, but not the order and types of entries. Gives the last hard state. */
 FALLIBLE wal_verify(struct disk *disk, const char *dir, struct wal_position start,
                     struct raft_hard_state *out, struct errbuf *why);
 

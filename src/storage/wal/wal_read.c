@@ -73,6 +73,15 @@ static void keep_entry(struct replay *replay, struct raft_entry entry)
     contents->entries[contents->entry_count++] = entry;
 }
 
+/* A record's checksum does not cover its type, and one bit tells a hard state from an entry. The term then reads as
+ * the entry's type, and the vote as its term. */
+static bool is_mistyped_state(const struct replay *replay, const struct raftpb_entry *entry)
+{
+    return entry->data.len == 0 && entry->type != RAFTPB_ENTRY_NORMAL &&
+           (entry->type > RAFTPB_ENTRY_CONF_CHANGE_V2 ||
+            entry->term == replay->contents.hard_state.vote);
+}
+
 /* An entry replaces the one with its index and all behind it: it was written by a later leader.
  * That goes for an entry at or before the snapshot too, though it is not kept itself. (etcd skips
  * it, and keeps what stood behind the snapshot before; such entries are older than the snapshot,
@@ -82,6 +91,9 @@ static FALLIBLE replay_entry(struct replay *replay, struct slice data, struct er
     struct raftpb_entry message;
     if (raftpb_entry_decode(data, &message) != ERR_OK) {
         return bad_record(replay, why, "an undecodable entry");
+    }
+    if (is_mistyped_state(replay, &message)) {
+        return bad_record(replay, why, "a hard state in the record of an entry");
     }
     replay->last_index = message.index;
     if (message.index <= replay->start.index) {

@@ -15,6 +15,11 @@ TEST(wal_replay, records_yield_the_entries_after_the_snapshot_or_an_error)
         {"e1.1 x5.0", {0, 0}, ERR_CORRUPT, 0},
         {"e1.1 x6.0", {0, 0}, ERR_CORRUPT, 0},
         {"h0.2 h0.1", {0, 0}, ERR_CORRUPT, 0},
+        /* As an entry, a hard state would replace all entries from its commit index on. */
+        {"s5.2 h5.2 e6.2 e7.2 H6.2", {5, 2}, ERR_CORRUPT, 0},
+        {"s5.2 h5.2 e6.2 e7.2 H5.2", {5, 2}, ERR_CORRUPT, 0},
+        {"s5.2 h5.2 e6.2 e7.2 H5.3", {5, 2}, ERR_CORRUPT, 0},
+        {"h0.2 c1.2 s1.2 e2.2", {1, 2}, ERR_OK, 1},
         {"e1.1 f1.2 e2.1", {0, 0}, ERR_OK, 2},
         /* A repeated snapshot record does not void the entries after the first one. */
         {"e1.1 e2.1 s1.2 e2.2 s1.2", {1, 2}, ERR_OK, 1},

@@ -28,9 +28,15 @@ static void forge_word(struct forger *f, char kind, uint64_t first, uint64_t sec
     if (kind == 'e' || kind == 't') {
         wal__put_entry(&f->bytes, &f->crc, &(struct raft_entry){.index = first, .term = second});
         f->bytes.len -= kind == 't' ? 9 : 0;
-    } else if (kind == 'h') {
+    } else if (kind == 'h' || kind == 'H') {
+        size_t type_at = f->bytes.len + 9; /* after the frame's length and a tag */
         wal__put_state(&f->bytes, &f->crc,
                        &(struct raft_hard_state){.commit = first, .term = second});
+        f->bytes.data[type_at] = kind == 'H' ? WAL_RECORD_ENTRY : WAL_RECORD_STATE;
+    } else if (kind == 'c') {
+        wal__put_entry(&f->bytes, &f->crc,
+                       &(struct raft_entry){
+                           .index = first, .term = second, .type = RAFT_ENTRY_CONF_CHANGE_V2});
     } else if (kind == 's') {
         struct raft_conf_state conf = {.voters = {.count = 1, .ids = {first}}};
         wal__put_snapshot(&f->bytes, &f->crc, (struct wal_position){first, second}, &conf);

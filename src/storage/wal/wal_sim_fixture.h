@@ -12,6 +12,8 @@
  *
  *     e5.2   entry 5 of term 2
  *     h5.2   a hard state with commit index 5 and term 2
+ *     H5.2   the same after a bit flip, which gives its record the type of an entry
+ *     c5.2   an empty ConfChangeV2 as entry 5 of term 2
  *     s5.2   the snapshot at index 5 and term 2, whose only voter is member 5
  *     x3.0   an undecodable record of type 3
  *     f1.6   a new segment, with sequence number 1 and first index 6
