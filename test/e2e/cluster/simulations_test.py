@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from harness import IS_LONG, LONG_ONLY, Skip, built, equal, pick_seed, run, test
 
-# The test of each simulation, and as many seeds as it runs in about three minutes.
+# The test of each simulation, and as many seeds as it runs in a few minutes.
 SIMULATIONS = {"bootstrap": ("there_is_one_cluster", 1000), "corruption": ("a_flipped_bit", 1000),
                "identity": ("reused_names", 500), "operator": ("no_automatic_action", 500),
                "replay": ("a_replay_with_any_other_flags", 100), "write_order": ("an_abandoned_write", 500),

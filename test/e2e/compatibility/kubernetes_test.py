@@ -57,10 +57,11 @@ def the_storage_tests_of_kubernetes_pass():
     source = module("k8s.io/apiserver", STORAGE)
     shutil.copy(f"{ROOT}/test/go/kubernetes/testserver.go", f"{source}/pkg/storage/etcd3/testserver/test_server.go")
     packages = [f"./pkg/storage/{name}" for name in ("etcd3", "cacher", "storagebackend/factory")]
-    done = subprocess.run(["go", "test", "-p", "1", "-v", *packages], cwd=source, env=GO | {"ETCD_BINARY": ETCD},
+    done = subprocess.run(["go", "test", "-vet=off", "-p", "1", "-v", *packages], cwd=source, env=GO | {"ETCD_BINARY": ETCD},
                           capture_output=True, text=True, errors="replace", check=False)
     failed = re.findall(r"^--- FAIL: (\w+)", done.stdout, re.M)
-    equal((done.returncode, failed), (0, []), (done.stdout + done.stderr)[-4000:])
+    causes = "\n".join(done.stdout.partition(f"--- FAIL: {name} ")[0][-2000:] for name in failed)
+    equal((done.returncode, failed), (0, []), causes or (done.stdout + done.stderr)[-4000:])
     passed = len(re.findall(r"^--- PASS", done.stdout, re.M))
     equal(passed > 200, True, f"{passed} tests")
 

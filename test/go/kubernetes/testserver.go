@@ -3,6 +3,7 @@
 package testserver
 
 import (
+	"context"
 	"net"
 	"net/url"
 	"os"
@@ -90,6 +91,12 @@ func RunEtcd(t testing.TB, config *embed.Config) *kubernetes.Client {
 	client, err := kubernetes.New(clientv3.Config{
 		TLS: tls, Endpoints: []string{config.ListenClientUrls[0].String()}, DialTimeout: 10 * time.Second})
 	if err != nil {
+		t.Fatal(err)
+	}
+	// The port opens before the member serves, and TestCompact gives its first request only 100 ms.
+	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	defer cancel()
+	if _, err := client.KV.Get(ctx, "ready"); err != nil {
 		t.Fatal(err)
 	}
 	recorder := storagetesting.NewKubernetesRecorder(client.Kubernetes)
