@@ -24,7 +24,7 @@ struct fake_peer {
     mono_ns connected_at; /* 0: it is not connected. */
     unsigned counts[RAFT_MSG_COUNT];
     struct sent *last[RAFT_MSG_COUNT];
-    bool is_silent;                    /* It sends nothing by itself. */
+    bool is_silent;                    /* It sends only the messages that a test scripts. */
     struct peer_extensions extensions; /* of its messages */
 };
 

@@ -3,7 +3,7 @@
 
 #include "bootstrap/join_survey.h"
 
-/* These replace bootstrap/join_survey.c at link time. */
+/* The following functions replace bootstrap/join_survey.c at link time. */
 static struct join_survey {
     join_survey_fn *on_response; /* NULL: no survey is running. */
     unsigned rounds;

@@ -46,14 +46,14 @@ void subject_free(struct subject **subject);
 /* Persists and applies everything that is ready, except for the effect of membership changes. */
 void subject_drain(struct subject *s);
 
-/* These events must succeed, and end with subject_drain(). */
+/* The following functions assert success, and then call subject_drain(). */
 void subject_step(struct subject *s, struct raft_message message);
 void subject_tick(struct subject *s, unsigned count);
 void subject_campaign(struct subject *s);
 void subject_elect(struct subject *s);
 void subject_apply_change(struct subject *s, const char *changes);
 
-/* These do not drain. The snapshot comes from member 2 in term 3. */
+/* The following functions do not call subject_drain(). The snapshot comes from member 2 in term 3. */
 enum err subject_propose(struct subject *s, size_t bytes);
 enum err subject_propose_change(struct subject *s, const char *changes);
 enum err subject_offer_snapshot(struct subject *s, raft_index index, raft_term term,

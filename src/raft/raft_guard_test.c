@@ -1,4 +1,4 @@
-/* Which messages raft_step() accepts, on both sides of each limit. */
+/* Boundary tests of the message validation in raft_step(). */
 #include "raft/raft_fixture.h"
 
 static void assert_verdict(struct raft_message message, enum err expected)
