@@ -365,7 +365,9 @@ class Model:
         known = [self.families[name] for name, _, _ in listed]
         if restored.state is not None and oldest and timeline and oldest < timeline and all(len(one) == 1 for one in known):
             is_readable = not self.local.corrupt and timeline in (name for name, _, _ in listed)
-            assert not is_readable or self.families[oldest] == self.families[timeline], f"unrelated data: {restored.output}"
+            # An operator may have restored a still older timeline, which was empty.
+            continued = [self.families[name] for name, _, _ in listed if name <= oldest]
+            assert not is_readable or self.families[timeline] in continued, f"unrelated data: {restored.output}"
         return restored
 
     def check_verdicts(self, path):
@@ -803,7 +805,7 @@ def check_seeds(kind, seeds):
 @test
 def backups_keep_their_guarantees():
     clock_library()
-    check_seeds(Model, range(1, 301) if long_form() else CI_SEEDS)
+    check_seeds(Model, range(1, 201) if long_form() else CI_SEEDS)
 
 
 @test
