@@ -25,6 +25,7 @@ void join_client_options(const struct config *config, struct client_options *out
     const struct config_tls *own = &config->client_tls;
     bool has_cert = config->join_cert[0] != 0;
     *out = (struct client_options){
+        .is_inspector = true,
         .endpoints = config->join.items,
         .endpoint_count = config->join.count,
         .tls = {.cert_file = has_cert ? config->join_cert : own->cert_file,

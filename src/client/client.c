@@ -182,6 +182,7 @@ static struct grpc_conn *remote_connect(struct remote *remote)
         .tls = remote->is_secure ? client->tls : NULL,
         .message_max = (uint32_t)client->reply_max,
         .first_window = client->first_window,
+        .is_inspector = client->is_inspector,
         .connect_timeout_ns = CONNECT_TIMEOUT_NS,
         .is_one_of_several = client->count > 1,
         .keepalive_ns = client->keepalive_ns,
@@ -554,6 +555,7 @@ static FALLIBLE new_unconnected(struct env *env, struct loop *loop,
     task_init(&client->login_task, client__login_not_needed);
     client->request_max = limit_or(options->request_max, CLIENT_REQUEST_MAX);
     client->first_window = options->first_window;
+    client->is_inspector = options->is_inspector;
     client->reply_max = limit_or(options->reply_max, CLIENT_REPLY_MAX);
     client->dial_timeout_ns = options->dial_timeout_ns;
     client->keepalive_ns = options->keepalive_ns == 0 || options->keepalive_ns > KEEPALIVE_MIN_NS

@@ -57,8 +57,10 @@ struct client_options {
     bool guesses_tls;       /* if TLS fails with them, try cleartext */
     struct tls_options tls; /* its files and names, for endpoints with TLS */
     const struct log *log;  /* borrowed for the client's life; may be NULL */
-    bool logs_endpoints;    /* when one is lost, and when it is back */
-    bool waits_for_limits;  /* A call that a rate limit rejects is repeated with a new deadline. */
+    bool
+        is_inspector; /* Also use members that have not rejoined their cluster since they started. */
+    bool logs_endpoints;   /* when one is lost, and when it is back */
+    bool waits_for_limits; /* A call that a rate limit rejects is repeated with a new deadline. */
     client_connection_fn *on_connection; /* may be NULL */
     void *connection_ctx;
 };

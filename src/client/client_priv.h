@@ -77,6 +77,7 @@ struct client {
     struct env *env;
     struct loop *loop;
     const struct log *log;
+    bool is_inspector;
     bool logs_endpoints;
     bool waits_for_limits;
     bool avoids_namespaces;

@@ -103,6 +103,7 @@ void poller_init(struct poller *poller, struct loop *loop, struct client_options
     for (size_t i = 0; i < options->endpoint_count; i++) {
         add_endpoint(poller, options->endpoints[i], true);
     }
+    options->is_inspector = true;
     options->on_connection = poller_on_connection;
     options->connection_ctx = poller;
 }

@@ -32,6 +32,7 @@ codec_lib = static_library('codec', files(
   'http/h2_fields.c',
   'http/h2_guard.c',
   'http/h2_long.c',
+  'http/h2_peek.c',
   'http/h2_mem.c',
   'http/http1.c',
   'http/http1_answer.c',

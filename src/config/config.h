@@ -278,6 +278,7 @@ struct config {
     bool join_insecure_skip_tls_verify;
     bool join_replace;
     bool client_failover;
+    bool serve_before_rejoin;
     /* A cluster that replaces its members, server/background/roster.c. */
     bool auto_promote;
     int64_t dead_member_timeout_ns; /* 0 = never */

@@ -8,7 +8,10 @@
  * applied. A lone member's log may hold such writes behind the last commit index that was written
  * down; served earlier, a client would read the value before its own last write, and a watch would
  * be told that old write as a new one. The list of members has this one's client URLs by then: clients ask for it
- * first, to find the others. */
+ * first, to find the others.
+ *
+ * A member that cannot reach its cluster accepts connections too, but serves only probes and inspectors until it has
+ * rejoined. */
 #include "embed/embed.h"
 
 #include "api/api.h"
@@ -57,8 +60,10 @@ struct embed {
     struct address *addresses;            /* in the order of binding */
     size_t address_count;
     mono_ns next_full_log_at;
-    struct hook serve_hook; /* until clients are served */
-    bool is_serving;
+    struct hook serve_hook; /* until all clients are served */
+    bool is_serving;        /* at least probes and inspectors */
+    bool serves_all;
+    struct task release_task;
     bool is_published; /* a leader is known and has this member's names */
     bool is_stopping;
     void (*stopped)(void *ctx);
@@ -358,28 +363,75 @@ static void on_published(void *ctx)
 {
     struct embed *member = ctx;
     member->is_published = true;
-    if (member->is_serving) {
+    if (member->serves_all) {
         tell_ready(member);
     }
 }
 
-/* At the end of each turn, when what is committed has been applied. */
+static bool is_for_operators(struct slice target)
+{
+    static const char *const prefixes[] = {"/metrics", "/health",  "/livez",
+                                           "/readyz",  "/version", "/debug/"};
+    for (size_t i = 0; i < ARRAY_LEN(prefixes); i++) {
+        if (slice_starts(target, slice_str(prefixes[i]))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void accept_clients(struct embed *member)
+{
+    member->is_serving = true;
+    for (enum api_listener kind = 0; kind < KIND_COUNT; kind++) {
+        if (member->http[kind] != NULL && kind != API_PEER && kind != API_METRICS) {
+            if (!member->serves_all) {
+                http_server_hold(member->http[kind], is_for_operators);
+            }
+            serve(member, kind);
+        }
+    }
+    if (member->options.on_serving != NULL) {
+        member->options.on_serving(member->options.ctx);
+    }
+}
+
+/* At the end of each turn, when what is committed has been applied. A fenced member may never publish. It shows no
+ * data, and its errors tell why. */
 static void serve_clients_when_current(struct hook *hook)
 {
     struct embed *member = CONTAINER_OF(hook, struct embed, serve_hook);
     if (!server_is_current(member->server)) {
         return;
     }
+    member->serves_all = member->is_published || member->config->serve_before_rejoin ||
+                         server_is_fenced(member->server);
+    if (!member->is_serving) {
+        if (!member->serves_all && server_leader(member->server) == 0) {
+            LOG_WARN(&member->log, "clients wait until this member has rejoined its cluster",
+                     log_str("remedy", "restore the quorum; to read old data meanwhile, restart "
+                                       "with --serve-before-rejoin"));
+        }
+        accept_clients(member);
+    }
+    if (!member->serves_all) {
+        return;
+    }
     loop_hook_remove(&member->serve_hook);
-    member->is_serving = true;
-    for (enum api_listener kind = 0; kind < KIND_COUNT; kind++) {
-        serve(member, kind);
-    }
-    if (member->options.on_serving != NULL) {
-        member->options.on_serving(member->options.ctx);
-    }
+    loop_task_add(member->options.loop, LOOP_INPUT, &member->release_task);
     if (member->is_published) {
         tell_ready(member);
+    }
+}
+
+/* It runs in the input phase, because the held connections have requests. */
+static void release_clients(struct task *task)
+{
+    struct embed *member = CONTAINER_OF(task, struct embed, release_task);
+    for (enum api_listener kind = 0; kind < KIND_COUNT; kind++) {
+        if (member->http[kind] != NULL) {
+            http_server_release(member->http[kind]);
+        }
     }
 }
 
@@ -555,6 +607,7 @@ FALLIBLE embed_start(const struct embed_options *options, struct embed **out, st
     member->config = options->config;
     member->log = config_log(options->config);
     member->metrics = metrics_new();
+    task_init(&member->release_task, release_clients);
     if (options->process_info != NULL) {
         member->process = process_metrics_new(member->metrics, options->process_info);
     }
@@ -639,7 +692,8 @@ void embed_stop(struct embed *member, void (*done)(void *ctx), void *ctx)
     member->stopped = done;
     member->stopped_ctx = ctx;
     startup_log_closing(member->config);
-    if (!member->is_serving) {
+    loop_task_remove(&member->release_task);
+    if (!member->serves_all) {
         loop_hook_remove(&member->serve_hook);
         close_addresses(member);
     }

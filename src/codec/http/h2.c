@@ -15,6 +15,7 @@
  * CONTINUATION frames: nghttp2 itself ends a session after 8 of them in one header block (Debian's
  * 1.52 has the fix of CVE-2024-28182). SETTINGS and PING acknowledgements that the peer does not
  * read are bounded by nghttp2 too (1000). */
+#include "codec/http/h2_peek.h"
 #include "codec/http/h2_priv.h"
 
 #include "base/mem.h"
@@ -573,6 +574,9 @@ static void submit_settings(struct h2 *h2)
                                                 h2->options.header_bytes_max};
     if (h2->options.is_client) {
         entries[count++] = (nghttp2_settings_entry){NGHTTP2_SETTINGS_ENABLE_PUSH, 0};
+        if (h2->options.is_inspector) {
+            entries[count++] = (nghttp2_settings_entry){H2_SETTING_INSPECTOR, 1};
+        }
     } else {
         /* RFC 9218 instead of dependency trees: cheaper, and urgency does what we need. */
         entries[count++] = (nghttp2_settings_entry){NGHTTP2_SETTINGS_NO_RFC7540_PRIORITIES, 1};

@@ -96,6 +96,8 @@ struct h2_usual {
 
 struct h2_options {
     bool is_client;
+    /* A client that examines this very member, and wants a response even before it has rejoined its cluster. */
+    bool is_inspector;
     uint32_t streams_max;       /* 2^32-1: not announced */
     uint32_t stream_window;     /* bytes the peer may send ahead on one stream */
     uint32_t connection_window; /* on all together; at least 65535 */

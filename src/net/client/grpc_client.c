@@ -647,6 +647,7 @@ static void conn_up(struct grpc_conn *conn, struct sock *sock)
         .window_max = H2_WINDOW_MAX,
         .header_bytes_max = HEADER_BYTES_MAX,
         .header_count_max = HEADER_COUNT_MAX,
+        .is_inspector = conn->options.is_inspector,
         .first_id = conn->options.first_stream_id,
         .memory = &conn->group.slabs,
     };

@@ -42,6 +42,7 @@ struct grpc_conn_options {
     /* The smallest window that grpc_stream_set_window() can set; 0: 4 MiB. Other calls still get
      * 4 MiB, at the cost of one frame. */
     uint32_t first_window;
+    bool is_inspector;       /* as in h2_options */
     int32_t first_stream_id; /* 0: 1; for tests */
     /* Told once when the connection stands (why NULL), and once when it is lost (a sentence). May
      * be NULL. It stands when the server has sent something: the kernel connects a hanging process,

@@ -3,7 +3,7 @@
  *
  * Input: one byte of options (1: the preface and SETTINGS are put in front; 2: small writes; 4: the
  * peer resets at the end; 8: HTTP/2 carries more than gRPC; 16: the server stops gracefully
- * after the first second), then records: a byte that says how much
+ * after the first second; 32: it holds the connection, except for paths with /e), then records: a byte that says how much
  * follows (0: one second passes), and that many bytes.
  *
  * Properties: no assertion of the server fails; every call that a handler was given can be
@@ -23,6 +23,11 @@ struct target {
     uint64_t begun;
     uint64_t finished;
 };
+
+static bool is_exempt(struct slice target)
+{
+    return slice_starts(target, SLICE("/e"));
+}
 
 static struct target *target_of(struct grpc_call *call)
 {
@@ -268,6 +273,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                                    .grpc_ctx = &target};
     struct http_server *server = http_server_new(env, loop, &options);
     http_server_service(server, &service);
+    if ((data[0] & 32) != 0) {
+        http_server_hold(server, is_exempt);
+    }
     enum err err = http_server_listen(server, "", "0", NULL, NULL);
     ASSERT(err == ERR_OK);
     struct fake_sock *sock = fake_connect(env);

@@ -84,7 +84,11 @@ static void on_input(struct stream *stream, struct slice bytes)
     struct http_conn *conn = conn_of(stream);
     switch (conn->kind) {
     case CONN_UNKNOWN:
-        detect(conn, bytes);
+        if (conn->is_held) {
+            http__held_input(conn, bytes);
+        } else {
+            detect(conn, bytes);
+        }
         break;
     case CONN_H2:
         if (conn->is_silent) {
@@ -198,10 +202,24 @@ static void on_accept(struct sock *sock, const struct sock_addr *peer, void *ctx
               log_bool("tls", conn->is_secure));
     stream_init(&conn->stream, &server->group, sock, &stream_events);
     conn->stream.meter = &conn->origin->meter;
-    if (tls_speaks_h2(sock) && takes_h2(conn)) {
+    conn->has_chosen_h2 = tls_speaks_h2(sock);
+    conn->is_held = server->is_exempt != NULL;
+    if (conn->is_held) {
+        timer_in(conn, SILENT_TIMEOUT_NS);
+    } else {
+        http__conn_begin(conn, SLICE_EMPTY);
+    }
+}
+
+void http__conn_begin(struct http_conn *conn, struct slice input)
+{
+    if (conn->has_chosen_h2 && takes_h2(conn)) {
         greet(conn);
     }
     timer_in(conn, SILENT_TIMEOUT_NS);
+    if (input.len > 0) {
+        on_input(&conn->stream, input);
+    }
 }
 
 void http__conn_finish(struct http_conn *conn)

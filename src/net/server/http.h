@@ -78,6 +78,12 @@ FALLIBLE http_server_listen(struct http_server *server, const char *host, const 
  * serves those who wait in it. */
 void http_server_take(struct http_server *server, struct listener *listener);
 
+/* Until http_server_release(), connections are accepted but get no response. The exceptions are inspectors
+ * (h2_options.is_inspector), and one request per connection that is_exempt() accepts. `target` begins with its path,
+ * and may be incomplete or continue beyond it. Call it before the first connection. */
+void http_server_hold(struct http_server *server, bool (*is_exempt)(struct slice target));
+void http_server_release(struct http_server *server);
+
 /* What the listener number `index` (0, 1, …) is bound to, with the port the system chose. */
 void http_server_addr(const struct http_server *server, size_t index, struct sock_addr *out);
 

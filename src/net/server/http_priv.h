@@ -70,7 +70,9 @@ struct http_conn {
     struct timer pong_timer;
     uint8_t preface[H2_PREFACE_LEN];
     size_t preface_len;
-    bool is_silent; /* the client has our settings, and has sent nothing */
+    bool is_silent;     /* the client has our settings, and has sent nothing */
+    bool is_held;       /* by http_server_hold(); its input is in `pending` */
+    bool has_chosen_h2; /* by ALPN */
 
     /* HTTP/2 */
     struct h2 *h2;
@@ -133,6 +135,7 @@ struct http_server {
     uint64_t message_bytes_out;
     struct buf head; /* of one answer; its memory stays */
     bool is_stopping;
+    bool (*is_exempt)(struct slice target); /* NULL unless connections are held */
     struct timer stop_timer;
     struct task stop_task;
     void (*stop_done)(void *ctx);
@@ -148,10 +151,15 @@ struct http_path {
 
 /* http.c */
 const struct grpc_method *http__method_find(const struct http_server *server, struct slice path);
+/* Starts to serve the connection, with the input that it has sent so far. */
+void http__conn_begin(struct http_conn *conn, struct slice input);
 void http__conn_finish(struct http_conn *conn); /* flush, then close */
 void http__stop_check(struct http_server *server);
 /* RFC 7617: a field that shows a password. */
 bool http__is_password(struct slice name, struct slice value);
+
+/* http_gate.c */
+void http__held_input(struct http_conn *conn, struct slice bytes);
 
 /* http_h2.c */
 void http__h2_start(struct http_conn *conn);

@@ -210,6 +210,50 @@ TEST(http_raw, malformed_http1_gets_gos_words_and_the_end)
     world_free(world);
 }
 
+static bool is_echo(struct slice target)
+{
+    return slice_starts(target, SLICE("/echo"));
+}
+
+#define GET_OVER_H2(path)                                                                          \
+    SLICE(H2_PREFACE "\0\0\0\4\0\0\0\0\0"                                                          \
+                     "\0\0\21\1\45\0\0\0\1\0\0\0\0\0\202\206\1\1x\4\5" path)
+
+TEST(http_raw, a_held_connection_gets_no_byte_unless_it_is_exempt)
+{
+    const struct {
+        struct slice input;
+        bool is_served;
+    } cases[] = {
+        {SLICE("GET /echo HTTP/1.1\r\nHost: x\r\n\r\n"), true},
+        {SLICE("GET /none HTTP/1.1\r\nHost: x\r\n\r\n"), false},
+        {GET_OVER_H2("/echo"), true},
+        {GET_OVER_H2("/none"), false},
+        {SLICE(H2_PREFACE "\0\0\6\4\0\0\0\0\0\376\300\0\0\0\1"), true},
+        {SLICE(H2_PREFACE "\0\0\6\4\0\0\0\0\0\376\3\0\0\0\1"), false},
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct world *world = world_new(NULL);
+        struct peer peer = peer_new(world);
+        http_server_hold(world->server, is_echo);
+        peer_connect(&peer);
+        for (size_t at = 0; at < cases[i].input.len; at++) {
+            peer_send(&peer, slice_of(cases[i].input.data + at, 1));
+        }
+        if (!cases[i].is_served) {
+            turn_some(world, 30);
+            assert_int_equal(peer.got.len, 0);
+            http_server_release(world->server);
+        }
+        for (unsigned waits = 0; peer.got.len == 0; waits++) {
+            assert_true(waits < 1000);
+            turn_some(world, 10);
+        }
+        peer_free(&peer);
+        world_free(world);
+    }
+}
+
 TEST(http_raw, pipelined_requests_are_answered_in_order)
 {
     struct world *world = world_new(NULL);

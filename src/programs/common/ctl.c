@@ -278,6 +278,7 @@ int ctl__new_client(struct ctl *ctl, const char *const *endpoints, size_t count,
     struct client_options options = ctl->options;
     options.endpoints = endpoints;
     options.endpoint_count = count;
+    options.is_inspector = count == 1 && ctl->inspects_member;
     options.waits_for_limits = ctl->waits_for_limits;
     struct errbuf why = {{0}};
     if (client_new(ctl->env, ctl->loop, &options, out, &why) != ERR_OK) {

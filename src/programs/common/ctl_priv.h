@@ -39,6 +39,7 @@ struct ctl {
     /* From the flags, by ctl__setup(). */
     struct client_options options;
     uint64_t command_timeout_ns;
+    bool inspects_member;  /* A single endpoint is used even before it has rejoined its cluster. */
     bool waits_for_limits; /* for the clients of ctl__new_client() */
 };
 

@@ -292,6 +292,18 @@ int ctl__set_user(struct ctl *ctl, const char *user, const char *password, const
     return CTL_OK;
 }
 
+/* Other commands would take old data for the cluster's, or fail for lack of a leader. */
+static bool inspects_member(const char *command)
+{
+    static const char *const commands[] = {"endpoint", "snapshot", "defrag", "member"};
+    for (size_t i = 0; i < ARRAY_LEN(commands); i++) {
+        if (strcmp(command, commands[i]) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 int ctl__setup(struct ctl *ctl, const struct command_call *call)
 {
     struct pflag_set *flags = call->flags;
@@ -308,6 +320,7 @@ int ctl__setup(struct ctl *ctl, const struct command_call *call)
     set_endpoints(ctl, flags);
     set_limits(ctl, flags);
     /* Compatibility: upstream's commands end within --command-timeout. Ours make many requests, and must finish. */
+    ctl->inspects_member = call->path->depth > 1 && inspects_member(call->path->steps[1]->name);
     ctl->waits_for_limits = call->path->depth > 1 && call->path->steps[1]->is_extra;
     code = discover(ctl, flags);
     if (code == CTL_OK) {

@@ -166,6 +166,7 @@ static void probe_start(struct probe *probe)
     struct errbuf why = {{0}};
     options.endpoints = &probe->endpoint;
     options.endpoint_count = 1;
+    options.is_inspector = true;
     if (client_new(ctl->env, ctl->loop, &options, &probe->client, &why) != ERR_OK) {
         probe_end(probe, why.text);
     } else {

@@ -389,6 +389,7 @@ static FALLIBLE start(struct ui *ui, struct errbuf *why)
         .grpc_ctx = ui,
     };
     TRY(open_tls(ui, why));
+    ui->options.cluster.is_inspector = ui->options.cluster.endpoint_count == 1;
     TRY(client_new(ui->options.env, ui->options.loop, &ui->options.cluster, &ui->client, why));
     client_login(ui->client, on_login, ui);
     TRY(ui_members_new(ui, &ui->members, why));
