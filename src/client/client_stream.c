@@ -257,13 +257,24 @@ void client__streams_login_ended(struct client *client, const struct client_resu
     }
 }
 
+static bool stays(struct client_stream *stream)
+{
+    const uint64_t patience_ns = 60 * NS_PER_SEC;
+    const struct stall *stall = &stream->at->stall;
+    return stream->handler->stays != NULL && !stream->at->is_removed &&
+           stream->sent_at >= stall->abandoned_before &&
+           loop_now(stream->client->loop) - stall->since < patience_ns &&
+           stream->handler->stays(stream);
+}
+
 void client__streams_leave(struct client *client, const struct remote *remote, mono_ns before)
 {
     struct list running;
     gather(client, STREAM_RUNNING, &running);
     for (struct client_stream *stream = take(client, &running); stream != NULL;
          stream = take(client, &running)) {
-        if (stream->is_reopened && stream->at == remote && stream->sent_at < before) {
+        if (stream->is_reopened && stream->at == remote && stream->sent_at < before &&
+            !stays(stream)) {
             stream_end(stream, GRPC_UNAVAILABLE, "the client has stopped using this endpoint");
         }
     }

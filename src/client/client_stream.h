@@ -26,6 +26,9 @@ struct client_stream_handler {
     void (*end)(struct client_stream *stream, const struct client_result *result);
     /* May be NULL: room again after client_stream_writable() was false. */
     void (*writable)(struct client_stream *stream);
+    /* May be NULL: its member is stalled, and another responds. Returns true to stay for now, which is possible for a
+     * minute. */
+    bool (*stays)(struct client_stream *stream);
 };
 
 struct client_stream {

@@ -75,7 +75,10 @@ struct client_watcher {
     uint64_t round;
     size_t wanted_count; /* watches that have not ended, and are no orphans */
     unsigned failures;   /* of streams, since a watch was last created */
+    struct client_rpc *move_check;
+    bool moves_with_care;
     bool wants_progress;
+    bool has_asked_progress; /* at any time */
     bool is_paused;
     bool is_strict;
 };
@@ -245,6 +248,7 @@ static void open_stream(struct client_watcher *watcher)
     if (list_empty(&watcher->pending)) {
         return;
     }
+    client_rpc_abort(&watcher->move_check);
     client_stream_open(watcher->client, &watcher->stream);
     LIST_FOR_EACH (&watcher->pending, node) {
         send_create(watch_of(node));
@@ -512,7 +516,10 @@ static void progress(struct client_watch *watch, const Etcdserverpb__WatchRespon
     if (response->header != NULL && response->header->revision >= watch->next_revision) {
         watch->next_revision = client__behind(response->header->revision);
     }
-    tell(watch, response);
+    /* A member also sends one for all watches before it moves the stream. */
+    if (response->watch_id != PROGRESS_ID || watch->watcher->has_asked_progress) {
+        tell(watch, response);
+    }
 }
 
 /* Each watch goes to the end of the list when it is told, so that those told are found there,
@@ -632,8 +639,50 @@ static void on_message(struct client_stream *stream, struct slice message)
     arena_reset(&watcher->client->replies);
 }
 
+/* ---- leaving a stalled member ------------------------------------------------------------ */
+
+static void on_move_check(void *ctx, const struct client_result *result, void *reply)
+{
+    struct client_watcher *watcher = ctx;
+    UNUSED(reply);
+    watcher->move_check = NULL;
+    bool would_end = result->status == GRPC_UNAUTHENTICATED ||
+                     strstr(result->message, "has been compacted") != NULL;
+    if (!would_end && client_stream_is_open(&watcher->stream)) {
+        resume_later(watcher);
+    }
+}
+
+/* Starts a read at the oldest revision that a watch needs. */
+static bool stays_until_checked(struct client_stream *stream)
+{
+    struct client_watcher *watcher = CONTAINER_OF(stream, struct client_watcher, stream);
+    if (!watcher->moves_with_care || list_empty(&watcher->active)) {
+        return false;
+    }
+    const struct client_watch *oldest = watch_of(watcher->active.next);
+    LIST_FOR_EACH (&watcher->active, node) {
+        oldest = watch_of(node)->next_revision < oldest->next_revision ? watch_of(node) : oldest;
+    }
+    Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    range.key = pb_binary(oldest->key.len > 0 ? buf_slice(&oldest->key) : SLICE("\0"));
+    range.revision = oldest->next_revision;
+    range.count_only = true;
+    if (watcher->move_check == NULL) {
+        watcher->move_check = client_rpc_start(watcher->client, METHOD_RANGE, &range, UINT64_MAX,
+                                               on_move_check, watcher);
+        client_rpc_set_metadata(watcher->move_check, stream->metadata, stream->metadata_count);
+    }
+    return true;
+}
+
+void client_watcher_move_with_care(struct client_watcher *watcher)
+{
+    watcher->moves_with_care = true;
+}
+
 static const struct client_stream_handler stream_events = {
-    .opened = on_opened, .message = on_message, .end = on_end};
+    .opened = on_opened, .message = on_message, .end = on_end, .stays = stays_until_checked};
 
 /* ---- life cycle -------------------------------------------------------------------------- */
 
@@ -687,6 +736,7 @@ void client_watcher_free(struct client_watcher **out)
         watch->watcher = NULL;
         client_rpc_abort(&watch->restore_check);
     }
+    client_rpc_abort(&watcher->move_check);
     map_fini(&watcher->ids);
     buf_fini(&watcher->out);
     buf_fini(&watcher->token);
@@ -746,6 +796,7 @@ void client_watch_free(struct client_watch **out)
 
 void client_watcher_progress(struct client_watcher *watcher)
 {
+    watcher->has_asked_progress = true;
     if (client_stream_is_open(&watcher->stream)) {
         send_progress(watcher);
     } else {

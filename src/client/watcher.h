@@ -59,6 +59,9 @@ struct client_watcher *client_watcher_new(struct client *client, bool requires_l
 /* Returns a watcher that requires a leader, and whose watches end if the only endpoint has none. It is for programs
  * that report this, as upstream's `etcdctl watch` does. */
 struct client_watcher *client_watcher_new_strict(struct client *client);
+/* For an owner that cannot recover from an ended watch. The stream then stays at a stalled member if another one
+ * would reject its revisions or its token. */
+void client_watcher_move_with_care(struct client_watcher *watcher);
 /* Its streams carry this token ("": none) instead of the client's, which then has no credentials. Before the
  * first watch; copied. */
 void client_watcher_use_token(struct client_watcher *watcher, struct slice token);

@@ -36,6 +36,7 @@ struct grpc_proxy {
     struct client *client;
     const char *const *endpoints; /* to begin with */
     size_t endpoint_count;
+    mono_ns lacks_quorum_until; /* New watches do not wait for one before this time. */
     bool has_several; /* endpoints, or may learn of more: when one fails, another is to be asked */
     struct rewriting rewriting;
     bool logs_calls;

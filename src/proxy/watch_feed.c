@@ -152,8 +152,8 @@ static struct upstream *upstream_new(struct feed_hub *hub, struct slice token)
 {
     struct upstream *upstream = NEW(struct upstream);
     buf_append_slice(&upstream->token, token);
-    /* With several members the watches leave one that has lost its leader. */
-    upstream->watcher = client_watcher_new(hub->proxy->client, hub->proxy->has_several);
+    upstream->watcher = client_watcher_new(hub->proxy->client, false);
+    client_watcher_move_with_care(upstream->watcher);
     client_watcher_use_token(upstream->watcher, token);
     list_init(&upstream->idle_link);
     list_init(&upstream->resume_link);

@@ -12,6 +12,9 @@
 
 #define ID_NONE (-1)
 #define OTHER_TOKEN "the cluster requires a new auth token"
+/* A linearizable check is repeated as a serializable one after this time, because a member creates watches without
+ * a quorum. */
+#define QUORUM_WAIT_NS (1500 * NS_PER_MS)
 #define ASK_AGAIN_NS (100 * NS_PER_MS)
 #define WATCH_URGENCY 2 /* RFC 9218: before replies in bulk, as at a member */
 /* Watches of one stream that have returned to a feed and wait for their first events; the next ones
@@ -42,6 +45,7 @@ struct watch_call {
     struct arena arena;                       /* its request */
     Etcdserverpb__WatchCreateRequest *create; /* NULL: only the revision is asked for */
     bool is_checking;
+    bool needs_quorum;    /* The check is linearizable. */
     struct task renounce; /* ends the stream, because its token has ended */
     bool is_renounced;
 };
@@ -247,6 +251,8 @@ static void check_failed(struct watch_call *w, const struct client_result *resul
     grpc_call_pause(w->call, !grpc_call_writable(w->call));
 }
 
+static void start_check(struct watch_call *w, bool needs_quorum);
+
 static void on_checked(struct client_call *check, const struct client_result *result,
                        struct slice reply)
 {
@@ -258,6 +264,10 @@ static void on_checked(struct client_call *check, const struct client_result *re
         end(w, GRPC_CANCELED, "");
     } else if (w->is_renounced) {
         end(w, GRPC_UNAVAILABLE, OTHER_TOKEN);
+    } else if (w->needs_quorum &&
+               (result->status == GRPC_DEADLINE_EXCEEDED || result->status == GRPC_UNAVAILABLE)) {
+        w->proxy->lacks_quorum_until = loop_now(w->proxy->loop) + 2 * QUORUM_WAIT_NS;
+        start_check(w, false);
     } else if (result->status != GRPC_OK) {
         check_failed(w, result);
     } else if (pb_decode_limits(&w->arena, &etcdserverpb__range_response__descriptor, reply,
@@ -277,7 +287,7 @@ static void on_checked(struct client_call *check, const struct client_result *re
 }
 
 /* Without a token there is nothing to check but whether one is needed, and one key is counted faster. */
-static void check(struct watch_call *w)
+static void start_check(struct watch_call *w, bool needs_quorum)
 {
     Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
     const Etcdserverpb__WatchCreateRequest *create = w->create;
@@ -286,23 +296,32 @@ static void check(struct watch_call *w)
         range.range_end = create->range_end;
     }
     range.limit = 1;
-    /* From now on means behind every write that was acknowledged, whichever member answers. */
-    range.serializable = (create != NULL && create->start_revision > 0) || !w->proxy->has_several;
+    range.serializable = !needs_quorum;
     range.count_only = true;
     buf_reset(&w->check_request);
     pb_encode(&range, &w->check_request);
     w->check = (struct client_call){
         CLIENT_CALL_OF(METHOD_RANGE),
         .request = buf_slice(&w->check_request),
-        .deadline = grpc_call_deadline(w->call),
+        .deadline =
+            needs_quorum ? loop_now(w->proxy->loop) + QUORUM_WAIT_NS : grpc_call_deadline(w->call),
         .metadata = w->metadata,
         .metadata_count = w->metadata_count,
         .done = on_checked,
         .ctx = w,
     };
     w->is_checking = true;
+    w->needs_quorum = needs_quorum;
     grpc_call_pause(w->call, true);
     client_call_start(w->proxy->client, &w->check);
+}
+
+/* A watch from now on begins after every acknowledged write, whichever member responds. */
+static void check(struct watch_call *w)
+{
+    bool is_from_now = w->create == NULL || w->create->start_revision <= 0;
+    start_check(w, is_from_now && w->proxy->has_several &&
+                       loop_now(w->proxy->loop) >= w->proxy->lacks_quorum_until);
 }
 
 static bool is_empty(struct slice key, struct slice range_end)

@@ -473,6 +473,7 @@ static int watch_command_run(const struct command_call *call)
         return code;
     }
     run.watcher = client_watcher_new_strict(ctl->client);
+    client_watcher_move_with_care(run.watcher);
     wrong = is_interactive ? NULL : start(&run, &ask);
     if (wrong != NULL) {
         run.code = ctl__fail(ctl, CTL_BAD_ARGS, "%s", wrong);
