@@ -29,6 +29,7 @@ struct run {
     unsigned endpoint; /* the only one of the model, or ANY_MEMBER */
     unsigned turn[2];  /* the round robins of gets and of puts */
     uint64_t deadline_ns;
+    unsigned attempts_max;
     unsigned sent;
     unsigned pending;
     unsigned failed;
@@ -60,7 +61,7 @@ static void on_reply(struct client_call *call, const struct client_result *resul
                       strcmp(result->message, "there is no connection available") == 0;
     run->refused += is_refused;
     if ((is_refused || (!attempt->is_put && result->status == GRPC_UNAVAILABLE)) &&
-        ++attempt->count < ATTEMPTS_MAX) {
+        ++attempt->count < run->attempts_max) {
         timer_start(run->loop, &attempt->backoff, loop_now(run->loop) + BACKOFF_NS);
         return;
     }
@@ -133,6 +134,7 @@ static void on_events(struct client_watch *watch, const struct client_watch_upda
     struct run *run = ctx;
     mono_ns now = sim_now(run->cluster.sim);
     assert_false(update->is_end);
+    assert_true(update->response->n_events > 0);
     for (size_t i = 0; i < update->response->n_events; i++) {
         const Mvccpb__KeyValue *kv = update->response->events[i]->kv;
         assert_in_range(kv->mod_revision, 2, REVISIONS_MAX - 1);
@@ -151,7 +153,8 @@ static void run_open(struct run *run, uint64_t seed, const char *flag)
     const char *const flags[] = {flag, NULL};
     const struct client_watch_options keys = {.key = SLICE("k"), .range_end = SLICE("l")};
     struct errbuf why;
-    *run = (struct run){.endpoint = ANY_MEMBER, .deadline_ns = DEADLINE_NS};
+    *run = (struct run){
+        .endpoint = ANY_MEMBER, .deadline_ns = DEADLINE_NS, .attempts_max = ATTEMPTS_MAX};
     cluster_open(&run->cluster, seed, MEMBERS, flags);
     struct sim_host *host = run->cluster.clock;
     run->loop = sim_host_loop(host);
@@ -267,10 +270,21 @@ TEST(availability, a_single_endpoint_outlasts_a_short_fault)
         struct run run;
         run_open(&run, 1, NULL);
         run.endpoint = run.cluster.followers[0];
+        run.attempts_max = 2;
         suffer(&run, i == 0 ? HUNG : ISOLATED, run.endpoint, 4500 * NS_PER_MS);
-        assert_true(run.refused > 0);
+        assert_in_range(run.refused, 1, run.sent / 3);
         assert_int_equal(run.failed, 0);
     }
+}
+
+TEST(availability, three_attempts_outlast_a_short_fault_with_all_endpoints)
+{
+    struct run run;
+    run_open(&run, 1, NULL);
+    run.attempts_max = 3;
+    suffer(&run, HUNG, run.cluster.followers[0], 3 * NS_PER_SEC);
+    assert_true(run.refused > 0);
+    assert_int_equal(run.failed, 0);
 }
 
 TEST(availability, a_read_with_a_long_deadline_outlasts_a_long_fault)
@@ -383,6 +397,30 @@ TEST(availability, an_idle_watch_moves_after_a_compaction)
     run_close(&run);
     assert_int_equal(writes.succeeded, 6);
     assert_in_range(run.watch_delay_ns, NS_PER_SEC / 2, 2 * NS_PER_SEC);
+}
+
+TEST(availability, a_careful_watcher_leaves_a_frozen_member_unless_its_revision_is_compacted)
+{
+    for (int is_compacted = 0; is_compacted < 2; is_compacted++) {
+        struct run run;
+        struct tally writes = {0};
+        struct cluster *cluster = &run.cluster;
+        run_open(&run, 1, NULL);
+        for (unsigned at = 0; at < MEMBERS; at++) {
+            client_watcher_move_with_care(run.watchers[at]);
+            cluster_put(cluster, cluster->leader, "unwatched", 1, 0, &writes);
+        }
+        cluster_wait_ok(cluster, &writes);
+        if (is_compacted) {
+            cluster_compact(cluster, cluster->leader, &writes);
+        }
+        sim_host_pause(cluster->members[cluster->followers[0]].host,
+                       sim_now(cluster->sim) + 20 * NS_PER_SEC);
+        cluster_put(cluster, cluster->leader, "k", 1, 0, &writes);
+        cluster_run(cluster, 19 * NS_PER_SEC);
+        assert_int_equal(run.events, MEMBERS - is_compacted);
+        run_close(&run);
+    }
 }
 
 /* ---- proofs of a loss ------------------------------------------------------------------------ */

@@ -96,7 +96,7 @@ TEST(proposals, a_checked_write_delays_only_its_own_connection_and_can_be_withdr
 
     /* Raft has had only its read index, so it can still be refused. */
     struct call *moving = doubtful_put();
-    moving->request.refusal_sweeps = 1;
+    moving->request.may_refuse = stage_may_refuse;
     (void)stage_submit(moving);
     fake.of[ANN].connected_at = 0;
     stage_heartbeat();

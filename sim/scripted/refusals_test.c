@@ -3,7 +3,7 @@
 
 static struct call *fails_over(struct call *call)
 {
-    call->request.refusal_sweeps = 1;
+    call->request.may_refuse = stage_may_refuse;
     return stage_submit(call);
 }
 
@@ -44,18 +44,21 @@ TEST(refusals, a_member_that_is_cut_off_refuses_only_what_needs_the_others_and_c
     assert_ends(read, STATUS_NOT_SERVING);
     assert_ends(lease, STATUS_NOT_SERVING);
     struct call *loyal = stage_submit(call_put("k", "2"));
-    assert_is_turned_away(call_put("k", "3"));
-    assert_is_turned_away(call_get("k"));
-    assert_is_turned_away(lease_time());
+    assert_ends(fails_over(call_put("k", "3")), STATUS_NOT_SERVING);
+    assert_ends(fails_over(call_get("k")), STATUS_NOT_SERVING);
+    assert_ends(fails_over(lease_time()), STATUS_NOT_SERVING);
     assert_ends(fails_over(local_get()), STATUS_OK);
     assert_waits(forwarded);
     assert_waits(loyal);
     assert_int_equal(stage_metric("etcdc_server_serving"), 0);
 
+    stage.clients_stay = true;
     struct call *last = fails_over(call_put("k", "4"));
+    stage_ticks(3);
+    stage.clients_stay = false;
     fake.of[ANN].is_silent = stage.drops_proposals = false;
     stage_heartbeat();
-    assert_ends(last, STATUS_NOT_SERVING);
+    assert_ends(last, STATUS_OK);
     assert_ends(loyal, STATUS_OK);
     assert_non_null(strstr(server_count_refusal(stage.server), "cut off"));
     assert_int_equal(stage_metric("etcdc_server_refusals_total"), 1);
@@ -83,6 +86,7 @@ TEST(refusals, a_fence_refuses_writes_and_gives_reads_its_own_error)
 {
     stage_open_follower(3, NULL);
     stage.drops_proposals = stage.drops_reads = true;
+    stage.clients_stay = true;
     struct call *moving = fails_over(call_get("k"));
     struct call *loyal = stage_submit(call_get("k"));
     struct call *forwarded = fails_over(call_put("k", "1"));
@@ -110,7 +114,7 @@ TEST(refusals, a_removed_member_refuses_held_writes_unless_failover_is_off)
 {
     for (int has_failover = 0; has_failover < 2; has_failover++) {
         stage_open_follower(3, has_failover ? NULL : "--client-failover=false");
-        stage.drops_reads = true;
+        stage.drops_reads = stage.clients_stay = true;
         struct call *read = fails_over(call_get("k"));
         stage_change(RAFTPB_REMOVE_NODE, SELF);
         assert_ends(read, has_failover ? STATUS_NOT_SERVING : STATUS_STOPPED);
@@ -126,49 +130,40 @@ TEST(refusals, a_removed_member_refuses_held_writes_unless_failover_is_off)
     }
 }
 
-static struct call *patient_get(const char *key)
-{
-    struct call *call = call_get(key);
-    call->request.refusal_sweeps = server_refusal_sweeps(stage.server, true, UINT64_MAX);
-    return stage_submit(call);
-}
-
-/* Repeats the read after each refusal, until one takes more than a tick. Returns the attempts. */
-static unsigned attempts_until_slowed(const char *key)
-{
-    for (unsigned attempts = 1;; attempts++) {
-        const struct call *call = patient_get(key);
-        while (call->done == 0 &&
-               loop_now(stage.world.loop) - call->request.started < NS_PER_SEC * 2) {
-            loop_turn(stage.world.loop, true);
-        }
-        assert_ends(call, STATUS_NOT_SERVING);
-        if (loop_now(stage.world.loop) - call->request.started > 100 * NS_PER_MS ||
-            attempts == 99) {
-            return attempts;
-        }
-    }
-}
-
-TEST(refusals, a_read_that_keeps_returning_is_refused_more_slowly_the_more_time_it_has)
+TEST(refusals, held_writes_count_as_pending_and_as_failed_proposals)
 {
     stage_open_follower(3, NULL);
-    assert_int_equal(server_refusal_sweeps(stage.server, true, UINT64_MAX), 1);
     cut_off();
-    mono_ns now = loop_now(stage.world.loop);
-    assert_int_equal(server_refusal_sweeps(stage.server, false, UINT64_MAX), 1);
-    assert_int_equal(server_refusal_sweeps(stage.server, true, now - 1), 1);
-    assert_int_equal(server_refusal_sweeps(stage.server, true, now + 8 * NS_PER_SEC), 5);
-    assert_int_equal(attempts_until_slowed("a"), 13);
-    assert_int_equal(attempts_until_slowed("a"), 1);
-    assert_int_equal(attempts_until_slowed("b"), 13);
-    assert_int_equal(attempts_until_slowed("a"), 13); /* after a pause */
-    stage_heartbeat();
-    while (standing_may(stage.server, MAY_SERVE)) {
-        loop_turn(stage.world.loop, true);
-    }
-    assert_int_equal(attempts_until_slowed("a"), 13); /* in another outage */
+    struct call *canceled = stage_submit(call_put("k", "1"));
+    struct call *late = stage_submit(call_put("k", "2"));
+    (void)stage_submit(call_get("k"));
+    (void)fails_over(call_put("k", "3"));
+    assert_int_equal(stage_metric("etcd_server_proposals_pending"), 2);
+    server_cancel(stage.server, &canceled->request, STATUS_DEADLINE_EXCEEDED);
+    stage_ticks(71);
+    assert_int_equal(late->done, 1);
+    assert_int_equal(stage_metric("etcd_server_proposals_failed_total"), 2);
+    assert_int_equal(stage_metric("etcd_server_proposals_pending"), 0);
     stage_close();
+}
+
+TEST(refusals, the_others_cannot_serve_if_the_quorum_needed_this_member_before_it_was_cut_off)
+{
+    const struct {
+        unsigned voters;
+        unsigned ticks_down;
+        bool may_serve;
+    } cases[] = {{3, 10, false}, {3, 0, true}, {5, 10, true}};
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        stage_open_follower(cases[i].voters, NULL);
+        fake.of[BOB].connected_at = 0;
+        stage_ticks(cases[i].ticks_down);
+        assert_true(server_others_may_serve(stage.server));
+        cut_off();
+        stage_ticks(10);
+        assert_int_equal(server_others_may_serve(stage.server), cases[i].may_serve);
+        stage_close();
+    }
 }
 
 struct notifications {

@@ -256,6 +256,11 @@ void stage_close(void)
 
 /* ---- clients --------------------------------------------------------------------------------- */
 
+bool stage_may_refuse(const struct server_request *request)
+{
+    return !stage.clients_stay;
+}
+
 struct call *stage_submit(struct call *call)
 {
     assert_true(call_count < CALLS_MAX);

@@ -33,6 +33,7 @@ struct stage {
     int64_t applied_ahead;
     uint64_t digest_offset;
 
+    bool clients_stay; /* stage_may_refuse() returns false. */
     bool grants_votes;
     bool withholds_acks;
 };
@@ -87,6 +88,8 @@ void stage_reconnect(enum who who);
 
 /* The stage frees the call when the member stops. */
 struct call *stage_submit(struct call *call);
+/* server_request.may_refuse of a client that fails over. */
+bool stage_may_refuse(const struct server_request *request);
 struct call *stage_call(enum request_kind kind, const ProtobufCMessage *message);
 
 /* Messages as the JSON gateway writes them, with single quotes. Any four letters are valid base64. */

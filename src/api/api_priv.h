@@ -37,6 +37,10 @@ struct rpc_lastings {
     unsigned leaderless; /* looks without one, up to the last */
     struct timer timer;
     bool is_stopping;
+    /* While this member is unavailable. Otherwise `retries` is NULL. */
+    struct retries *retries;
+    mono_ns outage_began;
+    int64_t compaction_horizon; /* for rpc_lasting.may_move() */
 };
 
 /* rpc_guard.c's: the permissions that long-lived calls depend on. */

@@ -77,7 +77,7 @@ enum request_state {
     REQUEST_REMOVING,
     /* A job or the state machine uses its memory, and only that can end it. */
     REQUEST_WORKING,
-    /* It has not begun, and gets STATUS_NOT_SERVING after `refusal_sweeps`. */
+    /* It has not begun, and gets STATUS_NOT_SERVING in the next sweep of refusals. */
     REQUEST_REFUSING,
     /* It has its status and no entry, and waits for done(). */
     REQUEST_DONE,
@@ -87,14 +87,14 @@ enum request_state {
 struct server_request {
     /* Set by the caller. */
     enum request_kind kind;
-    bool is_serializable; /* reads: answer from local state at once */
-    bool takes_source;    /* a large reply may come as `source` */
-    bool needs_leader;    /* STATUS_NO_LEADER rather than a long wait for one */
-    bool is_forwarded;    /* by another member, because this one leads: STATUS_NOT_LEADER if not */
-    bool is_automatic;    /* No operator has requested this change, so stricter rules apply. */
-    bool has_old_leader;  /* The leader cannot judge an automatic removal, so this member does. */
-    bool is_prefetched;   /* The server sets it when it has looked for a read's rows. */
-    uint8_t refusal_sweeps; /* 0 unless the client repeats it after STATUS_NOT_SERVING */
+    bool is_serializable : 1; /* reads: answer from local state at once */
+    bool takes_source : 1;    /* a large reply may come as `source` */
+    bool needs_leader : 1;    /* STATUS_NO_LEADER rather than a long wait for one */
+    bool is_forwarded : 1; /* by another member, because this one leads: STATUS_NOT_LEADER if not */
+    bool is_automatic : 1; /* No operator has requested this change, so stricter rules apply. */
+    bool
+        has_old_leader : 1; /* The leader cannot judge an automatic removal, so this member does. */
+    bool is_prefetched : 1; /* The server sets it when it has looked for a read's rows. */
     struct identity who;    /* on whose behalf */
     struct flow flow;       /* of a write */
     struct usage *usage;    /* pays for the work; the server takes this reference; may be NULL */
@@ -106,6 +106,8 @@ struct server_request {
     struct arena *arena;
     mono_ns started;
     request_done_fn *done;
+    /* NULL unless the client repeats it after STATUS_NOT_SERVING. Returns false while it does better to wait here. */
+    bool (*may_refuse)(const struct server_request *request);
     struct limit_ticket *ticket; /* what api/limits settles before done() */
 
     /* The server's. */

@@ -77,8 +77,6 @@ void server_free(struct server **server);
 void server_submit(struct server *server, struct server_request *request);
 /* Completes a new request with `status` instead of serving it. done() follows as for server_submit(). */
 void server_reject(struct server *server, struct server_request *request, enum status status);
-/* Returns server_request.refusal_sweeps for a client that fails over. `deadline` is UINT64_MAX if there is none. */
-uint8_t server_refusal_sweeps(const struct server *server, bool is_repeatable, mono_ns deadline);
 /* Returns true if the server has taken this new request, to complete it with STATUS_NOT_SERVING. Call it before the
  * request is charged to any limit. */
 bool server_turns_away(struct server *server, struct server_request *request);
@@ -134,8 +132,8 @@ uint64_t server_leader(const struct server *server); /* 0: none */
  * etcd serves no clients before it has met a leader; here a member among others does, and what
  * needs one waits for it. */
 bool server_lacks_leader(const struct server *server);
-/* Whatever this member may have acknowledged before it was started is applied: clients may be
- * served. A lone member has applied its whole log then, since what it holds behind the commit index
+/* Whatever this member may have acknowledged before it was started is applied: its state may be
+ * read. A lone member has applied its whole log then, since what it holds behind the commit index
  * that was written last may have been acknowledged, too. A member of a larger cluster has caught up
  * with its leader, or has found none and applied what it knows to be committed. */
 bool server_is_current(const struct server *server);
@@ -176,8 +174,14 @@ void server_on_service(struct server *server, void (*notify)(void *ctx, bool is_
                        void *ctx);
 /* Returns a static sentence while this member sends clients to other members, and otherwise NULL. */
 const char *server_unavailable_reason(const struct server *server);
+/* Returns the revision up to which the other members may have compacted by the time that a watch resumes there. It
+ * covers this member's Raft log and regular compactions. */
+int64_t server_compaction_horizon(const struct server *server);
 /* Returns true if another member ran upstream etcd or 0.2 when it was last heard of. */
 bool server_has_other_release(const struct server *server);
+/* Returns false if this member is cut off, and the others already lacked a quorum without it. A client that left could
+ * only end up at a frozen member. */
+bool server_others_may_serve(const struct server *server);
 /* Returns false if this member is cut off or removed. */
 bool server_may_reach_leader(const struct server *server);
 /* Returns true if this member has just exchanged messages with its leader, or as the leader with a quorum. */

@@ -25,6 +25,11 @@ struct check {
 };
 
 #define CHECKS_MAX 5
+/* HAProxy's default timeout of a check. If /readyz failed sooner, a load balancer would close connections during
+ * faults that they outlast with upstream. */
+#define READYZ_WAIT_NS (2 * NS_PER_SEC)
+/* A shorter WAL write is slow progress, which a restart would only interrupt. */
+#define HUNG_WRITE_NS (60 * NS_PER_SEC)
 
 struct probe {
     const struct web *web;
@@ -54,11 +59,20 @@ static void run(struct probe *probe);
 static void on_read(struct server_request *request)
 {
     struct probe *probe = CONTAINER_OF(request, struct probe, request);
-    if (request->status != STATUS_OK) {
+    const char *reason = server_unavailable_reason(probe->web->api->server);
+    if (request->status == STATUS_NOT_SERVING && reason != NULL) {
+        probe->failures[probe->next] = reason;
+    } else if (request->status != STATUS_OK) {
         probe->failures[probe->next] = status_row(request->status)->text;
     }
     probe->next++;
     run(probe);
+}
+
+static bool has_waited_enough(const struct server_request *request)
+{
+    const struct probe *probe = CONTAINER_OF_CONST(request, struct probe, request);
+    return loop_now(probe->web->api->options.loop) - request->started >= READYZ_WAIT_NS;
 }
 
 static void read_one(struct probe *probe, bool is_serializable)
@@ -76,6 +90,8 @@ static void read_one(struct probe *probe, bool is_serializable)
         .arena = http_arena(probe->http),
         .started = loop_now(api->options.loop),
         .done = on_read,
+        /* /health is also used for liveness, so it waits as long as upstream's. */
+        .may_refuse = probe->type != NULL ? has_waited_enough : NULL,
     };
     server_submit(api->server, &probe->request);
 }
@@ -84,13 +100,11 @@ static void run(struct probe *probe)
 {
     while (probe->next < probe->count) {
         const struct check *check = probe->checks[probe->next];
-        const struct server *server = probe->web->api->server;
-        const char *reason = server_is_fenced(server) ? NULL : server_unavailable_reason(server);
-        if (check->run == NULL && (check->is_serializable || reason == NULL)) {
+        if (check->run == NULL) {
             read_one(probe, check->is_serializable);
             return;
         }
-        probe->failures[probe->next] = check->run == NULL ? reason : check->run(probe);
+        probe->failures[probe->next] = check->run(probe);
         if (check == &startup && probe->failures[probe->next] == NULL) {
             probe->count--; /* It is the last check, and is listed only while it fails. */
             break;
@@ -137,10 +151,11 @@ static const char *check_learner(struct probe *probe)
 static const char *check_log_disk(struct probe *probe)
 {
     uint64_t hangs_ns = server_log_hangs_ns(probe->web->api->server);
-    return hangs_ns == 0 ? NULL
-                         : arena_printf(http_arena(probe->http),
-                                        "a WAL write has been stalled on the disk for %llu s",
-                                        (unsigned long long)(hangs_ns / NS_PER_SEC));
+    return hangs_ns < HUNG_WRITE_NS
+               ? NULL
+               : arena_printf(http_arena(probe->http),
+                              "a WAL write has been stalled on the disk for %llu s",
+                              (unsigned long long)(hangs_ns / NS_PER_SEC));
 }
 
 static const struct check log_disk = {"log_disk", check_log_disk, false};
@@ -253,7 +268,7 @@ static void probe_checks(const struct web *web, struct http_request *http, const
 void web__livez(const struct web *web, struct http_request *request, struct slice check)
 {
     size_t count = ARRAY_LEN(livez_checks);
-    if (server_log_hangs_ns(web->api->server) == 0) {
+    if (server_log_hangs_ns(web->api->server) < HUNG_WRITE_NS) {
         count--;
     }
     probe_checks(web, request, "livez", livez_checks, count, check);

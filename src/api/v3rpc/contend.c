@@ -25,6 +25,11 @@ static void on_done(struct server_request *request)
     errand->next(errand, request->status);
 }
 
+static bool errand_may_refuse(const struct server_request *request)
+{
+    return rpc__may_refuse(CONTAINER_OF_CONST(request, struct errand, request)->call);
+}
+
 static void submit(struct errand *errand, enum request_kind kind, const void *message,
                    errand_next_fn *next)
 {
@@ -47,8 +52,9 @@ static void submit(struct errand *errand, enum request_kind kind, const void *me
         .done = on_done,
         .who = who,
         /* The whole call is repeated, so nothing of it may have been written. */
-        .refusal_sweeps =
-            !errand->is_prepaid && !errand->has_granted && rpc__fails_over(errand->call),
+        .may_refuse = !errand->is_prepaid && !errand->has_granted && rpc__fails_over(errand->call)
+                          ? errand_may_refuse
+                          : NULL,
         /* The status must not wait for a leader, because it is how clients learn that there is none. */
         .is_serializable = request_type(kind)->way == REQUEST_AT_ONCE,
     };

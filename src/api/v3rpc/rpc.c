@@ -242,6 +242,7 @@ void rpc__finish(struct grpc_call *call, enum grpc_status status, const char *te
     count_handled(call, status, text);
     rpc__log_end(call, status, text);
     if (status == GRPC_UNAVAILABLE && text == refusal) {
+        rpc__note_refusal(call);
         grpc_call_set_reason(call, server_count_refusal(rpc__api(call)->server));
     } else if (status == GRPC_UNAVAILABLE && should_repeat_login(call, text)) {
         grpc_call_set_reason(call, text);
@@ -300,6 +301,7 @@ enum status rpc__start(struct grpc_call *call)
         return STATUS_INVALID_CLIENT_API_VERSION;
     }
     rpc_metrics_client(api->rpc_metrics, value, is_stream);
+    rpc__note_arrival(call);
     if (is_stream && api->lasting.is_stopping) {
         return STATUS_STOPPED; /* it would hold the stop up */
     }
@@ -509,6 +511,11 @@ static void on_token_due(struct grpc_call *call, enum status status)
     }
 }
 
+static bool unary_may_refuse(const struct server_request *request)
+{
+    return rpc__may_refuse(CONTAINER_OF_CONST(request, struct rpc_call, request)->call);
+}
+
 static void unary_on_message(struct grpc_call *call, struct slice bytes)
 {
     struct api *api = rpc__api(call);
@@ -550,12 +557,7 @@ static void unary_on_message(struct grpc_call *call, struct slice bytes)
         rpc__finish_status(call, status);
         return;
     }
-    if (rpc__fails_over(call)) {
-        bool is_repeatable = !request_is_write(rpc->request.kind) ||
-                             method_get(request_type(row->request)->method)->is_repeatable;
-        rpc->request.refusal_sweeps =
-            server_refusal_sweeps(api->server, is_repeatable, grpc_call_deadline(call));
-    }
+    rpc->request.may_refuse = rpc__fails_over(call) ? unary_may_refuse : NULL;
     if (rpc->request.kind == REQUEST_AUTHENTICATE) {
         begin_login(api, rpc);
     } else if (rpc->wait == NULL) {

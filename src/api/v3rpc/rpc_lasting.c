@@ -2,6 +2,7 @@
  *
  * One timer for all, which runs while some stream asks for a leader. It looks once an election
  * timeout; so many looks without one, one after the other, and the streams are ended. */
+#include "api/v3rpc/retries.h"
 #include "api/v3rpc/rpc_priv.h"
 
 #define LEADERLESS_MAX 3 /* etcd's maxNoLeaderCnt */
@@ -44,21 +45,17 @@ static void lastings_on_service(void *ctx, bool is_newly_fenced)
 {
     struct api *api = ctx;
     rpc__health_notify(api);
+    rpc__follow_outage(api);
     if (is_newly_fenced) {
         stop_all(api, STATUS_FENCED);
     }
     if (server_unavailable_reason(api->server) == NULL) {
         return;
     }
-    /* Other releases fail a login during an election, which would end a watch that can outlast it here. */
-    bool login_may_fail = server_has_other_release(api->server);
+    api->lasting.compaction_horizon = server_compaction_horizon(api->server);
     LIST_FOR_EACH (&api->lasting.calls, link) {
         struct rpc_lasting *lasting = CONTAINER_OF(link, struct rpc_lasting, link);
-        if (lasting->needs_login && login_may_fail) {
-            continue;
-        }
-        if (lasting->failover == RPC_MOVES_IF_UNAVAILABLE ||
-            (lasting->failover == RPC_MOVES_IF_CUT_OFF && !server_may_reach_leader(api->server))) {
+        if (lasting->may_move != NULL && lasting->may_move(lasting)) {
             lasting->stop(lasting, STATUS_NOT_SERVING);
         }
     }
@@ -82,36 +79,13 @@ void rpc_lastings_fini(struct api *api)
 {
     ASSERT(list_empty(&api->lasting.calls));
     timer_stop(api->options.loop, &api->lasting.timer);
+    retries_free(&api->lasting.retries);
 }
 
 bool rpc__needs_leader(const struct grpc_call *call)
 {
     struct slice value;
     return grpc_call_metadata(call, "hasleader", 0, &value) && slice_eq_str(value, "true");
-}
-
-/* An application's own user agent precedes that of grpc-go. */
-bool rpc__is_clientv3(const struct grpc_call *call)
-{
-    struct slice value;
-    if (grpc_call_metadata(call, "client-api-version", 0, &value) &&
-        grpc_call_metadata(call, "user-agent", 0, &value)) {
-        size_t last = value.len;
-        while (last > 0 && value.data[last - 1] != ' ') {
-            last--;
-        }
-        if (last < value.len &&
-            slice_starts(slice_of(value.data + last, value.len - last), SLICE("grpc-go/"))) {
-            return true;
-        }
-    }
-    return false;
-}
-
-bool rpc__fails_over(const struct grpc_call *call)
-{
-    struct slice value;
-    return rpc__is_clientv3(call) || grpc_call_metadata(call, METHOD_FAILOVER_METADATA, 0, &value);
 }
 
 /* A stream that was sent away and comes back gets as much time as if it had stayed. */

@@ -191,6 +191,19 @@ static void on_stop(struct rpc_lasting *lasting, enum status why)
     fail(CONTAINER_OF(lasting, struct stream, lasting), why);
 }
 
+/* The leader renews leases for this member, whatever its disk does. */
+static bool stream_may_move(struct rpc_lasting *lasting)
+{
+    return !server_may_reach_leader(lasting->api->server) &&
+           rpc__may_refuse(CONTAINER_OF(lasting, struct stream, lasting)->call);
+}
+
+static bool renewal_may_refuse(const struct server_request *request)
+{
+    struct grpc_call *call = CONTAINER_OF_CONST(request, struct renewal, request)->stream->call;
+    return call == NULL || rpc__may_refuse(call);
+}
+
 static void on_token_due(struct grpc_call *call, enum status status)
 {
     struct stream *stream = grpc_call_data(call);
@@ -215,7 +228,7 @@ static void on_start(struct grpc_call *call)
     list_init(&stream->batches);
     list_init(&stream->renewals);
     rpc__lasting_begin(call, &stream->lasting, on_stop);
-    stream->lasting.failover = rpc__fails_over(call) ? RPC_MOVES_IF_CUT_OFF : RPC_STAYS;
+    stream->lasting.may_move = rpc__fails_over(call) ? stream_may_move : NULL;
     grpc_call_set_data(call, stream);
     grpc_call_urgency(call, URGENCY);
     stream->wait = rpc__await_token(call, on_token_due);
@@ -250,7 +263,7 @@ static void on_message(struct grpc_call *call, struct slice bytes)
         .flow = {.connection =
                      grpc_call_origin(call)->connection}, /* for its lane, if it is costly */
         .is_serializable = true,
-        .refusal_sweeps = stream->lasting.failover != RPC_STAYS,
+        .may_refuse = stream->lasting.may_move != NULL ? renewal_may_refuse : NULL,
         .message = message,
         .arena = arena,
         .started = loop_now(stream->api->options.loop),

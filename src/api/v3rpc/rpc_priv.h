@@ -131,9 +131,9 @@ struct rpc_lasting {
     struct api *api;
     rpc_stop_fn *stop;
     bool needs_leader;
-    /* Set by a stream that its client resumes elsewhere. It gets STATUS_NOT_SERVING, repeatedly until it ends. */
-    enum { RPC_STAYS, RPC_MOVES_IF_UNAVAILABLE, RPC_MOVES_IF_CUT_OFF } failover;
-    bool needs_login; /* The client logs in before it resumes, and gives up if that fails. */
+    /* Asked periodically while the member is unavailable. If it returns true, stop() gets STATUS_NOT_SERVING.
+     * NULL if the client would not resume the stream elsewhere. */
+    bool (*may_move)(struct rpc_lasting *lasting);
 };
 void rpc__lasting_begin(struct grpc_call *call, struct rpc_lasting *lasting, rpc_stop_fn *stop);
 /* The same of another kind of request; it needs no leader. */
@@ -141,12 +141,20 @@ void api__lasting_begin(struct api *api, struct rpc_lasting *lasting, rpc_stop_f
 void rpc__lasting_end(struct rpc_lasting *lasting);
 /* Its metadata say that it is to be served only while the member knows a leader. */
 bool rpc__needs_leader(const struct grpc_call *call);
+/* Returns true if a new call that needs a leader is to end with STATUS_NO_LEADER. */
+bool rpc__lacks_leader(const struct grpc_call *call);
+
+/* rpc_failover.c */
 bool rpc__is_clientv3(const struct grpc_call *call);
 /* Returns true if the client repeats the call after STATUS_NOT_SERVING. Other clients would report an error, so
  * their calls wait. */
 bool rpc__fails_over(const struct grpc_call *call);
-/* Returns true if a new call that needs a leader is to end with STATUS_NO_LEADER. */
-bool rpc__lacks_leader(const struct grpc_call *call);
+/* For such a call, returns true if the member is unavailable and a refusal would now help the client. */
+bool rpc__may_refuse(struct grpc_call *call);
+void rpc__note_arrival(struct grpc_call *call);
+void rpc__note_refusal(struct grpc_call *call);
+/* Call it when the member's availability changes, and periodically while it is unavailable. */
+void rpc__follow_outage(struct api *api);
 
 /* rpc_guard.c: the permission that a call needs for as long as it delivers data or waits. Its user must
  * exist, and have everything that is set here. */

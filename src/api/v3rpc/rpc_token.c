@@ -59,6 +59,12 @@ static void on_token_applied(struct server_request *request)
     mem_free(wait);
 }
 
+static bool token_wait_may_refuse(const struct server_request *request)
+{
+    struct grpc_call *call = CONTAINER_OF_CONST(request, struct rpc_token_wait, request)->call;
+    return call == NULL || rpc__may_refuse(call);
+}
+
 struct rpc_token_wait *rpc__await_token(struct grpc_call *call, rpc_token_fn *due)
 {
     struct api *api = rpc__api(call);
@@ -71,8 +77,9 @@ struct rpc_token_wait *rpc__await_token(struct grpc_call *call, rpc_token_fn *du
     wait->due = due;
     wait->request = (struct server_request){
         .kind = REQUEST_AUTH_STATUS,
-        .refusal_sweeps =
-            grpc_call_method(call)->kind != GRPC_SERVER_STREAM && rpc__fails_over(call),
+        .may_refuse = grpc_call_method(call)->kind != GRPC_SERVER_STREAM && rpc__fails_over(call)
+                          ? token_wait_may_refuse
+                          : NULL,
         .who = {.is_member = true},
         .arena = &wait->arena,
         .started = loop_now(api->options.loop),

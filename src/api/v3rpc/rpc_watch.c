@@ -14,9 +14,11 @@
  * to detect a start in the future. The fragments of a response share its header.
  *
  * A call ends when the client leaves, when a member without a leader may not serve it (hasleader),
- * or when the process stops. That the client has closed its side does not end it, as in etcd. */
+ * when an unavailable member can move it unnoticed, or when the process stops. That the client has
+ * closed its side does not end it, as in etcd. */
 #include "api/v3rpc/rpc_priv.h"
 #include "api/v3rpc/watch_reply.h"
+#include "api/v3rpc/watch_resume.h"
 
 #include "base/mem.h"
 #include "machine/machine.h"
@@ -39,6 +41,9 @@ _Static_assert(COPY_MAX <= GRPC_ROOM_MAX && COPY_MAX <= CONFIG_GRPC_OVERHEAD,
 /* Reading the clock twice would be a good part of the work for a small message: one in many is
  * measured, and stands for those that follow. */
 #define MEASURED_EVERY 16
+
+/* A stream moves only this early in an outage or in its life. Later, a compaction is too likely. */
+#define MOVE_WITHIN_NS (2 * NS_PER_SEC)
 
 #define COMPACTED_TEXT "etcdserver: mvcc: required revision has been compacted"
 
@@ -87,16 +92,12 @@ struct watch_call {
     struct buf delayed; /* the WatchCreateRequest that `waiter` is for */
     bool was_current;   /* The credentials were, when that request arrived. */
     uint64_t unsent;    /* events sent since the stream's output was empty */
-    int64_t compacted;  /* The compact revision at which the client could resume all its watches. */
-    int64_t sent_at_revision; /* The store's, when the last events were sent. */
-    int64_t highest_start;    /* The highest start revision; 0 once its watcher is canceled. */
+    struct watch_resume resume;
+    int64_t
+        common_progress;   /* The last revision that was reported to all present watchers, or 0. */
+    int64_t highest_start; /* The highest start revision; 0 once its watcher is canceled. */
     watch_id highest_start_id;
 };
-
-static int64_t revision_of(const struct rpc_watch *watch)
-{
-    return mvcc_revision(server_machine(watch->api->server)->mvcc);
-}
 
 /* ---- sending -------------------------------------------------------------------------------- */
 
@@ -105,6 +106,9 @@ static void send(struct watch_call *w, const struct watch_reply *reply)
     struct buf *message = &w->watch->message;
     if (reply->canceled && reply->id == w->highest_start_id) {
         w->highest_start = 0;
+    }
+    if (reply->canceled && !reply->created) {
+        watch_resume_canceled(&w->resume, reply->id);
     }
     buf_reset(message);
     watch_reply_put(message, reply);
@@ -135,6 +139,7 @@ static void forget(struct watch_call *w)
     limit_stream_end(&w->limit);
     limit_waiter_cancel(&w->waiter);
     buf_fini(&w->delayed);
+    watch_resume_fini(&w->resume);
     mem_free(w);
 }
 
@@ -287,8 +292,8 @@ static void send_events(struct watch_call *w, const struct watch_batch *batch)
     }
     if (grpc_call_queued(w->call) == 0) {
         w->unsent = 0;
-        w->sent_at_revision = revision_of(w->watch);
     }
+    watch_resume_events(&w->resume, batch->id, batch->body->last_revision);
     w->unsent += batch->body->event_count;
     limit_stream_charge(&w->limit, batch->body->len);
     if (send_small(w, &reply.header, batch->id, batch->body)) {
@@ -343,6 +348,8 @@ static void sink_progress(void *ctx, watch_id id, int64_t revision)
     struct watch_call *w = ctx;
     struct watch_reply reply = {.header = header_at(w->watch, revision), .id = id};
     if (!must_reauthenticate(w)) { /* it would cover events that were withheld */
+        w->common_progress = id == WATCH_ID_NONE ? revision : w->common_progress;
+        watch_resume_progress(&w->resume, id, revision);
         send_timed(w, &reply, w->watch->times.progress);
     }
 }
@@ -480,6 +487,8 @@ static void create(struct watch_call *w, const Etcdserverpb__WatchCreateRequest 
     }
     if (err == ERR_OK) {
         limit_stream_add_watcher(&w->limit);
+        w->common_progress = 0;
+        watch_resume_created(&w->resume, reply.id, request.start_revision, reply.header.revision);
         if (request.start_revision > w->highest_start) {
             w->highest_start = request.start_revision;
             w->highest_start_id = reply.id;
@@ -627,32 +636,60 @@ static void resume_throttled(struct task *task)
 
 /* ---- a call's life -------------------------------------------------------------------------- */
 
-static int64_t compact_revision_of(const struct rpc_watch *watch)
+/* clientv3 resumes with a token that another member may not know, or after a login that needs a quorum. */
+static enum watch_resumer resumer_of(const struct grpc_call *call)
 {
-    return mvcc_compact_revision(server_machine(watch->api->server)->mvcc);
+    struct slice version = SLICE_EMPTY;
+    if (!rpc__is_clientv3(call) || grpc_call_token(call).len > 0) {
+        return WATCH_RESUMER_NONE;
+    }
+    bool is_old = grpc_call_metadata(call, "client-api-version", 0, &version) && version.len == 3 &&
+                  slice_cmp(version, SLICE("3.6")) < 0;
+    return is_old ? WATCH_RESUMER_OLD_CLIENTV3 : WATCH_RESUMER_CLIENTV3;
 }
 
-/* Compatibility: some releases of clientv3 before 3.6 resume at the revision of a progress notification, and would
- * repeat its events. */
-static bool resumes_after_progress(const struct grpc_call *call)
+/* Returns true if another member would create the stream's watchers. Other releases reject them on a learner, and
+ * during an election. */
+static bool is_welcome_elsewhere(struct watch_call *w)
 {
-    struct slice version;
-    return !grpc_call_metadata(call, "client-api-version", 0, &version) || version.len != 3 ||
-           slice_cmp(version, SLICE("3.6")) >= 0;
+    const struct server *server = w->watch->api->server;
+    struct identity who;
+    arena_reset(&w->watch->arena);
+    return !server_has_other_release(server) && !limit_stream_is_limited(&w->limit) &&
+           rpc__who_in(w->call, &w->watch->arena, &who) == STATUS_OK &&
+           (!server_auth_is_enabled(server) || who.auth_revision >= server_auth_revision(server));
 }
 
-/* A client resumes an idle watch after its last event, which may have been compacted since. So it is told the
- * current revision first. */
-static void on_stop(struct rpc_lasting *lasting, enum status why)
+/* METHOD_FAILOVER_METADATA also asks for a progress notification before a move, which this starts if necessary. */
+static bool can_resume(struct watch_call *w, int64_t horizon)
+{
+    if (rpc__is_clientv3(w->call)) {
+        return watch_resume_is_seamless(&w->resume, horizon);
+    }
+    if (watch_stream_watchers(w->stream) == 0 || w->common_progress >= horizon) {
+        return true;
+    }
+    if (server_header(w->watch->api->server).revision >= horizon) {
+        watch_stream_ask_progress(w->stream);
+    }
+    return false;
+}
+
+/* A client with unread output would resume at any later time. */
+static bool may_move(struct rpc_lasting *lasting)
 {
     struct watch_call *w = CONTAINER_OF(lasting, struct watch_call, lasting);
-    if (why == STATUS_NOT_SERVING && w->compacted != compact_revision_of(w->watch) &&
-        (resumes_after_progress(w->call) || w->sent_at_revision < revision_of(w->watch))) {
-        w->compacted = compact_revision_of(w->watch);
-        watch_stream_ask_progress(w->stream);
-        return;
-    }
-    end(w, status_row(why)->code, status_row(why)->text);
+    const struct rpc_lastings *all = &lasting->api->lasting;
+    mono_ns since = w->started > all->outage_began ? w->started : all->outage_began;
+    return loop_now(lasting->api->options.loop) - since < MOVE_WITHIN_NS &&
+           grpc_call_queued(w->call) == 0 && rpc__may_refuse(w->call) &&
+           can_resume(w, all->compaction_horizon) && is_welcome_elsewhere(w);
+}
+
+static void on_stop(struct rpc_lasting *lasting, enum status why)
+{
+    end(CONTAINER_OF(lasting, struct watch_call, lasting), status_row(why)->code,
+        status_row(why)->text);
 }
 
 static void on_token_due(struct grpc_call *call, enum status status)
@@ -670,11 +707,6 @@ static void on_start(struct grpc_call *call)
 {
     struct rpc_watch *watch = rpc__api(call)->watch;
     enum status status = rpc__start(call);
-    bool fails_over = rpc__fails_over(call);
-    if (status == STATUS_OK && fails_over &&
-        server_unavailable_reason(watch->api->server) != NULL) {
-        status = STATUS_NOT_SERVING; /* The client paces these attempts, and does not count them. */
-    }
     if (status != STATUS_OK) {
         rpc__finish_status(call, status);
         return;
@@ -685,14 +717,18 @@ static void on_start(struct grpc_call *call)
     w->started = loop_now(watch->api->options.loop);
     w->stream = watch_stream_open(server_watch_hub(watch->api->server), &watch_sink, w);
     rpc__lasting_begin(call, &w->lasting, on_stop);
-    w->lasting.failover = fails_over ? RPC_MOVES_IF_UNAVAILABLE : RPC_STAYS;
-    w->lasting.needs_login = rpc__is_clientv3(call) && grpc_call_token(call).len > 0;
-    w->compacted = compact_revision_of(watch);
+    w->resume.client = resumer_of(call);
+    w->lasting.may_move = rpc__fails_over(call) ? may_move : NULL;
     timer_init(&w->tick, on_tick);
     list_add_tail(&watch->calls, &w->link);
     list_init(&w->throttled_link);
     grpc_call_set_data(call, w);
     grpc_call_urgency(call, WATCH_URGENCY);
+    /* Its first watcher might tie it to this member. */
+    if (w->lasting.may_move != NULL && may_move(&w->lasting)) {
+        on_stop(&w->lasting, STATUS_NOT_SERVING);
+        return;
+    }
     w->wait = rpc__await_token(call, on_token_due);
     grpc_call_pause(call, w->wait != NULL);
 }

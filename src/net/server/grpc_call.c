@@ -650,6 +650,21 @@ bool grpc_call_metadata(const struct grpc_call *call, const char *name, size_t i
     return false;
 }
 
+struct slice grpc_call_request(const struct grpc_call *call)
+{
+    return call->has_message ? call->sole_message : SLICE_EMPTY;
+}
+
+uint16_t grpc_call_attempt(const struct grpc_call *call)
+{
+    return call->attempt;
+}
+
+void grpc_call_set_attempt(struct grpc_call *call, uint16_t attempt)
+{
+    call->attempt = attempt;
+}
+
 mono_ns grpc_call_started(const struct grpc_call *call)
 {
     return call->started;

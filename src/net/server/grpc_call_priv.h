@@ -81,7 +81,7 @@ struct grpc_call {
     bool is_gzip;
     bool is_paused;
     bool has_message;          /* unary: delivered, or waiting */
-    struct slice wait_message; /* while in conn->waiting */
+    struct slice sole_message; /* that message */
     bool is_half_closed;
     bool half_close_told;
 
@@ -92,6 +92,7 @@ struct grpc_call {
     bool has_handler;             /* it owns the call: started and not finished */
     bool is_canceled;
     bool has_timed_out; /* A write waits for `timer` to send its status. */
+    uint16_t attempt;   /* grpc_call_set_attempt() */
     void *data;
     const void *trace;
 

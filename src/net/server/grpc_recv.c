@@ -360,7 +360,7 @@ void grpc_call__on_wait_task(struct task *task)
     while (!conn->stream.is_dead && may_run(conn) && !list_empty(&conn->waiting)) {
         struct grpc_call *call =
             CONTAINER_OF(list_pop(&conn->waiting), struct grpc_call, wait_link);
-        message_run(call, call->wait_message);
+        message_run(call, call->sole_message);
     }
     if (!conn->stream.is_dead) {
         wait_arm(conn);
@@ -392,11 +392,11 @@ void grpc_call__wake(struct http_conn *conn)
 
 void grpc_call__run_in_turn(struct grpc_call *call, struct slice message)
 {
+    call->sole_message = message;
     struct http_conn *conn = call->conn;
     if (conn == NULL || (may_run(conn) && list_empty(&conn->waiting))) {
         message_run(call, message);
     } else {
-        call->wait_message = message;
         list_add_tail(&conn->waiting, &call->wait_link);
         wait_arm(conn);
     }

@@ -83,6 +83,11 @@ mono_ns grpc_call_deadline(const struct grpc_call *call);           /* UINT64_MA
 const char *grpc_call_peer(const struct grpc_call *call);           /* "127.0.0.1:41234" */
 struct http_origin *grpc_call_origin(const struct grpc_call *call); /* borrowed */
 struct usage *grpc_call_usage(const struct grpc_call *call);        /* borrowed; may be NULL */
+/* Returns the request message, or an empty slice for a stream of requests. */
+struct slice grpc_call_request(const struct grpc_call *call);
+/* Which attempt of the client this call is, from 1. It is 0 until the handler sets it. */
+uint16_t grpc_call_attempt(const struct grpc_call *call);
+void grpc_call_set_attempt(struct grpc_call *call, uint16_t attempt);
 /* Calls log_note_failure() with the call's client and user. A call that ends with an error is noted without this. */
 void grpc_call_note_failure(const struct grpc_call *call, const char *operation, const char *error);
 /* Accounts for the call under this authenticated user from now on, unless it is empty. */

@@ -100,7 +100,7 @@ enum status request_outcome(const struct server_request *request, enum request_e
     enum status status = states[request->state].on[event];
     /* Other clients would report these two as errors, and do better to wait. */
     bool is_unwanted = (event == REQUEST_ON_NO_LEADER && !request->needs_leader) ||
-                       (event == REQUEST_ON_REFUSAL && request->refusal_sweeps == 0);
+                       (event == REQUEST_ON_REFUSAL && request->may_refuse == NULL);
     return is_unwanted || !request_may_end_with(request, status) ? WAITS : status;
 }
 

@@ -2,6 +2,11 @@
 
 #include "unit.h"
 
+static bool always(const struct server_request *request)
+{
+    return true;
+}
+
 /* One letter per state, in the order of the enum: New, Local, Asking, awaits read Index, Confirmed, Ranging, awaits
  * lEase, awaits leaDer, Held, Proposed, reMoving, Working, reFusing, done (X). */
 static const char names[] = "NLAICREDHPMWFX";
@@ -34,7 +39,7 @@ static void expect_outcomes(struct server_request request, enum request_event ev
 static struct server_request impatient(enum request_kind kind, mono_ns handed_at)
 {
     return (struct server_request){
-        .kind = kind, .needs_leader = true, .refusal_sweeps = 1, .handed_at = handed_at};
+        .kind = kind, .needs_leader = true, .may_refuse = always, .handed_at = handed_at};
 }
 
 TEST(request_states, each_event_ends_a_request_as_listed)

@@ -21,11 +21,11 @@ static void propose(struct server *server, struct server_request *request)
     server__propose_or_hold(server, request);
 }
 
-/* Before it was done. Compatibility: only a write whose outcome stays unknown is a failed proposal;
- * one that is refused, before or in its turn, is not. */
+/* Compatibility: a write that times out or is canceled is a failed proposal, also if it was held, because upstream
+ * would have proposed it. One that is rejected is not. */
 void server__give_up(struct server *server, struct server_request *request, enum status status)
 {
-    if (request->state == REQUEST_PROPOSED) {
+    if (request->state == REQUEST_PROPOSED || !list_empty(&request->held_link)) {
         server_metrics_proposal_failed(server->metrics);
     }
     server__finish(server, request, status);
@@ -128,7 +128,7 @@ void server_reject(struct server *server, struct server_request *request, enum s
 
 void server__await_refusal(struct server *server, struct server_request *request)
 {
-    ASSERT(request->refusal_sweeps > 0);
+    ASSERT(request->may_refuse != NULL);
     reset(request);
     server__move(server, request, REQUEST_REFUSING);
 }

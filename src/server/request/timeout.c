@@ -47,7 +47,7 @@ static void time_out_held(struct server *server)
             if (loop_now(server->loop) - request->started < patience) {
                 break;
             }
-            server__finish(server, request, timeout_of(server, request));
+            server__give_up(server, request, timeout_of(server, request));
         }
     }
 }

@@ -1,35 +1,27 @@
 /* While this member may not serve, it refuses the requests of clients that will try another member.
  *
  * Such a client repeats even a write, so STATUS_NOT_SERVING promises that the request has had no effect and never
- * will. Refusals leave in periodic sweeps: clientv3 makes 100 attempts, and with a single endpoint they must last as
- * long as the request would have waited here. */
+ * will. A request that can wait here does so until its may_refuse() agrees, which is asked in periodic sweeps. */
 #include "server/standing/standing_priv.h"
 
-#include "base/digest.h"
-
+/* A fenced or removed member refuses every attempt, one per sweep. clientv3 makes 100, so with a single endpoint they
+ * last as long as a request would wait. */
 #define SWEEPS_PER_REQUEST_TIMEOUT 90
-/* A client also repeats a read after each request timeout, up to its deadline. So a call that keeps coming back for
- * RETURNING_SWEEPS waits for more sweeps, the more time it has left. Its attempts then last up to 110 s. */
-#define RETURNING_SWEEPS 12
-#define SWEEPS_PER_TIMEOUT_LEFT 4
-#define SWEEPS_MAX 16
-#define SERIES_SLOTS 1024
-
-/* Attempts without a pause, in numbers of sweeps. Calls that share a slot are only refused more slowly. */
-struct series {
-    uint32_t first;
-    uint32_t last;
-};
 
 struct refusals {
     struct server *server;
     struct timer sweep; /* It runs while the member may not serve. */
     const char *reason; /* the latest; a static string */
-    uint32_t sweep_count;
-    struct series series[SERIES_SLOTS]; /* by the hash of connection and request */
+    uint64_t
+        indispensable_ticks; /* For this many ticks of normal service, the quorum has needed this member. */
     struct metric *serving;
     struct metric *refused;
 };
+
+static bool is_out_of_cluster(const struct server *server)
+{
+    return !standing_may(server, MAY_CAMPAIGN) && server->standing->state.phase != PHASE_REPLAYING;
+}
 
 const char *server_unavailable_reason(const struct server *server)
 {
@@ -41,7 +33,7 @@ const char *server_unavailable_reason(const struct server *server)
     if (standing_may(server, MAY_SERVE) || !server->config->client_failover) {
         return NULL;
     }
-    if (!standing_may(server, MAY_CAMPAIGN) && server->standing->state.phase != PHASE_REPLAYING) {
+    if (is_out_of_cluster(server)) {
         return "this member is no longer part of the cluster";
     }
     return server_is_fenced(server) ? "this member's data is inconsistent"
@@ -53,6 +45,36 @@ bool server_may_reach_leader(const struct server *server)
     return server->standing->state.service != SERVICE_CUT_OFF && standing_may(server, MAY_CAMPAIGN);
 }
 
+static bool is_indispensable(const struct server *server)
+{
+    const struct raft_id_set *voters = &server->machine->conf_state.voters;
+    bool is_voter = false;
+    size_t connected = 0;
+    for (size_t i = 0; i < voters->count; i++) {
+        mono_ns since = 0;
+        bool is_self = voters->ids[i] == server->machine->member_id;
+        is_voter = is_voter || is_self;
+        connected += !is_self && peers_active_since(server->peers, voters->ids[i], &since);
+    }
+    return is_voter && connected <= voters->count / 2;
+}
+
+static void refusals_tick(struct server *server)
+{
+    struct refusals *refusals = server->standing->refusals;
+    if (server->standing->state.service == SERVICE_NORMAL) {
+        refusals->indispensable_ticks =
+            is_indispensable(server) ? refusals->indispensable_ticks + 1 : 0;
+    }
+}
+
+/* Connections that broke just before the outage may be a part of this member's own fault. */
+bool server_others_may_serve(const struct server *server)
+{
+    return server->standing->state.service != SERVICE_CUT_OFF ||
+           server->standing->refusals->indispensable_ticks < server->config->election_ticks;
+}
+
 const char *server_count_refusal(struct server *server)
 {
     metric_add(server->standing->refusals->refused, 1);
@@ -61,28 +83,10 @@ const char *server_count_refusal(struct server *server)
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-uint8_t server_refusal_sweeps(const struct server *server, bool is_repeatable, mono_ns deadline)
+/* Returns false if a request that is not refused would fail. */
+static bool can_hold(const struct server *server)
 {
-    mono_ns now = loop_now(server->loop);
-    if (standing_may(server, MAY_SERVE) || !is_repeatable || deadline <= now) {
-        return 1;
-    }
-    uint64_t timeouts = (deadline - now) / (uint64_t)config_request_timeout_ns(server->config);
-    return (uint8_t)budget_least(1 + SWEEPS_PER_TIMEOUT_LEFT * timeouts, SWEEPS_MAX);
-}
-
-static void pace(struct refusals *refusals, struct server_request *request)
-{
-    uint64_t hash = hash64(request->flow.connection, request->encoded);
-    struct series *series = &refusals->series[hash % SERIES_SLOTS];
-    uint32_t now = refusals->sweep_count;
-    series->first = now > series->last + 1 ? now : series->first;
-    if (now - series->first < RETURNING_SWEEPS) {
-        request->refusal_sweeps = 1;
-    }
-    if (now + request->refusal_sweeps > series->last) {
-        series->last = now + request->refusal_sweeps;
-    }
+    return !server_is_fenced(server) && !is_out_of_cluster(server);
 }
 
 /* Clients repeat other reads after the fence's own error, which tells them more. */
@@ -100,19 +104,25 @@ static bool needs_service(const struct server *server, const struct server_reque
 
 bool server_turns_away(struct server *server, struct server_request *request)
 {
-    if (request->refusal_sweeps == 0 || !timer_running(&server->standing->refusals->sweep) ||
+    if (request->may_refuse == NULL || !timer_running(&server->standing->refusals->sweep) ||
         standing_may(server, MAY_SERVE) || !needs_service(server, request)) {
         return false;
     }
-    if (request->refusal_sweeps > 1) {
-        pace(server->standing->refusals, request);
+    if (!can_hold(server)) {
+        server__await_refusal(server, request);
+    } else if (request->may_refuse(request)) {
+        server_reject(server, request, STATUS_NOT_SERVING);
+    } else {
+        return false;
     }
-    server__await_refusal(server, request);
     return true;
 }
 
 static bool is_still_served(const struct server *server, const struct server_request *request)
 {
+    if (can_hold(server) && !request->may_refuse(request)) {
+        return true;
+    }
     if (request->state == REQUEST_AWAITS_LEASE) {
         /* The leader renews leases for this member, whatever its disk does. */
         return server_may_reach_leader(server) &&
@@ -134,16 +144,17 @@ static void schedule_sweep(struct server *server)
     timer_start(server->loop, &server->standing->refusals->sweep, loop_now(server->loop) + ns);
 }
 
+static void refuse_queued(struct server *server)
+{
+    LIST_FOR_EACH (requests_in(server, REQUEST_REFUSING), link) {
+        server__finish(server, CONTAINER_OF(link, struct server_request, link), STATUS_NOT_SERVING);
+    }
+}
+
 static void on_sweep(struct timer *timer)
 {
     struct server *server = CONTAINER_OF(timer, struct refusals, sweep)->server;
-    server->standing->refusals->sweep_count++;
-    LIST_FOR_EACH (requests_in(server, REQUEST_REFUSING), link) {
-        struct server_request *request = CONTAINER_OF(link, struct server_request, link);
-        if (--request->refusal_sweeps == 0) {
-            server__finish(server, request, STATUS_NOT_SERVING);
-        }
-    }
+    refuse_queued(server);
     refusals_sweep(server);
     server->standing->has_news = true;
     schedule_sweep(server);
@@ -161,15 +172,11 @@ void refusals_update(struct server *server)
     server->standing->has_news = true;
     if (reason != NULL) {
         LOG_WARN(&server->log, "sending clients to other members", log_str("reason", reason));
-        refusals->sweep_count += 2 * SWEEPS_MAX; /* ends the series of the last outage */
         schedule_sweep(server);
     } else {
         LOG_INFO(&server->log, "accepting all clients again");
         timer_stop(server->loop, &refusals->sweep);
-        LIST_FOR_EACH (requests_in(server, REQUEST_REFUSING), link) {
-            server__finish(server, CONTAINER_OF(link, struct server_request, link),
-                           STATUS_NOT_SERVING);
-        }
+        refuse_queued(server);
     }
 }
 
@@ -202,5 +209,8 @@ static void refusals_free(struct server *server)
     server->standing->refusals = NULL;
 }
 
-const struct duty refusals_duty = {
-    .open = refusals_open, .start = refusals_update, .stop = refusals_stop, .free = refusals_free};
+const struct duty refusals_duty = {.open = refusals_open,
+                                   .start = refusals_update,
+                                   .tick = refusals_tick,
+                                   .stop = refusals_stop,
+                                   .free = refusals_free};

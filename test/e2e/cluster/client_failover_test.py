@@ -1,9 +1,12 @@
 """What a member that is cut off tells each kind of client. sim/availability_test.c has the other faults and the timing."""
+import http.client
 import json
+import select
 import signal
 
-from harness import ETCD, RECENT, Server, contains, ctl, equal, official, run, test, wait_until
+from harness import ETCD, ETCDCTL, RECENT, Server, contains, ctl, equal, official, run, test, wait_until
 from cluster import Cluster, added, wait_for_log
+from grpc_proxy import Proxy
 from h2raw import Peer, grpc_call
 from pbtiny import message, parse, put_request, range_request
 from slowfs import Disk, Stall, slow_disk
@@ -52,18 +55,15 @@ def only_clients_that_repeat_a_call_are_refused():
         assert call.ended(1)
         equal(call.fields(1)["grpc-status"], "0")
     contains(member.get("/readyz")[2], f"[-]linearizable_read failed: {REASON}")
-    equal([member.get(path)[0] for path in ("/health", "/livez")], [503, 200])
+    equal(member.get("/livez")[0], 200)
     equal(member.metric("etcdc_server_serving"), 0)
     wait_for_log(member, REASON)
-    probe = begin(member, "/grpc.health.v1.Health/Check", fields=[("grpc-timeout", "5S")])
-    expect_health(probe, NOT_SERVING)
-    check = begin(member, "/grpc.health.v1.Health/Check", fields=[("grpc-timeout", "600S")])
+    expect_health(begin(member, "/grpc.health.v1.Health/Check"), SERVING)
+    expect_health(begin(member, "/grpc.health.v1.Health/Check", message(f1="readyz")), NOT_SERVING)
     patient = begin(member, "/etcdserverpb.KV/Put", put_request(b"patient", b"v"), [("user-agent", "grpc-go/1.60.0")])
     expect_refusal(begin(member, "/etcdserverpb.KV/Range", range_request(b"k"), CLIENTV3))
     for other in others:
         other.process.send_signal(signal.SIGCONT)
-    assert check.ended(1)
-    equal(check.body(1), SERVING)
     assert patient.ended(1)
     equal(patient.fields(1)["grpc-status"], "0")
     expect_health(health, SERVING)
@@ -74,10 +74,10 @@ def only_clients_that_repeat_a_call_are_refused():
         one.kill()
 
 
-def watch(member, fields):
+def watch(member, fields, **options):
     """A stream with a watch of the key "k", after the first response or the error."""
     peer = Peer(member.port)
-    peer.send(grpc_call(1, "/etcdserverpb.Watch/Watch", create_request(key=b"k"), *fields))
+    peer.send(grpc_call(1, "/etcdserverpb.Watch/Watch", create_request(key=b"k", **options), *fields))
     assert peer.until(lambda _: peer.body(1) or "grpc-status" in peer.fields(1))
     return peer
 
@@ -159,30 +159,103 @@ def a_watch_can_resume_at_a_learner():
     resumed = watch(learner, [*CLIENTV3, token])
     ctl(voter, "--user=root:r", "put", "k", "at the learner")
     expect_event(resumed, b"at the learner")
-    voter.pause()
-    expect_refusal(resumed)
-    expect_refusal(watch(learner, [*CLIENTV3, token]))
     for one in (voter, learner):
         one.kill()
 
 
+def check_outage(member, others, moving, staying, *login):
+    """The streams that stay receive nothing but the next event."""
+    for other in others:
+        ctl(other, *login, "get", "k")
+    before = [len(stream.body(1)) for stream in staying]
+    for other in others:
+        other.pause()
+    for stream in moving:
+        expect_refusal(stream)
+    wait_until(lambda: member.metric("etcdc_server_serving") == 0, "the outage")
+    expect_refusal(begin(member, "/etcdserverpb.Auth/Authenticate", b"", CLIENTV3))  # after some sweeps
+    for other in others:
+        other.process.send_signal(signal.SIGCONT)
+    member.wait_healthy()
+    ctl(member, *login, "put", "k", "after the outage")
+    for stream, length in zip(staying, before):
+        expect_event(stream, b"after the outage")
+        rest = stream.body(1)[length:]
+        equal(int.from_bytes(rest[1:5], "big"), len(rest) - 5)
+
+
 @test
-def a_watch_stays_if_clientv3_could_fail_to_log_in_at_an_upstream_member():
-    member, other = Cluster(2, ["--bcrypt-cost=4"], [ETCD, official(RECENT) + "/etcd"]).start().members
-    anonymous = watch(member, CLIENTV3)
-    other.pause()
-    expect_refusal(anonymous)
-    other.process.send_signal(signal.SIGCONT)
-    member.wait_healthy()
+def a_watch_moves_only_if_its_client_can_resume_it_unnoticed():
+    member, *others = Cluster(3, ["--bcrypt-cost=4"]).start().members
+    own = [("etcdc-failover", "true")]
+    compacted, own_compacted = watch(member, CLIENTV3, start=1), watch(member, own, start=1)
+    for words in ("put other 2", "put other 3", "compact 3"):
+        ctl(member, *words.split())
+    from_now = watch(member, CLIENTV3)
+    check_outage(member, others, [own_compacted, watch(member, CLIENTV3, start=4)], [compacted, from_now, watch(member, [], start=4)])
+    check_outage(member, others, [compacted, from_now], [])  # They have had an event.
     token = enable_authentication(member)
-    stays, moves = watch(member, [*CLIENTV3, token]), watch(member, [("etcdc-failover", "true"), token])
-    other.pause()
-    expect_refusal(moves)
-    other.process.send_signal(signal.SIGCONT)
-    member.wait_healthy()
-    ctl(member, "--user=root:r", "put", "k", "after the outage")
-    expect_event(stays, b"after the outage")
-    for one in (member, other):
+    check_outage(member, others, [watch(member, [*own, token])], [watch(member, [*CLIENTV3, token], start=6)], "--user=root:r")
+    for one in (member, *others):
+        one.kill()
+
+
+@test
+def a_watch_stays_while_a_member_runs_upstream_etcd():
+    member, *others = Cluster(3, [], [ETCD, ETCD, official(RECENT) + "/etcd"]).start().members
+    check_outage(member, others, [], [watch(member, CLIENTV3, start=2)])
+    for one in (member, *others):
+        one.kill()
+
+
+@test
+def a_restarted_member_serves_only_operators_until_it_has_rejoined():
+    member, other = Cluster(2).start().members
+    ctl(member, "put", "k", "v")
+    other.kill()
+    member.stop()
+    member.start(wait=False)
+    wait_for_log(member, "clients wait until this member has rejoined")
+    local_read = range_request(b"k", serializable=True)
+    grpc = begin(member, "/etcdserverpb.KV/Range", local_read)
+    gateway, abandoned, probe = (http.client.HTTPConnection("127.0.0.1", member.port, timeout=60) for _ in range(3))
+    gateway.request("POST", "/v3/kv/range", '{"key": "aw==", "serializable": true}')
+    abandoned.request("POST", "/v3/kv/deleterange", '{"key": "aw=="}')
+    abandoned.close()
+    probe.request("GET", "/version")
+    equal(probe.getresponse().getheader("Connection"), "close")
+    equal(member.metric("etcd_debugging_mvcc_current_revision"), 2)
+    for words in (["endpoint", "status"], ["snapshot", "save", f"{member.dir}/copy.db"]):
+        ctl(member, *words, binary=ETCDCTL)
+    equal(ctl(member, "get", "k", "--consistency=s", "--command-timeout=300ms", binary=ETCDCTL, check=False)[1], "")
+    equal(select.select([grpc.sock, gateway.sock], [], [], 0)[0], [])
+    other.start()
+    grpc.send(b"")
+    assert grpc.ended(1)
+    equal((grpc.fields(1)["grpc-status"], gateway.getresponse().status), ("0", 200))
+    equal(ctl(member, "get", "k")[1], "k\nv\n")
+
+    other.kill()
+    member.stop()
+    member.flags = [*member.flags, "--serve-before-rejoin"]
+    member.start(wait=False)
+    wait_until(lambda: ctl(member, "endpoint", "status", binary=ETCDCTL, check=False)[0] == 0, "the start")
+    grpc = begin(member, "/etcdserverpb.KV/Range", local_read)
+    assert grpc.ended(1)
+    equal(grpc.fields(1)["grpc-status"], "0")
+    member.kill()
+
+
+@test
+def a_proxy_creates_watches_without_a_quorum():
+    member, other = Cluster(2).start().members
+    proxy = Proxy([member, other]).start()
+    other.kill()
+    stream = watch(proxy, [])
+    other.start()
+    ctl(member, "put", "k", "after the outage")
+    expect_event(stream, b"after the outage")
+    for one in (proxy, member, other):
         one.kill()
 
 

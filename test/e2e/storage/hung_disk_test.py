@@ -2,7 +2,7 @@
 import os
 import time
 
-from harness import contains, equal, run, test
+from harness import contains, ctl, equal, long_tier, run, test, wait_until
 from badfs import shim
 from cluster import Cluster, Load, same_state
 
@@ -26,6 +26,18 @@ def cluster_with_marks():
 
 
 @test
+@long_tier
+def liveness_fails_when_a_wal_write_has_hung_for_a_minute():
+    ill = cluster_with_marks().leader()
+    with open(ill.mark, "w", encoding="utf-8"):
+        ctl(ill, "put", "k", "v", check=False)
+    wait_until(lambda: ill.get("/livez")[0] == 503, "a failed probe", 120)
+    contains(ill.get("/livez")[2], "[-]log_disk failed: a WAL write has been stalled on the disk for 6")
+    os.unlink(ill.mark)
+    wait_for("the all-clear", lambda: ill.get("/livez")[0] == 200)
+
+
+@test
 def a_leader_whose_log_hangs_hands_over_and_says_so():
     cluster = cluster_with_marks()
     ill = cluster.leader()
@@ -34,16 +46,16 @@ def a_leader_whose_log_hangs_hands_over_and_says_so():
     time.sleep(0.5)
     with open(ill.mark, "w", encoding="utf-8"):
         pass
-    wait_for("the complaint", lambda: ill.get("/livez")[0] == 503)
-    contains(ill.get("/livez")[2], "[-]log_disk failed: a WAL write has been stalled on the disk for ")
+    wait_for("the complaint", lambda: ill.metric("etcdc_server_serving") == 0)
     wait_for("another leader", lambda: cluster.leader() is not ill)
     well = cluster.leader()
     before = load.count()
     time.sleep(3)  # some election timeouts, in which it does not disturb the others
     equal(cluster.leader() is well, True)
     equal(load.count() > before, True, "nobody can write")
+    equal(ill.get("/livez")[0], 200)
     os.unlink(ill.mark)
-    wait_for("the all-clear", lambda: ill.get("/livez")[0] == 200)
+    wait_for("the all-clear", lambda: ill.get("/readyz")[0] == 200)
     load.stop()
     equal(load.failures(), [])
     same_state(cluster.members)
