@@ -103,7 +103,10 @@ func recordMember(ctx context.Context, method string, in, out any, conn *grpc.Cl
 }
 
 func (p *probe) client(endpoints ...string) *clientv3.Client {
-	config := p.config()
+	return connectProbe(p.config(), endpoints...)
+}
+
+func connectProbe(config clientv3.Config, endpoints ...string) *clientv3.Client {
 	config.Endpoints, config.DialKeepAliveTime, config.DialKeepAliveTimeout = endpoints, *keepaliveTime, *keepaliveTimeout
 	config.DialOptions = []grpc.DialOption{grpc.WithChainUnaryInterceptor(recordMember)}
 	return insist(func(context.Context) (*clientv3.Client, error) { return clientv3.New(config) })
@@ -189,10 +192,13 @@ func (p *probe) watch(ctx context.Context, client *clientv3.Client, revision int
 // startStreams opens them at one member, where they stay when the client learns the other endpoints.
 func (p *probe) startStreams(endpoint string, revision int64) clientv3.LeaseID {
 	client, background := p.client(endpoint), context.Background()
+	likeKubernetes := p.config()
+	likeKubernetes.Username, likeKubernetes.Password = "", ""
+	watcher := connectProbe(likeKubernetes, endpoint)
 	var starting sync.WaitGroup
 	for _, ctx := range []context.Context{background, clientv3.WithRequireLeader(background)} {
 		starting.Add(1)
-		go p.watch(ctx, client, revision, sync.OnceFunc(starting.Done))
+		go p.watch(ctx, watcher, revision, sync.OnceFunc(starting.Done))
 	}
 	starting.Wait()
 	lease := insist(func(ctx context.Context) (*clientv3.LeaseGrantResponse, error) {
@@ -207,6 +213,7 @@ func (p *probe) startStreams(endpoint string, revision int64) clientv3.LeaseID {
 		p.locked(func() { p.isLost[lease] = true })
 	}()
 	client.SetEndpoints(p.endpoints...)
+	watcher.SetEndpoints(p.endpoints...)
 	return lease
 }
 
