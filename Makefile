@@ -79,7 +79,7 @@ asan unit mutants failpoints sim-build sim-seeds: export CCACHE_NOHASHDIR = 1
 .DEFAULT_GOAL := debug
 .PHONY: help debug release install failpoints sim sim-build sim-seeds asan tsan fuzz-build run cluster \
         test test-full test-long test-kubernetes check unit unit-long mutants asan-setup corpus deps-unit main-programs \
-        e2e e2e-asan e2e-tsan soak fmt fmt-check lint lint-new layers docs docs-flags docs-check fuzz fuzz-pack bench bench-compare bench-growth \
+        e2e e2e-asan e2e-tsan soak parity fmt fmt-check lint lint-new layers docs docs-flags docs-check fuzz fuzz-pack bench bench-compare bench-growth \
         bench-conditions bench-availability bench-kubernetes bench-replicas bench-fairness bench-tls bench-instructions cover cover-build clean deps deps-test deb dist image artifacts
 
 help: ## this list
@@ -244,6 +244,10 @@ e2e-tsan: deps-test asan ## clusters under load, under TSan; T=book for another 
 
 soak: deps-test release ## real clusters with random features and faults (root): new seeds for TIME=20m, or SEED=7
 	@/usr/bin/python3 test/e2e/soak/soak.py $(SEED) --time=$(TIME) $(STEPS:%=--steps=%) --with='$(WITH)' --jobs=$(JOBS)
+
+parity: deps-test release ## stock clients under faults, compared with upstream etcd (root): N=12 new seeds, or SEED=7
+	@tools/setup full parity
+	@/usr/bin/python3 test/e2e/soak/parity.py $(SEED) $(N:%=--count=%) $(CANDIDATE:%=--candidate=%) --jobs=$(JOBS)
 
 fuzz-build: deps
 	@tools/setup fuzz

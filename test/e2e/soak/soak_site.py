@@ -44,9 +44,9 @@ class Service:
 
 
 class Site:
-    def __init__(self, plan, journal, logs):
+    def __init__(self, plan, journal, logs, hosts=HOSTS):
         self.plan, self.journal, self.note, self.logs = plan, journal, journal.note, logs
-        self.network = Network(HOSTS)
+        self.network = Network(hosts)
         self.cleanup = contextlib.ExitStack()
         self.scheme = "https" if self.has("tls") else "http"
         self.authority = Authority()

@@ -1,0 +1,50 @@
+"""Decides what a candidate does worse than the reference, from repeated runs of one plan on both."""
+import collections
+import re
+
+ROUNDS = 4
+REFUSAL = "there is no connection available"
+# One of these is enough, if the reference never shows it. Anything else must occur in every round.
+# clientv3 3.4 can mix up its watchers by itself: after a rejected token, it reads the old and the new stream.
+GRAVE = re.compile(r"(repeated|lost) write|^(?!clientv3-3.4).*skipped event|old linearizable read")
+# Libraries have many texts for these two, which depend on the moment.
+DEADLINE = re.compile(r"deadline|timeout|timed out", re.I)
+CONNECTION = re.compile(r"connect|transport|socket|closed|closing|reset|broken pipe|eof|goaway|io exception|incompleteread|h2 protocol", re.I)
+
+
+def kind_of(error):
+    """Removes what differs between two occurrences of the same error."""
+    if "etcdserver: server stopped" in error:  # Upstream closes the connection instead. Both are Unavailable.
+        return "connection lost"
+    if found := re.search(f"(etcdserver|mvcc): [a-z:, ]*[a-z]|{REFUSAL}", error):
+        return found[0]
+    if DEADLINE.search(error):
+        return "deadline exceeded"
+    return "connection lost" if CONNECTION.search(error) else re.sub(r"\d+", "N", error)[:120]
+
+
+class Observations:
+    def __init__(self, kinds=(), counts=(), attempts=()):
+        self.kinds, self.counts = collections.Counter(kinds), collections.Counter(counts)
+        self.attempts = dict(attempts)  # by gRPC method: the calls that members received, per call of a program
+
+    def add(self, client, route, what):
+        """On routes other than "one", chance decides whether a stream is at the faulty member. So they are compared together."""
+        self.kinds[f"{client}: {what}"] += 1
+        if route == "one":
+            self.kinds[f"{client} via one: {what}"] += 1
+
+
+def findings(references, candidates):
+    """Returns the findings that all rounds so far support. Later rounds can refute them."""
+    found = []
+    for kind in set().union(*(run.kinds for run in candidates)):
+        counts = [run.kinds[kind] for run in candidates]
+        if not any(run.kinds[kind] for run in references) and (all(counts) or GRAVE.search(kind)):
+            found.append(f"{kind} ({counts}, and never with the reference)")
+    for field, factor, margin in (("counts", 1.5, 8), ("attempts", 2, 2)):
+        for name in getattr(candidates[0], field):
+            theirs, ours = ([round(getattr(run, field)[name], 1) for run in runs] for runs in (references, candidates))
+            if min(ours) > factor * max(theirs) + margin:
+                found.append(f"{name}{' attempts per call' * (field == 'attempts')}: {ours} instead of {theirs}")
+    return sorted(found)

@@ -1,0 +1,43 @@
+"""The plans and the verdict of `make parity`, which itself is a long job."""
+from harness import equal, run, test
+from parity_compare import Observations, findings, kind_of
+from parity_plan import CLIENTV3, FAULTS, OTHER_CLIENTS, Plan
+
+
+def saw(what, route="all"):
+    seen = Observations()
+    seen.add("jetcd", route, what)
+    return seen
+
+
+@test
+def a_kind_counts_if_it_repeats_or_is_grave_and_the_reference_never_shows_it():
+    nothing, lease, write = Observations(), saw("lost lease"), saw("repeated write")
+    for references, candidates, count in (([nothing], [lease, lease], 1), ([nothing], [lease, nothing], 0), ([nothing, lease], [lease], 0),
+                                          ([nothing], [nothing, write], 1), ([write], [write], 0), ([lease], [nothing], 0),
+                                          ([lease], [saw("lost lease", "one")], 1)):
+        equal(len(findings(references, candidates)), count)
+
+
+@test
+def a_count_must_be_clearly_higher_in_every_round():
+    for field, limit in (("counts", 23), ("attempts", 22)):
+        def runs(*values):
+            return [Observations(**{field: {"x": value}}) for value in values]
+        equal([len(findings(runs(0, 10), runs(99, value))) for value in (limit, limit + 1)], [0, 1])
+
+
+@test
+def errors_of_the_server_are_not_merged_with_those_of_the_transport():
+    texts = ("context deadline exceeded", "desc = etcdserver: request timed out", "connection reset", "there is no connection available")
+    equal(len(set(map(kind_of, texts))), len(texts))
+    equal(kind_of("dial tcp 10.0.0.1:2379: connection refused"), kind_of("unexpected EOF"))
+
+
+@test
+def sixty_consecutive_seeds_give_each_client_each_fault():
+    met = {(plan.fault, session.client) for plan in map(Plan, range(7, 67)) for session in plan.sessions}
+    equal(met, {(fault, client) for fault in FAULTS for client in CLIENTV3 + OTHER_CLIENTS})
+
+
+run()
