@@ -133,7 +133,7 @@ uint64_t server_leader(const struct server *server); /* 0: none */
  * needs one waits for it. */
 bool server_lacks_leader(const struct server *server);
 /* Whatever this member may have acknowledged before it was started is applied: its state may be
- * read. A lone member has applied its whole log then, since what it holds behind the commit index
+ * read. The only voter has applied its whole log then, since what it holds after the commit index
  * that was written last may have been acknowledged, too. A member of a larger cluster has caught up
  * with its leader, or has found none and applied what it knows to be committed. */
 bool server_is_current(const struct server *server);

@@ -85,7 +85,7 @@ struct http_origin *grpc_call_origin(const struct grpc_call *call); /* borrowed 
 struct usage *grpc_call_usage(const struct grpc_call *call);        /* borrowed; may be NULL */
 /* Returns the request message, or an empty slice for a stream of requests. */
 struct slice grpc_call_request(const struct grpc_call *call);
-/* Which attempt of the client this call is, from 1. It is 0 until the handler sets it. */
+/* The number of the client's attempt, counted from 1. It is 0 until the handler sets it. */
 uint16_t grpc_call_attempt(const struct grpc_call *call);
 void grpc_call_set_attempt(struct grpc_call *call, uint16_t attempt);
 /* Calls log_note_failure() with the call's client and user. A call that ends with an error is noted without this. */
