@@ -46,7 +46,7 @@ def compare(plan, binaries, commands):
             break
         found = findings(*zip(*rounds))
     is_known = plan.fault in KNOWN and None not in rounds[-1] and not any(map(GRAVE.search, found))
-    verdict = "passed" if not found else f"known fault ({KNOWN[plan.fault]})" if is_known else "FAILED"
+    verdict = "passed" if not found else f"not judged (known fault: {KNOWN[plan.fault]})" if is_known else "FAILED"
     lines = [f"{verdict} in {time.monotonic() - began:.0f} s and {len(rounds)} of {ROUNDS} rounds, {plan}", *found]
     print("\n  ".join(lines + [f"logs: {directory}; to repeat: make parity SEED={plan.seed}"] * bool(found)), flush=True)
     return verdict != "FAILED"

@@ -10,6 +10,7 @@ A driver's last argument is the deadline of a call in seconds. It reads lines `I
 
 A command ends with `ID ok NUMBER` or `ID error TEXT`."""
 import asyncio
+import contextlib
 import itertools
 import os
 import shutil
@@ -81,5 +82,6 @@ class Driver:
         """Returns the queue of the command's replies."""
         number = next(self._numbers)
         self._replies[number] = asyncio.Queue()
-        self.process.stdin.write(f"{number} {' '.join(map(str, words))}\n".encode())
+        with contextlib.suppress(BrokenPipeError):  # The run reports a crash at its end.
+            self.process.stdin.write(f"{number} {' '.join(map(str, words))}\n".encode())
         return self._replies[number]

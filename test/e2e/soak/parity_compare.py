@@ -3,9 +3,10 @@ import collections
 import re
 
 ROUNDS = 4
+CRASH = "the library has crashed"
 REFUSAL = "there is no connection available"
 # One of these is enough, if the reference never shows it. Anything else must occur in every round.
-# clientv3 3.4 can mix up its watchers by itself: after a rejected token, it reads the old and the new stream.
+# clientv3 3.4 can mix up its watchers, or crash, with any server: after a rejected token, it reads the old and the new stream.
 GRAVE = re.compile(r"(repeated|lost) write|^(?!clientv3-3.4).*skipped event|old linearizable read")
 # Libraries have many texts for these two, which depend on the moment.
 DEADLINE = re.compile(r"deadline|timeout|timed out", re.I)
@@ -17,7 +18,7 @@ def kind_of(error):
     if "etcdserver: server stopped" in error:  # Upstream closes the connection instead. Both are Unavailable.
         return "connection lost"
     if found := re.search(f"(etcdserver|mvcc): [a-z:, ]*[a-z]|{REFUSAL}", error):
-        return found[0]
+        return found[0].partition(", possibly due to")[0]
     if DEADLINE.search(error):
         return "deadline exceeded"
     return "connection lost" if CONNECTION.search(error) else re.sub(r"\d+", "N", error)[:120]
@@ -47,4 +48,5 @@ def findings(references, candidates):
             theirs, ours = ([round(getattr(run, field)[name], 1) for run in runs] for runs in (references, candidates))
             if min(ours) > factor * max(theirs) + margin:
                 found.append(f"{name}{' attempts per call' * (field == 'attempts')}: {ours} instead of {theirs}")
-    return sorted(found)
+    crashed = tuple(kind.partition(":")[0] for run in references for kind in run.kinds if kind.endswith(CRASH))
+    return sorted(text for text in found if not text.startswith(crashed) or GRAVE.search(text))

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import harness  # noqa: F401 (sets the module search path)
 from parity_clients import Driver
-from parity_compare import REFUSAL, Observations, kind_of
+from parity_compare import CRASH, REFUSAL, Observations, kind_of
 from parity_plan import Plan, Session
 from parity_site import PlainSite
 from soak_journal import PATIENCE_SECONDS, Journal, eventually
@@ -159,6 +159,8 @@ class Run:
             self.spawn(function(*arguments))
 
     def compact(self):
+        if not self.plan.compacts:
+            return
         at = self.site.members[-1].url
         output, error = self.site.try_ctl("get", "busy", "-w", "json", "--command-timeout=1s", at=at)
         if not error:
@@ -236,11 +238,11 @@ class Run:
         loops = [*map(self.load, sessions), self.every(0.2, self.tick),
                  *(self.flood(session) for session in sessions[6:] if session.route == "all"),
                  *(self.every(0.7, asyncio.to_thread, self.probe, member) for member in self.site.members)]
-        if self.plan.compacts:
-            loops.append(self.every(COMPACTION_SECONDS, asyncio.to_thread, self.compact))
         tasks = list(map(asyncio.create_task, loops))
+        compactions = asyncio.create_task(self.every(COMPACTION_SECONDS, asyncio.to_thread, self.compact))
         await asyncio.sleep(COMPACTION_SECONDS * (2 * bool(self.plan.compacts) + 0.2 + self.plan.generator("phase").random()))
         await asyncio.to_thread(self.suffer, lambda: [loop.call_soon_threadsafe(self.spawn, self.watch_during_fault(each)) for each in sessions])
+        compactions.cancel()  # Otherwise only the server that recovers sooner would have another.
         await asyncio.sleep(RECOVERY_SECONDS)
         for task in tasks:
             assert task.cancel(), task.exception()
@@ -251,7 +253,9 @@ class Run:
         for task in filter(asyncio.Task.done, self.watchers):
             task.result()
         for name, driver in self.drivers.items():
-            assert driver.process.poll() is None, f"the driver of {name} has exited"
+            if driver.process.poll() is not None:
+                driver.process.expect_exit(driver.process.returncode)
+                self.seen.add(name, "all", CRASH)
             driver.process.kill()
 
 

@@ -133,9 +133,9 @@ def full_disk(site, member, choose):
     site.flood_bytes = 0
     yield lambda: os.path.exists(filler)
     os.unlink(filler)
-    if not member.is_running():
-        member.accept_exit()
-        member.start()
     for _ in range(3):  # A member raises the alarm again until it has noticed the space.
         time.sleep(1)
-        site.ctl("alarm", "disarm")
+        if not member.is_running():
+            member.accept_exit()
+            member.start()
+        site.try_ctl("alarm", "disarm", at=site.members[-1].url)

@@ -1,6 +1,6 @@
 """The plans and the verdict of `make parity`, which itself is a long job."""
 from harness import equal, run, test
-from parity_compare import Observations, findings, kind_of
+from parity_compare import CRASH, Observations, findings, kind_of
 from parity_plan import CLIENTV3, FAULTS, OTHER_CLIENTS, Plan
 
 
@@ -15,7 +15,7 @@ def a_kind_counts_if_it_repeats_or_is_grave_and_the_reference_never_shows_it():
     nothing, lease, write = Observations(), saw("lost lease"), saw("repeated write")
     for references, candidates, count in (([nothing], [lease, lease], 1), ([nothing], [lease, nothing], 0), ([nothing, lease], [lease], 0),
                                           ([nothing], [nothing, write], 1), ([write], [write], 0), ([lease], [nothing], 0),
-                                          ([lease], [saw("lost lease", "one")], 1)):
+                                          ([lease], [saw("lost lease", "one")], 1), ([nothing], [saw(CRASH)], 1), ([saw(CRASH)], [lease], 0)):
         equal(len(findings(references, candidates)), count)
 
 
