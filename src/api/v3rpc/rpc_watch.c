@@ -663,13 +663,20 @@ static bool is_welcome_elsewhere(struct watch_call *w)
 /* METHOD_FAILOVER_METADATA also asks for a progress notification before a move, which this starts if necessary. */
 static bool can_resume(struct watch_call *w, int64_t horizon)
 {
+    struct server *server = w->watch->api->server;
+    int64_t revision = server_header(server).revision;
     if (rpc__is_clientv3(w->call)) {
+        /* The others may have compacted all that a cut-off member has. A stream that needs a leader takes this risk,
+         * because it would soon end here too. */
+        if (!server_may_reach_leader(server) && !w->lasting.needs_leader && revision > horizon) {
+            horizon = revision;
+        }
         return watch_resume_is_seamless(&w->resume, horizon);
     }
     if (watch_stream_watchers(w->stream) == 0 || w->common_progress >= horizon) {
         return true;
     }
-    if (server_header(w->watch->api->server).revision >= horizon) {
+    if (revision >= horizon) {
         watch_stream_ask_progress(w->stream);
     }
     return false;

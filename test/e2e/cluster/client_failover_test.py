@@ -1,8 +1,10 @@
 """What a member that is cut off tells each kind of client. sim/availability_test.c has the other faults and the timing."""
+import contextlib
 import http.client
 import json
 import select
 import signal
+import socket
 
 from harness import ETCD, ETCDCTL, RECENT, Server, contains, ctl, equal, official, run, test, wait_until
 from cluster import Cluster, added, wait_for_log
@@ -191,11 +193,13 @@ def a_watch_moves_only_if_its_client_can_resume_it_unnoticed():
     compacted, own_compacted = watch(member, CLIENTV3, start=1), watch(member, own, start=1)
     for words in ("put other 2", "put other 3", "compact 3"):
         ctl(member, *words.split())
-    from_now = watch(member, CLIENTV3)
-    check_outage(member, others, [own_compacted, watch(member, CLIENTV3, start=4)], [compacted, from_now, watch(member, [], start=4)])
+    ctl(member, "put", "other", "4")
+    from_now, idle = watch(member, CLIENTV3), watch(member, CLIENTV3, start=4)
+    check_outage(member, others, [own_compacted, watch(member, CLIENTV3, start=5), watch(member, [*CLIENTV3, ("hasleader", "true")], start=4)],
+                 [compacted, from_now, idle, watch(member, [], start=5)])
     check_outage(member, others, [compacted, from_now], [])  # They have had an event.
     token = enable_authentication(member)
-    check_outage(member, others, [watch(member, [*own, token])], [watch(member, [*CLIENTV3, token], start=6)], "--user=root:r")
+    check_outage(member, others, [watch(member, [*own, token])], [watch(member, [*CLIENTV3, token], start=7)], "--user=root:r")
     for one in (member, *others):
         one.kill()
 
@@ -222,6 +226,9 @@ def a_restarted_member_serves_only_operators_until_it_has_rejoined():
     gateway.request("POST", "/v3/kv/range", '{"key": "aw==", "serializable": true}')
     abandoned.request("POST", "/v3/kv/deleterange", '{"key": "aw=="}')
     abandoned.close()
+    with socket.create_connection(("127.0.0.1", member.port), timeout=1) as flood, contextlib.suppress(TimeoutError):
+        flood.sendall(bytes(100 << 20))
+        raise AssertionError("the member reads a held connection without a limit")
     probe.request("GET", "/version")
     equal(probe.getresponse().getheader("Connection"), "close")
     equal(member.metric("etcd_debugging_mvcc_current_revision"), 2)
