@@ -1,6 +1,7 @@
 """The drivers of grpcio and the JSON gateway for `make parity`. test/e2e/soak/parity_clients.py defines the protocol."""
 import base64
 import contextlib
+import copy
 import json
 import os
 import sys
@@ -76,7 +77,7 @@ class Gateway:
             raise ValueError(error.read().decode()) if isinstance(error, urllib.error.HTTPError) else error
 
     def log_in(self, password):
-        self.headers = {"Authorization": json.load(self.post("auth/authenticate", {"name": "root", "password": password}))["token"]}
+        self.headers["Authorization"] = json.load(self.post("auth/authenticate", {"name": "root", "password": password}))["token"]
 
     def put(self, key, size):
         self.post("kv/put", {"key": self.encoded(key), "value": self.encoded("v" * int(size))}).read()
@@ -100,6 +101,7 @@ class Gateway:
 
 
 def keep_alive(session, lease):
+    """A Gateway must be a copy. Otherwise a failed renewal, which is not counted, would move the counted calls to another endpoint."""
     while True:
         time.sleep(1)
         with contextlib.suppress(Exception):  # Only the loss of the lease counts.
@@ -125,7 +127,7 @@ def run(report, verb, name, *words):
         session.log_in(session.password)
         value = getattr(session, verb)(*words)
     if verb == "lease":
-        threading.Thread(target=keep_alive, args=(session, value)).start()
+        threading.Thread(target=keep_alive, args=(copy.copy(session) if isinstance(session, Gateway) else session, value)).start()
     return value
 
 

@@ -2,7 +2,8 @@
 import collections
 import re
 
-ROUNDS = 4
+# One connection in three reaches the faulty member. The chance that it always does so on one side and never on the other is 0.01%.
+ROUNDS = 6
 CRASH = "the library has crashed"
 REFUSAL = "there is no connection available"
 # One of these is enough, if the reference never shows it. Anything else must occur in every round.

@@ -5,6 +5,7 @@ import collections
 import concurrent.futures
 import itertools
 import json
+import random
 import re
 import sys
 import time
@@ -22,6 +23,7 @@ from soak_journal import PATIENCE_SECONDS, Journal, eventually
 CALL_SECONDS = 0.125  # between two calls of a session
 COMPACTION_SECONDS = 3
 LEASE_SECONDS = 10
+LEASES = 3  # per session
 STALE_SECONDS = 2  # A serializable read is old if it lacks a write of this age.
 RECOVERY_SECONDS = 3  # of load after the fault
 CATCH_UP_SECONDS = 12
@@ -124,13 +126,18 @@ class Run:
         await self.insist(session, "open", self.site.endpoints_of(session.route), "secret" if self.site.passwords else "-", session.attempts)
 
     async def prepare(self, session, revision):
-        """Returns the session's lease."""
         await self.open(session)
         for _ in self.site.members:
             await self.insist(session, "get", "busy", "linearizable")
         for key, has_start, style in session.watches:
             await self.create_watch(session, key, revision + 1 if has_start else 0, style, 1, what="a watch blocks before the fault", seconds=20)
-        return await self.insist(session, "lease", LEASE_SECONDS)
+
+    async def grant_leases(self, session):
+        """A lease survives a fault or not by the time since its last renewal. So they are spread over that period, differently in each round."""
+        async def grant(number):
+            await asyncio.sleep((number + random.random()) / LEASES * LEASE_SECONDS / 3)
+            return await self.insist(session, "lease", LEASE_SECONDS)
+        return await asyncio.gather(*map(grant, range(LEASES)))
 
     async def load(self, session):
         """Calls begin on schedule, so both servers get the same number."""
@@ -212,14 +219,15 @@ class Run:
             elif key in self.acknowledged and key not in versions:
                 self.see(session, "lost write", key)
         alive = self.site.ctl("lease", "list")
-        for session, lease in zip(self.plan.sessions, leases):
-            if f"{lease:016x}" not in alive:
+        for session, granted in zip(self.plan.sessions, leases):
+            if any(f"{lease:016x}" not in alive for lease in granted):
                 self.see(session, "lost lease")
 
     def check_metrics(self):
         def total(pattern):
             return sum(value for series in self.metrics.values() for name, value in series.items() if re.match(pattern, name))
         self.scrape()
+        self.issued["lease"] /= LEASES  # Most libraries renew them on one stream.
         for verb, method in (("put", "Put"), ("get", "Range"), ("watch", "Watch"), ("lease", "LeaseKeepAlive"), ("open", "Authenticate")):
             self.seen.attempts[method] = total(f'grpc_server_started_total.*grpc_method="{method}"') / self.issued[verb]
         # A frozen or restarted member has not seen the failures.
@@ -234,13 +242,14 @@ class Run:
         await self.open(OPERATOR)
         self.site.ctl("put", "busy", "v")
         self.compact_next = self.site.json("put", "idle", "v")["header"]["revision"]
-        leases = await asyncio.gather(*(self.prepare(session, self.compact_next) for session in sessions))
+        await asyncio.gather(*(self.prepare(session, self.compact_next) for session in sessions))
         loops = [*map(self.load, sessions), self.every(0.2, self.tick),
                  *(self.flood(session) for session in sessions[6:] if session.route == "all"),
                  *(self.every(0.7, asyncio.to_thread, self.probe, member) for member in self.site.members)]
         tasks = list(map(asyncio.create_task, loops))
         compactions = asyncio.create_task(self.every(COMPACTION_SECONDS, asyncio.to_thread, self.compact))
-        await asyncio.sleep(COMPACTION_SECONDS * (2 * bool(self.plan.compacts) + 0.2 + self.plan.generator("phase").random()))
+        warm_up = COMPACTION_SECONDS * (2 * bool(self.plan.compacts) + 0.2 + self.plan.generator("phase").random())
+        _, *leases = await asyncio.gather(asyncio.sleep(warm_up), *map(self.grant_leases, sessions))
         await asyncio.to_thread(self.suffer, lambda: [loop.call_soon_threadsafe(self.spawn, self.watch_during_fault(each)) for each in sessions])
         compactions.cancel()  # Otherwise only the server that recovers sooner would have another.
         await asyncio.sleep(RECOVERY_SECONDS)

@@ -1,6 +1,7 @@
 """The soak's deployment with one given etcd binary and only upstream's flags, and the faults that the soak lacks."""
 import contextlib
 import os
+import random
 import time
 from pathlib import Path
 
@@ -50,6 +51,7 @@ class PlainSite(Site):
 
     def _route_command(self):
         addresses = [f"{member.address}:2379" for member in self.members]
+        random.shuffle(addresses)  # Unseeded, so that each round sends other clients to the faulty member.
         if self.plan.proxy == "haproxy":
             path = Path(self.logs, "haproxy.cfg")
             path.write_text(HAPROXY + "".join(f"    server {address} {address}\n" for address in addresses))
