@@ -209,13 +209,16 @@ void growth_txn_each(struct growth *g, unsigned count, const char *format)
 
 void growth_start_scattered(struct growth *g, const char *format)
 {
-    enum { PRIME = 7919 };
+    enum { PRIME = 7919, BURST = 3000 };
     struct buf text = {0};
     ASSERT(g->n % PRIME != 0);
     for (unsigned i = 0; i < g->n; i++) {
         buf_reset(&text);
         append_numbered(&text, format, 1 + (unsigned)((uint64_t)i * PRIME % g->n));
         start_text(g, buf_slice(&text));
+        if ((i + 1) % BURST == 0) {
+            cluster_run(&g->cluster, 100 * NS_PER_MS);
+        }
     }
     buf_fini(&text);
 }

@@ -98,7 +98,8 @@ GROWTH_FORMAT(2) void growth_call(struct growth *g, const char *format, ...);
 void growth_call_each(struct growth *g, unsigned count, const char *format);
 /* The same for operations such as "request_put{ key=k/%06u }", 100 in each Txn. */
 void growth_txn_each(struct growth *g, unsigned count, const char *format);
-/* Starts N calls, with the numbers from 1 to N in a scattered order, and does not wait. */
+/* Starts N calls, with the numbers from 1 to N in a scattered order, and does not wait for them. They arrive in bursts
+ * of a fixed size, because an iteration decodes all the requests that it has read. */
 void growth_start_scattered(struct growth *g, const char *format);
 /* Puts N keys, from k/000000 on. */
 void growth_put_keys(struct growth *g);

@@ -137,7 +137,7 @@ static void resume_long_histories(struct growth *g)
     }
 }
 GROWTH_CASE(watchers_with_long_interleaved_histories, .prepare = write_interleaved,
-            .run = resume_long_histories, .n = 12)
+            .run = resume_long_histories, .n = 12, .flags = {"--max-txn-ops=1000"})
 
 enum { KEYS_PER_WATCHER = 50 };
 
