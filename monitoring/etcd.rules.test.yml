@@ -22,6 +22,18 @@ tests:
           - exp_labels: {severity: critical, job: etcd}
             exp_annotations: {summary: "etcd: only 1 members are up, too few for a quorum; reads and writes fail"}
 
+  # One full disk fails no write, so only the alert shows it.
+  - interval: 1m
+    input_series:
+      - {series: 'etcdc_disk_full{job="etcd", instance="a", directory="WAL"}', values: 1x5}
+      - {series: 'etcdc_disk_full{job="etcd", instance="a", directory="data"}', values: 0x5}
+    alert_rule_test:
+      - alertname: EtcdDiskFull
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: etcd, instance: a, directory: WAL}
+            exp_annotations: {summary: "a: the disk of the WAL directory is full"}
+
   # Read replicas neither make up for lost voters, nor count as lost ones.
   - interval: 1m
     input_series:

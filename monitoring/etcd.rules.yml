@@ -69,6 +69,12 @@ groups:
           summary: "{{ $labels.instance }} has replaced its inconsistent database; the old one is in member/snap"
 
       # ---- space
+      - alert: EtcdDiskFull
+        expr: etcdc_disk_full{job=~".*etcd.*"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: the disk of the {{ $labels.directory }} directory is full"
       - alert: EtcdQuotaNear
         expr: etcd_mvcc_db_total_size_in_bytes{job=~".*etcd.*"} > 0.9 * (etcd_server_quota_backend_bytes{job=~".*etcd.*"} > 0)
         for: 5m

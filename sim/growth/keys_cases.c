@@ -156,7 +156,7 @@ static void maintain(struct growth *g)
     growth_call(g, "Defragment");
 }
 GROWTH_CASE(hashes_snapshot_and_defragmentation, .prepare = growth_put_keys, .run = maintain,
-            .n = 3000, .duties = {&space_duty})
+            .n = 3000, .duties = {&space_duty, &space_quorum_duty})
 
 /* Half of the operations are in nested transactions, whose keys are checked against each other. */
 static void send_large_txn(struct growth *g)

@@ -63,6 +63,8 @@ struct embed {
     struct hook serve_hook; /* until all clients are served */
     bool is_serving;        /* at least probes and inspectors */
     bool serves_all;
+    struct hook repel_hook;
+    mono_ns repelled_at; /* when client connections were last closed; 0: they are welcome */
     struct task release_task;
     bool is_published; /* a leader is known and has this member's names */
     bool is_stopping;
@@ -368,6 +370,9 @@ static void on_published(void *ctx)
     }
 }
 
+/* An operator's request has at least this time between its first and its last bytes. */
+#define REPEL_NS (100 * NS_PER_MS)
+
 static bool is_for_operators(struct slice target)
 {
     static const char *const prefixes[] = {"/metrics", "/health",  "/livez",
@@ -380,11 +385,16 @@ static bool is_for_operators(struct slice target)
     return false;
 }
 
+static bool has_clients(const struct embed *member, enum api_listener kind)
+{
+    return member->http[kind] != NULL && kind != API_PEER && kind != API_METRICS;
+}
+
 static void accept_clients(struct embed *member)
 {
     member->is_serving = true;
     for (enum api_listener kind = 0; kind < KIND_COUNT; kind++) {
-        if (member->http[kind] != NULL && kind != API_PEER && kind != API_METRICS) {
+        if (has_clients(member, kind)) {
             if (!member->serves_all) {
                 http_server_hold(member->http[kind], is_for_operators);
             }
@@ -421,6 +431,26 @@ static void serve_clients_when_current(struct hook *hook)
     loop_task_add(member->options.loop, LOOP_INPUT, &member->release_task);
     if (member->is_published) {
         tell_ready(member);
+    }
+}
+
+/* Upstream exits on a full disk, which moves clients of every kind to other members. So must a member that stays up. */
+static void repel_clients_while_behind(struct hook *hook)
+{
+    struct embed *member = CONTAINER_OF(hook, struct embed, repel_hook);
+    mono_ns now = loop_now(member->options.loop);
+    if (!server_is_left_behind(member->server) || member->config->serve_before_rejoin) {
+        if (member->repelled_at != 0 && member->serves_all) {
+            loop_task_add(member->options.loop, LOOP_INPUT, &member->release_task);
+        }
+        member->repelled_at = 0;
+    } else if (member->is_serving && now - member->repelled_at >= REPEL_NS) {
+        member->repelled_at = now;
+        for (enum api_listener kind = 0; kind < KIND_COUNT; kind++) {
+            if (has_clients(member, kind)) {
+                http_server_repel(member->http[kind], is_for_operators);
+            }
+        }
     }
 }
 
@@ -592,6 +622,7 @@ static void start_member(struct embed *member)
     server_start(member->server);
     serve(member, API_PEER);
     serve(member, API_METRICS); /* probes ask there while there is no leader yet */
+    loop_hook_add(member->options.loop, LOOP_STEP, &member->repel_hook, repel_clients_while_behind);
     loop_hook_add(member->options.loop, LOOP_CLOSE, &member->serve_hook,
                   serve_clients_when_current);
     for (size_t i = 0; i < config->listen_peer_urls.count; i++) {
@@ -693,6 +724,7 @@ void embed_stop(struct embed *member, void (*done)(void *ctx), void *ctx)
     member->stopped_ctx = ctx;
     startup_log_closing(member->config);
     loop_task_remove(&member->release_task);
+    loop_hook_remove(&member->repel_hook);
     if (!member->serves_all) {
         loop_hook_remove(&member->serve_hook);
         close_addresses(member);

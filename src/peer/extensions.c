@@ -1,7 +1,9 @@
 #include "peer/extensions.h"
 
+#include "base/budget.h"
+
 /* The index of an entry tells what it holds. Every release ignores unknown tags, so a new extension takes the next. */
-enum { TAG_COMPARISON, TAG_HISTORY, TAG_STORED };
+enum { TAG_COMPARISON, TAG_HISTORY, TAG_STORED, TAG_SPACE };
 
 #define HOLD_SERIAL_SHIFT 24
 #define HOLD_AT_ZERO_BIT (PEER_HOLD_SECONDS_MAX + 1)
@@ -23,7 +25,7 @@ bool peer_extensions_fit(enum raft_message_type type)
     return has_hold(type) || has_history(type);
 }
 
-/* `words` is one word, a struct notice or a struct report of `size` bytes. */
+/* `words` is one word or a structure of words, of `size` bytes. */
 static struct raft_payload *encode_words(const void *words, size_t size)
 {
     uint8_t bytes[sizeof(struct notice)];
@@ -97,6 +99,14 @@ void peer_extensions_put(const struct peer_extensions *extensions, struct raft_m
         add_entry(message, TAG_STORED,
                   encode_words(&extensions->stored_by_all, sizeof(raft_index)));
     }
+    const struct space_notice *space = &extensions->space;
+    if (message->type == RAFT_MSG_HEARTBEAT &&
+        memcmp(space, &(struct space_notice){0}, sizeof(*space)) != 0) {
+        add_entry(message, TAG_SPACE, encode_words(space, sizeof(*space)));
+    }
+    if (message->type == RAFT_MSG_HEARTBEAT_RESP && extensions->own_space != SPACE_OK) {
+        add_entry(message, TAG_SPACE, encode_words(&extensions->own_space, sizeof(uint64_t)));
+    }
     if (has_hold(message->type)) {
         message->vote = hold->serial << HOLD_SERIAL_SHIFT |
                         (hold->is_at_zero ? HOLD_AT_ZERO_BIT : 0) | hold->seconds;
@@ -120,14 +130,19 @@ FALLIBLE peer_extensions_take(struct raft_message *message, struct term_history 
     const struct raft_entry *comparison = find_entry(message, TAG_COMPARISON);
     const struct raft_entry *terms = find_entry(message, TAG_HISTORY);
     const struct raft_entry *stored = find_entry(message, TAG_STORED);
+    const struct raft_entry *space = find_entry(message, TAG_SPACE);
     message->entries = NULL;
     message->entry_count = 0;
     if (message->type == RAFT_MSG_HEARTBEAT) {
         decode_words(comparison, &out->notice, sizeof(out->notice));
         decode_words(stored, &out->stored_by_all, sizeof(raft_index));
+        decode_words(space, &out->space, sizeof(out->space));
+        out->space.level = budget_least(out->space.level, SPACE_OUT);
     }
     if (message->type == RAFT_MSG_HEARTBEAT_RESP) {
         decode_words(comparison, &out->report, sizeof(out->report));
+        decode_words(space, &out->own_space, sizeof(out->own_space));
+        out->own_space = budget_least(out->own_space, SPACE_OUT);
         out->confirms_history = terms != NULL;
         out->health.can_lead = (message->commit & 1) != 0;
         out->health.unreached = message->commit >> 1;

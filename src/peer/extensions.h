@@ -64,12 +64,28 @@ struct peer_health {
     uint64_t unreached; /* 63 bits for voters, by position in the configuration */
 };
 
+/* ---- full disks (server/background/space_quorum.c) -------------------------------------------- */
+
+enum space_level {
+    SPACE_OK,
+    SPACE_LOW, /* The disk is full, and the member writes to preallocated space. */
+    SPACE_OUT, /* Only the reserve for elections and alarms is left. */
+};
+
+struct space_notice {
+    uint64_t level;  /* of the quorum */
+    uint64_t commit; /* The leader's commit index, unless `out` is empty. */
+    uint64_t out[8]; /* The IDs of followers at SPACE_OUT, and then zeros. */
+};
+
 /* ---- all of them ------------------------------------------------------------------------------ */
 
 /* Zero means absent. A field counts only for the message types in its comment. */
 struct peer_extensions {
     struct notice notice;      /* MsgHeartbeat */
     raft_index stored_by_all;  /* MsgHeartbeat: every member has the log up to here. */
+    struct space_notice space; /* MsgHeartbeat */
+    uint64_t own_space;        /* MsgHeartbeatResp: enum space_level */
     struct report report;      /* MsgHeartbeatResp */
     struct peer_health health; /* MsgHeartbeatResp */
     bool confirms_history;     /* MsgHeartbeatResp: the follower has the leader's history. */
@@ -77,7 +93,7 @@ struct peer_extensions {
     const struct term_history *history; /* MsgHeartbeat, MsgSnap, MsgVote, MsgPreVote; borrowed */
 };
 
-#define PEER_EXTENSION_ENTRIES 3
+#define PEER_EXTENSION_ENTRIES 4
 
 bool peer_extensions_fit(enum raft_message_type type);
 /* Adds them to a message of such a type, which then borrows `entries` until peer_extensions_release(). */

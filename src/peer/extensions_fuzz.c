@@ -12,6 +12,8 @@ static void check_same(const struct peer_extensions *a, const struct peer_extens
     ASSERT(a->notice.flags == 0 || memcmp(&a->notice, &b->notice, sizeof(a->notice)) == 0);
     ASSERT(a->report.flags == 0 || memcmp(&a->report, &b->report, sizeof(a->report)) == 0);
     ASSERT(a->stored_by_all == b->stored_by_all);
+    ASSERT(memcmp(&a->space, &b->space, sizeof(a->space)) == 0 && a->own_space == b->own_space);
+    ASSERT(a->space.level <= SPACE_OUT && a->own_space <= SPACE_OUT);
     ASSERT(a->confirms_history == b->confirms_history);
     ASSERT((a->history == NULL) == (b->history == NULL));
     if (a->history != NULL && b->history != NULL) {

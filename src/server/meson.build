@@ -36,6 +36,7 @@ server_lib = static_library('server', files(
   'background/server_deliver.c',
   'background/snapshots.c',
   'background/space.c',
+  'background/space_quorum.c',
   'background/takeover.c',
   'background/timekeeper.c',
   'background/transfer.c',

@@ -61,6 +61,9 @@ struct node_hooks {
     void (*returned)(void *ctx, const struct raft_entry *entry, raft_term term, bool is_overtaken);
     /* Returns true while proposals must wait although there is a leader. May be NULL. */
     bool (*holds)(void *ctx);
+    /* Reserves disk space for an entry that the leader is about to append. After ERR_AGAIN the proposal waits, and after
+     * ERR_NOSPACE it is dropped. Only with ERR_AGAIN may the hook have proposed something. May be NULL. */
+    enum err (*reserve)(void *ctx, const struct raft_entry *entry);
     /* The node calls this hook, outside the persist phase, when `entries` are on disk. They were
      * queued for the WAL at `began`. The hook may be NULL. */
     void (*written)(void *ctx, const struct raft_entry *entries, size_t count, mono_ns began);

@@ -196,6 +196,14 @@ static void batch_add(struct proposer *proposer, size_t at, struct raft_payload 
     proposer->batch[at] = raft_payload_ref(payload);
 }
 
+static FALLIBLE reserve_space(const struct proposer *proposer, struct raft_payload *payload)
+{
+    const struct node_hooks *hooks = &proposer->options->hooks;
+    return hooks->reserve == NULL
+               ? ERR_OK
+               : hooks->reserve(hooks->ctx, &(struct raft_entry){.payload = payload});
+}
+
 /* Appends or forwards one batch of the waiting proposals. Returns false if there was none. Only proposals
  * of this member's requests are stamped, because no others could be proposed again. */
 static bool propose_batch(struct proposer *proposer)
@@ -223,6 +231,15 @@ static bool propose_batch(struct proposer *proposer)
         const struct proposal *next = proposal_queue_next(queue, &batch);
         if (next == NULL || (!is_leader && count > 0 && next->is_wanted != is_wanted)) {
             break;
+        }
+        enum err space = is_leader ? reserve_space(proposer, next->payload) : ERR_OK;
+        if (space == ERR_AGAIN) {
+            break;
+        }
+        if (space == ERR_NOSPACE) {
+            queue->forwarded_dropped += !next->is_wanted;
+            proposal_queue_served(queue, next, batch.now);
+            continue;
         }
         is_wanted = next->is_wanted;
         batch_add(proposer, count++, next->payload);
@@ -426,6 +443,11 @@ static FALLIBLE step_at_once(struct proposer *proposer, const struct raft_messag
     if (proposer->queue.count > 0 || is_log_full(proposer) ||
         (is_leader && cost > write_window_room(&proposer->window, false))) {
         return ERR_AGAIN;
+    }
+    for (size_t i = 0; is_leader && i < message->entry_count; i++) {
+        if (reserve_space(proposer, message->entries[i].payload) != ERR_OK) {
+            return ERR_AGAIN;
+        }
     }
     TRY(raft_step(proposer->raft, message));
     if (is_leader && cost > 0) {

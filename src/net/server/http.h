@@ -82,6 +82,9 @@ void http_server_take(struct http_server *server, struct listener *listener);
  * (h2_options.is_inspector), and one request per connection that is_exempt() accepts. `target` begins with its path,
  * and may be incomplete or continue beyond it. Call it before the first connection. */
 void http_server_hold(struct http_server *server, bool (*is_exempt)(struct slice target));
+/* Holds connections likewise, and closes those that are open or have sent something that is no exception. Call it
+ * periodically: each call closes the connections that had input at the previous one. */
+void http_server_repel(struct http_server *server, bool (*is_exempt)(struct slice target));
 void http_server_release(struct http_server *server);
 
 /* What the listener number `index` (0, 1, …) is bound to, with the port the system chose. */

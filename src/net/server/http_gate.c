@@ -72,6 +72,21 @@ void http_server_hold(struct http_server *server, bool (*is_exempt)(struct slice
     server->is_exempt = is_exempt;
 }
 
+void http_server_repel(struct http_server *server, bool (*is_exempt)(struct slice target))
+{
+    bool was_open = server->is_exempt == NULL;
+    ASSERT(is_exempt != NULL);
+    server->is_exempt = is_exempt;
+    LIST_FOR_EACH (&server->conns, node) {
+        struct http_conn *conn = CONTAINER_OF(node, struct http_conn, link);
+        if (was_open || (conn->is_held && conn->is_repelled)) {
+            stream_kill(&conn->stream);
+        } else {
+            conn->is_repelled = conn->pending.len > 0;
+        }
+    }
+}
+
 void http_server_release(struct http_server *server)
 {
     server->is_exempt = NULL;

@@ -72,6 +72,7 @@ struct http_conn {
     size_t preface_len;
     bool is_silent;     /* the client has our settings, and has sent nothing */
     bool is_held;       /* by http_server_hold(); its input is in `pending` */
+    bool is_repelled;   /* The next http_server_repel() closes it, if it is still held. */
     bool has_chosen_h2; /* by ALPN */
 
     /* HTTP/2 */

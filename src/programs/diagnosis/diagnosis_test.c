@@ -547,6 +547,7 @@ TEST(diagnosis, the_first_finding_states_the_cause)
         {"warning writes-stalled m1", "1 failed", {{ALL, PROPOSALS "applied_total 8"}, {ALL, PROPOSALS "committed_total 8"},
                                                    {ALL, PROPOSALS "pending 0"}, {1, PROPOSALS "failed_total 1+0.2"}}},
         {"", "", {{1, PROPOSALS "failed_total 900+1"}, {1, PUT("Canceled") " 900+1"}}},
+        {"critical disk-full m3", "its WAL directory", {{3, "etcdc_disk_space_low 1"}, {3, "etcdc_disk_full{directory=\"WAL\"} 1"}}},
         {"warning disk-full m3", "0 B", {{3, "etcdc_disk_free_bytes 0"}, {2, "etcdc_disk_free_bytes -1"}}},
         {"warning limit-exceeded m1", "for default", {{1, DELAYED " 0+1"}, {1, CALLS("msg_received", "Put") " 1+1"}}},
         {"", "", {{1, DELAYED " 0+1"}, {1, CALLS("msg_received", "LeaseTimeToLive") " 1+1"}}},

@@ -192,6 +192,17 @@ void rule_files_lost(struct evaluation *e, const struct member_sample *member)
                              text_for_shell(probe == NULL ? "" : probe->endpoint, "URL")));
 }
 
+static const char *full_directory(struct evaluation *e, const struct member_sample *member)
+{
+    const char *name = "WAL or data"; /* 0.3 does not tell. */
+    EXPOSITION_FOR_EACH (member->metrics, "etcdc_disk_full", each) {
+        if (each->value == 1) {
+            name = slice_eq_str(series_label(each, "directory"), "WAL") ? "WAL" : "data";
+        }
+    }
+    return arena_printf(e->arena, "the member cannot allocate space in its %s directory", name);
+}
+
 void rule_disk_full(struct evaluation *e, const struct member_sample *member)
 {
     double is_low = member_metric(member, "etcdc_disk_space_low");
@@ -200,14 +211,15 @@ void rule_disk_full(struct evaluation *e, const struct member_sample *member)
         rule_skip(e, member, SKIP_NOT_EXPORTED);
     } else if (is_low == 1) {
         rule_report(e, member_is_voter(member) ? SEVERITY_CRITICAL : SEVERITY_WARNING, member,
-                    "the disk is full", "the member cannot allocate space for its WAL or database",
-                    "df -h");
+                    "the disk is full", full_directory(e, member), "df -h");
     } else if (free_bytes >= 0 && free_bytes < FREE_BYTES_MIN) {
-        rule_report(e, SEVERITY_WARNING, member, "the disk is full",
-                    arena_printf(e->arena,
-                                 "%s are free; writes fail once the preallocated space is used up",
-                                 text_bytes(e, free_bytes)),
-                    "df -h");
+        rule_report(
+            e, SEVERITY_WARNING, member, "the disk is full",
+            arena_printf(
+                e->arena,
+                "%s are free; it stops storing writes once the preallocated space is used up",
+                text_bytes(e, free_bytes)),
+            "df -h");
     }
 }
 

@@ -30,6 +30,7 @@ struct duties {
     struct snapshotter *snapshotter;
     uint64_t log_bytes_max; /* tests lower it */
     struct space *space;
+    struct space_quorum *space_quorum;
     struct server_stats *stats; /* NULL: the v2 API is not served */
     struct timekeeper *timekeeper;
     struct transfers *transfers;
@@ -66,6 +67,7 @@ extern const struct duty root_user_duty;      /* root_user.c */
 extern const struct duty roster_duty;         /* roster.c */
 extern const struct duty snapshot_duty;       /* snapshots.c */
 extern const struct duty space_duty;          /* space.c */
+extern const struct duty space_quorum_duty;   /* space_quorum.c */
 extern const struct duty takeover_duty;       /* takeover.c */
 extern const struct duty timekeeper_duty;     /* timekeeper.c */
 extern const struct duty transfer_duty;       /* transfer.c */

@@ -8,6 +8,7 @@
 #ifndef SERVER_DUTY_DUTY_H
 #define SERVER_DUTY_DUTY_H
 
+#include "server/background/space_quorum.h"
 #include "server/standing/standing.h"
 
 struct checker;
@@ -298,6 +299,7 @@ struct space {
     enum backend_space backend;
     bool is_snapshot_short;
     bool is_logged_full;    /* The last log line about space has reported a full disk. */
+    bool was_alarming;      /* This member and the quorum lacked space at the last check. */
     bool is_alarm_proposed; /* this member's alarm is in the log, or on its way there */
     mono_ns alarm_proposed_at;
     mono_ns replica_warned_at; /* when a read replica last logged its lack of space; 0: never */
@@ -320,6 +322,8 @@ void server_space_snapshot(struct server *server, bool is_short, const char *why
 void server_space_retry_wal(struct server *server);
 /* Returns true while the disk is too full for this member's reserves. */
 bool server_space_is_low(const struct server *server);
+/* Unlike that, it ignores a shortage that a canceled defragmentation may still end. */
+enum space_level server_space_level(const struct server *server);
 /* Returns true if `cost` more bytes stay below --quota-backend-bytes, or `cost` is 0. */
 bool server_space_fits_quota(const struct server *server, uint64_t cost);
 /* May a client's write go on that costs so much of the quota? */

@@ -19,6 +19,8 @@ struct health_metrics {
     mono_ns ticked_at; /* It is 0 before the first tick. */
     struct metric *wal_stalled;
     struct metric *space_low;
+    struct metric *wal_full;
+    struct metric *data_full;
     struct metric *recent_changes;
     raft_term term;                         /* The last known leader led in this term. */
     mono_ns changed_at[RECENT_CHANGES_MAX]; /* This is a ring. */
@@ -94,6 +96,12 @@ static void health_metrics_collect(void *ctx)
     }
     metric_set(m->recent_changes, (double)recent);
     metric_set(m->space_low, server_space_is_low(server));
+    /* The WAL gives up its reserve for the data directory, even on another disk. */
+    const struct space *space = server->duties->space;
+    bool is_data_full = server_space_is_low(server) &&
+                        (space->backend != BACKEND_SPACE_OK || space->is_snapshot_short);
+    metric_set(m->data_full, is_data_full);
+    metric_set(m->wal_full, server_space_is_low(server) && !is_data_full);
     if (server->node != NULL) {
         struct lessor_stats stats;
         lessor_stats(server->machine->lessor, &stats);
@@ -148,6 +156,9 @@ static void health_metrics_open(struct server *server)
         "Duration of the WAL write in progress if it exceeds the election timeout, else 0.", "");
     m->space_low = metrics_gauge(metrics, "etcdc_disk_space_low",
                                  "1 while the disk lacks space for the WAL or the database.", "");
+    const char *full_help = "1 for the directory whose file system causes etcdc_disk_space_low.";
+    m->wal_full = metrics_gauge(metrics, "etcdc_disk_full", full_help, "directory=\"WAL\"");
+    m->data_full = metrics_gauge(metrics, "etcdc_disk_full", full_help, "directory=\"data\"");
     m->recent_changes = metrics_gauge(metrics, "etcdc_server_recent_leader_changes",
                                       "Leader changes seen in the last 15 minutes.", "");
     metric_set(metrics_gauge(metrics, "etcdc_server_version", "The release of etcd.c, as a label.",

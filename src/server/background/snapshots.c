@@ -9,7 +9,7 @@
  *      member lacks, and the WAL lets go of segments that hold nothing newer
  *
  * A .snap file that does not fit on a full disk is made again later (server/background/space.c); until then
- * the log keeps everything. On a full disk a lone member does not wait for --snapshot-count: the log
+ * the log keeps everything. On a full disk a member does not wait for --snapshot-count: the log
  * may be most of what fills it.
  *
  * So a crash between any two leaves either an orphan file, which the next start removes, or a
@@ -459,8 +459,8 @@ void snapshotter_make_room(struct snapshotter *s)
     const struct server *server = s->server;
     raft_index index = backend_committed_index(server->machine->backend);
     raft_term term;
-    if (!s->is_busy && machine_is_alone(server->machine) && index > s->last_index &&
-        wal_segment_count(node_wal(server->node)) > 1 &&
+    if (!s->is_busy && !server__is_replacing(server) && index > s->last_index &&
+        index <= server->machine->applied && wal_segment_count(node_wal(server->node)) > 1 &&
         server__is_unchanged_since(server, index) &&
         raft_entry_term(node_raft(server->node), index, &term) == ERR_OK) {
         prepare(s, index, term, true);

@@ -3,18 +3,19 @@
  * Log, database and snapshots meet a full disk before they write anything: a refused allocation can
  * be tried again, a failed sync never. They put off what did not fit and say so here. Two levels:
  *
- *   low   something made in advance could not be: the next segment of the log, the database's
- *         reserve, a .snap file. The NOSPACE alarm is raised through the log, for which there is
- *         room, and what takes space (a put, a Txn with one) is refused, also when the alarm is
- *         disarmed too early. Reads, deletes and compactions go on out of the reserves.
- *   out   the reserves are nearly used up: every write of a client is refused, but for alarms.
+ *   low   something could not be preallocated: the next WAL segment, the database's reserve, or a .snap file
+ *   out   the reserves are nearly used up
+ *
+ * Clients notice only the level of the quorum (space_quorum.c). If that is low, the full members raise NOSPACE, and all
+ * reject puts before proposing them, even after a disarm. Deletes and compactions use the reserves. If it is out, all
+ * writes but alarms are rejected.
  *
  * A defragmentation takes as much of the disk as the database, for a while, and gives it back when
  * it is given up. So it is given up before the alarm is raised, which lasts until somebody disarms
  * it: only if it is still low when that is back, the alarm follows; until then the reserves serve.
  *
  * Before that, while the log's last segment has still to be filled, the lack of a next one is no
- * trouble (tight): a lone member makes a snapshot and removes the segments that it makes needless.
+ * trouble (tight): the member makes a snapshot and removes the segments that it makes needless.
  *
  * Every second it is looked whether there is room again. Then the reserves are made up, and when
  * the alarm has been disarmed, everything goes on; nothing has to be restarted.
@@ -34,6 +35,7 @@
 #define SHRINK_RETRIES 5
 /* Operations that may wait in memory for a database that cannot grow. */
 #define PENDING_OPS_MAX 100000
+#define PENDING_BYTES_MAX ((uint64_t)64 << 20)
 /* More than a .snap file has, which is a list of the members. */
 #define SNAPSHOT_BYTES ((uint64_t)1 << 20)
 
@@ -61,7 +63,9 @@ void server__raise_nospace(struct server *server)
         warn_as_replica(server);
         return;
     }
-    if (server->duties->space->is_alarm_proposed || server->is_stopping) {
+    /* A member that is left behind would never see its alarm applied, and would repeat it after each disarm. */
+    if (server->duties->space->is_alarm_proposed || server->is_stopping ||
+        server_is_left_behind(server)) {
         return;
     }
     struct raft_payload *payload = server__encode_nospace(server);
@@ -148,24 +152,36 @@ static void mind_mark(struct server *server)
     int64_t delay = config->backend_shrink_delay_ns > 0 ? config->backend_shrink_delay_ns : 0;
     uint64_t owner = 0;
     bool is_next = is_next_to_disarm(server, &owner);
-    bool is_waiting =
-        config->nospace_disarm_threshold_percent > 0 && (is_next || is_raised(server));
+    bool is_waiting = config->nospace_disarm_threshold_percent > 0 && is_next;
     bool is_wal_short = server->duties->space->wal_low_retries >= SHRINK_RETRIES;
-    backend_set_shrink(server->machine->backend, (uint64_t)delay, is_waiting || is_wal_short);
+    backend_set_shrink(server->machine->backend, (uint64_t)delay,
+                       alarms_any(server->machine->alarms, ALARM_NOSPACE) || is_wal_short);
     mono_ns patience = (mono_ns)config_request_timeout_ns(config);
     bool is_proposed = server->duties->space->disarmed_at > 0 &&
                        loop_now(server->loop) - server->duties->space->disarmed_at < patience;
-    if (!is_waiting || is_proposed || is_low(server->duties->space) || server->is_stopping ||
-        !is_next || !is_below_mark(server, &in_use)) {
+    if (!is_waiting || is_proposed || space_of_quorum(server) != SPACE_OK || server->is_stopping ||
+        !is_below_mark(server, &in_use)) {
         return;
     }
     disarm(server, owner, in_use);
+}
+
+static void raise_if_quorum_is_full(struct server *server)
+{
+    struct space *space = server->duties->space;
+    bool is_alarming = server_space_level(server) != SPACE_OK &&
+                       (space_of_quorum(server) != SPACE_OK || server__runs_as_replica(server));
+    if (is_alarming && !space->was_alarming) {
+        server__raise_nospace(server);
+    }
+    space->was_alarming = is_alarming;
 }
 
 /* Proposes the alarm again when it was lost with a leader, or proposes to disarm it. */
 static void tick(struct server *server)
 {
     mono_ns patience = (mono_ns)config_request_timeout_ns(server->config);
+    raise_if_quorum_is_full(server);
     mind_mark(server);
     if (server->duties->space->is_alarm_proposed &&
         loop_now(server->loop) - server->duties->space->alarm_proposed_at >= patience &&
@@ -185,7 +201,16 @@ static bool is_out(const struct server *server)
         return false;
     }
     backend_stats(server->machine->backend, &stats);
-    return stats.pending_ops > PENDING_OPS_MAX;
+    return stats.pending_ops > PENDING_OPS_MAX || stats.pending_bytes > PENDING_BYTES_MAX;
+}
+
+enum space_level server_space_level(const struct server *server)
+{
+    const struct space *space = server->duties->space;
+    if (is_out(server)) {
+        return SPACE_OUT;
+    }
+    return is_low(space) && space->alarm_put_off == 0 ? SPACE_LOW : SPACE_OK;
 }
 
 static void retry_soon(struct server *server)
@@ -203,8 +228,9 @@ static void changed(struct server *server, const char *what, const char *why)
     if (!is_low(space)) {
         space->alarm_put_off = 0;
         LOG_INFO(&server->log,
-                 "disk space is available again; disarm the NOSPACE alarm to resume writes",
-                 log_str("alarm", "NOSPACE"));
+                 space->is_alarm_proposed || is_raised(server)
+                     ? "disk space is available again; disarm the NOSPACE alarm to resume writes"
+                     : "disk space is available again");
         return;
     }
     LOG_WARN(&server->log, "the disk is full; free disk space", log_str("for", what),
@@ -215,7 +241,7 @@ static void changed(struct server *server, const char *what, const char *why)
             server->machine->backend, ERR_NOSPACE,
             "the disk is full, and the remaining space is reserved for other writes");
     } else {
-        server__raise_nospace(server);
+        raise_if_quorum_is_full(server);
     }
     retry_soon(server);
 }
@@ -280,7 +306,7 @@ static void on_retry(struct timer *timer)
     if (server->duties->space->alarm_put_off > 0 &&
         !backend_is_defragmenting(server->machine->backend) &&
         --server->duties->space->alarm_put_off == 0) {
-        server__raise_nospace(server);
+        raise_if_quorum_is_full(server);
     }
     server->duties->space->wal_low_retries += server->duties->space->wal >= WAL_SPACE_LOW;
     server_space_retry_wal(server);
@@ -305,11 +331,11 @@ bool server_space_fits_quota(const struct server *server, uint64_t cost)
 
 bool server_space_allows(const struct server *server, enum request_kind kind, uint64_t cost)
 {
-    if (!is_low(server->duties->space) ||
-        (server->duties->space->alarm_put_off > 0 && !is_out(server))) {
-        return true;
+    enum space_level level = space_of_quorum(server);
+    if (server__runs_as_replica(server) && server_space_level(server) > level) {
+        level = server_space_level(server);
     }
-    return cost == 0 && (kind == REQUEST_ALARM || !is_out(server));
+    return level == SPACE_OK || (cost == 0 && (kind == REQUEST_ALARM || level == SPACE_LOW));
 }
 
 void server_space_alarm_applied(struct server *server, bool is_raised)

@@ -44,6 +44,9 @@ static struct voters voters_of(const struct server *server, member_id but)
         }
         voters.count++;
         voters.started += is_started(member);
+        if (server->requests->hooks.is_out_of_space(server, member->id)) {
+            continue;
+        }
         voters.connected +=
             member->id == server->machine->member_id ||
             (peers_active_since(server->peers, member->id, &since) && now - since >= CONNECTED_NS);
@@ -84,7 +87,8 @@ enum status server__may_remove(const struct server *server, member_id id)
     if (rest.started < quorum(rest.count)) {
         return STATUS_MEMBER_NOT_ENOUGH_STARTED;
     }
-    if (id != server->machine->member_id && !peers_active_since(server->peers, id, &since)) {
+    if ((id != server->machine->member_id && !peers_active_since(server->peers, id, &since)) ||
+        server->requests->hooks.is_out_of_space(server, id)) {
         return STATUS_OK; /* the quorum of today does without it */
     }
     return all.connected >= 1 + quorum(all.count - 1) ? STATUS_OK : STATUS_UNHEALTHY;

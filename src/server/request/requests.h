@@ -25,6 +25,8 @@ struct read_attempts {
 struct request_hooks {
     /* Returns true while this member rejects clients. */
     bool (*is_fenced)(const struct server *server);
+    /* Returns true if that member is known to store no entries, because its disk is full. */
+    bool (*is_out_of_space)(const struct server *server, raft_id id);
     /* Returns why a write may not be proposed, or STATUS_OK. It may complete the request's message. */
     enum status (*admit_write)(struct server *server, struct server_request *request);
     /* Returns true while no write may be proposed. */

@@ -29,12 +29,14 @@ static enum status refuses(struct server *server, const struct server_request *r
     }
     const struct request_type *type = request_type(request->kind);
     uint64_t cost = type->cost == NULL ? 0 : type->cost(request->message);
-    if (!server_space_fits_quota(server, cost) ||
-        !server_space_allows(server, request->kind, cost)) {
-        server__raise_nospace(server);
-        return may_use_reserve(server, request) ? STATUS_OK : STATUS_NO_SPACE;
+    bool fits_quota = server_space_fits_quota(server, cost);
+    if (fits_quota && server_space_allows(server, request->kind, cost)) {
+        return STATUS_OK;
     }
-    return STATUS_OK;
+    if (!fits_quota || server_space_is_low(server)) {
+        server__raise_nospace(server);
+    }
+    return may_use_reserve(server, request) ? STATUS_OK : STATUS_NO_SPACE;
 }
 
 static enum status admit_write(struct server *server, struct server_request *request)
@@ -56,7 +58,13 @@ static bool holds_writes(const struct server *server)
     return !standing_may(server, MAY_PROPOSE);
 }
 
+static bool is_out_of_space(const struct server *server, raft_id id)
+{
+    return space_of_member(server, id) == SPACE_OUT;
+}
+
 const struct request_hooks server__request_hooks = {
+    .is_out_of_space = is_out_of_space,
     .is_fenced = server_is_fenced,
     .admit_write = admit_write,
     .holds_writes = holds_writes,
@@ -79,7 +87,8 @@ bool server_is_current(const struct server *server)
     raft_status(node_raft(server->node), &raft);
     const struct machine *machine = server->machine;
     return server__is_published(server) && !machine_is_alone(machine) &&
-           machine->applied >= raft.hard_state.commit && !progress_is_catching_up(server);
+           machine->applied >= raft.hard_state.commit &&
+           (!progress_is_catching_up(server) || server_is_left_behind(server));
 }
 
 const char *server_startup_obstacle(struct server *server)

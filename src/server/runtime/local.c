@@ -154,6 +154,9 @@ static void run_status(struct server *server, struct server_request *request)
     if (server__runs_as_replica(server) && /* which raises no alarm */
         (server_space_is_low(server) || !server_space_fits_quota(server, 1))) {
         out->errors[out->n_errors++] = arena_printf(arena, "%s", status_row(STATUS_NO_SPACE)->text);
+    } else if (server_is_left_behind(server)) {
+        out->errors[out->n_errors++] =
+            arena_printf(arena, "this member is behind the cluster for lack of disk space");
     }
     if (comparison_error(server) != NULL) {
         out->errors[out->n_errors++] = arena_printf(arena, "%s", comparison_error(server));

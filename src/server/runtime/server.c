@@ -157,10 +157,11 @@ FALLIBLE server_open(const struct server_options *options, struct server **out, 
     return ERR_OK;
 }
 
-/* A fenced member refuses to take over, so any other voter is better. */
+/* A fenced member refuses to take over, so any other voter is better. Disk space counts before priorities. */
 static uint64_t rank_successor(void *ctx, raft_id member)
 {
-    return comparison_is_member_fenced(ctx, member) ? 0 : 1 + priority_rank(ctx, member);
+    uint64_t space = (uint64_t)(SPACE_OUT - space_of_member(ctx, member)) << 32;
+    return comparison_is_member_fenced(ctx, member) ? 0 : 1 + space + priority_rank(ctx, member);
 }
 
 struct node_hooks server__node_hooks(struct server *server)
@@ -173,6 +174,7 @@ struct node_hooks server__node_hooks(struct server *server)
         .read_index = server__on_read_index,
         .taken = server__on_proposal_taken,
         .holds = server__awaits_lost,
+        .reserve = space_reserve,
         .apply_room = apply_room,
         .returned = server__on_proposal_returned,
         .changed = on_changed,

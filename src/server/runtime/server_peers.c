@@ -25,7 +25,7 @@ static bool receive(struct server *server, struct raft_message *message)
     }
     priority_read(server, message, &extensions);
     snapshotter_note_stored(server, message, extensions.stored_by_all);
-    return true;
+    return space_admits(server, message, &extensions);
 }
 
 static void on_message(void *ctx, const struct raft_message *received)
@@ -128,6 +128,7 @@ static void send_extended(struct server *server, struct raft_message *message)
     struct raft_entry entries[PEER_EXTENSION_ENTRIES];
     struct peer_extensions extensions = standing_extensions(server, message);
     priority_write(server, message->to, &extensions);
+    space_write(server, &extensions);
     extensions.stored_by_all = snapshotter_stored_by_all(server);
     peer_extensions_put(&extensions, message, entries);
     peers_send(server->peers, message, 1);
@@ -145,7 +146,7 @@ void server__send(void *ctx, const struct raft_message *messages, size_t count)
     server_stats_sent(server, messages, count);
     for (size_t i = 0; i < count; i++) {
         if (backpressure_withholds(server, &messages[i]) ||
-            succession_withholds(server, &messages[i])) {
+            succession_withholds(server, &messages[i]) || space_withholds(server, &messages[i])) {
             peers_send(server->peers, messages + sent, i - sent);
             sent = i + 1;
             continue;

@@ -32,6 +32,7 @@ static void spare_run(struct job *base)
     uint64_t bytes = spare->bytes;
     do {
         spare->err = wal__make_segment(spare->disk, spare->path, bytes, &spare->file, NULL);
+        spare->bytes = bytes;
         bytes /= 2;
     } while (spare->err == ERR_NOSPACE && bytes >= spare->bytes_min);
     if (spare->err != ERR_OK) {
@@ -53,8 +54,9 @@ static void tell_space(struct wal *wal)
     uint64_t reserve = wal->segment_bytes / WAL_RESERVE_PART;
     enum wal_space space = WAL_SPACE_OK;
     ASSERT(!wal->is_running);
+    wal->is_blocked = wal->is_blocked && wal->is_short && wal->spare == NULL;
     if (wal->is_short && wal->spare == NULL) {
-        bool is_out = wal->tail.offset + reserve > wal->tail.room;
+        bool is_out = wal->is_blocked || wal->tail.offset + reserve > wal->tail.room;
         space = is_out ? WAL_SPACE_OUT : is_half_full(wal) ? WAL_SPACE_LOW : WAL_SPACE_TIGHT;
     }
     if (space != wal->space) {
@@ -72,6 +74,8 @@ static void spare_done(struct job *base)
         struct wal *wal = spare->wal;
         ASSERT(wal->spare == NULL);
         wal->spare = spare->file;
+        wal->spare_bytes = spare->file != NULL ? spare->bytes : 0;
+        wal->is_doubtful = spare->file != NULL && spare->bytes < wal->segment_bytes;
         wal->preparing = NULL;
         wal->is_short = spare->err == ERR_NOSPACE;
         if (!wal->is_running) { /* else it is told with the job */
@@ -127,6 +131,51 @@ void wal_retry(struct wal *wal)
     if (wal->is_short) {
         prepare_spare(wal);
     }
+}
+
+/* ---- admission --------------------------------------------------------------------------- */
+
+static uint64_t bytes_of_entries(const struct raft_entry *entries, size_t count)
+{
+    uint64_t bytes = count * WAL_RECORD_BYTES_SMALL;
+    for (size_t i = 0; i < count; i++) {
+        bytes += raft_payload_slice(entries[i].payload).len;
+    }
+    return bytes;
+}
+
+/* Returns true if at least `1 / part` of a segment stays unused. */
+static bool leaves(const struct wal *wal, uint64_t planned_bytes, unsigned part)
+{
+    return (!wal->is_short && !wal->is_doubtful) ||
+           wal->pending_bytes + planned_bytes + wal->segment_bytes / part <=
+               wal->tail_bytes + wal->spare_bytes;
+}
+
+size_t wal_admit(struct wal *wal, const struct raft_entry *entries, size_t count, bool uses_reserve,
+                 uint64_t *planned_bytes)
+{
+    ASSERT(count > 0);
+    size_t taken = 0;
+    while (taken < count && (uses_reserve || leaves(wal, *planned_bytes, WAL_RESERVE_PART)) &&
+           leaves(wal, *planned_bytes + bytes_of_entries(&entries[taken], 1), WAL_VOTES_PART)) {
+        *planned_bytes += bytes_of_entries(&entries[taken++], 1);
+    }
+    if (*planned_bytes > 0 || !wal_is_idle(wal)) {
+        return taken;
+    }
+    if (wal->spare != NULL) {
+        /* The entry exceeds a short segment, which no retry would enlarge. The file has to grow. */
+        *planned_bytes = bytes_of_entries(entries, 1);
+        return 1;
+    }
+    if (wal->is_short) {
+        wal->is_blocked = true;
+        tell_space(wal);
+    } else {
+        prepare_spare(wal);
+    }
+    return 0;
 }
 
 /* ---- on the loop ------------------------------------------------------------------------- */
@@ -211,6 +260,12 @@ static void collect(struct wal *wal, struct list *finished)
         wal->spare = job->spare;
         job->spare = NULL;
     }
+    wal->spare_bytes = wal->spare != NULL ? wal->spare_bytes : 0;
+    wal->tail_bytes = wal->tail.room - wal->tail.offset;
+    LIST_FOR_EACH (&job->writes, node) {
+        const struct wal_write *write = CONTAINER_OF(node, struct wal_write, link);
+        wal->pending_bytes -= bytes_of_entries(write->entries, write->entry_count);
+    }
     mem_free(job->cuts);
     job->cuts = NULL;
     job->cut_count = 0;
@@ -261,6 +316,7 @@ void wal_append(struct wal *wal, struct wal_write *write)
     SLOW_ASSERT(write->snapshot == NULL || write->snapshot->index > 0);
     list_add_tail(&wal->queue, &write->link);
     wal->queued += write->entry_count;
+    wal->pending_bytes += bytes_of_entries(write->entries, write->entry_count);
     if (wal->has_deferred && !write->has_hard_state) { /* else it brings a newer one */
         write->has_hard_state = true;
         write->hard_state = wal->deferred;
@@ -340,6 +396,8 @@ FALLIBLE wal_open(const struct wal_config *config, struct wal_position start_at,
         free_wal(wal);
         return err;
     }
+    wal->tail_bytes = wal->tail.room - wal->tail.offset;
+    wal->is_doubtful = wal->env->pool != NULL && is_half_full(wal);
     wal->executor = env_executor_new(wal->env, "wal", 1);
     wal_check(wal);
     *out = wal;

@@ -128,7 +128,7 @@ enum wal_space {
     WAL_SPACE_TIGHT, /* no room on the disk for the next segment, which is not needed soon: remove
                         old ones if you can */
     WAL_SPACE_LOW,   /* the same, with some half of a segment left. Take nothing large any more */
-    WAL_SPACE_OUT,   /* an eighth of a segment is left, kept for elections and alarms */
+    WAL_SPACE_OUT, /* an eighth of a segment is left, kept for elections and alarms; or the next entry does not fit */
 };
 /* Called on the loop thread when the space for the log has changed. While it is not OK, call
  * wal_retry() now and then. */
@@ -204,6 +204,11 @@ bool wal_is_on_small_system(const struct wal *wal);
 /* Looks whether there is room for the next segment now; the answer comes through wal_space_fn. Does
  * nothing while space is not short, or a try is under way. */
 void wal_retry(struct wal *wal);
+
+/* Returns how many of the entries can be appended after `*planned_bytes`, and adds their size to that. That is all of them
+ * unless the disk may be full. Space for votes and snapshot records is always left. It may call wal_space_fn. */
+size_t wal_admit(struct wal *wal, const struct raft_entry *entries, size_t count, bool uses_reserve,
+                 uint64_t *planned_bytes);
 
 /* Others need space more than the log does: gives this many bytes back of what it holds in advance,
  * or as many as it can: of the last segment's unused end, but for a quarter of a segment, and then

@@ -152,11 +152,11 @@ TEST(wal_allocation, opening_a_clean_log_does_not_release_its_space)
     wal_sim_fini(&w);
 }
 
-TEST(wal_allocation, a_log_opens_only_with_room_for_its_reserve)
+TEST(wal_allocation, a_log_opens_only_with_room_for_a_vote)
 {
     struct wal_world w = wal_sim_new("e1.1");
     struct wal_contents contents;
-    uint64_t needed = sim_disk_used(w.env->disk) + WAL_SMALL / WAL_RESERVE_PART;
+    uint64_t needed = sim_disk_used(w.env->disk) + WAL_RECORD_BYTES_SMALL;
     sim_disk_set_capacity(w.env->disk, needed - 1);
     assert_int_equal(wal_world_try_open(&w, WAL_SMALL, WAL_ORIGIN, &contents, NULL), ERR_NOSPACE);
     sim_disk_set_capacity(w.env->disk, needed);

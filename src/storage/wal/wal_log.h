@@ -20,6 +20,8 @@
 /* On a full disk a segment may be as short as this part, and as much of the last one is kept when the
  * log gives space back. */
 #define WAL_KEPT_PART 4
+/* wal_admit() never gives this part of a segment to entries. */
+#define WAL_VOTES_PART 256
 #define WAL_MAGIC 0x77616c31u
 
 /* What the job in flight owns. */
@@ -47,7 +49,7 @@ struct wal__spare {
     struct job job;
     struct wal *wal; /* NULL: the wal was closed meanwhile */
     struct disk *disk;
-    uint64_t bytes;
+    uint64_t bytes;     /* wanted, and afterwards allocated */
     uint64_t bytes_min; /* if there is no room for `bytes` */
     char *path;
     struct file *file; /* NULL: it could not be made; the cut will try again and say why */
@@ -96,6 +98,13 @@ struct wal {
     struct file *spare;
     struct wal__spare *preparing;
     bool is_short; /* of space: the last try to make the next segment met a full disk */
+    bool
+        is_doubtful; /* The next segment was short, or is due and has not been tried since the start. */
+    bool is_blocked; /* wal_admit() has rejected an entry that needs the next segment. */
+    /* The loop's account of the space, which it cannot read from `tail` during a job. */
+    uint64_t tail_bytes;    /* unused before the job */
+    uint64_t spare_bytes;   /* of the next segment, also while the job has it */
+    uint64_t pending_bytes; /* an upper bound for the entries in the queue and the job */
     enum wal_space space;
     bool is_on_small_system;
     unsigned spare_seq;

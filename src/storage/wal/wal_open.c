@@ -143,37 +143,25 @@ static FALLIBLE rest_is_zero(const struct wal__open_tail *tail, uint64_t size, b
     return err;
 }
 
-/* Truncating the rest and allocating it again costs less than writing zeros. On a full disk a
- * shorter rest will do: one that still accepts deletes and compactions, or else the reserve alone,
- * which is enough to serve what is there. */
-static FALLIBLE cut_rest(struct wal *wal, struct errbuf *why)
+/* Allocates the segment after `kept`, which costs less than writing zeros. What precedes it is never released, because
+ * another process could take it. On a full disk, less will do: enough for deletes and compactions, the reserve, or
+ * finally the segment's former `size`. */
+static FALLIBLE allocate_rest(struct wal *wal, uint64_t kept, uint64_t size, struct errbuf *why)
 {
     struct wal__open_tail *tail = &wal->tail;
-    uint64_t kept = tail->offset + wal->segment_bytes / WAL_KEPT_PART;
+    uint64_t deletes = tail->offset + wal->segment_bytes / WAL_KEPT_PART;
     uint64_t reserve = tail->offset + wal->segment_bytes / WAL_RESERVE_PART;
-    const uint64_t sizes[] = {tail->room, kept, (kept + reserve) / 2, reserve};
+    uint64_t vote = tail->offset + WAL_RECORD_BYTES_SMALL;
+    const uint64_t sizes[] = {tail->room, deletes, (deletes + reserve) / 2, reserve,
+                              size > vote ? size : vote};
     enum err err = ERR_NOSPACE;
     for (size_t i = 0; i < ARRAY_LEN(sizes) && err == ERR_NOSPACE; i++) {
         /* This also releases what a failed attempt has allocated. */
-        TRY(file_truncate(tail->file, tail->offset, why));
-        tail->room = sizes[i];
-        err = file_preallocate(tail->file, tail->room, why);
+        TRY(file_truncate(tail->file, kept, why));
+        tail->room = sizes[i] > kept ? sizes[i] : kept;
+        err = sizes[i] > kept ? file_preallocate(tail->file, tail->room, why) : ERR_OK;
     }
     return err;
-}
-
-/* Extends a zeroed rest that wal_give_back() has shortened to `size`. On a full disk it stays as it
- * is: another process could take the space if it were released, even for a moment. */
-static FALLIBLE extend_rest(struct wal *wal, uint64_t size, struct errbuf *why)
-{
-    struct wal__open_tail *tail = &wal->tail;
-    ASSERT(size < tail->room);
-    enum err err = file_preallocate(tail->file, tail->room, why);
-    if (err != ERR_NOSPACE) {
-        return err;
-    }
-    tail->room = size;
-    return file_truncate(tail->file, size, why);
 }
 
 /* Segments that an earlier process held in advance: on a full disk their space is what it takes to go
@@ -212,11 +200,8 @@ static FALLIBLE settle(struct wal *wal, struct errbuf *why)
         tail->room = tail->offset + wal->segment_bytes;
     }
     TRY(rest_is_zero(tail, size, &is_clean, why));
-    bool has_reserve = size >= tail->offset + wal->segment_bytes / WAL_RESERVE_PART;
-    if (is_clean && has_reserve && size < tail->room) {
-        TRY(extend_rest(wal, size, why));
-    } else if (!is_clean || size != tail->room) {
-        TRY(cut_rest(wal, why));
+    if (!is_clean || size != tail->room) {
+        TRY(allocate_rest(wal, is_clean && size < tail->room ? size : tail->offset, size, why));
     }
     if (wal->unsafe_no_fsync) {
         return ERR_OK;

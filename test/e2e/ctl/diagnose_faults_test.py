@@ -349,15 +349,18 @@ def a_slow_disk_of_upstream_etcd_is_found():
 @long_tier
 def a_full_disk_ranks_above_its_alarm():
     cluster = sick_cluster()
-    first, victim, _ = cluster.members
-    point = mounted(200 << 20, "tmpfs")
-    victim.data_dir = os.path.join(point, "data")
+    first, victim, third = cluster.members
+    point = mounted(300 << 20, "tmpfs")
+    victim.data_dir, third.data_dir = os.path.join(point, "victim"), os.path.join(point, "third")
     cluster.start()
     fill(point, 0)
     with contextlib.closing(Client(first)) as client:
         wait_until(lambda: client.kv("Put", put_request(b"k", 500000 * b"x"))[0] != "OK", "a rejected write")
-    expect(first, "disk-full", victim, severity="critical")
-    equal([finding["cause"] for finding in diagnose(first)["findings"] if finding["rule"] == "nospace-alarm"], ["disk-full"])
+
+    def causes():
+        return {finding.get("cause") for finding in diagnose(first)["findings"] if finding["rule"] == "nospace-alarm"}
+
+    equal(wait_until(causes, "the alarm"), {"disk-full"})
     for member in cluster.members:
         member.kill()
     unmount(point)

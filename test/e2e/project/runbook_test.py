@@ -263,10 +263,8 @@ def a_full_disk():
         for _ in range(RUNS):
             os.rename(fill(disk, 0), os.path.join(disk, "application.log"))
             client = Gateway(site["m1"])
-            with contextlib.suppress(http.client.HTTPException):
-                for _ in range(200):
-                    client.put("big", "x" * 1_000_000)
-            wait_until(lambda: client.call("maintenance/alarm").get("alarms"), "the alarm")
+            for _ in range(70):
+                client.put("big", "x" * 1_000_000)
             site.type(page("database-space-exceeded.md"))
             check(site)
 

@@ -18,7 +18,7 @@ from soak import ISOLATED
 
 RUN_SECONDS = 400
 # With these faults, only a grave finding fails a seed.
-KNOWN = {"full_disk": "one full disk raises NOSPACE for the cluster"}
+KNOWN = {"full_disk": "requests wait at a full member for an election timeout"}
 
 
 def run_once(plan, binary, commands, directory):

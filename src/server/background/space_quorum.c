@@ -1,0 +1,291 @@
+/* A full disk is one member's state, as long as a quorum has space.
+ *
+ *   - Each follower reports its level to the leader, which sends back that of the quorum. Only the latter rejects
+ *     writes or raises NOSPACE. A member without a report counts as SPACE_OK, because silence is no evidence.
+ *   - A leader hands over to a voter with a better level.
+ *   - At SPACE_LOW, a member still stores entries. The member that costs the cluster its quorum of free disks therefore
+ *     has most of its reserve left for the alarm, deletes and compactions.
+ *   - At SPACE_OUT, it drops them, which to Raft is a lost message. It still votes and responds to heartbeats. The
+ *     last reserve is used only if the quorum is at that level too, because reads need an entry of each new term. */
+#include "server/background/space_quorum.h"
+
+#include "server/background/duties.h"
+#include "server/background/replicas.h"
+
+/* A new leader has the reports of all responsive members after this many heartbeats. */
+#define REPORT_TICKS 2
+/* Alarms and member attributes are smaller. Larger writes that were admitted before the disks filled up time out. */
+#define RESERVE_ENTRY_BYTES_MAX 2048
+
+struct full_member {
+    raft_id id;
+    enum space_level level;
+    bool needs_snapshot; /* Raft waits for the outcome of one that was withheld. */
+};
+
+struct space_quorum {
+    struct full_member reports[RAFT_MEMBERS_MAX]; /* on the leader, from this tenure */
+    size_t report_count;
+    struct space_notice notice; /* the last one that this member has received or, as the leader, made */
+    raft_index leader_commit;
+    uint64_t admitted_bytes; /* Raft has them since this iteration of the loop, and the WAL not yet. */
+    uint64_t behind_ticks;   /* since the others continued without this member */
+};
+
+/* ---- levels ---------------------------------------------------------------------------------- */
+
+static struct full_member *report_of(const struct server *server, raft_id id)
+{
+    struct space_quorum *state = server->duties->space_quorum;
+    for (size_t i = 0; i < state->report_count; i++) {
+        if (state->reports[i].id == id) {
+            return &state->reports[i];
+        }
+    }
+    return NULL;
+}
+
+enum space_level space_of_member(const struct server *server, raft_id id)
+{
+    const struct space_notice *notice = &server->duties->space_quorum->notice;
+    if (id == server->machine->member_id) {
+        return server_space_level(server);
+    }
+    for (size_t i = 0; !server->is_leader && i < ARRAY_LEN(notice->out); i++) {
+        if (notice->out[i] == id && id != RAFT_NONE) {
+            return SPACE_OUT;
+        }
+    }
+    const struct full_member *report = report_of(server, id);
+    return report == NULL ? SPACE_OK : report->level;
+}
+
+enum space_level space_of_quorum(const struct server *server)
+{
+    if (!server->is_leader) {
+        return (enum space_level)server->duties->space_quorum->notice.level;
+    }
+    const struct raft_id_set *voters = &server->machine->conf_state.voters;
+    size_t counts[SPACE_OUT + 1] = {0};
+    for (size_t i = 0; i < voters->count; i++) {
+        counts[space_of_member(server, voters->ids[i])]++;
+    }
+    size_t tolerated = (voters->count - 1) / 2;
+    if (counts[SPACE_OUT] > tolerated) {
+        return SPACE_OUT;
+    }
+    return counts[SPACE_LOW] + counts[SPACE_OUT] > tolerated ? SPACE_LOW : SPACE_OK;
+}
+
+static bool is_paused(const struct server *server, raft_id id)
+{
+    return space_of_member(server, id) == SPACE_OUT && space_of_quorum(server) != SPACE_OUT;
+}
+
+/* ---- messages -------------------------------------------------------------------------------- */
+
+static struct space_notice notice_of_leader(const struct server *server)
+{
+    const struct space_quorum *state = server->duties->space_quorum;
+    struct space_notice notice = {.level = space_of_quorum(server)};
+    size_t count = 0;
+    for (size_t i = 0; i < state->report_count && count < ARRAY_LEN(notice.out); i++) {
+        if (state->reports[i].level == SPACE_OUT) {
+            notice.out[count++] = state->reports[i].id;
+            notice.commit = server_commit_index(server);
+        }
+    }
+    return notice;
+}
+
+void space_write(const struct server *server, struct peer_extensions *extensions)
+{
+    extensions->own_space = server_space_level(server);
+    if (server->is_leader) {
+        extensions->space = notice_of_leader(server);
+    }
+}
+
+static void note_report(struct server *server, raft_id id, enum space_level level)
+{
+    struct space_quorum *state = server->duties->space_quorum;
+    struct full_member *report = report_of(server, id);
+    if (report != NULL) {
+        report->level = level;
+    } else if (level != SPACE_OK && state->report_count < ARRAY_LEN(state->reports)) {
+        state->reports[state->report_count++] = (struct full_member){.id = id, .level = level};
+    }
+}
+
+/* Any prefix of a MsgApp is a valid one. An empty prefix would only make the leader send the rest again at once. */
+static bool admit_entries(struct server *server, struct raft_message *message)
+{
+    if (is_paused(server, server->machine->member_id)) {
+        return false;
+    }
+    if (message->entry_count == 0) {
+        return true;
+    }
+    message->entry_count = wal_admit(node_wal(server->node), message->entries, message->entry_count,
+                                     space_of_quorum(server) == SPACE_OUT,
+                                     &server->duties->space_quorum->admitted_bytes);
+    return message->entry_count > 0;
+}
+
+bool space_admits(struct server *server, struct raft_message *message,
+                  const struct peer_extensions *extensions)
+{
+    struct space_quorum *state = server->duties->space_quorum;
+    if (server->is_stopping || message->term < raft_current_term(node_raft(server->node))) {
+        return true;
+    }
+    if (message->type == RAFT_MSG_APP) {
+        state->leader_commit = message->commit;
+        return admit_entries(server, message);
+    }
+    if (message->type == RAFT_MSG_HEARTBEAT) {
+        state->notice = extensions->space;
+        if (state->notice.commit != 0) {
+            state->leader_commit = state->notice.commit;
+        }
+    } else if (message->type == RAFT_MSG_HEARTBEAT_RESP && server->is_leader) {
+        note_report(server, message->from, (enum space_level)extensions->own_space);
+    }
+    return true;
+}
+
+bool space_withholds(struct server *server, const struct raft_message *message)
+{
+    struct full_member *report = report_of(server, message->to);
+    if (report == NULL || report->level != SPACE_OUT) {
+        return false;
+    }
+    if (message->type == RAFT_MSG_SNAP) {
+        report->needs_snapshot = true;
+        return true;
+    }
+    return message->type == RAFT_MSG_APP && is_paused(server, message->to);
+}
+
+/* ---- the leader ------------------------------------------------------------------------------ */
+
+FALLIBLE space_reserve(void *ctx, const struct raft_entry *entry)
+{
+    struct server *server = ctx;
+    bool uses_reserve = space_of_quorum(server) == SPACE_OUT;
+    if (uses_reserve && raft_payload_slice(entry->payload).len > RESERVE_ENTRY_BYTES_MAX) {
+        return ERR_NOSPACE;
+    }
+    if (is_paused(server, server->machine->member_id)) {
+        return ERR_AGAIN; /* It waits for the successor. */
+    }
+    uint64_t *admitted = &server->duties->space_quorum->admitted_bytes;
+    return wal_admit(node_wal(server->node), entry, 1, uses_reserve, admitted) == 1 ? ERR_OK : ERR_AGAIN;
+}
+
+static void retire_reports(struct server *server)
+{
+    struct space_quorum *state = server->duties->space_quorum;
+    for (size_t i = state->report_count; i-- > 0;) {
+        struct full_member *report = &state->reports[i];
+        if (report->needs_snapshot && report->level != SPACE_OUT) {
+            report->needs_snapshot = false;
+            raft_report_snapshot(node_raft(server->node), report->id, false);
+        }
+        if (report->level == SPACE_OK ||
+            member_set_find(server->machine->members, report->id) == NULL) {
+            *report = state->reports[--state->report_count];
+        }
+    }
+}
+
+/* A transfer holds all writes until the successor has the whole log, so it must have what was committed a tick ago. */
+static void yield_if_fuller(struct server *server)
+{
+    const struct raft *raft = node_raft(server->node);
+    enum space_level own = server_space_level(server);
+    uint64_t report_ns = REPORT_TICKS * server->config->heartbeat_ms * NS_PER_MS;
+    if (own == SPACE_OK || loop_now(server->loop) - server->leader_since < report_ns) {
+        return;
+    }
+    raft_id successor = node_successor(server->node);
+    for (size_t i = 0; i < raft_peer_count(raft); i++) {
+        struct raft_peer_status peer;
+        raft_peer(raft, i, &peer);
+        if (peer.id == successor && space_of_member(server, successor) < own &&
+            !comparison_is_member_fenced(server, successor) &&
+            peer.match >= server->duties->space_quorum->leader_commit) {
+            server__yield(server);
+        }
+    }
+}
+
+/* ---- a member that is left behind ------------------------------------------------------------ */
+
+/* Until then, clients that fail over get refusals, and this member may free its own files. */
+bool server_is_left_behind(const struct server *server)
+{
+    return server->duties->space_quorum->behind_ticks > server->config->election_ticks;
+}
+
+/* Free space alone does not end it, because the snapshot that the member needs may not fit. */
+static void follow_lag(struct server *server)
+{
+    struct space_quorum *state = server->duties->space_quorum;
+    bool was_left = server_is_left_behind(server);
+    struct raft_status raft;
+    raft_status(node_raft(server->node), &raft);
+    if (raft.last_index >= state->leader_commit && !server__is_installing(server)) {
+        state->behind_ticks = 0;
+    } else if (was_left || server_space_level(server) == SPACE_OUT) {
+        state->behind_ticks += !server__runs_as_replica(server);
+    }
+    if (server_is_left_behind(server) && !was_left) {
+        LOG_WARN(&server->log,
+                 "the cluster continues without this member, because its disk is full",
+                 log_str("remedy", "free disk space; the member then catches up by itself"));
+    } else if (was_left && !server_is_left_behind(server)) {
+        LOG_INFO(&server->log, "this member has caught up after its disk was full");
+    }
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+static void space_quorum_tick(struct server *server)
+{
+    struct space_quorum *state = server->duties->space_quorum;
+    if (server->is_leader) {
+        retire_reports(server);
+        yield_if_fuller(server);
+        state->notice = notice_of_leader(server);
+        state->leader_commit = server_commit_index(server);
+    }
+    follow_lag(server);
+}
+
+static void space_quorum_turn_end(struct server *server)
+{
+    server->duties->space_quorum->admitted_bytes = 0;
+}
+
+static void space_quorum_leader_changed(struct server *server)
+{
+    server->duties->space_quorum->report_count = 0;
+}
+
+static void space_quorum_open(struct server *server)
+{
+    server->duties->space_quorum = NEW(struct space_quorum);
+}
+
+static void space_quorum_free(struct server *server)
+{
+    mem_free(server->duties->space_quorum);
+    server->duties->space_quorum = NULL;
+}
+
+const struct duty space_quorum_duty = {.open = space_quorum_open,
+                                       .tick = space_quorum_tick,
+                                       .turn_end = space_quorum_turn_end,
+                                       .leader_changed = space_quorum_leader_changed,
+                                       .free = space_quorum_free};
