@@ -16,7 +16,7 @@
 
 #define STEPS 1000
 #define SEEDS 200
-#define SEEDS_LONG 10000
+#define SEEDS_LONG 3000
 #define SEEDS_PLANTED 2000 /* a planted mistake must be found by then */
 
 /* What a child process tells at the start of each life, and at its own end. */

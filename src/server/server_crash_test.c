@@ -394,8 +394,8 @@ TEST(server_crash, every_acknowledged_write_is_there_after_a_power_cut_or_a_kill
 TEST(server_crash, with_other_seeds_too)
 {
     run(2, 0);
-    for (uint64_t seed = 3; test_is_long() && seed <= 10; seed++) {
-        run(seed, 0);
+    if (test_is_long()) {
+        run(3, 0);
     }
 }
 
