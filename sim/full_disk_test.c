@@ -209,6 +209,25 @@ TEST(full_disk, a_full_member_does_not_count_for_a_membership_change)
     cluster_close(&c);
 }
 
+TEST(full_disk, a_snapshot_that_does_not_fit_is_a_full_disk)
+{
+    struct cluster c;
+    open_cluster(&c, 1, 3, true);
+    unsigned small = c.followers[0];
+    sim_kill(c.members[small].host, SIM_DEATH_KILL);
+    assert_int_equal(put(&c, c.leader, MANY, 10).failed, 0);
+    struct disk *disk = sim_host_disk(c.members[small].host);
+    sim_disk_set_capacity(disk, sim_disk_used(disk) + SEGMENT_BYTES);
+    cluster_boot(&c, small);
+    cluster_run(&c, 4 * NS_PER_SEC);
+    assert_true(space_lacks_for_snapshot(cluster_server(&c, small)));
+    assert_true(server_is_left_behind(cluster_server(&c, small)));
+    free_all(&c);
+    expect_all_caught_up(&c);
+    assert_false(space_lacks_for_snapshot(cluster_server(&c, small)));
+    cluster_close(&c);
+}
+
 TEST(full_disk, members_free_their_own_wal)
 {
     struct cluster c;

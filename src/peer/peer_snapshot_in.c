@@ -248,6 +248,10 @@ static void write_done(struct job *job)
     if (arrival->is_over) {
         arrival_free(arrival);
     } else if (arrival->err != ERR_OK) {
+        const struct peers_hooks *hooks = &arrival->peers->options.hooks;
+        if (arrival->err == ERR_NOSPACE && hooks->snapshot_too_large != NULL) {
+            hooks->snapshot_too_large(hooks->ctx, &arrival->message);
+        }
         struct errbuf text;
         errf(&text, arrival->err, "failed to save KV snapshot (%.300s)", arrival->why.text);
         refuse(arrival, 500, text.text);

@@ -45,6 +45,8 @@ struct peers_hooks {
     /* The same for a MsgSnap, whose database stands in options.snapshot_dir by the name of
      * snap_db_name(), whole, durable and checked. */
     void (*snapshot)(void *ctx, const struct raft_message *message);
+    /* The database of this MsgSnap has not fit on the disk. May be NULL. */
+    void (*snapshot_too_large)(void *ctx, const struct raft_message *message);
     /* A message for this peer was dropped, or the stream for entries broke (raft_report_unreachable). */
     void (*unreachable)(void *ctx, raft_id id);
     /* A queue has drained, so peers_has_room() may have become true. Called in the output phase,

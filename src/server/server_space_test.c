@@ -524,6 +524,7 @@ TEST(server_space, the_own_alarm_goes_by_itself_below_the_mark_and_stays_without
     delete_all(&w, puts);
     pass(&w, 60000);
     assert_true(has_alarm(&w));
+    assert_true(server_space_fits_quota(w.server, 6000000)); /* The file has shrunk. */
     config->nospace_disarm_threshold_percent = 50;
     pass(&w, 20000);
     assert_int_equal(server_alarm_count(w.server), 0);

@@ -298,7 +298,8 @@ struct space {
     enum wal_space wal;
     enum backend_space backend;
     bool is_snapshot_short;
-    bool is_logged_full;    /* The last log line about space has reported a full disk. */
+    bool is_logged_full; /* The last log line about space has reported a full disk. */
+    bool has_quota_alarm;
     bool was_alarming;      /* This member and the quorum lacked space at the last check. */
     bool is_alarm_proposed; /* this member's alarm is in the log, or on its way there */
     mono_ns alarm_proposed_at;

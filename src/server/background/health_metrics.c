@@ -95,12 +95,12 @@ static void health_metrics_collect(void *ctx)
         recent += loop_now(server->loop) - m->changed_at[i] < RECENT_NS;
     }
     metric_set(m->recent_changes, (double)recent);
-    metric_set(m->space_low, server_space_is_low(server));
+    metric_set(m->space_low, server_space_is_low(server) || space_lacks_for_snapshot(server));
     /* The WAL gives up its reserve for the data directory, even on another disk. */
     const struct space *space = server->duties->space;
     bool is_data_full = server_space_is_low(server) &&
                         (space->backend != BACKEND_SPACE_OK || space->is_snapshot_short);
-    metric_set(m->data_full, is_data_full);
+    metric_set(m->data_full, is_data_full || space_lacks_for_snapshot(server));
     metric_set(m->wal_full, server_space_is_low(server) && !is_data_full);
     if (server->node != NULL) {
         struct lessor_stats stats;

@@ -143,7 +143,19 @@ static void disarm(struct server *server, uint64_t owner, uint64_t in_use)
     raft_payload_unref(&payload);
 }
 
-/* Called in each tick. While the alarm keeps everybody from writing, free pages are of no use in
+/* Returns true from an alarm with the database over half its quota until the disarm. If only the disk is full, free pages are
+ * safer in the file, where no other program can take them. */
+static bool track_quota_alarm(struct server *server)
+{
+    struct space *space = server->duties->space;
+    uint64_t half_quota = (uint64_t)config_quota(server->config) / 2;
+    space->has_quota_alarm =
+        alarms_any(server->machine->alarms, ALARM_NOSPACE) &&
+        (space->has_quota_alarm || !server_space_fits_quota(server, half_quota));
+    return space->has_quota_alarm;
+}
+
+/* Called in each tick. While the quota keeps everybody from writing, free pages are of no use in
  * the file, and neither while the WAL lacks the space that they take. */
 static void mind_mark(struct server *server)
 {
@@ -155,7 +167,7 @@ static void mind_mark(struct server *server)
     bool is_waiting = config->nospace_disarm_threshold_percent > 0 && is_next;
     bool is_wal_short = server->duties->space->wal_low_retries >= SHRINK_RETRIES;
     backend_set_shrink(server->machine->backend, (uint64_t)delay,
-                       alarms_any(server->machine->alarms, ALARM_NOSPACE) || is_wal_short);
+                       track_quota_alarm(server) || is_waiting || is_wal_short);
     mono_ns patience = (mono_ns)config_request_timeout_ns(config);
     bool is_proposed = server->duties->space->disarmed_at > 0 &&
                        loop_now(server->loop) - server->duties->space->disarmed_at < patience;

@@ -26,10 +26,13 @@ struct full_member {
 struct space_quorum {
     struct full_member reports[RAFT_MEMBERS_MAX]; /* on the leader, from this tenure */
     size_t report_count;
-    struct space_notice notice; /* the last one that this member has received or, as the leader, made */
+    struct space_notice
+        notice; /* the last one that this member has received or, as the leader, made */
     raft_index leader_commit;
-    uint64_t admitted_bytes; /* Raft has them since this iteration of the loop, and the WAL not yet. */
-    uint64_t behind_ticks;   /* since the others continued without this member */
+    bool lacks_for_snapshot;
+    uint64_t
+        admitted_bytes; /* Raft has them since this iteration of the loop, and the WAL not yet. */
+    uint64_t behind_ticks; /* since the others continued without this member */
 };
 
 /* ---- levels ---------------------------------------------------------------------------------- */
@@ -180,7 +183,8 @@ FALLIBLE space_reserve(void *ctx, const struct raft_entry *entry)
         return ERR_AGAIN; /* It waits for the successor. */
     }
     uint64_t *admitted = &server->duties->space_quorum->admitted_bytes;
-    return wal_admit(node_wal(server->node), entry, 1, uses_reserve, admitted) == 1 ? ERR_OK : ERR_AGAIN;
+    return wal_admit(node_wal(server->node), entry, 1, uses_reserve, admitted) == 1 ? ERR_OK
+                                                                                    : ERR_AGAIN;
 }
 
 static void retire_reports(struct server *server)
@@ -222,13 +226,27 @@ static void yield_if_fuller(struct server *server)
 
 /* ---- a member that is left behind ------------------------------------------------------------ */
 
+void space_on_snapshot_too_large(void *ctx, const struct raft_message *message)
+{
+    struct server *server = ctx;
+    if (message->from == server->leader) {
+        server->duties->space_quorum->lacks_for_snapshot = true;
+        server->duties->space_quorum->leader_commit = message->snapshot->index;
+    }
+}
+
+bool space_lacks_for_snapshot(const struct server *server)
+{
+    return server->duties->space_quorum->lacks_for_snapshot;
+}
+
 /* Until then, clients that fail over get refusals, and this member may free its own files. */
 bool server_is_left_behind(const struct server *server)
 {
     return server->duties->space_quorum->behind_ticks > server->config->election_ticks;
 }
 
-/* Free space alone does not end it, because the snapshot that the member needs may not fit. */
+/* Free space alone does not end it, because clients would still get old data. */
 static void follow_lag(struct server *server)
 {
     struct space_quorum *state = server->duties->space_quorum;
@@ -237,13 +255,15 @@ static void follow_lag(struct server *server)
     raft_status(node_raft(server->node), &raft);
     if (raft.last_index >= state->leader_commit && !server__is_installing(server)) {
         state->behind_ticks = 0;
-    } else if (was_left || server_space_level(server) == SPACE_OUT) {
+        state->lacks_for_snapshot = false;
+    } else if (was_left || state->lacks_for_snapshot || server_space_level(server) == SPACE_OUT) {
         state->behind_ticks += !server__runs_as_replica(server);
     }
     if (server_is_left_behind(server) && !was_left) {
         LOG_WARN(&server->log,
                  "the cluster continues without this member, because its disk is full",
-                 log_str("remedy", "free disk space; the member then catches up by itself"));
+                 log_str("remedy", "free space or enlarge the disk, and the member catches up; or "
+                                   "replace the member"));
     } else if (was_left && !server_is_left_behind(server)) {
         LOG_INFO(&server->log, "this member has caught up after its disk was full");
     }

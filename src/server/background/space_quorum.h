@@ -19,6 +19,10 @@ bool space_admits(struct server *server, struct raft_message *message,
                   const struct peer_extensions *extensions);
 /* Returns true if the receiver could not store the message. */
 bool space_withholds(struct server *server, const struct raft_message *message);
+/* This is peers_hooks.snapshot_too_large. */
+void space_on_snapshot_too_large(void *ctx, const struct raft_message *message);
+/* Returns true from then until this member has caught up. */
+bool space_lacks_for_snapshot(const struct server *server);
 /* This is node_hooks.reserve. */
 FALLIBLE space_reserve(void *ctx, const struct raft_entry *entry);
 
