@@ -38,6 +38,17 @@ static void free_all(struct cluster *c)
     cluster_run(c, 5 * NS_PER_SEC);
 }
 
+static void restart_all(struct cluster *c)
+{
+    for (unsigned i = 0; i < c->count; i++) {
+        assert_true(sim_is_up(c->members[i].host));
+        sim_kill(c->members[i].host, SIM_DEATH_KILL);
+        cluster_boot(c, i);
+    }
+    cluster_run(c, 10 * NS_PER_SEC);
+    cluster_wait_leader(c);
+}
+
 static struct tally put(struct cluster *c, unsigned at, unsigned count, unsigned pause_ms)
 {
     struct tally puts = {0};
@@ -85,9 +96,7 @@ TEST(full_disk, a_minority_fails_no_request_at_the_others_and_catches_up)
         assert_true(server_is_left_behind(cluster_server(&c, full)));
         assert_int_equal(c.transfers > 0, hits_leader);
 
-        sim_kill(c.members[full].host, SIM_DEATH_KILL);
-        cluster_boot(&c, full);
-        cluster_run(&c, 4 * NS_PER_SEC);
+        restart_all(&c);
         assert_true(server_is_left_behind(cluster_server(&c, full)));
         uint64_t sent = cluster_sent_bytes(&c, c.leader, full);
         assert_int_equal(put(&c, healthy, 60, 50).failed, 0);
@@ -151,11 +160,7 @@ TEST(full_disk, members_without_reserves_restart_and_serve_reads)
         cluster_wait(&c, &calls);
     }
     assert_int_equal(outcome(&c, &calls), STATUS_NO_SPACE);
-    for (unsigned i = 0; i < c.count; i++) {
-        sim_kill(c.members[i].host, SIM_DEATH_KILL);
-        cluster_boot(&c, i);
-    }
-    cluster_run(&c, 10 * NS_PER_SEC);
+    restart_all(&c);
     for (unsigned i = 0; i < c.count; i++) {
         cluster_get(&c, i, "k", &calls);
     }
@@ -172,9 +177,9 @@ TEST(full_disk, a_burst_beyond_all_reserves_stops_no_member_and_no_read)
         fill(&c, i);
     }
     assert_true(put(&c, c.followers[0], MANY, 1).failed > 0);
-    cluster_run(&c, 10 * NS_PER_SEC);
+    assert_true(server_alarm_count(cluster_server(&c, 0)) > 0);
+    restart_all(&c);
     for (unsigned i = 0; i < c.count; i++) {
-        assert_true(sim_is_up(c.members[i].host));
         cluster_get(&c, i, "k", &calls);
     }
     cluster_wait_ok(&c, &calls);

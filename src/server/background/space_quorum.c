@@ -80,9 +80,9 @@ enum space_level space_of_quorum(const struct server *server)
     return counts[SPACE_LOW] + counts[SPACE_OUT] > tolerated ? SPACE_LOW : SPACE_OK;
 }
 
-static bool is_paused(const struct server *server, raft_id id)
+static bool is_paused(const struct server *server)
 {
-    return space_of_member(server, id) == SPACE_OUT && space_of_quorum(server) != SPACE_OUT;
+    return server_space_level(server) == SPACE_OUT && space_of_quorum(server) != SPACE_OUT;
 }
 
 /* ---- messages -------------------------------------------------------------------------------- */
@@ -123,7 +123,7 @@ static void note_report(struct server *server, raft_id id, enum space_level leve
 /* Any prefix of a MsgApp is a valid one. An empty prefix would only make the leader send the rest again at once. */
 static bool admit_entries(struct server *server, struct raft_message *message)
 {
-    if (is_paused(server, server->machine->member_id)) {
+    if (is_paused(server)) {
         return false;
     }
     if (message->entry_count == 0) {
@@ -160,14 +160,11 @@ bool space_admits(struct server *server, struct raft_message *message,
 bool space_withholds(struct server *server, const struct raft_message *message)
 {
     struct full_member *report = report_of(server, message->to);
-    if (report == NULL || report->level != SPACE_OUT) {
+    if (message->type != RAFT_MSG_SNAP || report == NULL || report->level != SPACE_OUT) {
         return false;
     }
-    if (message->type == RAFT_MSG_SNAP) {
-        report->needs_snapshot = true;
-        return true;
-    }
-    return message->type == RAFT_MSG_APP && is_paused(server, message->to);
+    report->needs_snapshot = true;
+    return true;
 }
 
 /* ---- the leader ------------------------------------------------------------------------------ */
@@ -179,7 +176,7 @@ FALLIBLE space_reserve(void *ctx, const struct raft_entry *entry)
     if (uses_reserve && raft_payload_slice(entry->payload).len > RESERVE_ENTRY_BYTES_MAX) {
         return ERR_NOSPACE;
     }
-    if (is_paused(server, server->machine->member_id)) {
+    if (is_paused(server)) {
         return ERR_AGAIN; /* It waits for the successor. */
     }
     uint64_t *admitted = &server->duties->space_quorum->admitted_bytes;

@@ -17,7 +17,7 @@ void space_write(const struct server *server, struct peer_extensions *extensions
 /* Reads the extensions, and removes the entries that the WAL cannot take. Returns false if nothing is left for Raft. */
 bool space_admits(struct server *server, struct raft_message *message,
                   const struct peer_extensions *extensions);
-/* Returns true if the receiver could not store the message. */
+/* Returns true for a snapshot that the receiver could not store. */
 bool space_withholds(struct server *server, const struct raft_message *message);
 /* This is peers_hooks.snapshot_too_large. */
 void space_on_snapshot_too_large(void *ctx, const struct raft_message *message);

@@ -40,7 +40,8 @@ def fill(server, binary, size=MIB):
 
 def drill(who, etcd):
     binary = {"ours": lambda: ETCDCTL, "stock": lambda: which("etcdctl")}[who]()
-    server = Server(binary=etcd() if etcd else None, flags=[f"--quota-backend-bytes={QUOTA}"]).start()
+    without_shrinking = [] if etcd else ["--backend-shrink-delay=0"]
+    server = Server(binary=etcd() if etcd else None, flags=[f"--quota-backend-bytes={QUOTA}", *without_shrinking]).start()
     for i in range(5):
         equal(ctl(server, "put", f"small{i}", "v", binary=binary)[1], "OK\n")
     # Fill.
