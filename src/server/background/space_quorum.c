@@ -295,6 +295,11 @@ static void space_quorum_open(struct server *server)
     server->duties->space_quorum = NEW(struct space_quorum);
 }
 
+static void space_quorum_start(struct server *server)
+{
+    wal_prepare(node_wal(server->node));
+}
+
 static void space_quorum_free(struct server *server)
 {
     mem_free(server->duties->space_quorum);
@@ -302,6 +307,7 @@ static void space_quorum_free(struct server *server)
 }
 
 const struct duty space_quorum_duty = {.open = space_quorum_open,
+                                       .start = space_quorum_start,
                                        .tick = space_quorum_tick,
                                        .turn_end = space_quorum_turn_end,
                                        .leader_changed = space_quorum_leader_changed,

@@ -152,6 +152,13 @@ static bool leaves(const struct wal *wal, uint64_t planned_bytes, unsigned part)
                wal->tail_bytes + wal->spare_bytes;
 }
 
+void wal_prepare(struct wal *wal)
+{
+    if (wal->is_doubtful && !wal->is_running) {
+        prepare_spare(wal);
+    }
+}
+
 size_t wal_admit(struct wal *wal, const struct raft_entry *entries, size_t count, bool uses_reserve,
                  uint64_t *planned_bytes)
 {

@@ -205,6 +205,8 @@ bool wal_is_on_small_system(const struct wal *wal);
  * nothing while space is not short, or a try is under way. */
 void wal_retry(struct wal *wal);
 
+/* Allocates the next segment if it is due. Call it at the start, because wal_admit() assumes a full disk until then. */
+void wal_prepare(struct wal *wal);
 /* Returns how many of the entries can be appended after `*planned_bytes`, and adds their size to that. That is all of them
  * unless the disk may be full. Space for votes and snapshot records is always left. It may call wal_space_fn. */
 size_t wal_admit(struct wal *wal, const struct raft_entry *entries, size_t count, bool uses_reserve,
