@@ -12,6 +12,7 @@
 #include "client/client.h"
 #include "config/config.h"
 #include "config/startup_log.h"
+#include "datadir/incomplete.h"
 #include "embed/embed.h"
 #include "embed/join_probes.h"
 #include "env/disk_gauge.h"
@@ -361,6 +362,7 @@ static FALLIBLE check_first_start(struct process *p, struct errbuf *why)
 {
     bool has_wal = false;
     p->stage = STAGE_OPENING;
+    TRY(incomplete_refuse(p->env->disk, p->config->data_dir, why));
     /* Opening the data directory reports an error with its remedy. */
     if (wal_exists(p->env->disk, config_wal_dir(p->config), &has_wal, NULL) == ERR_OK && !has_wal) {
         TRY(config_check_first_start(p->config, why));

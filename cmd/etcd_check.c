@@ -10,6 +10,7 @@
 #include "bootstrap/joining.h"
 #include "bootstrap/tls_settings.h"
 #include "config/join.h"
+#include "datadir/incomplete.h"
 #include "embed/embed.h"
 #include "env/posix/posix_process.h"
 #include "net/tls/tls_expiry.h"
@@ -137,6 +138,8 @@ static void check_first_start(struct check *check)
         if (!v2_members_is_known(disk, arena_printf(&arena, "%s/proxy", config->data_dir))) {
             judge(check, "cannot find the cluster", check_new_proxy(check, &arena, &why), &why);
         }
+    } else if (incomplete_refuse(disk, config->data_dir, &why) != ERR_OK) {
+        judge(check, "the member cannot start", ERR_INVALID, &why);
     } else {
         enum err err = wal_exists(disk, config_wal_dir(config), &has_wal, &why);
         /* The check may run as a user who cannot read the data. A member that was added then counts as started. */

@@ -3,7 +3,8 @@
  *
  *     BADFS=call:part:nth:errno      call: open pwrite fsync fdatasync fallocate ftruncate rename
  *                                    flock mmap lock (of an open file description); nth 0: each of
- *                                    them; a part that ends with $ matches the end of the path
+ *                                    them; a part that ends with $ matches the end of the path;
+ *                                    errno 0 kills the process
  *     BADFS=short                    every pwrite and pread transfers half, after an EINTR
  *     BADFS_HANG=part:file           while `file` exists, no fsync, fdatasync or pwrite ends
  *
@@ -13,6 +14,7 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -69,6 +71,9 @@ static bool strikes(const char *call, const char *path)
         return false;
     }
     fprintf(stderr, "badfs: %s %s fails with %d\n", call, path, error);
+    if (error == 0) {
+        raise(SIGKILL);
+    }
     errno = error;
     return true;
 }

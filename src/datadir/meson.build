@@ -1,4 +1,5 @@
 datadir_lib = static_library('datadir', files(
+  'incomplete.c',
   'new_cluster.c',
   'pairing.c',
   'received_index.c',

@@ -4,6 +4,7 @@
 #include "bootstrap/ids.h"
 #include "codec/proto/pbwire.h"
 #include "codec/proto/raftpb.h"
+#include "datadir/incomplete.h"
 #include "storage/backend/backend.h"
 #include "storage/bolt/bolt.h"
 #include "storage/snap.h"
@@ -225,26 +226,37 @@ static void note_name(const char *name, void *ctx)
     *has_any = true;
 }
 
-static FALLIBLE make_folder(struct backup *b)
+/* The target may be a member's directory by mistake, which must not get the mark. */
+static FALLIBLE check_target(struct backup *b)
 {
     bool has_any = false;
-    TRY(disk_mkdir_all(b->disk, b->target_snap_dir, 0700, b->why));
-    TRY(disk_list(b->disk, b->target_snap_dir, note_name, &has_any, b->why));
-    return has_any ? errf(b->why, ERR_EXISTS, "%s is not empty", b->target_snap_dir) : ERR_OK;
+    enum err err = disk_list(b->disk, b->target_snap_dir, note_name, &has_any, b->why);
+    TRY(err == ERR_NOT_FOUND ? ERR_OK : err);
+    if (has_any) {
+        return errf(b->why, ERR_EXISTS, "%s is not empty", b->target_snap_dir);
+    }
+    TRY(wal_exists(b->disk, b->target_wal_dir, &has_any, b->why));
+    return has_any
+               ? errf(b->why, ERR_EXISTS, "%s: a write-ahead log already exists", b->target_wal_dir)
+               : ERR_OK;
 }
 
 static FALLIBLE run(struct backup *b)
 {
-    TRY(make_folder(b));
+    TRY(check_target(b));
     TRY(load_snapshot(b));
     TRY(wal_read(b->disk, b->wal_dir, (struct wal_position){b->snap.index, b->snap.term}, &b->log,
                  b->why));
     empty_entries(b);
+    TRY(incomplete_mark(b->disk, b->options->backup_dir, b->why));
+    TRY(wal_create_dir(b->disk, b->target_snap_dir, b->why));
     if (b->snap.index > 0) {
         TRY(snap_save(b->disk, b->target_snap_dir, &b->snap, b->why));
     }
     TRY(write_database(b));
-    return write_log(b);
+    TRY(disk_sync_dir(b->disk, b->target_snap_dir, b->why));
+    TRY(write_log(b));
+    return incomplete_clear(b->disk, b->options->backup_dir, b->why);
 }
 
 FALLIBLE backup_run(const struct backup_options *options, struct errbuf *why)

@@ -8,7 +8,7 @@
  *
  * Source:  etcdctl 3.4's and etcdutl 3.5's `backup`.
  * Threads: the env's loop thread; blocks until done.
- * Failure: a sentence; the target may be left half made, and another backup into it is refused. */
+ * Failure: a sentence; the target may be left half made, and no server starts from it then. */
 #ifndef OFFLINE_BACKUP_H
 #define OFFLINE_BACKUP_H
 

@@ -1,16 +1,13 @@
 /* The steps of a restore, in this order:
  *
- *   1. the log: one entry a member, the hard state
- *   2. the .snap file, then its record in the log
- *   3. the database is copied to "db.tmp.restore", its digest checked
- *   4. with a backup's folder: the changes after the snapshot are written there, and it is compacted as the cluster was
- *   5. one transaction there: members replaced, consistent index and term set to the log's end, and, if asked
+ *   1. the directory is marked as incomplete (datadir/incomplete.h)
+ *   2. the database is copied to "db.tmp.restore", its digest checked
+ *   3. with a backup's folder: the changes after the snapshot are written there, and it is compacted as the cluster was
+ *   4. one transaction there: members replaced, consistent index and term set to the log's end, and, if asked
  *      for, the revision bumped
- *   6. with a restore ID: the log is replaced, because its IDs depend on the data
- *   7. the database gets its name
- *
- * The log comes first because servers take a directory without one for new, and would found an empty cluster in
- * what a restore has left that was cut short. */
+ *   5. the log, whose IDs may depend on the data: one entry a member, the hard state
+ *   6. the .snap file, then its record in the log
+ *   7. the database gets its name, and the mark is removed */
 #include "offline/restore.h"
 
 #include "backup/finish.h"
@@ -20,6 +17,7 @@
 #include "bootstrap/founding.h"
 #include "codec/proto/raftpb.h"
 #include "config/config.h"
+#include "datadir/incomplete.h"
 #include "machine/alarm.h"
 #include "machine/machine.h"
 #include "offline/snapshot_file.h"
@@ -36,7 +34,6 @@
 
 #define RESTORE_TERM 1
 #define SHORT_LOG_BYTES ((uint64_t)64 << 10)
-#define FIRST_SEGMENT "0000000000000000-0000000000000000.wal"
 
 struct restore {
     const struct restore_options *options;
@@ -496,12 +493,12 @@ static FALLIBLE append_snapshot(struct restore *r, struct wal *wal)
     return err;
 }
 
-static FALLIBLE make_log(struct restore *r, const char *dir, bool is_short)
+static FALLIBLE make_log(struct restore *r)
 {
     struct raftpb_metadata metadata = {.node_id = r->member_id, .cluster_id = r->cluster_id};
-    uint64_t segment_bytes = is_short ? SHORT_LOG_BYTES : 0;
+    uint64_t segment_bytes = r->options->is_temporary ? SHORT_LOG_BYTES : 0;
     struct wal_config config = {.env = r->options->env,
-                                .dir = dir,
+                                .dir = r->wal_dir,
                                 .segment_bytes = segment_bytes,
                                 .unsafe_no_fsync = r->options->is_temporary};
     struct wal_contents contents = {0};
@@ -509,7 +506,7 @@ static FALLIBLE make_log(struct restore *r, const char *dir, bool is_short)
     struct buf bytes = {0};
     raftpb_metadata_put(buf_extend(&bytes, raftpb_metadata_size(&metadata)), &metadata);
     /* wal_open() extends a short segment, and would read all the zeros of a full-sized one. */
-    enum err err = wal_create(r->disk, dir, buf_slice(&bytes), SHORT_LOG_BYTES, r->why);
+    enum err err = wal_create(r->disk, r->wal_dir, buf_slice(&bytes), SHORT_LOG_BYTES, r->why);
     buf_fini(&bytes);
     if (err == ERR_OK) {
         err = wal_open(&config, (struct wal_position){0}, &wal, &contents, r->why);
@@ -523,34 +520,24 @@ static FALLIBLE make_log(struct restore *r, const char *dir, bool is_short)
     return err;
 }
 
-/* One rename replaces the only segment, so the directory is never without a log. */
-static FALLIBLE replace_log(struct restore *r)
-{
-    const char *dir = arena_printf(&r->arena, "%s/final", r->wal_dir);
-    TRY(make_log(r, dir, false));
-    TRY(disk_rename(r->disk, arena_printf(&r->arena, "%s/" FIRST_SEGMENT, dir),
-                    arena_printf(&r->arena, "%s/" FIRST_SEGMENT, r->wal_dir), r->why));
-    disk_remove_tree(r->disk, dir);
-    return disk_sync_dir(r->disk, r->wal_dir, r->why);
-}
-
 /* ---- all of it ------------------------------------------------------------------------------ */
 
 static FALLIBLE make_directory(struct restore *r)
 {
+    TRY(incomplete_mark(r->disk, r->options->data_dir, r->why));
     TRY(wal_create_dir(r->disk, r->snap_dir, r->why));
-    TRY(make_log(r, r->wal_dir, r->options->is_temporary || r->options->id != NULL));
     TRY(copy_database(r));
     TRY(add_changes(r));
     TRY(change_database(r));
+    TRY(make_log(r));
     if (r->options->id != NULL) {
         const char *dir = arena_printf(&r->arena, "%s/member", r->options->data_dir);
-        TRY(replace_log(r));
         TRY(side_file_write(r->disk, dir, SIDE_FILE_RESTORED, SLICE(""), r->why));
     }
     TRY(write_times(r));
     TRY(disk_rename(r->disk, r->temporary, r->db_path, r->why));
-    return disk_sync_dir(r->disk, r->snap_dir, r->why);
+    TRY(disk_sync_dir(r->disk, r->snap_dir, r->why));
+    return incomplete_clear(r->disk, r->options->data_dir, r->why);
 }
 
 /* After an error nothing is left: the next try would find a directory that is not empty. */
@@ -560,8 +547,12 @@ static FALLIBLE run(struct restore *r)
     TRY(check_folders(r));
     enum err err = make_directory(r);
     if (err != ERR_OK) {
+        const char *member_dir = arena_printf(&r->arena, "%s/member", r->options->data_dir);
         disk_remove_tree(r->disk, r->wal_dir);
-        disk_remove_tree(r->disk, arena_printf(&r->arena, "%s/member", r->options->data_dir));
+        disk_remove_tree(r->disk, member_dir);
+        if (!disk_exists(r->disk, member_dir)) {
+            (void)!incomplete_clear(r->disk, r->options->data_dir, NULL);
+        }
         if (!r->had_data_dir) {
             (void)!disk_rmdir(r->disk, r->options->data_dir, NULL);
         }

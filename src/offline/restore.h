@@ -5,8 +5,7 @@
  * the same --initial-cluster, and they find each other. What is written is what etcdutl writes,
  * so a Go etcd starts from the directory as well.
  *
- * The log is made first, and the database gets its name last: a directory whose restore was cut short has the
- * one and not the other, and no server starts from it by mistake.
+ * An interrupted restore leaves the data directory empty, or marked so that no server starts from it.
  *
  * Threads: the env's loop thread; blocks until done.
  * Failure: a sentence, in etcdutl's words where it has them; nothing is left of the directory. */

@@ -2,6 +2,7 @@
 import base64
 import datetime
 import gzip
+import itertools
 import json
 import lzma
 import os
@@ -12,9 +13,10 @@ import subprocess
 import time
 from pathlib import Path
 
-from harness import BUILD, Server, binaries, contains, ctl, equal, pick_seed, run, scratch, test, wait_until
+from harness import BUILD, ETCD, IS_LONG, Server, binaries, contains, ctl, equal, pick_seed, run, scratch, test, wait_until
 import backup_files
 import pbtiny
+from badfs import shim
 from cluster import Cluster
 from datadir import check_db, db_path, rows
 from backup_files import hash_kv, revision_of, write_something
@@ -344,6 +346,34 @@ def no_server_starts_from_a_restore_that_was_killed():
         server.start(wait=False)
         equal(server.process.wait(60) != 0, True)
         server.stop()
+
+
+@test
+def a_kill_at_any_sync_leaves_a_directory_that_is_refused_or_complete():
+    source, path = Server().start(), os.path.join(scratch("saved"), "snapshot.db")
+    ctl(source, "put", "k", "v")
+    ctl(source, "snapshot", "save", path)
+    source.stop()
+    commands = ((["snapshot", "restore", path, "--data-dir"], "--wal-dir"),
+                (["backup", "--with-v3", "--data-dir", source.data_dir, "--backup-dir"], "--backup-wal-dir"))
+    for (command, wal_flag), is_split, binary in itertools.product(commands, (False, True), binaries() if IS_LONG else [ETCD]):
+        for nth in itertools.count(1, 1 if IS_LONG else 8):
+            server = Server(binary=binary, data_dir=scratch("existing") if is_split else None)
+            wal = f"{server.dir}/wal"
+            server.flags = ["--force-new-cluster"] + ["--wal-dir", wal] * is_split
+            done = subprocess.run([ETCDUTL, *command, server.data_dir, *[wal_flag, wal] * is_split], capture_output=True, check=False,
+                                  env=os.environ | {"LD_PRELOAD": shim(), "BADFS": f"fsync:/:{nth}:0"})
+            assert done.returncode in (0, -signal.SIGKILL), done.stderr
+            try:
+                server.start(wait=False).wait_healthy()
+            except AssertionError:
+                assert binary != ETCD or (done.returncode != 0 and "did not complete" in server.logged()), server.logged()
+            else:
+                equal(ctl(server, "get", "k")[1], "k\nv\n", f"{command[0]}, killed at fsync {nth}")
+            server.kill()
+            shutil.rmtree(server.dir)
+            if done.returncode == 0:
+                break
 
 
 @test

@@ -1,0 +1,47 @@
+#include "datadir/incomplete.h"
+
+#include "base/mem.h"
+
+#define MARK_PATH "%s/proxy"
+
+static bool is_marked(struct disk *disk, const char *data_dir)
+{
+    struct file_info info;
+    char *path = mem_printf(MARK_PATH, data_dir);
+    bool is_mark = disk_stat(disk, path, &info, NULL) == ERR_OK && !info.is_dir && info.size == 0;
+    mem_free(path);
+    return is_mark;
+}
+
+FALLIBLE incomplete_mark(struct disk *disk, const char *data_dir, struct errbuf *why)
+{
+    TRY(disk_mkdir_all(disk, data_dir, 0700, why));
+    char *path = mem_printf(MARK_PATH, data_dir);
+    /* Anything else of that name stops a member too, and is not ours to replace. */
+    enum err err = disk_exists(disk, path) ? ERR_OK : disk_write_file(disk, path, SLICE_EMPTY, why);
+    mem_free(path);
+    return err == ERR_OK ? disk_sync_dir(disk, data_dir, why) : err;
+}
+
+FALLIBLE incomplete_clear(struct disk *disk, const char *data_dir, struct errbuf *why)
+{
+    if (!is_marked(disk, data_dir)) {
+        return ERR_OK;
+    }
+    TRY(disk_sync_dir(disk, data_dir, why));
+    char *path = mem_printf(MARK_PATH, data_dir);
+    enum err err = disk_unlink(disk, path, why);
+    mem_free(path);
+    return err == ERR_OK ? disk_sync_dir(disk, data_dir, why) : err;
+}
+
+FALLIBLE incomplete_refuse(struct disk *disk, const char *data_dir, struct errbuf *why)
+{
+    if (!is_marked(disk, data_dir)) {
+        return ERR_OK;
+    }
+    return errf(why, ERR_INVALID,
+                "a restore or backup into %s did not complete; unless it is still running, empty "
+                "that directory, delete any separate WAL directory, and run the command again",
+                data_dir);
+}

@@ -1,0 +1,20 @@
+/* Marks a data directory that a tool is still writing, so that no server starts from it.
+ *
+ * The mark is an empty file named "proxy". Every upstream release refuses that name beside "member", whatever
+ * --wal-dir is, and cannot use a file as the directory of its v2 proxy. Renaming a finished directory into place
+ * would not do: the data directory may be a mount point, and servers bootstrap beside unknown names.
+ *
+ * Threads: any; the functions block. */
+#ifndef DATADIR_INCOMPLETE_H
+#define DATADIR_INCOMPLETE_H
+
+#include "env/env.h"
+
+/* Creates the directory if necessary. Call it before writing anything else there. */
+FALLIBLE incomplete_mark(struct disk *disk, const char *data_dir, struct errbuf *why);
+/* Removes the mark durably, if there is one. What is below the directory's own entries must be durable. */
+FALLIBLE incomplete_clear(struct disk *disk, const char *data_dir, struct errbuf *why);
+/* ERR_INVALID, with the remedy, if the directory is marked. */
+FALLIBLE incomplete_refuse(struct disk *disk, const char *data_dir, struct errbuf *why);
+
+#endif
