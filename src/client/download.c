@@ -6,7 +6,8 @@
 
 #include <stdio.h>
 
-#define RETRY_NS (25 * NS_PER_MS) /* Source: clientv3's defaultBackoffWaitBetween. */
+#define RETRY_NS (25 * NS_PER_MS)            /* Source: clientv3's defaultBackoffWaitBetween. */
+#define RECEIVED_BYTES_MAX ((size_t)1 << 20) /* Then the stream pauses. */
 
 static void fail(struct download *download, const char *why)
 {
@@ -28,21 +29,61 @@ static void end_progress(struct download *download)
 static void finish(struct download *download)
 {
     client_stream_cancel(&download->stream);
-    loop_task_add(download->loop, LOOP_STEP, &download->end);
+    download->is_ending = true;
+    if (!download->is_writing) {
+        loop_task_add(download->loop, LOOP_STEP, &download->end);
+    }
+}
+
+static void submit_batch(struct download *download)
+{
+    if (!download->is_writing && !download->has_failed && download->received.len > 0) {
+        struct buf spare = download->batch;
+        download->batch = download->received;
+        download->received = spare;
+        buf_reset(&download->received);
+        download->is_writing = true;
+        executor_submit(download->writer, &download->job);
+    }
+}
+
+static void write_batch(struct job *job)
+{
+    struct download *download = CONTAINER_OF(job, struct download, job);
+    download->write_err = file_pwrite(download->file, download->batch.data, download->batch.len,
+                                      download->written, &download->write_why);
+    download->written += download->batch.len;
+}
+
+static void on_batch_written(struct job *job)
+{
+    struct download *download = CONTAINER_OF(job, struct download, job);
+    download->is_writing = false;
+    if (download->writer == NULL) {
+        return; /* canceled */
+    }
+    if (download->write_err != ERR_OK) {
+        fail(download, download->write_why.text);
+    }
+    submit_batch(download);
+    if (download->has_failed || download->is_ending) {
+        finish(download);
+    } else {
+        client_stream_pause(&download->stream, false);
+    }
 }
 
 static void take_bytes(struct download *download, struct slice bytes)
 {
-    struct errbuf why = {{0}};
     if (download->digest.size == 0) {
         download->first_byte = loop_now(download->loop);
     }
-    if (file_pwrite(download->file, bytes.data, bytes.len, download->digest.size, &why) != ERR_OK) {
-        fail(download, why.text);
-        finish(download);
-        return;
-    }
     snapshot_digest_add(&download->digest, bytes);
+    buf_append_slice(&download->received, bytes);
+    submit_batch(download);
+    if (download->received.len >= RECEIVED_BYTES_MAX) {
+        client_stream_pause(&download->stream, true);
+    }
 }
 
 static void on_message(struct client_stream *stream, struct slice bytes)
@@ -113,6 +154,9 @@ static const struct client_stream_handler download_handler = {
 
 static void release(struct download *download)
 {
+    executor_close(&download->writer);
+    buf_fini(&download->received);
+    buf_fini(&download->batch);
     snapshot_digest_fini(&download->digest);
     end_progress(download);
 }
@@ -135,6 +179,8 @@ static void open_stream(struct timer *retry)
 void download_start(struct download *download)
 {
     snapshot_digest_init(&download->digest);
+    download->writer = env_executor_new(download->env, "download", 1);
+    download->job = (struct job){.run = write_batch, .done = on_batch_written};
     task_init(&download->end, on_finished);
     timer_init(&download->retry, open_stream);
     download->stream = (struct client_stream){.path = method_path(METHOD_SNAPSHOT),

@@ -1,7 +1,7 @@
 /* A member's snapshot on its way into a file, with the digest that the server sends behind it.
  *
  * Ownership: embedded in whatever waits for it; `file` stays the caller's.
- * Threads:   the loop's. */
+ * Threads:   the loop's. A thread of its own writes the file, and the stream pauses while it lags. */
 #ifndef CLIENT_DOWNLOAD_H
 #define CLIENT_DOWNLOAD_H
 
@@ -9,6 +9,7 @@
 #include "client/snapshot_digest.h"
 
 struct download {
+    struct env *env;
     struct loop *loop;
     struct client *client;
     const struct log *log;
@@ -29,6 +30,16 @@ struct download {
     struct client_stream stream;
     struct task end;
     struct timer retry;
+    struct executor *writer;
+    struct buf received; /* for the next job */
+    bool is_writing;
+    bool is_ending;
+    /* The writer's while is_writing. */
+    struct job job;
+    struct buf batch;
+    uint64_t written;
+    enum err write_err;
+    struct errbuf write_why;
 };
 
 void download_start(struct download *download);

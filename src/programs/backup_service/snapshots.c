@@ -249,7 +249,8 @@ static void on_due(struct timer *timer)
     }
     snapshots->state = SNAPSHOT_DOWNLOADING;
     snapshots->limit = INT64_MAX;
-    snapshots->download = (struct download){.loop = backup->loop,
+    snapshots->download = (struct download){.env = backup->env,
+                                            .loop = backup->loop,
                                             .client = backup->client,
                                             .log = backup->log,
                                             .deadline = UINT64_MAX,

@@ -56,7 +56,8 @@ static int save(struct ctl *ctl, const char *path, mono_ns deadline)
     struct disk *disk = ctl->env->disk;
     struct errbuf why = {{0}};
     struct buf size = {0};
-    struct save save = {.download = {.loop = ctl->loop,
+    struct save save = {.download = {.env = ctl->env,
+                                     .loop = ctl->loop,
                                      .client = ctl->client,
                                      .log = &ctl->log,
                                      .deadline = deadline,
