@@ -20,6 +20,7 @@
 #include "env/posix/posix_cpus.h"
 #include "env/posix/posix_offload.h"
 #include "env/posix/posix_process.h"
+#include "env/posix/posix_steps.h"
 #include "env/posix/posix_trim.h"
 #include "env/posix/posix_tty.h"
 #include "env/profiler.h"
@@ -525,6 +526,7 @@ int main(int argc, char **argv)
     if (!p.config->is_check) {
         confine(&p);
     }
+    posix_steps_start(); /* A stop does not wait for the steps, which would delay a restart. */
     p.env = posix_env_new();
     p.loop = loop_new(p.env);
     p.trimmer = posix_trimmer_new(p.loop);

@@ -3,6 +3,7 @@
 #include "cli/environment.h"
 #include "env/posix/posix_hidden_disk.h"
 #include "env/posix/posix_process.h"
+#include "env/posix/posix_steps.h"
 #include "env/posix/posix_tty.h"
 #include "env/resolver.h"
 #include "programs/etcdctl/ctl.h"
@@ -133,6 +134,7 @@ int main(int argc, char **argv, char **environment)
     };
     const char *const *variables = (const char *const *)environment;
     bool is_v2 = strcmp(environment_get(variables, "ETCDCTL_API"), "2") == 0;
+    posix_steps_start();
     struct env *env = posix_env_new();
     struct disk *disk = posix_hidden_disk_new();
     env->disk = disk;
@@ -140,6 +142,7 @@ int main(int argc, char **argv, char **environment)
         (is_v2 ? ctl2_main : ctl_main)(argc, (const char *const *)argv, variables, env, &terminal);
     posix_env_free(&env);
     posix_hidden_disk_free(&disk);
+    posix_steps_finish();
     /* A full disk or a closed pipe must not look like success. */
     if (ferror(stdout) != 0 && code == 0) {
         code = 1;

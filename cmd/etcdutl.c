@@ -1,6 +1,7 @@
 /* etcdutl: joins utl_main() to the process. */
 #include "env/posix/posix.h"
 #include "env/posix/posix_process.h"
+#include "env/posix/posix_steps.h"
 #include "env/posix/posix_tty.h"
 #include "programs/etcdutl/utl.h"
 
@@ -40,10 +41,12 @@ int main(int argc, char **argv, char **environment)
                                              .read_password = read_password,
                                              .remove_after_exit = posix_remove_after_exit,
                                              .is_watched = is_watched};
+    posix_steps_start();
     struct env *env = posix_env_new();
     int code =
         utl_main(argc, (const char *const *)argv, (const char *const *)environment, env, &terminal);
     posix_env_free(&env);
+    posix_steps_finish();
     /* A full disk or a closed pipe must not look like success. */
     if (ferror(stdout) != 0 && code == 0) {
         code = 1;

@@ -54,7 +54,8 @@ struct file;
 
 /* Every call may fail with ERR_IO, ERR_NOSPACE, ERR_NOT_FOUND, ERR_EXISTS, ERR_PERM, and then
  * leaves a sentence naming the path in *why (which may be NULL). Nothing is retried inside but
- * EINTR and short transfers. */
+ * EINTR and short transfers. A write to a large file may wait for the disk, and the space of a deleted
+ * one may return later (env/posix/posix_steps.h). */
 struct disk_ops {
     enum err (*open)(struct disk *disk, const char *path, unsigned flags, struct file **out,
                      struct errbuf *why);

@@ -4,6 +4,7 @@
  * with SA_RESTART. The exception is close(), which has released the descriptor by then. */
 #include "base/mem.h"
 #include "env/posix/posix.h"
+#include "env/posix/posix_steps.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -20,6 +21,9 @@
 struct posix_file {
     struct file file;
     int fd;
+    bool is_log;          /* An event loop may write it, so it never waits for a write-back. */
+    size_t step_bytes;    /* written since the last sync or write-back */
+    int write_back_errno; /* Once set, it fails every sync. */
 };
 
 static struct posix_file *file_of(struct file *file)
@@ -131,13 +135,17 @@ static enum err disk_open_file(struct disk *disk, const char *path, unsigned fla
     file->file.disk = disk;
     file->file.path = mem_strdup(path);
     file->fd = fd;
+    file->is_log = (flags & FILE_APPEND) != 0;
     *out = &file->file;
     return ERR_OK;
 }
 
 static enum err rename_path(struct disk *disk, const char *from, const char *to, struct errbuf *why)
 {
-    if (TEMP_FAILURE_RETRY(rename(from, to)) == 0) {
+    int replaced = posix_steps_hold(to);
+    bool is_renamed = TEMP_FAILURE_RETRY(rename(from, to)) == 0;
+    posix_steps_close(replaced);
+    if (is_renamed) {
         return ERR_OK;
     }
     int reason = errno;
@@ -159,7 +167,10 @@ static enum err link_path(struct disk *disk, const char *from, const char *to, s
 
 static enum err unlink_path(struct disk *disk, const char *path, struct errbuf *why)
 {
-    return TEMP_FAILURE_RETRY(unlink(path)) == 0 ? ERR_OK : fail_entry(why, "unlink", path);
+    int held = posix_steps_hold(path);
+    bool is_unlinked = TEMP_FAILURE_RETRY(unlink(path)) == 0;
+    posix_steps_close(held);
+    return is_unlinked ? ERR_OK : fail_entry(why, "unlink", path);
 }
 
 static enum err make_dir(struct disk *disk, const char *path, uint32_t mode, struct errbuf *why)
@@ -329,13 +340,33 @@ static ssize_t put_bytes(int fd, const uint8_t *data, size_t len, uint64_t offse
     return put < 0 && errno == ESPIPE ? write(fd, data, len) : put;
 }
 
+static enum err check_write_back(const struct posix_file *file, struct errbuf *why)
+{
+    errno = file->write_back_errno;
+    return errno == 0 ? ERR_OK : fail_sync(why, "write back", file->file.path);
+}
+
+/* The write reports a failure too, because its caller may sync through another descriptor. */
+static enum err end_step(struct posix_file *file, struct errbuf *why)
+{
+    file->step_bytes = 0;
+    if (!file->is_log && file->write_back_errno == 0) {
+        file->write_back_errno = posix_steps_write_back(file->fd);
+    }
+    return check_write_back(file, why);
+}
+
 static enum err pwrite_file(struct file *file, const void *data, size_t len, uint64_t offset,
                             struct errbuf *why)
 {
     size_t total = 0;
     while (total < len) {
-        ssize_t put = put_bytes(file_of(file)->fd, (const uint8_t *)data + total, len - total,
-                                offset + total);
+        size_t part = len - total < POSIX_WRITE_STEP_BYTES ? len - total : POSIX_WRITE_STEP_BYTES;
+        if (file_of(file)->step_bytes + part > POSIX_WRITE_STEP_BYTES) {
+            TRY(end_step(file_of(file), why));
+        }
+        ssize_t put =
+            put_bytes(file_of(file)->fd, (const uint8_t *)data + total, part, offset + total);
         if (put < 0 && errno == EINTR) {
             continue;
         }
@@ -343,6 +374,7 @@ static enum err pwrite_file(struct file *file, const void *data, size_t len, uin
             return fail_file(why, "write", file);
         }
         total += (size_t)put;
+        file_of(file)->step_bytes += (size_t)put;
     }
     return ERR_OK;
 }
@@ -469,17 +501,22 @@ static enum err preallocate_file(struct file *file, uint64_t len, struct errbuf 
     return fill_holes(file, size < len ? size : len, allocate_in_steps, why);
 }
 
+static enum err sync_with(struct posix_file *file, int (*sync_fn)(int), const char *name,
+                          struct errbuf *why)
+{
+    TRY(check_write_back(file, why));
+    file->step_bytes = 0;
+    return sync_retrying(file->fd, sync_fn) == 0 ? ERR_OK : fail_sync(why, name, file->file.path);
+}
+
 static enum err sync_file(struct file *file, struct errbuf *why)
 {
-    return sync_retrying(file_of(file)->fd, fsync) == 0 ? ERR_OK
-                                                        : fail_sync(why, "fsync", file->path);
+    return sync_with(file_of(file), fsync, "fsync", why);
 }
 
 static enum err sync_file_data(struct file *file, struct errbuf *why)
 {
-    return sync_retrying(file_of(file)->fd, fdatasync) == 0
-               ? ERR_OK
-               : fail_sync(why, "fdatasync", file->path);
+    return sync_with(file_of(file), fdatasync, "fdatasync", why);
 }
 
 /* Advice that Linux takes for every clean page which nobody has mapped. */
@@ -595,7 +632,7 @@ static uint64_t lock_map(struct file *file, const uint8_t *base, uint64_t len)
 
 static void close_file(struct file *file)
 {
-    close(file_of(file)->fd);
+    posix_steps_close(file_of(file)->fd);
     mem_free(file->path);
     mem_free(file_of(file));
 }

@@ -5,6 +5,7 @@
 
 #include "base/mem.h"
 #include "env/posix/posix.h"
+#include "env/posix/posix_steps.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -87,7 +88,7 @@ static void release_files(struct hidden_disk *hidden, bool only_unlinked)
         struct stat info;
         if (!only_unlinked || fstat(file->name_fd, &info) != 0 || info.st_nlink == 0) {
             close(file->name_fd);
-            close(file->contents_fd);
+            posix_steps_close(file->contents_fd);
             list_del(&file->link);
             mem_free(file);
         }

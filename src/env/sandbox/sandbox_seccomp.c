@@ -12,6 +12,7 @@
 #include <linux/sockios.h>
 #include <sched.h>
 #include <seccomp.h>
+#include <signal.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -80,7 +81,7 @@ static const unsigned long ioctl_requests[] = {
 static const int fcntl_commands[] = {
     F_ADD_SEALS,  F_DUPFD,     F_DUPFD_CLOEXEC, F_GETFD,      F_GETFL,      F_GETLK,
     F_GETPIPE_SZ, F_GET_SEALS, F_OFD_GETLK,     F_OFD_SETLK,  F_OFD_SETLKW, F_SETFD,
-    F_SETFL,      F_SETLK,     F_SETLKW,        F_SETPIPE_SZ,
+    F_SETFL,      F_SETLK,     F_SETLKW,        F_SETPIPE_SZ, F_SETLEASE,
 };
 
 struct filter {
@@ -139,6 +140,16 @@ static void allow_sockets(struct filter *filter)
     allow_if(filter, "socket", 0, INT_BITS, AF_UNIX);
 }
 
+/* For the lease of env/posix/posix_steps.c. Any other signal could terminate the processes of a terminal. */
+static void allow_lease_signal(struct filter *filter)
+{
+    const struct scmp_arg_cmp harmless[] = {
+        {1, SCMP_CMP_MASKED_EQ, INT_BITS, F_SETSIG},
+        {2, SCMP_CMP_MASKED_EQ, INT_BITS, SIGURG},
+    };
+    allow_with(filter, SLICE("fcntl"), ARRAY_LEN(harmless), harmless);
+}
+
 static void allow_own_process(struct filter *filter)
 {
     uint64_t self = (uint64_t)getpid();
@@ -177,6 +188,7 @@ static void add_rules(struct filter *filter, const struct sandbox *sandbox)
     allow_open(filter, "open", 1);
     allow_open(filter, "openat", 2);
     allow_sockets(filter);
+    allow_lease_signal(filter);
     allow_own_process(filter);
     if (sandbox->has_logs) {
         allow_attributes(filter);

@@ -20,6 +20,7 @@ import failpoints
 import netns
 from certificates import Authority, SecureServer
 from grpc_proxy import Proxy
+from mounts import mounted
 
 LIBC = ctypes.CDLL(None, use_errno=True)
 MECHANISMS = ("no_new_privs", "landlock", "capabilities", "seccomp")
@@ -420,6 +421,23 @@ def root_can_listen_on_a_privileged_port():
     server = Server(flags=["--listen-metrics-urls=http://127.0.0.1:81"]).start()
     equal(capabilities_of(server), WRITING | CAP_NET_BIND_SERVICE)
     socket.create_connection(("127.0.0.1", 81), 30).close()
+    server.stop()
+
+
+@test
+def a_replaced_database_is_freed_in_steps_unless_it_is_being_read():
+    server = Server(data_dir=f"{mounted(2 << 30)}/data").start()
+    database = f"{server.data_dir}/member/snap/db"
+    for number in range(20):
+        ctl(server, "put", str(number), stdin="x" * 1_000_000)
+    ctl(server, "defrag")
+    with open(database, "rb") as copying:
+        ctl(server, "defrag")
+        unread = os.open(database, os.O_PATH)
+        ctl(server, "defrag")
+        wait_until(lambda: os.fstat(unread).st_size <= 16 << 20, "the truncation of the second file")
+        os.close(unread)
+        assert copying.read().count(b"x") >= 20_000_000
     server.stop()
 
 

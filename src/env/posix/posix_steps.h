@@ -1,0 +1,32 @@
+/* Writes back and frees large files in steps, so that another file's fsync waits for one step and not for
+ * gigabytes. posix_disk() does both for every file; its callers do nothing.
+ *
+ * A deleted file loses its name immediately. The thread "reclaim" then truncates it step by step, provided that
+ * it has no other name, and that no process has it open or mapped. Otherwise, and on a file system that is short
+ * of space, the kernel frees it as usual.
+ *
+ * Threads: any. */
+#ifndef ENV_POSIX_STEPS_H
+#define ENV_POSIX_STEPS_H
+
+#include <stddef.h>
+
+/* 34 ms of a cloud volume with 125 MB/s. At most two steps of a file are unwritten. */
+#define POSIX_WRITE_STEP_BYTES ((size_t)4 << 20)
+
+/* Waits for the previous step, and starts the next. Returns 0, or the errno of a failed write-back, which
+ * the kernel will not report again. Makes nothing durable. */
+int posix_steps_write_back(int fd);
+
+/* Allows the thread, which a process must not have before it enters its sandbox. */
+void posix_steps_start(void);
+/* Waits until the deleted files are freed. An exit without it frees them in one step. */
+void posix_steps_finish(void);
+
+/* Call it before `path` is unlinked or replaced, and pass the result to posix_steps_close() afterwards.
+ * Returns a descriptor, or -1 if the file needs no steps. */
+int posix_steps_hold(const char *path);
+/* close(), which leaves a deleted file to the thread. Ignores -1, and preserves errno. */
+void posix_steps_close(int fd);
+
+#endif
