@@ -39,8 +39,8 @@ class Stall:
 
 
 @functools.cache
-def _program() -> str:
-    """Skips if this process cannot mount a FUSE file system."""
+def fuse_program(name: str) -> str:
+    """Builds test/NAME.c. Skips if this process cannot mount a FUSE file system."""
     if os.geteuid() != 0:
         raise Unsupported("not root: cannot mount")
     probe = subprocess.run([which("unshare"), "--mount", "true"], capture_output=True, text=True, check=False)
@@ -53,8 +53,8 @@ def _program() -> str:
     flags = subprocess.run([which("pkg-config"), "--cflags", "--libs", "fuse3"], capture_output=True, text=True, check=False)
     if flags.returncode != 0:
         raise Skip("libfuse3-dev is not installed")
-    program = os.path.join(scratch("slowfs"), "slowfs")
-    done = subprocess.run([which("cc"), "-O1", "-D_GNU_SOURCE", "-o", program, os.path.join(ROOT, "test/slowfs.c"),
+    program = os.path.join(scratch(name), name)
+    done = subprocess.run([which("cc"), "-O1", "-D_GNU_SOURCE", "-o", program, os.path.join(ROOT, f"test/{name}.c"),
                            *flags.stdout.split()], capture_output=True, text=True, check=False)
     equal(done.returncode, 0, done.stderr)
     return program
@@ -63,7 +63,7 @@ def _program() -> str:
 @contextlib.contextmanager
 def slow_disk(disk: Disk, stall: Stall | None = None) -> Iterator[str]:
     """An empty directory on such a disk, in this process's own mount namespace. Close its files before leaving."""
-    program = _program()
+    program = fuse_program("slowfs")
     own_mounts()
     backing, point = scratch("backing"), scratch("slow")
     daemon = subprocess.Popen([program, backing, point, f"{disk.fsync_ms * 1000:.0f}", f"{disk.bytes_per_second:.0f}",
