@@ -1,5 +1,4 @@
 datadir_lib = static_library('datadir', files(
-  'incomplete.c',
   'new_cluster.c',
   'pairing.c',
   'received_index.c',

@@ -4,7 +4,7 @@
 #include "bootstrap/ids.h"
 #include "codec/proto/pbwire.h"
 #include "codec/proto/raftpb.h"
-#include "datadir/incomplete.h"
+#include "offline/incomplete.h"
 #include "storage/backend/backend.h"
 #include "storage/bolt/bolt.h"
 #include "storage/snap.h"

@@ -1,6 +1,6 @@
 /* The steps of a restore, in this order:
  *
- *   1. the directory is marked as incomplete (datadir/incomplete.h)
+ *   1. the directory is marked as incomplete (offline/incomplete.h)
  *   2. the database is copied to "db.tmp.restore", its digest checked
  *   3. with a backup's folder: the changes after the snapshot are written there, and it is compacted as the cluster was
  *   4. one transaction there: members replaced, consistent index and term set to the log's end, and, if asked
@@ -17,9 +17,9 @@
 #include "bootstrap/founding.h"
 #include "codec/proto/raftpb.h"
 #include "config/config.h"
-#include "datadir/incomplete.h"
 #include "machine/alarm.h"
 #include "machine/machine.h"
+#include "offline/incomplete.h"
 #include "offline/snapshot_file.h"
 #include "state/membership/member.h"
 #include "storage/backend/backend.h"

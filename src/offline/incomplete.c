@@ -1,4 +1,4 @@
-#include "datadir/incomplete.h"
+#include "offline/incomplete.h"
 
 #include "base/mem.h"
 

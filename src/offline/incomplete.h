@@ -5,8 +5,8 @@
  * would not do: the data directory may be a mount point, and servers bootstrap beside unknown names.
  *
  * Threads: any; the functions block. */
-#ifndef DATADIR_INCOMPLETE_H
-#define DATADIR_INCOMPLETE_H
+#ifndef OFFLINE_INCOMPLETE_H
+#define OFFLINE_INCOMPLETE_H
 
 #include "env/env.h"
 
