@@ -5,6 +5,7 @@
 
 #include "env/env.h"
 #include "env/posix/posix.h"
+#include "env/profiler.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -108,6 +109,14 @@ FALLIBLE posix__read_srv(struct arena *arena, const uint8_t *bytes, int len,
                          struct srv_records *out);
 /* Appends to `out`, which has room for POSIX_NAMES_MAX. */
 void posix__read_names(struct arena *arena, const uint8_t *bytes, int len, struct resolved *out);
+
+/* posix_symbols.c: the functions of env/profiler.h for names. */
+struct profile_names *posix_symbols_open(void);
+void posix_symbols_close(struct profile_names **names);
+const char *posix_symbols_function(struct profile_names *names, uint64_t address);
+const char *posix_symbols_thread(struct profile_names *names, uint64_t thread);
+const struct profile_mapping *posix_symbols_mapping(const struct profile_names *names,
+                                                    size_t index);
 
 /* Closes what posix_process.c has made. */
 void posix__process_fini(struct posix_env *env);

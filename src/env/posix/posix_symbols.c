@@ -1,7 +1,7 @@
 /* /proc/self/maps says which files lie where. A file's section .symtab names all its functions, unless
  * it was stripped; .dynsym those that others may call. Files are only read when an address in them is
  * asked for, and every offset in them is checked: one may have been replaced since the process began. */
-#include "env/posix/posix_symbols.h"
+#include "env/posix/posix_priv.h"
 
 #include "base/mem.h"
 
