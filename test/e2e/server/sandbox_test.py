@@ -15,7 +15,7 @@ import ssl
 import struct
 import subprocess
 
-from harness import ETCD, Server, Unsupported, contains, ctl, equal, free_port, run, scratch, test, wait_until
+from harness import ETCD, Server, Unsupported, contains, ctl, equal, free_port, long_tier, run, scratch, test, wait_until
 import failpoints
 import netns
 from certificates import Authority, SecureServer
@@ -425,6 +425,7 @@ def root_can_listen_on_a_privileged_port():
 
 
 @test
+@long_tier
 def a_replaced_database_is_freed_in_steps_unless_it_is_being_read():
     server = Server(data_dir=f"{mounted(2 << 30)}/data").start()
     database = f"{server.data_dir}/member/snap/db"
