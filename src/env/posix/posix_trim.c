@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "env/posix/posix.h"
 
+#include <stdlib.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
@@ -22,6 +23,7 @@
 #define SMALL_BLOCK_BYTES ((size_t)16 << 10)
 #define SLICE_BLOCKS 32
 
+/* From malloc() itself: while a secret is held, mem_free() would clear the block and so fault its pages in again. */
 struct block {
     struct block *next;
 };
@@ -50,11 +52,14 @@ static bool take_block(struct posix_trimmer *trimmer)
 {
     static char in_program_data;
     uintptr_t page = (uintptr_t)getpagesize();
-    struct block *block = mem_alloc(trimmer->block_bytes);
+    struct block *block = malloc(trimmer->block_bytes);
+    if (block == NULL) {
+        return false;
+    }
     uintptr_t from = ((uintptr_t)(block + 1) + page - 1) & ~(page - 1);
     uintptr_t to = ((uintptr_t)block + trimmer->block_bytes) & ~(page - 1);
     if ((uintptr_t)block < (uintptr_t)&in_program_data || to > trimmer->heap_end) {
-        mem_free(block);
+        free(block);
         return false;
     }
     block->next = trimmer->blocks;
@@ -70,7 +75,7 @@ static void free_blocks(struct posix_trimmer *trimmer, size_t count)
     for (; count > 0 && trimmer->blocks != NULL; count--) {
         struct block *block = trimmer->blocks;
         trimmer->blocks = block->next;
-        mem_free(block);
+        free(block);
     }
 }
 

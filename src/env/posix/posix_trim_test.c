@@ -31,12 +31,15 @@ TEST(posix_trim, memory_of_a_burst_is_returned_in_slices_and_the_rest_is_kept)
     }
     uint64_t peak = posix_memory_used();
     uint64_t used = peak;
+    mem_secret_begin(); /* as during a login or an unfinished HTTP/1 request */
     for (mono_ns until = loop_now(loop) + 30 * NS_PER_SEC; loop_now(loop) < until;) {
         uint64_t before = used;
         loop_turn(loop, true);
         used = posix_memory_used();
         assert_true(!is_on_main_heap || used + 12 * MIB > before);
+        assert_true(!is_on_main_heap || used < before + 4 * MIB);
     }
+    mem_secret_end();
     assert_true(!is_on_main_heap || used + 50 * MIB < peak);
     for (size_t i = KEPT_EVERY - 1; i < COUNT; i += KEPT_EVERY) {
         for (size_t at = 0; at < LEN; at++) {
