@@ -19,6 +19,9 @@ struct knobs {
     uint64_t peer_queue_bytes;
     uint64_t proposal_batch_bytes;
     uint64_t wal_ns_per_byte;
+    uint64_t wal_late_ns;
+    uint64_t wal_backlog_bytes;
+    uint64_t wal_writes;
     uint64_t read_retry_ns;
     uint64_t lease_forwards;
     uint64_t expiry_window; /* at most the product's */

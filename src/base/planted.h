@@ -26,6 +26,13 @@
     X(old_leader_heard, "followers take entries of a leader whose term is over")                   \
     X(read_before_commit, "a new leader answers reads before it has committed anything")           \
     X(read_without_quorum, "a leader answers reads without asking whether it still leads")         \
+    /* Applying ahead of the disk: sim/apply_ahead_test.c finds these. */                          \
+    X(receipt_counts, "a leader counts entries that a follower has only received")                 \
+    X(receipt_ignored, "a leader stops feeding a follower that cannot acknowledge")                \
+    X(change_ahead, "a membership change is applied before it is on disk")                         \
+    X(database_ahead, "the database commits entries that the WAL lacks")                           \
+    X(serves_before_rejoin, "a restarted member serves older data than before its crash")          \
+    X(backlog_unbounded, "a member whose disk hangs receives entries without limit")               \
     /* Members that come, go and lag behind. */                                                    \
     X(commit_forgotten, "a restarted member takes former members for the present ones")            \
     X(install_keeps_members, "who gets another member's state keeps its own list of members")      \

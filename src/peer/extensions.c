@@ -3,7 +3,7 @@
 #include "base/budget.h"
 
 /* The index of an entry tells what it holds. Every release ignores unknown tags, so a new extension takes the next. */
-enum { TAG_COMPARISON, TAG_HISTORY, TAG_STORED, TAG_SPACE };
+enum { TAG_COMPARISON, TAG_HISTORY, TAG_STORED, TAG_SPACE, TAG_RECEIPT };
 
 #define HOLD_SERIAL_SHIFT 24
 #define HOLD_AT_ZERO_BIT (PEER_HOLD_SECONDS_MAX + 1)
@@ -107,6 +107,10 @@ void peer_extensions_put(const struct peer_extensions *extensions, struct raft_m
     if (message->type == RAFT_MSG_HEARTBEAT_RESP && extensions->own_space != SPACE_OK) {
         add_entry(message, TAG_SPACE, encode_words(&extensions->own_space, sizeof(uint64_t)));
     }
+    if (message->type == RAFT_MSG_HEARTBEAT_RESP && message->index != 0) {
+        add_entry(message, TAG_RECEIPT, encode_words(&message->index, sizeof(raft_index)));
+        message->index = 0;
+    }
     if (has_hold(message->type)) {
         message->vote = hold->serial << HOLD_SERIAL_SHIFT |
                         (hold->is_at_zero ? HOLD_AT_ZERO_BIT : 0) | hold->seconds;
@@ -131,6 +135,7 @@ FALLIBLE peer_extensions_take(struct raft_message *message, struct term_history 
     const struct raft_entry *terms = find_entry(message, TAG_HISTORY);
     const struct raft_entry *stored = find_entry(message, TAG_STORED);
     const struct raft_entry *space = find_entry(message, TAG_SPACE);
+    const struct raft_entry *receipt = find_entry(message, TAG_RECEIPT);
     message->entries = NULL;
     message->entry_count = 0;
     if (message->type == RAFT_MSG_HEARTBEAT) {
@@ -156,6 +161,9 @@ FALLIBLE peer_extensions_take(struct raft_message *message, struct term_history 
         /* 0.1 puts digests into these four fields, which Raft would reject. */
         message->index = message->log_term = message->reject_hint = 0;
         message->reject = false;
+    }
+    if (message->type == RAFT_MSG_HEARTBEAT_RESP) {
+        decode_words(receipt, &message->index, sizeof(raft_index));
     }
     if (has_history(message->type) && terms != NULL) {
         TRY(term_history_decode(raft_payload_slice(terms->payload), history));

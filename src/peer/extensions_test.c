@@ -73,12 +73,12 @@ static void check_extensions(void *ctx, const struct raft_message *received, siz
     if (recording->has_digests) {
         assert_int_equal(message.index | message.log_term | message.reject_hint, 0);
         assert_false(message.reject);
-        message.index = received->index;
         message.log_term = received->log_term;
         message.reject_hint = received->reject_hint;
         message.reject = received->reject;
     }
     peer_extensions_put(&extensions, &message, entries);
+    message.index = recording->has_digests ? received->index : message.index;
     check_encoding(recording, &message);
     peer_extensions_release(&message);
 }
@@ -208,4 +208,19 @@ TEST(extensions, a_stamp_of_0_2_is_decoded_and_encoded_identically)
             "0a016b120176a2060a0883b4a28ebdd8a8f01c40004a0a12080a0228001000180050005800621901ea48"
             "91e7c7151ce0000000000000000218f5d877caffb2dc"};
     decode_recording(proposal, check_stamp);
+}
+
+TEST(extensions, a_receipt_travels_outside_the_field_that_0_1_reads)
+{
+    struct raft_message message = {.type = RAFT_MSG_HEARTBEAT_RESP, .index = 77};
+    struct raft_entry entries[PEER_EXTENSION_ENTRIES];
+    struct peer_extensions extensions = {
+        .report.flags = REPORT_PRESENT, .confirms_history = true, .own_space = SPACE_LOW};
+    struct term_history history;
+    peer_extensions_put(&extensions, &message, entries);
+    assert_int_equal(message.index, 0);
+    struct raft_message received = message;
+    assert_int_equal(peer_extensions_take(&received, &history, &extensions), ERR_OK);
+    assert_int_equal(received.index, 77);
+    peer_extensions_release(&message);
 }

@@ -85,9 +85,14 @@ static void progress_enter(struct progress *pr, enum raft_peer_state state)
     inflights_reset(&pr->inflights);
 }
 
+raft_index progress_received(const struct progress *pr)
+{
+    return index_max(pr->match, pr->receipt);
+}
+
 void progress_become_probe(struct progress *pr)
 {
-    raft_index next = pr->match + 1;
+    raft_index next = progress_received(pr) + 1;
     if (pr->state == RAFT_PEER_SNAPSHOT) {
         /* The snapshot went out whole: probe behind it, whatever was acknowledged before. */
         next = index_max(next, pr->pending_snapshot + 1);
@@ -100,7 +105,7 @@ void progress_become_probe(struct progress *pr)
 void progress_become_replicate(struct progress *pr)
 {
     progress_enter(pr, RAFT_PEER_REPLICATE);
-    pr->next = pr->match + 1;
+    pr->next = progress_received(pr) + 1;
 }
 
 void progress_become_snapshot(struct progress *pr, raft_index index)
@@ -143,13 +148,29 @@ bool progress_update(struct progress *pr, raft_index index)
     return true;
 }
 
+/* A receipt from before the probe may predate a snapshot, and would cause another one. */
+bool progress_take_receipt(struct progress *pr, raft_index index)
+{
+    if (index == 0 || index < pr->match || pr->state == RAFT_PEER_SNAPSHOT ||
+        (pr->state == RAFT_PEER_PROBE && index < pr->next - 1)) {
+        return false;
+    }
+    pr->receipt = index;
+    if (pr->state == RAFT_PEER_PROBE) {
+        progress_become_replicate(pr);
+    }
+    inflights_free_to(&pr->inflights, index);
+    pr->next = index_max(pr->next, index + 1);
+    return true;
+}
+
 bool progress_decrease(struct progress *pr, raft_index rejected, raft_index hint)
 {
     if (pr->state == RAFT_PEER_REPLICATE) {
         if (rejected <= pr->match) {
             return false;
         }
-        pr->next = pr->match + 1;
+        pr->next = progress_received(pr) + 1;
         pr->sent_commit = index_min(pr->sent_commit, pr->next - 1);
         return true;
     }
@@ -158,6 +179,7 @@ bool progress_decrease(struct progress *pr, raft_index rejected, raft_index hint
         return false;
     }
     pr->next = index_max(index_min(rejected, hint + 1), pr->match + 1);
+    pr->receipt = 0; /* The peer has lost it in a crash. */
     pr->sent_commit = index_min(pr->sent_commit, pr->next - 1);
     pr->is_flow_paused = false;
     pr->is_probe_sent = false;
@@ -196,7 +218,7 @@ const char *progress_text(const struct progress *pr, char out[PROGRESS_TEXT_MAX]
 void progress_check(const struct progress *pr)
 {
     ASSERT(pr->id != RAFT_NONE);
-    ASSERT(pr->match < pr->next);
+    ASSERT(progress_received(pr) < pr->next);
     const struct inflights *in = &pr->inflights;
     ASSERT(in->count <= in->max);
     ASSERT(in->count <= in->cap);

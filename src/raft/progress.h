@@ -5,7 +5,7 @@
  *     REPLICATE  it is: send on optimistically, `next` ahead of `match`, up to the window
  *     SNAPSHOT   what it needs is compacted: nothing until it reports
  *
- * Invariant: match < next, always. */
+ * Invariant: match < next and receipt < next, always. */
 #ifndef RAFT_PROGRESS_H
 #define RAFT_PROGRESS_H
 
@@ -41,6 +41,8 @@ bool inflights_is_full(const struct inflights *in);
 struct progress {
     raft_id id;
     raft_index match;
+    raft_index
+        receipt; /* the last entry that it has reported in memory; never counted for a commit */
     raft_index next;
     raft_index sent_commit; /* highest commit index it was told of, as far as we know */
     raft_index pending_snapshot;
@@ -65,6 +67,10 @@ void progress_sent_entries(struct progress *pr, size_t count, uint64_t payload_b
 bool progress_can_bump_commit(const struct progress *pr, raft_index commit);
 /* The peer has acknowledged everything up to `index`. False when that is known already. */
 bool progress_update(struct progress *pr, raft_index index);
+/* The peer has everything up to `index` in memory. False when that is of no use. */
+bool progress_take_receipt(struct progress *pr, raft_index index);
+/* Returns the last entry that need not be sent again, unless the peer rejects the next. */
+raft_index progress_received(const struct progress *pr);
 /* The peer has refused entries after `rejected`, and its log may agree up to `hint`. False when the
  * refusal is a stale one. */
 bool progress_decrease(struct progress *pr, raft_index rejected, raft_index hint);

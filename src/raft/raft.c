@@ -101,6 +101,7 @@ static void reset(struct raft *raft, raft_term term)
     raft->lead = RAFT_NONE;
     raft->lead_transferee = RAFT_NONE;
     raft->acknowledged = 0;
+    raft->received = 0;
     raft->pending_conf_index = 0;
     raft->uncommitted_bytes = 0;
     raft->election_elapsed = 0;
@@ -430,6 +431,11 @@ void raft_set_barred(struct raft *raft, bool is_barred)
     raft->is_barred = is_barred;
 }
 
+void raft_set_disk(struct raft *raft, enum raft_disk disk)
+{
+    raft->disk = disk;
+}
+
 void raft_forget_leader(struct raft *raft)
 {
     step_local(raft, (struct raft_message){.type = RAFT_MSG_FORGET_LEADER});
@@ -482,7 +488,8 @@ FALLIBLE raft_compact(struct raft *raft, raft_index index)
     if (index <= log->base) {
         return ERR_COMPACTED;
     }
-    if (index > log->applied || log->saved == NULL || index > log->saved->index) {
+    if (index > log->applied || log->saved == NULL || index > log->saved->index ||
+        (index >= log->offset && !raft->config.sync_storage)) {
         return ERR_INVALID;
     }
     raftlog_compact(log, index);
@@ -491,7 +498,7 @@ FALLIBLE raft_compact(struct raft *raft, raft_index index)
 
 uint64_t raft_release(struct raft *raft, raft_index index)
 {
-    return raftlog_release(&raft->log, index);
+    return raftlog_release(&raft->log, index < raft->log.offset ? index : raft->log.offset - 1);
 }
 
 /* --- life cycle --- */
@@ -749,6 +756,26 @@ void raft_free(struct raft **raft_ptr)
 
 /* --- observers --- */
 
+static raft_index stable_index(const struct raftlog *log)
+{
+    return log->pending != NULL ? 0 : log->offset - 1;
+}
+
+static raft_index usable_index(const struct raft *raft)
+{
+    const struct raftlog *log = &raft->log;
+    if (raft->disk != RAFT_DISK_LATE || log->pending != NULL) {
+        return stable_index(log);
+    }
+    return log->unsynced_first == 0 ? log->last : log->unsynced_first - 1;
+}
+
+raft_index raft_stored_index(const struct raft *raft)
+{
+    raft_index stable = stable_index(&raft->log);
+    return stable < raft->hard_handed.commit ? stable : raft->hard_handed.commit;
+}
+
 void raft_status(const struct raft *raft, struct raft_status *out)
 {
     const struct raft_snapshot *snapshot = raftlog_snapshot(&raft->log);
@@ -760,7 +787,8 @@ void raft_status(const struct raft *raft, struct raft_status *out)
         .is_learner = raft->is_learner,
         .hard_state = raft__hard_state(raft),
         .applied = raft->log.applied,
-        .stable = raft->log.pending != NULL ? 0 : raft->log.offset - 1,
+        .stable = stable_index(&raft->log),
+        .usable = usable_index(raft),
         .first_index = raft->log.base + 1,
         .last_index = raft->log.last,
         .snapshot_index = snapshot == NULL ? 0 : snapshot->index,
@@ -843,6 +871,7 @@ void raft_peer(const struct raft *raft, size_t i, struct raft_peer_status *out)
         .is_paused = progress_is_paused(pr),
         .state = pr->state,
         .match = pr->match,
+        .received = progress_received(pr),
         .next = pr->next,
         .pending_snapshot = pr->pending_snapshot,
         .inflight_count = pr->inflights.count,

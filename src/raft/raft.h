@@ -35,8 +35,8 @@
  *  - Nothing in `messages` depends on the disk: a leader's entries may travel to followers before
  *    they are durable here, and the leader counts its own copy only at raft_persisted().
  *    Whatever makes a promise (requests for votes, votes, append acknowledgements) is in `after`.
- *  - `committed` holds entries that a quorum has AND that raft_persisted() has covered here, so
- *    apply never runs ahead of the local log. (With sync_storage an entry may be in `entries` and
+ *  - `committed` holds entries that a quorum has AND that raft_persisted() has covered here, unless
+ *    the disk is late (raft_set_disk()). (With sync_storage an entry may be in `entries` and
  *    in `committed` of one ready; the driver then persists before it applies.)
  *  - A completed persist counts only if the log still holds what was written: an entry replaced
  *    since then, in a newer term, is not taken for durable (the append ABA race: index and term
@@ -87,6 +87,8 @@ struct raft_config {
     uint64_t uncommitted_bytes_max;
     uint32_t inflight_max;       /* MsgApps sent and not acknowledged, per peer; at least 1 */
     uint64_t inflight_bytes_max; /* their payload; 0: no limit; else >= message_bytes_max */
+    /* With this many persists in flight at a late disk, each further one collects message_bytes_max; 0: no limit. */
+    uint32_t persists_max;
     /* A probe that is repeated carries no entries. Upstream resends them with every heartbeat
      * response, which floods a link on which one message takes longer than a heartbeat interval. */
     bool repeats_probes_empty;
@@ -209,6 +211,14 @@ void raft_set_barred(struct raft *raft, bool is_barred);
  * Later campaigns, transfers and votes are not affected. */
 void raft_set_campaign_delay(struct raft *raft, uint32_t ticks);
 
+/* docs/internals/apply-ahead.md has the rules. */
+enum raft_disk {
+    RAFT_DISK_PROMPT,
+    RAFT_DISK_LATE, /* Committed entries are handed out before they are durable, and receipts are sent. */
+    RAFT_DISK_BACKLOGGED, /* It is late, and too much waits for it to do either. */
+};
+void raft_set_disk(struct raft *raft, enum raft_disk disk);
+
 /* A follower acts as if it had no leader, so that it will vote; nothing on a leader. */
 void raft_forget_leader(struct raft *raft);
 
@@ -305,9 +315,9 @@ FALLIBLE raft_create_snapshot(struct raft *raft, raft_index index,
  * many in several steps where pauses matter.
  *
  * ERR_COMPACTED  already gone
- * ERR_INVALID    `index` is not applied, or no snapshot covers it */
+ * ERR_INVALID    `index` is not applied or not durable, or no snapshot covers it */
 FALLIBLE raft_compact(struct raft *raft, raft_index index);
-/* Frees the payloads of the entries up to `index`, which must be applied, and returns their bytes. Terms and types stay.
+/* Frees the payloads of the durable entries up to `index`, which must be applied, and returns their bytes. Terms and types stay.
  * A member that needs such an entry gets a MsgSnap, in which the driver must replace the snapshot by a current one. */
 uint64_t raft_release(struct raft *raft, raft_index index);
 
@@ -322,6 +332,7 @@ struct raft_status {
     struct raft_hard_state hard_state;
     raft_index applied;
     raft_index stable;         /* last index durable here; 0: a snapshot is taking its place */
+    raft_index usable;         /* `stable`, or the last one that need not wait for a late disk */
     raft_index first_index;    /* first one in the log */
     raft_index last_index;     /* last one in the log */
     raft_index snapshot_index; /* newest snapshot's */
@@ -340,6 +351,9 @@ struct raft_invalid {
 const struct raft_invalid *raft_last_invalid(const struct raft *raft);
 
 void raft_status(const struct raft *raft, struct raft_status *out);
+/* Returns the last durable entry that a handed-out commit index covers; 0 while a snapshot is pending. The driver must
+ * not store the effects of later entries, nor make a snapshot of them. */
+raft_index raft_stored_index(const struct raft *raft);
 raft_term raft_current_term(const struct raft *raft);
 raft_id raft_leader(const struct raft *raft);
 /* Returns the ticks since this member last heard from a leader; 0 on the leader. */
@@ -367,8 +381,9 @@ struct raft_peer_status {
     bool is_recent_active;
     bool is_paused;
     enum raft_peer_state state;
-    raft_index match; /* highest index known to be durable there */
-    raft_index next;  /* next one to send */
+    raft_index match;    /* highest index known to be durable there */
+    raft_index received; /* at least `match`; what exceeds it may be lost in a crash */
+    raft_index next;     /* next one to send */
     raft_index pending_snapshot;
     uint32_t inflight_count;
     /* election_ticks at its last response, less one for each tick since; 0: it has been silent for

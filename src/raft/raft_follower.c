@@ -5,10 +5,37 @@
 
 const char raft_reason_conflict[] = "the Raft message conflicts with a committed entry";
 
+/* Returns true if acknowledgements are waiting for a late disk. */
+static bool sends_receipts(const struct raft *raft)
+{
+    return raft->disk == RAFT_DISK_LATE && raft->persists_done < raft->persists_handed &&
+           raft->log.pending == NULL;
+}
+
+static void respond_heartbeat(struct raft *raft, raft_id to, struct slice context)
+{
+    raft->unreported = 0;
+    raft__send(raft, (struct raft_message){
+                         .type = RAFT_MSG_HEARTBEAT_RESP,
+                         .to = to,
+                         .index = sends_receipts(raft) ? raft->received : 0,
+                         .context = context,
+                     });
+}
+
+/* A new leader, and one whose window fills, gets a receipt before its next heartbeat. */
 static void respond_append(struct raft *raft, raft_id to, raft_index index)
 {
+    bool is_first = raft->received == 0;
     raft->acknowledged = index;
     raft__send(raft, (struct raft_message){.type = RAFT_MSG_APP_RESP, .to = to, .index = index});
+    if (index <= raft->received) {
+        return;
+    }
+    raft->received = index;
+    if (sends_receipts(raft) && (is_first || ++raft->unreported > raft->config.inflight_max / 4)) {
+        respond_heartbeat(raft, to, SLICE_EMPTY);
+    }
 }
 
 /* Tells the leader where our logs may agree: the largest index at or below its guess whose term
@@ -66,13 +93,20 @@ static bool is_commit_notice(const struct raft *raft, const struct raft_message 
            m->commit > raft->log.committed && m->index > raft->log.committed;
 }
 
+/* After a receipt, the leader repeats what was in flight. An acknowledgement would correct it, but that waits for the disk. */
+static bool repeats_and_extends(const struct raft *raft, const struct raft_message *m)
+{
+    return raft->disk == RAFT_DISK_LATE && m->index >= raft->log.base &&
+           m->index + m->entry_count > raft->log.committed;
+}
+
 static enum err handle_append(struct raft *raft, const struct raft_message *m)
 {
     struct raftlog *log = &raft->log;
     if (append_contradicts(log, m)) {
         return raft__nonsense(raft, m->type, m->from, raft_reason_conflict);
     }
-    if (m->index < log->committed) {
+    if (m->index < log->committed && !repeats_and_extends(raft, m)) {
         /* An old one, or a leader that does not know how far we are. An empty probe is acknowledged only as
          * far as it reaches, so that the leader sends entries whose terms can be compared. */
         respond_append(raft, m->from, m->entry_count == 0 ? m->index : log->committed);
@@ -102,11 +136,7 @@ static enum err handle_heartbeat(struct raft *raft, const struct raft_message *m
             raft, m, "the Raft message commits entries beyond the end of this member's log");
     }
     raftlog_commit_to(&raft->log, m->commit);
-    raft__send(raft, (struct raft_message){
-                         .type = RAFT_MSG_HEARTBEAT_RESP,
-                         .to = m->from,
-                         .context = m->context,
-                     });
+    respond_heartbeat(raft, m->from, m->context);
     return ERR_OK;
 }
 

@@ -405,9 +405,16 @@ static void handle_heartbeat_resp(struct raft *raft, struct progress *pr,
 {
     mark_active(raft, pr);
     pr->is_flow_paused = false;
+    bool has_receipt = m->index <= raft->log.last && !PLANTED(receipt_ignored) &&
+                       progress_take_receipt(pr, m->index);
+    if (has_receipt && RAFT_HAS_BUG(raft->config, RAFT_BUG_RECEIPT_COUNTS)) {
+        handle_append_accepted(raft, pr, m);
+    }
     /* A MsgApp or its answer may have been lost: an empty one, if the window is full, finds out. */
     if (pr->match < raft->log.last || pr->state == RAFT_PEER_PROBE) {
         raft__send_append(raft, pr);
+    }
+    while (has_receipt && raft__maybe_send_append(raft, pr, false)) {
     }
     raft__read_ack(raft, pr, m->context);
 }

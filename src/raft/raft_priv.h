@@ -35,6 +35,8 @@ enum raft_bug {
     RAFT_BUG_ACK_BEFORE_SYNC,
     /* Leaders commit entries of earlier terms by counting copies: Raft's figure 8. */
     RAFT_BUG_COMMIT_OLD_TERM,
+    /* Leaders take receipts for acknowledgements. */
+    RAFT_BUG_RECEIPT_COUNTS,
 };
 #ifdef RAFT_PLANTED_BUGS
 #define RAFT_HAS_BUG(config, which) ((config).bug == (which))
@@ -47,6 +49,7 @@ static inline bool raft__is_planted(enum raft_bug bug)
            (bug == RAFT_BUG_LOG_NOT_DURABLE && PLANTED(log_not_durable)) ||
            (bug == RAFT_BUG_VOTE_BEFORE_SYNC && PLANTED(vote_before_sync)) ||
            (bug == RAFT_BUG_ACK_BEFORE_SYNC && PLANTED(ack_before_sync)) ||
+           (bug == RAFT_BUG_RECEIPT_COUNTS && PLANTED(receipt_counts)) ||
            (bug == RAFT_BUG_COMMIT_OLD_TERM && PLANTED(commit_old_term));
 }
 #define RAFT_HAS_BUG(config, which) ((void)sizeof(config), raft__is_planted(which))
@@ -91,8 +94,11 @@ struct raft {
     enum raft_state state;
     bool is_learner;
     bool is_barred; /* raft_set_barred() */
+    enum raft_disk disk;
 
     raft_index acknowledged; /* the index in the last positive MsgAppResp to `lead`; 0: none */
+    raft_index received;     /* the highest such index; it may not be durable yet */
+    uint32_t unreported;     /* appends with new entries since the last MsgHeartbeatResp */
     raft_id lead_transferee; /* proposals are dropped meanwhile */
     raft_index pending_conf_index; /* a conf change may lie there: none is accepted below it */
     uint64_t uncommitted_bytes;    /* payload appended in this term of ours and not yet applied */

@@ -105,6 +105,9 @@ static bool is_promise(const struct raft *raft, const struct raft_message *m)
                                                ? RAFT_BUG_LOG_NOT_DURABLE
                                                : RAFT_BUG_TERM_NOT_DURABLE);
     }
+    if (m->type == RAFT_MSG_APP_RESP && m->reject && raft->disk == RAFT_DISK_LATE) {
+        return false;
+    }
     if (m->type == RAFT_MSG_APP_RESP) {
         return is_for_us || !(RAFT_HAS_BUG(raft->config, RAFT_BUG_ACK_BEFORE_SYNC) ||
                               (PLANTED(snapshot_ack_early) && raft->log.pending != NULL));
@@ -115,9 +118,38 @@ static bool is_promise(const struct raft *raft, const struct raft_message *m)
     return m->type == RAFT_MSG_PRE_VOTE_RESP;
 }
 
+/* Returns true while readys carry nothing to persist. Each one in flight costs the driver kilobytes, however little it
+ * holds. */
+static bool defers_persist(const struct raft *raft)
+{
+    return raft->disk != RAFT_DISK_PROMPT && raft->config.persists_max != 0 &&
+           raft->persists_handed - raft->persists_done >= raft->config.persists_max &&
+           raft->log.fresh_bytes < raft->config.message_bytes_max && raft->log.pending == NULL;
+}
+
+static bool is_acknowledgement(const struct raft_message *m)
+{
+    return m->type == RAFT_MSG_APP_RESP && !m->reject;
+}
+
+/* Returns true if the last waiting acknowledgement now says what `m` says. */
+static bool merge_acknowledgement(struct raft_outbox *box, const struct raft_message *m)
+{
+    struct raft_message *last = box->count == 0 ? NULL : &box->items[box->count - 1];
+    if (last == NULL || !is_acknowledgement(last) || !is_acknowledgement(m) || last->to != m->to ||
+        last->term != m->term) {
+        return false;
+    }
+    last->index = m->index > last->index ? m->index : last->index;
+    return true;
+}
+
 void raft__send(struct raft *raft, struct raft_message m)
 {
     address(raft, &m);
+    if (defers_persist(raft) && merge_acknowledgement(&raft->after, &m)) {
+        return;
+    }
     struct raft_outbox *box = is_promise(raft, &m) ? &raft->after : &raft->now;
     ASSERT(box == &raft->after || m.to != raft->config.id);
     m.entries = entries_dup(&box->arena, m.entries, m.entry_count);
@@ -244,12 +276,17 @@ static void hand_out_unstable(struct raft *raft, struct raft_ready *out)
     }
 }
 
+static bool applies_unstable(const struct raft *raft)
+{
+    return raft->config.sync_storage || raft->disk == RAFT_DISK_LATE;
+}
+
 static void hand_out_committed(struct raft *raft, struct raft_ready *out)
 {
     raft_index lo;
     raft_index hi;
     struct raftlog *log = &raft->log;
-    bool allow_unstable = raft->config.sync_storage;
+    bool allow_unstable = applies_unstable(raft);
     if (!raftlog_next_committed(log, allow_unstable, &lo, &hi)) {
         return;
     }
@@ -276,15 +313,38 @@ static bool hard_state_changed(const struct raft *raft)
            hard.commit != raft->hard_handed.commit;
 }
 
+static bool has_persist(const struct raft *raft)
+{
+    const struct raftlog *log = &raft->log;
+    return raft->after.count > 0 || raftlog_has_next_unstable(log) || hard_state_changed(raft) ||
+           (log->pending != NULL && !log->is_pending_in_progress);
+}
+
 bool raft_has_ready(const struct raft *raft)
 {
     raft_index lo;
     raft_index hi;
-    const struct raftlog *log = &raft->log;
-    return raft->now.count > 0 || raft->after.count > 0 || raftlog_has_next_unstable(log) ||
-           raftlog_next_committed(log, raft->config.sync_storage, &lo, &hi) ||
-           raft->read_state_count > 0 || soft_state_changed(raft) || hard_state_changed(raft) ||
-           (log->pending != NULL && !log->is_pending_in_progress);
+    return raft->now.count > 0 || (has_persist(raft) && !defers_persist(raft)) ||
+           raftlog_next_committed(&raft->log, applies_unstable(raft), &lo, &hi) ||
+           raft->read_state_count > 0 || soft_state_changed(raft);
+}
+
+static void hand_out_persist(struct raft *raft, struct raft_ready *out)
+{
+    hand_out_unstable(raft, out);
+    out->hard_state = raft__hard_state(raft);
+    out->has_hard_state = hard_state_changed(raft);
+    /* Upstream leaves the snapshot out, because its server syncs snapshots by themselves. */
+    out->must_sync = out->entry_count > 0 || out->snapshot != NULL ||
+                     out->hard_state.term != raft->hard_handed.term ||
+                     out->hard_state.vote != raft->hard_handed.vote ||
+                     raft->log.unsynced_last > raft->hard_handed.commit;
+    raft->hard_handed = out->hard_state;
+    hand_out_box(&raft->after, &out->after, &out->after_count, &out->after_cap, &out->after_arena);
+    raftlog_accept_unstable(&raft->log);
+    if (raft_ready_needs_persist(out)) {
+        out->persist.number = ++raft->persists_handed;
+    }
 }
 
 void raft_ready(struct raft *raft, struct raft_ready *out)
@@ -298,24 +358,13 @@ void raft_ready(struct raft *raft, struct raft_ready *out)
         out->soft_state = raft__soft_state(raft);
         raft->soft_handed = out->soft_state;
     }
-    hand_out_unstable(raft, out);
-    out->hard_state = raft__hard_state(raft);
-    out->has_hard_state = hard_state_changed(raft);
-    /* Upstream leaves the snapshot out, because its server syncs snapshots by themselves. */
-    out->must_sync = out->entry_count > 0 || out->snapshot != NULL ||
-                     out->hard_state.term != raft->hard_handed.term ||
-                     out->hard_state.vote != raft->hard_handed.vote ||
-                     raft->log.unsynced_last > raft->hard_handed.commit;
-    raft->hard_handed = out->hard_state;
+    if (!defers_persist(raft)) {
+        hand_out_persist(raft, out);
+    }
     hand_out_committed(raft, out);
     hand_out_box(&raft->now, &out->messages, &out->message_count, &out->message_cap,
                  &out->now_arena);
-    hand_out_box(&raft->after, &out->after, &out->after_count, &out->after_cap, &out->after_arena);
     hand_out_reads(raft, out);
-    raftlog_accept_unstable(&raft->log);
-    if (raft_ready_needs_persist(out)) {
-        out->persist.number = ++raft->persists_handed;
-    }
 }
 
 bool raft_ready_needs_persist(const struct raft_ready *ready)

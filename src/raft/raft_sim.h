@@ -84,7 +84,8 @@ struct node {
     struct disk disk;
     struct job *jobs[JOBS_MAX];
     size_t job_count;
-    bool has_deferred; /* a commit index that waits for the next write */
+    bool applies_ahead; /* of its disk, at times */
+    bool has_deferred;  /* a commit index that waits for the next write */
     struct raft_hard_state deferred;
     raft_index applied;
     struct raft_conf_state conf_state; /* as of applied */

@@ -151,7 +151,8 @@ static void check_durable(const struct world *w, const struct node *node,
                           const struct raft_entry *entry)
 {
     size_t count = 0;
-    MUST(disk_has(&node->disk, entry->index, entry->term));
+    MUST(disk_has(&node->disk, entry->index, entry->term) ||
+         (node->applies_ahead && entry->type == RAFT_ENTRY_NORMAL));
     for (size_t i = 0; i < w->node_count; i++) {
         count += disk_has(&w->nodes[i].disk, entry->index, entry->term);
     }

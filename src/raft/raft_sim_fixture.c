@@ -225,6 +225,7 @@ static struct raft_config config_draw(struct world *w, const struct node *node)
     config.saves_messages = config.inflight_max > 1;
     /* The extra syncs would make a planted bug too rare to find. */
     config.syncs_conf_commits = config.saves_messages && w->bug == RAFT_BUG_NONE;
+    config.persists_max = config.inflight_max / 2;
     config.message_bytes_max = chance(&w->rng, 50) ? 1 : 1 + below(&w->rng, 100);
     config.committed_bytes_max = chance(&w->rng, 70) ? 1 << 20 : 0;
     config.trace = w->is_traced ? trace_line : NULL;
@@ -250,6 +251,7 @@ void node_start(struct world *w, struct node *node)
         };
     }
     struct raft_config config = config_draw(w, node);
+    node->applies_ahead = config.syncs_conf_commits || w->bug == RAFT_BUG_RECEIPT_COUNTS;
     config.hard_state = disk->hard;
     config.snapshot = disk->snapshot;
     config.entries = entries;
@@ -391,7 +393,8 @@ static void apply_entry(struct world *w, struct node *node, const struct raft_en
              ERR_OK);
         (void)!raft_apply_conf_change(node->raft, &change, &node->conf_state);
     }
-    if (chance(&w->rng, 20)) {
+    if (chance(&w->rng, 20) &&
+        (!node->applies_ahead || entry->index <= raft_stored_index(node->raft))) {
         node->disk.saved.applied = entry->index;
         node->disk.saved.conf_state = node->conf_state;
     }
@@ -457,6 +460,11 @@ void drain(struct world *w, struct node *node)
 {
     if (node->raft == NULL) {
         return;
+    }
+    if (node->applies_ahead && chance(&w->rng, 5)) {
+        static const enum raft_disk states[] = {RAFT_DISK_PROMPT, RAFT_DISK_LATE, RAFT_DISK_LATE,
+                                                RAFT_DISK_BACKLOGGED};
+        raft_set_disk(node->raft, states[below(&w->rng, ARRAY_LEN(states))]);
     }
     jobs_sweep(node);
     while (job_persist(w, node, false) ||

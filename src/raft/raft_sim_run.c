@@ -89,7 +89,8 @@ static void snapshot_keeping(struct world *w, struct node *node, raft_index keep
     struct raft_status status;
     struct disk *disk = &node->disk;
     raft_status(node->raft, &status);
-    if (node->applied <= status.snapshot_index || status.applied < node->applied) {
+    if (node->applied <= status.snapshot_index || status.applied < node->applied ||
+        raft_stored_index(node->raft) < node->applied) {
         return;
     }
     MUST(raft_create_snapshot(node->raft, node->applied, &node->conf_state, NULL) == ERR_OK);

@@ -117,4 +117,5 @@ TEST(raft_sim, planted_mistakes_are_found)
     planted(RAFT_BUG_COMMIT_FROM_HARD_STATE, "a commit index that a power cut took");
     planted(RAFT_BUG_VOTE_BEFORE_SYNC, "a vote before its sync");
     planted(RAFT_BUG_ACK_BEFORE_SYNC, "an acknowledgement before its sync");
+    planted(RAFT_BUG_RECEIPT_COUNTS, "a receipt as an acknowledgement");
 }

@@ -1,5 +1,7 @@
 #include "raft/raftlog.h"
 
+#include "base/planted.h"
+
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -152,6 +154,7 @@ void raftlog_push(struct raftlog *log, raft_term term, enum raft_entry_type type
         .payload = raft_payload_ref(payload),
         .type = type,
     };
+    log->fresh_bytes += sizeof(struct raft_entry) + raft_payload_slice(payload).len;
     log->last = index;
 }
 
@@ -327,6 +330,7 @@ bool raftlog_has_next_unstable(const struct raftlog *log)
 void raftlog_accept_unstable(struct raftlog *log)
 {
     log->in_progress = log->last + 1;
+    log->fresh_bytes = 0;
     log->is_pending_in_progress = log->pending != NULL;
 }
 
@@ -369,6 +373,9 @@ void raftlog_stable_commit(struct raftlog *log, raft_index commit)
 static raft_index appliable(const struct raftlog *log, bool allow_unstable)
 {
     raft_index last = log->unsynced_first == 0 ? log->committed : log->unsynced_first - 1;
+    if (allow_unstable && PLANTED(change_ahead)) {
+        return log->committed;
+    }
     if (allow_unstable || last < log->offset) {
         return last;
     }

@@ -60,6 +60,7 @@ struct raftlog {
 
     raft_index offset;      /* first index not known to be durable */
     raft_index in_progress; /* first index not handed out to be persisted */
+    uint64_t fresh_bytes;   /* memory of the entries appended since the last were handed out */
 
     struct raft_snapshot *saved;   /* newest one known to be durable; NULL: none */
     struct raft_snapshot *pending; /* received, not yet persisted; NULL: none */

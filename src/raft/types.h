@@ -150,9 +150,10 @@ struct raft_message {
     bool reject;
     raft_id to;
     raft_id from;
-    raft_term term;         /* 0 on MsgProp and MsgReadIndex */
-    raft_term log_term;     /* term of the entry at `index` */
-    raft_index index;       /* MsgApp: the entry before `entries`; MsgAppResp: the last one held */
+    raft_term term;     /* 0 on MsgProp and MsgReadIndex */
+    raft_term log_term; /* term of the entry at `index` */
+    raft_index
+        index; /* MsgApp: the entry before `entries`; MsgAppResp: the last one held; MsgHeartbeatResp: a receipt */
     raft_index commit;      /* sender's commit index */
     raft_index reject_hint; /* where the sender's log may agree; see also request_vote() */
     raft_id vote;           /* unused by raft; see server/background/priority.c */
