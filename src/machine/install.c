@@ -68,6 +68,7 @@ static void set_aside(struct machine *machine)
         .auth = machine->auth,
         .v2 = machine->v2,
     };
+    backend_limit_commits(old->backend, UINT64_MAX);
     machine->backend = NULL;
     machine->lessor = NULL;
     machine->mvcc = NULL;

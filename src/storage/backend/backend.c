@@ -201,6 +201,7 @@ bool backend__seal(struct backend *backend)
         backend->is_conf_dirty = false;
     }
     FAILPOINT(commitAfterPreCommitHook);
+    batch->index = backend->index;
     batch__seal(batch);
     backend->sealed_weight += batch->weight;
     batch_open(backend);
@@ -355,6 +356,7 @@ FALLIBLE backend_open(const struct backend_options *options, struct backend **ou
     if (backend->options.batch_limit == 0) {
         backend->options.batch_limit = BATCH_LIMIT;
     }
+    backend->commit_limit = UINT64_MAX;
     if (backend->options.pending_bytes_max == 0) {
         backend->options.pending_bytes_max = PENDING_BYTES_MAX;
     }
@@ -468,16 +470,22 @@ void backend_end(struct backend *backend, uint64_t index, uint64_t term)
     backend__commit_maybe(backend);
 }
 
+static uint64_t pending_max(const struct backend *backend)
+{
+    return backend->options.pending_bytes_max *
+           (backend->was_ahead || backend->index > backend->commit_limit ? 2 : 1);
+}
+
 bool backend_is_congested(const struct backend *backend)
 {
-    return backend->sealed_weight + backend->open->weight >= backend->options.pending_bytes_max &&
+    return backend->sealed_weight + backend->open->weight >= pending_max(backend) &&
            backend->space != BACKEND_SPACE_OUT;
 }
 
 uint64_t backend_room(const struct backend *backend)
 {
     uint64_t pending = backend->sealed_weight + backend->open->weight;
-    uint64_t max = backend->options.pending_bytes_max;
+    uint64_t max = pending_max(backend);
     if (pending < max / 2 || backend->space == BACKEND_SPACE_OUT) {
         return UINT64_MAX;
     }

@@ -222,12 +222,15 @@ bool backend_try_scan_rows(struct backend *backend, struct revision from, backen
  * backend_begin/end it covers what that entry has still to write, too. Never calls from inside. */
 typedef void backend_done_fn(void *ctx);
 void backend_force_commit(struct backend *backend, backend_done_fn *done, void *ctx);
+/* Keeps the changes of entries after `index` out of the file, because the WAL lacks them. Until they are committed, the
+ * pending set may be twice as large. Lift the limit with UINT64_MAX, which is the default, before closing. */
+void backend_limit_commits(struct backend *backend, uint64_t index);
 /* Forgets whom backend_force_commit() would call: for a stop that cannot wait for space. */
 void backend_forget_waiters(struct backend *backend);
 /* Commits what is pending, as far as there is room; on_space tells of a change. */
 void backend_retry(struct backend *backend);
 /* True while the pending set is at pending_bytes_max. A commit that reduces it is then in flight, or
- * begins when the entry being applied ends. Never true on a full disk, where only further entries
+ * begins when the entry being applied ends and the WAL allows. Never true on a full disk, where only further entries
  * (deletions, a compaction) can make room. */
 bool backend_is_congested(const struct backend *backend);
 /* Returns the bytes that can be written before that, or UINT64_MAX while the pending set is below half of

@@ -186,6 +186,8 @@ static void drop_committed(struct backend *backend)
         backend__unref_batch(backend, batch);
     }
     backend->commit_batch_count = 0;
+    backend->was_ahead = backend->was_ahead && backend->sealed_weight + backend->open->weight >=
+                                                   backend->options.pending_bytes_max / 2;
     /* Batches that did not fit into this commit are as due as those that did. */
     backend->is_due = backend->is_due || backend->batch_count > 1;
 }
@@ -278,7 +280,7 @@ static void commit_prepare(struct backend *backend)
         if (!batch->is_sealed) {
             break;
         }
-        if (backend->commit_batch_count == BATCHES_MAX) {
+        if (backend->commit_batch_count == BATCHES_MAX || batch->index > backend->commit_limit) {
             backend->commit_sequence = batch->sequence - 1;
             backend->is_due = true;
             break;
@@ -300,11 +302,25 @@ static bool wants_commit(const struct backend *backend)
     return backend->is_due || !list_empty(&backend->waiters) || is_full(backend);
 }
 
+/* The open batch of a member that stays ahead of its WAL would never be covered, so it is sealed. */
+static bool awaits_wal(struct backend *backend)
+{
+    if (backend->index <= backend->commit_limit) {
+        return false;
+    }
+    backend->is_due = true;
+    if (backend->batch_count == 1 && !backend__seal(backend)) {
+        return true; /* A received database has these entries already, but waiters rely on the WAL, too. */
+    }
+    return CONTAINER_OF(backend->batches.next, struct batch, link)->index > backend->commit_limit;
+}
+
 void backend__commit_maybe(struct backend *backend)
 {
     bool is_barred = backend->is_committing || backend->is_applying || backend->is_closing ||
                      backend->is_waiting;
-    if (is_barred || !wants_commit(backend) || backend__defrag_turn(backend)) {
+    if (is_barred || !wants_commit(backend) || backend__defrag_turn(backend) ||
+        awaits_wal(backend)) {
         return;
     }
     commit_prepare(backend);
@@ -383,6 +399,13 @@ void backend_force_commit(struct backend *backend, backend_done_fn *done, void *
     backend__commit_maybe(backend);
 }
 
+void backend_limit_commits(struct backend *backend, uint64_t index)
+{
+    backend->was_ahead = backend->was_ahead || backend->index > backend->commit_limit;
+    backend->commit_limit = index;
+    backend__commit_maybe(backend);
+}
+
 void backend_retry(struct backend *backend)
 {
     backend->is_due = true;
@@ -414,6 +437,7 @@ void backend__stop(struct backend *backend)
 
 void backend__commit_rest(struct backend *backend)
 {
+    ASSERT(backend->commit_limit == UINT64_MAX);
     backend__stop(backend);
     backend->space = BACKEND_SPACE_OK; /* one last try, with everything */
     do {

@@ -52,7 +52,8 @@ struct row_name {
 struct batch {
     struct list link; /* in the backend, oldest first */
     uint64_t sequence;
-    uint32_t refs; /* the backend's and the views' */
+    uint64_t index; /* the consistent index at the seal */
+    uint32_t refs;  /* the backend's and the views' */
     bool is_sealed;
     bool gone_is_sorted;
     uint64_t ops;
@@ -131,9 +132,11 @@ struct backend {
     struct revision last_row; /* the highest put */
 
     bool is_applying;
-    bool is_closing;     /* the executor takes no more jobs */
-    uint64_t written_ns; /* the file's last change, as opened or finished */
-    bool is_index_dirty; /* index or term differ from what the last seal carried */
+    bool is_closing;       /* the executor takes no more jobs */
+    uint64_t written_ns;   /* the file's last change, as opened or finished */
+    bool is_index_dirty;   /* index or term differ from what the last seal carried */
+    uint64_t commit_limit; /* backend_limit_commits() */
+    bool was_ahead;        /* of that limit, and the pending set has not shrunk since */
     uint64_t index;
     uint64_t term;
     struct backend_digest digest; /* as of now; the row has it as of `index` */

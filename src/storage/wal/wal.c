@@ -144,10 +144,15 @@ static uint64_t bytes_of_entries(const struct raft_entry *entries, size_t count)
     return bytes;
 }
 
+bool wal_is_rationed(const struct wal *wal)
+{
+    return wal->is_short || wal->is_doubtful;
+}
+
 /* Returns true if at least `1 / part` of a segment stays unused. */
 static bool leaves(const struct wal *wal, uint64_t planned_bytes, unsigned part)
 {
-    return (!wal->is_short && !wal->is_doubtful) ||
+    return !wal_is_rationed(wal) ||
            wal->pending_bytes + planned_bytes + wal->segment_bytes / part <=
                wal->tail_bytes + wal->spare_bytes;
 }
@@ -435,6 +440,11 @@ void wal_close(struct wal **wal_at)
 void wal_stats(const struct wal *wal, struct wal_stats *out)
 {
     *out = wal->stats;
+}
+
+uint64_t wal_segment_bytes(const struct wal *wal)
+{
+    return wal->segment_bytes;
 }
 
 size_t wal_segment_count(const struct wal *wal)

@@ -201,6 +201,9 @@ void wal_gather(struct wal *wal, bool may_wait);
 
 /* Returns true if the segments are shorter than usual, because the file system is too small to keep several. */
 bool wal_is_on_small_system(const struct wal *wal);
+uint64_t wal_segment_bytes(const struct wal *wal);
+/* Returns true while wal_admit() may reject entries. What it admits must then be appended without delay. */
+bool wal_is_rationed(const struct wal *wal);
 /* Looks whether there is room for the next segment now; the answer comes through wal_space_fn. Does
  * nothing while space is not short, or a try is under way. */
 void wal_retry(struct wal *wal);
