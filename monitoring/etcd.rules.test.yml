@@ -22,12 +22,19 @@ tests:
           - exp_labels: {severity: critical, job: etcd}
             exp_annotations: {summary: "etcd: only 1 members are up, too few for a quorum; reads and writes fail"}
 
-  # One full disk fails no write, so only the alert shows it.
+  # One full or stalled disk fails no write, so only the alert shows it.
   - interval: 1m
     input_series:
       - {series: 'etcdc_disk_full{job="etcd", instance="a", directory="WAL"}', values: 1x5}
       - {series: 'etcdc_disk_full{job="etcd", instance="a", directory="data"}', values: 0x5}
+      - {series: 'etcdc_disk_wal_stalled_seconds{job="etcd", instance="a"}', values: 2x5}
+      - {series: 'etcdc_disk_wal_stalled_seconds{job="etcd", instance="b"}', values: 30x5}
     alert_rule_test:
+      - alertname: EtcdDiskStalled
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: etcd, instance: b}
+            exp_annotations: {summary: "b: a WAL write has hung for 30s"}
       - alertname: EtcdDiskFull
         eval_time: 3m
         exp_alerts:
@@ -145,7 +152,7 @@ tests:
         eval_time: 30m
         exp_alerts:
           - exp_labels: {severity: warning, job: etcd, instance: a}
-            exp_annotations: {summary: "a: high WAL fsync latency: 509.4ms; every write waits for it"}
+            exp_annotations: {summary: "a: high WAL fsync latency: 509.4ms"}
 
   # A tenth of the puts fails; refusals that are the client's own doing do not count.
   - interval: 1m

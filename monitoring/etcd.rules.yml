@@ -95,12 +95,17 @@ groups:
           summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of the database file is in use; defragment to reclaim the rest"
 
       # ---- slowness and where it comes from
+      - alert: EtcdDiskStalled
+        expr: etcdc_disk_wal_stalled_seconds{job=~".*etcd.*"} > 10
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: a WAL write has hung for {{ $value | humanizeDuration }}"
       - alert: EtcdLogSlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~".*etcd.*"}[5m]))) > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: high WAL fsync latency: {{ $value | humanizeDuration }}; every write waits for it"
+          summary: "{{ $labels.instance }}: high WAL fsync latency: {{ $value | humanizeDuration }}"
       - alert: EtcdDatabaseSlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(etcd_disk_backend_commit_duration_seconds_bucket{job=~".*etcd.*"}[5m]))) > 1
         for: 10m
