@@ -16,6 +16,7 @@ from machine import DEBS, Machine, make_packages, ours
 
 FRESH = os.path.join(ROOT, "build/fresh-debian")
 OLDER = "4bc88c5"  # the first whose files are in format 2
+OLDER_TREE = os.path.join(ROOT, "build/older")
 IS_LONG = os.environ.get("ETCDC_LONG", "0") not in ("", "0")
 
 
@@ -139,13 +140,9 @@ def a_first_installation_keeps_its_data_through_a_purge(machine=None):
 def packages_of_an_older_release_are_upgraded():
     if not IS_LONG:
         raise Skip(LONG_ONLY)
-    older = f"{ROOT}/build/older"
-    shutil.rmtree(older, ignore_errors=True)
-    for command in (["git", "clone", "-q", ROOT, older], ["git", "-C", older, "checkout", "-q", OLDER], ["make", "-C", older, "deb"]):
-        subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
     machine = Machine()
     machine.run("dpkg", "--purge", "etcd-server", "etcd-client")
-    machine.install(*(glob.glob(f"{older}/build/deb/{name}_*.deb")[0] for name in ("etcd.c-server", "etcd.c-client")))
+    machine.install(*(glob.glob(f"{OLDER_TREE}/build/deb/{name}_*.deb")[0] for name in ("etcd.c-server", "etcd.c-client")))
     machine.visit("a")
     machine.install(*ours("etcd.c-server", "etcd.c-client"))
     machine.visit("b", "a")
@@ -202,6 +199,13 @@ def make_fresh_debian():
         hosts.write("127.0.0.1 localhost\n")  # as Debian's installer does
 
 
+def make_older_packages():
+    """That release installs its own build dependencies, so this needs the network."""
+    shutil.rmtree(OLDER_TREE, ignore_errors=True)
+    for command in (["git", "clone", "-q", ROOT, OLDER_TREE], ["git", "-C", OLDER_TREE, "checkout", "-q", OLDER], ["make", "-C", OLDER_TREE, "deb"]):
+        subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+
+
 if __name__ == "__main__":
     if ALONE not in os.environ:
         if shutil.which("dh") is None:
@@ -210,6 +214,7 @@ if __name__ == "__main__":
         make_packages()
         if IS_LONG:
             make_fresh_debian()
+            make_older_packages()
     be_alone([])
     # CLONE_NEWNS: mounts are seen here alone.
     if ALONE not in os.environ or os.geteuid() != 0 or ctypes.CDLL(None).unshare(0x20000) != 0:
