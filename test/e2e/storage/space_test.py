@@ -296,16 +296,18 @@ def pages_freed_in_the_database_are_used_again_while_others_fill_the_disk():
     equal(ctl(server, "del", "old", "--prefix")[1], "3\n")
     revision = json.loads(ctl(server, "endpoint", "status", "-w", "json")[1])[0]["Status"]["header"]["revision"]
     ctl(server, "compact", str(revision), "--physical")
+    size = server.metric("etcd_mvcc_db_total_size_in_bytes")
     waits_for("space", lambda: "disk space is available again" in server.logged())
     ctl(server, "alarm", "disarm")
     acked = {b"new%d" % number: os.urandom(100000) for number in range(100)}
     for key, value in acked.items():
         must(client.kv("Put", put_request(key, value)), f"{key} on a disk that others fill")
     client.close()
-    equal(os.statvfs(point).f_bavail, 0)
     server.kill()
     serving(server.start(wait=False))
     holds(server, acked)
+    # The disk may have space by now, because the member frees its own WAL.
+    equal(server.metric("etcd_mvcc_db_total_size_in_bytes") < size + 5 * MIB, True, "the 10 MB have gone into free pages")
     equal(server.stop(), -15)
     check_db(os.path.join(server.data_dir, "member/snap/db"))
     unmount(point)
