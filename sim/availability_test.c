@@ -150,7 +150,8 @@ static void on_events(struct client_watch *watch, const struct client_watch_upda
 static void run_open(struct run *run, uint64_t seed, const char *flag)
 {
     static const char *const endpoints[] = {"10.0.0.1:2379", "10.0.0.2:2379", "10.0.0.3:2379"};
-    const char *const flags[] = {flag, NULL};
+    /* A bad disk then causes refusals at once, as it otherwise does beyond the bound of the backlog. */
+    const char *const flags[] = {"--apply-ahead=false", flag, NULL};
     const struct client_watch_options keys = {.key = SLICE("k"), .range_end = SLICE("l")};
     struct errbuf why;
     *run = (struct run){

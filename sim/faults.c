@@ -205,8 +205,13 @@ static void slow_disk(struct world *world)
 {
     struct world_member *member = faults__some_member(world);
     uint64_t ns = some_ns(world, 5 * NS_PER_SEC);
-    sim_host_delay(member->member.host, ns);
-    SAY(world, "fault", "the disk of %s takes %llu ms", name_of(member),
+    bool is_wal = ns % 2 == 0 && sim_is_up(member->member.host);
+    if (is_wal) {
+        sim_env_delay_executor(sim_host_env(member->member.host), "wal", ns);
+    } else {
+        sim_host_delay(member->member.host, ns);
+    }
+    SAY(world, "fault", "the %s of %s takes %llu ms", is_wal ? "WAL" : "disk", name_of(member),
         (unsigned long long)(ns / NS_PER_MS));
 }
 

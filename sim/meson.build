@@ -49,6 +49,7 @@ if cmocka_dep.found()
     ['roster', files('roster_test.c', 'cluster_fixture.c'), sim_dep],
     ['failover', files('failover_test.c', 'cluster_fixture.c'), sim_dep],
     ['availability', files('availability_test.c', 'cluster_fixture.c'), sim_dep],
+    ['apply_ahead', files('apply_ahead_test.c', 'cluster_fixture.c'), sim_dep],
     ['full_disk', files('full_disk_test.c', 'cluster_fixture.c'), sim_dep],
     ['five_members', files('five_members_test.c'), sim_dep],
     ['library', files('library_test.c', 'library_fixture.c', 'cluster_fixture.c'), [sim_dep, offline_dep]],

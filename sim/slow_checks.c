@@ -151,8 +151,10 @@ static void check_queues(struct slow *slow, unsigned member)
     const struct server *server = slow_server(slow, member);
     struct raft_status raft = status_of(slow, member);
     uint64_t batch = knobs->proposal_batch_bytes + 2 * slow->plan.value_bytes + 16 * KIB;
+    slow->was_ahead[member] |= node_storable(server->node) != UINT64_MAX;
     expect_at_most(slow, member, "bytes that wait for the database",
-                   backend_of(slow, member).pending_bytes, slow->plan.pending_bytes + 2 * batch);
+                   backend_of(slow, member).pending_bytes,
+                   (slow->was_ahead[member] ? 2 : 1) * slow->plan.pending_bytes + 2 * batch);
     /* A follower also holds what the leader has not committed, or not yet said so. */
     raft_index applied =
         server->machine->applied; /* behind the log while a snapshot is installed */

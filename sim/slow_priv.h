@@ -97,6 +97,7 @@ struct slow {
     struct buf log_bytes; /* uint64_t per index: the size of the leader's entries up to there */
     raft_index snapshot_index[SLOW_MEMBERS_MAX]; /* of the one being sent; 0: none is */
     unsigned snapshots[SLOW_MEMBERS_MAX];
+    bool was_ahead[SLOW_MEMBERS_MAX]; /* of its WAL, which doubles the bound of its pending set */
     struct slow_catch_up catch_up;
 };
 

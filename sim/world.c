@@ -160,6 +160,11 @@ static void draw_options(struct world *world, uint64_t seed, const struct world_
         options->knobs.inflight_bytes = 4096;
         options->faults |= wish->faults == NULL ? 1u << FAULT_LONELY : 0;
     }
+    if (sim_rng_chance(rng, 50)) { /* Members then apply ahead of ordinary disks, too. */
+        options->knobs.wal_late_ns = 1 + sim_rng_below(rng, 2 * options->disk_ns + 1);
+        options->knobs.wal_writes = 1 + sim_rng_below(rng, 8);
+        options->knobs.wal_backlog_bytes = (uint64_t)1024 << sim_rng_below(rng, 12);
+    }
     char *text = world->result->options;
     size_t size = sizeof(world->result->options);
     size_t len = (size_t)snprintf(

@@ -6,7 +6,7 @@
  *                                    them; a part that ends with $ matches the end of the path;
  *                                    errno 0 kills the process
  *     BADFS=short                    every pwrite and pread transfers half, after an EINTR
- *     BADFS_HANG=part:file           while `file` exists, no fsync, fdatasync or pwrite ends
+ *     BADFS_HANG=part:file           while `file` exists, no sync, write, open, rename or stat ends
  *
  * The nth fails once and not again: a program that tries again would falsely succeed. A failed
  * pwrite has written half, up to the end of a page, which is where the kernel stops. Says on
@@ -23,6 +23,8 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <sys/types.h>
 #include <unistd.h>
 
@@ -36,16 +38,14 @@ static void path_of(int fd, char *out, size_t size)
     out[len < 0 ? 0 : len] = '\0';
 }
 
-static void hang(int fd)
+static void hang(const char *path)
 {
     const char *rule = getenv("BADFS_HANG");
     char part[128];
     char file[1024];
-    char path[4096];
     if (rule == NULL || sscanf(rule, "%127[^:]:%1023s", part, file) != 2) {
         return;
     }
-    path_of(fd, path, sizeof(path));
     while (strstr(path, part) != NULL && access(file, F_OK) == 0) {
         usleep(2000);
     }
@@ -94,7 +94,9 @@ static bool strikes_at_once(const char *call, int fd)
 static bool strikes_fd(const char *call, int fd)
 {
     int kept = errno;
-    hang(fd);
+    char path[4096];
+    path_of(fd, path, sizeof(path));
+    hang(path);
     errno = kept;
     return strikes_at_once(call, fd);
 }
@@ -212,8 +214,25 @@ int ftruncate64(int fd, off_t len)
     return ftruncate(fd, len);
 }
 
+int stat64(const char *path, struct stat64 *out)
+{
+    hang(path);
+    return REAL(stat64)(path, out);
+}
+
+int fstat64(int fd, struct stat64 *out)
+{
+    return strikes_fd("fstat", fd) ? -1 : REAL(fstat64)(fd, out);
+}
+
+int fstatvfs64(int fd, struct statvfs64 *out)
+{
+    return strikes_fd("fstatvfs", fd) ? -1 : REAL(fstatvfs64)(fd, out);
+}
+
 int rename(const char *from, const char *to)
 {
+    hang(to);
     return strikes("rename", to) ? -1 : REAL(rename)(from, to);
 }
 
@@ -223,6 +242,7 @@ int open(const char *path, int flags, ...)
     va_start(args, flags);
     int mode = va_arg(args, int);
     va_end(args);
+    hang(path);
     return strikes("open", path) ? -1 : REAL(open)(path, flags, mode);
 }
 

@@ -134,7 +134,7 @@ TEST(progress, a_new_leader_forgets_its_predecessors_indexes_and_gives_followers
 
 TEST(progress, a_disk_is_stalled_only_if_the_cluster_commits_without_it)
 {
-    stage_open_follower(3, NULL);
+    stage_open_follower(3, "--apply-ahead=false");
     stage_stall_disk(true);
     stage.withholds_commits = true;
     stage_append(RAFT_ENTRY_NORMAL, NULL);

@@ -277,6 +277,7 @@ struct config {
     const char *join_cacert;
     bool join_insecure_skip_tls_verify;
     bool join_replace;
+    bool apply_ahead;
     bool client_failover;
     bool serve_before_rejoin;
     /* A cluster that replaces its members, server/background/roster.c. */

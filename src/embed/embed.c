@@ -16,6 +16,7 @@
 
 #include "api/api.h"
 #include "api/audit_changes.h"
+#include "base/planted.h"
 #include "bootstrap/joining.h"
 #include "bootstrap/tls_settings.h"
 #include "config/startup_log.h"
@@ -415,7 +416,7 @@ static void serve_clients_when_current(struct hook *hook)
         return;
     }
     member->serves_all = member->is_published || member->config->serve_before_rejoin ||
-                         server_is_fenced(member->server);
+                         server_is_fenced(member->server) || PLANTED(serves_before_rejoin);
     if (!member->is_serving) {
         if (!member->serves_all && server_leader(member->server) == 0) {
             LOG_WARN(&member->log, "clients wait until this member has rejoined its cluster",

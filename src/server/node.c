@@ -9,6 +9,11 @@
 /* A write is not stalled while it may still be going at 4 MB/s: a fifth of a slow disk, which the
  * WAL shares with the database. */
 #define WRITE_NS_PER_BYTE KNOB(wal_ns_per_byte, 250)
+/* A write is late after this time, which is twice what etcd recommends for 99% of them. */
+#define LATE_NS KNOB(wal_late_ns, 20 * NS_PER_MS)
+#define BACKLOG_BYTES_MAX KNOB(wal_backlog_bytes, (uint64_t)64 << 20)
+/* Memory of a waiting entry besides its data: in the log, in its slot, and the payload's header. */
+#define ENTRY_BYTES 100
 /* A member whose last response is this many ticks older than another's may be down, and is not chosen
  * as the successor. Members that respond to every heartbeat differ by at most one. */
 #define SILENT_TICKS 2
@@ -29,6 +34,7 @@ struct slot {
     bool waits;      /* for node->installing to go to the log first */
     bool is_written; /* its own part is done */
     mono_ns began;
+    uint64_t payload_bytes;
 };
 
 struct node {
@@ -46,12 +52,75 @@ struct node {
     struct list free_slots;
     mono_ns written_at; /* when the WAL last finished a write */
 
+    bool was_late;           /* That write took LATE_NS or more. */
+    struct timer late_timer; /* It wakes the loop when the oldest write becomes late. */
+    uint64_t backlog_bytes;
+    raft_index handed; /* the last entry that was given to the `apply` hook */
+    raft_index stored; /* raft_stored_index(), or a snapshot whose record is durable */
+    raft_index storable;
+
     struct proposer *proposer;
 
     struct wal_write snapshot_write;
     void (*snapshot_done)(void *ctx);
     void *snapshot_ctx;
 };
+
+/* ---- a late disk ----------------------------------------------------------------------------- */
+
+static void update_storable(struct node *node)
+{
+    raft_index stored = raft_stored_index(node->raft);
+    node->stored = stored > node->stored ? stored : node->stored;
+    raft_index storable =
+        node->handed > node->stored && !PLANTED(database_ahead) ? node->stored : UINT64_MAX;
+    if (storable != node->storable) {
+        node->storable = storable;
+        node->options.hooks.storable(node->options.hooks.ctx);
+    }
+}
+
+static void on_late(struct timer *timer)
+{
+    UNUSED(timer); /* on_persist() follows */
+}
+
+/* Arms the timer if the disk may become late without another event. */
+static enum raft_disk watch_disk(struct node *node)
+{
+    const struct node_hooks *hooks = &node->options.hooks;
+    if (list_empty(&node->in_flight) || node->installing != NULL || wal_is_rationed(node->wal) ||
+        hooks->may_apply_ahead == NULL || !hooks->may_apply_ahead(hooks->ctx)) {
+        timer_stop(node->options.loop, &node->late_timer);
+        return RAFT_DISK_PROMPT;
+    }
+    mono_ns late_at = CONTAINER_OF(node->in_flight.next, struct slot, link)->began + LATE_NS;
+    if (node->was_late || loop_now(node->options.loop) >= late_at) {
+        return node->backlog_bytes < node_backlog_bytes_max(node) || PLANTED(backlog_unbounded)
+                   ? RAFT_DISK_LATE
+                   : RAFT_DISK_BACKLOGGED;
+    }
+    if (!timer_running(&node->late_timer)) {
+        timer_start(node->options.loop, &node->late_timer, late_at);
+    }
+    return RAFT_DISK_PROMPT;
+}
+
+raft_index node_storable(const struct node *node)
+{
+    return node->storable;
+}
+
+/* The backlog is written at once, so it must not fill a small file system. */
+uint64_t node_backlog_bytes_max(const struct node *node)
+{
+    return wal_is_on_small_system(node->wal) ? wal_segment_bytes(node->wal) / 2 : BACKLOG_BYTES_MAX;
+}
+
+uint64_t node_backlog_bytes(const struct node *node)
+{
+    return node->backlog_bytes;
+}
 
 /* ---- slots --------------------------------------------------------------------------------- */
 
@@ -65,6 +134,20 @@ static struct slot *slot_get(struct node *node)
     list_init(&slot->link);
     slot->node = node;
     return slot;
+}
+
+static uint64_t payload_bytes_of(const struct raft_ready *ready)
+{
+    uint64_t bytes = 0;
+    for (size_t i = 0; i < ready->entry_count; i++) {
+        bytes += raft_payload_slice(ready->entries[i].payload).len;
+    }
+    return bytes;
+}
+
+static uint64_t backlog_of(const struct slot *slot)
+{
+    return slot->payload_bytes + slot->ready.entry_count * ENTRY_BYTES;
 }
 
 static void slot_put(struct slot *slot)
@@ -105,6 +188,7 @@ static void complete(struct node *node)
             return;
         }
         raft_persisted(node->raft, &slot->ready);
+        update_storable(node);
         FAILPOINT_IF(raft_leader(node->raft) != node->id, raftBeforeFollowerSend);
         send_promises(node, &slot->ready);
         list_del(&slot->link);
@@ -117,7 +201,11 @@ static void written(struct wal_write *write)
     struct slot *slot = CONTAINER_OF(write, struct slot, write);
     const struct node_hooks *hooks = &slot->node->options.hooks;
     slot->node->written_at = loop_now(slot->node->options.loop);
+    slot->node->was_late = slot->node->written_at - slot->began >= LATE_NS;
+    slot->node->backlog_bytes -= backlog_of(slot);
     if (slot->ready.snapshot != NULL) {
+        slot->node->stored = slot->ready.snapshot->index;
+        update_storable(slot->node);
         hooks->install_snapshot(hooks->ctx, slot->ready.snapshot);
         return;
     }
@@ -208,6 +296,8 @@ static void persist(struct node *node, struct slot *slot)
         return;
     }
     slot->began = loop_now(node->options.loop);
+    slot->payload_bytes = payload_bytes_of(ready);
+    node->backlog_bytes += backlog_of(slot);
     slot->write = (struct wal_write){
         .entries = ready->entries,
         .entry_count = ready->entry_count,
@@ -236,6 +326,7 @@ static void persist(struct node *node, struct slot *slot)
 
 static void drive(struct node *node)
 {
+    raft_set_disk(node->raft, watch_disk(node));
     while (raft_has_ready(node->raft)) {
         struct slot *slot = slot_get(node);
         struct raft_ready *ready = &slot->ready;
@@ -249,7 +340,14 @@ static void drive(struct node *node)
             node->options.hooks.send(node->options.hooks.ctx, ready->messages,
                                      ready->message_count);
         }
-        persist(node, slot);
+        bool needs_persist = raft_ready_needs_persist(ready);
+        if (needs_persist) {
+            persist(node, slot);
+        }
+        if (ready->committed_count > 0) {
+            node->handed = ready->committed[ready->committed_count - 1].index;
+        }
+        update_storable(node);
         if (ready->committed_count > 0) {
             raft_index applied = node->options.hooks.apply(
                 node->options.hooks.ctx, ready->committed, ready->committed_count);
@@ -259,7 +357,11 @@ static void drive(struct node *node)
             node->options.hooks.read_index(node->options.hooks.ctx, ready->reads[i].index,
                                            ready->reads[i].context);
         }
+        if (!needs_persist) {
+            slot_put(slot);
+        }
         complete(node);
+        raft_set_disk(node->raft, watch_disk(node));
     }
 }
 
@@ -337,6 +439,8 @@ struct node *node_new(const struct node_options *options)
     list_init(&node->in_flight);
     loop_hook_add(options->loop, LOOP_STEP, &node->step_hook, on_step);
     loop_hook_add(options->loop, LOOP_PERSIST, &node->persist_hook, on_persist);
+    node->storable = UINT64_MAX;
+    timer_init(&node->late_timer, on_late);
     timer_init(&node->tick, on_tick);
     timer_start(options->loop, &node->tick, loop_now(options->loop) + options->tick_ms * NS_PER_MS);
     return node;
@@ -366,15 +470,6 @@ void node_advance(struct node *node, uint32_t ticks)
     }
 }
 
-static uint64_t payload_bytes_of(const struct raft_ready *ready)
-{
-    uint64_t bytes = 0;
-    for (size_t i = 0; i < ready->entry_count; i++) {
-        bytes += raft_payload_slice(ready->entries[i].payload).len;
-    }
-    return bytes;
-}
-
 /* The WAL writes all that has queued as one batch, which starts when the previous one ends. */
 uint64_t node_stalled_ns(const struct node *node)
 {
@@ -392,7 +487,7 @@ uint64_t node_stalled_ns(const struct node *node)
     LIST_FOR_EACH (&node->in_flight, link) {
         const struct slot *slot = CONTAINER_OF(link, struct slot, link);
         if (!slot->is_written && slot->began <= started) {
-            allowed_ns += payload_bytes_of(&slot->ready) * WRITE_NS_PER_BYTE;
+            allowed_ns += slot->payload_bytes * WRITE_NS_PER_BYTE;
         }
     }
     return took_ns >= allowed_ns ? took_ns : 0;
@@ -408,6 +503,7 @@ void node_free(struct node **node)
         node_stop(n);
     }
     ASSERT(node_is_idle(n));
+    timer_stop(n->options.loop, &n->late_timer);
     loop_hook_remove(&n->step_hook);
     loop_hook_remove(&n->persist_hook);
     for (struct list *link = list_pop(&n->free_slots); link != NULL;

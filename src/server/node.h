@@ -22,6 +22,8 @@
  * notices that with node_stalled_ns() may hand leadership over; a stalled node does not campaign:
  * it could not record any vote, not even its own.
  *
+ * While the disk is late, committed entries are applied without it (docs/internals/apply-ahead.md).
+ *
  * It knows nothing of requests and state: entries go out through hooks.
  *
  * Ownership: owns the raft and the wal given to it.
@@ -42,6 +44,10 @@ struct node_hooks {
      * the last entry applied by now; node_applied() tells of those that take longer. Whoever keeps
      * an entry takes a reference to its payload. */
     raft_index (*apply)(void *ctx, const struct raft_entry *entries, size_t count);
+    /* Returns true if entries may be applied before they are durable here. NULL: never. */
+    bool (*may_apply_ahead)(void *ctx);
+    /* node_storable() has changed. A lower value comes before the entries that exceed it. Needed with the above. */
+    void (*storable)(void *ctx);
     /* An answer to node_read_index(): reads may be served once `index` is applied. */
     void (*read_index)(void *ctx, raft_index index, struct slice context);
     /* Another member's state takes the place of this one's, in two steps: its file is to be made
@@ -108,6 +114,11 @@ void node_free(struct node **node);
 void node_stop(struct node *node);
 bool node_is_idle(const struct node *node);
 void node_release(struct node *node);
+/* Returns the last entry whose effects may be written to files, or UINT64_MAX if that holds for all that were handed out. */
+raft_index node_storable(const struct node *node);
+/* Returns the memory of the entries that wait for the WAL. Beyond the maximum, applying waits for them. */
+uint64_t node_backlog_bytes_max(const struct node *node);
+uint64_t node_backlog_bytes(const struct node *node);
 /* Advances raft's clock by `ticks`. */
 void node_advance(struct node *node, uint32_t ticks);
 /* How long the disk has worked on the current WAL write, in ns, once that exceeds `stall_ns` plus an

@@ -34,13 +34,13 @@ static bool is_starving(const struct pacer *pacer, const struct pacer_follower *
     if (pacer->samples - follower->first_sample < RATE_SAMPLES) {
         return false;
     }
-    raft_index match = earlier(pacer, follower->match, follower->first_sample, 0);
-    raft_index before = earlier(pacer, follower->match, follower->first_sample, RATE_SAMPLES);
+    raft_index received = earlier(pacer, follower->received, follower->first_sample, 0);
+    raft_index before = earlier(pacer, follower->received, follower->first_sample, RATE_SAMPLES);
     raft_index committed =
         earlier(pacer, pacer->commit, 1, 0) - earlier(pacer, pacer->commit, 1, RATE_SAMPLES);
-    return match < earlier(pacer, pacer->commit, 1, LAG_MIN) &&
-           match >= earlier(pacer, pacer->commit, 1, LAG_MAX) && match > before &&
-           3 * (match - before) >= committed;
+    return received < earlier(pacer, pacer->commit, 1, LAG_MIN) &&
+           received >= earlier(pacer, pacer->commit, 1, LAG_MAX) && received > before &&
+           3 * (received - before) >= committed;
 }
 
 static const struct raft_peer_status *find(const struct raft_peer_status *voters, size_t count,
@@ -68,7 +68,7 @@ bool pacer_sample(struct pacer *pacer, raft_index commit, const struct raft_peer
             *follower = pacer->followers[--pacer->follower_count];
             continue;
         }
-        follower->match[pacer->samples % PACER_SAMPLES] = voter->match;
+        follower->received[pacer->samples % PACER_SAMPLES] = voter->received;
         is_any_starving = is_any_starving || is_starving(pacer, follower);
     }
     bool is_committing = commit > earlier(pacer, pacer->commit, 1, LAG_MIN);

@@ -28,7 +28,7 @@ struct pacer_follower {
     raft_id id;
     uint64_t forwarded_at; /* in samples */
     uint64_t first_sample;
-    raft_index match[PACER_SAMPLES];
+    raft_index received[PACER_SAMPLES];
 };
 
 /* Zero is a pacer without samples. */

@@ -22,10 +22,10 @@ struct outcome {
     unsigned stall_max; /* the longest run of samples without a commit */
 };
 
-static raft_index receive(raft_index *match, raft_index last, raft_index most)
+static raft_index receive(raft_index *received, raft_index last, raft_index most)
 {
-    raft_index count = last - *match < most ? last - *match : most;
-    *match += count;
+    raft_index count = last - *received < most ? last - *received : most;
+    *received += count;
     return count;
 }
 
@@ -40,20 +40,20 @@ static struct outcome run(const struct model *model)
     for (unsigned sample = 1; sample <= SAMPLES; sample++) {
         bool is_dead = model->dies_at > 0 && sample >= model->dies_at;
         last = waits ? last : outcome.commit + WINDOW;
-        raft_index fast = receive(&voters[0].match, last, UPLINK - model->slow_share);
-        (void)receive(&voters[1].match, last,
+        raft_index fast = receive(&voters[0].received, last, UPLINK - model->slow_share);
+        (void)receive(&voters[1].received, last,
                       is_dead ? 0 : (model->is_shared ? UPLINK - fast : model->slow_share));
         stall = fast == 0 ? stall + 1 : 0;
         outcome.stall_max = stall > outcome.stall_max ? stall : outcome.stall_max;
-        outcome.commit = voters[0].match;
+        outcome.commit = voters[0].received;
         pacer_forwarded(&pacer, 2);
         if (model->slow_forwards && !is_dead) {
             pacer_forwarded(&pacer, 3);
         }
         waits = pacer_sample(&pacer, outcome.commit, voters, 2, model->is_saturated);
         outcome.waits += waits;
-        if (voters[1].match + outcome.lag_max < outcome.commit) {
-            outcome.lag_max = outcome.commit - voters[1].match;
+        if (voters[1].received + outcome.lag_max < outcome.commit) {
+            outcome.lag_max = outcome.commit - voters[1].received;
         }
     }
     return outcome;

@@ -194,6 +194,8 @@ uint64_t server_leaderless_ns(const struct server *server);
  * election timeout plus an allowance for its size; 0: the disk is well. Such a member does not
  * campaign, and hands leadership over if the disks of a majority are faster. */
 uint64_t server_log_hangs_ns(const struct server *server);
+/* Returns true while this member keeps up with its cluster without its disk. */
+bool server_is_applying_ahead(const struct server *server);
 /* What clients are told the cluster speaks: "3.6.0", or "" before it is decided. */
 const char *server_cluster_version(const struct server *server);
 /* "3.6.0": what the data directory is marked with. */

@@ -146,12 +146,18 @@ static const char *check_learner(struct probe *probe)
     return server_is_learner(probe->web->api->server) ? "not supported for learner" : NULL;
 }
 
+/* A restart would take a member that still serves out of service until its disk returns. */
+static bool is_hung(const struct server *server)
+{
+    return server_log_hangs_ns(server) >= HUNG_WRITE_NS && !server_is_applying_ahead(server);
+}
+
 /* Ours. It is among the checks of /livez only while it fails, so that a healthy member answers as
  * etcd does. */
 static const char *check_log_disk(struct probe *probe)
 {
     uint64_t hangs_ns = server_log_hangs_ns(probe->web->api->server);
-    return hangs_ns < HUNG_WRITE_NS
+    return !is_hung(probe->web->api->server)
                ? NULL
                : arena_printf(http_arena(probe->http),
                               "a WAL write has been stalled on the disk for %llu s",
@@ -268,7 +274,7 @@ static void probe_checks(const struct web *web, struct http_request *http, const
 void web__livez(const struct web *web, struct http_request *request, struct slice check)
 {
     size_t count = ARRAY_LEN(livez_checks);
-    if (server_log_hangs_ns(web->api->server) < HUNG_WRITE_NS) {
+    if (!is_hung(web->api->server)) {
         count--;
     }
     probe_checks(web, request, "livez", livez_checks, count, check);

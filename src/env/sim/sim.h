@@ -63,6 +63,8 @@ void sim_env_interrupt(struct env *env);
 /* Jobs submitted from now on run this much later (simulated time). At first 0: they run in the
  * next poll(). Jobs of all executors run in order of (due time, submission). */
 void sim_env_delay_jobs(struct env *env, uint64_t ns);
+/* Adds a delay for the executors called `name`, a static string, until the next call of either function. */
+void sim_env_delay_executor(struct env *env, const char *name, uint64_t ns);
 /* Calls job->run(), and returns the true time at which that work is finished. */
 typedef mono_ns sim_job_fn(void *ctx, struct job *job);
 #define SIM_THREADS_MAX 4

@@ -81,6 +81,8 @@ struct sim_env {
     struct heap queue; /* of sim_entry */
     uint64_t sequence;
     uint64_t job_delay;
+    const char *slow_executor; /* NULL: none */
+    uint64_t executor_delay;
     sim_job_fn *run_job; /* NULL: jobs take no time */
     void *run_job_ctx;
     uint64_t job_steps;
@@ -92,6 +94,7 @@ struct sim_env {
 struct sim_executor {
     struct executor executor;
     struct sim_env *env;
+    char name[16];
     size_t queue_len;
     mono_ns last_due; /* of its jobs: a shorter delay does not overtake */
     unsigned threads;
@@ -120,6 +123,9 @@ static void sim_submit(struct executor *base, struct job *job)
     ASSERT(!executor->is_closed);
     struct sim_entry *entry = NEW(struct sim_entry);
     mono_ns due = env->mono + env->job_delay;
+    if (env->slow_executor != NULL && strcmp(env->slow_executor, executor->name) == 0) {
+        due += env->executor_delay;
+    }
     executor->last_due = due > executor->last_due ? due : executor->last_due;
     entry->due = executor->last_due;
     entry->sequence = ++env->sequence;
@@ -207,6 +213,7 @@ static struct executor *sim_executor_new(struct env *base, const char *name, uns
     struct sim_executor *executor = NEW(struct sim_executor);
     executor->executor.ops = &sim_executor_ops;
     executor->env = sim_of(base);
+    memcpy(executor->name, name, strnlen(name, sizeof(executor->name) - 1));
     executor->threads = threads < SIM_THREADS_MAX ? threads : SIM_THREADS_MAX;
     executor->env->executor_count++;
     return &executor->executor;
@@ -393,6 +400,13 @@ void sim_env_jump_wall(struct env *env, int64_t ns)
 void sim_env_delay_jobs(struct env *env, uint64_t ns)
 {
     sim_of(env)->job_delay = ns;
+    sim_of(env)->slow_executor = NULL;
+}
+
+void sim_env_delay_executor(struct env *env, const char *name, uint64_t ns)
+{
+    sim_of(env)->slow_executor = name;
+    sim_of(env)->executor_delay = ns;
 }
 
 void sim_env_time_jobs(struct env *env, sim_job_fn *run, void *ctx, unsigned pool_threads)

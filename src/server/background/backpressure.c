@@ -3,7 +3,7 @@
  *
  *   1. Applying pauses between two entries, which bounds the pending set. Writes are answered when they
  *      are applied, so this member's clients slow down.
- *   2. Committed entries then accumulate in the Raft log. A follower withholds its acknowledgements
+ *   2. Committed entries then accumulate in the Raft log. A follower withholds acknowledgements and receipts
  *      until it has applied them, so the leader stops when its window of entries in flight is full.
  *      To Raft that is a delayed message. The cluster continues if the others make a quorum.
  *
@@ -68,6 +68,20 @@ bool backpressure_withholds(struct server *server, const struct raft_message *me
     }
     metric_add(state->withheld, 1);
     return true;
+}
+
+void backpressure_withhold_receipt(const struct server *server, struct raft_message *message)
+{
+    if (message->type == RAFT_MSG_HEARTBEAT_RESP && server->duties->backpressure->is_withholding &&
+        !PLANTED(acks_not_withheld)) {
+        message->index = 0;
+    }
+}
+
+void backpressure_limit_commits(void *ctx)
+{
+    const struct server *server = ctx;
+    backend_limit_commits(server->machine->backend, node_storable(server->node));
 }
 
 static raft_index unapplied_entries(const struct server *server)

@@ -175,6 +175,9 @@ bool server__is_applying(const struct server *server);
 bool server__can_continue_entries(const struct server *server);
 /* True if this outgoing message is an acknowledgement that has been kept, to be sent later. */
 bool backpressure_withholds(struct server *server, const struct raft_message *message);
+void backpressure_withhold_receipt(const struct server *server, struct raft_message *message);
+/* Keeps the database behind the WAL. Call it when node_storable() or the database has changed; `ctx` is the server. */
+void backpressure_limit_commits(void *ctx);
 
 /* ---- filling the page cache: preload.c -------------------------------------------------------- */
 

@@ -18,6 +18,7 @@ struct health_metrics {
     struct metric *paused;
     mono_ns ticked_at; /* It is 0 before the first tick. */
     struct metric *wal_stalled;
+    struct metric *wal_backlog;
     struct metric *space_low;
     struct metric *wal_full;
     struct metric *data_full;
@@ -107,6 +108,7 @@ static void health_metrics_collect(void *ctx)
         lessor_stats(server->machine->lessor, &stats);
         metric_set(m->leases, (double)stats.leases);
         metric_set(m->leased_keys, (double)stats.keys);
+        metric_set(m->wal_backlog, (double)node_backlog_bytes(server->node));
         metric_set(m->wal_stalled, (double)server_log_hangs_ns(server) / (double)NS_PER_SEC);
     }
 }
@@ -154,6 +156,8 @@ static void health_metrics_open(struct server *server)
     m->wal_stalled = metrics_gauge(
         metrics, "etcdc_disk_wal_stalled_seconds",
         "Duration of the WAL write in progress if it exceeds the election timeout, else 0.", "");
+    m->wal_backlog = metrics_gauge(metrics, "etcdc_disk_wal_backlog_bytes",
+                                   "Memory of the entries that wait to be written to the WAL.", "");
     m->space_low = metrics_gauge(metrics, "etcdc_disk_space_low",
                                  "1 while the disk lacks space for the WAL or the database.", "");
     const char *full_help = "1 for the directory whose file system causes etcdc_disk_space_low.";

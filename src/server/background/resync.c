@@ -182,10 +182,8 @@ bool resync_take_snapshot(struct server *server, const struct raft_message *mess
 static bool may_place(const struct resync *resync)
 {
     const struct server *server = resync->server;
-    struct raft_status raft;
-    raft_status(node_raft(server->node), &raft);
-    return !server->machine->entry.is_on && raft.stable >= resync->snapshot->index &&
-           raft.hard_state.commit >= resync->snapshot->index;
+    return !server->machine->entry.is_on &&
+           raft_stored_index(node_raft(server->node)) >= resync->snapshot->index;
 }
 
 static void place(struct resync *resync)

@@ -150,6 +150,7 @@ FALLIBLE takeover_step(struct takeover *takeover, struct server *server)
     if (err == ERR_OK) {
         metric_add(server->duties->installer->kept_total, takeover->kept_path != NULL);
         takeover_drop(takeover);
+        backpressure_limit_commits(server);
         standing_on_install(server);
         server__members_changed(server, true);
         compact_hashes_forget(server->duties->compact_hashes);

@@ -83,6 +83,8 @@ struct timekeeper {
     uint64_t size;      /* of its good part */
     struct buf pending; /* not on its way yet */
     bool is_writing;
+    bool awaits_wal;          /* The job is not submitted until the WAL has ... */
+    raft_index writing_index; /* ... this entry, which covers its points. */
     bool has_failed;
     mono_ns failed_at;
     struct job job; /* what follows belongs to it while it runs */
@@ -141,6 +143,14 @@ static void write_all(const struct timekeeper *keeper, struct buf *out)
     timeline_write_discarded(timeline, out);
 }
 
+static void submit_write(struct timekeeper *keeper)
+{
+    if (keeper->awaits_wal && keeper->writing_index <= node_storable(keeper->server->node)) {
+        keeper->awaits_wal = false;
+        executor_submit(keeper->server->options.env->pool, &keeper->job);
+    }
+}
+
 static void write_pending(struct timekeeper *keeper)
 {
     if (keeper->is_writing || (keeper->pending.len == 0 && !keeper->is_outdated)) {
@@ -163,7 +173,9 @@ static void write_pending(struct timekeeper *keeper)
     buf_reset(&keeper->pending);
     keeper->is_writing = true;
     keeper->server->working++;
-    executor_submit(keeper->server->options.env->pool, &keeper->job);
+    keeper->awaits_wal = true;
+    keeper->writing_index = keeper->server->machine->applied;
+    submit_write(keeper);
 }
 
 static void write_done(struct job *job)
@@ -497,7 +509,11 @@ static void timekeeper_on_second(struct timer *timer)
 static void turn(struct server *server)
 {
     struct timekeeper *keeper = server->duties->timekeeper;
-    if (keeper == NULL || server->is_stopping) {
+    if (keeper == NULL) {
+        return;
+    }
+    submit_write(keeper);
+    if (server->is_stopping) {
         return;
     }
     if (loop_now(server->loop) - keeper->clock_read_at >= CLOCK_CHECK_NS) {

@@ -12,6 +12,7 @@ struct transfers {
     /* Since when a majority has had entries on disk after `stable`, this member's last durable one. */
     mono_ns outpaced_since; /* 0: it has none */
     raft_index stable;
+    uint64_t ahead_ticks; /* in a row, at which this member had applied ahead of its disk */
 
     /* Handing over before a stop. */
     struct timer timer;
@@ -83,6 +84,14 @@ uint64_t server_log_hangs_ns(const struct server *server)
     return node_stalled_ns(server->node);
 }
 
+bool server_is_applying_ahead(const struct server *server)
+{
+    struct raft_status raft;
+    raft_status(node_raft(server->node), &raft);
+    return raft.stable < raft.applied && raft.usable >= raft.hard_state.commit &&
+           !backend_is_congested(server->machine->backend);
+}
+
 /* Raft gives a transfer up after an election timeout, and then the next is asked. */
 void server__yield(struct server *server)
 {
@@ -116,6 +125,16 @@ static bool track_outpaced(struct server *server)
     return now - transfers->outpaced_since >= server__election_ns(server);
 }
 
+/* At the bound of its backlog, a leader stops the whole cluster until a large write ends. A burst is no reason to leave. */
+static bool track_backlog(struct server *server)
+{
+    struct transfers *transfers = server->duties->transfers;
+    transfers->ahead_ticks =
+        node_storable(server->node) == UINT64_MAX ? 0 : transfers->ahead_ticks + 1;
+    return transfers->ahead_ticks >= server->config->election_ticks &&
+           node_backlog_bytes(server->node) >= node_backlog_bytes_max(server->node) / 4 * 3;
+}
+
 /* Makes a leader hand over whose log takes no write while those of the others do. */
 static void tick(struct server *server)
 {
@@ -134,7 +153,7 @@ static void tick(struct server *server)
                      log_str("path", config_wal_dir(server->config)));
         }
     }
-    if ((hangs_ns > 0 && (is_outpaced || PLANTED(busy_is_hung))) ||
+    if (track_backlog(server) || (hangs_ns > 0 && (is_outpaced || PLANTED(busy_is_hung))) ||
         !standing_may(server, MAY_LEAD)) {
         server__yield(server);
     }

@@ -39,6 +39,14 @@ static uint64_t apply_room(void *ctx)
     return backend_room(server->machine->backend);
 }
 
+static bool may_apply_ahead(void *ctx)
+{
+    const struct server *server = ctx;
+    return server->config->apply_ahead && !server->config->serve_before_rejoin &&
+           server->has_published && !root_user_holds_clients(server) &&
+           !raft_decides_alone(node_raft(server->node));
+}
+
 /* Runs after node's own hook of this phase, when committed entries are applied. */
 static void on_persist(struct hook *hook)
 {
@@ -170,6 +178,8 @@ struct node_hooks server__node_hooks(struct server *server)
     return (struct node_hooks){
         .ctx = server,
         .apply = is_traced ? server__time_and_apply : server__apply_entries,
+        .may_apply_ahead = may_apply_ahead,
+        .storable = backpressure_limit_commits,
         .written = is_traced ? server__time_written : NULL,
         .read_index = server__on_read_index,
         .taken = server__on_proposal_taken,

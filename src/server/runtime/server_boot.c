@@ -535,6 +535,7 @@ static FALLIBLE make_raft(struct boot *boot, struct raft **out)
     config.message_bytes_max = KNOB(message_bytes, config.message_bytes_max);
     config.inflight_bytes_max = PLANTED(unbounded_inflight) ? 0 : SERVER_INFLIGHT_BYTES_MAX;
     config.repeats_probes_empty = !PLANTED(probe_resent);
+    config.persists_max = (uint32_t)KNOB(wal_writes, 256);
     config.saves_messages = true;
     config.syncs_conf_commits = true;
     config.trace = trace;

@@ -129,6 +129,7 @@ static void send_extended(struct server *server, struct raft_message *message)
     struct peer_extensions extensions = standing_extensions(server, message);
     priority_write(server, message->to, &extensions);
     space_write(server, &extensions);
+    backpressure_withhold_receipt(server, message);
     extensions.stored_by_all = snapshotter_stored_by_all(server);
     peer_extensions_put(&extensions, message, entries);
     peers_send(server->peers, message, 1);

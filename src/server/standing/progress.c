@@ -1,7 +1,7 @@
 /* Reports whether this member keeps up with its cluster. It times three waits, and starts each again when it ends:
  *
  *   contact  for a message of a leader that hears this member; on the leader, for responses of a quorum
- *   log      until its WAL has the entries that the cluster had committed at the start of the wait
+ *   log      until it can apply the entries that the cluster had committed at the start of the wait
  *   apply    until it has applied what the leader had applied then
  *
  * The last two compare with other members, so they end at once if all are equally slow. A wait is judged against
@@ -170,13 +170,13 @@ static enum evidence judge_with_contact(struct server *server, bool is_tick)
         return EVIDENCE_DELAY; /* A heartbeat of upstream etcd does not show how far the cluster is. */
     }
     raft_index commit = raft.hard_state.commit;
-    follow(server, &state->log, raft.stable,
+    follow(server, &state->log, raft.usable,
            commit > state->leader_commit ? commit : state->leader_commit, is_tick);
     follow(server, &state->apply, applied, state->leader_applied, is_tick);
     if (is_overdue(server, &state->log) || is_overdue(server, &state->apply)) {
         bool waits_for_wal = raft.stable != 0 && raft.stable < state->log.target &&
                              raft.last_index >= state->log.target;
-        return waits_for_wal ? EVIDENCE_STALL : EVIDENCE_LAG;
+        return waits_for_wal || node_stalled_ns(server->node) > 0 ? EVIDENCE_STALL : EVIDENCE_LAG;
     }
     bool may_be_removed = state->removal_ticks > 0 && applied < state->removal_at;
     return is_delayed(server, &state->log) || is_delayed(server, &state->apply) || may_be_removed

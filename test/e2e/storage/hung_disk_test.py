@@ -15,23 +15,27 @@ def wait_for(what, is_so, seconds=60):
         time.sleep(0.05)
 
 
-def cluster_with_marks():
-    """Three members, each of whose logs hangs while its mark exists."""
+def cluster_with_marks(part="/wal/"):
+    """Three members. Their files with `part` in the path hang while their mark exists."""
     preload = shim()
     cluster = Cluster()
     for member in cluster.members:
         member.mark = os.path.join(member.dir, "hang")
-        member.env = {"LD_PRELOAD": preload, "BADFS_HANG": f"/wal/:{member.mark}"}
+        member.env = {"LD_PRELOAD": preload, "BADFS_HANG": f"{part}:{member.mark}"}
     return cluster.start()
 
 
 @test
 @long_tier
-def liveness_fails_when_a_wal_write_has_hung_for_a_minute():
-    ill = cluster_with_marks().leader()
+def liveness_fails_when_a_wal_write_has_hung_for_a_minute_and_the_member_cannot_serve():
+    cluster = cluster_with_marks()
+    ill = cluster.leader()
     with open(ill.mark, "w", encoding="utf-8"):
-        ctl(ill, "put", "k", "v", check=False)
-    wait_until(lambda: ill.get("/livez")[0] == 503, "a failed probe", 120)
+        ctl(ill, "put", "k", "v")
+    wait_until(lambda: ill.metric("etcdc_disk_wal_stalled_seconds") > 60, "a minute of stall", 120)
+    equal(ill.get("/livez")[0], 200)
+    ctl(cluster.leader(), "member", "add", "new", "--learner", "--peer-urls=http://127.0.0.1:1")
+    wait_until(lambda: ill.get("/livez")[0] == 503, "a failed probe")
     contains(ill.get("/livez")[2], "[-]log_disk failed: a WAL write has been stalled on the disk for 6")
     os.unlink(ill.mark)
     wait_for("the all-clear", lambda: ill.get("/livez")[0] == 200)
@@ -42,38 +46,42 @@ def a_leader_whose_log_hangs_hands_over_and_says_so():
     cluster = cluster_with_marks()
     ill = cluster.leader()
     equal(ill.get("/livez")[0], 200)
-    load = Load(cluster.others(ill))
+    load = Load(cluster.members)
     time.sleep(0.5)
     with open(ill.mark, "w", encoding="utf-8"):
         pass
-    wait_for("the complaint", lambda: ill.metric("etcdc_server_serving") == 0)
+    wait_for("the complaint", lambda: ill.metric("etcdc_disk_wal_stalled_seconds") > 0)
     wait_for("another leader", lambda: cluster.leader() is not ill)
     well = cluster.leader()
     before = load.count()
     time.sleep(3)  # some election timeouts, in which it does not disturb the others
     equal(cluster.leader() is well, True)
     equal(load.count() > before, True, "nobody can write")
-    equal(ill.get("/livez")[0], 200)
+    ctl(ill, "put", "during", "the stall")
     os.unlink(ill.mark)
-    wait_for("the all-clear", lambda: ill.get("/readyz")[0] == 200)
+    wait_for("the all-clear", lambda: "WAL writes have resumed" in ill.logged())
     load.stop()
     equal(load.failures(), [])
     same_state(cluster.members)
     load.check(ill)
-    contains(ill.logged(), "WAL writes have resumed")
     print(f"# longest pause {max(writer.longest for writer in load.writers):.2f} s")
     cluster.stop()
 
 
 @test
-def a_follower_whose_log_hangs_holds_nobody_up():
-    cluster = cluster_with_marks()
+def a_follower_serves_while_all_its_writes_and_stat_calls_hang():
+    cluster = cluster_with_marks("/data")
     leader = cluster.leader()
-    ill, other = cluster.others(leader)
+    ill = cluster.others(leader)[0]
+    contains(ill.data_dir, "/data")
     with open(ill.mark, "w", encoding="utf-8"):
         pass
-    load = Load([leader, other])
-    time.sleep(3)
+    load = Load(cluster.members)
+    wait_for("the complaint", lambda: ill.metric("etcdc_disk_wal_stalled_seconds") > 2)
+    for command in ("put during stall", "get during", "lease grant 600", "compact 2", "endpoint status", "endpoint hashkv", "alarm list"):
+        ctl(ill, *command.split())
+    equal([ill.get(path)[0] for path in ("/livez", "/readyz", "/health")], [200] * 3)
+    equal(ill.metric("etcdc_disk_wal_backlog_bytes") > 0, True)
     equal(cluster.leader() is leader, True)
     os.unlink(ill.mark)
     load.stop()
