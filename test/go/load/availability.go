@@ -53,6 +53,7 @@ type probeReport struct {
 	Failures   []probeFailure `json:"failures,omitempty"`
 	Errors     map[string]int `json:"errors"` // of requests and watches, by text
 	WatchDelay float64        `json:"watch_delay"`
+	Slowest    float64        `json:"slowest"` // seconds that a request took
 	LeasesLost int            `json:"leases_lost"`
 	Wrong      map[string]int `json:"wrong"`
 }
@@ -122,7 +123,11 @@ func (p *probe) request(name string, call probeCall, key string, succeeded func(
 	var member peer.Peer
 	began := float64(time.Now().UnixMicro()) / 1e6
 	revision, err := call(context.WithValue(ctx, memberKey{}, &member), key)
+	took := float64(time.Now().UnixMicro())/1e6 - began
 	p.locked(func() {
+		if took > p.report.Slowest {
+			p.report.Slowest = took
+		}
 		if err == nil {
 			succeeded(revision)
 			return
