@@ -22,6 +22,7 @@ struct posix_file {
     struct file file;
     int fd;
     bool is_log;          /* An event loop may write it, so it never waits for a write-back. */
+    bool is_own;          /* It was opened for writing, and had a name then. */
     size_t step_bytes;    /* written since the last sync or write-back */
     int write_back_errno; /* Once set, it fails every sync. */
 };
@@ -135,6 +136,8 @@ static enum err disk_open_file(struct disk *disk, const char *path, unsigned fla
     file->file.disk = disk;
     file->file.path = mem_strdup(path);
     file->fd = fd;
+    struct stat info;
+    file->is_own = (flags & FILE_WRITE) != 0 && fstat(fd, &info) == 0 && info.st_nlink > 0;
     file->is_log = (flags & FILE_APPEND) != 0;
     *out = &file->file;
     return ERR_OK;
@@ -142,10 +145,7 @@ static enum err disk_open_file(struct disk *disk, const char *path, unsigned fla
 
 static enum err rename_path(struct disk *disk, const char *from, const char *to, struct errbuf *why)
 {
-    int replaced = posix_steps_hold(to);
-    bool is_renamed = TEMP_FAILURE_RETRY(rename(from, to)) == 0;
-    posix_steps_close(replaced);
-    if (is_renamed) {
+    if (TEMP_FAILURE_RETRY(rename(from, to)) == 0) {
         return ERR_OK;
     }
     int reason = errno;
@@ -632,7 +632,11 @@ static uint64_t lock_map(struct file *file, const uint8_t *base, uint64_t len)
 
 static void close_file(struct file *file)
 {
-    posix_steps_close(file_of(file)->fd);
+    if (file_of(file)->is_own) {
+        posix_steps_close(file_of(file)->fd);
+    } else {
+        close(file_of(file)->fd);
+    }
     mem_free(file->path);
     mem_free(file_of(file));
 }

@@ -161,7 +161,7 @@ void posix_steps_finish(void)
 int posix_steps_hold(const char *path)
 {
     struct stat info;
-    if (!is_started || lstat(path, &info) != 0 || !is_large(&info)) {
+    if (!is_started || lstat(path, &info) != 0 || !is_large(&info) || info.st_nlink == 0) {
         return -1;
     }
     int fd = open(path, O_PATH | O_NOFOLLOW | O_CLOEXEC);

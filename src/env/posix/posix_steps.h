@@ -5,6 +5,9 @@
  * it has no other name, and that no process has it open or mapped. Otherwise, and on a file system that is short
  * of space, the kernel frees it as usual.
  *
+ * A bind mount of a file is neither a name nor an open file. So steps are only for files that this process has deleted
+ * or was writing, and never for one that it has only read, or replaced by a rename, such as an earlier snapshot.
+ *
  * Threads: any. */
 #ifndef ENV_POSIX_STEPS_H
 #define ENV_POSIX_STEPS_H
@@ -23,7 +26,7 @@ void posix_steps_start(void);
 /* Waits until the deleted files are freed. An exit without it frees them in one step. */
 void posix_steps_finish(void);
 
-/* Call it before `path` is unlinked or replaced, and pass the result to posix_steps_close() afterwards.
+/* Call it before `path` is unlinked, and pass the result to posix_steps_close() afterwards.
  * Returns a descriptor, or -1 if the file needs no steps. */
 int posix_steps_hold(const char *path);
 /* close(), which leaves a deleted file to the thread. Ignores -1, and preserves errno. */

@@ -61,7 +61,7 @@ static void expect_truncated(bool is_expected)
     }
 }
 
-TEST(posix_steps, an_unlink_a_rename_and_a_last_close_free_in_steps)
+TEST(posix_steps, an_unlink_and_a_last_close_free_in_steps)
 {
     struct file *file = create_large();
     file_close(&file);
@@ -69,15 +69,24 @@ TEST(posix_steps, an_unlink_a_rename_and_a_last_close_free_in_steps)
     expect_truncated(true);
 
     file = create_large();
-    file_close(&file);
-    assert_int_equal(disk_write_file(posix_disk(), other_path, SLICE("x"), NULL), ERR_OK);
-    assert_int_equal(disk_rename(posix_disk(), other_path, large_path, NULL), ERR_OK);
-    expect_truncated(true);
-
-    file = create_large();
     assert_int_equal(unlink(large_path), 0);
     file_close(&file);
     expect_truncated(true);
+}
+
+/* The witness reaches the file as a bind mount would. */
+TEST(posix_steps, a_replaced_file_stays_whole_for_whoever_still_reaches_it)
+{
+    struct file *file = create_large();
+    file_close(&file);
+    assert_int_equal(disk_open(posix_disk(), large_path, FILE_READ, &file, NULL), ERR_OK);
+    assert_int_equal(disk_write_file(posix_disk(), other_path, SLICE("x"), NULL), ERR_OK);
+    assert_int_equal(disk_rename(posix_disk(), other_path, large_path, NULL), ERR_OK);
+    file_close(&file);
+    snprintf(other_path, sizeof(other_path), "/proc/self/fd/%d", witness);
+    assert_int_equal(disk_open(posix_disk(), other_path, FILE_WRITE, &file, NULL), ERR_OK);
+    file_close(&file);
+    expect_truncated(false);
 }
 
 TEST(posix_steps, a_file_that_still_has_a_name_stays_whole)
