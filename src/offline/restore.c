@@ -526,6 +526,9 @@ static FALLIBLE make_directory(struct restore *r)
 {
     TRY(incomplete_mark(r->disk, r->options->data_dir, r->why));
     TRY(wal_create_dir(r->disk, r->snap_dir, r->why));
+    if (r->options->wal_dir != NULL) { /* Another restore must find it taken. */
+        TRY(wal_create_dir(r->disk, r->wal_dir, r->why));
+    }
     TRY(copy_database(r));
     TRY(add_changes(r));
     TRY(change_database(r));

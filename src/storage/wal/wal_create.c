@@ -180,7 +180,11 @@ FALLIBLE wal_create(struct disk *disk, const char *dir, struct slice metadata,
     if (disk_exists(disk, dir) && disk_rmdir(disk, dir, NULL) != ERR_OK) {
         return create_in_place(disk, dir, present, bytes, why);
     }
-    char *tmp_dir = mem_printf("%s.tmp", dir);
+    size_t len = strlen(dir);
+    while (len > 1 && dir[len - 1] == '/') {
+        len--;
+    }
+    char *tmp_dir = mem_printf("%.*s.tmp", (int)len, dir);
     enum err err = create_by_rename(disk, dir, tmp_dir, present, bytes, why);
     mem_free(tmp_dir);
     return err;

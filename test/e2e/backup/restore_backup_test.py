@@ -349,6 +349,25 @@ def no_server_starts_from_a_restore_that_was_killed():
 
 
 @test
+def a_running_restore_keeps_its_wal_directory_from_another():
+    source, restored = Server().start(), Server()
+    path, pipe, wal = (f"{restored.dir}/{name}" for name in ("snapshot.db", "pipe", "wal/"))
+    ctl(source, "put", "k", "v")
+    ctl(source, "snapshot", "save", path)
+    source.stop()
+    os.mkfifo(pipe)
+    restore = [ETCDUTL, "snapshot", "restore", "--wal-dir", wal, "--data-dir"]
+    with subprocess.Popen([*restore, restored.data_dir, pipe], stderr=subprocess.DEVNULL) as first, open(pipe, "wb") as feed, open(path, "rb") as saved:
+        wait_until(lambda: os.path.exists(wal), "the WAL directory")
+        contains(subprocess.run([*restore, f"{restored.dir}/other", path], capture_output=True, text=True, check=False).stderr, "exists")
+        feed.write(saved.read())
+    equal(first.returncode, 0)
+    restored.flags = ["--wal-dir", wal]
+    equal(ctl(restored.start(), "get", "k")[1], "k\nv\n")
+    restored.stop()
+
+
+@test
 def a_kill_at_any_sync_leaves_a_directory_that_is_refused_or_complete():
     source, path = Server().start(), os.path.join(scratch("saved"), "snapshot.db")
     ctl(source, "put", "k", "v")
