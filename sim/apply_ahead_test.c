@@ -3,6 +3,7 @@
 
 #include "base/knob.h"
 #include "client/client_rpc.h"
+#include "storage/backend/backend_priv.h"
 
 #include "unit.h"
 
@@ -250,6 +251,26 @@ TEST(apply_ahead, a_slow_leader_hands_over_before_the_bound)
     assert_in_range(load(&c, c.followers[0], 200, 3000).slowest_ns, 0, 30 * NS_PER_MS);
     assert_int_equal(c.transfers, 1);
     heal_and_close(&c);
+}
+
+TEST(apply_ahead, a_leader_whose_database_hangs_hands_over_once)
+{
+    for (unsigned hung = 1; hung <= 3; hung += 2) {
+        struct cluster c;
+        open_cluster(&c, 1, NULL);
+        for (unsigned i = 0; i < hung; i++) {
+            unsigned at = (c.leader + i) % 3;
+            cluster_server(&c, at)->machine->backend->options.pending_bytes_max = 100000;
+            sim_env_delay_executor(sim_host_env(c.members[at].host), "backend", FOREVER_NS);
+        }
+        load(&c, c.followers[0], 20, 3000);
+        cluster_run(&c, 6 * NS_PER_SEC);
+        assert_int_equal(c.transfers, 0);
+        cluster_run(&c, 3 * NS_PER_SEC);
+        assert_int_equal(c.transfers, 1);
+        assert_int_equal(c.disk_warnings, hung);
+        heal_and_close(&c);
+    }
 }
 
 TEST(apply_ahead, small_requests_take_little_memory_during_a_stall)

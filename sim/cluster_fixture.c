@@ -21,7 +21,7 @@ static void cluster_on_log(void *ctx, const struct sim_member *member, struct sl
     cluster->dropped += strstr(text, "sending buffer is full") != NULL;
     cluster->transfers += strstr(text, "leadership transfer starting") != NULL;
     cluster->fences += strstr(text, "this member differs from the majority") != NULL;
-    cluster->disk_warnings += strstr(text, "the disk is stalled: a WAL write") != NULL;
+    cluster->disk_warnings += strstr(text, "the disk is stalled") != NULL;
     if (getenv("LOG") != NULL) {
         fprintf(stderr, "%.3f %s %.*s", (double)sim_now(cluster->sim) / (double)NS_PER_SEC,
                 sim_host_name(member->host), (int)line.len, (const char *)line.data);

@@ -6,12 +6,16 @@
 #include "rpc.pb-c.h"
 #include "server/background/priority.h"
 
+/* A commit of the database is not stalled while it may still be going at 1 MB/s. */
+#define COMMIT_NS_PER_BYTE 1000
+
 struct transfers {
     struct server *server;
     bool was_hanging; /* the log took no write at the last tick */
     /* Since when a majority has had entries on disk after `stable`, this member's last durable one. */
     mono_ns outpaced_since; /* 0: it has none */
     raft_index stable;
+    bool was_database_stalled;
     uint64_t ahead_ticks; /* in a row, at which this member had applied ahead of its disk */
 
     /* Handing over before a stop. */
@@ -135,6 +139,28 @@ static bool track_backlog(struct server *server)
            node_backlog_bytes(server->node) >= node_backlog_bytes_max(server->node) / 4 * 3;
 }
 
+/* With --wal-dir, the database's disk can hang alone, and the leader would stop the cluster once its pending set is full.
+ * Returns true for a stall that began in this member's leadership, so that leadership does not circle if all disks hang. */
+static bool track_database(struct server *server)
+{
+    struct transfers *transfers = server->duties->transfers;
+    uint64_t bytes;
+    mono_ns began = backend_commit_began(server->machine->backend, &bytes);
+    uint64_t allowed_ns =
+        (uint64_t)config_request_timeout_ns(server->config) + bytes * COMMIT_NS_PER_BYTE;
+    bool is_stalled =
+        began != 0 && loop_now(server->loop) > began + allowed_ns && !transfers->was_hanging;
+    if (is_stalled && !transfers->was_database_stalled) {
+        LOG_WARN(&server->log,
+                 "the disk is stalled: a commit of the database has taken longer than the request "
+                 "timeout",
+                 log_str("path", backend_path(server->machine->backend)));
+    }
+    transfers->was_database_stalled = is_stalled;
+    return is_stalled && began > server->leader_since &&
+           backend_room(server->machine->backend) != UINT64_MAX;
+}
+
 /* Makes a leader hand over whose log takes no write while those of the others do. */
 static void tick(struct server *server)
 {
@@ -153,7 +179,9 @@ static void tick(struct server *server)
                      log_str("path", config_wal_dir(server->config)));
         }
     }
-    if (track_backlog(server) || (hangs_ns > 0 && (is_outpaced || PLANTED(busy_is_hung))) ||
+    bool is_database_stalled = track_database(server);
+    if (track_backlog(server) || is_database_stalled ||
+        (hangs_ns > 0 && (is_outpaced || PLANTED(busy_is_hung))) ||
         !standing_may(server, MAY_LEAD)) {
         server__yield(server);
     }

@@ -236,6 +236,8 @@ bool backend_is_congested(const struct backend *backend);
 /* Returns the bytes that can be written before that, or UINT64_MAX while the pending set is below half of
  * its limit: the commits keep up then. */
 uint64_t backend_room(const struct backend *backend);
+/* Returns when the commit in flight began, and sets the bytes of its rows; 0 if there is none. */
+mono_ns backend_commit_began(const struct backend *backend, uint64_t *bytes_out);
 enum backend_space backend_space(const struct backend *backend);
 
 /* Lets go of the file's pages that reading has made resident. For whoever has read very much on

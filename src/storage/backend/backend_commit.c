@@ -274,6 +274,7 @@ static void commit_prepare(struct backend *backend)
     backend->is_due = false;
     backend->commit_batch_count = 0;
     backend->commit_ops = 0;
+    backend->commit_weight = 0;
     backend->commit_sequence = backend->open->sequence - 1;
     LIST_FOR_EACH (&backend->batches, link) {
         struct batch *batch = CONTAINER_OF(link, struct batch, link);
@@ -286,6 +287,7 @@ static void commit_prepare(struct backend *backend)
             break;
         }
         backend->commit_batch[backend->commit_batch_count++] = batch;
+        backend->commit_weight += batch->weight;
         backend->commit_ops += batch->ops;
     }
     backend__shrink_prepare(backend);
@@ -404,6 +406,12 @@ void backend_limit_commits(struct backend *backend, uint64_t index)
     backend->was_ahead = backend->was_ahead || backend->index > backend->commit_limit;
     backend->commit_limit = index;
     backend__commit_maybe(backend);
+}
+
+mono_ns backend_commit_began(const struct backend *backend, uint64_t *bytes_out)
+{
+    *bytes_out = backend->commit_weight;
+    return backend->is_committing ? backend->commit_start : 0;
 }
 
 void backend_retry(struct backend *backend)

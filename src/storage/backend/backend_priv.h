@@ -177,6 +177,7 @@ struct backend {
     bool commit_forgets; /* lets go of mapped pages at its end */
     mono_ns commit_start;
     uint64_t commit_ops;
+    uint64_t commit_weight;
     uint64_t commit_sequence; /* of the newest batch in it */
     struct batch *commit_batch[BATCHES_MAX];
     size_t commit_batch_count;
