@@ -225,7 +225,7 @@ static void fail_disk(struct world *world)
     }
     unsigned kind = kinds[below(world, ARRAY_LEN(kinds))];
     uint64_t nth = 1 + some_ns(world, 40);
-    member->is_sick = true;
+    member->is_sick = member->has_io_fault = true;
     sim_disk_fail(sim_host_disk(member->member.host), kind, NULL, nth, 1, ERR_IO);
     SAY(world, "fault", "the disk of %s fails at operation %llu of kinds %x", name_of(member),
         (unsigned long long)nth, kind);

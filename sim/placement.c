@@ -193,10 +193,15 @@ static void cut_one_link(struct world *world, unsigned top)
     }
 }
 
+/* The leader measures the lag behind the commit index, so the disk must be slow beside the others too: by half an
+ * election timeout, plus the ticks that the measurement can miss. */
 static void slow_down_disk(struct world *world, unsigned top)
 {
+    uint64_t slow_ns = election_ns(world) * 9 / 10;
+    uint64_t lagging_ns = world->options.disk_ns + election_ns(world) * 8 / 10;
     if (depose(world, top) != NO_HOST) {
-        sim_host_delay(world->members[top].member.host, election_ns(world) * 9 / 10);
+        sim_host_delay(world->members[top].member.host,
+                       slow_ns > lagging_ns ? slow_ns : lagging_ns);
         expect_no_return(world, top, "a slow disk");
     }
 }

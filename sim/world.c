@@ -233,6 +233,7 @@ void world_boot(struct world *world, struct world_member *member)
     SAY(world, "world", "%s starts", name_of(member));
     member->is_open = false;
     member->state_seen_at = 0;
+    member->has_io_fault = member->has_io_fault && member->is_sick;
     faults_flags_change(world, member);
     if (sim_member_boot(&member->member)) {
         witness_start(world, member);
@@ -508,6 +509,10 @@ struct sim_host *world_step(struct world *world)
             if (member->member.is_removed && member->member.is_stopped && sim_is_up(host)) {
                 let_leave(world, member);
             }
+        } else if (!member->is_sick && member->has_io_fault &&
+                   strstr(sim_host_fatal(host), "input/output error") != NULL) {
+            /* The disk was repaired before the job that had met the error was completed. */
+            world_boot(world, member);
         } else {
             check_end(world, member);
         }

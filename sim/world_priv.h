@@ -76,6 +76,7 @@ struct world_member {
     struct sim_member member;
     struct check_raft_member raft;
     int64_t told;               /* revisions up to this one are in the history */
+    bool has_io_fault;          /* One was injected since its start. */
     bool is_sick;               /* its disk fails: its end is no surprise */
     bool is_open;               /* its program has read its data */
     uint64_t id;                /* as which it was started; 0: not known yet */
