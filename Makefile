@@ -129,7 +129,7 @@ SEEDED_TESTS = $(patsubst sim/%.c,test/%,$(shell grep -l '"SEEDS"' sim/*_test.c)
 
 sim-build: deps-unit
 	$(call configure,sim)
-	@$(NINJA) -C build/sim sim/sim test/week_test test/queue_order_test $(SEEDED_TESTS)
+	@$(NINJA) -C build/sim sim/sim test/week_test test/queue_order_test test/pasts_test $(SEEDED_TESTS)
 
 sim: sim-build ## simulated clusters under faults: SEED=7 for one, N=1000 for a thousand; BUG=name plants a bug
 	@tools/sim --seed $(or $(SEED),1) --count $(or $(N),$(if $(SEED),1,300)) $(if $(BUG),--bug $(BUG))

@@ -14,8 +14,7 @@
  *
  * SEED selects the first seed, SEEDS their number, and LOG prints the server logs. SIM_BUG plants a bug. */
 #include "cluster_fixture.h"
-
-#include "offline/restore.h"
+#include "restore_fixture.h"
 
 #include "unit.h"
 
@@ -251,40 +250,11 @@ static void add_member(struct run *run, unsigned at, enum side side)
     run->hosts[at].joins = 0;
 }
 
-static bool restore_main(struct sim_host *host, void *ctx)
-{
-    const struct run *run = ctx;
-    const struct log log = {0};
-    struct errbuf why;
-    char url[32];
-    snprintf(url, sizeof(url), "http://10.0.0.%s:2380", sim_host_name(host) + 1);
-    const struct restore_options options = {
-        .env = sim_host_env(host),
-        .log = &log,
-        .snapshot_path = "/old/member/snap/db",
-        .data_dir = "/data",
-        .wal_dir = run->has_wal_dir ? "/wal" : NULL,
-        .name = sim_host_name(host),
-        .peer_urls = url,
-        .initial_cluster = initial_cluster(run),
-        .initial_cluster_token = run->token,
-        .skip_hash_check = true,
-    };
-    disk_remove_tree(options.env->disk, "/wal");
-    disk_remove_tree(options.env->disk, "/old");
-    if (disk_rename(options.env->disk, "/data", "/old", &why) != ERR_OK ||
-        restore_run(&options, &why) != ERR_OK) {
-        fail_msg("%s", why.text);
-    }
-    return true;
-}
-
 static void restore(struct run *run, unsigned at, enum side side)
 {
     crash(run, at);
-    sim_host_restore(host_at(run, at), run->snapshot);
-    sim_boot(host_at(run, at), restore_main, run);
-    sim_kill(host_at(run, at), SIM_DEATH_KILL);
+    restore_from_image(host_at(run, at), run->snapshot, initial_cluster(run), run->token,
+                       run->has_wal_dir ? "/wal" : NULL);
     run->cluster.members[at].why.text[0] = 0;
     run->hosts[at].side = side;
 }
@@ -319,16 +289,6 @@ static void reject_additions(struct run *run)
     }
 }
 
-/* Copying and hashing the unused end of the database would take half of the test's time. */
-static void cut_reserve(struct disk *disk)
-{
-    struct file *file = NULL;
-    assert_int_equal(disk_open(disk, "/data/member/snap/db", FILE_READ | FILE_WRITE, &file, NULL),
-                     ERR_OK);
-    assert_int_equal(file_truncate(file, (uint64_t)512 << 10, NULL), ERR_OK);
-    file_close(&file);
-}
-
 static void build_predecessor(struct run *run)
 {
     unsigned initial = run->procedure == RESTORED_ALONE ? 1 : VOTERS;
@@ -338,9 +298,7 @@ static void build_predecessor(struct run *run)
     }
     write_old(run, "kept");
     advance(run, 300 * NS_PER_MS);
-    run->snapshot = sim_disk_clone(sim_host_disk(host_at(run, 0)));
-    sim_disk_crash(run->snapshot, SIM_CRASH_LOSE, 0);
-    cut_reserve(run->snapshot);
+    run->snapshot = restore_take_image(host_at(run, 0));
     if (draw(run, 3) == 0) {
         for (unsigned at = 0; at < initial; at++) {
             restore(run, at, PREDECESSOR);

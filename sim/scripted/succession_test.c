@@ -138,7 +138,7 @@ TEST(succession, a_stranger_must_show_the_succession_or_list_a_peer)
                (struct raft_message){.type = RAFT_MSG_VOTE, .term = 3, .log_term = 2, .index = 99});
     assert_true(admits(BOB, RAFT_MSG_APP, 3));
     for (enum who who = CAT; who <= EVE; who++) {
-        fake.of[who].extensions.history = &unrelated;
+        fake.of[who].extensions.history = who == DAN ? NULL : &unrelated;
         assert_false(admits(who, RAFT_MSG_HEARTBEAT, 4));
     }
     list(CAT, 200, fake.options.cluster_id, "p--ppp");
@@ -198,25 +198,106 @@ TEST(succession, a_removal_counts_if_its_reporter_has_run_here_and_is_confirmed_
     stage_change(RAFTPB_ADD_LEARNER_NODE, CAT);
     stage_publish(CAT);
     stage_publish(ANN);
-    fake.options.hooks.removed(stage.server, fake.of[BOB].id);
-    fake.options.hooks.removed(stage.server, fake.of[EVE].id);
+    fake.options.hooks.removed(stage.server, fake.of[EVE].id, false);
     assert_int_equal(stage_state().phase, PHASE_ACTIVE);
-    fake.options.hooks.removed(stage.server, fake.of[CAT].id);
+    fake.options.hooks.removed(stage.server, fake.of[CAT].id, false);
     assert_int_equal(stage_state().phase, PHASE_REMOVED);
     assert_false(succession_is_removal_confirmed(stage.server));
-    fake.options.hooks.removed(stage.server, fake.of[ANN].id);
+    fake.options.hooks.removed(stage.server, fake.of[ANN].id, false);
     assert_true(succession_is_removal_confirmed(stage.server));
     stage_close();
 }
 
-TEST(succession, forcing_a_new_cluster_begins_a_history_that_a_lone_member_keeps)
+TEST(succession, a_member_that_another_cluster_has_removed_exits_if_it_has_a_leader)
+{
+    for (int is_foreign = 0; is_foreign < 2; is_foreign++) {
+        open_recruit();
+        stage_publish(ANN);
+        fake.options.hooks.removed(stage.server, fake.of[is_foreign ? ANN : BOB].id, is_foreign);
+        assert_int_equal(stage_state().phase, PHASE_REMOVED);
+        assert_int_equal(stage_logged("keep both data directories"), 1);
+        stage_close();
+    }
+}
+
+TEST(succession, a_restored_member_waits_while_another_cluster_reports_its_removal)
+{
+    open_restored();
+    assert_int_not_equal(forks_succession_id(stage.server), 0);
+    fake.options.hooks.removed(stage.server, fake.of[BOB].id, true);
+    assert_false(admits(ANN, RAFT_MSG_VOTE, 2));
+    stage_ticks(11);
+    assert_true(admits(ANN, RAFT_MSG_VOTE, 2));
+    stage_close();
+}
+
+TEST(succession, a_leader_or_candidate_needs_a_term_id_or_a_later_entry_in_common)
+{
+    open_recruit();
+    stage_elect(ANN);
+    raft_index last = stage_raft().last_index; /* the first of term 3 */
+    const struct {
+        struct term_record record;
+        bool is_admitted;
+    } cases[] = {{{2, 20, 0, 0}, true},   {{3, 0, last, 90}, true}, {{3, 0, last + 1, 90}, false},
+                 {{2, 0, 4, 4}, false},   {{1, 0, 1, 3}, false},    {{3, 0, 0, 0}, false},
+                 {{7, 71, 80, 90}, false}};
+    struct term_history history = {.count = 1};
+    fake.of[BOB].extensions.history = &history;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        history.records[0] = cases[i].record;
+        assert_int_equal(admits(BOB, RAFT_MSG_HEARTBEAT, 9), cases[i].is_admitted);
+        assert_int_equal(
+            stage_admits(BOB,
+                         (struct raft_message){.type = RAFT_MSG_VOTE, .term = 9, .log_term = 2}),
+            cases[i].is_admitted);
+        assert_true(admits(BOB, RAFT_MSG_VOTE, 9)); /* The last host of a restore is no error. */
+    }
+    history.records[0] = (struct term_record){3, 31, 0, 0};
+    fake.of[ANN].extensions.history = &(struct term_history){{{2, 20, 0, 0}, {3, 31, 0, 0}}, 2};
+    stage_heartbeat();
+    assert_true(admits(BOB, RAFT_MSG_HEARTBEAT, 9));
+    history.records[0] =
+        (struct term_record){3, 0, last, 90}; /* A predecessor can have that too. */
+    assert_false(admits(BOB, RAFT_MSG_HEARTBEAT, 9));
+    stage_close();
+}
+
+TEST(succession, a_majority_that_has_just_run_upstream_needs_no_evidence)
+{
+    static const struct term_history migrated = {{{7, 71, 80, 90}}, 1};
+    open_recruit();
+    fake.of[BOB].extensions.history = &migrated;
+    fake.of[ANN].family = fake.of[BOB].family = PEER_UPSTREAM;
+    stage_ticks(2);
+    fake.of[ANN].family = fake.of[BOB].family = PEER_ETCDC;
+    stage_ticks(2);
+    assert_true(admits(BOB, RAFT_MSG_HEARTBEAT, 9));
+    stage_ticks(20);
+    assert_false(admits(BOB, RAFT_MSG_HEARTBEAT, 9));
+    stage_close();
+}
+
+TEST(succession, no_succession_begins_while_most_voters_run_upstream)
+{
+    for (int is_majority = 0; is_majority < 2; is_majority++) {
+        open_restored();
+        fake.of[ANN].family = PEER_UPSTREAM;
+        fake.of[BOB].family = is_majority ? PEER_UPSTREAM : PEER_ETCDC;
+        stage_elect(SELF);
+        assert_int_equal(forks_succession_id(stage.server) == 0, is_majority);
+        stage_close();
+    }
+}
+
+TEST(succession, forcing_a_new_cluster_begins_a_succession_that_a_lone_member_keeps)
 {
     open_recruit();
     stage_restart("--force-new-cluster");
     stage_elect(SELF);
     uint64_t id = forks_succession_id(stage.server);
     assert_true(id != 0 && id % 2 == 0);
-    assert_true(forks_lacks_term(stage.server, 20));
+    assert_true(id != 20 && !forks_lacks_term(stage.server, 20));
     stage_restart(NULL);
     stage_elect(SELF);
     assert_int_equal(forks_succession_id(stage.server), id);

@@ -89,7 +89,7 @@ static void refused(struct peer_in *in)
     peer__deactivate(peer, "dial", peers__stream_name(in->kind), why.text);
     redial_later(in);
     if (in->status == 410) {
-        peer__told_removed(peer);
+        peer__told_removed(peer, slice_eq_str(text, PEER_FOREIGN_TEXT));
     }
 }
 

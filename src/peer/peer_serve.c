@@ -33,7 +33,7 @@ void peers__refuse(const struct peers *peers, struct http_request *request, unsi
     http_reply(request, status, fields, is_stream ? 4 : 3, slice_str(body));
 }
 
-/* Status 410 stops the sender. It does not apply to one whose cluster was recovered without this member. */
+/* Status 410 stops the sender. One whose cluster was recovered without this member is spared, unless both could serve. */
 static void refuse_removed(const struct peers *peers, struct http_request *request, raft_id from)
 {
     const struct peers_hooks *hooks = &peers->options.hooks;
@@ -44,8 +44,8 @@ static void refuse_removed(const struct peers *peers, struct http_request *reque
     if (hooks->lacks_term != NULL && http_header(request, PEER_SUCCESSION_FIELD, &text) &&
         slice_hex_to_u64(text, &succession) == ERR_OK &&
         hooks->lacks_term(hooks->ctx, succession)) {
-        peers__refuse(peers, request, 412,
-                      "the peer is not part of this restore or forced new cluster");
+        peers__refuse(peers, request, hooks->has_contact(hooks->ctx) ? 410 : 412,
+                      PEER_FOREIGN_TEXT);
     } else {
         peers__refuse(peers, request, 410, "removed member");
     }

@@ -527,9 +527,9 @@ void peers__received(struct peers *peers, const struct raft_message *message)
     }
 }
 
-void peer__told_removed(const struct peer *peer)
+void peer__told_removed(const struct peer *peer, bool is_foreign)
 {
-    peer->peers->options.hooks.removed(peer->peers->options.hooks.ctx, peer->id);
+    peer->peers->options.hooks.removed(peer->peers->options.hooks.ctx, peer->id, is_foreign);
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */

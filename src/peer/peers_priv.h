@@ -181,6 +181,8 @@ size_t peers__fields(struct peers *peers, struct http_field out[PEER_FIELDS_MAX]
 #define PEER_DIALECTS_FIELD "X-Dialects"
 /* This field carries peers_hooks.succession in hexadecimal, unless that is 0. */
 #define PEER_SUCCESSION_FIELD "X-Succession"
+/* The body of a refusal by a member that lacks that succession. */
+#define PEER_FOREIGN_TEXT "the peer is not part of this restore or forced new cluster"
 /* This field carries peers_hooks.upstream_dialect in decimal, in requests and in the responses of streams. */
 #define PEER_UPSTREAM_FIELD "X-Upstream-Dialect"
 struct http_field peers__upstream_field(struct peers *peers);
@@ -192,7 +194,7 @@ uint64_t peers__dial_ns(const struct peers *peers);
 void peers__received(struct peers *peers, const struct raft_message *message);
 /* False: it was not for us. */
 bool peers__accepts(struct peers *peers, const struct raft_message *message);
-void peer__told_removed(const struct peer *peer);
+void peer__told_removed(const struct peer *peer, bool is_foreign);
 void peer__activate(struct peer *peer);
 /* "failed to <action> <peer> on <source> (<why>)" */
 void peer__deactivate(struct peer *peer, const char *action, const char *source, const char *why);

@@ -71,6 +71,25 @@ bool term_history_includes(const struct term_history *history, const struct term
     return false;
 }
 
+/* A restore repeats terms and indexes, so they count only where no ID can. All logs begin with term 1. */
+static bool is_shared(const struct term_record *a, const struct term_record *b)
+{
+    bool overlap = a->first != 0 && a->first <= b->last && b->first <= a->last;
+    return a->term == b->term && (a->id != 0 ? a->id == b->id : overlap && a->term > 1);
+}
+
+bool term_history_is_related(const struct term_history *own, const struct term_history *other)
+{
+    for (size_t i = own->count; i-- > 0;) {
+        for (size_t k = other->count; k-- > 0;) {
+            if (is_shared(&own->records[i], &other->records[k])) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
 static bool merge_record(struct term_record *into, const struct term_record *from)
 {
     bool has_id = into->id == 0 && from->id != 0;

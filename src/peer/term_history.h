@@ -51,6 +51,9 @@ bool term_history_has_committed(const struct term_history *history, raft_term te
 const struct term_record *term_history_succession(const struct term_history *history);
 /* Returns true if the history has that term with that ID. */
 bool term_history_includes(const struct term_history *history, const struct term_record *record);
+/* Returns true if both have a term with the same ID. For a term whose ID `own` lacks, as after a leader of upstream
+ * etcd, a committed entry with the same index counts instead. */
+bool term_history_is_related(const struct term_history *own, const struct term_history *other);
 
 /* Adds the facts of `record`, which must not contradict the history. Returns true if they are more than a later
  * `last`, which changes with every entry and can be read from the log again. */

@@ -641,7 +641,7 @@ static void start(struct server *server)
     timer_init(&keeper->timer, timekeeper_on_second);
     read_file(keeper);
     server->duties->timekeeper = keeper;
-    if (server->config->force_new_cluster) {
+    if (standing_began_forced(server)) {
         discard_outage(keeper);
     }
     start_clock(keeper);

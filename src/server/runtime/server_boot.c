@@ -661,6 +661,9 @@ static struct standing_origin origin_of(const struct boot *boot, const struct ra
     struct standing_origin origin = {
         .membership_at = logged_index(boot),
         .restored_at = raft->last_index == boot->summary.restored_at ? raft->last_index : 0,
+        .is_forced = boot->config->force_new_cluster ||
+                     (boot->summary.recovered_in > INITIAL_TERM &&
+                      boot->summary.recovered_in == raft->hard_state.term),
         .recovered_in = boot->config->force_new_cluster && boot->has_log
                             ? raft->hard_state.term
                             : boot->summary.recovered_in,

@@ -90,6 +90,11 @@ static bool is_removed(void *ctx, raft_id id)
     return member_set_is_removed(server->machine->members, id);
 }
 
+static bool has_contact(void *ctx)
+{
+    return server_has_contact(ctx);
+}
+
 bool server__may_forward(void *ctx, raft_id leader)
 {
     const struct server *server = ctx;
@@ -233,6 +238,7 @@ void server__peers_open(struct server *server)
                   .removed = succession_on_removal_report,
                   .succession = forks_succession_id,
                   .lacks_term = forks_lacks_term,
+                  .has_contact = has_contact,
                   .is_removed = is_removed},
     };
     if (options.local_address != NULL) {

@@ -24,12 +24,6 @@
 #include "server/standing/divergence.h"
 
 /* A member that has not connected yet gets messages through the pipeline, and may run either program. */
-static bool is_upstream(const struct server *server, raft_id id)
-{
-    struct peer_program program;
-    return peers_program(server->peers, id, &program) && !program.is_etcdc;
-}
-
 static bool only_reports(const struct server *server)
 {
     return server->config->inconsistency_action == CONFIG_INCONSISTENCY_REPORT;
@@ -207,7 +201,7 @@ bool comparison_holds_reads(struct server *server)
         return true;
     }
     /* A leader that is slow to apply has no sample that is recent enough, and must not stop all reads. */
-    return !follower->is_verified && !is_upstream(server, leader) &&
+    return !follower->is_verified && !standing__is_upstream(server, leader) &&
            loop_now(server->loop) - follower->session_began < server__election_ns(server);
 }
 
@@ -320,7 +314,7 @@ void comparison_write(struct server *server, const struct raft_message *message,
 {
     struct comparison *comparison = server->standing->comparison;
     const struct raft *raft = node_raft(server->node);
-    if (is_upstream(server, message->to) || message->term != raft_current_term(raft)) {
+    if (standing__is_upstream(server, message->to) || message->term != raft_current_term(raft)) {
         return;
     }
     if (message->type == RAFT_MSG_HEARTBEAT && raft_get_state(raft) == RAFT_LEADER) {

@@ -6,6 +6,8 @@
 
 /* A follower that has been silent for this many heartbeat intervals may have restarted from another disk. */
 #define CONFIRMATION_HEARTBEATS 3
+/* A restored member shows this ID, which no history has, until its first leader has chosen one. */
+#define UNNAMED_SUCCESSION 2
 
 struct leadership {
     raft_id id;
@@ -32,6 +34,8 @@ struct forks {
     /* On a leader, these are the last confirmations of its followers. */
     struct confirmation confirmations[RAFT_MEMBERS_MAX];
     size_t confirmation_count;
+    /* Most voters have run upstream etcd. They have no history until a leader has been heard for this many ticks. */
+    uint64_t migration_ticks;
     mono_ns next_log_at;
     struct metric *conflicts_total;
 };
@@ -90,7 +94,10 @@ bool forks_has_succession(const struct server *server, const struct term_history
 uint64_t forks_succession_id(void *ctx)
 {
     const struct term_record *succession = own_succession(ctx);
-    return succession == NULL ? 0 : succession->id;
+    if (succession == NULL) {
+        return standing_state(ctx).phase == PHASE_RESTORED ? UNNAMED_SUCCESSION : 0;
+    }
+    return succession->id;
 }
 
 bool forks_lacks_term(void *ctx, uint64_t id)
@@ -278,11 +285,10 @@ void forks_write(struct server *server, const struct raft_message *message,
                  struct peer_extensions *extensions)
 {
     struct forks *forks = server->standing->forks;
-    struct peer_program program;
     extensions->confirms_history = is_same(forks->adopted, message->to, message->term);
     if ((!is_vote_request(message) && !is_from_leader(message)) ||
         (message->type == RAFT_MSG_HEARTBEAT && is_confirmed(server, message)) ||
-        (peers_program(server->peers, message->to, &program) && !program.is_etcdc)) {
+        standing__is_upstream(server, message->to)) {
         return;
     }
     observe(server);
@@ -357,6 +363,35 @@ static raft_term find_discarded_commit(const struct server *server,
     return is_discarded && !PLANTED(new_successor_followed) ? term : 0;
 }
 
+/* A predecessor's history contradicts nothing if it begins late, as after a migration. So once a recovered cluster has
+ * committed an entry, a leader or candidate needs evidence that it belongs. Before that, succession.c asks for it. */
+static bool lacks_evidence(const struct server *server, const struct raft_message *message,
+                           const struct term_history *theirs)
+{
+    const struct term_record *succession = own_succession(server);
+    if (succession == NULL || server->standing->forks->migration_ticks > 0 ||
+        PLANTED(unrelated_admitted) ||
+        term_at(node_raft(server->node), server_commit_index(server)) < succession->term) {
+        return false;
+    }
+    bool cannot_win = is_vote_request(message) && message->log_term < succession->term;
+    return !cannot_win && !term_history_is_related(&server->standing->forks->history, theirs);
+}
+
+static void log_unrelated(struct server *server, raft_id id)
+{
+    if (standing__may_log(server, &server->standing->forks->next_log_at)) {
+        LOG_ERROR(
+            &server->log,
+            "ignoring a peer that is not part of this member's restore or forced new cluster",
+            log_hex("remote-member-id", id),
+            log_str("evidence", "its history has nothing in common with member/terms"),
+            log_str("remedy",
+                    "check which side has the current data. If this member has, stop that peer; "
+                    "otherwise stop this member, delete its member/terms, and start it"));
+    }
+}
+
 bool forks_reject(struct server *server, const struct raft_message *message,
                   const struct peer_extensions *extensions)
 {
@@ -381,6 +416,11 @@ bool forks_reject(struct server *server, const struct raft_message *message,
     if (term != 0) {
         return on_conflict(server, message, theirs, term);
     }
+    if (lacks_evidence(server, message, theirs)) {
+        metric_add(forks->conflicts_total, 1);
+        log_unrelated(server, message->from);
+        return true;
+    }
     if (message->type == RAFT_MSG_HEARTBEAT) {
         forks->compared = (struct leadership){.id = message->from, .term = message->term};
         adopt_succession(server, theirs);
@@ -402,8 +442,25 @@ bool forks_doubt_leader(const struct server *server, const struct raft_message *
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
+/* Upstream members store no succession. If they were a majority, they could later elect a leader without evidence. */
+static bool can_store_succession(const struct server *server)
+{
+    const struct raft_id_set *voters = &server->machine->conf_state.voters;
+    size_t upstream = 0;
+    for (size_t i = 0; i < voters->count; i++) {
+        upstream += standing__is_upstream(server, voters->ids[i]);
+    }
+    return upstream <= voters->count / 2;
+}
+
 static void forks_tick(struct server *server)
 {
+    struct forks *forks = server->standing->forks;
+    if (server_has_contact(server) && !can_store_succession(server)) {
+        forks->migration_ticks = 2 * server->config->election_ticks;
+    } else if (server_has_contact(server) && forks->migration_ticks > 0) {
+        forks->migration_ticks--;
+    }
     observe(server);
     save(server);
 }
@@ -416,7 +473,8 @@ static void forks_leader_changed(struct server *server)
         return;
     }
     struct term_record fact = {.term = term, .id = env_random_u64(server->options.env) | 3};
-    fact.id -= forks->is_successor && own_succession(server) == NULL;
+    fact.id -=
+        forks->is_successor && own_succession(server) == NULL && can_store_succession(server);
     forks->adopted = (struct leadership){.id = server->machine->member_id, .term = term};
     forks->confirmation_count = 0;
     record(server, &fact);
@@ -433,7 +491,18 @@ static bool is_outdated(const struct term_history *history, const struct raft *r
            history->records[history->count - 1].term < term_at(raft, status.first_index - 1);
 }
 
-/* --force-new-cluster deliberately begins another history. */
+/* A member that was down meanwhile still asks for the succession. */
+static void keep_only_succession(struct forks *forks)
+{
+    const struct term_record *succession = term_history_succession(&forks->history);
+    forget(forks);
+    if (succession != NULL) {
+        (void)term_history_add(
+            &forks->history, &(struct term_record){.term = succession->term, .id = succession->id});
+    }
+}
+
+/* --force-new-cluster keeps the history, which tells the members that it removes from those of another recovery. */
 static void forks_load(struct server *server)
 {
     struct forks *forks = NEW(struct forks);
@@ -450,9 +519,8 @@ static void forks_load(struct server *server)
     buf_fini(&bytes);
     forks->is_successor = server->standing->origin.recovered_in != 0 ||
                           term_history_succession(&forks->history) != NULL;
-    if (server->config->force_new_cluster ||
-        is_outdated(&forks->history, node_raft(server->node))) {
-        forget(forks);
+    if (is_outdated(&forks->history, node_raft(server->node))) {
+        keep_only_succession(forks);
     }
     raft_status(node_raft(server->node), &status);
     term_history_truncate(&forks->history, status.hard_state.term, status.last_index);

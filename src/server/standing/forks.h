@@ -8,6 +8,8 @@
  *   - A leader is not followed. Its read index then shows who has the majority (divergence.h).
  *   - A peer that lacks this member's succession is a predecessor, and is ignored even if it has a majority.
  *
+ * A recovered cluster also ignores a peer whose history has nothing in common with its own.
+ *
  * With --on-inconsistency=report any other conflict is only reported, and a database that a snapshot replaces is kept.
  *
  * Threads: loop thread only. */

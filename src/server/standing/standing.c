@@ -237,6 +237,11 @@ bool standing_began_restored(const struct server *server)
     return server->standing->origin.restored_at != 0;
 }
 
+bool standing_began_forced(const struct server *server)
+{
+    return server->standing->origin.is_forced;
+}
+
 static void watch_own_log(struct server *server)
 {
     const struct standing *standing = server->standing;
@@ -304,7 +309,7 @@ static void standing_load(struct server *server)
 
 static void standing_start(struct server *server)
 {
-    if (server->config->force_new_cluster || server->standing->origin.restored_at != 0) {
+    if (standing_began_forced(server) || standing_began_restored(server)) {
         (void)standing_report(server, EVIDENCE_NEW_DATA, NULL);
     }
     if (server->standing->state.data != DATA_SOUND) {

@@ -35,11 +35,13 @@ extern const struct duty survey_duty;
 struct standing_origin {
     raft_index membership_at; /* The applied membership may be obsolete before this entry. */
     raft_index restored_at;   /* The WAL ends with this last entry of a restore; or 0. */
+    bool is_forced;           /* No election has followed a forced new cluster. */
     raft_term recovered_in;   /* The term of the last restore or forced new cluster; or 0. */
 };
 void standing_set_origin(struct server *server, struct standing_origin origin);
 /* Returns true if this process has started on a newly restored directory. */
 bool standing_began_restored(const struct server *server);
+bool standing_began_forced(const struct server *server);
 
 bool standing_may(const struct server *server, enum permission permission);
 struct member_state standing_state(const struct server *server);
@@ -67,7 +69,7 @@ struct peer_extensions standing_extensions(struct server *server,
 /* Call it after Raft has dropped `message` with ERR_INVALID. */
 void guard_on_invalid_message(struct server *server, const struct raft_message *message);
 /* peers_hooks.removed, .succession and .lacks_term; `ctx` is the server. */
-void succession_on_removal_report(void *ctx, raft_id reporter);
+void succession_on_removal_report(void *ctx, raft_id reporter, bool is_foreign);
 uint64_t forks_succession_id(void *ctx);
 bool forks_lacks_term(void *ctx, uint64_t id);
 /* Returns true if a voter has reported this member's removal. From 0.4 on, that means that the commit is on its disk. */

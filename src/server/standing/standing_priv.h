@@ -42,6 +42,12 @@ static inline bool standing__may_log(const struct server *server, mono_ns *next_
     return is_due;
 }
 
+static inline bool standing__is_upstream(const struct server *server, raft_id id)
+{
+    struct peer_program program;
+    return peers_program(server->peers, id, &program) && !program.is_etcdc;
+}
+
 /* succession.c */
 /* Returns true unless the sender is known not to belong to the predecessor. `history` may be NULL. */
 bool succession_doubts(struct server *server, const struct raft_message *message,

@@ -16,6 +16,7 @@
  * peer gets entries only after it has accepted the history, with a vote or with a response to a heartbeat. */
 #include "server/standing/standing_priv.h"
 
+#include "base/planted.h"
 #include "bootstrap/bootstrapped.h"
 #include "datadir/wal_summary.h"
 #include "server/standing/forks.h"
@@ -40,6 +41,7 @@ struct succession {
     size_t next; /* This slot is reused next. */
     mono_ns next_log_at;
     bool is_removal_confirmed;
+    mono_ns contested_until; /* Another cluster that may serve has removed this member's ID. */
 };
 
 static bool is_newly_restored(const struct server *server)
@@ -75,18 +77,38 @@ bool succession_is_removal_confirmed(const struct server *server)
     return server->standing->succession->is_removal_confirmed;
 }
 
-void succession_on_removal_report(void *ctx, raft_id reporter)
+/* Nothing tells which cluster is the newer one, and both must not serve. Upstream etcd exits here. A member without a
+ * leader only waits, so that hosts can be restored one by one. */
+static void yield_to_rival(struct server *server, raft_id reporter)
+{
+    struct succession *succession = server->standing->succession;
+    bool exits = !is_newly_restored(server) && server->leader != RAFT_NONE &&
+                 standing_report(server, EVIDENCE_REMOVAL, NULL);
+    succession->contested_until = loop_now(server->loop) + server__election_ns(server);
+    if (exits || standing__may_log(server, &succession->next_log_at)) {
+        LOG_ERROR(&server->log,
+                  "a peer that is not part of this member's restore or forced new cluster has "
+                  "removed this member's ID; this member does not serve while that peer runs",
+                  log_hex("remote-member-id", reporter),
+                  log_str("remedy",
+                          "keep both data directories until you know which is current; if "
+                          "this one is, stop that peer, and restart this member if it has exited"));
+    }
+}
+
+void succession_on_removal_report(void *ctx, raft_id reporter, bool is_foreign)
 {
     struct server *server = ctx;
-    bool is_proven = has_published(server, reporter);
-    server->standing->succession->is_removal_confirmed |=
-        !succession_is_unproven(server, reporter) &&
-        !raft_id_set_has(&server->machine->conf_state.learners, reporter);
-    (void)standing_report(server, is_proven ? EVIDENCE_REMOVAL : EVIDENCE_ALLEGED_REMOVAL, NULL);
-    if (succession_is_unproven(server, reporter)) {
+    if (!is_foreign && !succession_is_unproven(server, reporter)) {
+        server->standing->succession->is_removal_confirmed |=
+            !raft_id_set_has(&server->machine->conf_state.learners, reporter);
+        (void)standing_report(server, EVIDENCE_REMOVAL, NULL);
+    } else if (member_set_find(server->machine->members, reporter) == NULL ||
+               PLANTED(rival_tolerated)) {
         succession_log_predecessor(server, reporter,
-                                   "it reports that this member was removed, but is not known to "
-                                   "have run in this cluster");
+                                   "it reports that this member was removed, but is no member");
+    } else {
+        yield_to_rival(server, reporter);
     }
 }
 
@@ -210,6 +232,9 @@ bool succession_doubts(struct server *server, const struct raft_message *message
     struct raft_status raft;
     if (!forks_is_successor(server)) {
         return false;
+    }
+    if (loop_now(server->loop) < server->standing->succession->contested_until) {
+        return true;
     }
     note_acceptance(server, message);
     raft_status(node_raft(server->node), &raft);

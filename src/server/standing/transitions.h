@@ -46,8 +46,7 @@ enum evidence {
     EVIDENCE_REMOVAL,
     EVIDENCE_LOST_ENTRIES, /* The disk is older than what this member has done. */
     EVIDENCE_CONTRADICTED, /* A majority follows a leader that lacks its committed entries. */
-    /* Nothing shows that these three are not from a predecessor. */
-    EVIDENCE_ALLEGED_REMOVAL,
+    /* Nothing shows that these two are not from a predecessor. */
     EVIDENCE_UNKNOWN_MEMBER, /* A member serves that this only voter has never heard of. */
     EVIDENCE_OTHER_CLUSTER,  /* The hosts of --join serve another cluster instead of this one. */
     /* Evidence that changes the verdict on the data. */

@@ -21,7 +21,6 @@ static const struct {
     [EVIDENCE_REMOVAL] = {".RR....", ".RR....", "....", "....."},
     [EVIDENCE_LOST_ENTRIES] = {"..BB...", "..BB...", "....", "....."},
     [EVIDENCE_CONTRADICTED] = {"..DD...", "..DD...", "....", "....."},
-    [EVIDENCE_ALLEGED_REMOVAL] = {"..R....", ".......", "....", "....."},
     [EVIDENCE_UNKNOWN_MEMBER] = {"..B....", ".......", "....", "....."},
     [EVIDENCE_OTHER_CLUSTER] = {"..S....", ".......", "....", "....."},
     [EVIDENCE_VERDICT_LOST] = {".......", ".......", "u...", "....."},

@@ -15,11 +15,11 @@ SIMULATIONS = {"bootstrap": ("there_is_one_cluster", 1000), "corruption": ("a_fl
                "recovery": ("a_recovered_cluster", 500), "times": ("a_member_gives_the_revision", 200)}
 
 
-def failure(name: str, part: str = "", seeds: int = 0) -> str:
+def failure(name: str, part: str = "", seeds: int = 0, **env: str) -> str:
     """Returns the program's output, or "" if it passes."""
     if not IS_LONG:
         raise Skip(LONG_ONLY)
-    env = {"SEED": str(pick_seed()), "SEEDS": str(seeds)} if seeds else {}
+    env |= {"SEED": str(pick_seed()), "SEEDS": str(seeds)} if seeds else {}
     done = subprocess.run([built(f"build/sim/test/{name}_test"), part], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
                           errors="replace", check=False, env=os.environ | env)
     return "" if done.returncode == 0 and "ok 1 " in done.stdout else f"{name}: {done.stdout[-3000:]}\n"
@@ -34,6 +34,11 @@ def a_week_needs_no_operator() -> None:
 def the_proposal_queue_bounds_its_spare_nodes() -> None:
     """The unit tests run under ASan, where the queue keeps none."""
     equal(failure("queue_order", "a_drained_backlog"), "")
+
+
+@test
+def every_past_of_three_steps_is_safe() -> None:
+    equal(failure("pasts", "every_slip", DEPTH="3"), "")
 
 
 @test
