@@ -51,7 +51,7 @@ FALLIBLE password_file_hash(struct env *env, const char *path, unsigned cost, st
 }
 
 FALLIBLE password_file_load_reset(struct disk *disk, const char *member_dir, struct arena *arena,
-                                  const char **out, struct errbuf *why)
+                                  const char **out, const char **replaces_out, struct errbuf *why)
 {
     struct buf hash = {0};
     enum err err =
@@ -62,6 +62,9 @@ FALLIBLE password_file_load_reset(struct disk *disk, const char *member_dir, str
                    side_file_name(SIDE_FILE_ROOT_PASSWORD));
     } else if (err == ERR_OK) {
         *out = arena_printf(arena, "%s", text);
+        *replaces_out = hash.len > BCRYPT_HASH_LEN
+                            ? arena_printf(arena, "%s", text + BCRYPT_HASH_LEN + 1)
+                            : NULL;
     }
     buf_fini(&hash);
     return err;

@@ -3,6 +3,8 @@
  * member/root-password holds a bcrypt hash, and asks the member to make it root's password at its next start. The member
  * does so through the Raft log. A change to its database would reach no other member, and the WAL could undo it.
  *
+ * A NUL and the hash that it replaces may follow, which 0.3 ignores. The request is void once root has another one.
+ *
  * Threads: any; the functions block and hold no state. Results are in the arena. */
 #ifndef STORAGE_PASSWORD_FILE_H
 #define STORAGE_PASSWORD_FILE_H
@@ -18,8 +20,9 @@ FALLIBLE password_file_read(struct disk *disk, const char *path, struct arena *a
 FALLIBLE password_file_hash(struct env *env, const char *path, unsigned cost, struct arena *arena,
                             const char **out, struct errbuf *why);
 
-/* Reads member/root-password. ERR_NOT_FOUND: no reset is pending. ERR_CORRUPT: it holds no hash. */
+/* Reads member/root-password. ERR_NOT_FOUND: no reset is pending. ERR_CORRUPT: it holds no hash.
+ * *replaces_out is NULL if the request does not say, and empty if root had no password. */
 FALLIBLE password_file_load_reset(struct disk *disk, const char *member_dir, struct arena *arena,
-                                  const char **out, struct errbuf *why);
+                                  const char **out, const char **replaces_out, struct errbuf *why);
 
 #endif

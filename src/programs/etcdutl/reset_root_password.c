@@ -1,16 +1,45 @@
 /* The command `etcdutl reset-root-password`. */
 #include "programs/etcdutl/utl_priv.h"
 
+#include "codec/proto/pb.h"
 #include "env/posix/posix_process.h"
+#include "storage/bolt/bolt.h"
 #include "storage/password_file.h"
 #include "storage/side_file.h"
 
 #define BCRYPT_COST 10 /* the server's default */
+/* A running member commits its database every 100 ms. */
+#define COMMIT_WAIT_NS (250 * NS_PER_MS)
 
 static const struct pflag_spec reset_flags[] = {
     {"data-dir", 0, PFLAG_NONEMPTY, "", "data directory of one member (required)", NULL},
     {"password-file", 0, PFLAG_NONEMPTY, "", "file or pipe with the new password (required)", NULL},
 };
+
+/* Appends root's present hash, if any. The member may be running; a wrong result makes it discard the request. */
+static FALLIBLE read_present_hash(struct ctl *ctl, const char *dir, struct buf *out,
+                                  struct errbuf *why)
+{
+    const struct bolt_options options = {.read_only = true, .no_map = true, .no_lock = true};
+    struct bolt *db = NULL;
+    struct bolt_bucket *users = NULL;
+    Authpb__User *user = NULL;
+    struct slice row;
+    ctl__sleep(ctl, COMMIT_WAIT_NS);
+    TRY(bolt_open(ctl->env->disk, arena_printf(&ctl->arena, "%s/snap/db", dir), &options, &db,
+                  why));
+    struct bolt_tx *tx = bolt_read_begin(db);
+    bool has_root = bolt_bucket(bolt_root(tx), SLICE("authUsers"), &users) == ERR_OK &&
+                    bolt_get(users, SLICE("root"), &row) == ERR_OK;
+    enum err err = has_root ? pb_decode(&ctl->arena, &authpb__user__descriptor, row, &user, why)
+                            : bolt_tx_failure(tx, why);
+    if (has_root && err == ERR_OK) {
+        buf_append_slice(out, pb_bytes(user->password));
+    }
+    bolt_read_end(&tx);
+    bolt_close(&db);
+    return err;
+}
 
 static FALLIBLE request_reset(struct ctl *ctl, const struct pflag_set *flags, struct errbuf *why)
 {
@@ -30,7 +59,16 @@ static FALLIBLE request_reset(struct ctl *ctl, const struct pflag_set *flags, st
     }
     TRY(password_file_hash(ctl->env, pflag_str(flags, "password-file"), BCRYPT_COST, &ctl->arena,
                            &hash, why));
-    return side_file_write(ctl->env->disk, dir, SIDE_FILE_ROOT_PASSWORD, slice_str(hash), why);
+    struct buf request = {0};
+    buf_append(&request, hash, strlen(hash) + 1);
+    err = read_present_hash(ctl, dir, &request, why);
+    err = err == ERR_OK
+              ? side_file_write(ctl->env->disk, dir, SIDE_FILE_ROOT_PASSWORD, buf_slice(&request),
+                                why)
+              : err_wrap(why, err,
+                         "cannot read root's present password; stop the member and try again");
+    buf_fini(&request);
+    return err;
 }
 
 static int reset_root_password_run(const struct command_call *call)

@@ -27,10 +27,12 @@
 struct root_user {
     struct server *server;
     struct arena arena;
-    char *hash;      /* in base64; NULL until the setup of a new cluster, or a reset, has begun */
-    bool is_reset;   /* member/root-password exists */
-    bool is_stored;  /* This process has stored `hash`. */
-    bool is_expired; /* The reset was too old at the start. */
+    char *hash; /* in base64; NULL until the setup of a new cluster, or a reset, has begun */
+    const char *requested; /* the hash of the reset */
+    const char *replaces;  /* root's hash when the reset was requested; NULL: unknown */
+    bool is_reset;         /* member/root-password exists */
+    bool is_stored;        /* This process has stored `hash`. */
+    bool is_expired;       /* The reset was too old at the start. */
     bool is_busy;
     bool is_done;
     mono_ns next_at;
@@ -198,16 +200,29 @@ static bool take_step(struct root_user *root)
     return true;
 }
 
-static void finish_reset(const struct server *server, bool is_discarded)
+/* Returns true if somebody else has changed the password since the reset was requested. */
+static bool is_superseded(const struct root_user *root)
 {
+    const Authpb__User *user = auth_user(root->server->machine->auth, SLICE(AUTH_ROOT));
+    struct slice present = user == NULL ? SLICE_EMPTY : pb_bytes(user->password);
+    return root->replaces != NULL && !root->is_stored && !slice_eq_str(present, root->replaces) &&
+           !slice_eq_str(present, root->requested);
+}
+
+static void finish_reset(const struct root_user *root)
+{
+    const struct server *server = root->server;
     const Authpb__User *user = auth_user(server->machine->auth, SLICE(AUTH_ROOT));
     struct errbuf why;
     if (side_file_remove(server->options.env->disk, config_member_dir(server->config),
                          SIDE_FILE_ROOT_PASSWORD, &why) != ERR_OK) {
         fatal("cannot finish the reset of root's password: %s", why.text);
     }
-    if (is_discarded) {
-        LOG_WARN(&server->log, "discarded a reset of root's password that is older than a day",
+    if (root->is_expired || is_superseded(root)) {
+        LOG_WARN(&server->log,
+                 root->is_expired
+                     ? "discarded a reset of root's password that is older than a day"
+                     : "discarded a reset of root's password, which has changed since the request",
                  log_str("remedy", "run `etcdutl reset-root-password` again if you still need it"));
     } else if (is_passwordless(user)) {
         LOG_ERROR(&server->log,
@@ -228,13 +243,13 @@ static void root_user_tick(struct server *server)
     }
     /* However late a restored cluster starts, it must not stay without authentication. */
     root->is_expired = root->is_expired && !lacks_authentication(server);
-    if (!root->is_expired && root_user_holds_clients(server) &&
+    if (!root->is_expired && !is_superseded(root) && root_user_holds_clients(server) &&
         (root->hash != NULL || begin_setup(root)) && take_step(root)) {
         return;
     }
     root->is_done = true;
     if (root->is_reset) {
-        finish_reset(server, root->is_expired);
+        finish_reset(root);
     } else if (lacks_authentication(server)) {
         LOG_WARN(&server->log, "authentication is disabled; ignoring --initial-root-password-file, "
                                "because the cluster is not new");
@@ -257,7 +272,6 @@ static bool is_reset_expired(const struct server *server)
 static void root_user_load(struct server *server)
 {
     struct root_user *root = NEW(struct root_user);
-    const char *hash = NULL;
     struct errbuf why;
     root->server = server;
     arena_init(&root->arena);
@@ -269,12 +283,13 @@ static void root_user_load(struct server *server)
             log_str("remedy",
                     "enable v2 authentication and restrict its role guest, or remove --enable-v2"));
     }
-    enum err err = password_file_load_reset(
-        server->options.env->disk, config_member_dir(server->config), &root->arena, &hash, &why);
+    enum err err =
+        password_file_load_reset(server->options.env->disk, config_member_dir(server->config),
+                                 &root->arena, &root->requested, &root->replaces, &why);
     if (err == ERR_OK) {
         root->is_reset = true;
         root->is_expired = is_reset_expired(server);
-        keep_hash(root, slice_str(hash));
+        keep_hash(root, slice_str(root->requested));
     } else if (err != ERR_NOT_FOUND && err != ERR_CORRUPT && err != ERR_PERM &&
                !lacks_authentication(server)) {
         /* A disk error does not show that the file exists, and no client depends on it. */

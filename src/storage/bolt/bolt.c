@@ -261,6 +261,10 @@ static FALLIBLE open_file(struct bolt *db, struct errbuf *why)
     bool read_only = db->options.read_only;
     unsigned flags = read_only ? FILE_READ : FILE_READ | FILE_WRITE | FILE_CREATE;
     TRY(disk_open(db->disk, db->path, flags, &db->file, why));
+    if (db->options.no_lock) {
+        ASSERT(read_only && db->options.no_map);
+        return ERR_OK;
+    }
     return file_lock(db->file, read_only ? FILE_LOCK_FLOCK_SHARED : FILE_LOCK_FLOCK_EXCLUSIVE, why);
 }
 
