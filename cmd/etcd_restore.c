@@ -7,6 +7,7 @@
 #include "etcd_restore.h"
 
 #include "backup/snapshot.h"
+#include "base/digest.h"
 #include "bootstrap/join_record.h"
 #include "env/posix/posix_process.h"
 #include "offline/snapshot_file.h"
@@ -174,6 +175,17 @@ static FALLIBLE check_source(struct disk *disk, const struct config *config, str
                     "or timeline",
                     config->restore_from);
     }
+    if (out->is_dir || posix_is_stream(config->restore_from)) {
+        return ERR_OK;
+    }
+    TRY(snapshot_file_check(disk, config->restore_from, why));
+    if (backup_snapshot_size_is_valid(out->size + SHA256_LEN)) {
+        return errf(
+            why, ERR_INVALID,
+            "%s has no hash. If it is the database of a stopped member, make a snapshot of it "
+            "with `(cat db; openssl dgst -sha256 -binary db) >snapshot.db`, and restore that",
+            config->restore_from);
+    }
     return ERR_OK;
 }
 
@@ -184,6 +196,8 @@ static FALLIBLE restore(struct first_restore *r)
     struct log log = config_log(config);
     struct file_info source;
     const char *hash = NULL;
+    /* A refused source leaves the data directory empty, as etcdutl needs it. */
+    TRY(check_source(disk, config, &source, r->why));
     TRY(lock_restore(r));
     if (disk_exists(disk, config_backend_path(config))) {
         return errf(r->why, ERR_EXISTS,
@@ -191,7 +205,6 @@ static FALLIBLE restore(struct first_restore *r)
                     "directory aside",
                     config_backend_path(config));
     }
-    TRY(check_source(disk, config, &source, r->why));
     if (config->initial_root_password_file[0] != 0) {
         TRY(password_file_hash(r->env, config->initial_root_password_file,
                                (unsigned)config->bcrypt_cost, &r->arena, &hash, r->why));
@@ -306,7 +319,6 @@ static FALLIBLE read_source(struct env *env, const struct config *config, struct
     if (posix_is_stream(path)) {
         return ERR_OK; /* Reading would use up a pipe. */
     }
-    TRY(snapshot_file_check(env->disk, path, why));
     return backup_snapshot_copy(env->disk, path, NULL, why);
 }
 

@@ -7,6 +7,7 @@
 #include "bootstrap/ids.h"
 #include "bootstrap/join_match.h"
 #include "bootstrap/join_record.h"
+#include "bootstrap/restore_match.h"
 #include "bootstrap/tls_settings.h"
 #include "codec/json/json.h"
 #include "codec/proto/pb.h"
@@ -114,6 +115,8 @@ static void bootstrap_on_poll(struct grpc_call *call, struct slice request)
     response->plan = announced_plan(bootstrap);
     response->token = join_match_token(bootstrap->config);
     response->endpoints = join_list(bootstrap->config, grpc_call_arena(call));
+    restore_match_describe(bootstrap->config, bootstrap->env->disk, grpc_call_arena(call),
+                           response);
     grpc_call_send_copy(call, pb_encode_arena(response, grpc_call_arena(call)));
     grpc_call_finish(call, GRPC_OK, NULL);
     buf_fini(&row);
@@ -503,8 +506,10 @@ static FALLIBLE gather_hosts(const struct bootstrap *bootstrap, struct member_se
     return ERR_OK;
 }
 
-static FALLIBLE check_agreement(const struct bootstrap *bootstrap, struct errbuf *why)
+static FALLIBLE check_agreement(struct bootstrap *bootstrap, struct errbuf *why)
 {
+    Etcdcpb__PollResponse *own = pb_new(&bootstrap->arena, &etcdcpb__poll_response__descriptor);
+    restore_match_describe(bootstrap->config, bootstrap->env->disk, &bootstrap->arena, own);
     for (size_t i = 0; i < bootstrap->host_count && !PLANTED(plan_unconfirmed); i++) {
         const struct host_poll *poll = &bootstrap->hosts[i];
         if (poll->response != NULL && poll->response->plan == ~announced_plan(bootstrap)) {
@@ -518,6 +523,9 @@ static FALLIBLE check_agreement(const struct bootstrap *bootstrap, struct errbuf
                         "cannot bootstrap the cluster yet: waiting for %s to confirm the same "
                         "member list; check that its --join (%s) matches this host's",
                         poll->endpoint, poll->response->endpoints);
+        }
+        if (poll->response != NULL) {
+            TRY(restore_match_check(own, poll->response, poll->endpoint, why));
         }
     }
     return ERR_OK;

@@ -13,6 +13,7 @@ founding_lib = static_library('founding', files(
   'join_survey.c',
   'joining.c',
   'own_host.c',
+  'restore_match.c',
   'tls_settings.c',
 ), include_directories: inc, dependencies: [proto_dep])
 

@@ -282,6 +282,48 @@ def an_old_reset_is_discarded():
 
 
 @test
+def a_reset_undoes_no_later_password_change():
+    server = Server(flags=with_password()).start()
+    for login, password, end in ((ROOT, "second", server.stop), ("--user=root:second", "third", server.kill)):
+        equal(reset(server.data_dir, "temporary").returncode, 0)
+        ctl(server, login, "user", "passwd", "root", "--interactive=false", stdin=f"{password}\n")
+        end()
+        ctl(server.start(), f"--user=root:{password}", "get", "a")
+        contains(server.logged(), "has changed since the request")
+
+
+@test
+def hosts_that_disagree_on_a_restore_wait_and_name_the_difference():
+    source, other = snapshot(Server().start()), snapshot(Server().start())
+    first, _, last = servers = hosts(f"--restore-from={source}")
+    flags = last.flags
+    for server in servers[:2]:
+        server.start(wait=False)
+    for flag, said in (("--restore-to-revision=2", "has --restore-to-revision=2"), (f"--restore-from={other}", "with other contents"),
+                       ("--restore-from=missing.db", "has missing.db")):
+        last.flags = [*flags, flag]
+        last.start(wait=False)
+        wait_until(lambda: said in first.logged(), said)
+        last.kill()
+    last.flags = [*flags, f"--restore-from={shutil.copy(source, other)}"]
+    last.start(wait=False)
+    await_ready(servers)
+
+
+@test
+def the_advice_for_a_database_without_a_hash_works():
+    source = Server().start()
+    snapshot(source)
+    directory = f"{source.data_dir}/member/snap"
+    server = Server(flags=[f"--restore-from={directory}/db"])
+    fails(server, "has no hash")
+    assert not Path(server.data_dir, "member").exists()
+    subprocess.run(json.loads(server.logged().splitlines()[-1])["error"].split("`")[1], shell=True, cwd=directory, check=True)
+    server.flags = [f"--restore-from={directory}/snapshot.db"]
+    equal(ctl(server.start(), "get", "a")[1], "a\n1\n")
+
+
+@test
 def root_requests_no_reset_in_the_directory_of_another_user():
     if os.geteuid() != 0:
         raise Skip("needs root")
@@ -303,7 +345,7 @@ def check_config_rejects_an_empty_password_file_and_reads_no_pipe():
 
 @test
 def a_second_restore_leaves_the_files_of_the_first_alone():
-    server = Server(flags=[f"--restore-from={text_file('unread')}"])
+    server = Server(flags=[f"--restore-from={scratch('unread')}"])
     staging = Path(server.data_dir, "member/restore.tmp")
     staging.mkdir(parents=True)
     with staging.with_name("restore.lock").open("w") as lock:
