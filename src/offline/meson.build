@@ -1,5 +1,6 @@
 offline_lib = static_library('offline', files(
   'backup.c',
+  'force.c',
   'incomplete.c',
   'migrate.c',
   'restore.c',
@@ -7,4 +8,4 @@ offline_lib = static_library('offline', files(
   'snapshot_file.c',
 ), include_directories: inc, dependencies: [proto_dep])
 
-offline_dep = declare_dependency(link_with: offline_lib, dependencies: [backup_dep, machine_dep, founding_dep])
+offline_dep = declare_dependency(link_with: offline_lib, dependencies: [backup_dep, datadir_dep, machine_dep, founding_dep])

@@ -329,3 +329,15 @@ void rule_settings(struct evaluation *e)
         }
     }
 }
+
+void rule_forced(struct evaluation *e)
+{
+    FOR_EACH_MEMBER (e->now, member) {
+        if (slice_eq_str(member_setting(member, "force-new-cluster"), "true")) {
+            rule_report_risk(e, SEVERITY_WARNING, member, "--force-new-cluster is set",
+                             "each start with it removes all other members; remove the setting, "
+                             "and then restart the member",
+                             "systemctl cat etcd");
+        }
+    }
+}

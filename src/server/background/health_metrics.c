@@ -67,6 +67,7 @@ static void add_settings(const struct server *server)
     add_number(server, "election-timeout", config->election_ms, "");
     add_switch(server, "pre-vote", config->pre_vote);
     add_switch(server, "strict-reconfig-check", config->strict_reconfig_check);
+    add_switch(server, "force-new-cluster", config->force_new_cluster);
     add_switch(server, "unsafe-no-fsync", config->unsafe_no_fsync);
     add_number(server, "max-request-bytes", config->max_request_bytes, "");
     add_number(server, "max-txn-ops", config->max_txn_ops, "");
