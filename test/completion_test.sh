@@ -35,7 +35,7 @@ expect() {
 }
 
 expect "etcdctl me" "member"
-expect "etcdctl endpoint " "hashkv health status"
+expect "etcdctl endpoint " "compare hashkv health status"
 expect "etcdctl get --or" "--order"
 expect "etcdctl get -w " "fields json json-hex protobuf simple table"
 expect "etcdctl get --write-out=j" "json json-hex"

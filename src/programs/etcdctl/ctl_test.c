@@ -279,9 +279,9 @@ TEST(ctl, help_is_found_in_every_way)
         assert_true(slice_eq(buf_slice(&first), buf_slice(&terminal.out)));
     }
     run(&terminal, "endpoint");
-    assert_true(contains(&terminal.out, "Available Commands:\n  hashkv      Prints"));
+    assert_true(contains(&terminal.out, "Available Commands:\n  compare     Checks"));
     run(&terminal, "endpoint|bogus");
-    assert_true(contains(&terminal.out, "Available Commands:\n  hashkv      Prints"));
+    assert_true(contains(&terminal.out, "Available Commands:\n  compare     Checks"));
     assert_int_equal(terminal.code, 0);
     run(&terminal, "help|nosuch|x");
     assert_string_equal(buf_cstr(&terminal.err), "Unknown help topic [`nosuch` `x`]\n");

@@ -8,6 +8,7 @@
 #include "client/client_rpc.h"
 #include "client/health.h"
 #include "codec/proto/pb.h"
+#include "programs/etcdctl/endpoint_compare.h"
 
 static const struct pflag_spec endpoint_shared[] = {
     {"cluster", 0, PFLAG_BOOL, "false", "use the endpoints of all members in the cluster", NULL},
@@ -278,6 +279,17 @@ static int hashkv_run(const struct command_call *call)
 /* ---- move-leader ------------------------------------------------------------------------- */
 
 static const struct command endpoint_commands[] = {
+    {.name = "compare",
+     .use = "compare",
+     .summary = "Checks that all members have the same keys at one revision",
+     .example = "etcdctl endpoint compare",
+     .long_text =
+         "It fails unless every member responds and agrees, and every endpoint is one of them.\n"
+         "Voters are compared by hash. Learners, and members whose hashes do not match, are "
+         "compared\n"
+         "key by key, which reads all data. With authentication, it needs the role root.",
+     .surplus = COMMAND_SURPLUS_REFUSED,
+     .run = ctl__endpoint_compare},
     {.name = "hashkv",
      .use = "hashkv",
      .summary = "Prints a hash of the key-value history of each endpoint",

@@ -12,7 +12,7 @@ PROGRAMS = ("etcd", "etcdctl", "etcdutl", "benchmark")
 # A line as it is typed, and the candidates for its last word.
 LINES = {
     "etcdctl mem": ["member"],
-    "etcdctl endpoint ": ["hashkv", "health", "status"],
+    "etcdctl endpoint ": ["compare", "hashkv", "health", "status"],
     "etcdctl get --write-out=j": ["--write-out=json", "--write-out=json-hex"],
     "etcdctl get -w tab": ["table"],
     "etcdutl snapshot re": ["restore"],
