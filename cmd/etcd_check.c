@@ -8,8 +8,10 @@
 #include "bootstrap/join_contact.h"
 #include "bootstrap/join_survey.h"
 #include "bootstrap/joining.h"
+#include "bootstrap/own_host.h"
 #include "bootstrap/tls_settings.h"
 #include "config/join.h"
+#include "config/settings.h"
 #include "embed/embed.h"
 #include "env/posix/posix_process.h"
 #include "net/tls/tls_expiry.h"
@@ -229,6 +231,31 @@ static void check_audit_log(struct check *check)
     audit_close(&audit);
 }
 
+/* A member of --join has recorded the address in its URLs. */
+static FALLIBLE print_upstream(struct env *env, struct config *config, struct errbuf *why)
+{
+    const struct url *unresolved = config->advertise_client_urls.items;
+    struct buf text = {0};
+    bool has_wal = false;
+    TRY(wal_exists(env->disk, config_wal_dir(config), &has_wal, why));
+    if (!has_wal) {
+        return errf(why, ERR_NOT_FOUND,
+                    "%s has no WAL; give this command all settings of the member",
+                    config_wal_dir(config));
+    }
+    TRY(own_host_recall(config, env, why));
+    if (config->join.count > 0 && config_needs_host(config) &&
+        config->advertise_client_urls.items == unresolved) {
+        return errf(why, ERR_NOT_FOUND, "this member's address is unknown; stop it and try again");
+    }
+    enum err err = config_print_upstream(config, &text, why);
+    if (err == ERR_OK && (fputs(buf_cstr(&text), stdout) < 0 || fflush(stdout) != 0)) {
+        err = errf(why, ERR_IO, "cannot write to standard output");
+    }
+    buf_fini(&text);
+    return err;
+}
+
 int etcd_check(struct env *env, struct loop *loop, struct config *config)
 {
     struct check check = {.env = env,
@@ -237,6 +264,11 @@ int etcd_check(struct env *env, struct loop *loop, struct config *config)
                           .log = config_log(config),
                           .is_proxy = config_is_proxy(config, env->disk)};
     struct errbuf why = {{0}};
+    if (config_prints_upstream(config)) {
+        judge(&check, "cannot print the settings for upstream etcd",
+              print_upstream(env, config, &why), &why);
+        return check.is_faulty;
+    }
     enum err err = config->join.count > 0 ? config_assume_host(config, &why) : ERR_OK;
     err = err == ERR_OK ? embed_check_addresses(config, check.is_proxy, &why) : err;
     judge(&check, "cannot listen on the configured address", err, &why);
@@ -250,6 +282,9 @@ int etcd_check(struct env *env, struct loop *loop, struct config *config)
         return 1;
     }
     puts("The configuration is valid.");
+    if (config->force_new_cluster) {
+        puts("Warning: --force-new-cluster is set, so each start removes all other members.");
+    }
     if (check.has_expiry_warning) {
         printf("Warning: a certificate has expired, or expires within %d days.\n",
                TLS_EXPIRY_WARNING_DAYS);

@@ -14,6 +14,9 @@ FALLIBLE own_host_save(const struct config *config, struct disk *disk, const cha
                        struct errbuf *why)
 {
     const char *dir = config_member_dir(config);
+    if (config->is_check) {
+        return ERR_OK;
+    }
     TRY(disk_mkdir_all(disk, dir, 0700, why));
     return side_file_write(disk, dir, SIDE_FILE_HOST, slice_str(host), why);
 }

@@ -132,7 +132,7 @@ static void bind_flags(struct config *config)
         }
     }
     size_t count = config__flag_count();
-    struct goflag *flags = arena_alloc(&priv->arena, (count + 3) * sizeof(*flags));
+    struct goflag *flags = arena_alloc(&priv->arena, (count + 5) * sizeof(*flags));
     memcpy(flags, priv->flags, count * sizeof(*flags));
     flags[count++] = (struct goflag){
         .name = "config-file", .kind = GOFLAG_STRING, .target = &config->config_file};
@@ -140,6 +140,10 @@ static void bind_flags(struct config *config)
         (struct goflag){.name = "check-config", .kind = GOFLAG_BOOL, .target = &config->is_check};
     flags[count++] =
         (struct goflag){.name = "version", .kind = GOFLAG_BOOL, .target = &priv->wants_version};
+    flags[count++] =
+        (struct goflag){.name = "env-file", .kind = GOFLAG_STRING, .target = &priv->env_file};
+    flags[count++] = (struct goflag){
+        .name = "print-upstream-env", .kind = GOFLAG_BOOL, .target = &priv->prints_upstream};
     priv->set = goflag_new(flags, count);
 }
 
@@ -464,6 +468,7 @@ static void warn_of_deprecated(const struct config *config)
 static enum err load(struct config *config, struct errbuf *why)
 {
     struct config_priv *priv = config->priv;
+    TRY(goflag_narg(priv->set) == 0 ? config__read_service(config, why) : ERR_OK);
     if (goflag_narg(priv->set) > 0) {
         return errf(why, ERR_INVALID, "%s is not a valid flag",
                     config__quote(config, goflag_arg(priv->set, 0)));
@@ -547,12 +552,14 @@ static enum config_verdict run(struct config *config, int *status)
         return CONFIG_EXIT;
     }
     config__check_slips(config);
-    if (config->is_check && priv->unknown_keys > 0) {
+    /* What a server only warns of must not prevent a rollback. */
+    bool is_strict = config->is_check && !priv->prints_upstream;
+    if (is_strict && priv->unknown_keys > 0) {
         LOG_FATAL(&log, "the configuration file has unknown keys",
                   log_u64("count", priv->unknown_keys));
         return CONFIG_EXIT;
     }
-    if (config->is_check && priv->lost_settings > 0) {
+    if (is_strict && priv->lost_settings > 0) {
         LOG_FATAL(&log,
                   "the configuration has settings without effect or with implausible values; see "
                   "the warnings above",

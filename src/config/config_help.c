@@ -59,6 +59,15 @@ static const struct config_flag general[] = {
      .help =
          "Validate the configuration and exit. The exit status is 0 if it is valid, otherwise 1.",
      .is_bool = true},
+    {.name = "env-file",
+     .initial = "",
+     .help = "With --check-config: use this systemd environment file, such as /etc/default/etcd, "
+             "instead of the environment."},
+    {.name = "print-upstream-env",
+     .initial = "false",
+     .help = "With --check-config: print an environment file with which upstream etcd runs this "
+             "member.",
+     .is_bool = true},
 };
 
 static bool is_past(const struct config_row *row)

@@ -76,6 +76,7 @@ struct config_alias {
 extern const struct config_alias config__aliases[];
 extern const size_t config__alias_count;
 
+#define CONFIG_EXTENSIONS_SECTION "Extensions (not in upstream etcd)"
 #define CONFIG_ROWS_MAX 256
 #define CONFIG_DEFAULT_NAME "default"
 #define CONFIG_DEFAULT_PEER_URL "http://localhost:2380"
@@ -124,6 +125,9 @@ struct config_priv {
     struct goflag flags[CONFIG_ROWS_MAX];
     struct goflag_set *set;
     bool wants_version;
+    bool prints_upstream;
+    const char *env_file;           /* NULL: none */
+    const char **service_variables; /* of that file, with a final NULL */
     const struct yaml_node *file;  /* what the configuration file has; NULL: it could not be read */
     size_t unknown_keys;           /* of the file */
     uint32_t second_document_line; /* of the file; 0: it has one document */
@@ -230,6 +234,8 @@ void config__help(struct buf *out);  /* every flag */
 const char *config__getenv(const struct config *config, const char *name);
 /* ETCD_SOME_FLAG of "some-flag". In the configuration's memory. */
 const char *config__env_name(const struct config *config, const char *flag);
+/* Replaces the environment with --env-file, and adds the flags in its DAEMON_ARGS. */
+FALLIBLE config__read_service(struct config *config, struct errbuf *why);
 /* ERR_CANCELED: a conflict, already logged as fatal. */
 FALLIBLE config__from_env(struct config *config, struct errbuf *why);
 /* ERR_CANCELED: already said on standard error. */

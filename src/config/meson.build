@@ -14,9 +14,11 @@ config_lib = static_library('config', files(
   'config_join.c',
   'config_sandbox.c',
   'config_secrets.c',
+  'config_service.c',
   'config_slips.c',
   'config_validate.c',
   'config_value.c',
+  'env_file.c',
   'log_compress.c',
   'logging.c',
   'same_urls.c',
@@ -29,11 +31,13 @@ units += [
   ['config', files('config_test.c'), config_dep],
   ['config_every', files('config_every_test.c'), config_dep],
   ['config_start', files('config_start_test.c'), config_dep],
+  ['env_file', files('env_file_test.c'), config_dep],
   ['logging', files('logging_test.c'), config_dep],
   ['same_urls', files('same_urls_test.c'), config_dep],
   ['startup_log', files('startup_log_test.c'), config_dep],
 ]
 
 fuzzers += [
+  ['env_file', files('env_file_fuzz.c'), config_dep],
   ['yaml_config', files('yaml_config_fuzz.c'), config_dep],
 ]

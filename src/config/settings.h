@@ -9,4 +9,10 @@
 /* Returns one "--flag=value" per setting, in `arena`. Passwords and tokens are hidden. */
 char **config_list_settings(const struct config *config, struct arena *arena, size_t *count_out);
 
+/* Returns true with --print-upstream-env. */
+bool config_prints_upstream(const struct config *config);
+/* Appends an environment file with which upstream etcd runs this member. The URLs must be final.
+ * ERR_UNSUPPORTED: a setting of upstream has no variable. */
+FALLIBLE config_print_upstream(const struct config *config, struct buf *out, struct errbuf *why);
+
 #endif

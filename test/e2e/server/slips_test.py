@@ -78,6 +78,8 @@ def is_duration(name, default):
 
 
 def slips(name, default, text):
+    if name == "env-file":  # An empty one is valid.
+        return [MISSING, FILES, KEY]
     if re.search("(-file|-cert|-key|-cacert|restore-from)$", name):
         return [MISSING, EMPTY, FILES, CERT if "key" in name else KEY] + ([CERT] if re.search("ca-file|cacert", name) else [])
     if name.endswith("-dir"):
