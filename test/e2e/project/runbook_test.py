@@ -3,211 +3,28 @@ after it has lost what the page speaks of.
 
 Each page is typed twice on the same hosts, so that the second run meets what the first has left behind. The checks of the
 README, to which each page links, run before and after it."""
-import base64
 import contextlib
-import filecmp
 import http.client
 import json
 import os
 import re
-import shutil
-import ssl
 import subprocess
-import threading
-import time
 
-from harness import ETCD, IS_SHORT, ROOT, Skip, contains, equal, long_tier, official, run, scratch, test, wait_until
+from harness import IS_SHORT, ROOT, contains, equal, long_tier, run, test, wait_until
 from docs_session import sessions
 from mounts import fill, mounted
-from packaged_hosts import FOUNDERS, GUIDE, RUNBOOKS, SETTINGS, Site, read, section
+from packaged_hosts import FOUNDERS, GUIDE, RUNBOOKS, read, section
+from runbook_sites import (ROWS, Gateway, before, check, close_spare, count, load, page, prepare_learner, recommended, reused, runs_ours,
+                           static_settings, upstream, upstream_programs)
 
 PAGES = sorted(os.listdir(os.path.join(ROOT, "docs", RUNBOOKS)))
 RUNS = 1 if IS_SHORT else 2
-ROWS = 200
-WAL = "/var/lib/etcd/wal"
-
-
-def page(name):
-    return read(RUNBOOKS + name)
-
-
-def before(steps, text):
-    """Splits steps at the first command that contains the text."""
-    at = next(number for number, (_, command, _) in enumerate(steps) if text in command)
-    return steps[:at], steps[at:]
-
-
-class Gateway:
-    """A client of one member's JSON gateway, which logs in as root unless `password` is None."""
-
-    def __init__(self, host, password="top-secret"):
-        context = ssl.create_default_context(cafile=host.site["m1"].path("etc/etcd/ca.pem"))
-        self.connection = http.client.HTTPSConnection(host.address, 2379, context=context, timeout=15)
-        self.headers = {}
-        if password:
-            self.headers["Authorization"] = self.call("auth/authenticate", name="root", password=password)["token"]
-
-    def call(self, path, **fields):
-        self.connection.request("POST", f"/v3/{path}", json.dumps(fields), self.headers)
-        response = self.connection.getresponse()
-        body = response.read()
-        if response.status != 200:
-            raise http.client.HTTPException(f"{path}: {body}")
-        return json.loads(body)
-
-    def put(self, key, value=""):
-        self.call("kv/put", key=base64.b64encode(key.encode()).decode(), value=base64.b64encode(value.encode()).decode())
-
-
-def keys(host, prefix):
-    return set(host.output(f"ETCDCTL_ENDPOINTS=https://{host.address}:2379 etcdctl get {prefix} --prefix --keys-only").split())
-
-
-@contextlib.contextmanager
-def load(site, password="top-secret"):
-    """A client that knows all members writes new keys. Every acknowledged one must be on every member afterwards."""
-    hosts, acked, is_over = [site[name] for name in FOUNDERS], set(), threading.Event()
-
-    def write():
-        while not is_over.is_set():
-            with contextlib.suppress(OSError, http.client.HTTPException):
-                client = Gateway(hosts[0], password)
-                while not is_over.wait(0.005):
-                    key = f"load/{time.monotonic_ns()}"
-                    client.put(key)
-                    acked.add(key)
-            hosts.append(hosts.pop(0))
-            time.sleep(0.02)
-    writer = threading.Thread(target=write, daemon=True)
-    writer.start()
-    try:
-        wait_until(lambda: acked, "a write")
-        yield
-    finally:
-        is_over.set()
-        writer.join()
-    for host in hosts:
-        equal(acked - keys(host, "load/"), set(), f"lost writes on {host.name}")
-
-
-def add_rows(site, password="top-secret"):
-    client = Gateway(site["m1"], password)
-    for number in range(ROWS):
-        client.put(f"row/{number}", "x" * number)
-
-
-def separate_wal(site, *names):
-    """Their WAL survives the loss of the data directory."""
-    for host in (site[name] for name in names):
-        host.configure(f"ETCD_WAL_DIR={WAL}")
-        host.type(f"sed -i 's| WAL= | WAL={WAL} |' /root/etcd-shell; . /root/etcd-shell")
-        host.type("systemctl stop etcd && mv $DATA/member/wal $WAL && systemctl start etcd")
-
-
-spare = []  # (site, what closes it)
-
-
-def close_spare():
-    while spare:
-        spare.pop()[1].close()
-
-
-def new_site(*arguments):
-    close_spare()  # all sites have the same addresses
-    return Site(*arguments)
-
-
-@contextlib.contextmanager
-def recommended(with_wal=(), disk=None):
-    """The recommended deployment, with data that its backup has. `disk` is mounted at m3's /var/lib/etcd."""
-    with new_site() as site:
-        if disk:
-            site["m3"].path("var/lib/etcd").mkdir()
-            subprocess.run(["mount", "--bind", disk, site["m3"].path("var/lib/etcd")], check=True)
-        site.deploy()
-        separate_wal(site, *with_wal)
-        add_rows(site)
-        site.check_result()
-        yield site
-
-
-@contextlib.contextmanager
-def reused(is_last=False):
-    """A deployment takes ten seconds, so the tests of CI pass theirs on, unless one fails."""
-    site, stack = spare.pop() if spare else (None, contextlib.ExitStack())
-    with stack:
-        site = site or stack.enter_context(recommended(with_wal=["m1", "m3"]))
-        yield site
-        if not is_last:
-            spare.append((site, stack.pop_all()))
-
-
-def upstream_programs(version):
-    """The directory of upstream's etcd and etcdctl. 3.4: Debian's."""
-    if version != "3.4":
-        return official(version)
-    directory = scratch("upstream")
-    for program in ("etcd", "etcdctl"):
-        path = shutil.which(program, path="/usr/bin")
-        if path is None:
-            raise Skip(f"Debian's {program} is not installed")
-        os.symlink(path, os.path.join(directory, program))
-    return directory
-
-
-def static_settings(host, members):
-    """Those of a member without --join."""
-    urls = [f"ETCD_{name}_URLS=https://{host.address}:{port}" for name, port in
-            (("LISTEN_CLIENT", 2379), ("ADVERTISE_CLIENT", 2379), ("LISTEN_PEER", 2380), ("INITIAL_ADVERTISE_PEER", 2380))]
-    cluster = ",".join(f"{name}=https://{host.site[name].address}:2380" for name in members)
-    host.configure(*urls, f"ETCD_INITIAL_CLUSTER={cluster}", without="ETCD_JOIN|ETCD_CLUSTER_SIZE")
-
-
-@contextlib.contextmanager
-def upstream(version, members=FOUNDERS, has_authentication=True):
-    """A cluster of upstream etcd, with the guide's certificates and data. The other founders are configured, but not installed."""
-    with new_site(upstream_programs(version)) as site:
-        configuration, rest = before(sessions(read(GUIDE).replace("IP:10.99.0.3", "IP:10.99.0.3,IP:10.99.0.4")), "apt-get")
-        site.run(configuration + rest[-1:])
-        site.prepare(*FOUNDERS)
-        for host in (site[name] for name in members):
-            static_settings(host, members)
-            host.apt_get("install", "-y", "etcd-server", "etcd-client")
-        for name in members:
-            site[name].etcd.wait_ready()
-        # A member that joins before the cluster has decided on its version may exit.
-        site["m1"].type("wait_for 'etcdcluster\":\"3.[4-7]' curl -sS --cacert $ETCDCTL_CACERT https://10.99.0.1:2379/version", ["..."])
-        if has_authentication:
-            site["m1"].type("(unset ETCDCTL_USER; export ETCDCTL_ENDPOINTS=https://10.99.0.1:2379; "
-                            "etcdctl user add root:top-secret && etcdctl auth enable)", ["..."])
-        add_rows(site, "top-secret" if has_authentication else None)
-        yield site
-
-
-def check(site, names=FOUNDERS):
-    """These are the cluster, all of them vote, and each has all of the data."""
-    equal(sorted(name for name, host in site.items() if host.etcd.process), list(names))
-    site.check_result()
-    for host in (site[name] for name in names):
-        listed = host.output(f"ETCDCTL_ENDPOINTS=https://{host.address}:2379 etcdctl member list")
-        rows = [line.split(", ") for line in listed.splitlines() if not line.startswith("{")]
-        equal(sorted((row[2], row[1], row[5]) for row in rows), [(name, "started", "false") for name in names])
-        equal(len({key for key in keys(host, "row/") if key.startswith("row/")}), ROWS)
-        equal(re.findall("FORCE_NEW|RESTORE", host.path(SETTINGS).read_text()), [], "settings that were left")
-
-
-def count(host, pattern):
-    return len(list(host.path("var/lib/etcd").glob(pattern)))
-
-
-def runs_ours(host):
-    return filecmp.cmp(f"/proc/{host.etcd.process.pid}/exe", ETCD, shallow=False)
 
 
 @test
-def every_page_ends_by_comparing_hashes():
+def every_page_ends_by_comparing_the_members():
     _, command, lines = sessions(page("README.md"))[-1]
-    equal(("endpoint hashkv --cluster --rev" in command, lines), (True, ["3 members agree"]))
+    equal(("endpoint compare" in command, lines), (True, ["All members agree (voters: 3, learners: 0)."]))
     for name in set(PAGES) - {"README.md"}:
         assert re.search(r"Check the result.*\(README.md#comparing-the-members\)", page(name), re.S), name
 
@@ -217,6 +34,11 @@ def no_command_waits_forever_or_discards_its_errors():
     for name in PAGES:
         for _, command, _ in sessions(page(name)):
             assert not re.search(r"\b(until|while)\b|2>", command), f"{name}: {command}"
+
+
+@test
+def a_restore_takes_at_most_16_commands():
+    assert sum((3 if host == "each" else 1) * len(re.split("&&|;", command)) for host, command, _ in sessions(page("restore-cluster.md"))) <= 16
 
 
 @test
@@ -322,14 +144,14 @@ def recover_from_quorum_loss(site, runs, before_the_start=lambda: None):
     """m2 has lost its disk, and m3 has kept it."""
     site["m2"].lose_data()
     site["m3"].kill()
-    preparation, recovery = before(sessions(page("quorum-loss.md")), "ETCD_FORCE_NEW_CLUSTER")
+    preparation, recovery = before(sessions(page("quorum-loss.md")), "force-new-cluster")
     site.run(step for step in preparation if step[0] != "backup" or "backup" in site)
     before_the_start()
     site.run(recovery)
     check(site)
     equal(count(site["m3"], "default.old-*/member/snap/db"), runs, "databases moved aside")
-    equal(count(site["m1"], "default.copy-*/member/snap/db"), runs, "copies")
-    equal(count(site["m1"], "default.copy-*/member/wal/*.wal"), runs, "copies of the WAL")
+    equal(count(site["m1"], "default/before-force-*/member/snap/db"), runs, "copies")
+    equal(count(site["m1"], "default/before-force-*/member/wal/*.wal"), runs, "copies of the WAL")
 
 
 @test
@@ -408,18 +230,16 @@ def a_lost_cluster():
             return len({path.name.rpartition("_")[2] for path in site["backup"].path("var/lib/etcd-backup").glob("*.db")})
         for runs in range(1, 1 + RUNS):
             old, old_timelines = header(), timelines()
-            preparation, restore = before(sessions(text), "systemctl start --no-block")
             if runs == 1:
                 m1.kill()
                 site["m2"].lose_data()
                 site["m3"].lose_data()
                 site["m3"].configure("ETCD_INITIAL_CLUSTER_STATE=existing")  # left by a replacement
-                m1.configure("ETCD_RESTORE_TO_REVISION=3")  # left by a first attempt
             else:
                 m1.type("etcdctl del row/ --prefix", [str(ROWS)])
                 site.check_result()
-                preparation.append(("each", f"echo ETCD_RESTORE_TO_REVISION={old['revision']} >>/etc/default/etcd", []))
-            site.run(preparation + restore)
+                text = text.replace("--from", f"--to-revision={old['revision']} --from")
+            site.type(text)
             check(site)
             new = header()
             assert new["cluster_id"] != old["cluster_id"] and new["revision"] >= old["revision"] + 10**9, (old, new)
@@ -476,6 +296,18 @@ def from_3_7_and_back():
     from_go_and_back("3.7", RUNS)
 
 
+@test
+@long_tier
+def the_recommended_deployment_rolls_back():
+    with recommended(with_wal=["m3"]) as site:
+        site.upstream = upstream_programs("3.7")
+        with load(site):
+            for name in FOUNDERS:
+                site.type(section(RUNBOOKS + "migrate-from-upstream.md", "Roll back").replace("m1$", f"{name}$"))
+                equal(runs_ours(site[name]), False)
+        check(site)
+
+
 def one_from_go(version, runs=1):
     with upstream(version, members=["m1"]) as site:
         for run_number in range(runs):
@@ -506,20 +338,19 @@ def one_from_3_7():
 def a_trial_as_a_learner(version):
     """Under load. The learner never votes, and the upstream members keep their processes and their leader."""
     def state():
-        return [(site[name].etcd.process.pid, Gateway(site[name], None).call("maintenance/status")["raftTerm"]) for name in FOUNDERS]
-    with upstream(version, has_authentication=False) as site:
+        return [(site[name].etcd.process.pid, Gateway(site[name]).call("maintenance/status")["raftTerm"]) for name in FOUNDERS]
+    with upstream(version) as site:
         learner, old = site["m4"], state()
-        site.prepare("m4")
-        site.run(before(sessions(page("replace-machine.md")), "getent")[1][:4])  # it gets m1's files
-        static_settings(learner, ["m4"])
+        prepare_learner(site)
         *trial, removal = sessions(read("getting-started/try-as-a-learner.md"))
-        with load(site, None):
+        with load(site):
             site.run(trial)
             equal(runs_ours(learner), True)
             contains(site["m1"].output("etcdctl member list"), "started, m4, https://10.99.0.4:2380, https://10.99.0.4:2379, true")
             site.run([removal])
             equal(learner.etcd.process.wait(60), 0)
             learner.etcd.stop()
+        site["m1"].install("etcd.c-client")
         check(site)
         equal(state(), old)
 

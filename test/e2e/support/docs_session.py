@@ -127,7 +127,7 @@ class Shell:
             # It exits without saving its state, which is outdated by then.
             self.background.append(self.start(command[:-2] + "; exit", subprocess.DEVNULL))
             return
-        if re.match(r"(\S*/)?etcd( |$)|make run$", command):
+        if re.match(r"(\S*/)?etcd( (?!--version)|$)|make run$", command):
             self.serve(command)
             return
         if command == "make cluster":

@@ -145,8 +145,8 @@ class Host(Shell):
     # ---- the shell ----
 
     def start(self, command, stdout):
-        script = f"cd; _initial=$(compgen -v); . ./.state\n{command}\n{SAVE_STATE}"
-        self.last = subprocess.Popen([*self.machine.inside, "chroot", self.machine.root, "bash", "-c", script],
+        script = f"hostname {self.name}; cd; _initial=$(compgen -v); . ./.state\n{command}\n{SAVE_STATE}"
+        self.last = subprocess.Popen([*self.machine.inside, "unshare", "--uts", "chroot", self.machine.root, "bash", "-c", script],
                                      env=dict(QUIET, PATH=f"/run/bin:{QUIET['PATH']}"), stdin=subprocess.PIPE, stdout=stdout,
                                      stderr=subprocess.STDOUT, start_new_session=True)
         return self.last
