@@ -163,7 +163,8 @@ def stages(receiver, trace, method, name):
 @test
 def stages_show_where_a_request_waited():
     with Receiver() as receiver:
-        cluster = Cluster(3, flags=flags(receiver.address)).start()
+        # A write that is applied ahead of a late disk has no stage "wal".
+        cluster = Cluster(3, flags=[*flags(receiver.address), "--apply-ahead=false"]).start()
         leader = cluster.leader()
         clients = [Client(member) for member in (leader, cluster.others(leader)[0])]
         rows = [(traced(client, PUT, put_request(b"a", VALUE)), traced(client, RANGE, range_request(b"a")),
