@@ -6,6 +6,7 @@
  *   3. the WAL. Until then the member has a database without a WAL, with which no server starts. */
 #include "etcd_restore.h"
 
+#include "backup/reader.h"
 #include "backup/snapshot.h"
 #include "base/digest.h"
 #include "bootstrap/join_record.h"
@@ -179,6 +180,9 @@ static FALLIBLE check_source(struct disk *disk, const struct config *config, str
         return ERR_OK;
     }
     TRY(snapshot_file_check(disk, config->restore_from, why));
+    if (backup_is_compressed(disk, config->restore_from)) {
+        return backup_snapshot_copy(disk, config->restore_from, NULL, why);
+    }
     if (backup_snapshot_size_is_valid(out->size + SHA256_LEN)) {
         return errf(
             why, ERR_INVALID,

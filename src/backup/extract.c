@@ -1,13 +1,15 @@
 #include "backup/extract.h"
 
 #include "backup/batch.h"
+#include "backup/database.h"
 #include "backup/snapshot.h"
 #include "codec/proto/pbwire.h"
 
 struct extract {
     const struct backup_replay *replay;
     const char *snapshot; /* path */
-    struct bolt_tx *tx;   /* of the snapshot */
+    struct backup_database source;
+    struct revision newest; /* of the snapshot's last row */
     struct batch batch;
     struct errbuf *why;
     bool is_continued;
@@ -15,11 +17,12 @@ struct extract {
 
 static FALLIBLE explain(const struct extract *e, enum err err)
 {
-    return errf(e->why, err, "%s: %s", e->snapshot, bolt_tx_why(e->tx));
+    return errf(e->why, err, "%s: %s", e->snapshot, bolt_tx_why(e->source.tx));
 }
 
-static FALLIBLE copy_row(struct extract *e, const struct bolt_item *item, int64_t newest)
+static enum err copy_row(void *ctx, const struct bolt_item *item)
 {
+    struct extract *e = ctx;
     struct revision revision;
     struct kv_row row;
     bool is_tombstone;
@@ -29,7 +32,7 @@ static FALLIBLE copy_row(struct extract *e, const struct bolt_item *item, int64_
                     "%s: the snapshot is corrupt: a database record is not a valid key-value pair",
                     e->snapshot);
     }
-    return revision.main == newest || backup_range_has(e->replay->range, row.key)
+    return revision.main == e->newest.main || backup_range_has(e->replay->range, row.key)
                ? batch_put(&e->batch, BUCKET_KEY, item->key, item->value)
                : ERR_OK;
 }
@@ -39,22 +42,18 @@ static FALLIBLE copy_keys(struct extract *e)
     struct bolt_bucket *bucket = NULL;
     struct bolt_cursor cursor;
     struct bolt_item item;
-    struct revision newest = {0};
     bool is_tombstone;
     enum err err =
-        bolt_bucket(bolt_root(e->tx), slice_str(backend_bucket_name(BUCKET_KEY)), &bucket);
+        bolt_bucket(bolt_root(e->source.tx), slice_str(backend_bucket_name(BUCKET_KEY)), &bucket);
     if (err != ERR_OK) {
         return errf(e->why, ERR_CORRUPT, "%s is not an etcd database", e->snapshot);
     }
     bolt_cursor_init(&cursor, bucket);
     err = bolt_cursor_last(&cursor, &item);
     if (err == ERR_OK) {
-        (void)!revision_decode(item.key, &newest,
+        (void)!revision_decode(item.key, &e->newest,
                                &is_tombstone); /* copy_row() says what is wrong */
-        err = bolt_cursor_first(&cursor, &item);
-    }
-    for (; err == ERR_OK; err = bolt_cursor_next(&cursor, &item)) {
-        TRY(copy_row(e, &item, newest.main));
+        return backup_database_scan(&e->source, BUCKET_KEY, copy_row, e, e->why);
     }
     return err == ERR_NOT_FOUND ? ERR_OK : explain(e, err);
 }
@@ -65,8 +64,8 @@ static FALLIBLE copy_compaction(struct extract *e)
     static const char *const names[] = {"finishedCompactRev", "scheduledCompactRev"};
     struct bolt_bucket *bucket = NULL;
     struct slice value;
-    if (bolt_bucket(bolt_root(e->tx), slice_str(backend_bucket_name(BUCKET_META)), &bucket) !=
-        ERR_OK) {
+    if (bolt_bucket(bolt_root(e->source.tx), slice_str(backend_bucket_name(BUCKET_META)),
+                    &bucket) != ERR_OK) {
         return ERR_OK;
     }
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
@@ -82,19 +81,14 @@ static FALLIBLE copy_compaction(struct extract *e)
 
 static FALLIBLE copy_snapshot(struct extract *e)
 {
-    const struct bolt_options options = {.read_only = true};
     struct disk *disk = e->replay->folder->disk;
-    struct bolt *db = NULL;
     TRY(backup_snapshot_copy(disk, e->snapshot, NULL, e->why));
-    TRY(bolt_open(disk, e->snapshot, &options, &db, e->why));
-    e->tx = bolt_read_begin(db);
-    bolt_tx_set_scanning(e->tx, true);
+    TRY(backup_database_open(disk, e->snapshot, &e->source, e->why));
     enum err err = batch_open(disk, e->replay->database, e->why, &e->batch);
     err = err == ERR_OK && !e->is_continued ? copy_compaction(e) : err;
     err = err == ERR_OK ? copy_keys(e) : err;
     err = batch_close(&e->batch, err);
-    bolt_read_end(&e->tx);
-    bolt_close(&db);
+    backup_database_close(&e->source);
     return err;
 }
 

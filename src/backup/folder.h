@@ -35,7 +35,8 @@ int64_t backup_timeline_ms(uint64_t timeline);
 struct backup_file {
     uint64_t timeline;
     bool is_snapshot;
-    bool is_sent; /* its name ends in BACKUP_SENT_END (backup/sent.h) */
+    bool is_compressed; /* a snapshot whose name ends in .db.gz (backup/compressed.h) */
+    bool is_sent;       /* its name ends in BACKUP_SENT_END (backup/sent.h) */
     int64_t
         after; /* its changes are those behind this revision; of a snapshot the same as `last` */
     int64_t last;
@@ -49,7 +50,7 @@ void backup_file_name(const struct backup_file *file, struct buf *out);
 /* The reverse; false: it is no name of a backup's file. `name` is borrowed. */
 bool backup_file_parse(const char *name, struct backup_file *out);
 
-/* Compares everything that the name holds. */
+/* Compares everything that the name holds, except for compression. */
 bool backup_file_is_same(const struct backup_file *a, const struct backup_file *b);
 
 struct backup_folder {

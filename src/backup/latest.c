@@ -1,5 +1,6 @@
 #include "backup/latest.h"
 
+#include "backup/reader.h"
 #include "backup/snapshot.h"
 
 #define LABEL_HEAD_LEN 1024
@@ -11,17 +12,14 @@ static int64_t exact_ms(struct backup_folder *folder, const struct backup_file *
     const char *path = backup_folder_path(folder, file);
     struct backup_file label = *file;
     struct changefile_record end;
-    struct file *opened = NULL;
     uint8_t head[LABEL_HEAD_LEN];
     if (!file->is_snapshot) {
         bool is_read = changefile_read_end(folder->disk, path, &end, NULL) == ERR_OK;
         return is_read && end.point.ms > file->ms ? end.point.ms : file->ms;
     }
-    if (disk_open(folder->disk, path, FILE_READ, &opened, NULL) == ERR_OK &&
-        file_pread_all(opened, head, sizeof(head), 0, NULL) == ERR_OK) {
+    if (backup_read_head(folder->disk, path, head, sizeof(head))) {
         backup_snapshot_read_label(slice_of(head, sizeof(head)), &label);
     }
-    file_close(&opened);
     return label.ms;
 }
 

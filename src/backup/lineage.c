@@ -1,8 +1,7 @@
 #include "backup/lineage.h"
 
+#include "backup/database.h"
 #include "base/digest.h"
-#include "storage/backend/backend.h"
-#include "storage/bolt/bolt.h"
 
 /* Inherited writes are the oldest ones of a snapshot, so a few of those are enough. If an ancestor has compacted all
  * of them, the operator has to name the timeline. */
@@ -23,16 +22,14 @@ typedef enum err keys_fn(struct bolt_bucket *keys, struct samples *samples);
 /* Calls `fn` with the bucket `key` of a snapshot. */
 static FALLIBLE with_keys(struct disk *disk, const char *path, keys_fn *fn, struct samples *samples)
 {
-    const struct bolt_options options = {.read_only = true};
-    struct bolt *db = NULL;
+    struct backup_database database;
     struct bolt_bucket *keys = NULL;
     struct errbuf why;
-    TRY(bolt_open(disk, path, &options, &db, &why));
-    struct bolt_tx *tx = bolt_read_begin(db);
-    enum err err = bolt_bucket(bolt_root(tx), slice_str(backend_bucket_name(BUCKET_KEY)), &keys);
+    TRY(backup_database_open(disk, path, &database, &why));
+    enum err err =
+        bolt_bucket(bolt_root(database.tx), slice_str(backend_bucket_name(BUCKET_KEY)), &keys);
     err = err == ERR_OK ? fn(keys, samples) : err;
-    bolt_read_end(&tx);
-    bolt_close(&db);
+    backup_database_close(&database);
     return err;
 }
 

@@ -1,6 +1,8 @@
 backup_lib = static_library('backup', files(
   'batch.c',
   'changefile.c',
+  'compressed.c',
+  'database.c',
   'extract.c',
   'finish.c',
   'folder.c',
@@ -9,6 +11,7 @@ backup_lib = static_library('backup', files(
   'lineage.c',
   'lookup.c',
   'names.c',
+  'reader.c',
   'replay.c',
   'retention.c',
   'rows.c',
@@ -28,6 +31,7 @@ units += [
   ['backup_folder', files('folder_test.c'), backup_dep],
   ['backup_lookup', files('lookup_test.c'), backup_dep],
   ['backup_replay', files('replay_test.c'), backup_dep],
+  ['backup_compressed', files('compressed_test.c'), backup_dep],
   ['joining', files('joining_test.c'), backup_dep],
   ['retention', files('retention_test.c'), backup_dep],
   ['backup_status', files('status_test.c'), backup_dep],
@@ -35,5 +39,6 @@ units += [
 
 fuzzers += [
   ['backup_status', files('status_fuzz.c'), backup_dep],
+  ['backup_compressed', files('compressed_fuzz.c'), backup_dep],
   ['changefile', files('changefile_fuzz.c'), backup_dep],
 ]

@@ -6,6 +6,7 @@
 #include <time.h>
 
 #define SNAPSHOT_END ".db"
+#define COMPRESSED_END ".db.gz"
 #define CHANGES_END ".changes.gz"
 #define MS_PER_SEC 1000
 #define RANDOM_BITS 24
@@ -115,7 +116,9 @@ void backup_file_name(const struct backup_file *file, struct buf *out)
     if (file->timeline != 0) {
         buf_printf(out, "_%s", backup_timeline_text(file->timeline, id));
     }
-    buf_append_str(out, file->is_snapshot ? SNAPSHOT_END : CHANGES_END);
+    buf_append_str(out, !file->is_snapshot    ? CHANGES_END
+                        : file->is_compressed ? COMPRESSED_END
+                                              : SNAPSHOT_END);
 }
 
 static bool take_end(struct slice *text, struct slice end)
@@ -139,7 +142,9 @@ bool backup_file_parse(const char *name, struct backup_file *out)
     struct slice first;
     struct slice stamp;
     int64_t seconds = 0;
-    *out = (struct backup_file){.name = name, .is_snapshot = take_end(&text, SLICE(SNAPSHOT_END))};
+    *out =
+        (struct backup_file){.name = name, .is_compressed = take_end(&text, SLICE(COMPRESSED_END))};
+    out->is_snapshot = out->is_compressed || take_end(&text, SLICE(SNAPSHOT_END));
     if (!out->is_snapshot && !take_end(&text, SLICE(CHANGES_END))) {
         return false;
     }

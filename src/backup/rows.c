@@ -1,9 +1,8 @@
 #include "backup/rows.h"
 
+#include "backup/database.h"
 #include "base/digest.h"
 #include "codec/proto/pbwire.h"
-#include "storage/backend/backend.h"
-#include "storage/bolt/bolt.h"
 
 #include <inttypes.h>
 
@@ -35,44 +34,27 @@ static FALLIBLE deliver(struct scan *scan, struct backup_row *row)
     return scan->fn(scan->ctx, row);
 }
 
-static FALLIBLE scan_bucket(struct scan *scan, struct bolt_tx *tx)
+/* Returns ERR_AGAIN after the last wanted revision. */
+static enum err scan_item(void *ctx, const struct bolt_item *item)
 {
-    struct bolt_bucket *bucket = NULL;
-    struct bolt_cursor cursor;
-    struct bolt_item item;
-    if (bolt_bucket(bolt_root(tx), slice_str(backend_bucket_name(BUCKET_KEY)), &bucket) != ERR_OK) {
-        return errf(scan->why, ERR_CORRUPT, "%s is not an etcd database", scan->path);
+    struct scan *scan = ctx;
+    struct backup_row row = {.bytes = item->value};
+    if (revision_decode(item->key, &row.revision, &row.is_delete) != ERR_OK) {
+        return errf(scan->why, ERR_CORRUPT,
+                    "%s: the database is corrupt: a key-value record has an invalid revision",
+                    scan->path);
     }
-    bolt_cursor_init(&cursor, bucket);
-    enum err err = bolt_cursor_first(&cursor, &item);
-    for (; err == ERR_OK; err = bolt_cursor_next(&cursor, &item)) {
-        struct backup_row row = {.bytes = item.value};
-        if (revision_decode(item.key, &row.revision, &row.is_delete) != ERR_OK) {
-            return errf(scan->why, ERR_CORRUPT,
-                        "%s: the database is corrupt: a key-value record has an invalid revision",
-                        scan->path);
-        }
-        if (row.revision.main > scan->last) {
-            return ERR_OK;
-        }
-        TRY(deliver(scan, &row));
-    }
-    return err == ERR_NOT_FOUND ? ERR_OK
-                                : errf(scan->why, err, "%s: %s", scan->path, bolt_tx_why(tx));
+    return row.revision.main > scan->last ? ERR_AGAIN : deliver(scan, &row);
 }
 
 static FALLIBLE scan_database(struct scan *scan)
 {
-    const struct bolt_options options = {.read_only = true};
-    struct bolt *db = NULL;
+    struct backup_database database;
     scan->path = scan->rows->database;
-    TRY(bolt_open(scan->rows->disk, scan->path, &options, &db, scan->why));
-    struct bolt_tx *tx = bolt_read_begin(db);
-    bolt_tx_set_scanning(tx, true);
-    enum err err = scan_bucket(scan, tx);
-    bolt_read_end(&tx);
-    bolt_close(&db);
-    return err;
+    TRY(backup_database_open(scan->rows->disk, scan->path, &database, scan->why));
+    enum err err = backup_database_scan(&database, BUCKET_KEY, scan_item, scan, scan->why);
+    backup_database_close(&database);
+    return err == ERR_AGAIN ? ERR_OK : err;
 }
 
 static FALLIBLE missing(const struct scan *scan)

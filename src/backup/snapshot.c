@@ -1,9 +1,9 @@
 #include "backup/snapshot.h"
 
+#include "backup/database.h"
+#include "backup/reader.h"
 #include "base/digest.h"
 #include "base/mem.h"
-#include "storage/backend/backend.h"
-#include "storage/bolt/bolt.h"
 
 #define STEP ((size_t)1 << 20)
 #define SECTOR 512 /* pages are multiples of it, so a digest behind them shows in the size */
@@ -25,10 +25,12 @@ bool backup_snapshot_size_is_valid(uint64_t size)
 
 /* One pass over a snapshot. */
 struct pass {
-    struct file *source;
+    struct backup_reader source;
     struct file *target;  /* gets a copy; may be NULL */
     const uint8_t *label; /* may be NULL */
     uint64_t size;        /* without the digest */
+    bool has_digest;
+    uint8_t stored_digest[SHA256_LEN];
     uint8_t digest[SHA256_LEN];
     uint8_t labeled_digest[SHA256_LEN]; /* of the same bytes with the label */
 };
@@ -39,11 +41,17 @@ static FALLIBLE read_all(struct pass *pass, struct errbuf *why)
     struct sha256 *labeled = sha256_new();
     uint8_t *data = mem_alloc(STEP);
     enum err err = ERR_OK;
-    for (uint64_t at = 0; at < pass->size && err == ERR_OK; at += STEP) {
-        size_t len = pass->size - at < STEP ? (size_t)(pass->size - at) : STEP;
-        err = file_pread_all(pass->source, data, len, at, why);
+    for (size_t len = STEP; len == STEP && err == ERR_OK; pass->size += len) {
+        uint64_t at = pass->size;
+        err = backup_reader_read(&pass->source, data, STEP, &len, why);
         if (err != ERR_OK) {
             break;
+        }
+        /* STEP is a multiple of SECTOR, so the last read has the whole digest. */
+        pass->has_digest = backup_snapshot_size_is_valid(at + len);
+        if (pass->has_digest) {
+            len -= SHA256_LEN;
+            memcpy(pass->stored_digest, data + len, SHA256_LEN);
         }
         sha256_update(plain, data, len);
         if (pass->label != NULL) {
@@ -64,17 +72,13 @@ static FALLIBLE read_all(struct pass *pass, struct errbuf *why)
 
 static FALLIBLE read_checked(struct pass *pass, struct errbuf *why)
 {
-    const char *path = pass->source->path;
-    uint8_t want[SHA256_LEN];
-    TRY(file_size(pass->source, &pass->size, why));
-    if (!backup_snapshot_size_is_valid(pass->size)) {
+    const char *path = pass->source.file->path;
+    TRY(read_all(pass, why));
+    if (!pass->has_digest) {
         return errf(why, ERR_CORRUPT, "%s: the snapshot is truncated: it has no SHA-256 digest",
                     path);
     }
-    pass->size -= SHA256_LEN;
-    TRY(file_pread_all(pass->source, want, SHA256_LEN, pass->size, why));
-    TRY(read_all(pass, why));
-    return memcmp(want, pass->digest, SHA256_LEN) == 0
+    return memcmp(pass->stored_digest, pass->digest, SHA256_LEN) == 0
                ? ERR_OK
                : errf(why, ERR_CORRUPT,
                       "%s: the snapshot is corrupt: its SHA-256 digest does not match", path);
@@ -84,12 +88,12 @@ FALLIBLE backup_snapshot_copy(struct disk *disk, const char *source, const char 
                               struct errbuf *why)
 {
     struct pass pass = {0};
-    enum err err = disk_open(disk, source, FILE_READ, &pass.source, why);
+    enum err err = backup_reader_open(disk, source, &pass.source, why);
     if (err == ERR_OK && target != NULL) {
         err = disk_open(disk, target, FILE_WRITE | FILE_CREATE | FILE_TRUNCATE, &pass.target, why);
     }
     err = err == ERR_OK ? read_checked(&pass, why) : err;
-    file_close(&pass.source);
+    backup_reader_close(&pass.source);
     file_close(&pass.target);
     return err;
 }
@@ -106,13 +110,17 @@ FALLIBLE backup_snapshot_label(struct disk *disk, const char *path, const struct
     label[LABEL_NOTES] = (uint8_t)notes.descent;
     put_be64(label + LABEL_NOTES + 1, notes.origin);
     put_be64(label + LABEL_NOTES + 9, (uint64_t)notes.gap_after);
-    TRY(disk_open(disk, path, FILE_READ | FILE_WRITE, &pass.source, why));
-    enum err err = read_checked(&pass, why);
-    err = err == ERR_OK ? file_pwrite(pass.source, label, LABEL_LEN, LABEL_AT, why) : err;
+    struct file *labeled = NULL;
+    enum err err = backup_reader_open(disk, path, &pass.source, why);
+    err = err == ERR_OK ? read_checked(&pass, why) : err;
+    backup_reader_close(&pass.source);
+    TRY(err);
+    TRY(disk_open(disk, path, FILE_WRITE, &labeled, why));
+    err = file_pwrite(labeled, label, LABEL_LEN, LABEL_AT, why);
     if (err == ERR_OK) {
-        err = file_pwrite(pass.source, pass.labeled_digest, SHA256_LEN, pass.size, why);
+        err = file_pwrite(labeled, pass.labeled_digest, SHA256_LEN, pass.size, why);
     }
-    file_close(&pass.source);
+    file_close(&labeled);
     return err;
 }
 
@@ -130,18 +138,16 @@ void backup_snapshot_read_label(struct slice head, struct backup_file *out)
 
 struct backup_notes backup_snapshot_read_notes(struct disk *disk, const char *path)
 {
-    uint8_t label[LABEL_LEN];
-    struct file *file = NULL;
+    uint8_t head[LABEL_AT + LABEL_LEN];
+    const uint8_t *label = head + LABEL_AT;
     struct backup_notes notes = {0};
-    if (disk_open(disk, path, FILE_READ, &file, NULL) == ERR_OK &&
-        file_pread_all(file, label, LABEL_LEN, LABEL_AT, NULL) == ERR_OK &&
+    if (backup_read_head(disk, path, head, sizeof(head)) &&
         memcmp(label, LABEL_MAGIC, sizeof(LABEL_MAGIC)) == 0 &&
         label[LABEL_NOTES] <= DESCENT_UNRELATED) {
         notes.descent = (enum backup_descent)label[LABEL_NOTES];
         notes.origin = get_be64(label + LABEL_NOTES + 1);
         notes.gap_after = (int64_t)get_be64(label + LABEL_NOTES + 9);
     }
-    file_close(&file);
     return notes;
 }
 
@@ -181,7 +187,7 @@ static FALLIBLE read_info(struct bolt_tx *tx, struct backup_snapshot_info *out)
 {
     struct bolt_bucket *keys = NULL;
     struct slice value;
-    *out = (struct backup_snapshot_info){0};
+    *out = (struct backup_snapshot_info){.size = bolt_tx_size(tx)};
     TRY(bolt_bucket(bolt_root(tx), slice_str(backend_bucket_name(BUCKET_KEY)), &keys));
     TRY(get(tx, BUCKET_META, "finishedCompactRev", &value));
     raise_to(&out->compact_revision, value);
@@ -206,38 +212,34 @@ static FALLIBLE read_info(struct bolt_tx *tx, struct backup_snapshot_info *out)
 FALLIBLE backup_snapshot_read_info(struct disk *disk, const char *path,
                                    struct backup_snapshot_info *out, struct errbuf *why)
 {
-    const struct bolt_options options = {.read_only = true};
-    struct bolt *db = NULL;
-    TRY(bolt_open(disk, path, &options, &db, why));
-    struct bolt_tx *tx = bolt_read_begin(db);
+    struct backup_database database;
+    TRY(backup_database_open(disk, path, &database, why));
+    struct bolt_tx *tx = database.tx;
     enum err err =
         read_info(tx, out) == ERR_OK
             ? ERR_OK
             : errf(why, ERR_CORRUPT, "%s is not an etcd database: %s", path, bolt_tx_why(tx));
-    bolt_read_end(&tx);
-    bolt_close(&db);
+    backup_database_close(&database);
     return err;
 }
 
 bool backup_snapshot_is_bumped_after(struct disk *disk, const char *path, int64_t revision)
 {
-    const struct bolt_options options = {.read_only = true};
     uint8_t bytes[TOMBSTONE_LEN];
     struct slice next = revision_encode((struct revision){.main = revision + 1}, false, bytes);
-    struct bolt *db = NULL;
+    struct backup_database database;
     struct bolt_bucket *keys = NULL;
     struct bolt_cursor cursor;
     struct bolt_item item;
     bool is_bumped = false;
-    if (bolt_open(disk, path, &options, &db, NULL) != ERR_OK) {
+    if (backup_database_open(disk, path, &database, NULL) != ERR_OK) {
         return false;
     }
-    struct bolt_tx *tx = bolt_read_begin(db);
-    if (bolt_bucket(bolt_root(tx), slice_str(backend_bucket_name(BUCKET_KEY)), &keys) == ERR_OK) {
+    if (bolt_bucket(bolt_root(database.tx), slice_str(backend_bucket_name(BUCKET_KEY)), &keys) ==
+        ERR_OK) {
         bolt_cursor_init(&cursor, keys);
         is_bumped = bolt_cursor_seek(&cursor, next, &item) == ERR_OK && item.value.len == 0;
     }
-    bolt_read_end(&tx);
-    bolt_close(&db);
+    backup_database_close(&database);
     return is_bumped;
 }

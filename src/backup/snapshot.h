@@ -1,4 +1,5 @@
-/* Snapshots of a backup: a database followed by its SHA-256, as `etcdctl snapshot save` writes them.
+/* Snapshots of a backup: a database followed by its SHA-256, as `etcdctl snapshot save` writes them. The functions
+ * that only read a file also accept a compressed one.
  *
  * Threads: any; blocks. */
 #ifndef BACKUP_SNAPSHOT_H
@@ -22,6 +23,7 @@ struct backup_snapshot_info {
     int64_t revision;         /* that a server has after it starts from the file */
     int64_t compact_revision; /* 0: the store was never compacted */
     uint64_t index;           /* of the last Raft entry that it contains; 0: not known */
+    uint64_t size;            /* of the uncompressed database, in bytes */
     struct backup_auth auth;
     bool is_restored;       /* The cluster certainly began with a restore. False proves nothing. */
     uint64_t restored_from; /* the timeline in BACKUP_RESTORED_KEY; 0: there is none */

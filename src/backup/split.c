@@ -3,6 +3,7 @@
 #include "backup/folder.h"
 #include "backup/snapshot.h"
 #include "base/digest.h"
+#include "codec/gzip.h"
 #include "storage/bolt/bolt.h"
 
 #include <stdio.h>
@@ -10,6 +11,8 @@
 
 #define STEP ((size_t)1 << 20)
 #define GZIP_FIRST_BYTE 0x1f
+#define PEEK_LEN ((size_t)16 << 10)
+#define PEEK_INPUT_MAX ((size_t)64 << 20) /* the index of a snapshot of 512 GiB */
 
 struct split {
     const struct changefile_source *source;
@@ -119,19 +122,75 @@ static FALLIBLE copy_snapshot(struct split *s, uint64_t len)
     return ERR_OK;
 }
 
-static FALLIBLE take_snapshot(struct split *s)
+/* Decompresses the start of the input, without consuming it, up to the end of the first member that has content. An
+ * error leaves `head` short, and the reader of change files then reports it. */
+static FALLIBLE peek_compressed(struct split *s, struct buf *head)
+{
+    struct gzip_reader *reader = gzip_reader_new();
+    enum err err = ERR_OK;
+    bool is_end = false;
+    size_t used = 0;
+    while (head->len < PEEK_LEN && (head->len == 0 || !is_end) && used < PEEK_INPUT_MAX) {
+        err = fill(s, used + 1);
+        struct slice rest = slice_skip(buf_slice(&s->in), used);
+        if (err != ERR_OK || rest.len == 0 ||
+            gzip_reader_add(reader, &rest, head, &is_end) != ERR_OK) {
+            break;
+        }
+        used = s->in.len - rest.len;
+    }
+    gzip_reader_free(&reader);
+    return err;
+}
+
+/* Copies gzip members until their content has `len` bytes. */
+static FALLIBLE copy_members(struct split *s, uint64_t len, struct gzip_reader *reader,
+                             struct buf *content)
+{
+    uint64_t done = 0;
+    bool is_end = false;
+    while (done < len || !is_end) {
+        TRY(fill(s, 1));
+        struct slice rest = buf_slice(&s->in);
+        if (rest.len == 0) {
+            return damaged(s, "a snapshot is truncated");
+        }
+        while (rest.len > 0 && (done < len || !is_end)) {
+            buf_reset(content);
+            if (gzip_reader_add(reader, &rest, content, &is_end) != ERR_OK ||
+                content->len > len - done) {
+                return damaged(s, "a compressed snapshot is corrupt or truncated");
+            }
+            done += content->len;
+        }
+        TRY(append(s, slice_of(s->in.data, s->in.len - rest.len)));
+        buf_consume(&s->in, s->in.len - rest.len);
+    }
+    return ERR_OK;
+}
+
+static FALLIBLE copy_compressed(struct split *s, uint64_t len)
+{
+    struct gzip_reader *reader = gzip_reader_new();
+    struct buf content = {0};
+    enum err err = copy_members(s, len, reader, &content);
+    buf_fini(&content);
+    gzip_reader_free(&reader);
+    return err;
+}
+
+static FALLIBLE take_snapshot(struct split *s, struct slice head, bool is_compressed)
 {
     uint64_t len = 0;
     struct buf path = {0};
-    struct backup_file file = {.is_snapshot = true};
+    struct backup_file file = {.is_snapshot = true, .is_compressed = is_compressed};
     struct backup_snapshot_info info;
-    TRY(fill(s, BOLT_HEAD_LEN));
-    if (!bolt_copy_len(buf_slice(&s->in), &len)) {
+    if (!bolt_copy_len(head, &len)) {
         return damaged(s, "contains data other than the *.db and *.changes.gz files of a backup");
     }
-    backup_snapshot_read_label(buf_slice(&s->in), &file);
+    backup_snapshot_read_label(head, &file);
     TRY(begin_file(s));
-    TRY(copy_snapshot(s, len + SHA256_LEN));
+    TRY(is_compressed ? copy_compressed(s, len + SHA256_LEN) : copy_snapshot(s, len + SHA256_LEN));
     enum err err = backup_snapshot_read_info(s->disk, path_of(s, s->part, &path), &info, s->why);
     buf_fini(&path);
     TRY(err);
@@ -259,6 +318,25 @@ static FALLIBLE name_files(struct split *s, int64_t now_ms)
     return err;
 }
 
+static FALLIBLE take_next(struct split *s)
+{
+    struct buf head = {0};
+    uint64_t len = 0;
+    if (s->in.data[0] != GZIP_FIRST_BYTE) {
+        TRY(fill(s, BOLT_HEAD_LEN));
+        return take_snapshot(s, buf_slice(&s->in), false);
+    }
+    enum err err = peek_compressed(s, &head);
+    if (err == ERR_OK) {
+        /* A database begins with the page number 0, and a change file with the length of a record. */
+        bool is_snapshot =
+            head.len > 0 && head.data[0] == 0 && bolt_copy_len(buf_slice(&head), &len);
+        err = is_snapshot ? take_snapshot(s, buf_slice(&head), true) : take_changes(s);
+    }
+    buf_fini(&head);
+    return err;
+}
+
 static FALLIBLE take_all(struct split *s)
 {
     for (;;) {
@@ -266,7 +344,7 @@ static FALLIBLE take_all(struct split *s)
         if (s->in.len == 0) {
             return ERR_OK;
         }
-        TRY(s->in.data[0] == GZIP_FIRST_BYTE ? take_changes(s) : take_snapshot(s));
+        TRY(take_next(s));
     }
 }
 

@@ -1,7 +1,8 @@
 /* Takes apart the files of a backup that come one behind the other, as `cat` gives them, and puts them into
  * a folder. Their order does not matter. Each begins with what tells its kind and its length:
  *
- *   a snapshot     two meta pages of the database, which say how long it is; 32 bytes of digest follow
+ *   a snapshot     two meta pages of the database, which say how long it is; 32 bytes of digest follow. It may be
+ *                  compressed with gzip
  *   a change file  gzip, up to the record CHANGEFILE_END
  *
  * Timelines and times come from the contents. A snapshot without a label, or a change file without a time, gets the

@@ -1,5 +1,6 @@
 #include "backup/status.h"
 
+#include "backup/compressed.h"
 #include "backup/snapshot.h"
 #include "base/text/gotime.h"
 #include "codec/json/json.h"
@@ -196,7 +197,9 @@ FALLIBLE backup_check_newest(struct backup_folder *folder, int64_t revision,
                     "%s: the newest snapshot, of revision %" PRId64 ", is missing", folder->path,
                     snapshot.revision);
     }
-    if (!backup_snapshot_size_is_valid(newest->size)) {
+    if (newest->is_compressed) {
+        TRY(backup_compressed_check(folder->disk, backup_folder_path(folder, newest), why));
+    } else if (!backup_snapshot_size_is_valid(newest->size)) {
         return errf(why, ERR_CORRUPT, "%s: the snapshot is truncated",
                     backup_folder_path(folder, newest));
     }

@@ -64,6 +64,7 @@ static bool is_our_part(const char *name)
     }
     char *whole = mem_printf("%.*s", (int)(len - end), name);
     bool is_ours = strcmp(name, BACKUP_SNAPSHOT_PART) == 0 ||
+                   strcmp(name, BACKUP_COMPRESSED_PART) == 0 ||
                    strcmp(whole, BACKUP_STATUS_NAME) == 0 || backup_file_parse(whole, &file);
     mem_free(whole);
     return is_ours;

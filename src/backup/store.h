@@ -9,6 +9,7 @@
 
 #define BACKUP_PART ".part"
 #define BACKUP_SNAPSHOT_PART "snapshot" BACKUP_PART
+#define BACKUP_COMPRESSED_PART "snapshot.gz" BACKUP_PART
 
 /* `path` is the whole path that the file gets; one that is there is replaced. ERR_NOSPACE and other errors
  * of the disk: it is as it was before. */

@@ -102,6 +102,44 @@ void gzip_encode(struct slice in, struct buf *out)
     deflateEnd(&z);
 }
 
+/* Deflate; the flags FHCRC and FEXTRA; no time; an unknown operating system. */
+#define FIELD_HEADER GZIP_MAGIC "\x08\x06\0\0\0\0\0\xff"
+enum { EXTRA_LEN_AT = 10, FIELD_ID_AT = 12, FIELD_LEN_AT = 14, FIELD_DATA_AT = 16 };
+
+void gzip_encode_field(const char *id, struct slice data, struct buf *out)
+{
+    ASSERT(strlen(id) == 2 && data.len > 0 && data.len <= UINT16_MAX - 4);
+    size_t len = data.len + GZIP_FIELD_OVERHEAD;
+    size_t crc_at = FIELD_DATA_AT + data.len;
+    uint8_t *member = memset(buf_reserve(out, len), 0, len);
+    memcpy(member, FIELD_HEADER, EXTRA_LEN_AT);
+    put_le16(member + EXTRA_LEN_AT, (uint16_t)(crc_at - FIELD_ID_AT));
+    memcpy(member + FIELD_ID_AT, id, 2);
+    put_le16(member + FIELD_LEN_AT, (uint16_t)data.len);
+    memcpy(member + FIELD_DATA_AT, data.data, data.len);
+    put_le16(member + crc_at, (uint16_t)crc32(0, member, (uInt)crc_at));
+    member[crc_at + 2] = 3; /* An empty final block. The CRC and the length of no content are 0. */
+    out->len += len;
+}
+
+FALLIBLE gzip_decode_field(const char *id, struct slice in, struct slice *data_out)
+{
+    struct buf content = {0};
+    if (in.len < FIELD_DATA_AT) {
+        return ERR_CORRUPT; /* No member is this short. */
+    }
+    if (!slice_starts(in, SLICE(FIELD_HEADER)) || memcmp(in.data + FIELD_ID_AT, id, 2) != 0) {
+        return ERR_NOT_FOUND;
+    }
+    size_t len = get_le16(in.data + FIELD_LEN_AT);
+    if (in.len < len + GZIP_FIELD_OVERHEAD ||
+        gzip_decode(slice_of(in.data, len + GZIP_FIELD_OVERHEAD), 0, &content) != ERR_OK) {
+        return ERR_CORRUPT;
+    }
+    *data_out = slice_of(in.data + FIELD_DATA_AT, len);
+    return ERR_OK;
+}
+
 struct gzip_writer {
     z_stream z;
 };

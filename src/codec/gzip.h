@@ -6,6 +6,8 @@
 
 #include "base/bytes.h"
 
+#define GZIP_MAGIC "\x1f\x8b"
+
 /* Appends the content of one or more gzip members to `out`.
  *
  * ERR_CORRUPT    bad header, data or checksum
@@ -16,7 +18,17 @@ FALLIBLE gzip_decode(struct slice in, size_t limit, struct buf *out);
 /* Appends `in` as one member. */
 void gzip_encode(struct slice in, struct buf *out);
 
-/* The same of a string that comes in pieces: appends to `out` what is made of each. A writer takes
+/* Appends an empty member whose header holds `data` as an extra field, under an ID of two letters. Decompressors skip
+ * it. The member is GZIP_FIELD_OVERHEAD bytes longer than `data`. */
+#define GZIP_FIELD_OVERHEAD 28
+void gzip_encode_field(const char *id, struct slice data, struct buf *out);
+/* Finds the data of such a member at the start of `in`.
+ *
+ * ERR_NOT_FOUND  it begins with a different header
+ * ERR_CORRUPT    the member is truncated, or fails its checksum */
+FALLIBLE gzip_decode_field(const char *id, struct slice in, struct slice *data_out);
+
+/* Compresses a string that comes in pieces: appends to `out` what is made of each. A writer takes
  * some 260 KB while it lives. */
 struct gzip_writer;
 enum gzip_effort {

@@ -1,5 +1,6 @@
 #include "offline/snapshot_file.h"
 
+#include "backup/reader.h"
 #include "backup/snapshot.h"
 #include "base/digest.h"
 #include "base/mem.h"
@@ -70,31 +71,35 @@ static FALLIBLE check_length(const char *path, uint64_t size, uint64_t needed, s
 FALLIBLE snapshot_file_check(struct disk *disk, const char *path, struct errbuf *why)
 {
     struct file_info info;
-    struct file *file = NULL;
+    struct backup_reader reader = {0};
     size_t len = 0;
     uint64_t needed = 0;
     enum err err = ERR_OK;
     if (disk_stat(disk, path, &info, NULL) != ERR_OK ||
-        disk_open(disk, path, FILE_READ, &file, NULL) != ERR_OK) {
+        backup_reader_open(disk, path, &reader, NULL) != ERR_OK) {
+        backup_reader_close(&reader);
         return ERR_OK;
     }
     uint8_t *head = mem_alloc(BOLT_HEAD_LEN);
-    if (file_pread(file, head, BOLT_HEAD_LEN, 0, &len, NULL) == ERR_OK) {
+    if (backup_reader_read(&reader, head, BOLT_HEAD_LEN, &len, NULL) == ERR_OK) {
         err =
             len > 0 && info.size == 0
                 ? errf(why, ERR_INVALID, "%s is a pipe or a device; save it to a file first", path)
                 : read_length(path, slice_of(head, len), &needed, why);
     }
+    if (err == ERR_OK && reader.gzip == NULL) {
+        err = check_length(path, info.size, needed, why);
+    }
     mem_free(head);
-    file_close(&file);
-    return err == ERR_OK ? check_length(path, info.size, needed, why) : err;
+    backup_reader_close(&reader);
+    return err;
 }
 
 /* ---- copying --------------------------------------------------------------------------------- */
 
 struct copying {
     const struct snapshot_copy *copy;
-    struct file *source;
+    struct backup_reader source;
     struct file *target;
     struct sha256 *sha; /* NULL if the hash is not checked */
     uint8_t *data;      /* STEP bytes */
@@ -108,13 +113,13 @@ static FALLIBLE copy_all(struct copying *c, struct errbuf *why)
 {
     uint64_t total = 0; /* It stays 0 for a pipe. */
     size_t len = STEP;
-    TRY(file_size(c->source, &total, why));
+    TRY(file_size(c->source.file, &total, why));
     while (len == STEP) {
-        TRY(file_pread(c->source, c->data, STEP, c->copied, &len, why));
+        TRY(backup_reader_read(&c->source, c->data, STEP, &len, why));
         if (c->copied == 0) {
             TRY(read_length(c->copy->source, slice_of(c->data, len), &c->needed, why));
         }
-        uint64_t done = c->copied + len;
+        uint64_t done = c->source.offset;
         c->has_digest = len % SECTOR == SHA256_LEN;
         if (c->has_digest) {
             len -= SHA256_LEN;
@@ -184,17 +189,20 @@ static FALLIBLE check_copy(struct copying *c, struct errbuf *why)
 FALLIBLE snapshot_file_copy(const struct snapshot_copy *copy, struct errbuf *why)
 {
     struct copying c = {.copy = copy};
-    enum err err = disk_open(copy->disk, copy->source, FILE_READ, &c.source, why);
+    enum err err = backup_reader_open(copy->disk, copy->source, &c.source, why);
     if (err == ERR_NOT_FOUND) {
         return errf(why, err, "open %s: no such file or directory", copy->source);
     }
-    TRY(err);
+    if (err != ERR_OK) {
+        backup_reader_close(&c.source);
+        return err;
+    }
     c.sha = copy->skip_hash_check ? NULL : sha256_new();
     c.data = mem_alloc(STEP);
     err = disk_open(copy->disk, copy->target, FILE_WRITE | FILE_CREATE | FILE_TRUNCATE, &c.target,
                     why);
     err = err == ERR_OK ? copy_all(&c, why) : err;
-    file_close(&c.source);
+    backup_reader_close(&c.source);
     file_close(&c.target);
     err = err == ERR_OK ? check_copy(&c, why) : err;
     mem_free(c.data);

@@ -1,4 +1,4 @@
-/* Reads the snapshot that a restore starts from, which may be a pipe, and names what is wrong with it.
+/* Reads the snapshot that a restore starts from, which may be a pipe or gzip, and names what is wrong with it.
  *
  * Threads: any; blocks. */
 #ifndef OFFLINE_SNAPSHOT_FILE_H
@@ -24,7 +24,7 @@ struct snapshot_copy {
 FALLIBLE snapshot_file_copy(const struct snapshot_copy *copy, struct errbuf *why);
 
 /* Returns ERR_CORRUPT if a regular file is empty, truncated or of another format. It reads only the meta pages, and
- * leaves errors of the disk to the caller's own read. */
+ * leaves errors of the disk and of compressed data to the caller's own read. */
 FALLIBLE snapshot_file_check(struct disk *disk, const char *path, struct errbuf *why);
 
 #endif

@@ -29,6 +29,7 @@ struct backup_service_options {
     uint64_t flush_ns;    /* Changes are buffered for at most this long. */
     uint64_t snapshot_ns; /* between two snapshots */
     struct retention retention;
+    bool compresses;             /* new snapshots */
     const char *metrics_address; /* "": no metrics are served */
     const struct log *log;
     /* The client's TLS settings, for the HTTP request that looks for keys of the v2 API. */

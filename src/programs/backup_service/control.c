@@ -177,7 +177,7 @@ static void adopt_snapshot(struct backup *backup, const struct backup_file *file
     backup->snapshot_index = info->index;
     backup->is_auth_stale = backup->is_oversized = false;
     backup->filed_compaction = info->compact_revision;
-    backup->restore_bytes = file->size;
+    backup->restore_bytes = info->size;
     backup->needed = file->last >= backup->needed ? 0 : backup->needed;
 }
 

@@ -83,7 +83,7 @@ static FALLIBLE read_newest(struct backup *backup, struct backup_folder *folder,
     backup->snapshot_index = info.index;
     backup->filed_compaction = info.compact_revision;
     /* The changes are compressed, so this is a lower bound. */
-    backup->restore_bytes = snapshot->size;
+    backup->restore_bytes = info.size;
     for (const struct backup_file *file = folder->files; file < folder->files + folder->count;
          file++) {
         backup->restore_bytes += file->last > snapshot->last ? file->size : 0;

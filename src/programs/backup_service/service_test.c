@@ -677,6 +677,7 @@ TEST(backup_service, under_random_faults_the_newest_timeline_is_the_history_of_t
         enum hazard hazard = (enum hazard)(seed % HAZARD_COUNT);
         rig_init(&rig, seed);
         rig.options.snapshot_ns = 2 * NS_PER_SEC;
+        rig.options.compresses = seed / HAZARD_COUNT % 2 == 1;
         rig_write(&rig, 1);
         rig_start(&rig);
         rig_catch_up(&rig);

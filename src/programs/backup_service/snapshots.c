@@ -1,5 +1,6 @@
 #include "programs/backup_service/snapshots.h"
 
+#include "backup/compressed.h"
 #include "backup/lineage.h"
 #include "backup/store.h"
 #include "client/client_rpc.h"
@@ -25,6 +26,8 @@ struct snapshots {
     uint64_t again_ns; /* after the next failure */
     struct download download;
     const char *part; /* path of what is downloaded */
+    const char *compressed_part;
+    atomic_bool is_canceled; /* by the shutdown, which cannot wait for a compression */
     enum snapshot_state state;
     int64_t limit;   /* a snapshot of a higher revision may be of an abandoned history */
     bool is_overdue; /* the next download waits for the proof */
@@ -94,6 +97,7 @@ static void plan(struct snapshots *snapshots, uint64_t wait_ns)
 static void discard(struct snapshots *snapshots)
 {
     (void)!disk_unlink(snapshots->backup->env->disk, snapshots->part, NULL);
+    (void)!disk_unlink(snapshots->backup->env->disk, snapshots->compressed_part, NULL);
     snapshots->state = SNAPSHOT_IDLE;
 }
 
@@ -131,6 +135,19 @@ static struct backup_notes make_notes(const struct snapshots *snapshots)
     return notes;
 }
 
+/* Replaces the download with its compressed form, after reading that back. */
+static FALLIBLE compress_part(struct snapshots *snapshots, struct errbuf *why)
+{
+    struct disk *disk = snapshots->backup->env->disk;
+    const char *target = snapshots->compressed_part;
+    struct file_info info;
+    TRY(backup_compress(disk, snapshots->part, target, &snapshots->is_canceled, why));
+    TRY(backup_snapshot_copy(disk, target, NULL, why));
+    TRY(disk_stat(disk, target, &info, why));
+    snapshots->file.size = info.size;
+    return disk_rename(disk, target, snapshots->part, why);
+}
+
 /* Returns ERR_AGAIN if the snapshot's revision is not acceptable. */
 static FALLIBLE store(struct snapshots *snapshots, struct errbuf *why)
 {
@@ -150,6 +167,7 @@ static FALLIBLE store(struct snapshots *snapshots, struct errbuf *why)
     }
     TRY(bolt_check_file(disk, snapshots->part, why));
     TRY(backup_snapshot_label(disk, snapshots->part, file, make_notes(snapshots), why));
+    TRY(file->is_compressed ? compress_part(snapshots, why) : ERR_OK);
     buf_printf(&path, "%s/", snapshots->backup->options.path);
     backup_file_name(file, &path);
     enum err err = backup_store_part(disk, snapshots->part, buf_cstr(&path), why);
@@ -174,6 +192,10 @@ static void on_stored(struct job *job)
                  log_i64("revision", snapshots->file.last));
         discard(snapshots);
         plan(snapshots, backup->poll_ns);
+        return;
+    }
+    if (snapshots->err == ERR_CLOSED && backup->is_stopping) {
+        discard(snapshots);
         return;
     }
     if (snapshots->err != ERR_OK) {
@@ -205,6 +227,7 @@ void snapshots_resume(struct snapshots *snapshots)
     snapshots->file =
         (struct backup_file){.timeline = status->timeline,
                              .is_snapshot = true,
+                             .is_compressed = backup->options.compresses,
                              .ms = backup__now(backup) - (int64_t)(age_ns / NS_PER_MS),
                              .size = snapshots->download.digest.size};
     snapshots->previous = status->snapshot;
@@ -274,6 +297,8 @@ struct snapshots *snapshots_new(struct backup *backup)
     snapshots->again_ns = AGAIN_MIN_POLLS * backup->poll_ns;
     snapshots->part =
         arena_printf(&backup->arena, "%s/" BACKUP_SNAPSHOT_PART, backup->options.path);
+    snapshots->compressed_part =
+        arena_printf(&backup->arena, "%s/" BACKUP_COMPRESSED_PART, backup->options.path);
     snapshots->store = (struct job){.run = run_store, .done = on_stored};
     timer_init(&snapshots->due, on_due);
     return snapshots;
@@ -294,6 +319,7 @@ void snapshots_limit(struct snapshots *snapshots, int64_t revision)
 void snapshots_cancel(struct snapshots *snapshots)
 {
     timer_stop(snapshots->backup->loop, &snapshots->due);
+    atomic_store(&snapshots->is_canceled, snapshots->backup->is_stopping);
     snapshots->is_overdue = false;
     if (snapshots->state == SNAPSHOT_DOWNLOADING || snapshots->state == SNAPSHOT_HELD) {
         download_cancel(&snapshots->download);

@@ -37,6 +37,7 @@ static FALLIBLE hash_file(struct ctl *ctl, const struct command_call *call,
                           struct mvcc_hash_result *out, struct errbuf *why)
 {
     const char *path = pflag_arg(call->flags, 0);
+    TRY(utl__decompress(ctl, &path, why));
     struct utl_lock lock = utl__lock(ctl, call, path);
     struct backend_options options = {.env = ctl->env, .path = path};
     struct backend *backend = NULL;
@@ -101,7 +102,9 @@ static int hashkv_run(const struct command_call *call)
     if (code != CTL_OK) {
         return code;
     }
-    if (hash_file(ctl, call, &hash, &why) != ERR_OK) {
+    enum err err = hash_file(ctl, call, &hash, &why);
+    utl__remove_decompressed(ctl);
+    if (err != ERR_OK) {
         return ctl__fail(ctl, CTL_ERROR, "%s", why.text);
     }
     return show_hash(ctl, &hash);

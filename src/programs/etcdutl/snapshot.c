@@ -1,10 +1,12 @@
 /* The command `etcdutl snapshot`. */
 #include "programs/etcdutl/utl_priv.h"
 
+#include "backup/reader.h"
 #include "base/text/gotext.h"
 #include "cli/humanize.h"
 #include "offline/snapshot_file.h"
 #include "programs/common/output/table.h"
+#include "programs/common/scratch.h"
 #include "programs/etcdutl/dbstatus.h"
 
 #include <inttypes.h>
@@ -79,6 +81,26 @@ static int show_status(struct ctl *ctl, const struct dbstatus *status, bool with
     UNREACHABLE();
 }
 
+FALLIBLE utl__decompress(struct ctl *ctl, const char **path, struct errbuf *why)
+{
+    struct snapshot_copy copy = {.disk = ctl->env->disk, .source = *path, .skip_hash_check = true};
+    const char *scratch = NULL;
+    if (!backup_is_compressed(copy.disk, *path)) {
+        return ERR_OK;
+    }
+    TRY(scratch_make(ctl, &scratch, why));
+    copy.disk = ctl->env->disk; /* scratch_make() may have replaced it. */
+    *path = copy.target = arena_printf(&ctl->arena, "%s/db", scratch);
+    return snapshot_file_copy(&copy, why);
+}
+
+void utl__remove_decompressed(struct ctl *ctl)
+{
+    if (ctl->scratch != NULL) {
+        scratch_remove(ctl, ctl->scratch);
+    }
+}
+
 int utl__status(struct ctl *ctl, const struct command_call *call, bool with_version)
 {
     struct dbstatus status;
@@ -87,8 +109,11 @@ int utl__status(struct ctl *ctl, const struct command_call *call, bool with_vers
         return ctl__fail(ctl, CTL_BAD_ARGS, "snapshot status requires exactly one argument");
     }
     const char *path = pflag_arg(call->flags, 0);
-    if (snapshot_file_check(ctl->env->disk, path, &why) != ERR_OK ||
-        dbstatus_read(ctl->env->disk, path, &status, &why) != ERR_OK) {
+    bool is_read = snapshot_file_check(ctl->env->disk, path, &why) == ERR_OK &&
+                   utl__decompress(ctl, &path, &why) == ERR_OK &&
+                   dbstatus_read(ctl->env->disk, path, &status, &why) == ERR_OK;
+    utl__remove_decompressed(ctl);
+    if (!is_read) {
         return ctl__fail(ctl, CTL_ERROR, "%s", why.text);
     }
     return show_status(ctl, &status, with_version);

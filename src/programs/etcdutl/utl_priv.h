@@ -54,4 +54,9 @@ command_args_fn utl__needs_data_dir;
 #include "programs/etcdutl/commands.def"
 #undef COMMAND
 
+/* If the file is gzip, decompresses it into a temporary directory and replaces *path. Call the second function
+ * afterwards, also after an error. */
+FALLIBLE utl__decompress(struct ctl *ctl, const char **path, struct errbuf *why);
+void utl__remove_decompressed(struct ctl *ctl);
+
 #endif

@@ -428,14 +428,14 @@ def a_snapshot_may_be_a_pipe_and_other_input_is_named():
     ctl(server, "snapshot", "save", path)
     server.stop()
     whole = Path(path).read_bytes()
-    for data, args in ((whole, ()), (whole, ("--skip-hash-check",)), (whole[:-32], ("--skip-hash-check",))):
+    for data, args in ((whole, ()), (gzip.compress(whole), ()), (whole, ("--skip-hash-check",)), (whole[:-32], ("--skip-hash-check",))):
         other = Server()
         equal(restore_file(other, "/dev/stdin", *args, data=data).returncode, 0)
         equal(rows(db_path(other), "key"), rows(db_path(server), "key"))
     cuts = [random.Random(pick_seed()).randrange(100, len(whole) - 32), 40, 4096, 8192 + 32, 1 << 20, len(whole) - 33]
     foreign = whole[:-32].replace(b"key", b"kez")
     other = Server()
-    for data, said in ((b"", "is empty"), (gzip.compress(whole), "compressed with gzip"), (lzma.compress(whole, preset=0), "with xz"),
+    for data, said in ((b"", "is empty"), (gzip.compress(whole)[:-9], "is truncated"), (lzma.compress(whole, preset=0), "with xz"),
                        (b"<html>" * 1000, "not an etcd snapshot"), (bytes(8192), "not an etcd snapshot"),
                        (foreign, "not an etcd snapshot"), *((whole[:cut], "is truncated") for cut in cuts)):
         Path(path).write_bytes(data)

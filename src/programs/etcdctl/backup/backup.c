@@ -4,6 +4,7 @@
 #include "programs/etcdctl/backup/backup_commands.h"
 
 static const struct pflag_spec backup_run_flags[] = {
+    {"compress", 0, PFLAG_BOOL, "false", "compress new snapshots with gzip, as *.db.gz", NULL},
     {"delete-sent", 0, PFLAG_BOOL, "false",
      "delete local backup files after --exec has uploaded them, except the newest snapshot and the "
      "newest change file",

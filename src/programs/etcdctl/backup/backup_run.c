@@ -125,6 +125,7 @@ static FALLIBLE read_flags(const struct pflag_set *flags, struct backup_service_
 {
     out->path = pflag_str(flags, "to");
     out->hook = pflag_str(flags, "exec");
+    out->compresses = pflag_bool(flags, "compress");
     out->deletes_sent = pflag_bool(flags, "delete-sent");
     out->metrics_address = pflag_str(flags, "listen-metrics");
     if (pflag_narg(flags) > 0 || out->path[0] == '\0') {
