@@ -1,6 +1,7 @@
 #include "backup/compressed.h"
 
 #include "backup/reader.h"
+#include "base/mem.h"
 #include "codec/gzip.h"
 #include "env/posix/posix.h"
 #include "env/sim/sim.h"

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #define LIST_TRIES 5
+#define BLOCK_BYTES 4096
 
 /* ---- the folder ------------------------------------------------------------------------------ */
 
@@ -230,6 +231,20 @@ int64_t backup_folder_last(const struct backup_folder *folder)
         last = folder->files[i].last > last ? folder->files[i].last : last;
     }
     return last;
+}
+
+uint64_t backup_file_bytes(const struct backup_file *file)
+{
+    return (file->size + BLOCK_BYTES - 1) / BLOCK_BYTES * BLOCK_BYTES;
+}
+
+uint64_t backup_folder_bytes(const struct backup_folder *folder)
+{
+    uint64_t bytes = 0;
+    for (size_t i = 0; i < folder->all_count; i++) {
+        bytes += backup_file_bytes(&folder->all[i]);
+    }
+    return bytes;
 }
 
 const char *backup_folder_path(struct backup_folder *folder, const struct backup_file *file)

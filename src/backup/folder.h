@@ -94,6 +94,9 @@ void backup_folder_forget(struct backup_folder *folder, const bool *drops);
 const struct backup_file *backup_folder_newest_snapshot(const struct backup_folder *folder);
 /* Returns the highest revision in any file of the selected timeline, or 0. */
 int64_t backup_folder_last(const struct backup_folder *folder);
+/* These count whole blocks of the file system. The second one covers all timelines. */
+uint64_t backup_file_bytes(const struct backup_file *file);
+uint64_t backup_folder_bytes(const struct backup_folder *folder);
 /* The whole path of a file, in the folder's arena. */
 const char *backup_folder_path(struct backup_folder *folder, const struct backup_file *file);
 

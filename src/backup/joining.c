@@ -12,6 +12,7 @@ struct run {
     const struct backup_file **files;
     size_t *periods;
     size_t count;
+    uint64_t bytes_max;
 };
 
 static size_t count_snapshots(const struct backup_folder *folder, int64_t before)
@@ -42,8 +43,7 @@ static bool may_follow(const struct run *run, size_t first, size_t next, uint64_
                        const char *pinned)
 {
     const struct backup_file *file = run->files[next];
-    if (size + file->size > JOINING_BYTES_MAX ||
-        (pinned != NULL && strcmp(file->name, pinned) == 0)) {
+    if (size + file->size > run->bytes_max || (pinned != NULL && strcmp(file->name, pinned) == 0)) {
         return false;
     }
     if (next == first) {
@@ -75,9 +75,10 @@ static bool choose_between(const struct run *run, size_t from, size_t to, const 
 }
 
 bool joining_choose(struct backup_folder *folder, int64_t joined, const char *pinned,
-                    struct joining *out)
+                    uint64_t bytes_max, struct joining *out)
 {
     struct run run = all_changes(folder);
+    run.bytes_max = bytes_max;
     size_t newest = count_snapshots(folder, INT64_MAX);
     size_t open = 0; /* the first file that ends behind the newest snapshot */
     while (open < run.count && run.periods[open] < newest) {

@@ -23,9 +23,9 @@ struct joining {
 };
 
 /* False: there is nothing to join. Of the newest files only those behind revision `joined` count: the others were
- * joined before. The file `pinned` (a name, or NULL) is left out. */
+ * joined before. The file `pinned` (a name, or NULL) is left out. The files have at most `bytes_max` together. */
 bool joining_choose(struct backup_folder *folder, int64_t joined, const char *pinned,
-                    struct joining *out);
+                    uint64_t bytes_max, struct joining *out);
 /* Returns ERR_CORRUPT and sets folder->unreadable if one of the files is corrupt; nothing is changed then. */
 FALLIBLE joining_do(struct backup_folder *folder, const struct joining *joining,
                     struct errbuf *why);

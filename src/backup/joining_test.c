@@ -66,7 +66,7 @@ static void join_all(void)
     struct joining joining;
     struct errbuf why = {{0}};
     open_folder();
-    while (joining_choose(&folder, joined, NULL, &joining)) {
+    while (joining_choose(&folder, joined, NULL, JOINING_BYTES_MAX, &joining)) {
         joined = joining.files[joining.count - 1]->last;
         assert_int_equal(joining_do(&folder, &joining, &why), ERR_OK);
         backup_folder_fini(&folder);
@@ -152,15 +152,15 @@ TEST(joining, neither_a_gap_nor_a_pinned_file_is_joined_over)
     put_changes(9, 10, 10);
     put_snapshot(20);
     open_folder();
-    assert_true(joining_choose(&folder, 0, NULL, &joining));
+    assert_true(joining_choose(&folder, 0, NULL, JOINING_BYTES_MAX, &joining));
     assert_int_equal(joining.count, 3);
     assert_int_equal(joining.files[0]->after, 4);
     const char *pinned = joining.files[0]->name;
-    assert_true(joining_choose(&folder, 0, pinned, &joining));
+    assert_true(joining_choose(&folder, 0, pinned, JOINING_BYTES_MAX, &joining));
     assert_int_equal(joining.count, 2);
     assert_int_equal(joining.files[0]->after, 6);
     pinned = joining.files[0]->name;
-    assert_false(joining_choose(&folder, 0, pinned, &joining));
+    assert_false(joining_choose(&folder, 0, pinned, JOINING_BYTES_MAX, &joining));
     backup_folder_fini(&folder);
 }
 

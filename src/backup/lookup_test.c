@@ -86,7 +86,7 @@ static void merge_all(const struct service *s)
     take_snapshot(s);
     while (has_merged) {
         assert_int_equal(backup_folder_open(posix_disk(), s->dir, &folder, NULL), ERR_OK);
-        has_merged = joining_choose(&folder, 0, NULL, &joining);
+        has_merged = joining_choose(&folder, 0, NULL, JOINING_BYTES_MAX, &joining);
         assert_int_equal(has_merged ? joining_do(&folder, &joining, NULL) : ERR_OK, ERR_OK);
         backup_folder_fini(&folder);
     }

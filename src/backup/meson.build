@@ -6,6 +6,7 @@ backup_lib = static_library('backup', files(
   'extract.c',
   'finish.c',
   'folder.c',
+  'forecast.c',
   'joining.c',
   'latest.c',
   'lineage.c',
@@ -21,6 +22,7 @@ backup_lib = static_library('backup', files(
   'split.c',
   'status.c',
   'store.c',
+  'thinning.c',
   'uploads.c',
 ), include_directories: inc, dependencies: [proto_dep])
 

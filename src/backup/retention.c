@@ -11,30 +11,26 @@ static bool is_plausible(const struct retention *retention, int64_t interval_ms,
     return interval_ms >= -max && interval_ms <= max;
 }
 
-/* Computes the age of each snapshot. Negative intervals count too, so a clock that steps forward and back again
- * cancels out. */
-static void find_ages(const struct retention *retention, const struct backup_file *files,
-                      size_t count, struct retention_clock clock, int64_t *ages)
+/* Negative intervals count too, so a clock that steps forward and back again cancels out. */
+void retention_find_ages(const struct retention *retention, const struct backup_file *files,
+                         size_t count, struct retention_clock clock, int64_t *ages)
 {
     int64_t later_ms = clock.now_ms;
     int64_t age = 0;
-    bool is_newest = true;
     bool is_thinned = false;
     for (size_t i = count; i-- > 0;) {
         if (!files[i].is_snapshot) {
             continue;
         }
         int64_t interval = later_ms - files[i].ms;
-        if (is_plausible(retention, interval, is_thinned)) {
-            age += interval;
-        } else if (is_newest && interval > 0) {
-            /* Snapshots have been failing. Files must still expire, because the disk may be full. */
-            age += interval < clock.uptime_ms ? interval : clock.uptime_ms;
-        }
+        /* A snapshot is either older than the uptime, or its timestamp comes from the present clock. */
+        int64_t at_least = clock.now_ms - files[i].ms;
+        at_least = at_least < clock.uptime_ms ? at_least : clock.uptime_ms;
+        age += is_plausible(retention, interval, is_thinned) ? interval : 0;
+        age = at_least > 0 && at_least > age ? at_least : age;
         ages[i] = age;
         later_ms = files[i].ms;
-        is_newest = false;
-        is_thinned = is_thinned || age >= retention->all_ms;
+        is_thinned = is_thinned || clock.is_thinned || age >= retention->all_ms;
     }
     /* A snapshot that was taken while the clock was behind is not older than its predecessors. */
     int64_t limit = INT64_MAX;
@@ -46,8 +42,7 @@ static void find_ages(const struct retention *retention, const struct backup_fil
     }
 }
 
-/* Spares the newest snapshot, and the changes after it, of the newest timelines. */
-static void keep_last_states(const struct backup_file *files, size_t count, bool *drops)
+void retention_keep_last_states(const struct backup_file *files, size_t count, bool *drops)
 {
     unsigned kept = 0;
     for (size_t end = count; end > 0 && kept <= RETENTION_ENDED_TIMELINES;) {
@@ -71,7 +66,7 @@ void retention_choose(const struct retention *retention, const struct backup_fil
 {
     int64_t *ages = mem_array(count + 1, sizeof(ages[0]));
     const struct backup_file *first = NULL; /* the snapshot that the oldest wanted revision needs */
-    find_ages(retention, files, count, clock, ages);
+    retention_find_ages(retention, files, count, clock, ages);
     for (size_t i = 0; i < count && i <= protected && retention->all_ms != 0; i++) {
         if (files[i].is_snapshot && ages[i] >= retention->all_ms) {
             first = &files[i];
@@ -95,6 +90,6 @@ void retention_choose(const struct retention *retention, const struct backup_fil
         day = file->ms / DAY_MS;
         drops_out[i] = !is_of_hour && !is_of_day;
     }
-    keep_last_states(files, count, drops_out);
+    retention_keep_last_states(files, count, drops_out);
     mem_free(ages);
 }

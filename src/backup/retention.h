@@ -8,7 +8,8 @@
  *
  * A wrong clock must not expire the backup. The age of a snapshot is therefore not the clock minus its timestamp,
  * but the sum of the intervals between all later snapshots, and an interval that is far longer than the schedule
- * counts as zero. Time during which the service did not run is not counted either.
+ * counts as zero. Time during which the service did not run is not counted either. Time that the running service has
+ * measured itself always counts, also if snapshots have failed meanwhile.
  *
  * Threads: pure functions. */
 #ifndef BACKUP_RETENTION_H
@@ -28,8 +29,10 @@ struct retention {
 };
 
 struct retention_clock {
-    int64_t now_ms;    /* the wall clock */
-    int64_t uptime_ms; /* the run time of the service, by the monotonic clock */
+    int64_t now_ms; /* the wall clock */
+    int64_t
+        uptime_ms; /* by the monotonic clock, since the service started or the wall clock was stepped */
+    bool is_thinned; /* Recent snapshots may be far apart, because of backup/thinning.h. */
 };
 
 /* Sets drops_out[i] where files[i] has expired. `files` are all files of a directory. The files from position
@@ -37,5 +40,10 @@ struct retention_clock {
 void retention_choose(const struct retention *retention, const struct backup_file *files,
                       size_t count, size_t protected, struct retention_clock clock,
                       bool *drops_out);
+/* Sets ages[i], in milliseconds, where files[i] is a snapshot. */
+void retention_find_ages(const struct retention *retention, const struct backup_file *files,
+                         size_t count, struct retention_clock clock, int64_t *ages);
+/* Clears drops[i] for the newest snapshot of the newest timelines, and for the changes after it. */
+void retention_keep_last_states(const struct backup_file *files, size_t count, bool *drops);
 
 #endif

@@ -157,6 +157,22 @@ TEST(retention, files_expire_on_schedule_after_a_permanent_clock_step)
     }
 }
 
+TEST(retention, time_in_which_snapshots_failed_still_counts_after_one_has_succeeded)
+{
+    const struct backup_file files[] = {
+        {.is_snapshot = true, .after = 10, .last = 10, .ms = NOW - 100 * DAY},
+        {.is_snapshot = true, .after = 20, .last = 20, .ms = NOW - 50 * DAY},
+        {.is_snapshot = true, .after = 30, .last = 30, .ms = NOW},
+    };
+    bool drops[3];
+    for (int64_t days = 89; days <= 91; days += 2) {
+        retention_choose(&usual, files, 3, 3,
+                         (struct retention_clock){.now_ms = NOW, .uptime_ms = days * DAY}, drops);
+        assert_int_equal(drops[0], days > 90);
+        assert_int_equal(count_drops(drops + 1, 2), 0);
+    }
+}
+
 TEST(retention, nothing_expires_that_waits_for_its_upload)
 {
     static struct backup_file files[400];

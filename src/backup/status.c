@@ -36,6 +36,23 @@ static void write_uploads(const struct backup_status *status, struct buf *out)
     buf_append_str(out, "]}");
 }
 
+void backup_space_write(const struct backup_space *space, struct buf *out)
+{
+    if (space->size == 0 && space->max_size == 0) {
+        return;
+    }
+    buf_printf(out,
+               ",\"space\":{\"max_size\":%" PRIu64 ",\"size\":%" PRIu64 ",\"capacity\":%" PRIu64,
+               space->max_size, space->size, space->capacity);
+    if (space->size != 0 && space->needed != UINT64_MAX) {
+        buf_printf(out, ",\"needed\":%" PRIu64, space->needed);
+    }
+    if (space->size != 0 && space->full_in_ms != INT64_MAX) {
+        buf_printf(out, ",\"full_in_seconds\":%" PRId64, space->full_in_ms / 1000);
+    }
+    buf_append_byte(out, '}');
+}
+
 void backup_status_write(const struct backup_status *status, struct buf *out)
 {
     char id[BACKUP_TIMELINE_LEN + 1];
@@ -52,6 +69,7 @@ void backup_status_write(const struct backup_status *status, struct buf *out)
     if (status->hook_checksum != 0) {
         write_uploads(status, out);
     }
+    backup_space_write(&status->space, out);
     buf_append_str(out, status->has_v2_keys ? ",\"has_v2_keys\":true" : "");
     buf_printf(out, ",\"unsent\":%" PRIu64 ",\"troubles\":[", status->unsent);
     for (size_t i = 0; i < status->trouble_count; i++) {
@@ -120,6 +138,23 @@ static void read_uploads(const struct json *json, struct backup_status *out)
     }
 }
 
+static uint64_t number_or(const struct json *json, const char *name, uint64_t otherwise)
+{
+    uint64_t number = 0;
+    return json_to_u64(json_get(json, name), &number) == ERR_OK ? number : otherwise;
+}
+
+static struct backup_space read_space(const struct json *json)
+{
+    uint64_t seconds = number_or(json, "full_in_seconds", UINT64_MAX);
+    return (struct backup_space){.max_size = number_or(json, "max_size", 0),
+                                 .size = number_or(json, "size", 0),
+                                 .capacity = number_or(json, "capacity", 0),
+                                 .needed = number_or(json, "needed", UINT64_MAX),
+                                 .full_in_ms =
+                                     seconds > UINT32_MAX ? INT64_MAX : (int64_t)seconds * 1000};
+}
+
 FALLIBLE backup_status_read(struct disk *disk, const char *folder, struct arena *arena,
                             struct backup_status *out, struct errbuf *why)
 {
@@ -146,9 +181,8 @@ FALLIBLE backup_status_read(struct disk *disk, const char *folder, struct arena 
     }
     status.has_hook = read_point(json, "uploaded", &status.uploaded);
     status.has_v2_keys = json_bool_or(json_get(json, "has_v2_keys"), false);
-    if (json_to_u64(json_get(json, "inode"), &status.inode) != ERR_OK) {
-        status.inode = 0;
-    }
+    status.inode = number_or(json, "inode", 0);
+    status.space = read_space(json_get(json, "space"));
     uint64_t compacted = 0;
     if (json_to_u64(json_get(json, "compact_revision"), &compacted) == ERR_OK &&
         compacted <= (uint64_t)status.covered.revision) {

@@ -11,6 +11,19 @@
 #define BACKUP_V2_WARNING                                                                          \
     "the cluster has keys of the v2 API, which this backup does not include; use `etcdutl backup`"
 
+/* Sizes are in bytes. */
+struct backup_space {
+    uint64_t max_size; /* the size budget; 0: there is none */
+    uint64_t size;     /* of the files; 0: this and the following are not known */
+    uint64_t capacity; /* what the budget and the volume allow */
+    uint64_t
+        needed; /* by the retention, with room for the next snapshot; UINT64_MAX: it has no end */
+    int64_t full_in_ms; /* until the next snapshot has no room; INT64_MAX: not expected */
+};
+
+/* Appends a comma and the JSON field `space`, unless there is nothing to report. */
+void backup_space_write(const struct backup_space *space, struct buf *out);
+
 struct backup_status {
     uint64_t cluster_id;              /* 0: not known yet */
     uint64_t timeline;                /* the one that is being recorded */
@@ -26,6 +39,7 @@ struct backup_status {
     uint64_t hook_checksum;           /* of the command that `uploads` belongs to; 0: no record */
     struct changefile_point uploaded; /* the off-site copy has all writes up to this time */
     struct uploads uploads;           /* owned */
+    struct backup_space space;
     bool has_v2_keys;
     const char *troubles[BACKUP_TROUBLES_MAX]; /* error messages */
     size_t trouble_count;

@@ -46,6 +46,12 @@ FALLIBLE backup_store_part(struct disk *disk, const char *part, const char *path
     return take_place(disk, part, path, why);
 }
 
+FALLIBLE backup_delete(struct disk *disk, const char *path, struct errbuf *why)
+{
+    TRY(disk_unlink(disk, path, why));
+    return sync_folder_of(disk, path, why);
+}
+
 struct cleaning {
     struct disk *disk;
     const char *folder;

@@ -17,6 +17,8 @@ FALLIBLE backup_store(struct disk *disk, const char *path, struct slice bytes, s
 /* The same for a file that has been written as `part`, in the same folder. */
 FALLIBLE backup_store_part(struct disk *disk, const char *part, const char *path,
                            struct errbuf *why);
+/* Deletes a file durably. Until then, a file system may not reuse its space. */
+FALLIBLE backup_delete(struct disk *disk, const char *path, struct errbuf *why);
 /* Deletes what an earlier run has left unfinished. */
 FALLIBLE backup_delete_parts(struct disk *disk, const char *folder, struct errbuf *why);
 

@@ -64,6 +64,11 @@ auth:
 # Runs `etcdctl backup run` with a volume of its own.
 backup:
   enabled: false
+  # Stores snapshots as *.db.gz.
+  compress: true
+  # Old restore points are thinned out to stay within this size, such as 40Gi; "" sets no budget. "auto" is the size of the
+  # volume, unless that already holds a backup without a budget.
+  maxSize: auto
   # More flags, such as --keep=7d. The image has no shell, so --exec does not work.
   extraArgs: []
   persistence:

@@ -19,17 +19,27 @@
 #define BACKUP_SERVICE_BACKUP_SERVICE_H
 
 #include "backup/retention.h"
+#include "backup/status.h"
 #include "cli/terminal.h"
 #include "client/client.h"
 
 struct backup_service;
+
+/* In bytes. A total of 0 means that neither is known. */
+struct backup_volume {
+    uint64_t total;
+    uint64_t free;
+};
 
 struct backup_service_options {
     const char *path;     /* of the directory */
     uint64_t flush_ns;    /* Changes are buffered for at most this long. */
     uint64_t snapshot_ns; /* between two snapshots */
     struct retention retention;
-    bool compresses;             /* new snapshots */
+    bool compresses;          /* new snapshots */
+    uint64_t max_size;        /* the size budget in bytes; 0: none */
+    bool is_max_size_initial; /* It does not apply to an existing backup that had no budget. */
+    struct backup_volume (*measure_volume)(void *ctx, const char *path); /* on any thread */
     const char *metrics_address; /* "": no metrics are served */
     const struct log *log;
     /* The client's TLS settings, for the HTTP request that looks for keys of the v2 API. */
@@ -59,5 +69,8 @@ void backup_service_start(struct backup_service *service, struct client **client
 void backup_service_stop(struct backup_service *service);
 /* Call this before each event-loop iteration. It returns false when the service has stopped. */
 bool backup_service_step(struct backup_service *service);
+
+/* Appends a few sentences for the operator. */
+void backup_space_describe(const struct backup_space *space, struct buf *out);
 
 #endif

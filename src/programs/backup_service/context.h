@@ -128,7 +128,8 @@ struct backup {
     struct backup_status status;
     char *troubles[TROUBLE_COUNT]; /* an error message, or NULL */
     uint64_t hook_failures;
-    uint64_t files_deleted;   /* by retention and --delete-sent */
+    uint64_t files_deleted;   /* by retention, thinning and --delete-sent */
+    uint64_t database_bytes;  /* in the latest snapshot or download; 0: not known */
     int64_t compact_revision; /* a lower bound of the cluster's */
     int64_t filed_compaction; /* The files record a compaction at this revision. */
     uint64_t restore_bytes;  /* This is the size of the newest snapshot and the changes after it. */

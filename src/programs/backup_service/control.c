@@ -5,7 +5,7 @@
  *   prover.c     proves that the cluster continues the recorded history
  *   snapshots.c  downloads and stores snapshots
  *   probes.c     polls what a watch does not report: compactions, users and roles, v2 keys
- *   upkeep.c     deletes old files, merges small ones, and notices lost ones
+ *   upkeep.c     deletes old files, merges small ones, and notices lost ones; volume.c makes room
  *   hook.c       runs --exec
  *   reporter.c   status.json and metrics
  *

@@ -12,11 +12,13 @@ backup_service_lib = static_library('backup-service', files(
   'service.c',
   'snapshots.c',
   'upkeep.c',
+  'volume.c',
 ), include_directories: inc, dependencies: [proto_dep])
 
-backup_service_dep = declare_dependency(link_with: backup_service_lib, dependencies: [backup_dep, client_dep])
+backup_service_dep = declare_dependency(link_with: backup_service_lib, dependencies: [backup_dep, cli_dep, client_dep])
 
 # The test links nothing of the commands or of programs/common, so the service cannot refer to them.
 units += [
   ['backup_service', files('service_test.c', 'service_fixture.c'), [backup_service_dep, embed_dep, offline_dep]],
+  ['backup_volume', files('volume_test.c', 'service_fixture.c'), [backup_service_dep, embed_dep, offline_dep]],
 ]

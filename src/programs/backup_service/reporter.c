@@ -5,6 +5,8 @@
 #include "base/text/url.h"
 #include "net/server/http.h"
 
+#include <math.h>
+
 struct reporter {
     struct backup *backup;
     struct timer write;
@@ -22,6 +24,10 @@ struct reporter {
     struct metric *hook_failures;
     struct metric *timelines;
     struct metric *deleted;
+    struct metric *size;
+    struct metric *capacity;
+    struct metric *needed;
+    struct metric *full_in;
     struct metric *timeline;    /* This is NULL until the directory has a timeline. */
     struct metric *uploaded;    /* NULL without --exec */
     struct http_server *server; /* for --listen-metrics; else NULL */
@@ -118,6 +124,28 @@ static void on_write(struct timer *timer)
 
 /* ---- metrics --------------------------------------------------------------------------------- */
 
+static void collect_space(struct reporter *reporter, const struct backup_space *space)
+{
+    bool is_filling = space->size != 0 && space->full_in_ms != INT64_MAX;
+    metric_set(reporter->size, (double)space->size);
+    metric_set(reporter->capacity, (double)space->capacity);
+    metric_set(reporter->needed, space->needed == UINT64_MAX ? HUGE_VAL : (double)space->needed);
+    metric_set(reporter->full_in, is_filling ? (double)space->full_in_ms / 1000 : HUGE_VAL);
+}
+
+static void make_space_metrics(struct reporter *reporter, struct metrics *metrics)
+{
+    reporter->size =
+        metrics_gauge(metrics, "etcdc_backup_size_bytes", "Size of the backup's files.", "");
+    reporter->capacity = metrics_gauge(metrics, "etcdc_backup_capacity_bytes",
+                                       "Size that the volume and --max-size allow the backup.", "");
+    reporter->needed = metrics_gauge(metrics, "etcdc_backup_needed_bytes",
+                                     "Estimated size that the retention needs.", "");
+    reporter->full_in = metrics_gauge(
+        metrics, "etcdc_backup_full_in_seconds",
+        "Estimated time until the next snapshot has no room; +Inf if that is not expected.", "");
+}
+
 static void collect(void *ctx)
 {
     struct reporter *reporter = ctx;
@@ -135,6 +163,7 @@ static void collect(void *ctx)
     if (reporter->timeline != NULL) {
         metric_set(reporter->timeline, (double)backup_timeline_ms(status->timeline) / 1000);
     }
+    collect_space(reporter, &status->space);
     metric_set(reporter->timelines, (double)reporter->backup->timelines_started);
     metric_set(reporter->deleted, (double)reporter->backup->files_deleted);
     metric_set(reporter->covered, (double)status->covered.ms / 1000);
@@ -161,8 +190,9 @@ static void make_metrics(struct reporter *reporter)
     reporter->hook_failures =
         metrics_counter(metrics, "etcdc_backup_exec_failures_total",
                         "Total number of failures of the --exec command.", "");
-    reporter->deleted = metrics_counter(metrics, "etcdc_backup_deleted_files_total",
-                                        "Backup files deleted by retention or --delete-sent.", "");
+    reporter->deleted = metrics_counter(
+        metrics, "etcdc_backup_deleted_files_total",
+        "Backup files deleted by retention, for lack of space, or by --delete-sent.", "");
     reporter->timelines = metrics_counter(metrics, "etcdc_backup_timelines_started_total",
                                           "New timelines, started because the cluster did not "
                                           "provably continue the recorded history.",
@@ -172,6 +202,7 @@ static void make_metrics(struct reporter *reporter)
             metrics, "etcdc_backup_uploaded_time_seconds",
             "The off-site copy has all writes up to this time, in seconds since 1970.", "");
     }
+    make_space_metrics(reporter, metrics);
     metrics_on_collect(metrics, collect, reporter);
 }
 

@@ -43,6 +43,20 @@ static void adopt_hook(struct backup *backup, struct backup_folder *folder)
     status->hook_checksum = checksum;
 }
 
+/* A deployment tool cannot always tell an installation from an upgrade, but the directory can. */
+static void adopt_budget(struct backup *backup, const struct backup_folder *folder)
+{
+    struct backup_space *space = &backup->status.space;
+    uint64_t max_size = backup->options.max_size;
+    if (max_size != 0 && backup->options.is_max_size_initial && space->max_size == 0 &&
+        folder->all_count > 0) {
+        LOG_INFO(backup->log, "ignoring --initial-max-size, because the existing backup has no "
+                              "size budget; use --max-size to set one");
+        max_size = 0;
+    }
+    *space = (struct backup_space){.max_size = max_size};
+}
+
 static const struct backup_file *newest_changes(const struct backup_folder *folder)
 {
     const struct backup_file *newest = NULL;
@@ -79,6 +93,7 @@ static FALLIBLE read_newest(struct backup *backup, struct backup_folder *folder,
     struct backup_status *status = &backup->status;
     struct backup_snapshot_info info;
     TRY(backup_snapshot_read_info(folder->disk, backup_folder_path(folder, snapshot), &info, why));
+    backup->database_bytes = info.size;
     backup->auth = info.auth;
     backup->snapshot_index = info.index;
     backup->filed_compaction = info.compact_revision;
@@ -153,6 +168,7 @@ FALLIBLE backup_resume_read(struct backup *backup, struct backup_resume *out, st
     }
     out->inode = info.inode;
     adopt_hook(backup, &folder);
+    adopt_budget(backup, &folder);
     backup_folder_fini(&folder);
     return ERR_OK;
 }

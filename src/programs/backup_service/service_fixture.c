@@ -57,6 +57,15 @@ static void step_service(struct rig *rig)
     }
 }
 
+void rig_skip(struct rig *rig, uint64_t ns)
+{
+    for (size_t i = 0; i < RIG_PLACES; i++) {
+        if (rig->hosts[i].env != NULL) {
+            sim_env_advance(rig->hosts[i].env, ns);
+        }
+    }
+}
+
 void rig_turn(struct rig *rig, mono_ns deadline)
 {
     mono_ns now = now_of(rig);
@@ -68,11 +77,7 @@ void rig_turn(struct rig *rig, mono_ns deadline)
         due = due_of(&rig->hosts[i]) < due ? due_of(&rig->hosts[i]) : due;
     }
     due = due > now ? due : now;
-    for (size_t i = 0; i < RIG_PLACES; i++) {
-        if (rig->hosts[i].env != NULL) {
-            sim_env_advance(rig->hosts[i].env, due - now);
-        }
-    }
+    rig_skip(rig, due - now);
     for (size_t i = 0; i < RIG_PLACES; i++) {
         if (due_of(&rig->hosts[i]) <= due) {
             loop_turn(rig->hosts[i].loop, false);
@@ -259,18 +264,24 @@ static void on_call_done(struct client_call *call, const struct client_result *r
     pending->is_done = true;
 }
 
-void *rig_call(struct rig *rig, enum rig_place place, enum method_id method, const void *request)
+static void *call_in(struct rig *rig, struct arena *arena, enum rig_place place,
+                     enum method_id method, const void *request)
 {
     struct pending_call pending = {.call = {CLIENT_CALL_OF(method),
-                                            .request = pb_encode_arena(request, &rig->arena),
+                                            .request = pb_encode_arena(request, arena),
                                             .deadline = UINT64_MAX, .done = on_call_done},
-                                   .arena = &rig->arena};
+                                   .arena = arena};
     void *reply = NULL;
     struct errbuf why;
     client_call_start(rig->hosts[place].user, &pending.call);
     await_flag(rig, &pending.is_done);
-    assert_ok(client_rpc_decode(&rig->arena, method, pending.reply, &reply, &why), &why);
+    assert_ok(client_rpc_decode(arena, method, pending.reply, &reply, &why), &why);
     return reply;
+}
+
+void *rig_call(struct rig *rig, enum rig_place place, enum method_id method, const void *request)
+{
+    return call_in(rig, &rig->arena, place, method, request);
 }
 
 /* Returns the CRC of all keys at a revision (0: the latest), and sets *latest_out. */
@@ -279,14 +290,17 @@ static uint32_t read_keys(struct rig *rig, enum rig_place place, int64_t revisio
 {
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     uint32_t crc = 0;
+    struct arena arena;
+    arena_init(&arena);
     request.revision = revision;
     request.key = request.range_end = pb_binary(SLICE("\0"));
-    const Etcdserverpb__RangeResponse *range = rig_call(rig, place, METHOD_RANGE, &request);
+    const Etcdserverpb__RangeResponse *range = call_in(rig, &arena, place, METHOD_RANGE, &request);
     for (size_t i = 0; i < range->n_kvs; i++) {
-        struct slice bytes = pb_encode_arena(range->kvs[i], &rig->arena);
+        struct slice bytes = pb_encode_arena(range->kvs[i], &arena);
         crc = crc32c(crc, bytes.data, bytes.len);
     }
     *latest_out = range->header->revision;
+    arena_fini(&arena);
     return crc;
 }
 
@@ -466,6 +480,20 @@ void rig_replace_disk(struct rig *rig, struct disk *disk)
     rig->hosts[RIG_SERVICE].env->disk = disk;
 }
 
+void rig_set_volume(struct rig *rig, uint64_t bytes)
+{
+    rig->volume_bytes = bytes;
+    sim_disk_set_capacity(rig_disk(rig), bytes);
+}
+
+static struct backup_volume measure_volume(void *ctx, const char *path)
+{
+    const struct rig *rig = ctx;
+    uint64_t used = sim_disk_used(rig_disk(rig));
+    return (struct backup_volume){.total = rig->volume_bytes,
+                                  .free = rig->volume_bytes > used ? rig->volume_bytes - used : 0};
+}
+
 void rig_start(struct rig *rig)
 {
     struct rig_host *host = &rig->hosts[RIG_SERVICE];
@@ -580,6 +608,7 @@ void rig_init(struct rig *rig, uint64_t seed)
                                                    .hook = "",
                                                    .hook_timeout_ns = 60 * NS_PER_SEC,
                                                    .terminal = &rig->terminal,
+                                                   .measure_volume = measure_volume,
                                                    .on_error = count_error,
                                                    .ctx = rig};
     rig_rebuild_cluster(rig, TOKEN);

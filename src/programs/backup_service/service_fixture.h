@@ -38,6 +38,7 @@ struct rig {
     /* A test may change these before rig_start(). */
     struct backup_service_options options;
     size_t reply_max;
+    uint64_t volume_bytes; /* see rig_set_volume() */
 
     struct backup_service *service; /* NULL: it is not running */
     unsigned states;                /* a bit for each state that it was in since rig_start() */
@@ -68,6 +69,8 @@ void rig_fail(struct rig *rig, const char *why);
 void rig_turn(struct rig *rig, mono_ns deadline);
 mono_ns rig_deadline(const struct rig *rig);
 void rig_run(struct rig *rig, uint64_t ns);
+/* Advances all clocks without running anything. */
+void rig_skip(struct rig *rig, uint64_t ns);
 
 #define RIG_AWAIT(rig, condition)                                                                  \
     for (mono_ns deadline_ = rig_deadline(rig); !(condition);) {                                   \
@@ -97,6 +100,8 @@ void rig_cut(struct rig *rig, bool is_cut);
 struct disk *rig_disk(const struct rig *rig);
 /* Takes `disk` as that of the service's host, and frees the old one. */
 void rig_replace_disk(struct rig *rig, struct disk *disk);
+/* Limits that disk, and lets the service see its free space. */
+void rig_set_volume(struct rig *rig, uint64_t bytes);
 void rig_start(struct rig *rig);
 void rig_stop(struct rig *rig);
 /* Waits until the service is recording, and status.json on the disk covers the cluster's revision. */

@@ -258,6 +258,17 @@ static void on_downloaded(struct download *download)
     }
 }
 
+/* The database may have outgrown the room that was made for it. */
+static void on_progress(struct download *download, uint64_t done, uint64_t total)
+{
+    struct backup *backup = CONTAINER_OF(download, struct snapshots, download)->backup;
+    bool has_grown = total > backup->database_bytes + backup->database_bytes / 4;
+    backup->database_bytes = total;
+    if (has_grown) {
+        backup__signal(backup, EVENT_UPKEEP_DUE);
+    }
+}
+
 static void on_due(struct timer *timer)
 {
     struct snapshots *snapshots = CONTAINER_OF(timer, struct snapshots, due);
@@ -277,6 +288,7 @@ static void on_due(struct timer *timer)
                                             .client = backup->client,
                                             .log = backup->log,
                                             .deadline = UINT64_MAX,
+                                            .progress = on_progress,
                                             .done = on_downloaded};
     if (disk_open(backup->env->disk, snapshots->part,
                   FILE_READ | FILE_WRITE | FILE_CREATE | FILE_TRUNCATE, &snapshots->download.file,

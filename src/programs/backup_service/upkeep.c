@@ -2,6 +2,7 @@
 
 #include "backup/joining.h"
 #include "backup/sent.h"
+#include "programs/backup_service/volume.h"
 
 #define CORRUPT_END ".corrupt"
 /* A merge that fails on a full disk takes the remaining space from new change files for a moment. */
@@ -31,6 +32,7 @@ struct upkeep {
     struct changefile_point snapshot; /* its newest one */
     int64_t joined;                   /* its newest change files were merged up to this revision */
     struct backup_folder folder;
+    struct volume volume;
     uint64_t deleted;       /* files that this job has deleted, other than by merging */
     struct buf corruptions; /* a struct errbuf for each file that it has set aside */
     bool is_listed;
@@ -138,7 +140,8 @@ static FALLIBLE merge_some(struct upkeep *upkeep, struct errbuf *why)
     struct joining joining;
     backup_folder_select(folder, upkeep->timeline);
     if (!upkeep->may_merge || upkeep->has_merge_failed ||
-        !joining_choose(folder, upkeep->joined, pinned_name(upkeep, folder), &joining)) {
+        !joining_choose(folder, upkeep->joined, pinned_name(upkeep, folder),
+                        upkeep->volume.merge_bytes, &joining)) {
         return ERR_OK;
     }
     int64_t last = joining.files[joining.count - 1]->last;
@@ -190,6 +193,10 @@ static void run_job(struct job *job)
         upkeep->is_listed = upkeep->err == ERR_OK;
         upkeep->err =
             upkeep->is_listed ? delete_some(upkeep, &upkeep->folder, &upkeep->why) : upkeep->err;
+        if (upkeep->err == ERR_OK) {
+            upkeep->err = volume_make_room(&upkeep->volume, backup, &upkeep->folder, upkeep->clock,
+                                           &upkeep->why);
+        }
         upkeep->err = upkeep->err == ERR_OK ? merge_some(upkeep, &upkeep->why) : upkeep->err;
         /* Uploads continue after a failure above: on a full disk they let files expire. */
         if (upkeep->is_listed && upkeep->may_upload && upkeep->err != ERR_AGAIN) {
@@ -268,6 +275,7 @@ static void on_done(struct job *job)
     struct loop *loop = backup->loop;
     upkeep->is_running = false;
     log_corruptions(upkeep);
+    volume_report(&upkeep->volume, backup);
     backup->files_deleted += upkeep->deleted;
     upkeep->deleted = 0;
     if (upkeep->err != ERR_OK || upkeep->may_merge) {
@@ -309,7 +317,9 @@ void upkeep_begin(struct upkeep *upkeep, int64_t stored, bool may_upload,
     }
     upkeep->clock.now_ms = backup__now(backup);
     mono_ns now = env_now_mono(backup->env);
-    upkeep->clock.uptime_ms = (int64_t)((now - backup->started) / NS_PER_MS);
+    mono_ns steady_since = backup->clock_steps == 0 ? backup->started : backup->stepped;
+    upkeep->clock.uptime_ms = (int64_t)((now - steady_since) / NS_PER_MS);
+    upkeep->clock.is_thinned = upkeep->volume.has_thinned && backup->clock_steps == 0;
     upkeep->may_expire = is_clock_settled(backup, now);
     upkeep->may_merge = now >= upkeep->merge_due && !backup->is_stopping;
     upkeep->has_merge_failed = false;
@@ -317,6 +327,9 @@ void upkeep_begin(struct upkeep *upkeep, int64_t stored, bool may_upload,
     upkeep->deletes_sent = status->deletes_sent;
     upkeep->may_upload = status->has_hook && may_upload;
     upkeep->attempted = *attempted;
+    upkeep->volume.thinning.uploading =
+        uploads_has(&status->uploads, attempted) ? (struct backup_file){0} : *attempted;
+    volume_prepare(&upkeep->volume, backup);
     uploads_copy(&status->uploads, &upkeep->uploads);
     upkeep->joined = upkeep->timeline == status->timeline ? upkeep->joined : 0;
     upkeep->timeline = status->timeline;
@@ -331,7 +344,7 @@ bool upkeep_is_idle(const struct upkeep *upkeep)
     return !upkeep->is_running;
 }
 
-/* On a full disk no new file arrives, and only expiry can free space. */
+/* On a full disk no new file arrives, so the timer must free space. */
 static void on_timer(struct timer *timer)
 {
     struct upkeep *upkeep = CONTAINER_OF(timer, struct upkeep, timer);
@@ -359,6 +372,7 @@ void upkeep_free(struct upkeep **upkeep)
         ASSERT(!(*upkeep)->is_running);
         timer_stop((*upkeep)->backup->loop, &(*upkeep)->timer);
         uploads_fini(&(*upkeep)->uploads);
+        volume_fini(&(*upkeep)->volume);
         buf_fini(&(*upkeep)->corruptions);
         mem_free(*upkeep);
         *upkeep = NULL;

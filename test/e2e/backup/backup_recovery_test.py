@@ -223,6 +223,8 @@ def expiry_frees_a_full_disk_and_spares_foreign_files():
         put(server, "1")
         backup.wait(lambda: len(backup.snapshots()) >= 3)
         backup.stop()
+    for redundant in backup.snapshots()[1:-1]:
+        os.unlink(redundant)  # Only expiry can make room now.
     foreign = [f"{backup.folder}/{name}" for name in ("video.mp4.part", "notes.db", "1_2.changes.gz.part")]
     for path in foreign:
         open(path, "w", encoding="ascii").close()

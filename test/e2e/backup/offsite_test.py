@@ -65,7 +65,7 @@ def the_recipe_restores_and_the_remote_has_no_plaintext():
         shell.stop()
     # The decrypted files show that this search would find the secrets.
     fetched = shell.folder + "/fetched"
-    assert any(b"correct-horse" in content(path) for path in glob.glob(fetched + "/*.db"))
+    assert any(b"correct-horse" in gzip.decompress(content(path)) for path in glob.glob(fetched + "/*.db.gz"))
     assert any(b"battery-staple" in gzip.decompress(content(path)) for path in glob.glob(fetched + "/*.gz"))
     equal(remote(shell.folder), sorted(name + ".age" for name in os.listdir(fetched)))
     for name in remote(shell.folder):
@@ -100,7 +100,8 @@ def a_failed_stage_fails_the_upload_and_leaves_no_final_name():
 def file_name(days_ago, timeline, last, first=None):
     time = datetime.datetime.now(datetime.timezone.utc) - datetime.timedelta(days=days_ago)
     middle = f"{last:012}_{time:%Y-%m-%dT%H%M%SZ}" + (f"_{timeline}" if timeline else "")
-    return f"{middle}.db.age" if first is None else f"{first:012}-{middle}.changes.gz.age"
+    ending = ".db.gz.age" if days_ago % 2 else ".db.age"
+    return middle + ending if first is None else f"{first:012}-{middle}.changes.gz.age"
 
 
 @test

@@ -227,7 +227,7 @@ def a_lost_cluster():
             return json.loads(m1.output("etcdctl get any-key -w json").splitlines()[-1])["header"]
 
         def timelines():
-            return len({path.name.rpartition("_")[2] for path in site["backup"].path("var/lib/etcd-backup").glob("*.db")})
+            return len({path.name.rpartition("_")[2] for path in site["backup"].path("var/lib/etcd-backup").glob("*.db*")})
         for runs in range(1, 1 + RUNS):
             old, old_timelines = header(), timelines()
             if runs == 1:

@@ -166,7 +166,7 @@ class Backup:
         return found[0]
 
     def snapshots(self):
-        return sorted(glob.glob(f"{self.folder}/*.db"))
+        return sorted(glob.glob(f"{self.folder}/*.db") + glob.glob(f"{self.folder}/*.db.gz"))
 
     def change_files(self):
         return sorted(glob.glob(f"{self.folder}/*.changes.gz"))

@@ -80,7 +80,7 @@ class Machine:
         if "EnvironmentFile" in unit:
             settings = self.path(unit["EnvironmentFile"].replace("%p", "etcd").lstrip("-/"))
             with open(settings, encoding="utf-8") as file:
-                variables.update(re.findall(r"^([A-Z_]+)=(.*)$", file.read(), re.M))
+                variables.update((name, value) for name, _, value in re.findall(r'^([A-Z_]+)=("?)(.*)\2$', file.read(), re.M))
         line = re.sub(r"\$\{(\w+)\}", lambda found: variables[found[1]], unit["ExecStart"])
         user = unit.get("User", "root")
         command = [word for part in shlex.split(line)

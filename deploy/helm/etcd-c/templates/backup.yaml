@@ -23,6 +23,14 @@ spec:
         - run
         - --to=/backup/etcd
         - --listen-metrics=0.0.0.0:2381
+        {{- if .Values.backup.compress }}
+        - --compress
+        {{- end }}
+        {{- if eq (toString .Values.backup.maxSize) "auto" }}
+        - --initial-max-size={{ .Values.backup.persistence.size }}
+        {{- else if .Values.backup.maxSize }}
+        - --max-size={{ .Values.backup.maxSize }}
+        {{- end }}
         {{- range .Values.backup.extraArgs }}
         - {{ quote . }}
         {{- end }}

@@ -19,6 +19,9 @@ static const struct pflag_spec backup_run_flags[] = {
      NULL},
     {"flush-interval", 0, PFLAG_STRING, "1s",
      "maximum time that changes are buffered before they are saved to a backup file", NULL},
+    {"initial-max-size", 0, PFLAG_SIZE, "0",
+     "default of --max-size, unless the directory already holds a backup without a size budget",
+     NULL},
     {"keep", 0, PFLAG_STRING, "24h",
      "retention period for point-in-time recovery to any revision, or 'forever' (0: forever, too)",
      NULL},
@@ -28,6 +31,9 @@ static const struct pflag_spec backup_run_flags[] = {
      "retention period of hourly snapshots, or 'forever' (0: keep none beyond --keep)", NULL},
     {"listen-metrics", 0, PFLAG_STRING, "",
      "listen address for Prometheus metrics, such as 127.0.0.1:2390", NULL},
+    {"max-size", 0, PFLAG_SIZE, "0",
+     "size budget, such as 50GB; old restore points are thinned out to stay within it (0: none)",
+     NULL},
     {"snapshot-interval", 0, PFLAG_INTERVAL, "1h", "interval between snapshots", NULL},
     {"to", 0, PFLAG_STRING, "", "local backup directory; it is created if necessary", NULL},
 };
@@ -41,10 +47,11 @@ static const char backup_run_long[] =
     "included.\n"
     "\n"
     "Retention periods take the units m (minutes), h, d, w, M or mo (30 days) and y (365 days).\n"
+    "When space is short, snapshots that the remaining files can reproduce are deleted early.\n"
     "\n"
     "The --exec command gets one file at a time, in the order in which a restore needs them. It "
     "is\n"
-    "retried until it succeeds, and no file is deleted before that. A larger --flush-interval\n"
+    "retried until it succeeds, and no file expires before that. A larger --flush-interval\n"
     "produces fewer files. The files are not encrypted, and contain every value.";
 static const struct pflag_spec backup_status_flags[] = {
     {"older-than", 0, PFLAG_INTERVAL, "5m",

@@ -3,6 +3,7 @@
 #include "backup/latest.h"
 #include "backup/status.h"
 #include "cli/humanize.h"
+#include "programs/backup_service/backup_service.h"
 #include "programs/common/ctl_priv.h"
 #include "programs/common/input/time_text.h"
 #include "programs/common/restore_point.h"
@@ -185,7 +186,15 @@ int ctl__backup_list_run(const struct command_call *call)
          has = backup_folder_select_next(&found.folder)) {
         list_timeline(ctl, &found, &separator);
     }
-    buf_append_str(&ctl->out, is_json ? "]}\n" : "");
+    if (is_json) {
+        buf_append_byte(&ctl->out, ']');
+        backup_space_write(&found.status.space, &ctl->out);
+        buf_append_str(&ctl->out, "}\n");
+    } else if (found.status.space.size != 0) {
+        ctl__flush(ctl); /* Scripts read the table, so this follows on standard error. */
+        backup_space_describe(&found.status.space, &ctl->err);
+        buf_append_byte(&ctl->err, '\n');
+    }
     backup_select_latest(&found.folder, found.status.timeline,
                          env_now_wall(ctl->env) / (int64_t)NS_PER_MS);
     restore_point_warn_of_lineage(ctl, &found.folder);

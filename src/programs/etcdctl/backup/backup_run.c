@@ -3,6 +3,7 @@
 
 #include "base/text/duration.h"
 #include "base/text/gotext.h"
+#include "env/posix/posix_files.h"
 #include "programs/backup_service/backup_service.h"
 #include "programs/common/ctl_priv.h"
 #include "programs/common/input/time_text.h"
@@ -20,6 +21,14 @@ static void on_service_error(void *ctx, const char *message)
 {
     struct run *run = ctx;
     run->code = ctl__fail(run->ctl, CTL_ERROR, "%s", message);
+}
+
+static struct backup_volume measure_volume(void *ctx, const char *path)
+{
+    struct backup_volume volume = {0};
+    UNUSED(ctx);
+    posix_volume_bytes(path, &volume.total, &volume.free);
+    return volume;
 }
 
 static void on_interrupt(int signum, void *arg)
@@ -126,6 +135,10 @@ static FALLIBLE read_flags(const struct pflag_set *flags, struct backup_service_
     out->path = pflag_str(flags, "to");
     out->hook = pflag_str(flags, "exec");
     out->compresses = pflag_bool(flags, "compress");
+    out->is_max_size_initial =
+        !pflag_changed(flags, "max-size") && pflag_i64(flags, "max-size") == 0;
+    out->max_size =
+        (uint64_t)pflag_i64(flags, out->is_max_size_initial ? "initial-max-size" : "max-size");
     out->deletes_sent = pflag_bool(flags, "delete-sent");
     out->metrics_address = pflag_str(flags, "listen-metrics");
     if (pflag_narg(flags) > 0 || out->path[0] == '\0') {
@@ -156,6 +169,7 @@ int ctl__backup_run_run(const struct command_call *call)
                                              .wants_tls = ctl->options.wants_tls,
                                              .terminal = ctl->terminal,
                                              .environment = ctl->environment,
+                                             .measure_volume = measure_volume,
                                              .on_error = on_service_error,
                                              .ctx = &run};
     if (read_flags(call->flags, &options, &why) != ERR_OK) {

@@ -1,0 +1,113 @@
+#include "backup/forecast.h"
+
+#define HOUR_MS INT64_C(3600000)
+#define DAY_MS (24 * HOUR_MS)
+#define HORIZON_MS (3650 * DAY_MS)
+#define RATE_WINDOW_MS (7 * DAY_MS)
+#define BYTES_MAX 1e18
+
+enum tier { TIER_ALL, TIER_HOURLY, TIER_DAILY, TIER_COUNT };
+
+struct model {
+    int64_t ends_ms[TIER_COUNT];    /* the age at which each tier ends; ascending */
+    int64_t spacing_ms[TIER_COUNT]; /* between its snapshots */
+    double snapshot_bytes;
+    double bytes_per_ms; /* of changes */
+    int64_t *left_ms;    /* until each existing file expires */
+};
+
+static int64_t longer(int64_t a_ms, int64_t b_ms)
+{
+    return a_ms > b_ms ? a_ms : b_ms;
+}
+
+static int64_t shorter(int64_t a_ms, int64_t b_ms)
+{
+    return a_ms < b_ms ? a_ms : b_ms;
+}
+
+static void set_tiers(struct model *model, const struct retention *retention)
+{
+    /* The oldest revision needs the snapshot before it. */
+    model->ends_ms[TIER_ALL] =
+        retention->all_ms == 0 ? 2 * HORIZON_MS : retention->all_ms + retention->interval_ms;
+    model->ends_ms[TIER_HOURLY] = longer(model->ends_ms[TIER_ALL], retention->hourly_ms);
+    model->ends_ms[TIER_DAILY] = longer(model->ends_ms[TIER_HOURLY], retention->daily_ms);
+    model->spacing_ms[TIER_ALL] = longer(retention->interval_ms, 1);
+    model->spacing_ms[TIER_HOURLY] = longer(retention->interval_ms, HOUR_MS);
+    model->spacing_ms[TIER_DAILY] = longer(retention->interval_ms, DAY_MS);
+}
+
+static void read_files(struct model *model, const struct backup_folder *folder, const int64_t *ages)
+{
+    /* Within the first hour, a burst of writes must not look like a rate. */
+    int64_t observed_ms = shorter(HOUR_MS, model->ends_ms[TIER_ALL]);
+    int64_t previous_ms = -DAY_MS;
+    int64_t age = 0; /* A change file has that of the snapshot before it. */
+    double changes = 0;
+    for (size_t i = 0; i < folder->all_count; i++) {
+        const struct backup_file *file = &folder->all[i];
+        enum tier tier = TIER_ALL;
+        if (file->is_snapshot) {
+            tier = file->ms / HOUR_MS != previous_ms / HOUR_MS ? TIER_HOURLY : tier;
+            tier = file->ms / DAY_MS != previous_ms / DAY_MS ? TIER_DAILY : tier;
+            previous_ms = file->ms;
+            age = longer(ages[i], 0);
+            model->snapshot_bytes = (double)backup_file_bytes(file);
+        } else if (age <= longer(RATE_WINDOW_MS, model->spacing_ms[TIER_ALL]) &&
+                   file->timeline == folder->all[folder->all_count - 1].timeline) {
+            changes += (double)file->size;
+            observed_ms = longer(observed_ms, age);
+        }
+        model->left_ms[i] = longer(model->ends_ms[tier] - age, 1);
+    }
+    model->bytes_per_ms = changes / (double)observed_ms;
+}
+
+static double bytes_after(const struct model *model, const struct backup_folder *folder, int64_t ms)
+{
+    double bytes = model->bytes_per_ms * (double)shorter(ms, model->ends_ms[TIER_ALL]);
+    int64_t begin_ms = 0;
+    for (int tier = 0; tier < TIER_COUNT; tier++) {
+        int64_t end_ms = shorter(ms, model->ends_ms[tier]);
+        bytes +=
+            model->snapshot_bytes * (double)(end_ms - begin_ms) / (double)model->spacing_ms[tier];
+        begin_ms = end_ms;
+    }
+    for (size_t i = 0; i < folder->all_count; i++) {
+        bytes += model->left_ms[i] > ms ? (double)backup_file_bytes(&folder->all[i]) : 0;
+    }
+    return bytes;
+}
+
+struct forecast forecast_make(const struct retention *retention, const struct backup_folder *folder,
+                              struct retention_clock clock, uint64_t limit)
+{
+    size_t count = folder->all_count;
+    struct model model = {.left_ms = mem_array(count + 1, sizeof(int64_t))};
+    struct forecast forecast = {.full_in_ms = INT64_MAX};
+    int64_t *ages = mem_array(count + 1, sizeof(ages[0]));
+    bool *expires = memset(mem_alloc(count + 1), true, count);
+    retention_find_ages(retention, folder->all, count, clock, ages);
+    retention_keep_last_states(folder->all, count, expires);
+    set_tiers(&model, retention);
+    read_files(&model, folder, ages);
+    for (size_t i = 0; i < count; i++) {
+        forecast.minimum += expires[i] ? 0 : backup_file_bytes(&folder->all[i]);
+        if (!expires[i] && folder->all[i].timeline != folder->all[count - 1].timeline) {
+            model.left_ms[i] = INT64_MAX;
+        }
+    }
+    double needed = bytes_after(&model, folder, model.ends_ms[TIER_DAILY]);
+    forecast.needed = model.ends_ms[TIER_DAILY] >= 2 * HORIZON_MS || needed > BYTES_MAX
+                          ? UINT64_MAX
+                          : (uint64_t)needed;
+    for (int64_t ms = 0; ms < HORIZON_MS && forecast.full_in_ms == INT64_MAX;
+         ms += longer(HOUR_MS, ms / 16)) {
+        forecast.full_in_ms = bytes_after(&model, folder, ms) > (double)limit ? ms : INT64_MAX;
+    }
+    mem_free(expires);
+    mem_free(ages);
+    mem_free(model.left_ms);
+    return forecast;
+}

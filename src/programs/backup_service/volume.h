@@ -1,0 +1,36 @@
+/* Keeps room for the next snapshot, on the volume and within the size budget, and reports how long that will last.
+ * It is a step of the upkeep's job. */
+#ifndef BACKUP_SERVICE_VOLUME_H
+#define BACKUP_SERVICE_VOLUME_H
+
+#include "backup/thinning.h"
+#include "programs/backup_service/context.h"
+
+/* Zero is its initial state. The job owns it between volume_prepare() and volume_report(). */
+struct volume {
+    struct thinning thinning;
+    uint64_t merge_bytes; /* A merged change file may have this size. */
+    bool has_thinned;     /* since the service started */
+    /* Private. */
+    struct backup_space space;
+    uint64_t database_bytes;
+    uint64_t room;       /* for the backup's files on the volume, including the existing ones */
+    mono_ns room_is_due; /* It does not shrink before this time. */
+    bool may_shrink;
+    bool is_measured;
+    uint64_t redundant; /* The counts of `thinning`, for the whole job. */
+    uint64_t lost;
+    mono_ns logged[2]; /* when it last said that the space suffices, and that it does not */
+};
+
+void volume_fini(struct volume *volume);
+/* On the loop, before the job. */
+void volume_prepare(struct volume *volume, const struct backup *backup);
+/* In the job. Deleted files leave the folder, whose selection changes. */
+FALLIBLE volume_make_room(struct volume *volume, const struct backup *backup,
+                          struct backup_folder *folder, struct retention_clock clock,
+                          struct errbuf *why);
+/* On the loop, after the job: updates the status, and logs. */
+void volume_report(struct volume *volume, struct backup *backup);
+
+#endif

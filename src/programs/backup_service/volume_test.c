@@ -1,0 +1,293 @@
+/* The backup service with the default retention, on a volume that is too small for it. */
+#include "programs/backup_service/service_fixture.h"
+
+#include "programs/backup_service/snapshots.h"
+
+#include "unit.h"
+
+#define HOUR_MS INT64_C(3600000)
+#define DAY_MS (24 * HOUR_MS)
+#define HOUR_NS (3600 * NS_PER_SEC)
+#define KEYS 12
+#define VALUE_LEN 8000
+
+static const struct backup_space *space_of(const struct rig *rig)
+{
+    return &rig->service->backup.status.space;
+}
+
+static uint64_t database_of(const struct rig *rig)
+{
+    return rig->service->backup.database_bytes;
+}
+
+/* The value compresses to half of its size. */
+static void put_value(struct rig *rig, uint64_t number)
+{
+    uint8_t value[VALUE_LEN] = {0};
+    for (size_t i = 0; i < VALUE_LEN / 2; i += 8) {
+        put_le64(value + i, sim_rng_u64(&rig->rng));
+    }
+    rig_put(rig, arena_printf(&rig->arena, "value%u", (unsigned)number), slice_of(value, VALUE_LEN),
+            0);
+}
+
+/* Fails unless a running service records the write, and stores a snapshot of it. */
+static void pass_hour(struct rig *rig, uint64_t keys)
+{
+    put_value(rig, sim_rng_below(&rig->rng, keys));
+    rig_run(rig, 50 * NS_PER_MS);
+    rig_compact(rig);
+    rig_skip(rig, HOUR_NS);
+    if (rig->service != NULL) {
+        const struct backup_status *status = &rig->service->backup.status;
+        RIG_AWAIT(rig, status->snapshot.revision == rig->revision &&
+                           status->covered.revision == rig->revision &&
+                           !snapshots_is_busy(rig->service->snapshots));
+    }
+    rig_run(rig, 50 * NS_PER_MS);
+}
+
+static void pass_hours(struct rig *rig, int hours)
+{
+    for (int i = 0; i < hours; i++) {
+        pass_hour(rig, KEYS);
+    }
+}
+
+static void prepare(struct rig *rig, uint64_t seed)
+{
+    rig_init(rig, seed);
+    rig->options.retention = (struct retention){
+        .all_ms = DAY_MS, .hourly_ms = 7 * DAY_MS, .daily_ms = 90 * DAY_MS, .interval_ms = HOUR_MS};
+    for (uint64_t i = 0; i < KEYS; i++) {
+        put_value(rig, i);
+    }
+    pass_hours(rig, 2 * KEYS); /* The database reaches its steady size. */
+}
+
+static void restart(struct rig *rig)
+{
+    if (rig->service != NULL) {
+        rig_stop(rig);
+    }
+    rig_start(rig);
+    rig_run(rig, 2 * NS_PER_SEC);
+}
+
+static void begin(struct rig *rig, uint64_t seed, int hours)
+{
+    prepare(rig, seed);
+    restart(rig);
+    pass_hours(rig, hours);
+}
+
+static void fill_volume(struct rig *rig)
+{
+    rig_set_volume(rig, sim_disk_used(rig_disk(rig)));
+    rig_run(rig, 10 * NS_PER_SEC);
+}
+
+/* Returns the number of revisions that the directory lists, and restores each of them if asked to. */
+static int64_t count_points(struct rig *rig, bool restores)
+{
+    struct backup_folder folder;
+    struct backup_span span = {.last = -1};
+    int64_t count = 0;
+    assert_int_equal(backup_folder_open(rig_disk(rig), RIG_PATH, &folder, NULL), ERR_OK);
+    assert_int_equal(folder.count, folder.all_count);
+    while (backup_span_behind(&folder, span.last, &span)) {
+        count += span.last - span.first->last + 1;
+        for (int64_t revision = span.first->last; restores && revision <= span.last; revision++) {
+            rig_check_restore(rig, rig_disk(rig), revision);
+        }
+    }
+    backup_folder_fini(&folder);
+    return count;
+}
+
+static const char *path_of(struct rig *rig, bool is_snapshot, size_t number)
+{
+    struct backup_folder folder;
+    const char *path = NULL;
+    assert_int_equal(backup_folder_open(rig_disk(rig), RIG_PATH, &folder, NULL), ERR_OK);
+    for (size_t i = 0; i < folder.all_count && path == NULL; i++) {
+        if (folder.all[i].is_snapshot == is_snapshot && number-- == 0) {
+            path = arena_printf(&rig->arena, RIG_PATH "/%s", folder.all[i].name);
+        }
+    }
+    backup_folder_fini(&folder);
+    assert_non_null(path);
+    return path;
+}
+
+/* ---- without a budget ------------------------------------------------------------------------ */
+
+TEST(backup_volume, an_upgrade_on_a_full_volume_keeps_every_point_and_records)
+{
+    struct rig rig;
+    begin(&rig, 1, 30);
+    int64_t points = count_points(&rig, false);
+    rig.options.max_size = 5 * database_of(&rig);
+    rig.options.is_max_size_initial = true;
+    restart(&rig);
+    fill_volume(&rig);
+    assert_int_equal(count_points(&rig, true), points);
+    assert_true(space_of(&rig)->full_in_ms < DAY_MS);
+    pass_hours(&rig, 48);
+    rig_fini(&rig);
+}
+
+enum flaw { FLAW_NONE, FLAW_USER, FLAW_BASE, FLAW_CHANGES, FLAW_MISSING, FLAW_COUNT };
+
+static void flip_last_byte(struct rig *rig, const char *path)
+{
+    struct buf bytes = {0};
+    assert_int_equal(disk_read_file(rig_disk(rig), path, 1 << 24, &bytes, NULL), ERR_OK);
+    bytes.data[bytes.len - 1] ^= 1;
+    assert_int_equal(disk_write_file(rig_disk(rig), path, buf_slice(&bytes), NULL), ERR_OK);
+    buf_fini(&bytes);
+}
+
+TEST(backup_volume, a_snapshot_stays_unless_the_other_files_provably_reproduce_it)
+{
+    for (int flaw = 0; flaw < FLAW_COUNT; flaw++) {
+        struct rig rig;
+        begin(&rig, 2, 0);
+        if (flaw == FLAW_USER) {
+            rig_add_user(&rig, "alice");
+        }
+        pass_hours(&rig, 2);
+        const char *middle = path_of(&rig, true, 1);
+        if (flaw == FLAW_BASE || flaw == FLAW_CHANGES) {
+            flip_last_byte(&rig, path_of(&rig, flaw == FLAW_BASE, 0));
+        } else if (flaw == FLAW_MISSING) {
+            assert_int_equal(disk_unlink(rig_disk(&rig), path_of(&rig, false, 0), NULL), ERR_OK);
+        }
+        fill_volume(&rig);
+        assert_int_equal(disk_exists(rig_disk(&rig), middle), flaw != FLAW_NONE);
+        rig_fini(&rig);
+    }
+}
+
+TEST(backup_volume, the_forecast_names_the_size_and_the_day)
+{
+    struct rig rig;
+    begin(&rig, 3, 2);
+    uint64_t database = database_of(&rig);
+    assert_in_range(space_of(&rig)->needed, 250 * database, 265 * database);
+    assert_true(space_of(&rig)->full_in_ms == INT64_MAX);
+    rig_set_volume(&rig, 89 * database);
+    pass_hours(&rig, 1);
+    int64_t predicted = space_of(&rig)->full_in_ms / HOUR_MS;
+    int64_t hours = 0;
+    assert_non_null(strstr(buf_cstr(&rig.log_text), "running out of space"));
+    for (; strstr(buf_cstr(&rig.log_text), "no space") == NULL; hours++) {
+        assert_true(space_of(&rig)->full_in_ms < 7 * DAY_MS);
+        pass_hours(&rig, 1);
+    }
+    assert_in_range(predicted, hours * 8 / 10, hours * 12 / 10);
+    rig_fini(&rig);
+}
+
+/* ---- with a budget --------------------------------------------------------------------------- */
+
+TEST(backup_volume, neither_a_mistyped_budget_nor_another_program_deletes_the_backup)
+{
+    struct rig rig;
+    begin(&rig, 4, 30);
+    int64_t points = count_points(&rig, false);
+    uint64_t database = database_of(&rig);
+    struct file *other = NULL;
+    rig.options.max_size = 50;
+    restart(&rig);
+    assert_non_null(strstr(buf_cstr(&rig.log_text), "ignoring --max-size"));
+    assert_int_equal(count_points(&rig, false), points);
+    rig.options.max_size = 40 * database;
+    rig_set_volume(&rig, 50 * database);
+    restart(&rig);
+    assert_int_equal(disk_open(rig_disk(&rig), "/other", FILE_WRITE | FILE_CREATE, &other, NULL),
+                     ERR_OK);
+    for (uint64_t size = 0, i = 0; i < 40; i++) {
+        size += rig.volume_bytes - sim_disk_used(rig_disk(&rig));
+        assert_int_equal(file_preallocate(other, size, NULL), ERR_OK);
+        rig_run(&rig, 10 * NS_PER_SEC);
+    }
+    file_close(&other);
+    assert_int_equal(count_points(&rig, false), points);
+    assert_int_equal(space_of(&rig)->full_in_ms, 0);
+    rig_fini(&rig);
+}
+
+TEST(backup_volume, the_smallest_budget_keeps_the_last_state_of_an_ended_timeline)
+{
+    struct rig rig;
+    begin(&rig, 5, 2);
+    const char *first = path_of(&rig, true, 0);
+    const char *last = path_of(&rig, true, 2);
+    rig.options.max_size = database_of(&rig) * 11 / 10;
+    rig_rebuild_cluster(&rig, "other");
+    restart(&rig);
+    pass_hours(&rig, 3);
+    assert_false(disk_exists(rig_disk(&rig), first));
+    assert_true(disk_exists(rig_disk(&rig), last));
+    assert_int_equal(space_of(&rig)->full_in_ms, 0);
+    rig_check_restore(&rig, rig_disk(&rig), rig.revision);
+    rig_fini(&rig);
+}
+
+/* An outage lasts up to three days. The cluster compacts meanwhile, so it leaves a gap. */
+static int interrupt(struct rig *rig, uint64_t keys)
+{
+    int hours = (int)sim_rng_below(&rig->rng, sim_rng_below(&rig->rng, 2) == 0 ? 2 : 72);
+    rig_stop(rig);
+    for (int i = 0; i < hours; i++) {
+        pass_hour(rig, keys);
+    }
+    restart(rig);
+    return hours;
+}
+
+static void run_unattended(int days, bool compresses, bool is_budget_too_large)
+{
+    struct rig rig;
+    int uninterrupted = 0;
+    prepare(&rig, (uint64_t)days + compresses);
+    rig.options.compresses = compresses;
+    rig.options.max_size = (uint64_t)1 << 40;
+    rig.options.is_max_size_initial = true;
+    restart(&rig);
+    uint64_t initial = database_of(&rig);
+    rig_set_volume(&rig, 20 * initial);
+    rig.options.max_size = is_budget_too_large ? rig.options.max_size : 18 * initial;
+    restart(&rig);
+    for (int hour = 0; hour < 24 * days; hour++) {
+        uint64_t keys = KEYS + (uint64_t)(2 * KEYS * hour / (24 * days));
+        if (sim_rng_below(&rig.rng, 150) == 0) {
+            hour += interrupt(&rig, keys);
+            uninterrupted = 0;
+        }
+        buf_reset(&rig.log_text);
+        pass_hour(&rig, keys);
+        uninterrupted++;
+        struct rig_listing listing = rig_list(rig_disk(&rig));
+        if (strstr(buf_cstr(&rig.log_text), "\"error\"") != NULL ||
+            space_of(&rig)->full_in_ms != INT64_MAX) {
+            rig_fail(&rig, "an operation has failed, or the alert fires");
+        }
+        assert_in_range(listing.last - listing.first, uninterrupted < 24 ? uninterrupted : 24,
+                        24 * 7);
+        assert_true(sim_disk_used(rig_disk(&rig)) <= rig.options.max_size);
+        count_points(&rig, hour % 500 == 499);
+    }
+    assert_true(database_of(&rig) > initial * 3 / 2);
+    assert_true(sim_disk_used(rig_disk(&rig)) > 10 * initial);
+    count_points(&rig, true);
+    rig_fini(&rig);
+}
+
+TEST(backup_volume, with_outages_and_growth_the_backup_stays_current_and_every_point_restores)
+{
+    run_unattended(test_is_long() ? 400 : 20, false, true);
+    run_unattended(test_is_long() ? 400 : 6, true, false);
+}
