@@ -124,11 +124,13 @@ ACCEPTED = [
     {"middle": {"certificatePolicies": "1.2.3", "policyConstraints": "requireExplicitPolicy:0"},
      "leaf": {"certificatePolicies": "1.2.3"}},
 ]
+UNPARSABLE = [{"args": "-set_serial -5"},
+              *({"subjectAltName": f"IP:127.0.0.1,{name}"} for name in ("DNS:bücher.test", "URI:10.0.0.1:2379", "URI:https://etcd.test./"))]
 REJECTED = [
     {"leaf": {"extendedKeyUsage": "codeSigning"}}, {"leaf": {"extendedKeyUsage": "msSGC"}},
     {"root": {"extendedKeyUsage": "codeSigning"}}, {"middle": {"extendedKeyUsage": "emailProtection"}},
     {"leaf": {"args": "-days -1"}}, {"middle": {"args": "-days -1"}}, {"root": {"args": "-days -1"}},
-    {"leaf": {"args": "-sha1"}}, {"leaf": {"args": "-sha224"}}, {"leaf": {"args": "-set_serial -5"}},
+    {"leaf": {"args": "-sha1"}}, {"leaf": {"args": "-sha224"}},
     {"root": {"key": "ed448"}}, {"middle": {"key": "brainpool"}},
     {"root": {"key": "rsa"}, "leaf": {"args": "-sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:20"}},
     {"root": {"basicConstraints": None}}, {"root": {"basicConstraints": "CA:FALSE"}}, {"root": {"keyUsage": "cRLSign"}},
@@ -148,7 +150,7 @@ REJECTED = [
     {"middle": {"certificatePolicies": "1.2.3", "policyConstraints": "requireExplicitPolicy:0"}},
     *({"root": {"nameConstraints": "excluded;DNS:b.test"}, "leaf": {"subjectAltName": f"IP:127.0.0.1,{name}"}}
       for name in ("DNS:x.b.test.", "DNS:x..a.test", "URI:urn:uuid:1", "URI:https://10.0.0.1/", "email:root")),
-    *({"leaf": {"subjectAltName": f"IP:127.0.0.1,{name}"}} for name in ("DNS:bücher.test", "URI:10.0.0.1:2379", "URI:https://etcd.test./")),
+    *({"leaf": form} for form in UNPARSABLE),
 ]
 OWN = Chain()
 
@@ -242,6 +244,8 @@ def random_combinations_are_judged_as_upstream():
             continue
         if signer.get("key") == "brainpool" and merged.get("shape") == "intermediate trusted":
             continue  # Upstream does not start with this curve in its CA file.
+        if merged.get("shape") == "leaf trusted" and any(form.items() <= merged.get("leaf", {}).items() for form in UNPARSABLE):
+            continue  # Nor with such a certificate.
         chains.append(Chain(**merged))
     for at in range(0, len(chains), 200):
         part = chains[at:at + 200]
