@@ -45,9 +45,12 @@ OPTIONS_fuzz := -Ddebug=true -Doptimization=1 --werror -Db_sanitize=address,unde
     -Db_lundef=false -Dfuzz=true -Dtests=disabled -Dbenches=false -Dc_args=-fsanitize=fuzzer-no-link
 OPTIONS_bench := --buildtype=release -Db_lto=true -Dtests=disabled
 OPTIONS_instructions := --buildtype=release -Dtests=disabled
-OPTIONS_static := --buildtype=release -Dwerror=$(WERROR) -Db_lto=true -Dtests=disabled \
+# The static programs get Debian 13's libraries. SYSROOT= links those of this host, as on systems without dpkg.
+SYSROOT ?= $(filter amd64 arm64,$(shell dpkg --print-architecture 2>/dev/null))
+STATIC_OPTIONS := --buildtype=release -Dwerror=$(WERROR) -Db_lto=true -Dtests=disabled \
     -Dbenches=false -Dprefer_static=true -Dseccomp=enabled -Dc_link_args=-static-pie
-OPTIONS_static-$(ARCH) = $(OPTIONS_static) --cross-file build/sysroot-$(ARCH)/meson.ini
+OPTIONS_static = $(STATIC_OPTIONS) $(SYSROOT:%=-Dwebsocket=enabled --cross-file build/sysroot-%/meson.ini)
+OPTIONS_static-$(ARCH) = $(STATIC_OPTIONS) --cross-file build/sysroot-$(ARCH)/meson.ini
 # The counters are in a mapped file (%c) that all runs of a program share (%m), so a killed or sandboxed server counts too.
 COVER_FLAGS := -fprofile-instr-generate=$(CURDIR)/build/cover/profiles/%m%c.profraw
 OPTIONS_cover := -Ddebug=false -Doptimization=2 -Dbenches=false -Dfailpoints=true -Db_lundef=false -Dc_link_args=$(COVER_FLAGS) \
@@ -80,7 +83,7 @@ asan unit mutants failpoints sim-build sim-seeds: export CCACHE_NOHASHDIR = 1
 .PHONY: help debug release install failpoints sim sim-build sim-seeds asan tsan fuzz-build run cluster \
         test test-full test-long test-kubernetes check unit unit-long mutants asan-setup corpus deps-unit main-programs \
         e2e e2e-asan e2e-tsan soak parity fmt fmt-check lint lint-new layers docs docs-flags docs-check fuzz fuzz-pack bench bench-compare bench-growth \
-        bench-conditions bench-availability bench-kubernetes bench-replicas bench-fairness bench-tls bench-instructions cover cover-build clean deps deps-test deb dist image artifacts
+        bench-conditions bench-availability bench-kubernetes bench-replicas bench-fairness bench-tls bench-instructions cover cover-build clean deps deps-test deb static e2e-static dist image artifacts
 
 help: ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort | \
@@ -149,10 +152,15 @@ deb: release ## Debian packages of the server, the tools and the library in buil
 	@tools/setup deb
 	@tools/make-deb
 
-dist: deps ## an archive of statically linked programs, in build/dist; ARCH=arm64 too
+# Meson cannot change the compiler of a build directory.
+static: deps ## the programs of the archive and the image, in build/static
 	@tools/setup dist
+	@$(if $(SYSROOT),tools/sysroot $(SYSROOT))
+	@$(if $(SYSROOT),,!) grep -qs cross-file build/static/make-options || rm -rf build/static
 	$(call configure,static)
 	@$(NINJA) -C build/static programs
+
+dist: static ## an archive of statically linked programs, in build/dist; ARCH=arm64 too
 	@tools/make-dist
 ifneq ($(ARCH),)
 	@tools/setup cross-$(ARCH)
@@ -234,6 +242,9 @@ e2e: $(E2E_BUILDS) ## only the tests that start the real binary; T=book for one
 
 e2e-asan: $(E2E_BUILDS) ## the same under ASan and UBSan
 	@$(RUN_TESTS) asan $(T)
+
+e2e-static: $(E2E_BUILDS) static ## the same with the programs of the archive
+	@$(RUN_TESTS) static $(T)
 
 e2e-tsan: deps-test asan ## clusters under load, under TSan; T=book for another program
 	$(call configure,tsan)

@@ -72,26 +72,22 @@ if get_option('b_sanitize') != 'none'
   crypt_dep = declare_dependency(dependencies: crypt_dep, link_args: '-Wl,--push-state,--no-as-needed,-lcrypt,--pop-state')
 endif
 protobuf_c_dep = dependency('libprotobuf-c', version: '>=1.4')
-# Debian's wslay has no pkg-config file. Of it, of libsystemd and of ISA-L there is no static library: programs
-# that are linked statically do without (src/codec/http/ws_absent.c, the journal in src/env/posix/posix_notify.c, src/base/crc32c.c).
-wslay_dep = get_option('prefer_static') ? dependency('', required: false) \
-  : cc.find_library('wslay', has_headers: ['wslay/wslay.h'], required: get_option('websocket'))
-systemd_dep = dependency(get_option('prefer_static') ? '' : 'libsystemd',
-  required: get_option('prefer_static') ? false : get_option('systemd'))
+# Debian's wslay has no pkg-config file. Only tools/sysroot has static libraries of it and of ISA-L; other static builds do
+# without (src/codec/http/ws_absent.c, src/base/crc32c.c).
+linkage = get_option('prefer_static') ? {'static': true} : {}
+wslay_dep = cc.find_library('wslay', has_headers: ['wslay/wslay.h'], required: get_option('websocket'), kwargs: linkage)
 seccomp_dep = dependency('libseccomp', version: '>=2.5', required: get_option('seccomp'))
 yaml_dep = dependency('yaml-0.1')
 pcre2_dep = dependency('libpcre2-8', version: '>=10.34')
 zlib_dep = dependency('zlib')
 xxhash_dep = dependency('libxxhash')
-isal_dep = dependency(get_option('prefer_static') ? '' : 'libisal', required: false)
+isal_dep = get_option('prefer_static') ? cc.find_library('isal', required: false, static: true) \
+  : dependency('libisal', required: false)
 cmocka_dep = dependency('cmocka', required: get_option('tests'))
 protoc_c = find_program('protoc-c', 'protoc') # newer protobuf-c has a plugin of protoc alone
 
 if get_option('prefer_static') and cc.has_header('nss.h')
   add_project_arguments('-DSTATIC_PROGRAMS', language: 'c')
-endif
-if systemd_dep.found()
-  add_project_arguments('-DHAVE_LIBSYSTEMD', language: 'c')
 endif
 if isal_dep.found()
   add_project_arguments('-DHAVE_ISAL', language: 'c')

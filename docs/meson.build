@@ -1,8 +1,8 @@
 # Manual pages and completions: each program writes its own (src/cli/manual.h), so that both have every
 # flag that it takes. `benchmark` is not installed, nor are these of it. The texts are the same on every machine, so a
-# cross build goes without.
+# build for another architecture goes without.
 written = []
-if not meson.is_cross_build()
+if meson.can_run_host_binaries() and host_machine.cpu_family() == build_machine.cpu_family()
   shells = {
     'bash': ['@0@.bash', 'bash-completion/completions'],
     'zsh': ['_@0@', 'zsh/site-functions'],

@@ -146,7 +146,7 @@ jobs:
     timeout-minutes: 90
     container: debian:12
     steps:
-      - name: Install Git, and the security updates of the libraries that are linked statically
+      - name: Install Git and security updates
         run: apt-get update && apt-get upgrade -y && apt-get install -y --no-install-recommends ca-certificates git make
       - uses: actions/checkout@v4
         with:

@@ -39,10 +39,10 @@ env_lib = static_library('env', files(
   'sim/sim_link.c',
   'sim/sim_net.c',
   'sim/sim_state.c',
-), include_directories: inc, dependencies: [uv_dep, threads_dep, systemd_dep, resolv_dep])
+), include_directories: inc, dependencies: [uv_dep, threads_dep, resolv_dep])
 
 env_dep = declare_dependency(link_with: env_lib,
-  dependencies: [base_dep, uv_dep, threads_dep, systemd_dep, resolv_dep])
+  dependencies: [base_dep, uv_dep, threads_dep, resolv_dep])
 
 # A library of its own, so that only programs that enter the sandbox link libseccomp.
 sandbox_args = seccomp_dep.found() ? ['-DHAVE_LIBSECCOMP'] : []

@@ -46,7 +46,7 @@ void posix_on_signal(struct env *env, int signum, signal_fn *fn, void *ctx);
 struct log;
 bool posix_notify_ready(const struct log *log);
 
-/* Whether systemd's journal takes messages here, from a program that was built to send them. */
+/* Whether systemd's journal takes messages here. */
 bool posix_has_journal(void);
 /* One entry; `priority` as syslog's, 0 to 7. False: it did not get there. */
 bool posix_journal_send(int priority, struct slice text);

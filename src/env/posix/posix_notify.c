@@ -1,62 +1,84 @@
-/* What this process tells the ones that started it: readiness, and how it ended. */
+/* What this process tells the ones that started it: its log, readiness, and how it ended. */
 #include "env/posix/posix.h"
 
 #include "base/log.h"
 
 #include <errno.h>
+#include <fcntl.h>
+#include <pthread.h>
 #include <sched.h>
 #include <signal.h>
 #include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/mman.h>
 #include <sys/socket.h>
 #include <sys/uio.h>
 #include <sys/un.h>
 #include <unistd.h>
 #include <uv.h>
 
-#ifdef HAVE_LIBSYSTEMD
-#define SD_JOURNAL_SUPPRESS_LOCATION /* the line says where it comes from */
-#include <systemd/sd-journal.h>
+#define JOURNAL_PATH "/run/systemd/journal/socket"
+
+/* It stays open, so that a process without free descriptors can log that. */
+static int journal_fd = -1;
+
+static void journal_open(void)
+{
+    const int buffer_bytes = 8 << 20; /* as libsystemd; the kernel may grant less */
+    journal_fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    (void)setsockopt(journal_fd, SOL_SOCKET, SO_SNDBUF, &buffer_bytes, sizeof(buffer_bytes));
+}
 
 bool posix_has_journal(void)
 {
-    return access("/run/systemd/journal/socket", F_OK) == 0;
+    return access(JOURNAL_PATH, F_OK) == 0;
 }
 
+/* An entry that is too large for a datagram is passed as a sealed memory file. */
+static bool journal_send_file(struct sockaddr_un *address, struct slice entry)
+{
+    _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(int))] = {0};
+    struct msghdr message = {.msg_name = address,
+                             .msg_namelen = sizeof(*address),
+                             .msg_control = control,
+                             .msg_controllen = sizeof(control)};
+    struct cmsghdr *rights = CMSG_FIRSTHDR(&message);
+    int fd = memfd_create("journal", MFD_CLOEXEC | MFD_ALLOW_SEALING);
+    if (fd < 0) {
+        return false;
+    }
+    *rights = (struct cmsghdr){
+        .cmsg_len = CMSG_LEN(sizeof(fd)), .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS};
+    memcpy(CMSG_DATA(rights), &fd, sizeof(fd));
+    bool is_sent =
+        write(fd, entry.data, entry.len) == (ssize_t)entry.len &&
+        fcntl(fd, F_ADD_SEALS, F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_WRITE | F_SEAL_SEAL) == 0 &&
+        TEMP_FAILURE_RETRY(sendmsg(journal_fd, &message, MSG_NOSIGNAL)) >= 0;
+    close(fd);
+    return is_sent;
+}
+
+/* This is systemd's native journal protocol. The message has the binary form, because it may contain newlines. */
 bool posix_journal_send(int priority, struct slice text)
 {
-    char line[32];
-    static char name[] = "SYSLOG_IDENTIFIER=etcd";
-    struct buf message = {0};
-    buf_append_str(&message, "MESSAGE=");
-    buf_append_slice(&message, text);
-    int len = snprintf(line, sizeof(line), "PRIORITY=%d", priority);
-    const struct iovec fields[] = {
-        {message.data, message.len},
-        {line, (size_t)len},
-        {name, sizeof(name) - 1},
-    };
-    int failed = sd_journal_sendv(fields, ARRAY_LEN(fields));
-    buf_fini(&message);
-    return failed == 0;
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    struct sockaddr_un address = {.sun_family = AF_UNIX, .sun_path = JOURNAL_PATH};
+    struct buf entry = {0};
+    uint8_t len[8];
+    pthread_once(&once, journal_open);
+    put_le64(len, text.len);
+    buf_printf(&entry, "PRIORITY=%d\nSYSLOG_IDENTIFIER=etcd\nMESSAGE\n", priority);
+    buf_append(&entry, len, sizeof(len));
+    buf_append_slice(&entry, text);
+    buf_append_byte(&entry, '\n');
+    bool is_sent =
+        TEMP_FAILURE_RETRY(sendto(journal_fd, entry.data, entry.len, MSG_NOSIGNAL,
+                                  (const struct sockaddr *)&address, sizeof(address))) >= 0 ||
+        ((errno == EMSGSIZE || errno == ENOBUFS) && journal_send_file(&address, buf_slice(&entry)));
+    buf_fini(&entry);
+    return is_sent;
 }
-
-#else
-
-bool posix_has_journal(void)
-{
-    return false;
-}
-
-bool posix_journal_send(int priority, struct slice text)
-{
-    UNUSED(priority);
-    UNUSED(text);
-    return false;
-}
-
-#endif
 
 /* Sends one datagram of the sd_notify(3) protocol, and returns 0 or an errno value. Static programs
  * cannot link libsystemd. A name that begins with '@' is in the abstract namespace. */

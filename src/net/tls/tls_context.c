@@ -436,6 +436,17 @@ static int choose_protocol(SSL *ssl, const unsigned char **out, unsigned char *o
                : SSL_TLSEXT_ERR_ALERT_FATAL;
 }
 
+/* Go's key exchange groups, followed by OpenSSL's other ones. As in Go, a hybrid group wins even at the cost of a round
+ * trip, and a client sends key shares (*) for two groups. OpenSSL has the hybrid groups and this syntax since 3.5. The
+ * version is that of the loaded library, which may be newer than the headers. */
+static bool set_groups(SSL_CTX *context)
+{
+    char groups[] = "?*X25519MLKEM768:?SecP256r1MLKEM768:?SecP384r1MLKEM1024/"
+                    "?*X25519:?P-256:?P-384:?P-521/"
+                    "?X448:?ffdhe2048:?ffdhe3072:?ffdhe4096:?ffdhe6144:?ffdhe8192";
+    return OpenSSL_version_num() < 0x30500000 || SSL_CTX_set1_groups_list(context, groups) == 1;
+}
+
 static FALLIBLE fill(SSL_CTX *context, const struct tls *tls, struct errbuf *why)
 {
     const struct tls_options *options = &tls->options;
@@ -453,6 +464,9 @@ static FALLIBLE fill(SSL_CTX *context, const struct tls *tls, struct errbuf *why
     if (SSL_CTX_set_ciphersuites(context, "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:"
                                           "TLS_CHACHA20_POLY1305_SHA256") != 1) {
         return errf(why, ERR_INVALID, "tls: OpenSSL supports no TLS 1.3 cipher suite");
+    }
+    if (!set_groups(context)) {
+        return errf(why, ERR_INVALID, "tls: OpenSSL supports none of the key exchange groups");
     }
     SSL_CTX_set_min_proto_version(context, version_of(options->min_version, TLS1_2_VERSION));
     SSL_CTX_set_max_proto_version(context, version_of(options->max_version, 0));

@@ -6,7 +6,7 @@ import signal
 import subprocess
 import time
 
-from harness import BUILD, ETCDCTL, IS_SANITIZED, ROOT, Server, built, scratch, which
+from harness import BUILD, ETCDCTL, IS_SANITIZED, IS_STATIC, ROOT, Server, built, scratch, which
 from harness import ctl as harness_ctl
 
 WAIT_SECONDS = 60
@@ -91,7 +91,7 @@ def installed():
     for tool in ("meson", "pkg-config", "cc"):
         which(tool)
     where = scratch("installed")
-    build = os.path.join(ROOT, "build/release") if IS_SANITIZED else BUILD  # ordinary programs cannot link a sanitized library
+    build = os.path.join(ROOT, "build/release") if IS_SANITIZED or IS_STATIC else BUILD  # Those have no ordinary library.
     subprocess.run(["meson", "install", "-C", build, "--no-rebuild", "--quiet", "--destdir", where], check=True,
                    capture_output=True)
     (config,) = [folder for folder, _, names in os.walk(where) if "etcdclient.pc" in names]

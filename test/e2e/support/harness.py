@@ -40,6 +40,7 @@ STOP_SECONDS = 60
 WAIT_SECONDS = 60
 # Set by tools/run-tests for a build with sanitizers, whose memory use means nothing.
 IS_SANITIZED = os.environ.get("ETCDC_SANITIZER", "") != ""
+IS_STATIC = os.path.basename(BUILD.rstrip("/")) == "static"
 IS_LONG = os.environ.get("ETCDC_LONG", "") not in ("", "0")
 # Set by `make test-full`, which leaves out the tests marked @long_tier, and some repetitions of others.
 IS_SHORT = os.environ.get("ETCDC_SHORT") == "1"
