@@ -1,4 +1,5 @@
 /* The server's own series, with etcd's names, help and buckets. */
+#include "server/recent.h"
 #include "server/server_priv.h"
 
 #include <inttypes.h>
@@ -55,6 +56,7 @@ struct server_metrics {
     struct metric *auth_revision;
     struct metric *known_peer; /* NULL: the id is not known yet */
     struct histogram *wal_fsync;
+    struct recent recent;
     struct metric *wal_bytes;
     struct histogram *backend_commit;
     struct histogram *snap_fsync;
@@ -223,6 +225,7 @@ static void collect(void *ctx)
     collect_scrub(m);
     collect_leases(m);
     collect_stalls(m);
+    recent_collect(&m->recent, loop_now(server->loop));
     collect_peers(m);
     raft_status(node_raft(server->node), &raft);
     wal_stats(node_wal(server->node), &wal);
@@ -278,6 +281,7 @@ static void add_idle(struct server *s)
 static void add_disk(struct server_metrics *m)
 {
     struct server *s = m->server;
+    recent_init(&m->recent, s->options.metrics, s->config->election_ms * NS_PER_MS);
     m->wal_write = disk_histogram(s, "etcd_disk_wal_write_duration_seconds",
                                   "The latency distributions of write called by WAL.");
     m->wal_fsync = disk_histogram(s, "etcd_disk_wal_fsync_duration_seconds",
@@ -571,6 +575,11 @@ void server_metrics_leader_changed(struct server_metrics *metrics, bool has_lead
     metric_set(metrics->is_leader, is_leader);
 }
 
+struct recent *server_recent(const struct server *server)
+{
+    return &server->metrics->recent;
+}
+
 void server_metrics_wal_synced(uint64_t sync_ns, uint64_t bytes, void *ctx)
 {
     struct server *server = ctx;
@@ -579,6 +588,9 @@ void server_metrics_wal_synced(uint64_t sync_ns, uint64_t bytes, void *ctx)
     wal_stats(node_wal(server->node), &wal);
     histogram_observe(server->metrics->wal_write, (double)wal.write_ns / (double)NS_PER_SEC);
     histogram_observe(server->metrics->wal_fsync, (double)sync_ns / (double)NS_PER_SEC);
+    for (enum recent_kind kind = RECENT_WAL_SYNC; kind <= RECENT_WAL_STALL; kind++) {
+        recent_add(server_recent(server), kind, loop_now(server->loop), wal.write_ns + sync_ns);
+    }
     if (sync_ns > NS_PER_SEC) {
         LOG_WARN(&server->log, "slow fdatasync", log_duration("took", (int64_t)sync_ns),
                  log_duration("expected-duration", (int64_t)NS_PER_SEC));
@@ -590,6 +602,7 @@ void server_metrics_committed(void *ctx, const struct backend_commit *commit)
     struct server *server = ctx;
     struct server_metrics *m = server->metrics;
     histogram_observe(m->backend_commit, (double)commit->total_ns / (double)NS_PER_SEC);
+    recent_add(&m->recent, RECENT_COMMIT_STALL, loop_now(server->loop), commit->total_ns);
 }
 
 void server_metrics_snap_saved(struct server_metrics *metrics, uint64_t took_ns)

@@ -2,6 +2,8 @@
  * show what Prometheus would derive from a long history, or could not see at all. */
 #include "server/background/duties.h"
 
+#include "server/recent.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -123,8 +125,13 @@ static void health_metrics_tick(struct server *server)
     if (m->ticked_at != 0 && now > due + PAUSE_NS) {
         metric_add(m->pauses, 1);
         metric_add(m->paused, (double)(now - due) / (double)NS_PER_SEC);
+        recent_add(server_recent(server), RECENT_PAUSE, now, now - due);
     }
     m->ticked_at = now;
+    /* The wait for the first leader is part of the start. */
+    recent_follow(server_recent(server), RECENT_NO_LEADER, now,
+                  m->term != 0 && server->leader == RAFT_NONE);
+    recent_follow(server_recent(server), RECENT_DISK_FULL, now, server_space_is_low(server));
 }
 
 /* The first leader after a start is no change, and neither is one that this member has only lost for a while. */
