@@ -177,7 +177,7 @@ static void check_certificates(struct check *check)
     loaded[2] = load_certificates(check, tls_for_clients);
     loaded[3] = check->is_proxy ? load_certificates(check, tls_to_clients) : NULL;
     for (size_t i = 0; i < ARRAY_LEN(uses); i++) {
-        enum tls_expiry_state state = tls_expiry_add(expiry, uses[i], loaded[i]);
+        enum tls_expiry_state state = tls_expiry_add(expiry, uses[i], loaded[i], false);
         check->has_expiry_warning = check->has_expiry_warning || state != TLS_EXPIRY_FINE;
         if (state == TLS_EXPIRY_EXPIRED) {
             LOG_ERROR(&check->log, "TLS handshakes would fail, because a certificate has expired",

@@ -297,9 +297,15 @@ static FALLIBLE read_certificates(struct embed *member, struct errbuf *why)
     TRY(tls_for_clients(env, loop, config, log, &member->tls_for_clients, why));
     /* Compatibility: a member starts with an expired certificate, as upstream etcd does. */
     member->expiry = tls_expiry_new(env, loop, log, member->metrics);
-    tls_expiry_add(member->expiry, "peer", member->tls_for_peers);
-    tls_expiry_add(member->expiry, "peer", member->tls_to_peers);
-    tls_expiry_add(member->expiry, "client", member->tls_for_clients);
+    const struct config_tls *peer = &config->peer_tls;
+    /* Peers that require client certificates verify a generated one too. */
+    bool is_unverified = peer->auto_tls && peer->cert_file[0] == 0 && !peer->client_cert_auth &&
+                         peer->trusted_ca_file[0] == 0;
+    tls_expiry_add(member->expiry, "peer", member->tls_for_peers, is_unverified);
+    tls_expiry_add(member->expiry, "peer", member->tls_to_peers,
+                   is_unverified && peer->client_cert_file[0] == 0);
+    tls_expiry_add(member->expiry, "client", member->tls_for_clients,
+                   config->client_tls.auto_tls && config->client_tls.cert_file[0] == 0);
     return ERR_OK;
 }
 

@@ -8,12 +8,14 @@
 
 #define METRIC_NAME "etcdc_tls_certificate_expiry_timestamp_seconds"
 #define START_METRIC_NAME "etcdc_tls_certificate_start_timestamp_seconds"
+#define GENERATED_METRIC_NAME "etcdc_tls_generated_certificate_expiry_timestamp_seconds"
 #define DAY_SECONDS ((int64_t)86400)
 #define SOURCES_MAX 4
 
 struct source {
     struct tls *tls;
     const char *use;
+    bool is_generated;
 };
 
 struct tls_expiry {
@@ -34,6 +36,7 @@ struct certificate {
     char serial[64];
     int64_t expires; /* seconds since 1970 */
     int64_t starts;
+    bool is_generated;
 };
 
 /* ---- the certificates in use ----------------------------------------------------------------- */
@@ -60,6 +63,7 @@ static void list_file(const struct source *source, enum tls_file file, struct bu
         .use = source->use,
         .kind = file == TLS_FILE_CA ? "ca" : "certificate",
         .path = file == TLS_FILE_CA ? tls->options.ca_file : tls->options.cert_file,
+        .is_generated = source->is_generated && file == TLS_FILE_CERT,
     };
     if (entry.path[0] == 0) {
         return;
@@ -105,8 +109,10 @@ static void warn(const struct tls_expiry *expiry, const struct certificate *cert
         strftime(date, sizeof(date), "%Y-%m-%dT%H:%M:%SZ", &parts);
     }
     LOG_WARN(expiry->log,
-             cert->expires < now ? "a configured certificate has expired; replace it"
-                                 : "a configured certificate expires soon; renew it",
+             cert->is_generated    ? "a generated certificate has expired or expires soon; that "
+                                     "affects only clients that verify it"
+             : cert->expires < now ? "a configured certificate has expired; replace it"
+                                   : "a configured certificate expires soon; renew it",
              log_str("use", cert->use), log_str("kind", cert->kind), log_str("path", cert->path),
              log_str("subject", cert->subject), log_str("not-after", date));
 }
@@ -187,6 +193,20 @@ static void expiry_on_day(struct timer *timer)
 
 /* ---- the metric ------------------------------------------------------------------------------ */
 
+static void export_generated(struct metrics *metrics, const struct certificate *cert)
+{
+    char labels[32];
+    snprintf(labels, sizeof(labels), "use=\"%s\"", cert->use);
+    if (metrics_find(metrics, GENERATED_METRIC_NAME, labels) == NULL) {
+        metric_set(
+            metrics_gauge(
+                metrics, GENERATED_METRIC_NAME,
+                "Time at which a certificate of --auto-tls or --peer-auto-tls expires, since 1970.",
+                labels),
+            (double)cert->expires);
+    }
+}
+
 /* A file may repeat a certificate, and a `struct tls` may share a file with another. */
 static void export_certificate(struct metrics *metrics, const struct certificate *cert)
 {
@@ -225,8 +245,9 @@ static void expiry_collect(void *ctx)
     const struct certificate *certs = certificates_of(&list, &count);
     metrics_remove(expiry->metrics, METRIC_NAME);
     metrics_remove(expiry->metrics, START_METRIC_NAME);
+    metrics_remove(expiry->metrics, GENERATED_METRIC_NAME);
     for (size_t i = 0; i < count; i++) {
-        export_certificate(expiry->metrics, &certs[i]);
+        (certs[i].is_generated ? export_generated : export_certificate)(expiry->metrics, &certs[i]);
     }
     buf_fini(&list);
 }
@@ -261,7 +282,8 @@ void tls_expiry_free(struct tls_expiry **expiry)
     *expiry = NULL;
 }
 
-enum tls_expiry_state tls_expiry_add(struct tls_expiry *expiry, const char *use, struct tls *tls)
+enum tls_expiry_state tls_expiry_add(struct tls_expiry *expiry, const char *use, struct tls *tls,
+                                     bool is_generated)
 {
     if (tls == NULL) {
         return TLS_EXPIRY_FINE;
@@ -269,7 +291,7 @@ enum tls_expiry_state tls_expiry_add(struct tls_expiry *expiry, const char *use,
     ASSERT(expiry->count < SOURCES_MAX);
     ASSERT(tls->on_reload == NULL);
     struct source *source = &expiry->sources[expiry->count++];
-    *source = (struct source){.tls = tls, .use = use};
+    *source = (struct source){.tls = tls, .use = use, .is_generated = is_generated};
     tls->on_reload = expiry_on_reload;
     tls->on_reload_ctx = expiry;
     start_day(expiry);

@@ -29,7 +29,11 @@ struct tls_expiry *tls_expiry_new(struct env *env, struct loop *loop, const stru
 void tls_expiry_free(struct tls_expiry **expiry); /* safe on NULL */
 
 /* Watches `tls`, unless it is NULL. `use` is static, and becomes a label. A file that an earlier `tls` with
- * the same use has is reported once. */
-enum tls_expiry_state tls_expiry_add(struct tls_expiry *expiry, const char *use, struct tls *tls);
+ * the same use has is reported once.
+ *
+ * `is_generated` means that its own certificate is self-signed, and that no member verifies it. Connections then
+ * work after its expiry, which is exported under another name so that it raises no alert. */
+enum tls_expiry_state tls_expiry_add(struct tls_expiry *expiry, const char *use, struct tls *tls,
+                                     bool is_generated);
 
 #endif
