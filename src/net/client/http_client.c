@@ -222,8 +222,9 @@ static void on_timer(struct timer *timer)
         timer_set(call);
         return;
     }
-    errf(&why, ERR_TIMEOUT, "%s %s: i/o timeout", call->state == CALL_DIALING ? "dial" : "read",
-         call->address);
+    /* During the TLS handshake the host has been reached, and it is the process that is silent. */
+    bool is_dial = call->state == CALL_DIALING && !tls_is_handshaking(call->dial);
+    errf(&why, ERR_TIMEOUT, "%s %s: i/o timeout", is_dial ? "dial" : "read", call->address);
     call_end(call, ERR_TIMEOUT, why.text);
 }
 
