@@ -56,9 +56,10 @@ struct health_probe {
     struct health_outcome tests[HEALTH_TEST_COUNT];
     /* The following fields apply if there is no status. */
     const char *error;
-    bool is_refused;                  /* The host is reachable, but nothing listens on the port. */
-    bool is_leaderless;               /* The server reported that it has no leader. */
-    bool is_denied;                   /* The server has a leader, but denies the user its status. */
+    uint32_t code;      /* This is the gRPC status; a connection error has GRPC_UNAVAILABLE. */
+    bool is_refused;    /* The host is reachable, but nothing listens on the port. */
+    bool is_leaderless; /* The server reported that it has no leader. */
+    bool is_denied;     /* The server has a leader, but denies the user its status. */
     const struct health_links *links; /* It is NULL unless they were fetched. */
 };
 

@@ -56,7 +56,6 @@ struct probe {
     struct poller_poll status_poll;
     struct poller_poll leader_poll;
     mono_ns sent_at;
-    uint32_t status; /* This is the gRPC status of status_poll. */
     struct http_call *scrape;
     struct buf metrics;
 };
@@ -187,7 +186,7 @@ static void take_status(struct probe *probe, const struct client_result *result,
     struct survey *survey = probe->survey;
     struct health_probe *seen = &probe->seen;
     wake(survey);
-    probe->status = result->status;
+    seen->code = result->status;
     if (survey->options.is_thorough &&
         (status == NULL ? result->status == GRPC_PERMISSION_DENIED : status->leader != 0)) {
         send_tests(probe);
@@ -586,9 +585,9 @@ static void explain(struct survey *survey)
     bool is_first = true;
     LIST_FOR_EACH (&survey->probes, node) {
         const struct probe *probe = CONTAINER_OF(node, struct probe, link);
-        if (probe->status != GRPC_OK && (is_first || (result->status == GRPC_UNAVAILABLE &&
-                                                      probe->status != GRPC_UNAVAILABLE))) {
-            result->status = probe->status;
+        if (probe->seen.code != GRPC_OK && (is_first || (result->status == GRPC_UNAVAILABLE &&
+                                                         probe->seen.code != GRPC_UNAVAILABLE))) {
+            result->status = probe->seen.code;
             result->error = probe->seen.error;
             is_first = false;
         }
@@ -749,6 +748,14 @@ void surveyor_free(struct surveyor **surveyor)
 struct client *surveyor_client(const struct surveyor *surveyor)
 {
     return surveyor->poller.client;
+}
+
+void surveyor_assume_list(struct surveyor *surveyor, const Etcdserverpb__MemberListResponse *list)
+{
+    struct errbuf why;
+    buf_reset(&surveyor->list);
+    pb_encode(list, &surveyor->list);
+    (void)!poller_learn(&surveyor->poller, list, false, &why); /* See learn(). */
 }
 
 bool surveyor_knows(const struct surveyor *surveyor, struct slice endpoint)

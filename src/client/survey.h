@@ -22,6 +22,8 @@ FALLIBLE surveyor_new(struct env *env, struct loop *loop, const struct client_op
 void surveyor_free(struct surveyor **surveyor);
 /* Returns the client, whose endpoints follow the member list. */
 struct client *surveyor_client(const struct surveyor *surveyor);
+/* Uses a copy of this member list, and its endpoints, until a given endpoint returns one. */
+void surveyor_assume_list(struct surveyor *surveyor, const Etcdserverpb__MemberListResponse *list);
 /* Returns true if the endpoint was given, or is in the most recent member list. */
 bool surveyor_knows(const struct surveyor *surveyor, struct slice endpoint);
 /* Starts an HTTP request to an endpoint, with the cluster's TLS settings. It replaces options->url. */
