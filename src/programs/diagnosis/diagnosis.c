@@ -1,8 +1,8 @@
 /* Runs the table of rules, and ranks their findings.
  *
- * A cause takes the severity of its worst symptom. Present faults come first, then risks, then information. Each
- * group is sorted by severity and then by the order of rules.def, in which causes come first. CPU starvation and
- * its effects yield to an unrelated fault, because a busy host adds them to any incident. */
+ * A cause takes the severity of its worst symptom. Present faults come first, then risks and past events, then
+ * information. Each group is sorted by severity and then by the order of rules.def, in which causes come first. CPU
+ * starvation and its effects yield to an unrelated fault, because a busy host adds them to any incident. */
 #include "programs/diagnosis/rules.h"
 
 #include "base/text/redact.h"
@@ -101,6 +101,16 @@ void rule_report_symptom(struct evaluation *e, enum severity severity,
     findings[count - 1].is_symptom = true;
 }
 
+void rule_report_past(struct evaluation *e, enum severity severity,
+                      const struct member_sample *member, const char *summary, const char *evidence,
+                      const char *command)
+{
+    size_t count = 0;
+    rule_report_risk(e, severity, member, summary, evidence, command);
+    struct finding *findings = findings_of(e, &count);
+    findings[count - 1].is_past = true;
+}
+
 void rule_skip(struct evaluation *e, const struct member_sample *member, const char *reason)
 {
     size_t count = 0;
@@ -157,7 +167,7 @@ bool rule_has_reported(const struct evaluation *e, const char *name)
     size_t count = 0;
     const struct finding *findings = findings_of(e, &count);
     for (size_t i = 0; i < count; i++) {
-        if (strcmp(findings[i].rule, name) == 0) {
+        if (strcmp(findings[i].rule, name) == 0 && !findings[i].is_past) {
             return true;
         }
     }
@@ -204,18 +214,28 @@ static void run_rule(struct evaluation *e, const struct rule *rule)
     }
 }
 
-static bool explains(const struct finding *cause, const struct finding *symptom, const char *causes)
+static bool explains(const struct evaluation *e, const struct finding *cause,
+                     const struct finding *symptom, const char *causes)
 {
     /* A starved member causes timeouts, but it does not reject a certificate. */
     if (is_starvation(cause->rule) && strstr(symptom->summary, "certificate") != NULL) {
         return false;
     }
+    /* Handshakes that keep failing cost CPU time, so starvation is more likely the effect of a link without a known error. */
+    if (is_starvation(cause->rule) && !e->has_long_pauses &&
+        strcmp(symptom->summary, conn_error_summary(CONN_ERROR_UNKNOWN)) == 0) {
+        return false;
+    }
+    /* Elections are counted over 15 minutes too. */
+    bool is_timely = cause->is_past
+                         ? symptom->is_past || strcmp(symptom->rule, "frequent-elections") == 0
+                         : !cause->is_risk;
     for (struct slice rest = slice_str(causes); rest.len > 0;) {
         struct slice name;
         rest = slice_split(rest, ' ', &name);
         bool is_local = slice_starts(name, SLICE("="));
         if (slice_eq_str(slice_skip(name, is_local), cause->rule)) {
-            return cause->severity != SEVERITY_INFO && !cause->is_risk &&
+            return cause->severity != SEVERITY_INFO && is_timely &&
                    (!is_local || strcmp(cause->member, symptom->member) == 0);
         }
     }
@@ -231,17 +251,31 @@ static const char *causes_of(const struct finding *finding)
     return rules[i].causes;
 }
 
+/* Returns the first finding that explains this one, or NULL. A present fault is preferred. */
+static struct finding *find_cause(const struct evaluation *e, struct finding *findings,
+                                  const struct finding *symptom)
+{
+    struct finding *found = NULL;
+    for (struct finding *one = findings; one != symptom; one++) {
+        if (explains(e, one, symptom, causes_of(symptom)) &&
+            (found == NULL || (found->is_past && !one->is_past))) {
+            found = one;
+        }
+    }
+    return found;
+}
+
 /* The findings are in the order of the rules, so one pass from the end follows chains of causes. */
-static void link_causes(struct finding *findings, size_t count)
+static void link_causes(const struct evaluation *e, struct finding *findings, size_t count)
 {
     for (size_t i = count; i-- > 0;) {
         struct finding *symptom = &findings[i];
-        for (size_t k = 0; k < i && symptom->cause[0] == 0; k++) {
-            if (explains(&findings[k], symptom, causes_of(symptom))) {
-                symptom->cause = findings[k].rule;
-                if (findings[k].severity < symptom->severity) {
-                    findings[k].severity = symptom->severity;
-                }
+        struct finding *cause = find_cause(e, findings, symptom);
+        if (cause != NULL) {
+            symptom->cause = cause->rule;
+            cause->is_risk = cause->is_risk && symptom->is_risk;
+            if (cause->severity < symptom->severity) {
+                cause->severity = symptom->severity;
             }
         }
     }
@@ -253,8 +287,11 @@ static void quote_for_unexplained(const struct evaluation *e, struct finding *fi
     for (size_t i = 0; i < count; i++) {
         struct finding *one = &findings[i];
         if (one->is_symptom && one->cause[0] == 0) {
-            const char *quote = quote_warnings(e, sample_find(e->now, one->member_id));
+            const char *quote = quote_errors(e, sample_find(e->now, one->member_id), one->evidence);
             one->evidence = text_clauses(e, one->evidence, copy_redacted(e, quote));
+            if (e->now->count == 1 && !sample_has_all_members(e->now)) {
+                one->command = ASK_ALL_MEMBERS;
+            }
         }
     }
 }
@@ -266,7 +303,7 @@ static bool stems_from_starvation(const struct finding *findings, size_t index)
     for (size_t i = index; i-- > 0;) {
         index = strcmp(findings[i].rule, findings[index].cause) == 0 ? i : index;
     }
-    return is_starvation(findings[index].rule);
+    return is_starvation(findings[index].rule) && !findings[index].is_past;
 }
 
 /* Returns true for a fault that starvation cannot produce. It does inflate every duration that a member measures. */
@@ -292,15 +329,15 @@ static size_t tier_of(const struct finding *finding, bool yields)
            yields;
 }
 
-/* Many read only the first finding. If that is a symptom, it names the best candidate for its cause. */
-static void suggest_cause(const struct evaluation *e, struct finding *ranked, size_t count)
+/* Many read only the first finding. If that is a symptom, it names the next fault that was measured. */
+static void name_next_fault(const struct evaluation *e, struct finding *ranked, size_t count)
 {
     for (size_t i = 1; i < count && ranked[0].is_symptom && !is_unrelated_to_cpu(ranked); i++) {
         const struct finding *one = &ranked[i];
         if (!one->is_symptom && one->cause[0] == 0 && one->severity != SEVERITY_INFO &&
             (!one->is_risk || is_starvation(one->rule))) {
             ranked[0].evidence =
-                arena_printf(e->arena, "%s. Possible cause%s%s: %s", ranked[0].evidence,
+                arena_printf(e->arena, "%s. Also found%s%s: %s", ranked[0].evidence,
                              one->member[0] == 0 ? "" : " on ", one->member, one->summary);
             return;
         }
@@ -309,7 +346,7 @@ static void suggest_cause(const struct evaluation *e, struct finding *ranked, si
 
 static bool shows_delay(const struct finding *finding)
 {
-    return finding->severity != SEVERITY_INFO &&
+    return finding->severity != SEVERITY_INFO && !finding->is_past &&
            (strstr(causes_of(finding), "cpu-starved") != NULL ||
             (finding->is_symptom && finding->cause[0] == 0 && !is_unrelated_to_cpu(finding)));
 }
@@ -325,8 +362,9 @@ static size_t merge_starvation(const struct evaluation *e, struct finding *findi
     for (size_t i = 0; i < count; i++) {
         struct finding one = findings[i];
         does_harm = does_harm || shows_delay(&one);
-        if (!is_starvation(one.rule) || worst == NULL) {
-            worst = is_starvation(one.rule) ? &findings[kept] : worst;
+        bool is_starved = is_starvation(one.rule) && !one.is_past;
+        if (!is_starved || worst == NULL) {
+            worst = is_starved ? &findings[kept] : worst;
             findings[kept++] = one;
         } else if (tier_of(&one, false) < tier_of(worst, false)) {
             names = text_list(e, names, worst->member);
@@ -349,7 +387,7 @@ static void rank(struct evaluation *e, struct diagnosis *out)
     size_t count = 0;
     struct finding *findings = findings_of(e, &count);
     struct finding *ranked = arena_zalloc(e->arena, (count + 1) * sizeof(*ranked));
-    link_causes(findings, count);
+    link_causes(e, findings, count);
     count = merge_starvation(e, findings, count);
     e->findings.len = count * sizeof(*findings);
     quote_for_unexplained(e, findings, count);
@@ -369,7 +407,7 @@ static void rank(struct evaluation *e, struct diagnosis *out)
             }
         }
     }
-    suggest_cause(e, ranked, count);
+    name_next_fault(e, ranked, count);
     out->findings = ranked;
 }
 
@@ -478,7 +516,7 @@ static void json_finding(const struct finding *finding, struct buf *out)
     json_field("command", finding->command, out);
     json_field("manual", finding->manual, out);
     json_field("cause", finding->cause, out);
-    buf_append_byte(out, '}');
+    buf_printf(out, ",\"past\":%s}", finding->is_past ? "true" : "false");
 }
 
 void diagnosis_json(const struct diagnosis *diagnosis, struct buf *out)

@@ -29,6 +29,7 @@ struct finding {
     const char *cause;    /* The rule of the finding that explains this one, or "". */
     bool is_risk;         /* It concerns a future failure; nothing fails because of it yet. */
     bool is_symptom;      /* It has some other cause, whether or not that was found. */
+    bool is_past;         /* It happened in the last 15 minutes, and has ended. */
 };
 
 /* Rules that could not be evaluated for one reason. */
@@ -81,7 +82,7 @@ const char *severity_name(enum severity severity);
  *   {"status": "warning", "seconds": 5.002,
  *    "findings": [{"rule": "slow-disk", "severity": "warning", "member": "m2", "member_id": "7119bf42",
  *                  "summary": "...", "evidence": "...", "command": "...", "manual": "operations/tuning.md#disk",
- *                  "cause": ""}],
+ *                  "cause": "", "past": false}],
  *    "unchecked": [{"rules": ["clock-skew"], "members": "m1, m3", "reason": "..."}]}
  *
  * Every field is always present. "member_id" is hexadecimal, or "". */

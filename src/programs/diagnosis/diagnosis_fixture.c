@@ -2,6 +2,8 @@
 
 #include "codec/proto/pb.h"
 
+#include "unit.h"
+
 #include <stdlib.h>
 
 /* A healthy member under a light load. "START+STEP" is a value that rises by STEP per sample. */
@@ -154,4 +156,97 @@ void scene_free(struct scene *scene)
 {
     arena_fini(&scene->arena);
     mem_free(scene);
+}
+
+void set_state(struct scene *scene, size_t from, uint64_t id, enum health_member_state state)
+{
+    for (size_t step = from; step < SAMPLES; step++) {
+        struct health_member *row = &scene->rows[step][id - 1];
+        row->state = state;
+        if (state != HEALTH_MEMBER_OK && state != HEALTH_MEMBER_NO_LEADER) {
+            row->status = NULL;
+            row->is_direct = false;
+            scene->members[step][id - 1].metrics = NULL;
+        }
+    }
+}
+
+const char *findings_from(struct scene *scene, size_t first)
+{
+    const struct sample *samples[SAMPLES];
+    const char *text = "";
+    for (size_t i = first; i < SAMPLES; i++) {
+        samples[i - first] = &scene->samples[i];
+    }
+    scene->diagnosis = diagnosis_evaluate(&scene->arena, samples, SAMPLES - first, &scene->backup);
+    for (size_t i = 0; i < scene->diagnosis.finding_count; i++) {
+        const struct finding *one = &scene->diagnosis.findings[i];
+        assert_null(strstr(one->evidence, "nan"));
+        text = arena_printf(&scene->arena, "%s%s%s %s%s%s%s%s", text, i == 0 ? "" : "; ",
+                            severity_name(one->severity), one->rule, one->member[0] == 0 ? "" : " ",
+                            one->member, one->cause[0] == 0 ? "" : "<", one->cause);
+    }
+    return text;
+}
+
+void expect_and_free(struct scene *scene, const char *findings)
+{
+    assert_string_equal(findings_from(scene, 0), findings);
+    scene_free(scene);
+}
+
+void expect_first(struct scene *scene, const char *findings, const char *words)
+{
+    assert_string_equal(findings_from(scene, 0), findings);
+    const struct finding *first = scene->diagnosis.findings;
+    assert_true(findings[0] == 0 || strstr(first->summary, words) != NULL ||
+                strstr(first->evidence, words) != NULL);
+    scene_free(scene);
+}
+
+struct scene *scene_without_login(const struct change *changes, size_t endpoints,
+                                  enum health_member_state state)
+{
+    struct scene *scene = scene_new(changes);
+    set_state(scene, 0, 1, state);
+    set_state(scene, 0, 2, HEALTH_MEMBER_UNREACHABLE);
+    set_state(scene, 0, 3, HEALTH_MEMBER_UNREACHABLE);
+    for (size_t step = 0; step < SAMPLES; step++) {
+        scene->healths[step] = (struct health){.note = "no list"};
+        scene->samples[step].count = endpoints;
+        scene->rows[step][0].status = NULL;
+        scene->members[step][1].id = scene->members[step][2].id = 0;
+    }
+    return scene;
+}
+
+struct scene *thorough_scene(const struct change *changes)
+{
+    struct scene *scene = scene_new(changes);
+    scene->samples[LAST].is_thorough = true;
+    return scene;
+}
+
+void add_warning(struct scene *scene, size_t i, const char *message, const char *details,
+                 uint64_t rate)
+{
+    for (size_t step = 0; step < SAMPLES; step++) {
+        Etcdcpb__LogWarning *warning = pb_new(&scene->arena, &etcdcpb__log_warning__descriptor);
+        warning->message = arena_printf(&scene->arena, "%s", message);
+        warning->details = arena_printf(&scene->arena, "%s", details);
+        warning->count = 5 + rate * step;
+        warning->age = rate == 0 ? (10 + step) * NS_PER_SEC : 0;
+        scene->evidence[step][i]->warnings = ARENA_NEW(&scene->arena, Etcdcpb__LogWarning *);
+        scene->evidence[step][i]->warnings[0] = warning;
+        scene->evidence[step][i]->n_warnings = 1;
+    }
+}
+
+void fail_dials(struct scene *scene, size_t from, size_t to, const char *error)
+{
+    for (size_t step = 0; step < SAMPLES; step++) {
+        Etcdcpb__PeerLink *link = scene->evidence[step][from]->links[to];
+        link->outbound_error = arena_printf(&scene->arena, "%s", error);
+        link->is_outbound_failing = true;
+    }
 }

@@ -15,6 +15,10 @@ struct change {
     uint64_t id;
     const char *line;
 };
+#define KNOWN(id) "etcd_network_known_peers{Remote=\"" id "\"} 1"
+#define LOST(id) "etcd_network_active_peers{Remote=\"" id "\"} 0"
+#define FSYNC "etcd_disk_wal_fsync_duration_seconds"
+#define EXPIRY "etcdc_tls_certificate_expiry_timestamp_seconds"
 #define CHANGES_MAX 8
 
 /* Samples that are a second apart, of the members m1 to m3 with the IDs 1 to 3. m1 leads. */
@@ -34,5 +38,20 @@ struct scene {
 /* `changes` is NULL, or ends with a zeroed entry. */
 struct scene *scene_new(const struct change *changes);
 void scene_free(struct scene *scene);
+
+/* Changes the state of a member from that sample on. */
+void set_state(struct scene *scene, size_t from, uint64_t id, enum health_member_state state);
+/* Evaluates the samples from `first` on. Returns the findings as "severity rule member<cause; ...". */
+const char *findings_from(struct scene *scene, size_t first);
+void expect_and_free(struct scene *scene, const char *findings);
+void expect_first(struct scene *scene, const char *findings, const char *words);
+/* Only m1 responds, without a login. The first `endpoints` members were named in --endpoints. */
+struct scene *scene_without_login(const struct change *changes, size_t endpoints,
+                                  enum health_member_state state);
+struct scene *thorough_scene(const struct change *changes);
+/* The member has logged the warning five times, and logs it `rate` times per second. */
+void add_warning(struct scene *scene, size_t i, const char *message, const char *details,
+                 uint64_t rate);
+void fail_dials(struct scene *scene, size_t from, size_t to, const char *error);
 
 #endif

@@ -1,6 +1,7 @@
 #include "programs/diagnosis/rules.h"
 
 #include "codec/json/json.h"
+#include "codec/proto/grpc.h"
 #include "codec/proto/pb.h"
 #include "programs/diagnosis/diagnosis_fixture.h"
 #include "programs/diagnosis/fetch.h"
@@ -8,45 +9,6 @@
 #include "unit.h"
 
 #include <stdlib.h>
-
-/* Changes the state of a member from that sample on. */
-static void set_state(struct scene *scene, size_t from, uint64_t id, enum health_member_state state)
-{
-    for (size_t step = from; step < SAMPLES; step++) {
-        struct health_member *row = &scene->rows[step][id - 1];
-        row->state = state;
-        if (state != HEALTH_MEMBER_OK && state != HEALTH_MEMBER_NO_LEADER) {
-            row->status = NULL;
-            row->is_direct = false;
-            scene->members[step][id - 1].metrics = NULL;
-        }
-    }
-}
-
-/* Evaluates the samples from `first` on. Returns the findings as "severity rule member<cause; ...". */
-static const char *findings_from(struct scene *scene, size_t first)
-{
-    const struct sample *samples[SAMPLES];
-    const char *text = "";
-    for (size_t i = first; i < SAMPLES; i++) {
-        samples[i - first] = &scene->samples[i];
-    }
-    scene->diagnosis = diagnosis_evaluate(&scene->arena, samples, SAMPLES - first, &scene->backup);
-    for (size_t i = 0; i < scene->diagnosis.finding_count; i++) {
-        const struct finding *one = &scene->diagnosis.findings[i];
-        assert_null(strstr(one->evidence, "nan"));
-        text = arena_printf(&scene->arena, "%s%s%s %s%s%s%s%s", text, i == 0 ? "" : "; ",
-                            severity_name(one->severity), one->rule, one->member[0] == 0 ? "" : " ",
-                            one->member, one->cause[0] == 0 ? "" : "<", one->cause);
-    }
-    return text;
-}
-
-static void expect_and_free(struct scene *scene, const char *findings)
-{
-    assert_string_equal(findings_from(scene, 0), findings);
-    scene_free(scene);
-}
 
 static bool is_unchecked(const struct scene *scene, const char *rule, const char *members)
 {
@@ -74,9 +36,7 @@ TEST(diagnosis, a_healthy_cluster_has_no_finding_and_nothing_unchecked)
     scene_free(scene);
 }
 
-#define FSYNC "etcd_disk_wal_fsync_duration_seconds"
 #define IN_USE "etcd_mvcc_db_total_size_in_use_in_bytes"
-#define EXPIRY "etcdc_tls_certificate_expiry_timestamp_seconds"
 #define START "etcdc_tls_certificate_start_timestamp_seconds"
 #define PUT(code)                                                                                  \
     "grpc_server_handled_total{grpc_code=\"" code "\",grpc_method=\"Put\",grpc_type=\"unary\"}"
@@ -195,7 +155,8 @@ TEST(diagnosis, a_member_that_is_hidden_is_unchecked_and_no_failure)
     assert_string_equal(findings_from(scene, 0), "warning cluster-unreachable");
     assert_string_equal(findings_from(scene, LAST), "critical cluster-unreachable");
     scene->healths[LAST].state = HEALTH_UNKNOWN;
-    scene->samples[LAST].error = "remote error: tls: expired certificate";
+    scene->rows[LAST][0].error = "remote error: tls: expired certificate";
+    scene->probes[LAST][0]->code = GRPC_UNAVAILABLE;
     assert_string_equal(
         findings_from(scene, LAST),
         "critical certificate-expiry; critical cluster-unreachable<certificate-expiry");
@@ -332,26 +293,6 @@ TEST(diagnosis, a_cluster_without_metrics_is_not_called_healthy)
     scene_free(scene);
 }
 
-/* Only m1 responds, without a login. The first `endpoints` members were named in --endpoints. */
-static struct scene *scene_without_login(const struct change *changes, size_t endpoints,
-                                         enum health_member_state state)
-{
-    struct scene *scene = scene_new(changes);
-    set_state(scene, 0, 1, state);
-    set_state(scene, 0, 2, HEALTH_MEMBER_UNREACHABLE);
-    set_state(scene, 0, 3, HEALTH_MEMBER_UNREACHABLE);
-    for (size_t step = 0; step < SAMPLES; step++) {
-        scene->healths[step] = (struct health){.note = "no list"};
-        scene->samples[step].count = endpoints;
-        scene->rows[step][0].status = NULL;
-        scene->members[step][1].id = scene->members[step][2].id = 0;
-    }
-    return scene;
-}
-
-#define KNOWN(id) "etcd_network_known_peers{Remote=\"" id "\"} 1"
-#define LOST(id) "etcd_network_active_peers{Remote=\"" id "\"} 0"
-
 TEST(diagnosis, a_member_that_may_be_cut_off_blames_no_other)
 {
     static const struct change alone[] = {
@@ -398,29 +339,6 @@ TEST(diagnosis, an_alarm_leads_to_the_member_that_needs_defragmenting)
     assert_string_equal(scene->diagnosis.findings[0].command,
                         "etcdctl defrag --endpoints=http://m2:2379");
     scene_free(scene);
-}
-
-static struct scene *thorough_scene(const struct change *changes)
-{
-    struct scene *scene = scene_new(changes);
-    scene->samples[LAST].is_thorough = true;
-    return scene;
-}
-
-/* The member has logged the warning five times, and logs it `rate` times per second. */
-static void add_warning(struct scene *scene, size_t i, const char *message, const char *details,
-                        uint64_t rate)
-{
-    for (size_t step = 0; step < SAMPLES; step++) {
-        Etcdcpb__LogWarning *warning = pb_new(&scene->arena, &etcdcpb__log_warning__descriptor);
-        warning->message = arena_printf(&scene->arena, "%s", message);
-        warning->details = arena_printf(&scene->arena, "%s", details);
-        warning->count = 5 + rate * step;
-        warning->age = rate == 0 ? (10 + step) * NS_PER_SEC : 0;
-        scene->evidence[step][i]->warnings = ARENA_NEW(&scene->arena, Etcdcpb__LogWarning *);
-        scene->evidence[step][i]->warnings[0] = warning;
-        scene->evidence[step][i]->n_warnings = 1;
-    }
 }
 
 TEST(diagnosis, a_dial_error_names_the_cause_until_the_link_works)
@@ -526,15 +444,6 @@ TEST(diagnosis, a_step_of_the_clock_is_no_restart)
 #define DELAYED "etcdc_limit_delayed_total{limit=\"requests_per_second\",rule=\"default\"}"
 #define CPU_WAIT "etcdc_loop_cpu_wait_seconds_total"
 #define PROPOSALS "etcd_server_proposals_"
-
-static void expect_first(struct scene *scene, const char *findings, const char *words)
-{
-    assert_string_equal(findings_from(scene, 0), findings);
-    const struct finding *first = scene->diagnosis.findings;
-    assert_true(findings[0] == 0 || strstr(first->summary, words) != NULL ||
-                strstr(first->evidence, words) != NULL);
-    scene_free(scene);
-}
 
 TEST(diagnosis, the_first_finding_states_the_cause)
 {
@@ -656,15 +565,6 @@ TEST(diagnosis, metrics_listeners_explain_a_cluster_that_has_not_formed)
     expect_first(scene, "critical cluster-unreachable", "m2: EOF; cannot connect to m3");
 }
 
-static void fail_dials(struct scene *scene, size_t from, size_t to, const char *error)
-{
-    for (size_t step = 0; step < SAMPLES; step++) {
-        Etcdcpb__PeerLink *link = scene->evidence[step][from]->links[to];
-        link->outbound_error = arena_printf(&scene->arena, "%s", error);
-        link->is_outbound_failing = true;
-    }
-}
-
 TEST(diagnosis, the_errors_of_its_peers_tell_why_a_member_is_silent)
 {
     static const char *const recorded[][2] = {
@@ -676,7 +576,7 @@ TEST(diagnosis, the_errors_of_its_peers_tell_why_a_member_is_silent)
     for (size_t k = 0; k < ARRAY_LEN(recorded); k++) {
         struct scene *scene = thorough_scene(NULL);
         set_state(scene, 0, 3, HEALTH_MEMBER_DOWN);
-        scene->rows[LAST][2].error = "timed out waiting for a response";
+        scene->probes[LAST][2]->code = GRPC_DEADLINE_EXCEEDED;
         fail_dials(scene, 0, 2, recorded[k][0]);
         expect_first(scene, "warning member-down m3", recorded[k][1]);
     }

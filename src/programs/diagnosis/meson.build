@@ -1,8 +1,10 @@
 diagnosis_lib = static_library('diagnosis', files(
+  'conn_error.c',
   'diagnosis.c',
   'exposition.c',
   'fetch.c',
   'monitor.c',
+  'past.c',
   'rules_config.c',
   'rules_errors.c',
   'rules_load.c',
@@ -17,6 +19,6 @@ diagnosis_lib = static_library('diagnosis', files(
 
 diagnosis_dep = declare_dependency(link_with: diagnosis_lib, dependencies: [cli_dep, client_dep])
 
-units += [['diagnosis', files('diagnosis_test.c', 'diagnosis_fixture.c'), diagnosis_dep]]
+units += [['diagnosis', files('diagnosis_test.c', 'evidence_test.c', 'diagnosis_fixture.c'), diagnosis_dep]]
 
 fuzzers += [['exposition', files('exposition_fuzz.c'), diagnosis_dep]]

@@ -5,6 +5,7 @@
  * The history keeps at most HISTORY_MAX samples, evenly spaced, however often checkups come. */
 #include "programs/diagnosis/monitor.h"
 
+#include "programs/diagnosis/conn_error.h"
 #include "programs/diagnosis/fetch.h"
 #include "programs/diagnosis/sample.h"
 
@@ -34,6 +35,10 @@ struct monitor {
     const char *
         *given; /* These are the endpoints that the user named, if the monitor is thorough. */
     size_t given_count;
+    bool skips_verification;
+    bool has_password;
+    bool is_on_member_host;
+    const char *login_error;
     bool wants_reported_metrics;         /* A member has sent its Report, but no /metrics. */
     struct record *history[HISTORY_MAX]; /* The oldest is first. */
     size_t count;
@@ -43,6 +48,7 @@ struct scrape {
     const char *endpoint;
     size_t copy;   /* A load balancer gets several requests, which are numbered from 0. */
     bool is_extra; /* The endpoint is one of options.metrics_urls. */
+    bool is_peer;  /* It is a peer URL, and only the connection matters. */
     struct fetch fetch;
     bool wants_health;
     struct fetch health;
@@ -110,8 +116,8 @@ static void start_scrape(struct checkup *checkup, struct scrape wanted, uint64_t
     scrape->fetch.ctx = scrape->health.ctx = scrape->bootstrap.ctx = checkup;
     scrape->health.accepts_unavailable = scrape->bootstrap.accepts_unavailable = true;
     checkup->scrapes[checkup->scrape_count++] = scrape;
-    fetch_start(&scrape->fetch, monitor->env, monitor->surveyor, scrape->endpoint, "/metrics",
-                timeout_ns);
+    fetch_start(&scrape->fetch, monitor->env, monitor->surveyor, scrape->endpoint,
+                scrape->is_peer ? "/version" : "/metrics", timeout_ns);
     if (scrape->wants_health) {
         fetch_start(&scrape->health, monitor->env, monitor->surveyor, scrape->endpoint,
                     monitor->options.is_thorough ? "/health" : "/health?serializable=true",
@@ -146,6 +152,25 @@ static bool is_stray(const struct health *health, const char *endpoint)
     return health->is_complete;
 }
 
+/* A member that has not applied the login cannot accept its token, and so may only seem to be down. */
+static bool may_have_metrics(const struct monitor *monitor, const struct health_member *row)
+{
+    return row->state != HEALTH_MEMBER_DOWN ||
+           (monitor->has_password && monitor->options.is_thorough && !row->probe->is_refused);
+}
+
+/* The member logs the connection as rejected, so it is a last resort. The last metrics decide, because a member that
+ * has not rejoined since its start may not tell the survey that it has no leader. */
+static bool should_test_peer_url(const struct monitor *monitor, const Etcdserverpb__Member *listed)
+{
+    if (!monitor->is_on_member_host || monitor->count == 0 || listed->n_peerurls == 0) {
+        return false;
+    }
+    const struct member_sample *last =
+        sample_find(&monitor->history[monitor->count - 1]->sample, listed->id);
+    return last != NULL && exposition_sum(last->metrics, "etcd_server_has_leader") == 0;
+}
+
 /* /health names an alarm without a login. A status is preferred, because it names all of them. */
 static void scrape_members(struct checkup *checkup, const struct health *health,
                            uint64_t timeout_ns)
@@ -162,10 +187,15 @@ static void scrape_members(struct checkup *checkup, const struct health *health,
     wanted.is_extra = false;
     for (size_t i = 0; i < health->count; i++) {
         const struct health_member *row = &health->members[i];
-        if (row->probe != NULL && !row->is_foreign && row->state != HEALTH_MEMBER_DOWN) {
+        if (row->probe != NULL && !row->is_foreign && may_have_metrics(checkup->monitor, row)) {
             wanted.endpoint = row->probe->endpoint;
             wanted.copy = count_sharing(health, row);
             start_scrape(checkup, wanted, timeout_ns);
+        }
+        if (wanted.wants_health && should_test_peer_url(checkup->monitor, row->member)) {
+            start_scrape(checkup,
+                         (struct scrape){.endpoint = row->member->peerurls[0], .is_peer = true},
+                         timeout_ns);
         }
     }
     for (size_t i = 0; i < checkup->monitor->given_count; i++) {
@@ -276,8 +306,7 @@ static const char *list_dead_endpoints(struct checkup *checkup)
         const struct scrape *scrape = find_scrape(checkup, endpoint, 0);
         const char *error = scrape == NULL ? "" : scrape->fetch.why.text;
         if (is_stray(&checkup->result.survey->health, endpoint) &&
-            (strstr(error, "dial ") != NULL || strstr(error, "tls: ") != NULL ||
-             strstr(error, "deadline exceeded") != NULL)) {
+            conn_error_of(error) != CONN_ERROR_UNKNOWN) {
             list = arena_printf(&checkup->record->arena, "%s%s%s: %s", list == NULL ? "" : list,
                                 list == NULL ? "" : "; ", endpoint, error);
         }
@@ -312,6 +341,42 @@ static bool is_given(const struct monitor *monitor, const char *endpoint)
     return false;
 }
 
+static bool have_no_common_member(const struct exposition *a, const struct exposition *b)
+{
+    EXPOSITION_FOR_EACH (a, KNOWN_PEERS, known) {
+        if (known->value == 1 && !metrics_omit_member(b, series_member(known, "Remote"))) {
+            return false;
+        }
+    }
+    return exposition_sum(a, KNOWN_PEERS) > 0;
+}
+
+/* A token is valid in one cluster only, so another may return no status with its ID. The smaller one is foreign. */
+static const char *find_foreign_by_metrics(const struct checkup *checkup)
+{
+    for (size_t i = checkup->scrape_count; i-- > 0;) {
+        const struct scrape *one = checkup->scrapes[i];
+        for (size_t k = 0; k < checkup->scrape_count && is_given(checkup->monitor, one->endpoint);
+             k++) {
+            const struct scrape *other = checkup->scrapes[k];
+            if (is_given(checkup->monitor, other->endpoint) &&
+                have_no_common_member(one->metrics, other->metrics) &&
+                exposition_sum(one->metrics, KNOWN_PEERS) <=
+                    exposition_sum(other->metrics, KNOWN_PEERS)) {
+                return one->endpoint;
+            }
+        }
+    }
+    return NULL;
+}
+
+static const char *peer_url_error(const struct checkup *checkup, const Etcdserverpb__Member *listed)
+{
+    const struct scrape *scrape =
+        listed->n_peerurls == 0 ? NULL : find_scrape(checkup, listed->peerurls[0], 0);
+    return scrape != NULL && scrape->is_peer ? scrape->fetch.why.text : NULL;
+}
+
 static int compare_members(const void *left, const void *right)
 {
     const struct member_sample *a = left;
@@ -344,13 +409,20 @@ static void make_sample(struct checkup *checkup)
             row->probe != NULL && is_given(checkup->monitor, row->probe->endpoint);
         take_metrics(checkup, &members[i]);
         take_reported_metrics(checkup, &members[i]);
+        members[i].peer_url_error = peer_url_error(checkup, row->member);
+        if (row->status != NULL || (row->probe != NULL && row->probe->is_denied)) {
+            checkup->monitor->login_error = NULL;
+        }
     }
     qsort(members, survey->health.count, sizeof(*members), compare_members);
     sample->ended = env_now_mono(checkup->monitor->env);
     sample->wall = (double)env_now_wall(checkup->monitor->env) / (double)NS_PER_SEC;
     sample->health = &survey->health;
     sample->error = survey->error;
-    sample->foreign_endpoint = survey->foreign_endpoint;
+    sample->foreign_endpoint = survey->foreign_endpoint != NULL ? survey->foreign_endpoint
+                                                                : find_foreign_by_metrics(checkup);
+    sample->login_error = checkup->monitor->login_error;
+    sample->skips_verification = checkup->monitor->skips_verification;
     sample->dead_endpoints = list_dead_endpoints(checkup);
     list_listeners(checkup, sample);
     sample->members = members;
@@ -501,6 +573,8 @@ FALLIBLE monitor_new(struct env *env, struct loop *loop, const struct client_opt
     monitor->options = *options;
     monitor->options.window_ns = options->window_ns == 0 ? WINDOW_DEFAULT_NS : options->window_ns;
     monitor->surveyor = surveyor;
+    monitor->skips_verification = cluster->tls.trusts_any;
+    monitor->has_password = cluster->username != NULL && cluster->username[0] != 0;
     arena_init(&monitor->arena);
     monitor->given_count = options->is_thorough ? cluster->endpoint_count : 0;
     monitor->given = (const char **)arena_alloc(&monitor->arena, (monitor->given_count + 1) *
@@ -528,4 +602,18 @@ void monitor_free(struct monitor **monitor)
 struct surveyor *monitor_surveyor(const struct monitor *monitor)
 {
     return monitor->surveyor;
+}
+
+void monitor_use_local_list(struct monitor *monitor, const Etcdserverpb__MemberListResponse *list)
+{
+    surveyor_assume_list(monitor->surveyor, list);
+    monitor->is_on_member_host = true;
+    while (monitor->count > 0) {
+        drop_oldest(monitor);
+    }
+}
+
+void monitor_note_login_error(struct monitor *monitor, const char *error)
+{
+    monitor->login_error = error;
 }

@@ -42,6 +42,11 @@ FALLIBLE monitor_new(struct env *env, struct loop *loop, const struct client_opt
 /* No checkup may be left. It is safe on NULL. */
 void monitor_free(struct monitor **monitor);
 struct surveyor *monitor_surveyor(const struct monitor *monitor);
+/* Supplies the member list from a data directory, and discards the samples that lacked it. This host is then taken for
+ * a member's, so checkups also test the peer URLs of a cluster that has no leader. */
+void monitor_use_local_list(struct monitor *monitor, const Etcdserverpb__MemberListResponse *list);
+/* Notes why the caller's login has failed. The text is borrowed. */
+void monitor_note_login_error(struct monitor *monitor, const char *error);
 
 struct checkup_result {
     const struct survey_result *survey;

@@ -6,11 +6,13 @@
 #ifndef DIAGNOSIS_RULES_H
 #define DIAGNOSIS_RULES_H
 
+#include "programs/diagnosis/conn_error.h"
 #include "programs/diagnosis/sample.h"
 
 #define MINUTE 60.0
 #define HOUR 3600.0
 #define DAY 86400.0
+#define PAST_SECONDS (15 * MINUTE)
 
 #define STARTED "grpc_server_started_total"
 #define HANDLED "grpc_server_handled_total"
@@ -19,6 +21,7 @@
 #define UNREAD_WATCH "Watch: the client reads"
 
 #define READ_LOG "journalctl -u etcd -n 50"
+#define ASK_ALL_MEMBERS "etcdctl diagnose --endpoints=URLS_OF_ALL_MEMBERS"
 #define LIST_MEMBERS "etcdctl member list --status --consistency=s"
 
 struct evaluation {
@@ -52,17 +55,21 @@ void rule_report(struct evaluation *e, enum severity severity, const struct memb
 void rule_report_risk(struct evaluation *e, enum severity severity,
                       const struct member_sample *member, const char *summary, const char *evidence,
                       const char *command);
-/* Reports what has some other cause. Unless a finding explains it, its evidence also quotes the server log. */
+/* Reports what has some other cause. Unless a finding explains it, its evidence also quotes the members' errors. */
 void rule_report_symptom(struct evaluation *e, enum severity severity,
                          const struct member_sample *member, const char *summary,
                          const char *evidence, const char *command);
+/* Reports what has ended, but may recur. It ranks as a risk, and explains only other events of the past. */
+void rule_report_past(struct evaluation *e, enum severity severity,
+                      const struct member_sample *member, const char *summary, const char *evidence,
+                      const char *command);
 void rule_skip(struct evaluation *e, const struct member_sample *member, const char *reason);
 /* Returns true if the member has metrics, and otherwise calls rule_skip(). */
 bool rule_has_metrics(struct evaluation *e, const struct member_sample *member);
 /* Returns the sample from which the member's rates count, or NULL after calling rule_skip(). */
 const struct member_sample *rule_rates_since(struct evaluation *e,
                                              const struct member_sample *member);
-/* Returns true if an earlier rule of this name has reported something. */
+/* Returns true if an earlier rule of this name has reported something that is not past. */
 bool rule_has_reported(const struct evaluation *e, const char *name);
 /* Returns true if an earlier rule has reported a present fault. */
 bool rule_has_fault(const struct evaluation *e);
@@ -88,6 +95,9 @@ double sample_lasted(const struct evaluation *e,
                      bool (*holds)(const struct sample *, const struct member_sample *),
                      const struct member_sample *member);
 
+/* Returns true if every member has a row, according to the member list or the metrics. */
+bool sample_has_all_members(const struct sample *sample);
+
 /* Returns how long an outage must last to be more than a failover (rules_members.c). */
 double outage_seconds(const struct evaluation *e);
 
@@ -97,6 +107,8 @@ const struct member_sample *member_before(const struct evaluation *e,
 bool member_is_same_process(const struct member_sample *a, const struct member_sample *b);
 bool member_is_running(const struct member_sample *member);
 bool member_has_leader(const struct member_sample *member);
+/* Returns why this program has no connection to the member. */
+enum conn_error member_conn_error(const struct member_sample *member);
 /* Returns true if the request for its status got no response in time. */
 bool member_has_timed_out(const struct member_sample *member);
 bool member_is_voter(const struct member_sample *member);
@@ -136,6 +148,23 @@ struct observations member_observations(struct arena *arena, const struct member
                                         const struct member_sample *before, const char *histogram,
                                         double bound);
 
+/* ---- the last 15 minutes (past.c) ------------------------------------------------------------ */
+
+struct past_event {
+    const char *kind; /* The label of etcdc_server_recent_events. */
+    const char *summary;
+    const char *what; /* The evidence begins with it. */
+    const char *command;
+};
+
+/* Returns NAN if the member does not export its events. */
+double past_count(const struct member_sample *member, const char *kind);
+/* Returns true if the events were repeated or long. */
+bool past_is_serious(const struct member_sample *member, const char *kind);
+/* Reports the events, unless this is a live display. Returns true after a finding. */
+bool past_report(struct evaluation *e, const struct member_sample *member,
+                 const struct past_event *event);
+
 /* ---- texts, in e->arena (sample.c) ----------------------------------------------------------- */
 
 const char *text_seconds(const struct evaluation *e, double seconds); /* "300 ms", "12 days" */
@@ -150,15 +179,21 @@ const char *text_clauses(const struct evaluation *e, const char *first, const ch
 
 /* ---- the members' own words (rules_log.c, rules_network.c) ----------------------------------- */
 
-/* Returns the most telling warnings of the last minute, of all members if `member` is NULL; or "". */
-const char *quote_warnings(const struct evaluation *e, const struct member_sample *member);
 /* Returns the warning about a write that has timed out within the last minute, or NULL. */
 const Etcdcpb__LogWarning *find_write_timeout(const struct member_sample *member);
 bool member_logs_slow_requests(const struct evaluation *e, const struct member_sample *member);
 /* Returns why connections to and from the member fail, or "". */
 const char *quote_links(const struct evaluation *e, const struct member_sample *member);
-/* Returns the cause of the peer errors in `text`, or NULL if it knows none. */
-const char *classify_peer_errors(const char *text);
+/* Returns the code of the error that quote_links() quotes. */
+enum conn_error member_link_error(const struct evaluation *e, const struct member_sample *member);
+/* Returns why a member has rejected a peer in the last minute, or "". `member` is NULL for any. */
+const char *quote_rejection(const struct evaluation *e, const struct member_sample *member);
+/* Returns what the members report as failing, from any source that this user may read; or "". `member` is NULL for
+ * all. Errors that `known` contains are left out. */
+const char *quote_errors(const struct evaluation *e, const struct member_sample *member,
+                         const char *known);
+/* Names a member that has no peer CA in common with this one, or returns "" (rules_config.c). */
+const char *describe_peer_trust(const struct evaluation *e, const struct member_sample *member);
 /* Returns the member's Raft timing if it is too tight in itself or for its round trips, or "". */
 const char *describe_timing(const struct evaluation *e, const struct member_sample *member);
 /* Quotes a client's failure in the window whose message contains `part`, or returns "" (rules_errors.c). */

@@ -8,15 +8,16 @@
 #define EXPIRY_WARNING (30 * DAY)
 #define EXPIRY_METRIC "etcdc_tls_certificate_expiry_timestamp_seconds"
 #define START_METRIC "etcdc_tls_certificate_start_timestamp_seconds"
+#define GENERATED_METRIC "etcdc_tls_generated_certificate_expiry_timestamp_seconds"
 /* Issuers such as cert-manager renew a certificate when a third of its lifetime is left. */
 #define OVERDUE_SHARE 0.25
 #define SETTING_METRIC "etcdc_server_setting_info"
 
 /* ---- certificates ---------------------------------------------------------------------------- */
 
-/* `is_spare` means that connections may work without this certificate. */
+/* `excuse` is "", or why connections may work without this certificate. */
 static void check_expiry(struct evaluation *e, const struct member_sample *member, double expiry,
-                         bool is_spare, const char *what, const char *path)
+                         const char *excuse, const char *what, const char *path)
 {
     double left = expiry - e->now->wall;
     struct buf date = {0};
@@ -24,13 +25,13 @@ static void check_expiry(struct evaluation *e, const struct member_sample *membe
         return;
     }
     go_format_date_time((int64_t)expiry, &date);
-    bool is_fault = left <= 0 && !is_spare;
+    bool is_fault = left <= 0 && excuse[0] == 0;
     (is_fault ? rule_report : rule_report_risk)(
         e, is_fault ? SEVERITY_CRITICAL : SEVERITY_WARNING, member,
         left <= 0 ? "a certificate has expired"
                   : arena_printf(e->arena, "a certificate expires in %s", text_seconds(e, left)),
-        arena_printf(e->arena, "%s is valid until %sZ%s", what, buf_cstr(&date),
-                     is_spare ? "; its file has a later one" : ""),
+        text_clauses(e, arena_printf(e->arena, "%s is valid until %sZ", what, buf_cstr(&date)),
+                     excuse),
         arena_printf(e->arena, "openssl storeutl -noout -text -certs %s",
                      text_for_shell(path, "FILE")));
     buf_fini(&date);
@@ -81,7 +82,7 @@ static double check_exported(struct evaluation *e, const struct member_sample *m
     }
     const char *path = text_of(e, series_label(first, "path"));
     bool is_ca = slice_eq_str(series_label(first, "kind"), "ca");
-    check_expiry(e, member, first->value, is_spare,
+    check_expiry(e, member, first->value, is_spare ? "its file has a later one" : "",
                  arena_printf(e->arena, "the %s %s \"%s\" in %s",
                               text_of(e, series_label(first, "use")), is_ca ? "CA" : "certificate",
                               text_of(e, series_label(first, "subject")), path),
@@ -100,30 +101,76 @@ static void check_certificates(struct evaluation *e, const struct member_sample 
     double needed = check_exported(e, member, false);
     double spare = check_exported(e, member, true);
     double presented = (double)member->certificate_expiry;
-    if (presented != 0 && presented < needed && presented != spare) {
-        check_expiry(e, member, presented, false, "the certificate chain of its client URL", "");
+    /* With --auto-tls, an expiry affects only the clients that were given the certificate as their CA. */
+    bool is_harmless = false;
+    EXPOSITION_FOR_EACH (member->metrics, GENERATED_METRIC, generated) {
+        is_harmless = is_harmless || (generated->value == presented && e->now->skips_verification);
     }
-    if (isinf(needed) && (presented != 0 || has_tls_peers(member))) {
+    if (presented != 0 && presented < needed && presented != spare && !is_harmless) {
+        check_expiry(e, member, presented,
+                     e->now->skips_verification ? "that affects only clients that verify it" : "",
+                     "the certificate chain of its client URL", "");
+    }
+    if (isinf(needed) && isnan(member_metric(member, GENERATED_METRIC)) &&
+        (presented != 0 || has_tls_peers(member))) {
         rule_skip(e, member, "its peer certificates and trusted CAs are not exported");
     }
 }
 
 void rule_certificate(struct evaluation *e)
 {
-    if (e->now->health->state == HEALTH_UNKNOWN &&
-        strstr(e->now->error, "remote error: tls: expired certificate") != NULL) {
+    bool is_own = false;
+    FOR_EACH_MEMBER (e->now, member) {
+        is_own = is_own || member_conn_error(member) == CONN_ERROR_OWN_EXPIRED;
+    }
+    if (is_own && e->now->health->state == HEALTH_UNKNOWN) {
         rule_report(e, SEVERITY_CRITICAL, NULL, "this client's certificate has expired",
                     "the server rejects the certificate of --cert, and may itself be healthy",
                     "openssl storeutl -noout -text -certs FILE");
     }
     FOR_EACH_MEMBER (e->now, member) {
-        if (strstr(member->health->error, "x509: certificate has expired") != NULL) {
+        if (member_conn_error(member) == CONN_ERROR_EXPIRED) {
             rule_report(e, SEVERITY_CRITICAL, member, "a certificate has expired",
                         member->health->error, "openssl storeutl -noout -text -certs FILE");
         } else if (rule_has_metrics(e, member)) {
             check_certificates(e, member);
         }
     }
+}
+
+static bool is_peer_ca(const struct series *series)
+{
+    return slice_eq_str(series_label(series, "kind"), "ca") &&
+           slice_eq_str(series_label(series, "use"), "peer");
+}
+
+static bool trust_different_cas(const struct member_sample *a, const struct member_sample *b)
+{
+    bool have_cas = false;
+    EXPOSITION_FOR_EACH (a->metrics, EXPIRY_METRIC, ours) {
+        EXPOSITION_FOR_EACH (is_peer_ca(ours) ? b->metrics : NULL, EXPIRY_METRIC, theirs) {
+            if (is_peer_ca(theirs) &&
+                slice_eq(series_label(ours, "serial"), series_label(theirs, "serial")) &&
+                slice_eq(series_label(ours, "subject"), series_label(theirs, "subject"))) {
+                return false;
+            }
+            have_cas = have_cas || is_peer_ca(theirs);
+        }
+    }
+    return have_cas;
+}
+
+const char *describe_peer_trust(const struct evaluation *e, const struct member_sample *member)
+{
+    FOR_EACH_MEMBER (e->now, other) {
+        if (trust_different_cas(member, other)) {
+            return arena_printf(
+                e->arena,
+                "its --peer-trusted-ca-file has no CA certificate in common with that of %s",
+                other->name);
+        }
+    }
+    return "";
 }
 
 /* ---- advertised URLs ------------------------------------------------------------------------- */
@@ -219,7 +266,7 @@ static bool is_equal(const char *a, const char *b)
     return a != NULL && b != NULL && strcmp(a, b) == 0;
 }
 
-/* Returns how the member differs from the most common value, or NULL. */
+/* Returns how the member differs from the most common value among the voters, or NULL. */
 static const char *difference(const struct evaluation *e, const struct member_sample *member,
                               value_fn *value_of, const char *name)
 {
@@ -233,12 +280,12 @@ static const char *difference(const struct evaluation *e, const struct member_sa
     for (size_t i = 0; i < e->now->count; i++) {
         size_t votes = 0;
         for (size_t k = 0; k < e->now->count; k++) {
-            votes += is_equal(values[i], values[k]);
+            votes += is_equal(values[i], values[k]) && member_is_voter(&e->now->members[k]);
         }
         common = votes > most ? i : common;
         most = votes > most ? votes : most;
     }
-    return own == NULL || is_equal(own, values[common])
+    return own == NULL || most == 0 || is_equal(own, values[common])
                ? NULL
                : arena_printf(e->arena, "%s, but %s on %s", own, values[common],
                               e->now->members[common].name);
@@ -262,13 +309,27 @@ static const char *version_of(const struct evaluation *e, const struct member_sa
                               text_of(e, series_label(series, "server_version")));
 }
 
+/* Returns true for an etcd.c learner whose voters all run upstream etcd (docs/getting-started/try-as-a-learner.md). */
+static bool is_on_trial(const struct evaluation *e, const struct member_sample *member)
+{
+    FOR_EACH_MEMBER (e->now, other) {
+        if (member_is_voter(other) && member_is_etcdc(other)) {
+            return false;
+        }
+    }
+    return member_is_etcdc(member);
+}
+
 void rule_versions(struct evaluation *e)
 {
     FOR_EACH_MEMBER (e->now, member) {
         const char *found = e->now->count > 1 && rule_has_metrics(e, member)
                                 ? difference(e, member, version_of, "")
                                 : NULL;
-        if (found != NULL) {
+        if (found != NULL && is_on_trial(e, member)) {
+            rule_report(e, SEVERITY_INFO, member, "a learner runs etcd.c in an upstream cluster",
+                        arena_printf(e->arena, "it runs %s", found), "etcdctl endpoint compare");
+        } else if (found != NULL) {
             rule_report_risk(e, SEVERITY_WARNING, member, "the version differs",
                              arena_printf(e->arena, "it runs %s; finish the upgrade", found),
                              "etcdctl endpoint status --cluster -w table");

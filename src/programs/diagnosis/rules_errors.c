@@ -17,7 +17,7 @@
 #define REJECTED_SHARE 0.25
 #define REPETITIONS 3
 /* A client that retries with a back-off may fail only outside the sample. */
-#define RECENT_AGE_NS (60 * NS_PER_SEC)
+#define RECENT_AGE_NS ((uint64_t)PAST_SECONDS * NS_PER_SEC)
 /* A watcher may start at the next revision, or a little later. */
 #define AHEAD_REVISIONS 10
 
@@ -206,6 +206,9 @@ static const struct error_code *error_code_of(const struct evaluation *e,
     struct slice code = series_label(series, "grpc_code");
     bool is_ignored =
         method_is_of_survey(series_label(series, "grpc_method")) ||
+        /* This program keeps trying to log in. */
+        (e->now->login_error != NULL &&
+         slice_eq_str(series_label(series, "grpc_method"), "Authenticate")) ||
         /* A client with a password gets this code while authentication is disabled. */
         slice_eq_str(operation_of(e, series), "Authenticate (FailedPrecondition)") ||
         !slice_eq_str(series_label(series, "grpc_type"), "unary") ||

@@ -378,6 +378,8 @@ void rule_memory(struct evaluation *e, const struct member_sample *member)
 void rule_starved(struct evaluation *e, const struct member_sample *member,
                   const struct member_sample *before)
 {
+    static const struct past_event pauses = {"pause", "the process was paused",
+                                             "its event loop stood still", "vmstat 1"};
     double seconds = member_seconds(member, before);
     double cpu = member_increase(member, before, "process_cpu_seconds_total") / seconds;
     double lost = member_increase(member, before, "etcdc_loop_cpu_wait_seconds_total") / seconds;
@@ -402,6 +404,9 @@ void rule_starved(struct evaluation *e, const struct member_sample *member,
                     lost > 1 ? 100 : 100 * lost, 100 * cpu),
                 describe_traffic(e, member)),
             "vmstat 1");
+    }
+    if (!(lost >= STARVED_FAULT_SHARE && paused >= STARVED_FAULT_SHARE)) {
+        past_report(e, member, &pauses);
     }
 }
 

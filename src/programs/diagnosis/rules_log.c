@@ -3,6 +3,8 @@
  * A warning is taken for a cause unless it is listed here, so one that is added to the server needs no new rule. */
 #include "programs/diagnosis/rules.h"
 
+#include "codec/json/json.h"
+
 #define QUOTE_AGE_NS (60 * NS_PER_SEC)
 #define QUOTES_MAX 2
 /* A warning persists if it was logged this often, and last at most that long ago. Periodic ones come every 5 s. */
@@ -10,6 +12,8 @@
 #define PERSISTING_AGE_NS (6 * NS_PER_SEC)
 /* Some failures are logged only once, such as that of a reload. */
 #define RECENT_AGE_NS (300 * NS_PER_SEC)
+/* Older warnings are information, up to this age. */
+#define PAST_AGE_NS ((uint64_t)PAST_SECONDS * NS_PER_SEC)
 
 #define READ_WARNINGS "journalctl -u etcd -p warning -n 50"
 
@@ -26,6 +30,7 @@ static const struct {
 } known_warnings[] = {
     {"a client exceeds a limit", WARNING_IGNORED},
     {"a configured certificate", WARNING_IGNORED},
+    {"a generated certificate", WARNING_IGNORED},
     {"a sandbox mechanism", WARNING_IGNORED},
     {"alarm raised", WARNING_IGNORED},
     {"clock drift", WARNING_IGNORED},
@@ -128,20 +133,89 @@ static uint64_t count_in_window(const struct evaluation *e, const struct logged 
     return item->warning->count;
 }
 
-const char *quote_warnings(const struct evaluation *e, const struct member_sample *member)
+static const char *quote_logged(const struct evaluation *e, const struct logged *item)
+{
+    const Etcdcpb__LogWarning *warning = item->warning;
+    const char *text =
+        arena_printf(e->arena, "%s logged \"%.120s\"", item->member->name, warning->message);
+    if (warning->details[0] != 0) {
+        text = arena_printf(e->arena, "%s (%.140s)", text, warning->details);
+    }
+    return warning->age <= QUOTE_AGE_NS
+               ? text
+               : arena_printf(e->arena, "%s %s ago", text,
+                              text_seconds(e, (double)warning->age / (double)NS_PER_SEC));
+}
+
+/* A lasting fault may have been logged only when it began. */
+static const char *quote_warnings(const struct evaluation *e, const struct member_sample *member)
 {
     struct logged_list list = list_logged(e, member, QUOTE_AGE_NS);
     const char *text = "";
+    if (list.count == 0) {
+        list = list_logged(e, member, PAST_AGE_NS);
+    }
     for (size_t i = 0; i < list.count && i < QUOTES_MAX; i++) {
-        const Etcdcpb__LogWarning *warning = list.items[i].warning;
-        text = text_clauses(e, text,
-                            arena_printf(e->arena, "%s logged \"%.120s\"",
-                                         list.items[i].member->name, warning->message));
-        if (warning->details[0] != 0) {
-            text = arena_printf(e->arena, "%s (%.140s)", text, warning->details);
-        }
+        text = text_clauses(e, text, quote_logged(e, &list.items[i]));
     }
     return text;
+}
+
+const char *quote_rejection(const struct evaluation *e, const struct member_sample *member)
+{
+    struct logged_list list = list_logged(e, member, QUOTE_AGE_NS);
+    for (size_t i = 0; i < list.count; i++) {
+        if (strcmp(list.items[i].warning->message, "rejected connection on peer endpoint") == 0) {
+            return quote_logged(e, &list.items[i]);
+        }
+    }
+    return "";
+}
+
+/* Returns the member's own account of its state, or "". */
+static const char *state_error(const struct evaluation *e, const struct member_sample *member)
+{
+    const Etcdcpb__Evidence *evidence = member_evidence(member);
+    const Etcdserverpb__StatusResponse *status = member->health->status;
+    struct json *health = NULL;
+    if (evidence != NULL && evidence->unavailable_reason[0] != 0) {
+        return evidence->unavailable_reason;
+    }
+    if (status != NULL && status->n_errors > 0) {
+        return status->errors[0];
+    }
+    if (member->health_text == NULL ||
+        json_parse(e->arena, slice_str(member->health_text), &health, NULL) != ERR_OK) {
+        return "";
+    }
+    const struct json *reason = json_get(health, "reason");
+    return reason != NULL && reason->kind == JSON_STRING ? text_of(e, reason->string) : "";
+}
+
+const char *quote_errors(const struct evaluation *e, const struct member_sample *member,
+                         const char *known)
+{
+    const char *text = "";
+    const char *links = "";
+    FOR_EACH_MEMBER (e->now, each) {
+        if (member != NULL && each != member) {
+            continue;
+        }
+        const char *error = arena_printf(e->arena, "%.140s", state_error(e, each));
+        if (strstr(known, error) == NULL && strstr(text, error) == NULL) {
+            text = text_clauses(e, text,
+                                arena_printf(e->arena, "%s reports \"%s\"", each->name, error));
+        }
+        links = links[0] != 0 ? links : quote_links(e, each);
+    }
+    /* The log of a member that returns no status is out of reach, but its peers may have logged the reason. */
+    const char *logged = quote_warnings(e, member_evidence(member) == NULL ? NULL : member);
+    text =
+        text_clauses(e, text_clauses(e, text, strstr(known, links) == NULL ? links : ""), logged);
+    return e->now->login_error == NULL
+               ? text
+               : text_clauses(e, text,
+                              arena_printf(e->arena, "the login failed: %s", e->now->login_error));
 }
 
 const Etcdcpb__LogWarning *find_write_timeout(const struct member_sample *member)
@@ -202,7 +276,7 @@ static void report_logged(struct evaluation *e, enum severity severity, const st
 
 void rule_warnings(struct evaluation *e)
 {
-    struct logged_list list = list_logged(e, NULL, RECENT_AGE_NS);
+    struct logged_list list = list_logged(e, NULL, PAST_AGE_NS);
     FOR_EACH_MEMBER (e->now, member) {
         const Etcdcpb__Evidence *evidence = member_evidence(member);
         if (evidence == NULL && member->health->status != NULL) {
@@ -224,7 +298,9 @@ void rule_warnings(struct evaluation *e)
             /* The server words a failure of its own that needs an operator in this way. */
             bool is_failure =
                 warning->is_error || slice_starts(slice_str(warning->message), SLICE("cannot "));
-            report_logged(e, is_failure ? SEVERITY_WARNING : SEVERITY_INFO, item, true);
+            report_logged(
+                e, is_failure && warning->age <= RECENT_AGE_NS ? SEVERITY_WARNING : SEVERITY_INFO,
+                item, true);
         }
     }
 }

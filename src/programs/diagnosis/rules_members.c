@@ -1,12 +1,14 @@
 /* Rules about the availability of members and of a leader. */
 #include "programs/diagnosis/rules.h"
 
+#include "base/replica_id.h"
+
 #include <stdlib.h>
 
 /* A failover takes at most two election timeouts, unless the vote splits. */
 #define OUTAGE_ELECTION_TIMEOUTS 4
 
-#define KNOWN_PEERS "etcd_network_known_peers"
+#define RECEIVED_BYTES "etcd_network_peer_received_bytes_total"
 
 double outage_seconds(const struct evaluation *e)
 {
@@ -47,15 +49,45 @@ static bool is_silent_to(const struct evaluation *e, const struct member_sample 
     const struct member_sample *before = leader == NULL ? NULL : member_before(e, leader);
     return member_metric(before, "etcd_server_is_leader") == 1 && !member_is_etcdc(leader) &&
            member_seconds(leader, before) >= 1 &&
-           member_about_peer(leader, before, "etcd_network_peer_received_bytes_total", "From",
-                             id) == 0;
+           member_about_peer(leader, before, RECEIVED_BYTES, "From", id) == 0;
+}
+
+static bool is_connected(const struct member_sample *witness, uint64_t id)
+{
+    return member_about_peer(witness, NULL, "etcd_network_active_peers", "Remote", id) == 1;
+}
+
+static bool is_connected_to_any(const struct evaluation *e, uint64_t id)
+{
+    FOR_EACH_MEMBER (e->now, witness) {
+        if (is_connected(witness, id)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Applies the last two rules of client/health.h to the witnesses that have returned only their metrics. */
+static bool is_lost_by_metrics(const struct evaluation *e, const struct member_sample *member)
+{
+    bool is_refused = member_conn_error(member) == CONN_ERROR_REFUSED;
+    FOR_EACH_MEMBER (e->now, witness) {
+        if (witness->health->status == NULL && member_is_voter(witness) &&
+            (member_metric(witness, "etcd_server_has_leader") == 1 ||
+             (is_refused && witness->serves_http))) {
+            return !is_connected_to_any(e, member->id);
+        }
+    }
+    return false;
 }
 
 static bool has_failed(const struct evaluation *e, const struct member_sample *member)
 {
     const struct member_sample *leader = sample_find(e->now, e->now->health->leader);
-    return !member_is_running(member) && (member->health->state != HEALTH_MEMBER_UNREACHABLE ||
-                                          (member->id != 0 && is_silent_to(e, leader, member->id)));
+    return !member_is_running(member) &&
+           (member->health->state != HEALTH_MEMBER_UNREACHABLE ||
+            (member->id != 0 &&
+             (is_silent_to(e, leader, member->id) || is_lost_by_metrics(e, member))));
 }
 
 struct voters {
@@ -93,8 +125,10 @@ static struct voters count_voters(const struct evaluation *e)
 
 /* What is known of the members that have no row, because there is no member list. */
 struct unlisted {
-    size_t peers;          /* The metrics of one member have the IDs of this many. */
-    size_t lost;           /* That member has no connection to this many of them. */
+    size_t peers; /* The metrics of one member have the IDs of this many, without read replicas. */
+    size_t lost;  /* No member that responds has a connection to this many of them. */
+    const char *links;     /* This describes those. */
+    size_t running;        /* This many voters respond. */
     size_t silent;         /* This many endpoints do not respond, and their members are unknown. */
     size_t refusing;       /* At this many of those, nothing listens. */
     const char *endpoints; /* These are the silent ones. */
@@ -106,14 +140,21 @@ static bool is_unlisted(const struct evaluation *e, const struct series *known)
     return known->value == 1 && id != 0 && sample_find(e->now, id) == NULL;
 }
 
-static bool is_connected(const struct member_sample *witness, uint64_t id)
+static const char *describe_lost(const struct evaluation *e, const struct member_sample *witness,
+                                 uint64_t id)
 {
-    return member_about_peer(witness, NULL, "etcd_network_active_peers", "Remote", id) == 1;
+    if (member_about_peer(witness, NULL, RECEIVED_BYTES, "From", id) > 0) {
+        return arena_printf(e->arena, "%s has lost its connection to member %llx", witness->name,
+                            (unsigned long long)id);
+    }
+    return arena_printf(
+        e->arena, "member %llx has never started, or has not reached %s since that member's start",
+        (unsigned long long)id, witness->name);
 }
 
 static struct unlisted count_unlisted(const struct evaluation *e)
 {
-    struct unlisted out = {.endpoints = ""};
+    struct unlisted out = {.endpoints = "", .links = ""};
     FOR_EACH_MEMBER (e->now, member) {
         const struct health_probe *probe = member->health->probe;
         if (member->id == 0 && !member_is_running(member)) {
@@ -121,11 +162,19 @@ static struct unlisted count_unlisted(const struct evaluation *e)
             out.refusing += probe != NULL && probe->is_refused;
             out.endpoints = text_list(e, out.endpoints, member->name);
         }
+        out.running += member_is_running(member) && member_is_voter(member) &&
+                       sample_find(e->now, member->id) == member;
         const struct exposition *metrics = out.peers == 0 ? member->metrics : NULL;
         EXPOSITION_FOR_EACH (metrics, KNOWN_PEERS, known) {
-            out.peers += is_unlisted(e, known);
-            out.lost +=
-                is_unlisted(e, known) && !is_connected(member, series_member(known, "Remote"));
+            uint64_t id = series_member(known, "Remote");
+            if (!is_unlisted(e, known) || replica_id_matches(id)) {
+                continue;
+            }
+            out.peers++;
+            if (!is_connected_to_any(e, id)) {
+                out.lost++;
+                out.links = text_clauses(e, out.links, describe_lost(e, member, id));
+            }
         }
     }
     return out;
@@ -142,17 +191,20 @@ static const char *command_without_leader(const struct evaluation *e)
     return READ_LOG;
 }
 
-/* A host accepts connections for a process that cannot serve them. */
-static const char *explain_silence(const struct evaluation *e, const char *error)
+/* A member accepts no client before its first quorum, but its metrics listener has its errors. */
+static const char *advise_on_silence(const struct evaluation *e)
 {
-    return strstr(error, "timed out") == NULL
-               ? error
-               : arena_printf(
-                     e->arena,
-                     "%s; after its start, a member accepts no client until it has a quorum, and "
-                     "its log has the peers' errors (also try --metrics-urls); or it is out of "
-                     "file descriptors, overloaded, or behind a firewall",
-                     error);
+    if (e->now->listener_count > 0) {
+        return "the metrics URLs show that the cluster runs, so check "
+               "--listen-client-urls, the client certificates and the firewall";
+    }
+    FOR_EACH_MEMBER (e->now, member) {
+        if (member_has_timed_out(member)) {
+            return "for the members' own errors, read their logs, or pass their "
+                   "--listen-metrics-urls as --metrics-urls";
+        }
+    }
+    return "";
 }
 
 /* Returns the lines of a listener's /readyz/bootstrap as clauses. */
@@ -183,14 +235,15 @@ static bool check_listeners(struct evaluation *e, enum severity severity)
     if (e->now->listener_count == 0) {
         return false;
     }
-    const char *cause = classify_peer_errors(all);
+    enum conn_error cause = conn_error_of(all);
     while (witness + 1 != e->now->listeners + e->now->listener_count &&
-           classify_peer_errors(witness->health_text) != cause) {
+           conn_error_of(witness->health_text) != cause) {
         witness++;
     }
     rule_report(e, severity, NULL,
-                cause != NULL ? arena_printf(e->arena, "no quorum: %s", cause)
-                              : "the members wait for a quorum",
+                cause != CONN_ERROR_UNKNOWN
+                    ? arena_printf(e->arena, "no quorum: %s", conn_error_summary(cause))
+                    : "the members wait for a quorum",
                 text_clauses(e,
                              arena_printf(e->arena, "the member at %s %s", witness->name,
                                           quote_bootstrap(e, witness)),
@@ -223,20 +276,37 @@ void rule_unreachable(struct evaluation *e)
     e->is_provisional = e->is_provisional || is_recent;
     enum severity severity = is_recent ? SEVERITY_WARNING : SEVERITY_CRITICAL;
     if (!check_listeners(e, severity)) {
-        const char *errors = list_errors(e);
-        rule_report(
-            e, severity, NULL, "no member responds",
-            e->now->listener_count == 0
-                ? explain_silence(e, errors)
-                : text_clauses(e, errors,
-                               "the metrics URLs show that the cluster runs, so check "
-                               "--listen-client-urls, the client certificates and the firewall"),
-            READ_LOG);
+        rule_report(e, severity, NULL, "no member responds",
+                    text_clauses(e, list_errors(e), advise_on_silence(e)), READ_LOG);
     }
 }
 
-/* Without a member list, it takes a refusing endpoint for each missing member. Otherwise those that respond may
- * be the ones that are cut off. */
+/* Without a member list, the members that respond may be the ones that are cut off. That is ruled out if the missing
+ * ones are too few for a majority, or if connections to half of the cluster are refused. Some may be
+ * learners, so it also takes more time than an election. */
+static void check_unlisted_quorum(struct evaluation *e)
+{
+    struct unlisted unlisted = count_unlisted(e);
+    size_t all = unlisted.running + unlisted.peers;
+    size_t down = unlisted.refusing < unlisted.lost ? unlisted.refusing : unlisted.lost;
+    if (unlisted.lost == 0 || 2 * unlisted.lost < all ||
+        (2 * unlisted.peers > all && 2 * down < all) ||
+        sample_lasted(e, is_leaderless, NULL) < outage_seconds(e)) {
+        if (!sample_has_all_members(e->now)) {
+            rule_skip(e, NULL, e->now->health->note);
+        }
+        return;
+    }
+    rule_report(
+        e, SEVERITY_CRITICAL, NULL, "the quorum is lost",
+        arena_printf(
+            e->arena,
+            "%zu of %zu members are down%s, so writes, linearizable reads and logins fail; %s%s%s",
+            unlisted.lost, all, down < unlisted.lost ? " or cut off" : "", unlisted.links,
+            unlisted.silent == 0 ? "" : "; no response from ", unlisted.endpoints),
+        down < unlisted.lost ? "etcdctl diagnose --data-dir=DIR" : READ_LOG);
+}
+
 void rule_quorum(struct evaluation *e)
 {
     struct voters voters = count_voters(e);
@@ -244,25 +314,14 @@ void rule_quorum(struct evaluation *e)
         return;
     }
     if (!e->now->health->is_complete) {
-        struct unlisted unlisted = count_unlisted(e);
-        if (unlisted.lost == 0 || unlisted.lost < unlisted.peers ||
-            unlisted.refusing < unlisted.lost) {
-            rule_skip(e, NULL, e->now->health->note);
-            return;
-        }
-        voters.all = e->now->count - unlisted.silent + unlisted.lost;
-        voters.failed = unlisted.lost;
-        voters.failed_names = unlisted.endpoints;
-    }
-    if (voters.failed > 0 && 2 * (voters.all - voters.failed) <= voters.all) {
+        check_unlisted_quorum(e);
+    } else if (voters.failed > 0 && 2 * (voters.all - voters.failed) <= voters.all) {
         rule_report(
             e, SEVERITY_CRITICAL, NULL, "the quorum is lost",
             arena_printf(
                 e->arena,
-                "%zu of %zu %s are down (%s), so writes and linearizable "
-                "reads fail; %s",
-                voters.failed, voters.all, e->now->health->is_complete ? "voters" : "members",
-                voters.failed_names,
+                "%zu of %zu voters are down (%s), so writes and linearizable reads fail; %s",
+                voters.failed, voters.all, voters.failed_names,
                 text_clauses(e, voters.reasons,
                              2 * voters.failed == voters.all
                                  ? "half of an even number of voters is no majority, so start them"
@@ -302,12 +361,15 @@ static const char *describe_clusters(const struct evaluation *e)
 void rule_foreign(struct evaluation *e)
 {
     if (e->now->foreign_endpoint != NULL) {
-        rule_report(e, SEVERITY_CRITICAL, NULL, "the endpoints belong to different clusters",
-                    arena_printf(e->arena,
-                                 "%s was bootstrapped or restored as a separate cluster, and "
-                                 "shares no data with the others; %s",
-                                 e->now->foreign_endpoint, describe_clusters(e)),
-                    "etcdctl endpoint status -w json");
+        rule_report(
+            e, SEVERITY_CRITICAL, NULL, "the endpoints belong to different clusters",
+            text_clauses(e,
+                         arena_printf(e->arena,
+                                      "%s was bootstrapped or restored as a separate cluster, and "
+                                      "shares no data with the others",
+                                      e->now->foreign_endpoint),
+                         describe_clusters(e)),
+            "etcdctl endpoint status -w json");
     }
 }
 
@@ -316,8 +378,7 @@ static bool omits_member(const struct member_sample *member, uint64_t id)
 {
     const Etcdcpb__ReportResponse *report = member_report(member);
     if (report == NULL || report->n_members == 0) {
-        return member_metric(member, KNOWN_PEERS) > 0 &&
-               member_about_peer(member, NULL, KNOWN_PEERS, "Remote", id) != 1;
+        return metrics_omit_member(member->metrics, id);
     }
     for (size_t i = 0; i < report->n_members; i++) {
         if (report->members[i]->id == id) {
@@ -327,18 +388,28 @@ static bool omits_member(const struct member_sample *member, uint64_t id)
     return true;
 }
 
+/* Returns 0 if it is unknown. A token is valid on one side of a split only, so the other returns no status. */
+static uint64_t leader_of(const struct member_sample *member)
+{
+    if (member->health->status != NULL) {
+        return member->health->status->leader;
+    }
+    return member_metric(member, "etcd_server_is_leader") == 1 ? member->id : 0;
+}
+
 /* If the member with this ID leads, returns one that has another leader. Both may claim to lead during a failover, but
  * then they list each other. */
 static const struct member_sample *find_rival(const struct sample *sample, uint64_t id)
 {
     const struct member_sample *member = sample_find(sample, id);
-    if (member == NULL || member->health->status == NULL || member->health->status->leader != id) {
+    if (member == NULL || leader_of(member) != id) {
         return NULL;
     }
     FOR_EACH_MEMBER (sample, other) {
-        uint64_t leader = other->health->status == NULL ? 0 : other->health->status->leader;
+        uint64_t leader = leader_of(other);
         if (leader != 0 && leader != id && omits_member(member, leader) &&
-            omits_member(member, other->id)) {
+            omits_member(member, other->id) &&
+            (sample->health->is_complete || !omits_member(other, id))) {
             return other;
         }
     }
@@ -401,16 +472,18 @@ static void find_unlisted_peers(struct evaluation *e)
 }
 
 /* A host completes the TCP handshake for a process that is stopped, so a peer's connection then times out in a read. */
-static const char *summarize_down(const struct member_sample *member, const char *links)
+static const char *summarize_down(const struct evaluation *e, const struct member_sample *member,
+                                  const char *rejection)
 {
-    const char *cause = classify_peer_errors(links);
-    if (member_has_timed_out(member) && strstr(links, ": read ") != NULL &&
-        strstr(links, "timeout") != NULL) {
+    enum conn_error code = member_link_error(e, member);
+    if (member_has_timed_out(member) && code == CONN_ERROR_SILENT) {
         return "the member is frozen, or has just been cut off";
     }
-    /* Any other error needs a process that responds, or is not the member's fault. */
-    if (cause != NULL && strstr(links, "dial tcp ") == NULL && strstr(cause, "firewall") == NULL) {
-        return cause;
+    /* These errors need a process that responds, or are not the member's fault. */
+    bool is_absent = code >= CONN_ERROR_LOOKUP && code != CONN_ERROR_UNKNOWN;
+    code = conn_error_of(rejection) < code ? conn_error_of(rejection) : code;
+    if (!is_absent && code < CONN_ERROR_LOOKUP) {
+        return conn_error_summary(code);
     }
     return member->health->state == HEALTH_MEMBER_NOT_STARTED ? "the member has not started"
                                                               : "the member is down";
@@ -419,7 +492,7 @@ static const char *summarize_down(const struct member_sample *member, const char
 void rule_member_down(struct evaluation *e)
 {
     struct voters voters = count_voters(e);
-    if (!e->now->health->is_complete) {
+    if (!sample_has_all_members(e->now)) {
         rule_skip(e, NULL, e->now->health->note);
         find_unlisted_peers(e);
     }
@@ -435,11 +508,10 @@ void rule_member_down(struct evaluation *e)
                              voters.all - voters.failed, voters.all, voters.all / 2 + 1);
         }
         /* A new member that runs serves no clients while its peers reject it, and only their logs say why. */
-        const char *logged = member_has_timed_out(member) || is_new ? quote_warnings(e, NULL) : "";
-        const char *links = text_clauses(e, quote_links(e, member),
-                                         strstr(logged, "on peer endpoint") == NULL ? "" : logged);
+        const char *logged = member_has_timed_out(member) || is_new ? quote_rejection(e, NULL) : "";
+        const char *links = text_clauses(e, quote_links(e, member), logged);
         rule_report(e, is_new && !member_is_voter(member) ? SEVERITY_INFO : SEVERITY_WARNING,
-                    member, summarize_down(member, links), text_clauses(e, evidence, links),
+                    member, summarize_down(e, member, logged), text_clauses(e, evidence, links),
                     READ_LOG);
     }
 }
@@ -478,11 +550,10 @@ static const char *explain_unreachable(const struct evaluation *e,
                                           (member_is_voter(member) && tolerance != NULL &&
                                            tolerance->failures == tolerance->failures_max));
     if (is_direct && replicates && member_has_timed_out(member)) {
-        return "it serves its peers, but new client connections timed out; probably too many "
-               "client connections have used up its file descriptors, or else a firewall drops "
-               "them";
+        return "it serves its peers, but new client connections timed out; check its file "
+               "descriptors and the firewall";
     }
-    return explain_silence(e, member->health->error);
+    return member->health->error;
 }
 
 /* A proxy or a forwarded port hides members that are healthy. If all others respond at their advertised
@@ -526,18 +597,20 @@ static void report_leaderless_cluster(struct evaluation *e)
         is_outage ? arena_printf(e->arena, "no member that responds has had one for at least %s",
                                  text_seconds(e, lasted))
                   : "an election may be in progress";
+    if (!e->now->health->is_complete) {
+        evidence = text_clauses(e, evidence, count_unlisted(e).links);
+    }
     e->is_provisional = e->is_provisional || !is_outage;
     rule_report_symptom(
         e, is_outage ? SEVERITY_CRITICAL : SEVERITY_WARNING, NULL,
         may_be_cut_off ? "no member that responds has a leader" : "there is no leader",
         arena_printf(e->arena, "%s%s; writes and linearizable reads fail%s%s%s",
-                     may_be_cut_off ? "this endpoint may itself be cut off from a healthy "
-                                      "majority, so ask the other members first; "
+                     may_be_cut_off ? "the quorum is lost, or this endpoint may itself be cut off, "
+                                      "so ask the other members first; "
                                     : "",
                      evidence, may_be_cut_off ? " here" : "",
                      silent[0] == 0 ? "" : "; no response from ", silent),
-        may_be_cut_off ? "etcdctl diagnose --endpoints=URLS_OF_ALL_MEMBERS"
-                       : command_without_leader(e));
+        may_be_cut_off ? ASK_ALL_MEMBERS : command_without_leader(e));
 }
 
 /* Members without a leader get no test requests, so those cannot show this outage. */
@@ -558,6 +631,8 @@ static void report_past_outage(struct evaluation *e)
 
 void rule_no_leader(struct evaluation *e)
 {
+    static const struct past_event outages = {"no_leader", "the member had no leader",
+                                              "its clients could not write", READ_LOG};
     if (is_silent(e->now, NULL) || rule_has_reported(e, "quorum-lost")) {
         return;
     }
@@ -573,6 +648,8 @@ void rule_no_leader(struct evaluation *e)
             rule_report_symptom(e, SEVERITY_WARNING, member, "the member has no leader",
                                 "other members have one; this member's clients cannot write",
                                 READ_LOG);
+        } else {
+            past_report(e, member, &outages);
         }
     }
 }

@@ -1,6 +1,8 @@
 /* Rules about the links between members, and about their clocks. */
 #include "programs/diagnosis/rules.h"
 
+#include "net/tls/tls.h"
+
 #include <stdlib.h>
 
 /* The default heartbeat interval is 100 ms. */
@@ -28,48 +30,11 @@
 
 /* ---- connection errors ----------------------------------------------------------------------- */
 
-/* The first match counts, so the more specific causes are first. */
-static const struct {
-    const char *part; /* of the error */
-    const char *cause;
-} dial_causes[] = {
-    {"proxyconnect", "peer traffic goes to the proxy of HTTP_PROXY or HTTPS_PROXY"},
-    {"does not look like a TLS", "one side of a peer connection uses https, and the other http"},
-    {"x509", "a peer certificate is rejected"},
-    {"certificate", "a peer certificate is rejected"},
-    {"does not match any of", "a peer certificate does not name its member's address"},
-    {"tls:", "the TLS handshake between peers fails"},
-    {"cluster ID mismatch", "a peer was bootstrapped as another cluster"},
-    {"to field mismatch", "a peer URL leads to another member"},
-    {"lookup ", "the host name of a peer URL does not resolve"},
-    {"connection refused", "the peer URL refuses connections"},
-    {"no route", "there is no route between peers"},
-    {"unreachable", "there is no route between peers"},
-    {"timeout", "a firewall or a partition drops peer traffic"},
-    {"deadline exceeded", "a firewall or a partition drops peer traffic"},
-    {"", "peer connections are down"},
-};
-
-static size_t cause_of(const char *error)
-{
-    size_t cause = 0;
-    while (strstr(error, dial_causes[cause].part) == NULL) {
-        cause++;
-    }
-    return cause;
-}
-
-const char *classify_peer_errors(const char *text)
-{
-    size_t cause = cause_of(text);
-    return cause + 1 < ARRAY_LEN(dial_causes) ? dial_causes[cause].cause : NULL;
-}
-
 struct dial_failure {
     const struct member_sample *from;
     const struct member_sample *to;
     const Etcdcpb__PeerLink *link; /* It is NULL if there is no failure. */
-    size_t cause;                  /* This is an index into dial_causes. */
+    enum conn_error cause;
 };
 
 /* `from` may be NULL. */
@@ -78,10 +43,15 @@ static struct dial_failure dial_failure_of(const struct member_sample *from,
 {
     struct dial_failure failure = {from, to, evidence_link(member_evidence(from), to->id), 0};
     if (failure.link == NULL || !failure.link->is_outbound_failing) {
-        return (struct dial_failure){.cause = ARRAY_LEN(dial_causes)};
+        return (struct dial_failure){.cause = CONN_ERROR_UNKNOWN};
     }
-    failure.cause = cause_of(failure.link->outbound_error);
+    failure.cause = conn_error_of(failure.link->outbound_error);
     return failure;
+}
+
+static bool is_more_specific(struct dial_failure a, struct dial_failure b)
+{
+    return a.link != NULL && (b.link == NULL || a.cause < b.cause);
 }
 
 /* Returns the most specific failure of a connection to or from the member. */
@@ -92,10 +62,16 @@ static struct dial_failure find_dial_failure(const struct evaluation *e,
     FOR_EACH_MEMBER (e->now, other) {
         struct dial_failure in = dial_failure_of(other, member);
         struct dial_failure out = dial_failure_of(member, other);
-        best = in.cause < best.cause ? in : best;
-        best = out.cause < best.cause && other->health->state != HEALTH_MEMBER_DOWN ? out : best;
+        best = is_more_specific(in, best) ? in : best;
+        best =
+            is_more_specific(out, best) && other->health->state != HEALTH_MEMBER_DOWN ? out : best;
     }
     return best;
+}
+
+enum conn_error member_link_error(const struct evaluation *e, const struct member_sample *member)
+{
+    return find_dial_failure(e, member).cause;
 }
 
 const char *quote_links(const struct evaluation *e, const struct member_sample *member)
@@ -198,15 +174,76 @@ static double saturated_rate(const struct evaluation *e, const struct member_sam
     return -1;
 }
 
+/* In TLS 1.3, a server rejects a client after the client's handshake, which may look like a closed connection. */
+static bool was_verified(const char *error)
+{
+    return error != NULL && (conn_error_of(error) == CONN_ERROR_OWN_REJECTED ||
+                             (conn_error_of(error) == CONN_ERROR_UNKNOWN &&
+                              !slice_starts(slice_str(error), SLICE(TLS_HANDSHAKE_FAILED))));
+}
+
+/* Returns what this program's own connection to the peer URL shows. It has no peer certificate, and its CA is that of
+ * the peers only if it has verified one of them. */
+static enum conn_error peer_url_fault(const struct evaluation *e,
+                                      const struct member_sample *member)
+{
+    enum conn_error code =
+        member->peer_url_error == NULL ? CONN_ERROR_UNKNOWN : conn_error_of(member->peer_url_error);
+    bool has_peer_ca = false;
+    FOR_EACH_MEMBER (e->now, other) {
+        has_peer_ca = has_peer_ca || was_verified(other->peer_url_error);
+    }
+    bool is_own_fault = code == CONN_ERROR_PROXY || code == CONN_ERROR_OWN_EXPIRED ||
+                        code == CONN_ERROR_OWN_REJECTED || code == CONN_ERROR_HANDSHAKE ||
+                        (code == CONN_ERROR_UNTRUSTED && !has_peer_ca);
+    return is_own_fault ? CONN_ERROR_UNKNOWN : code;
+}
+
+/* The members' connection errors need a login and etcd.c. Their peer ports and their certificates need neither. */
+static void report_without_errors(struct evaluation *e, const struct link_rule *rule,
+                                  const struct member_sample *member, const char *evidence)
+{
+    const struct member_sample *faulty = member;
+    FOR_EACH_MEMBER (e->now, other) {
+        faulty = peer_url_fault(e, other) < peer_url_fault(e, faulty) ? other : faulty;
+    }
+    enum conn_error code = peer_url_fault(e, faulty);
+    const char *reason = describe_peer_trust(e, member);
+    if (code != CONN_ERROR_UNKNOWN) {
+        reason = arena_printf(e->arena, "this host cannot connect to %s at %s: %s", faulty->name,
+                              faulty->health->member->peerurls[0], faulty->peer_url_error);
+    } else if (reason[0] == 0 && member->peer_url_error != NULL &&
+               conn_error_of(member->peer_url_error) == CONN_ERROR_UNTRUSTED) {
+        reason = arena_printf(
+            e->arena,
+            "its peer certificate is invalid, unless the peers' CA is not that of --cacert: %s",
+            member->peer_url_error);
+    } else if (reason[0] == 0) {
+        reason = quote_errors(e, member, "");
+    }
+    rule_report(e, SEVERITY_WARNING, member, conn_error_summary(code),
+                text_clauses(e, evidence, reason), rule->command);
+}
+
+/* Without a member list, an endpoint may be a second one of the same member, or belong to another cluster. */
+static bool are_peers(const struct evaluation *e, const struct member_sample *from,
+                      const struct member_sample *to)
+{
+    return from != to &&
+           (e->now->health->is_complete ||
+            (sample_find(e->now, from->id) == from && sample_find(e->now, to->id) == to &&
+             !metrics_omit_member(from->metrics, to->id)));
+}
+
 static void report_links(struct evaluation *e, const struct link_rule *rule,
                          const struct member_sample *member, const char *evidence)
 {
     struct dial_failure failure = find_dial_failure(e, member);
     const char *summary = rule->summary;
     if (rule->quotes_errors && failure.link != NULL) {
-        summary = dial_causes[failure.cause].cause;
+        summary = conn_error_summary(failure.cause);
         evidence = text_clauses(e, quote_links(e, member), evidence);
-        if (strstr(summary, "firewall") != NULL && saturated_rate(e, member) >= 0) {
+        if (conn_error_is_timeout(failure.cause) && saturated_rate(e, member) >= 0) {
             rule_report(e, SEVERITY_WARNING, member, "the peer network is saturated",
                         text_clauses(e,
                                      "entries or a snapshot still arrive, but leave no bandwidth "
@@ -216,18 +253,20 @@ static void report_links(struct evaluation *e, const struct link_rule *rule,
             return;
         }
         /* A peer that rejects a certificate's name closes the connection, and only its log has the reason. */
-        if (failure.cause + 1 == ARRAY_LEN(dial_causes)) {
-            const char *logged = quote_warnings(e, failure.to);
-            evidence = text_clauses(e, evidence, logged);
-            summary = strstr(logged, "on peer endpoint") == NULL
-                          ? summary
-                          : dial_causes[cause_of(logged)].cause;
+        if (failure.cause == CONN_ERROR_UNKNOWN) {
+            const char *logged = quote_rejection(e, failure.to);
+            summary = conn_error_summary(conn_error_of(logged));
+            evidence = text_clauses(
+                e, evidence, logged[0] != 0 ? logged : quote_errors(e, failure.to, evidence));
         }
         /* The member that verifies a certificate is not the one that has it. */
-        if (strstr(failure.link->outbound_error, "x509: certificate is valid for") != NULL) {
+        if (failure.cause == CONN_ERROR_WRONG_NAME) {
             member = failure.to;
         }
-    } else if (!rule->quotes_errors) {
+    } else if (rule->quotes_errors) {
+        report_without_errors(e, rule, member, evidence);
+        return;
+    } else {
         double rate = saturated_rate(e, member);
         evidence = text_clauses(
             e, evidence,
@@ -244,9 +283,12 @@ static void blame_links(struct evaluation *e, const struct link_rule *rule)
 {
     const struct member_sample *members = e->now->members;
     size_t count = e->now->count;
-    if (count > LINKED_MEMBERS_MAX || !e->now->health->is_complete) {
-        rule_skip(e, NULL, count > LINKED_MEMBERS_MAX ? "too many members" : e->now->health->note);
+    if (count > LINKED_MEMBERS_MAX) {
+        rule_skip(e, NULL, "too many members");
         return;
+    }
+    if (!sample_has_all_members(e->now)) {
+        rule_skip(e, NULL, e->now->health->note);
     }
     const char **faults =
         (const char **)arena_zalloc(e->arena, (count * count + 1) * sizeof(*faults));
@@ -255,7 +297,8 @@ static void blame_links(struct evaluation *e, const struct link_rule *rule)
             bool may_run = member_is_running(&members[k]) ||
                            members[k].health->state == HEALTH_MEMBER_UNREACHABLE;
             bool has_errors = rule->quotes_errors && member_evidence(&members[i]) != NULL;
-            if (i != k && (has_errors || rule_has_metrics(e, &members[i])) && may_run) {
+            if (are_peers(e, &members[i], &members[k]) &&
+                (has_errors || rule_has_metrics(e, &members[i])) && may_run) {
                 faults[i * count + k] = rule->judge(e, &members[i], &members[k]);
             }
         }
@@ -287,7 +330,9 @@ static bool is_disconnected(const struct member_sample *from, const struct membe
         is_reported = is_reported || report->disconnected[i] == to->id;
     }
     /* Read replicas have no links to each other. Upstream etcd has no series before the first connection. */
-    return active != 1 && (report != NULL ? is_reported : active == 0 || !member_is_etcdc(from));
+    bool is_needed = member_is_voter(from) || member_is_voter(to);
+    return active != 1 &&
+           (report != NULL ? is_reported : is_needed && (active == 0 || !member_is_etcdc(from)));
 }
 
 static const char *judge_down(struct evaluation *e, const struct member_sample *from,

@@ -65,20 +65,12 @@ static bool is_stuck(const struct sample *sample, const struct member_sample *me
 }
 
 /* A linearizable read needs only small messages between the peers, and no disk. */
-static const char *summarize_stall(const struct evaluation *e, const struct member_sample *member)
+static const char *summarize_stall(const struct member_sample *member)
 {
-    static const char *const causes[] = {"disk-full",     "disk-stalled", "slow-disk",
-                                         "overloaded",    "member-down",  "no-leader",
-                                         "limit-exceeded"};
     const struct health_probe *probe = member->health->probe;
-    bool suspects_mtu = e->now->count > 1 && member_is_etcdc(member) && probe != NULL &&
-                        probe->tests[HEALTH_TEST_READ].has_passed &&
-                        strstr(quote_links(e, member), "x509") == NULL;
-    for (size_t i = 0; i < ARRAY_LEN(causes); i++) {
-        suspects_mtu = suspects_mtu && !rule_has_reported(e, causes[i]);
-    }
-    return suspects_mtu ? "writes hang but reads pass, as if large peer packets are lost (MTU)"
-                        : "writes do not complete";
+    return probe != NULL && probe->tests[HEALTH_TEST_READ].has_passed
+               ? "writes hang, but reads pass"
+               : "writes do not complete";
 }
 
 /* A client that gives up and retries later leaves samples without a pending write. */
@@ -95,7 +87,7 @@ static void check_failed_writes(struct evaluation *e, const struct member_sample
     if (applied == 0 ? failed > 0 || 2 * stuck > e->count
                      : failed >= 2 && failed > FAILED_WRITES_SHARE * applied) {
         rule_report_symptom(e, SEVERITY_WARNING, member,
-                            applied == 0 && stuck > 0 ? summarize_stall(e, member)
+                            applied == 0 && stuck > 0 ? summarize_stall(member)
                                                       : "writes fail or time out",
                             arena_printf(e->arena, "in %s, %.0f failed and %.0f were applied",
                                          text_seconds(e, member_seconds(member, before)),
@@ -129,7 +121,7 @@ void rule_writes_stalled(struct evaluation *e, const struct member_sample *membe
     bool is_long = lasted >= STALL_SECONDS && lasted >= outage_seconds(e);
     e->is_provisional = e->is_provisional || (is_everywhere && !is_long);
     rule_report_symptom(e, is_everywhere && is_long ? SEVERITY_CRITICAL : SEVERITY_WARNING, member,
-                        summarize_stall(e, member),
+                        summarize_stall(member),
                         arena_printf(e->arena,
                                      "%.0f writes are pending, and none was applied for %s",
                                      member_metric(member, "etcd_server_proposals_pending"),

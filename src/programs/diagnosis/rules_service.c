@@ -42,11 +42,11 @@ void rule_restarts(struct evaluation *e)
             const Etcdcpb__PeerLink *link = evidence_link(member_evidence(witness), member->id);
             count = link != NULL && link->restarts > count ? link->restarts : count;
         }
-        if (uptime > STABLE_SECONDS ||
+        if (uptime > (e->now->is_thorough ? PAST_SECONDS : STABLE_SECONDS) ||
             (count < RESTARTS && (sampled == 0 || !e->now->is_thorough))) {
             continue;
         }
-        rule_report(
+        (uptime > STABLE_SECONDS ? rule_report_past : rule_report)(
             e, SEVERITY_WARNING, member,
             count > 1 ? "the member restarts repeatedly" : "the member has just restarted",
             arena_printf(e->arena,
@@ -122,7 +122,7 @@ static struct health_outcome outcome_of(const struct member_sample *member, enum
     if (member->health_text != NULL && strstr(member->health_text, "ALARM") == NULL) {
         outcome.has_passed = strstr(member->health_text, "\"health\":\"true\"") != NULL;
         outcome.error = outcome.has_passed ? NULL : member->health_text;
-    } else {
+    } else if (member->health_text == NULL) {
         outcome.error = member_has_timed_out(member) ? member->health->error : member->health_error;
     }
     return outcome;
@@ -203,10 +203,12 @@ static bool check_test(struct evaluation *e, const struct member_sample *member,
 void rule_probes(struct evaluation *e)
 {
     bool has_proof = false;
+    bool has_voter = false; /* A learner accepts no login. */
     if (!e->now->is_thorough) {
         return;
     }
     FOR_EACH_MEMBER (e->now, member) {
+        has_voter = has_voter || (member_is_running(member) && member_is_voter(member));
         if (!member_has_leader(member) || check_test(e, member, HEALTH_TEST_READ) ||
             check_test(e, member, HEALTH_TEST_LEASE)) {
             continue;
@@ -219,7 +221,9 @@ void rule_probes(struct evaluation *e)
             rule_skip(e, member, "no test request has reached it, or this user may send none");
         }
     }
-    if (!has_proof && !rule_has_fault(e)) {
+    if (e->now->login_error != NULL && has_voter && !rule_has_fault(e)) {
+        rule_report_symptom(e, SEVERITY_WARNING, NULL, "logins fail", "", READ_LOG);
+    } else if (!has_proof && !rule_has_fault(e)) {
         rule_report(e, SEVERITY_WARNING, NULL, "the service could not be tested",
                     "no member has served a test request; name a voter in --endpoints, and log in "
                     "if authentication is enabled",

@@ -30,6 +30,10 @@
 #define LEAKED_LEASES 10000
 /* Most fsyncs should take less. It is a bound of the histogram, above the 25 ms of slow but supported disks. */
 #define USUAL_FSYNC_SECONDS 0.032
+/* This bound of the histogram is closest to the second from which a member logs an fsync. */
+#define STALLED_FSYNC_SECONDS 1.024
+/* Fewer slow fsyncs in 15 minutes are outliers, however idle the cluster is. */
+#define PAST_SLOW_FSYNCS 10
 
 #define COMPARE_HASHES "etcdctl endpoint hashkv --cluster -w table"
 #define FIND_SPACE "etcdctl du --history"
@@ -39,9 +43,11 @@
 
 static const char *explain_no_status(const struct evaluation *e)
 {
-    const char *reason = "no member has returned its status";
+    const char *reason = e->now->login_error != NULL
+                             ? "the members' status needs a login, which has failed"
+                             : "no member has returned its status";
     FOR_EACH_MEMBER (e->now, member) {
-        if (member_has_timed_out(member)) {
+        if (member_has_timed_out(member) && e->now->login_error == NULL) {
             return "no member has returned its status in time; try a longer --command-timeout";
         }
         if (member->health->state == HEALTH_MEMBER_OK) {
@@ -205,6 +211,8 @@ static const char *full_directory(struct evaluation *e, const struct member_samp
 
 void rule_disk_full(struct evaluation *e, const struct member_sample *member)
 {
+    static const struct past_event full = {"disk_full", "the disk was full", "it ran out of space",
+                                           "df -h"};
     double is_low = member_metric(member, "etcdc_disk_space_low");
     double free_bytes = member_metric(member, "etcdc_disk_free_bytes");
     if (isnan(is_low)) {
@@ -220,6 +228,8 @@ void rule_disk_full(struct evaluation *e, const struct member_sample *member)
                 "%s are free; it stops storing writes once the preallocated space is used up",
                 text_bytes(e, free_bytes)),
             "df -h");
+    } else {
+        past_report(e, member, &full);
     }
 }
 
@@ -294,6 +304,48 @@ static bool check_usual_fsync(struct evaluation *e, const struct member_sample *
     return false;
 }
 
+/* Upstream etcd has only a histogram since its start, so the stalls of an older process may be long ago. */
+static bool check_undated_stalls(struct evaluation *e, const struct member_sample *member)
+{
+    double stalls = member_observations(e->arena, member, NULL, disk_operations[0].histogram,
+                                        STALLED_FSYNC_SECONDS)
+                        .slow;
+    double uptime = member_uptime(e, member);
+    if (!e->now->is_thorough || !(stalls > 0 && uptime > 0)) {
+        return false;
+    }
+    bool is_frequent = stalls >= 2 && stalls >= 2 * uptime / PAST_SECONDS;
+    rule_report_past(
+        e, is_frequent ? SEVERITY_WARNING : SEVERITY_INFO, member, "the disk has stalled",
+        arena_printf(e->arena, "%.0f of its WAL fsyncs took over 1 s since it started %s ago",
+                     stalls, text_seconds(e, uptime)),
+        WATCH_DISK);
+    return true;
+}
+
+/* Returns true after a finding. */
+static bool check_past_disk(struct evaluation *e, const struct member_sample *member)
+{
+    static const struct past_event wal = {"wal_stall", "the disk has stalled",
+                                          "a WAL fsync stalled", WATCH_DISK};
+    static const struct past_event commit = {"commit_stall", "the disk has stalled",
+                                             "a database commit stalled", WATCH_DISK};
+    static const struct past_event slow = {"wal_slow", "the disk was slow",
+                                           "WAL fsyncs took over 128 ms", WATCH_DISK};
+    double count = past_count(member, slow.kind);
+    if (isnan(count)) {
+        return check_undated_stalls(e, member);
+    }
+    if (past_is_serious(member, wal.kind)) {
+        return past_report(e, member, &wal);
+    }
+    if (count >= PAST_SLOW_FSYNCS && count >= past_count(member, "wal_sync") / 100) {
+        return past_report(e, member, &slow);
+    }
+    return (!past_is_serious(member, commit.kind) && past_report(e, member, &wal)) ||
+           past_report(e, member, &commit);
+}
+
 void rule_slow_disk(struct evaluation *e, const struct member_sample *member)
 {
     const struct member_sample *before = member_before(e, member);
@@ -309,15 +361,22 @@ void rule_slow_disk(struct evaluation *e, const struct member_sample *member)
     }
     struct observations recent =
         member_observations(e->arena, member, before, fsync->histogram, fsync->bound);
-    if (before != NULL &&
-        (check_usual_fsync(e, member, before) || recent.count > 2 * recent.slow)) {
+    if (before != NULL && check_usual_fsync(e, member, before)) {
         return;
     }
-    /* Without writes there is only the past, which must be clear to count. */
+    if (before != NULL && recent.count > 2 * recent.slow) {
+        check_past_disk(e, member);
+        return;
+    }
+    /* Without writes there is only the past, which must be clear to count as a present fault. */
     struct observations all =
         member_observations(e->arena, member, NULL, fsync->histogram, fsync->bound);
-    if (all.slow >= 3 && all.slow >= all.count / 10) {
-        bool is_clear = all.slow > all.count / 2 && all.mean > 1.5 * fsync->bound;
+    bool was_slow = all.slow >= 3 && all.slow >= all.count / 10;
+    bool is_clear = was_slow && all.slow > all.count / 2 && all.mean > 1.5 * fsync->bound;
+    if (!is_clear && check_past_disk(e, member)) {
+        return;
+    }
+    if (was_slow) {
         report_slow_disk(e, is_clear ? SEVERITY_WARNING : SEVERITY_INFO, member, fsync, all,
                          "since its start", before == NULL || recent.slow > 0);
     } else {

@@ -1,6 +1,7 @@
 #include "programs/diagnosis/rules.h"
 
 #include "cli/humanize.h"
+#include "codec/proto/grpc.h"
 
 /* ---- samples --------------------------------------------------------------------------------- */
 
@@ -45,6 +46,20 @@ double sample_lasted(const struct evaluation *e,
     return first == e->count ? 0 : seconds_between(e->samples[first]->ended, e->now->began);
 }
 
+bool sample_has_all_members(const struct sample *sample)
+{
+    bool is_known = sample->health->is_complete;
+    FOR_EACH_MEMBER (sample, member) {
+        EXPOSITION_FOR_EACH (member->metrics, KNOWN_PEERS, known) {
+            if (known->value == 1 && sample_find(sample, series_member(known, "Remote")) == NULL) {
+                return sample->health->is_complete;
+            }
+            is_known = true;
+        }
+    }
+    return is_known;
+}
+
 /* ---- members --------------------------------------------------------------------------------- */
 
 bool member_is_same_process(const struct member_sample *a, const struct member_sample *b)
@@ -77,14 +92,35 @@ bool member_has_leader(const struct member_sample *member)
            member_metric(member, "etcd_server_has_leader") == 1;
 }
 
+enum conn_error member_conn_error(const struct member_sample *member)
+{
+    const struct health_probe *probe = member->health->probe;
+    return probe != NULL && probe->code == GRPC_UNAVAILABLE ? conn_error_of(member->health->error)
+                                                            : CONN_ERROR_UNKNOWN;
+}
+
 bool member_has_timed_out(const struct member_sample *member)
 {
-    return strstr(member->health->error, "timed out") != NULL;
+    const struct health_probe *probe = member->health->probe;
+    return (probe != NULL && probe->code == GRPC_DEADLINE_EXCEEDED) ||
+           conn_error_is_timeout(member_conn_error(member));
 }
 
 bool member_is_voter(const struct member_sample *member)
 {
-    return !member->health->member->islearner;
+    const Etcdserverpb__Member *listed = member->health->member;
+    return listed->id != 0 ? !listed->islearner
+                           : member_metric(member, "etcd_server_is_learner") != 1;
+}
+
+bool metrics_omit_member(const struct exposition *metrics, uint64_t id)
+{
+    EXPOSITION_FOR_EACH (metrics, KNOWN_PEERS, known) {
+        if (known->value == 1 && series_member(known, "Remote") == id) {
+            return false;
+        }
+    }
+    return exposition_sum(metrics, KNOWN_PEERS) > 0;
 }
 
 const Etcdcpb__ReportResponse *member_report(const struct member_sample *member)

@@ -10,6 +10,9 @@
 #include "programs/diagnosis/diagnosis.h"
 #include "programs/diagnosis/exposition.h"
 
+/* The members in a member's own list, with itself. Upstream etcd exports them since 3.6. */
+#define KNOWN_PEERS "etcd_network_known_peers"
+
 struct member_sample {
     uint64_t id;      /* It is 0 if only the endpoint is known. */
     const char *name; /* A member without a name has its ID or its endpoint here. */
@@ -19,6 +22,8 @@ struct member_sample {
      * may have metrics although the survey found nothing. */
     const struct exposition *metrics;
     const char *metrics_error;
+    /* Why this host, which is a member's, cannot use the peer URL; "" if it can, and NULL if it has not tried. */
+    const char *peer_url_error;
     /* The remaining fields are valid only with metrics. */
     const char
         *metrics_url; /* It is NULL unless they came from one of monitor_options.metrics_urls. */
@@ -39,7 +44,9 @@ struct sample {
     mono_ns ended;
     double wall; /* This host's clock at the end, in seconds since 1970. */
     const struct health *health;
-    const char *error;            /* Why no member responded to the survey. */
+    const char *error; /* Why no member responded to the survey. */
+    const char
+        *login_error; /* Why the login has failed; NULL if it has not, or has succeeded since. */
     const char *foreign_endpoint; /* A given endpoint that serves another cluster, or NULL. */
     /* Given endpoints that lead to no member and do not respond, each with its error; or NULL. */
     const char *dead_endpoints;
@@ -48,13 +55,16 @@ struct sample {
     size_t listener_count;
     const struct member_sample *members;
     size_t count;
-    bool is_thorough; /* See struct monitor_options. */
+    bool skips_verification; /* This program accepts any server certificate. */
+    bool is_thorough;        /* See struct monitor_options. */
 };
 
 /* Returns NULL if the sample has no such member, or the ID is 0. */
 const struct member_sample *sample_find(const struct sample *sample, uint64_t id);
 /* Returns NULL unless the member has returned its status, and runs a release of etcd.c after 0.2. */
 const Etcdcpb__Evidence *member_evidence(const struct member_sample *member);
+/* Returns true if the metrics have a member list, and it lacks this ID. */
+bool metrics_omit_member(const struct exposition *metrics, uint64_t id);
 
 /* Evaluates all rules. There is at least one sample, and the oldest is first. `backup` may be NULL. */
 struct diagnosis diagnosis_evaluate(struct arena *arena, const struct sample *const *samples,

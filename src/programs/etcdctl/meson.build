@@ -8,6 +8,7 @@ ctl_lib = static_library('ctl', command_sources['etcdctl'], files(
   'diagnose/bundle.c',
   'diagnose/command_line.c',
   'diagnose/diagnose.c',
+  'diagnose/local_members.c',
   'endpoint_compare.c',
   'hint.c',
   'import/import.c',

@@ -4,10 +4,12 @@ import gzip
 import json
 import os
 import re
+import shutil
 import signal
 import subprocess
 import tarfile
 import threading
+import time
 
 from harness import (ETCD, RECENT, ROOT, Server, Skip, contains, ctl, equal, free_port, if_official, long_tier, run, scratch,
                      test, wait_until)
@@ -30,7 +32,7 @@ def fits_the_screen(text):
 
 
 def unexplained(report):
-    return [finding for finding in report["findings"] if finding["rule"] not in OF_THE_MACHINE
+    return [finding for finding in report["findings"] if finding["rule"] not in OF_THE_MACHINE and not finding["past"]
             and (finding["rule"], finding["severity"]) != ("member-warnings", "info")]
 
 
@@ -149,6 +151,26 @@ def it_works_without_permissions_and_without_a_quorum():
         equal(finding["severity"], "critical")
         first.kill()
     concurrently([ETCD, *if_official(RECENT)], scenario)
+
+
+@test
+def an_expired_generated_certificate_matters_only_to_a_client_that_verifies_it():
+    authority = Authority()
+    expired = authority.sign_until("old", time.time() - 60, names="IP:127.0.0.1")
+    metrics = Server()
+    server = on_sick_host(Server(flags=["--auto-tls", "--peer-auto-tls", f"--listen-metrics-urls={metrics.url}"]))
+    server.url, server.peer_url = (url.replace("http:", "https:") for url in (server.url, server.peer_url))
+    server.get = metrics.get
+    for use in ("client", "peer"):
+        os.makedirs(f"{server.data_dir}/fixtures/{use}")
+        for source, name in zip(expired, ("cert.pem", "key.pem"), strict=True):
+            shutil.copy(source, f"{server.data_dir}/fixtures/{use}/{name}")
+    server.start(wait=False).wait_healthy()
+    equal(unexplained(diagnose(server, "--insecure-skip-tls-verify", "--command-timeout=30s")), [])
+    equal(re.findall(r"^etcdc_tls_\w*certificate\S*", server.get("/metrics")[2], re.M),
+          [f'etcdc_tls_generated_certificate_expiry_timestamp_seconds{{use="{use}"}}' for use in ("client", "peer")])
+    equal(first_finding(server, "certificate-expiry", None, f"--cacert={authority.ca}")["severity"], "critical")
+    server.kill()
 
 
 @test

@@ -3,6 +3,7 @@
 #include "programs/common/output/findings.h"
 #include "programs/etcdctl/backup/backup_commands.h"
 #include "programs/etcdctl/diagnose/bundle.h"
+#include "programs/etcdctl/diagnose/local_members.h"
 
 #include "programs/etcdctl/commands.h"
 
@@ -11,6 +12,8 @@ static const struct pflag_spec diagnose_flags[] = {
      "also check that the continuous backup in this directory is current", NULL},
     {"bundle", 0, PFLAG_NONEMPTY, "",
      "also write a support archive (.tar.gz) to this file, which must not exist", NULL},
+    {"data-dir", 0, PFLAG_NONEMPTY, "",
+     "data directory of a member on this host, for the member list if no login is possible", NULL},
     {"duration", 0, PFLAG_INTERVAL, "5s", "sampling time, from 1s to 10m", NULL},
     {"metrics-urls", 0, PFLAG_STRINGS, "",
      "URLs that serve the members' /metrics, if their endpoints do not", NULL},
@@ -23,7 +26,7 @@ static const char diagnose_long[] =
     "The exit status is 0 if the cluster is healthy, 1 for a warning and 2 for a critical "
     "finding.\n"
     "It tests each member with requests that write nothing and read no keys. It needs no quorum,\n"
-    "and works with upstream etcd.\n"
+    "and works with upstream etcd. Members of etcd.c also report the last 15 minutes.\n"
     "A bundle has no stored values, passwords, tokens or private keys. It has stacks and profiles\n"
     "of the members that run with --enable-pprof.";
 
@@ -47,6 +50,7 @@ struct diagnose {
     uint64_t duration_ns;
     uint64_t timeout_ns;
     struct backup_check backup;
+    const Etcdserverpb__MemberListResponse *local_list; /* It is NULL without --data-dir. */
     struct monitor *monitor;
     struct checkup *checkup; /* This is the most recent one. */
     const struct checkup_result *result;
@@ -77,10 +81,31 @@ static void check_at(struct diagnose *diagnose, mono_ns at)
     ctl__wait(diagnose->ctl, &diagnose->is_done);
 }
 
+/* The member list needs a login, and a login needs a quorum. */
+static void use_local_list(struct diagnose *diagnose)
+{
+    const struct sample *sample = diagnose->result->sample;
+    const Etcdserverpb__MemberListResponse *list = diagnose->local_list;
+    if (sample->health->is_complete || sample->health->via_proxy) {
+        return;
+    }
+    if (list != NULL && !local_members_fit(list, sample)) {
+        buf_append_str(&diagnose->ctl->err, "Warning: ignoring --data-dir, because its member list "
+                                            "differs from that of an endpoint\n");
+        return;
+    }
+    list = list != NULL ? list : local_members_find(diagnose->ctl, sample);
+    if (list != NULL) {
+        monitor_use_local_list(diagnose->monitor, list);
+        check_at(diagnose, 0);
+    }
+}
+
 static void sample_cluster(struct diagnose *diagnose)
 {
     struct env *env = diagnose->ctl->env;
     check_at(diagnose, 0);
+    use_local_list(diagnose);
     /* Rates count from the first sample that has a member, so the ways to the members are found first. */
     for (size_t i = 0; i < SEARCHES_MAX && diagnose->result->may_see_more; i++) {
         check_at(diagnose, 0);
@@ -122,8 +147,12 @@ static int connect_monitor(struct diagnose *diagnose, const struct pflag *urls)
         return ctl__fail(ctl, CTL_BAD_CONNECTION, "%s", why.text);
     }
     struct client *client = surveyor_client(monitor_surveyor(diagnose->monitor));
-    if (ctl__log_in(ctl, client, &error) == GRPC_INVALID_ARGUMENT) {
+    uint32_t status = ctl__log_in(ctl, client, &error);
+    if (status == GRPC_INVALID_ARGUMENT) {
         return ctl__fail(ctl, CTL_BAD_CONNECTION, "%s", error);
+    }
+    if (status != GRPC_OK) {
+        monitor_note_login_error(diagnose->monitor, error);
     }
     return CTL_OK;
 }
@@ -144,6 +173,14 @@ static int read_flags(struct diagnose *diagnose, const struct command_call *call
     }
     bool has_timeout = pflag_changed(call->flags, "command-timeout") && ctl->command_timeout_ns > 0;
     diagnose->timeout_ns = has_timeout ? ctl->command_timeout_ns : TIMEOUT_NS;
+    if (pflag_changed(call->flags, "data-dir")) {
+        struct errbuf why;
+        if (local_members_read(ctl, pflag_str(call->flags, "data-dir"), &diagnose->local_list,
+                               &why) != ERR_OK) {
+            return ctl__fail(ctl, CTL_BAD_ARGS, "cannot read the member list in --data-dir: %s",
+                             why.text);
+        }
+    }
     if (pflag_changed(call->flags, "backup-dir")) {
         const char *path = pflag_str(call->flags, "backup-dir");
         struct errbuf why;
