@@ -1,5 +1,6 @@
 """Faults are injected into three-member clusters one at a time, and the first finding of `etcdctl diagnose` must name
-the cause and the member. Each series of faults has a cluster of its own, and the series run concurrently."""
+the cause and the member. Each series of faults has a cluster of its own, and the series run concurrently. Each test runs
+with and without TLS and passwords."""
 import contextlib
 import os
 import resource
@@ -8,11 +9,12 @@ import subprocess
 import threading
 import time
 
-from harness import (ETCD, ETCDCTL, LONG_ONLY, RECENT, ROOT, Server, Skip, contains, ctl, equal, free_port, long_tier, official,
-                     run, scratch, test, wait_until)
+from harness import (ETCD, ETCDCTL, LONG_ONLY, RECENT, ROOT, Server, Skip, contains, ctl, equal, free_port, official, run, scratch,
+                     wait_until, which)
 from certificates import Authority, SecureServer
-from cluster import same_state, status
-from diagnosis import LASTING, concurrently, diagnose, first_finding, host_fault, on_sick_host, problems, sick_cluster
+from cluster import added, same_state, status
+from deployment import both_ways, h2_context, is_secure
+from diagnosis import LASTING, add_user, concurrently, diagnose, first_finding, host_fault, on_sick_host, problems, sick_cluster
 from h2raw import Peer
 from mounts import fill, mounted, unmount
 from pbtiny import Client, op, parse, put_request, range_request, txn_request
@@ -94,13 +96,18 @@ def failed_members(binary):
     recovers(leader)
     victim.kill()
     other.kill()
-    expect(leader, "quorum-lost", "", severity="critical", evidence=victim.name)
+    expect(leader, "quorum-lost", "", f"--endpoints={cluster.endpoints}", severity="critical", evidence="2 of 3")
+    expect(leader, "quorum-lost", "", f"--data-dir={leader.data_dir}", severity="critical", evidence=victim.name)
+    if binary == ETCD:  # Upstream etcd serves nothing until it has a quorum.
+        leader.stop()
+        leader.start(wait=False)
+        expect(leader, "quorum-lost", "", f"--data-dir={leader.data_dir}", evidence=victim.name)
     leader.kill()
     expect(leader, "cluster-unreachable", "", severity="critical")
 
 
 def broken_links(binary):
-    cluster = sick_cluster(binary)
+    cluster = sick_cluster(binary, has_peer_tls=False)
     gate = PeerGate(cluster)
     leader, victim, other = roles(cluster.start())
     gate.cut(victim)
@@ -119,7 +126,7 @@ def broken_links(binary):
 
 
 def slow_link(binary):
-    cluster = sick_cluster(binary)
+    cluster = sick_cluster(binary, has_peer_tls=False)
     gate = PeerGate(cluster)
     victim = cluster.members[1]
     gate.probe_delays[victim.name] = 0.5
@@ -156,7 +163,7 @@ def space(binary):
 def clients(binary):
     cluster = sick_cluster(binary).start()
     leader, victim, other = roles(cluster)
-    peers = [Peer(victim.port) for _ in range(170)]
+    peers = [Peer(victim.port, tls=h2_context()) for _ in range(170)]
     limits = resource.prlimit(victim.process.pid, resource.RLIMIT_NOFILE)
     resource.prlimit(victim.process.pid, resource.RLIMIT_NOFILE, (int(victim.metric("process_open_fds")) + 30, limits[1]))
     expect(leader, "descriptors", victim)
@@ -207,8 +214,7 @@ def inconsistency(binary):
     victim.start(wait=False)
     ctl(leader, "put", "sound", "2", check=False)
     expect(leader, "data-inconsistent", victim, severity="critical")
-    for member in cluster.members:
-        member.kill()
+    cluster.kill()
 
 
 def hosts(_):
@@ -240,8 +246,7 @@ def heavy_client(_):
     leader, victim, _ = roles(cluster)
     with contextlib.closing(Client(leader)) as client:
         client.put_all((b"k%05d" % i, b"%d" % (i * 7919 % 4000)) for i in range(4000))
-    for words in ("user add root:r", "user grant-role root root", "user add batch:b", "user grant-role batch root", "auth enable"):
-        ctl(leader, *words.split())
+    add_user(leader, "batch:b")
     with contextlib.closing(Client(victim)) as client:
         token = log_in_as_batch(client)
         sorted_by_value = range_request(b"k", b"l", limit=1, order=1, target=4, serializable=True)
@@ -254,9 +259,8 @@ def heavy_client(_):
 def limits(_):
     cluster = sick_cluster(flags=["--bcrypt-cost=4"]).start()
     leader, victim, _ = roles(cluster)
-    for words in ("user add root:r", "user grant-role root root", "user add batch:b", "user grant-role batch root", "auth enable",
-                  "--user=root:r limit set user batch --requests-per-second=2"):
-        ctl(leader, *words.split())
+    add_user(leader, "batch:b")
+    ctl(leader, "--user=root:r", "limit", "set", "user", "batch", "--requests-per-second=2")
     with contextlib.closing(Client(victim)) as client:
         token = log_in_as_batch(client)
         with repeated(lambda: client.call("/etcdserverpb.KV/Range", range_request(b"k"), metadata=token)):
@@ -267,13 +271,13 @@ def limits(_):
 def operators(_):
     cluster = sick_cluster().start()
     leader, victim, _ = roles(cluster)
-    stranger = on_sick_host(Server()).start()
+    stranger = sick_cluster(members=[Server()]).start().members[0]
     expect(leader, "different-clusters", "", "--endpoints", stranger.url, severity="critical")
     host, directory = on_sick_host(Server()), scratch("backup")
 
     def back_up(source):
-        with subprocess.Popen([ETCDCTL, "--endpoints", source.url, "backup", "run", f"--to={directory}"], stderr=subprocess.DEVNULL,
-                              stdout=subprocess.DEVNULL, env=dict(os.environ, **host.env)) as service:
+        command = [ETCDCTL, "--endpoints", source.url, *getattr(source, "ctl_flags", ()), "backup", "run", f"--to={directory}"]
+        with subprocess.Popen(command, stderr=subprocess.DEVNULL, stdout=subprocess.DEVNULL, env=dict(os.environ, **host.env)) as service:
             try:
                 wait_until(lambda: ctl(source, "backup", "status", directory, "--older-than=2h", check=False)[0] == 0, "a backup")
             finally:
@@ -291,45 +295,101 @@ def operators(_):
     cluster.stop()
 
 
-@test
+@both_ways(is_long=False)
 def the_first_finding_names_a_wrong_peer_url() -> None:
     cluster = sick_cluster().start()
     victim, other, _ = cluster.members
-    wrong = f"http://127.0.0.1:{free_port()}"
+    wrong = victim.peer_url.replace(str(victim.peer_port), str(free_port()))
     ctl(other, "member", "update", f"{status(victim)['id']:x}", f"--peer-urls={wrong}")
     contains(expect(other, "peer-link-down", victim, evidence=wrong)["summary"], "refuses connections")
-    for member in cluster.members:
+    cluster.kill()
+
+
+def unstarted_voter(_):
+    server, = sick_cluster(flags=["--heartbeat-interval=50", "--election-timeout=500"], members=[Server()]).start().members
+    url = server.peer_url.replace(str(server.peer_port), str(free_port()))
+    ctl(server, "member", "add", "m2", f"--peer-urls={url}")
+    wait_until(lambda: server.metric("etcd_server_has_leader") == 0, "the loss of the leader")
+    flags = ("--dial-timeout=300ms", "--command-timeout=500ms")
+    concurrently([ETCD], lambda _: expect(server, "quorum-lost", "", *flags, evidence="has never started"),
+                 lambda _: expect(server, "quorum-lost", "", *flags, f"--data-dir={server.data_dir}", evidence=url))
+    code, output, error = ctl(server, "diagnose", f"--data-dir={server.dir}", check=False)
+    equal((code != 0, output), (True, ""))
+    contains(error, "cannot read the member list in --data-dir")
+    server.kill()
+
+
+def past_stalls(_):
+    server, = sick_cluster(members=[Server()]).start().members
+    for _ in range(20):
+        ctl(server, "put", "key", "fast")
+    with writes(server):
+        for _ in range(2):
+            with host_fault(server, "stalled-disk"):
+                wait_until(lambda: server.metric("etcdc_disk_wal_stalled_seconds") > 1.2, "a stall")
+            wait_until(lambda: server.metric("etcdc_disk_wal_stalled_seconds") == 0, "its end")
+        report = diagnose(server, "--command-timeout=30s")
+    finding, = (one for one in report["findings"] if one["rule"] == "slow-disk")
+    equal((finding["severity"], finding["past"]), ("warning", True), str(finding))
+    contains(finding["evidence"], "times in the last 15 minutes")
+    server.kill()
+
+
+@both_ways(is_long=False)
+def an_unstarted_voter_and_past_stalls_are_found():
+    concurrently([ETCD], unstarted_voter, past_stalls)
+
+
+@both_ways()
+def the_data_directory_of_another_cluster_is_ignored():
+    clusters = [sick_cluster().start(), sick_cluster(members=[Server()]).start()]
+    survivor, *others = clusters[0].members
+    for member in others:
         member.kill()
+    wait_until(lambda: survivor.metric("etcd_server_has_leader") == 0, "the loss of the leader")
+    code, output, error = ctl(survivor, "diagnose", f"--data-dir={clusters[1].members[0].data_dir}", check=False)
+    equal((code, "ignoring --data-dir" in error), (2, is_secure()), output + error)
+    contains(output, "the quorum is lost")
+    contains(ctl(survivor, "diagnose", env={"ETCD_DATA_DIR": survivor.data_dir}, check=False)[1], "voters are down (m2, m3)")
+    for cluster in clusters:
+        cluster.kill()
 
 
-@test
-@long_tier
+@both_ways()
+def a_healthy_learner_trial_is_no_warning():
+    cluster = sick_cluster(which("etcd")).start()
+    first, (learner,) = cluster.members[0], sick_cluster(members=[Server(name="m4")]).members
+    added(first, learner, "--learner").start(wait=False)
+    wait_until(lambda: "ready to serve client requests" in learner.logged(), learner.logged)
+    recovers(first, f"--endpoints={learner.url}")
+    contains([(one["rule"], one["severity"], one["member"]) for one in diagnose(first)["findings"]], ("versions-differ", "info", "m4"))
+    learner.kill()
+    cluster.kill()
+
+
+@both_ways()
 def the_first_finding_names_the_fault_in_etcd_c():
     concurrently([ETCD], hosts, broken_links, slow_link, clients, space, operators, limits, failed_members, certificates, inconsistency)
 
 
-@test
-@long_tier
+@both_ways()
 def the_first_finding_names_the_client_that_saturates_a_member():
     heavy_client(ETCD)
 
 
-@test
-@long_tier
+@both_ways()
 def the_first_finding_names_the_fault_in_upstream_etcd():
     concurrently([official(RECENT) + "/etcd"], failed_members, broken_links, clients, space, certificates, inconsistency)
 
 
-@test
-@long_tier
+@both_ways()
 def a_member_of_upstream_etcd_has_another_version():
     cluster = sick_cluster(members=[Server(name="m1"), Server(name="m2", binary=official(RECENT) + "/etcd"), Server(name="m3")])
     expect(cluster.start().members[0], "versions-differ", "m2", evidence="it runs etcd 3.")
     cluster.stop()
 
 
-@test
-@long_tier
+@both_ways()
 def a_slow_disk_of_upstream_etcd_is_found():
     binary = official(RECENT) + "/etcd"
     with slow_disk(Disk(fsync_ms=300, bytes_per_second=1e9, read_ms=0)) as directory:
@@ -345,8 +405,7 @@ def a_slow_disk_of_upstream_etcd_is_found():
                 member.kill()
 
 
-@test
-@long_tier
+@both_ways()
 def a_full_disk_ranks_above_its_alarm():
     cluster = sick_cluster()
     first, victim, third = cluster.members
@@ -361,12 +420,12 @@ def a_full_disk_ranks_above_its_alarm():
         return {finding.get("cause") for finding in diagnose(first)["findings"] if finding["rule"] == "nospace-alarm"}
 
     equal(wait_until(causes, "the alarm"), {"disk-full"})
-    for member in cluster.members:
-        member.kill()
+    expect(first, "disk-full", None, f"--endpoints={cluster.endpoints}", severity="critical")
+    cluster.kill()
     unmount(point)
 
 
-@test
+@both_ways()
 def a_slow_link_of_upstream_etcd_is_found():
     if not IS_LONG:
         raise Skip(LONG_ONLY)  # It measures every 30 seconds.

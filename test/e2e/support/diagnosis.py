@@ -9,7 +9,7 @@ from typing import Any
 
 from harness import ETCD, ROOT, Server, ctl, equal, wait_until
 from badfs import shim
-from cluster import Cluster
+from deployment import ROOT_LOGIN, Deployment, enable_authentication, is_secure
 
 EXIT_STATUS = {"healthy": 0, "warning": 1, "critical": 2}
 # A busy machine really has these problems.
@@ -38,7 +38,8 @@ def diagnose(server: Server, *flags: str) -> Any:
 
 
 def problems(report: Any) -> list[Any]:
-    return [finding for finding in report["findings"] if finding["severity"] != "info"]
+    """The present ones: an earlier fault of the same test stays for 15 minutes."""
+    return [finding for finding in report["findings"] if finding["severity"] != "info" and not finding["past"]]
 
 
 def unchecked(report: Any) -> set[str]:
@@ -66,12 +67,21 @@ def on_sick_host(server: Server) -> Server:
     return server
 
 
-def sick_cluster(binary: str = ETCD, flags: Sequence[str] = (), members: list[Server] | None = None) -> Cluster:
+def sick_cluster(binary: str = ETCD, flags: Sequence[str] = (), members: list[Server] | None = None,
+                 has_peer_tls: bool = True) -> Deployment:
     """A cluster that has not been started."""
-    cluster = Cluster(flags=flags, binaries=[binary] * 3, members=members)
+    cluster = Deployment(members or [Server(name=f"m{i}", binary=binary) for i in (1, 2, 3)], flags, has_peer_tls)
     for member in cluster.members:
         on_sick_host(member)
     return cluster
+
+
+def add_user(server: Server, user: str) -> None:
+    """Adds NAME:PASSWORD with the role root. A plain cluster gets authentication too."""
+    if not is_secure():
+        enable_authentication(server)
+    ctl(server, ROOT_LOGIN, "user", "add", user)
+    ctl(server, ROOT_LOGIN, "user", "grant-role", user.partition(":")[0], "root")
 
 
 @contextlib.contextmanager

@@ -383,7 +383,8 @@ def ctl(server, *args, binary=None, stdin=None, env=None, check=True):
     environment = {k: v for k, v in os.environ.items() if not k.startswith("ETCDCTL_")}
     environment.update({"ETCDCTL_API": "3"}, **(env or {}))
     patient = _PATIENT if check and env is None else ()  # a flag and its variable conflict
-    done = subprocess.run([binary or ETCDCTL, "--endpoints", server.url.replace("http://", ""), *patient, *args],
+    own = getattr(server, "ctl_flags", ())  # see deployment.py
+    done = subprocess.run([binary or ETCDCTL, "--endpoints", server.url.replace("http://", ""), *patient, *own, *args],
                           input=stdin, capture_output=True, text=True, timeout=60, env=environment, check=False)
     if check and done.returncode != 0:
         raise AssertionError(f"etcdctl {' '.join(args)}: status {done.returncode}\n{done.stdout}{done.stderr}")

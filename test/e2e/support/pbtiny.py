@@ -66,13 +66,19 @@ def parse(data):
     return out
 
 
+def open_channel(server, options=()):
+    # In gRPC's global pool, a new channel inherits the dead connection or the reconnect backoff of an older one.
+    options = [("grpc.max_receive_message_length", -1), ("grpc.use_local_subchannel_pool", 1), *options]
+    if hasattr(server, "open_channel"):  # see deployment.py
+        return server.open_channel(options)
+    return grpc.insecure_channel(server.url.replace("http://", ""), options=options)
+
+
 class Client:
     """Unary calls with raw bytes."""
 
     def __init__(self, server):
-        # In gRPC's global pool, a new channel inherits the dead connection or the reconnect backoff of an older one.
-        self.channel = grpc.insecure_channel(server.url.replace("http://", ""), options=[
-            ("grpc.max_receive_message_length", -1), ("grpc.use_local_subchannel_pool", 1)])
+        self.channel = open_channel(server)
 
     def call(self, path, request=b"", metadata=(), timeout=TIMEOUT_SECONDS):
         """(code name, details, reply bytes or None)"""

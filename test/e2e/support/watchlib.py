@@ -5,7 +5,7 @@ import time
 
 import grpc
 
-from pbtiny import field, message, parse
+from pbtiny import field, message, open_channel, parse
 
 NOPUT, NODELETE = 0, 1
 WAIT_SECONDS = 60
@@ -72,9 +72,7 @@ class Stream:
     """A Watch stream in a thread; responses are queued. `reading` False: nothing is taken from it."""
 
     def __init__(self, server, metadata=(), reading=True, options=()):
-        self.channel = grpc.insecure_channel(
-            server.url.replace("http://", ""),
-            options=[("grpc.max_receive_message_length", -1), ("grpc.use_local_subchannel_pool", 1)] + list(options))
+        self.channel = open_channel(server, options)
         self._out = queue.Queue()
         self.responses = queue.Queue()
         self.error = None
