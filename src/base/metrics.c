@@ -10,6 +10,8 @@
 #define EXPONENT_FROM 6
 
 struct series {
+    struct family *family;
+    size_t refs; /* by groups; 0 if it was added to the registry itself */
     char *labels;
     struct metric metric;       /* counters and gauges */
     struct histogram histogram; /* histograms */
@@ -33,6 +35,12 @@ struct metrics {
     size_t count;
     struct collector *collectors;
     size_t collector_count;
+    size_t group_count;
+
+    /* A group has only these fields. */
+    struct metrics *registry;
+    struct series **held;
+    size_t held_count;
 };
 
 struct metrics *metrics_new(void)
@@ -40,12 +48,27 @@ struct metrics *metrics_new(void)
     return NEW(struct metrics);
 }
 
+struct metrics *metrics_group_new(struct metrics *registry)
+{
+    ASSERT(registry->registry == NULL);
+    struct metrics *group = NEW(struct metrics);
+    group->registry = registry;
+    registry->group_count++;
+    return group;
+}
+
+static void series_free(struct series *series)
+{
+    ASSERT(series->refs == 0);
+    mem_free(series->labels);
+    mem_free(series->histogram.counts);
+    mem_free(series);
+}
+
 static void family_free(struct family *family)
 {
     for (size_t i = 0; i < family->count; i++) {
-        mem_free(family->series[i]->labels);
-        mem_free(family->series[i]->histogram.counts);
-        mem_free(family->series[i]);
+        series_free(family->series[i]);
     }
     mem_free(family->series);
     mem_free(family->name);
@@ -53,22 +76,7 @@ static void family_free(struct family *family)
     mem_free(family);
 }
 
-void metrics_free(struct metrics **metrics)
-{
-    struct metrics *m = *metrics;
-    if (m == NULL) {
-        return;
-    }
-    for (size_t i = 0; i < m->count; i++) {
-        family_free(m->families[i]);
-    }
-    mem_free(m->families);
-    mem_free(m->collectors);
-    mem_free(m);
-    *metrics = NULL;
-}
-
-/* Inserts `item` at `at` in a sorted array of pointers. */
+/* Inserts `item` at `at` in an array of pointers. */
 static void *array_insert(void *array, size_t count, size_t at, void *item)
 {
     void **items = mem_realloc(array, (count + 1) * sizeof(void *));
@@ -130,15 +138,67 @@ static bool series_find(const struct family *family, const char *labels, size_t 
 static struct series *series_add(struct metrics *m, enum metric_kind kind, const char *name,
                                  const char *help, const char *labels)
 {
-    struct family *family = family_get(m, kind, name, help);
+    bool is_group = m->registry != NULL;
+    struct family *family = family_get(is_group ? m->registry : m, kind, name, help);
     size_t at = 0;
-    bool exists = series_find(family, labels, &at);
-    ASSERT(!exists);
-    struct series *series = NEW(struct series);
-    series->labels = mem_strdup(labels);
-    family->series = array_insert(family->series, family->count, at, series);
-    family->count++;
+    if (series_find(family, labels, &at)) {
+        ASSERT(is_group);
+        ASSERT(family->series[at]->refs > 0);
+    } else {
+        struct series *added = NEW(struct series);
+        added->family = family;
+        added->labels = mem_strdup(labels);
+        family->series = array_insert(family->series, family->count, at, added);
+        family->count++;
+    }
+    struct series *series = family->series[at];
+    if (is_group) {
+        series->refs++;
+        m->held = array_insert(m->held, m->held_count, m->held_count, series);
+        m->held_count++;
+    }
     return series;
+}
+
+static void series_unref(struct metrics *registry, struct series *series)
+{
+    if (--series->refs > 0) {
+        return;
+    }
+    struct family *family = series->family;
+    size_t at = 0;
+    bool exists = series_find(family, series->labels, &at);
+    ASSERT(exists);
+    series_free(series);
+    family->count--;
+    memmove(family->series + at, family->series + at + 1,
+            (family->count - at) * sizeof(*family->series));
+    if (family->count == 0) {
+        metrics_remove(registry, family->name);
+    }
+}
+
+void metrics_free(struct metrics **metrics)
+{
+    struct metrics *m = *metrics;
+    if (m == NULL) {
+        return;
+    }
+    ASSERT(m->group_count == 0);
+    if (m->registry != NULL) {
+        for (size_t i = 0; i < m->held_count; i++) {
+            series_unref(m->registry, m->held[i]);
+        }
+        mem_free(m->held);
+        m->registry->group_count--;
+    }
+    for (size_t i = 0; i < m->count; i++) {
+        family_free(m->families[i]);
+    }
+    mem_free(m->families);
+    mem_free(m->collectors);
+    mem_free(m);
+    *metrics = NULL;
 }
 
 struct metric *metrics_counter(struct metrics *metrics, const char *name, const char *help,
@@ -157,9 +217,11 @@ struct histogram *metrics_histogram(struct metrics *metrics, const char *name, c
                                     const char *labels, const double *bounds, size_t bound_count)
 {
     struct histogram *h = &series_add(metrics, METRIC_HISTOGRAM, name, help, labels)->histogram;
-    h->bounds = bounds;
-    h->bound_count = bound_count;
-    h->counts = mem_array(bound_count + 1, sizeof(h->counts[0]));
+    if (h->counts == NULL) {
+        h->bounds = bounds;
+        h->bound_count = bound_count;
+        h->counts = mem_array(bound_count + 1, sizeof(h->counts[0]));
+    }
     return h;
 }
 

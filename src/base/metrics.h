@@ -4,6 +4,8 @@
  * counting costs an increment. Series appear in the output sorted by name, then by labels, as
  * Go's client library does.
  *
+ * An object that comes and goes, such as a peer, adds its series through a group, so that they end with it.
+ *
  * Threads: the loop thread only. What other threads measure is handed over with their results. */
 #ifndef BASE_METRICS_H
 #define BASE_METRICS_H
@@ -33,6 +35,10 @@ struct histogram {
 };
 
 struct metrics *metrics_new(void);
+/* A group takes the place of its registry in the three functions that add a series, and in no others. Groups
+ * that add the same series share it, so a successor continues the counts. It is removed with its last group. */
+struct metrics *metrics_group_new(struct metrics *registry);
+/* Frees a group, or a registry after all of its groups. Safe on NULL. */
 void metrics_free(struct metrics **metrics);
 
 /* Adds a series. `labels` is the text between the braces, e.g. type="unary", or "" for none; its
@@ -47,7 +53,8 @@ struct histogram *metrics_histogram(struct metrics *metrics, const char *name, c
 
 /* Returns the series of a counter or a gauge, or NULL. */
 struct metric *metrics_find(struct metrics *metrics, const char *name, const char *labels);
-/* Removes all series of that name, for labels that change. Pointers to them become invalid. */
+/* Removes all series of that name, for labels that change. Pointers to them become invalid. None may
+ * belong to a group. */
 void metrics_remove(struct metrics *metrics, const char *name);
 
 /* Called before every exposition, to refresh gauges that mirror other state. */

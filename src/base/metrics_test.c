@@ -114,3 +114,26 @@ TEST(metrics, label_values_are_escaped)
     assert_string_equal(buf_cstr(&out), "a\\\"b\\\\c\\nd");
     buf_fini(&out);
 }
+
+TEST(metrics, a_series_lasts_as_long_as_one_of_its_groups)
+{
+    static const double bounds[] = {1};
+    struct metrics *m = metrics_new();
+    struct metrics *first = metrics_group_new(m);
+    struct metrics *second = metrics_group_new(m);
+    metrics_counter(m, "a", "A.", "k=\"z\"");
+    metrics_counter(first, "a", "A.", "k=\"own\"");
+    metric_add(metrics_counter(first, "a", "A.", "k=\"shared\""), 1);
+    metric_add(metrics_counter(second, "a", "A.", "k=\"shared\""), 2);
+    histogram_observe(metrics_histogram(first, "h", "H.", "", bounds, 1), 1);
+    assert_int_equal(metrics_histogram(second, "h", "H.", "", bounds, 1)->counts[0], 1);
+    metrics_free(&first);
+    assert_null(metrics_find(m, "a", "k=\"own\""));
+    assert_int_equal((int)metrics_find(m, "a", "k=\"shared\"")->value, 3);
+    metrics_free(&second);
+    struct buf out = {0};
+    metrics_write(m, &out);
+    assert_string_equal(buf_cstr(&out), "# HELP a A.\n# TYPE a counter\na{k=\"z\"} 0\n");
+    buf_fini(&out);
+    metrics_free(&m);
+}
