@@ -7,6 +7,9 @@
 
 /* Senders that are no peers here: more than a cluster has members are none of this one. */
 #define REMOTES_MAX RAFT_MEMBERS_MAX
+/* Such a sender is forgotten after this long without a request or a stream. It may never be added or removed, as
+ * with a machine from before a restore. Its next request makes it known again. */
+#define REMOTE_IDLE_NS (600 * NS_PER_SEC)
 
 const char *peers__stream_name(enum peer_stream_kind kind)
 {
@@ -61,7 +64,7 @@ void peers__snapshot_ends(struct snapshot_metrics *metrics, bool is_whole, uint6
 
 static struct peer_metrics *metrics_make(struct peers *peers, raft_id id)
 {
-    struct metrics *registry = peers->options.metrics;
+    struct metrics *registry = metrics_group_new(peers->options.metrics);
     struct peer_metrics *m = NEW(struct peer_metrics);
     char both[80];
     char to[32];
@@ -69,7 +72,7 @@ static struct peer_metrics *metrics_make(struct peers *peers, raft_id id)
     snprintf(both, sizeof(both), "Local=\"%s\",Remote=\"%" PRIx64 "\"", peers->id_text, id);
     snprintf(to, sizeof(to), "To=\"%" PRIx64 "\"", id);
     snprintf(from, sizeof(from), "From=\"%" PRIx64 "\"", id);
-    m->id = id;
+    m->group = registry;
     m->known = metrics_gauge(registry, "etcd_network_known_peers",
                              "The current number of known peers.", both);
     m->active = metrics_gauge(registry, "etcd_network_active_peers",
@@ -93,19 +96,7 @@ static struct peer_metrics *metrics_make(struct peers *peers, raft_id id)
         "The shorter round trip of the last two probes of a peer; 0 if it is unknown.", to);
     m->snapshots_sent = snapshot_metrics(registry, "send", to);
     m->snapshots_received = snapshot_metrics(registry, "receive", from);
-    list_add_tail(&peers->metrics, &m->link);
     return m;
-}
-
-static struct peer_metrics *metrics_of(struct peers *peers, raft_id id)
-{
-    LIST_FOR_EACH (&peers->metrics, node) {
-        struct peer_metrics *m = CONTAINER_OF(node, struct peer_metrics, link);
-        if (m->id == id) {
-            return m;
-        }
-    }
-    return metrics_make(peers, id);
 }
 
 /* ---- one peer -------------------------------------------------------------------------------- */
@@ -130,13 +121,16 @@ static void urls_set(struct peer *peer, const char *const *urls, size_t count)
     }
 }
 
+static void remote_on_expiry(struct timer *timer);
+
 static struct peer *peer_new(struct peers *peers, raft_id id, const char *const *urls, size_t count)
 {
     struct peer *peer = NEW(struct peer);
     peer->peers = peers;
     peer->id = id;
     snprintf(peer->id_text, sizeof(peer->id_text), "%" PRIx64, id);
-    peer->metrics = metrics_of(peers, id);
+    peer->metrics = metrics_make(peers, id);
+    timer_init(&peer->expiry, remote_on_expiry);
     urls_set(peer, urls, count);
     for (unsigned kind = 0; kind < PEER_STREAM_COUNT; kind++) {
         peer_out__init(&peer->out[kind], peer, (enum peer_stream_kind)kind);
@@ -163,6 +157,7 @@ static void peer_stop(struct peer *peer)
         peer_in__stop(&peer->in[kind]);
     }
     peer_probe__stop(peer);
+    timer_stop(peer->peers->options.loop, &peer->expiry);
 }
 
 static void peer_free(struct peer *peer)
@@ -174,6 +169,8 @@ static void peer_free(struct peer *peer)
         peer_in__fini(&peer->in[kind]);
     }
     peer_probe__fini(peer);
+    metrics_free(&peer->metrics->group);
+    mem_free(peer->metrics);
     urls_free(peer);
     list_del(&peer->link);
     mem_free(peer);
@@ -277,6 +274,7 @@ void peers_add(struct peers *peers, raft_id id, const char *const *urls, size_t 
         peer = peer_new(peers, id, urls, url_count);
     } else {
         peer->is_remote = false;
+        timer_stop(peers->options.loop, &peer->expiry);
         peers->remote_count--;
         urls_set(peer, urls, url_count);
     }
@@ -289,12 +287,22 @@ void peers_add(struct peers *peers, raft_id id, const char *const *urls, size_t 
              log_strs("remote-peer-urls", urls, url_count));
 }
 
+static void remote_renew(struct peer *peer)
+{
+    struct loop *loop = peer->peers->options.loop;
+    timer_start(loop, &peer->expiry, loop_now(loop) + REMOTE_IDLE_NS);
+}
+
 void peers__add_remote(struct peers *peers, raft_id id, struct slice urls)
 {
     struct arena arena;
     struct url_list list;
+    struct peer *known = peers__find(peers, id);
+    if (known != NULL && known->is_remote && !peers->is_stopped) {
+        remote_renew(known);
+    }
     if (peers->is_stopped || peers->remote_count == REMOTES_MAX || id == RAFT_NONE ||
-        id == peers->options.member_id || peers__find(peers, id) != NULL) {
+        id == peers->options.member_id || known != NULL) {
         return;
     }
     arena_init(&arena);
@@ -303,6 +311,7 @@ void peers__add_remote(struct peers *peers, raft_id id, struct slice urls)
         struct peer *peer = peer_new(peers, id, texts, list.count);
         peer->is_remote = true;
         peers->remote_count++;
+        remote_renew(peer);
         LOG_INFO(&peers->log, "added new remote peer", log_str("local-member-id", peers->id_text),
                  log_str("remote-peer-id", peer->id_text),
                  log_strs("remote-peer-urls", texts, list.count));
@@ -334,6 +343,7 @@ static void retire(struct peer *peer)
     struct peers *peers = peer->peers;
     set_inactive(peer);
     metric_set(peer->metrics->known, 0);
+    peers->remote_count -= peer->is_remote;
     peer->is_gone = true;
     peer_stop(peer);
     list_del(&peer->link);
@@ -341,6 +351,17 @@ static void retire(struct peer *peer)
     loop_task_add(peers->options.loop, LOOP_CLOSE, &peers->bury_task);
     LOG_INFO(&peers->log, "removed remote peer", log_str("local-member-id", peers->id_text),
              log_str("removed-remote-peer-id", peer->id_text));
+}
+
+static void remote_on_expiry(struct timer *timer)
+{
+    struct peer *peer = CONTAINER_OF(timer, struct peer, expiry);
+    ASSERT(peer->is_remote);
+    if (peer->out[PEER_STREAM_MESSAGE].request != NULL) {
+        remote_renew(peer);
+    } else {
+        retire(peer);
+    }
 }
 
 void peers_remove(struct peers *peers, raft_id id)
@@ -360,7 +381,6 @@ void peers_drop_removed(struct peers *peers)
     LIST_FOR_EACH (&peers->all, node) {
         struct peer *peer = CONTAINER_OF(node, struct peer, link);
         if (peer->is_remote && hooks->is_removed(hooks->ctx, peer->id)) {
-            peers->remote_count--;
             retire(peer);
         }
     }
@@ -596,7 +616,6 @@ struct peers *peers_new(const struct peers_options *options)
     http_client_keep_idle(peers->client, PEERS_KEPT_CONNECTIONS_MAX);
     list_init(&peers->all);
     list_init(&peers->gone);
-    list_init(&peers->metrics);
     list_init(&peers->inbound);
     list_init(&peers->snapshots);
     list_init(&peers->arrivals);
@@ -635,10 +654,6 @@ void peers_free(struct peers **peers_ptr)
     on_bury(&peers->bury_task);
     loop_task_remove(&peers->tell_task);
     loop_task_remove(&peers->bury_task);
-    for (struct list *node = list_pop(&peers->metrics); node != NULL;
-         node = list_pop(&peers->metrics)) {
-        mem_free(CONTAINER_OF(node, struct peer_metrics, link));
-    }
     http_client_free(&peers->client);
     mem_free(peers->own_urls);
     mem_free(peers);

@@ -40,10 +40,8 @@ struct snapshot_metrics {
     struct histogram *seconds;
 };
 
-/* Series live as long as their registry: a peer that comes back finds its own. */
 struct peer_metrics {
-    struct list link; /* peers->metrics */
-    raft_id id;
+    struct metrics *group;
     struct metric *known; /* 1 from the addition of the peer until its removal */
     struct metric *active;
     struct metric *disconnected;
@@ -127,6 +125,7 @@ struct peer {
     size_t url_count;
     size_t url; /* the one in use */
     bool is_remote;
+    struct timer expiry; /* of a remote */
     bool is_gone;
     bool is_active;
     mono_ns active_since;
@@ -151,7 +150,6 @@ struct peers {
     struct http_client *client;
     struct list all;
     struct list gone; /* freed in the close phase: their callbacks may run */
-    struct list metrics;
     struct task tell_task;
     struct task bury_task;
     size_t remote_count;

@@ -104,6 +104,30 @@ TEST(peers, a_removed_sender_that_was_never_a_peer_is_told_when_that_is_known)
     peer_world_free(&w);
 }
 
+static bool has_series(struct peer_world *w, unsigned host)
+{
+    struct buf text = {0};
+    metrics_write(w->hosts[host].metrics, &text);
+    bool has_any = strstr(buf_cstr(&text), "_network_") != NULL;
+    buf_fini(&text);
+    return has_any;
+}
+
+TEST(peers, series_end_with_a_removed_peer_and_with_a_silent_stranger)
+{
+    struct peer_world *w = peer_world_new();
+    peer_world_add(w, 0, 1);
+    peer_world_run(w, 601 * NS_PER_SEC);
+    assert_true(has_series(w, 0));
+    assert_true(has_series(w, 1));
+    peers_remove(w->hosts[0].peers, peer_world_id(1));
+    peer_world_run(w, NS_PER_SEC);
+    assert_false(has_series(w, 0));
+    peer_world_run(w, 600 * NS_PER_SEC);
+    assert_false(has_series(w, 1));
+    peer_world_free(&w);
+}
+
 TEST(peers, beyond_its_queue_a_pipeline_drops_and_says_so)
 {
     struct peer_world *w = peer_world_new();
