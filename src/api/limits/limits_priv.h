@@ -77,7 +77,12 @@ struct limit_state {
     uint64_t surplus; /* keys beyond RULES_MAX */
 
     struct metrics *metrics;
-    struct map series; /* struct series, by name and labels */
+    struct metrics *series; /* the group of the rules in `all` */
+    size_t series_count;
+    /* These count for rules without series of their own. The index is rule.is_report_only. */
+    struct metric *other_limits[2];
+    struct metric *other_quotas[2];
+    struct metric *other_delayed;
     struct metric *active_count;
     struct metric *ignored_count;
 

@@ -5,7 +5,6 @@
  * under another. */
 #include "api/limits/limits_priv.h"
 
-#include "base/digest.h"
 #include "codec/proto/pb.h"
 
 #include "etcdc.pb-c.h"
@@ -14,16 +13,10 @@
 #include <stdlib.h>
 
 #define LOG_INTERVAL_NS (60 * NS_PER_SEC)
-/* A series cannot be removed, so this bounds those of all rules since the start. Further rules are counted
- * under the labels "other", and have no gauge. */
+/* The rules beyond this many series, in key order, are counted under the labels "other", and have no gauge. */
 #define SERIES_MAX 512
 
 /* ---- metrics --------------------------------------------------------------------------------- */
-
-struct series {
-    struct map_node node;
-    struct metric *metric;
-};
 
 struct family {
     const char *name;
@@ -45,62 +38,89 @@ static const struct family quota_exceeded = {
 static const struct family quota_used = {"etcdc_quota_used_ratio",
                                          "Usage of a key prefix divided by its quota.", true};
 
-static bool series_has_hash(const struct map_node *node, const void *hash)
-{
-    return node->hash == *(const uint64_t *)hash;
-}
-
-/* Returns NULL if the series would be one too many. */
-static struct metric *find_series(struct limit_state *state, const struct family *family,
-                                  const char *limit, bool is_report_only, struct slice rule)
+static struct metric *add_series(struct limit_state *state, const struct family *family,
+                                 const char *limit, bool is_report_only, struct slice rule)
 {
     struct buf labels = {0};
     buf_printf(&labels, "limit=\"%s\",mode=\"%s\",rule=\"", limit,
                is_report_only ? "report" : "enforce");
     metrics_escape(rule, &labels);
     buf_append_byte(&labels, '"');
-    uint64_t hash = hash64(hash64(0, slice_str(family->name)), buf_slice(&labels));
-    struct map_node *node = map_find(&state->series, hash, series_has_hash, &hash);
-    struct series *series = node == NULL ? NULL : CONTAINER_OF(node, struct series, node);
-    if (series == NULL && state->series.count < SERIES_MAX) {
-        series = NEW(struct series);
-        series->metric = (family->is_gauge ? metrics_gauge : metrics_counter)(
-            state->metrics, family->name, family->help, buf_cstr(&labels));
-        map_insert(&state->series, &series->node, hash);
-    }
+    struct metric *metric = (family->is_gauge ? metrics_gauge : metrics_counter)(
+        state->series, family->name, family->help, buf_cstr(&labels));
+    state->series_count++;
     buf_fini(&labels);
-    return series == NULL ? NULL : series->metric;
+    return metric;
 }
 
 static struct metric *other_series(struct limit_state *state, const struct family *family,
                                    bool is_report_only)
 {
-    return find_series(state, family, "other", is_report_only, SLICE("other"));
+    return add_series(state, family, "other", is_report_only, SLICE("other"));
 }
 
-static void add_series(struct loaded_rule *loaded)
+static void count_as_other(struct loaded_rule *loaded)
+{
+    const struct limit_state *state = loaded->state;
+    struct metric *const *others =
+        loaded->rule.scope == RULE_QUOTA ? state->other_quotas : state->other_limits;
+    for (size_t i = 0; i < RULE_BOUND_COUNT; i++) {
+        loaded->exceeded[i] = others[loaded->rule.is_report_only];
+        loaded->used[i] = NULL;
+    }
+    for (size_t i = 0; i < ARRAY_LEN(loaded->delayed); i++) {
+        loaded->delayed[i] = state->other_delayed;
+    }
+}
+
+/* Sets series[bound], unless that would be one series too many. */
+static void own_series(struct loaded_rule *loaded, const struct family *family,
+                       enum rule_bound bound, struct metric **series)
+{
+    if (loaded->state->series_count < SERIES_MAX) {
+        series[bound] = add_series(loaded->state, family, rule_bound_field(bound),
+                                   loaded->rule.is_report_only, buf_slice(&loaded->name));
+    }
+}
+
+static void add_rule_series(struct loaded_rule *loaded)
 {
     const struct rule *rule = &loaded->rule;
-    const struct family *family = rule->scope == RULE_QUOTA ? &quota_exceeded : &limit_exceeded;
-    struct slice name = buf_slice(&loaded->name);
+    bool is_quota = rule->scope == RULE_QUOTA;
+    count_as_other(loaded);
     for (enum rule_bound bound = 0; bound < RULE_BOUND_COUNT; bound++) {
         if (!rule_has(rule, bound)) {
             continue;
         }
-        const char *limit = rule_bound_field(bound);
-        struct metric *own = find_series(loaded->state, family, limit, rule->is_report_only, name);
-        loaded->exceeded[bound] =
-            own != NULL ? own : other_series(loaded->state, family, rule->is_report_only);
+        own_series(loaded, is_quota ? &quota_exceeded : &limit_exceeded, bound, loaded->exceeded);
         if (bound < ARRAY_LEN(loaded->delayed) && !rule->is_report_only) {
-            own = find_series(loaded->state, &limit_delayed, limit, false, name);
-            loaded->delayed[bound] =
-                own != NULL ? own : other_series(loaded->state, &limit_delayed, false);
+            own_series(loaded, &limit_delayed, bound, loaded->delayed);
         }
-        if (rule->scope == RULE_QUOTA) {
-            loaded->used[bound] =
-                find_series(loaded->state, &quota_used, limit, rule->is_report_only, name);
+        if (is_quota) {
+            own_series(loaded, &quota_used, bound, loaded->used);
         }
     }
+}
+
+/* The series depend only on the present table. The old group is freed last, so those that remain keep their
+ * values and addresses. */
+static void derive_series(struct limit_state *state)
+{
+    struct metrics *old = state->series;
+    state->series = metrics_group_new(state->metrics);
+    state->series_count = 0;
+    for (int is_report_only = 0; is_report_only <= 1; is_report_only++) {
+        state->other_limits[is_report_only] = other_series(state, &limit_exceeded, is_report_only);
+        state->other_quotas[is_report_only] = other_series(state, &quota_exceeded, is_report_only);
+    }
+    state->other_delayed = other_series(state, &limit_delayed, false);
+    (void)other_series(state, &quota_used, false);
+    for (size_t i = 0; i < state->all.count; i++) {
+        if (state->all.items[i]->error == NULL) {
+            add_rule_series(state->all.items[i]);
+        }
+    }
+    metrics_free(&old);
 }
 
 static void set_used(const struct loaded_rule *loaded, struct key_count usage)
@@ -186,8 +206,7 @@ void rules__unref(struct loaded_rule **rule)
 
 static void retire(struct loaded_rule *rule)
 {
-    const struct key_count none = {0};
-    set_used(rule, none);
+    count_as_other(rule); /* Requests and streams may hold it for longer than its series last. */
     accounts__retire(rule);
     rules__unref(&rule);
 }
@@ -237,7 +256,6 @@ static struct loaded_rule *load(struct limit_state *state, struct mvcc_read *rea
     if (loaded->rule.scope == RULE_QUOTA) {
         quotas__init(loaded);
     }
-    add_series(loaded);
     return loaded;
 }
 
@@ -357,6 +375,7 @@ bool rules__refresh(struct limit_state *state)
     if (state->is_stale) {
         state->is_stale = false;
         read_table(state);
+        derive_series(state);
         size_t valid = sort_by_scope(state);
         metric_set(state->active_count, (double)valid);
         metric_set(state->ignored_count, (double)(state->all.count - valid + state->surplus));
@@ -389,13 +408,7 @@ void rules__init(struct limit_state *state)
 {
     static const char help[] = "Stored limits and quotas. An invalid one is ignored.";
     task_init(&state->reload, reload);
-    map_init(&state->series);
-    for (int is_report_only = 0; is_report_only <= 1; is_report_only++) {
-        (void)other_series(state, &limit_exceeded, is_report_only);
-        (void)other_series(state, &quota_exceeded, is_report_only);
-    }
-    (void)other_series(state, &limit_delayed, false);
-    (void)other_series(state, &quota_used, false);
+    derive_series(state);
     state->active_count = metrics_gauge(state->metrics, "etcdc_rules", help, "state=\"active\"");
     state->ignored_count = metrics_gauge(state->metrics, "etcdc_rules", help, "state=\"ignored\"");
     metrics_on_collect(state->metrics, collect_usage, state);
@@ -413,12 +426,7 @@ void rules__fini(struct limit_state *state)
     for (enum rule_scope scope = 0; scope < RULE_SCOPE_COUNT; scope++) {
         list_fini(&state->of[scope]);
     }
-    while (state->series.count > 0) {
-        struct map_node *node = map_any(&state->series);
-        map_remove(&state->series, node);
-        mem_free(CONTAINER_OF(node, struct series, node));
-    }
-    map_fini(&state->series);
+    metrics_free(&state->series);
 }
 
 struct loaded_rule *rules__floor(const struct rule_list *list, struct slice subject)

@@ -484,6 +484,9 @@ def rules_and_their_series_are_bounded():
     contains(rpc(client, "KV/Put", put_request(b"0999/k")), "(quota 0999/)")
     equal(server.metric('etcdc_quota_exceeded_total{limit="other",mode="enforce",rule="other"}'), 1)
     equal(server.get("/metrics")[2].count(',rule="'), 512)
+    ctl(server, "del", f"{RULES}quota/0000/", f"{RULES}quota/0999/")
+    contains(rpc(client, "KV/Put", put_request(b"0999/k")), "(quota 0999/)")
+    equal(server.metric('etcdc_quota_exceeded_total{limit="max_keys",mode="enforce",rule="quota 0999/"}'), 1)
 
 
 @test
