@@ -5,6 +5,8 @@
 #include "base/mem.h"
 
 #define PERIODS 3
+/* An epoch has this many sweeps. A debt expires at the end of the epoch after the one in which it arose. */
+#define EPOCH_SWEEPS 5
 /* A share is light if its siblings average this many percent of its arrivals, by level. The members and the
  * connections of a single client often differ by chance. */
 static const uint64_t light_percent[FAIR_LEVELS] = {400, 150, 400};
@@ -19,6 +21,7 @@ struct fair_share {
     /* Its place among its siblings, in the virtual time of the parent. */
     struct heap_node in_parent; /* while it has items */
     uint64_t start;
+    uint64_t charged; /* in this epoch */
     uint64_t next_cost;
     uint64_t large_cost; /* of the last item above FAIR_RUN_COST */
     uint64_t grace;      /* what may still be served as if that item had not been charged */
@@ -32,8 +35,9 @@ struct fair_share {
     struct list items;
     uint64_t items_cost;
     struct heap waiting;
-    size_t child_count; /* idle ones included */
-    uint64_t now;       /* the virtual time of the children */
+    size_t child_count;     /* idle ones included */
+    uint64_t now;           /* the virtual time of the children */
+    uint64_t next_cost_max; /* among the waiting children, at the last sweep */
 };
 
 struct fair_queue {
@@ -41,6 +45,7 @@ struct fair_queue {
     struct map by_id;
     struct list shares; /* children precede their parents */
     uint64_t next_serial;
+    uint64_t sweeps;
     struct fair_share *last_leaf; /* a cache of find_leaf() */
     /* The leaf that was last served or pushed to. The heaps are out of date until end_run(). */
     struct fair_share *run;
@@ -165,6 +170,7 @@ static void update(struct fair_queue *queue, struct fair_share *leaf, uint64_t c
         }
         heap_remove(&parent->waiting, &share->in_parent);
         share->start += cost;
+        share->charged += cost;
         budget_spend(&share->grace, cost);
         if (is_large_item) {
             share->large_cost = cost;
@@ -286,9 +292,13 @@ bool fair_item_is_light(const struct fair_item *item)
 static void catch_up(struct fair_share *share)
 {
     uint64_t earliest = UINT64_MAX;
+    share->next_cost_max = 0;
     for (size_t i = 0; i < share->waiting.count; i++) {
-        uint64_t start = share_at(share->waiting.nodes[i])->start;
-        earliest = start < earliest ? start : earliest;
+        const struct fair_share *child = share_at(share->waiting.nodes[i]);
+        earliest = child->start < earliest ? child->start : earliest;
+        if (child->next_cost > share->next_cost_max) {
+            share->next_cost_max = child->next_cost;
+        }
     }
     if (earliest != UINT64_MAX && earliest > share->now) {
         share->now = earliest;
@@ -330,6 +340,23 @@ static void begin_period(struct fair_share *share)
     catch_up(share);
 }
 
+/* A large item gets its turn when its siblings are ahead by its cost, so that much of their debt stays. */
+static void expire_debt(struct fair_share *share)
+{
+    struct fair_share *parent = share->parent;
+    uint64_t start_max = parent->now + parent->next_cost_max + share->charged;
+    if (share->start > start_max) {
+        bool is_waiting = heap_has(&share->in_parent);
+        heap_remove(&parent->waiting, &share->in_parent);
+        share->start = start_max;
+        share->large_cost = budget_least(share->large_cost, share->charged);
+        if (is_waiting) {
+            heap_push(&parent->waiting, &share->in_parent);
+        }
+    }
+    share->charged = 0;
+}
+
 bool fair_queue_sweep(struct fair_queue *queue)
 {
     end_run(queue);
@@ -348,6 +375,11 @@ bool fair_queue_sweep(struct fair_queue *queue)
         map_remove(&queue->by_id, &share->by_id);
         heap_fini(&share->waiting);
         mem_free(share);
+    }
+    if (++queue->sweeps % EPOCH_SWEEPS == 0) {
+        LIST_FOR_EACH (&queue->shares, link) {
+            expire_debt(CONTAINER_OF(link, struct fair_share, link));
+        }
     }
     return has_light_share;
 }

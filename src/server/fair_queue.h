@@ -8,6 +8,9 @@
  * A large item puts its share far ahead. Up to FAIR_LIGHT_COST that follow it do not wait for the siblings to
  * catch up: the leader sees all clients of a follower as one leaf, and the cheap item may be another client's.
  *
+ * Debt expires: a share is not held back for what it was charged more than ten sweeps ago. A client that is never
+ * idle would otherwise pay in a flood for all the spare capacity that it has ever used.
+ *
  * A run serves one leaf for up to FAIR_RUN_COST, or one item. Its responses then leave in one write.
  *
  * Ownership: items are embedded in the caller's structures. Shares are allocated as needed, and freed by

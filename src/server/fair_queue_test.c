@@ -149,6 +149,63 @@ TEST(fair_queue, a_cheap_item_passes_a_backlog_and_a_charged_one_does_not)
     drain(&queue, leaves, LEAVES);
 }
 
+/* The first leaf uses spare capacity for a long time, then both are quiet for a second, and then they compete. */
+static void check_old_debt(size_t level, bool is_charged, unsigned waiting_mask)
+{
+    struct leaf leaves[2] = {0};
+    struct fair_queue *queue = fair_queue_new();
+    leaves[1].path.ids[level] = 1;
+    for (unsigned period = 0; period < 1010; period++) {
+        if (period < 1000 && is_charged) {
+            fair_queue_charge(queue, &leaves[0].path, COST_MAX);
+        } else if (period < 1000) {
+            push(queue, &leaves[0], COST_MAX);
+            (void)serve(queue, leaves, 2);
+        }
+        for (unsigned i = 0; i < 2; i++) {
+            fair_queue_note(queue, &leaves[i].path, 100);
+            if ((waiting_mask >> i & 1) != 0) {
+                push(queue, &leaves[i], 100);
+            }
+        }
+        (void)fair_queue_sweep(queue);
+        while (fair_queue_peek(queue) != NULL) {
+            (void)serve(queue, leaves, 2);
+        }
+    }
+    unsigned old_turns = 0;
+    for (unsigned i = 0; i < DEPTH; i++) {
+        push(queue, &leaves[0], FAIR_RUN_COST);
+        push(queue, &leaves[1], FAIR_RUN_COST);
+        old_turns += serve(queue, leaves, 2) == &leaves[0];
+    }
+    drain(&queue, leaves, 2);
+    assert_in_range(old_turns, DEPTH / 2 - 1, DEPTH / 2 + 1);
+}
+
+TEST(fair_queue, old_debt_is_not_held_against_a_share_that_is_never_idle)
+{
+    for (size_t level = 0; level < FAIR_LEVELS; level++) {
+        for (unsigned waiting_mask = 0; waiting_mask < 4; waiting_mask++) {
+            check_old_debt(level, true, waiting_mask);
+            check_old_debt(level, false, waiting_mask);
+        }
+    }
+}
+
+TEST(fair_queue, a_large_item_gets_its_turn_however_slowly_the_queue_is_served)
+{
+    struct leaf leaves[2] = {[1].path.ids[0] = 1};
+    struct fair_queue *queue = fair_queue_new();
+    push(queue, &leaves[0], 50 * FAIR_RUN_COST);
+    do {
+        push(queue, &leaves[1], FAIR_RUN_COST);
+        (void)fair_queue_sweep(queue);
+    } while (serve(queue, leaves, 2) == &leaves[1]);
+    assert_in_range(leaves[1].served / FAIR_RUN_COST, 49, 50);
+    drain(&queue, leaves, 2);
+}
+
 static bool sweep_after(struct fair_queue *queue, uint64_t first_cost, uint64_t second_cost)
 {
     fair_queue_note(queue, &(struct fair_path){{1, 1, 1}}, first_cost);
