@@ -1,20 +1,24 @@
 #include "server/forwarding.h"
 
-/* Returns the origin's entry. If more origins have come and gone in one term than a cluster can have
- * members, the first of them is forgotten. */
+/* Returns the origin's entry, which it moves to the end. If more origins have come and gone in one term than a
+ * cluster can have members, the one that has been silent the longest is forgotten. */
 static struct forward_stamp *last_of(struct forward_order *order, raft_id origin)
 {
-    for (size_t i = 0; i < order->count; i++) {
-        if (order->last[i].origin == origin) {
-            return &order->last[i];
-        }
+    size_t at = 0;
+    while (at < order->count && order->last[at].origin != origin) {
+        at++;
     }
-    if (order->count == ARRAY_LEN(order->last)) {
-        order->count--;
-        memmove(order->last, order->last + 1, order->count * sizeof(order->last[0]));
+    struct forward_stamp entry = {.origin = origin};
+    if (at < order->count) {
+        entry = order->last[at];
+    } else if (order->count < ARRAY_LEN(order->last)) {
+        order->count++;
+    } else {
+        at = 0;
     }
-    order->last[order->count] = (struct forward_stamp){.origin = origin};
-    return &order->last[order->count++];
+    memmove(order->last + at, order->last + at + 1, (order->count - 1 - at) * sizeof(entry));
+    order->last[order->count - 1] = entry;
+    return &order->last[order->count - 1];
 }
 
 bool forward_order_admit(struct forward_order *order, raft_term leading_term,

@@ -54,5 +54,6 @@ TEST(forwarding, a_message_that_a_later_one_of_its_origin_has_overtaken_is_retur
     for (raft_id origin = 3; origin < 3 * (raft_id)RAFT_MEMBERS_MAX; origin++) {
         assert_int_equal(verdict(&order, 5, proposed(origin, 5, 2)), FORWARD_PROPOSED);
         assert_int_equal(verdict(&order, 5, proposed(origin, 5, 1)), FORWARD_OVERTAKEN);
+        assert_int_equal(verdict(&order, 5, proposed(1, 5, 9)), FORWARD_OVERTAKEN);
     }
 }

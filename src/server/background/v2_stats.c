@@ -70,12 +70,18 @@ static void add_sample(struct traffic *traffic, mono_ns now, uint64_t len)
     traffic->total++;
 }
 
-/* NULL: there are too many. */
-static struct follower *follower_of(struct server_stats *stats, raft_id id)
+/* A new follower displaces those that are no longer members. NULL: there are too many. */
+static struct follower *follower_of(const struct server *server, raft_id id)
 {
+    struct server_stats *stats = server->duties->stats;
     for (size_t i = 0; i < stats->follower_count; i++) {
         if (stats->followers[i].id == id) {
             return &stats->followers[i];
+        }
+    }
+    for (size_t i = stats->follower_count; i-- > 0;) {
+        if (member_set_find(server->machine->members, stats->followers[i].id) == NULL) {
+            stats->followers[i] = stats->followers[--stats->follower_count];
         }
     }
     if (stats->follower_count == RAFT_MEMBERS_MAX) {
@@ -92,7 +98,7 @@ void server_stats_sent(struct server *server, const struct raft_message *message
     mono_ns now = loop_now(server->loop);
     for (size_t i = 0; stats != NULL && i < count; i++) {
         struct follower *follower =
-            messages[i].type == RAFT_MSG_APP ? follower_of(stats, messages[i].to) : NULL;
+            messages[i].type == RAFT_MSG_APP ? follower_of(server, messages[i].to) : NULL;
         if (follower != NULL) {
             add_sample(&stats->sent, now, len_of(&messages[i]));
             /* An append without entries may get no response. */
@@ -126,7 +132,7 @@ void server_stats_received(struct server *server, const struct raft_message *mes
     if (message->type == RAFT_MSG_APP) {
         add_sample(&stats->received, now, len_of(message));
     } else if (message->type == RAFT_MSG_APP_RESP) {
-        struct follower *follower = follower_of(stats, message->from);
+        struct follower *follower = follower_of(server, message->from);
         if (follower != NULL && follower->sent_at != 0) {
             acknowledged(follower, now);
         }
@@ -135,8 +141,7 @@ void server_stats_received(struct server *server, const struct raft_message *mes
 
 void server_stats_unreachable(struct server *server, raft_id id)
 {
-    struct follower *follower =
-        server->duties->stats == NULL ? NULL : follower_of(server->duties->stats, id);
+    struct follower *follower = server->duties->stats == NULL ? NULL : follower_of(server, id);
     if (follower != NULL) {
         follower->failures++;
         follower->sent_at = 0;
@@ -226,7 +231,7 @@ bool server_write_leader_stats(const struct server *server, struct buf *out)
     for (size_t i = 0; i < member_set_count(members); i++) {
         member_id id = member_set_at(members, i)->id;
         const struct follower *follower =
-            id == server->machine->member_id ? NULL : follower_of(server->duties->stats, id);
+            id == server->machine->member_id ? NULL : follower_of(server, id);
         if (follower != NULL) {
             buf_append_str(out, is_first ? "" : ",");
             write_follower(out, follower);

@@ -113,12 +113,25 @@ FALLIBLE member_set_add(struct member_set *set, const struct member *member)
     return ERR_OK;
 }
 
-static void removed_add(struct member_set *set, member_id id)
+/* The position that `id` has or would have. The list never shrinks, and is searched for every Raft message. */
+static size_t removed_position(const struct member_set *set, member_id id)
 {
     size_t at = 0;
-    while (at < set->removed_count && set->removed[at] < id) {
-        at++;
+    size_t end = set->removed_count;
+    while (at < end) {
+        size_t middle = at + (end - at) / 2;
+        if (set->removed[middle] < id) {
+            at = middle + 1;
+        } else {
+            end = middle;
+        }
     }
+    return at;
+}
+
+static void removed_add(struct member_set *set, member_id id)
+{
+    size_t at = removed_position(set, id);
     if (at < set->removed_count && set->removed[at] == id) {
         return;
     }
@@ -230,12 +243,8 @@ const struct member *member_set_find(const struct member_set *set, member_id id)
 
 bool member_set_is_removed(const struct member_set *set, member_id id)
 {
-    for (size_t i = 0; i < set->removed_count; i++) {
-        if (set->removed[i] == id) {
-            return true;
-        }
-    }
-    return false;
+    size_t at = removed_position(set, id);
+    return at < set->removed_count && set->removed[at] == id;
 }
 
 size_t member_set_removed_count(const struct member_set *set)
