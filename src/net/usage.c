@@ -52,12 +52,9 @@ void usage_book_fini(struct usage_book *book)
     usage_table_fini(&book->accounts);
 }
 
-uint64_t usage_book_settle(struct usage_book *book)
+static uint64_t count_connections(struct usage_book *book)
 {
     uint64_t connections = 0;
-    LIST_FOR_EACH (&book->usages, link) {
-        settle(CONTAINER_OF(link, struct usage, link));
-    }
     LIST_FOR_EACH (&book->accounts.list, link) {
         struct usage_account *account = CONTAINER_OF(link, struct usage_account, link);
         account->connections = 0;
@@ -74,6 +71,20 @@ uint64_t usage_book_settle(struct usage_book *book)
         }
     }
     return connections;
+}
+
+uint64_t usage_book_settle(struct usage_book *book)
+{
+    LIST_FOR_EACH (&book->usages, link) {
+        settle(CONTAINER_OF(link, struct usage, link));
+    }
+    uint64_t connections = count_connections(book);
+    if (book->accounts.by_key.count < USAGE_TABLE_MAX) {
+        return connections;
+    }
+    /* An idle client displaces nobody, so clients that left long ago would hide its connections and watches. */
+    usage_table_drop_departed(&book->accounts, loop_now(book->loop));
+    return book->accounts.by_key.count < USAGE_TABLE_MAX ? count_connections(book) : connections;
 }
 
 void usage_meter_init(struct usage_meter *meter, struct usage_book *book, struct usage_key key)

@@ -123,6 +123,17 @@ struct usage_account *usage_table_find(struct usage_table *accounts, struct usag
     return accounts->by_key.count < USAGE_TABLE_MAX ? account_new(accounts, key, 0) : NULL;
 }
 
+void usage_table_drop_departed(struct usage_table *accounts, mono_ns now)
+{
+    decay(accounts, now);
+    LIST_FOR_EACH (&accounts->list, link) {
+        struct usage_account *account = CONTAINER_OF(link, struct usage_account, link);
+        if (account->weight == 0 && account->connections == 0) {
+            account_free(accounts, account);
+        }
+    }
+}
+
 struct usage_key usage_key_copy(struct usage_key key, uint8_t *text)
 {
     if (key.user.len > 0) {

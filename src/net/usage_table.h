@@ -68,6 +68,8 @@ void usage_table_add(struct usage_table *accounts, struct usage_key key,
                      const struct usage_counts *counts, mono_ns since, mono_ns now);
 /* Returns the client's account. A missing one is created if that replaces no other, else it is NULL. */
 struct usage_account *usage_table_find(struct usage_table *accounts, struct usage_key key);
+/* Frees the accounts without a connection whose weight has decayed to zero. */
+void usage_table_drop_departed(struct usage_table *accounts, mono_ns now);
 
 /* `text` must have room for both names. */
 struct usage_key usage_key_copy(struct usage_key key, uint8_t *text);

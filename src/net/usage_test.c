@@ -119,6 +119,22 @@ TEST(usage, a_closed_connection_counts_for_its_first_user_from_the_start)
     world_fini(&world);
 }
 
+TEST(usage, clients_that_left_long_ago_do_not_hide_an_idle_one)
+{
+    struct world world;
+    world_init(&world);
+    usage_meter_identify(&world.meter, SLICE("idle"));
+    (void)usage_book_settle(&world.book);
+    flood(&world.book.accounts, 100, loop_now(world.loop));
+    assert_null(listed(&world.book.accounts, "idle"));
+    sim_env_advance(world.env, 40 * USAGE_TABLE_HALF_LIFE_NS);
+    loop_turn(world.loop, false);
+    (void)usage_book_settle(&world.book);
+    assert_int_equal(world.book.accounts.by_key.count, 1);
+    assert_int_equal(listed(&world.book.accounts, "idle")->connections, 1);
+    world_fini(&world);
+}
+
 TEST(usage, users_of_one_connection_pay_for_their_own_responses)
 {
     static const char *const users[] = {"a", "b", "c", "d", "e", "f"};

@@ -88,10 +88,22 @@ struct passage {
     struct buf body; /* of an answer that is passed on whole */
 };
 
+/* A client chooses the method, and a series is never removed. */
+static const char *method_label(const char *method)
+{
+    static const char *const known[] = {"GET", "PUT", "POST", "DELETE", "HEAD", "OPTIONS", "PATCH"};
+    for (size_t i = 0; i < ARRAY_LEN(known); i++) {
+        if (strcmp(method, known[i]) == 0) {
+            return method;
+        }
+    }
+    return "other";
+}
+
 static const char *labels_of(const struct passage *passage, const char *more, const char *value)
 {
-    return arena_printf(http_arena(passage->request), "method=\"%s\"%s%s%s", passage->method, more,
-                        value, more[0] == 0 ? "" : "\"");
+    return arena_printf(http_arena(passage->request), "method=\"%s\"%s%s%s",
+                        method_label(passage->method), more, value, more[0] == 0 ? "" : "\"");
 }
 
 static void count_dropped(struct passage *passage, const char *why)

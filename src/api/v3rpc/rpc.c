@@ -300,7 +300,7 @@ enum status rpc__start(struct grpc_call *call)
     } else if (!utf8_valid(value)) {
         return STATUS_INVALID_CLIENT_API_VERSION;
     }
-    rpc_metrics_client(api->rpc_metrics, value, is_stream);
+    rpc_metrics_client(api->rpc_metrics, value, is_stream, loop_now(api->options.loop));
     rpc__note_arrival(call);
     if (is_stream && api->lasting.is_stopping) {
         return STATUS_STOPPED; /* it would hold the stop up */

@@ -1,7 +1,6 @@
 #include "net/server/rpc_metrics.h"
 
 #include "base/mem.h"
-#include "env/env.h"
 
 #include <stdio.h>
 
@@ -10,9 +9,13 @@
 #define CLIENT_VERSIONS_MAX 32
 #define CLIENT_VERSION_LEN_MAX 32
 #define CLIENT_VERSION_OTHER "other"
+/* When the places run out, versions without a request for this long lose theirs. */
+#define CLIENT_VERSION_IDLE_NS (3600 * NS_PER_SEC)
 
 struct client_version {
     char text[CLIENT_VERSION_LEN_MAX + 1];
+    mono_ns used_at;
+    struct metrics *group;
     struct metric *requests[2]; /* unary, stream */
 };
 
@@ -54,6 +57,9 @@ void rpc_metrics_free(struct rpc_metrics **metrics)
         struct rpc_counters *next = counters->next;
         mem_free(counters);
         counters = next;
+    }
+    for (size_t i = 0; i < (*metrics)->version_count; i++) {
+        metrics_free(&(*metrics)->versions[i].group);
     }
     mem_free(*metrics);
     *metrics = NULL;
@@ -118,39 +124,55 @@ void rpc_counters_handled(struct rpc_counters *counters, enum grpc_status status
     }
 }
 
+static void forget_idle_versions(struct rpc_metrics *m, mono_ns now)
+{
+    for (size_t i = m->version_count; i-- > 0;) {
+        if (now - m->versions[i].used_at >= CLIENT_VERSION_IDLE_NS) {
+            metrics_free(&m->versions[i].group);
+            m->versions[i] = m->versions[--m->version_count];
+        }
+    }
+}
+
 /* The place of that version, which may be its first. Each text stands in one place, so that no
  * series is made twice: a client may well call itself "other". */
-static struct client_version *version_find(struct rpc_metrics *m, struct slice text)
+static struct client_version *version_find(struct rpc_metrics *m, struct slice text, mono_ns now)
 {
     for (size_t i = 0; i < m->version_count; i++) {
         if (slice_eq_str(text, m->versions[i].text)) {
             return &m->versions[i];
         }
     }
+    if (m->version_count >= CLIENT_VERSIONS_MAX) {
+        forget_idle_versions(m, now);
+    }
     bool is_text = text.len <= CLIENT_VERSION_LEN_MAX &&
                    (text.len == 0 || memchr(text.data, 0, text.len) == NULL);
     bool is_other = slice_eq_str(text, CLIENT_VERSION_OTHER);
     if (!is_other && (!is_text || m->version_count >= CLIENT_VERSIONS_MAX)) {
-        return version_find(m, SLICE(CLIENT_VERSION_OTHER));
+        return version_find(m, SLICE(CLIENT_VERSION_OTHER), now);
     }
     struct client_version *version = &m->versions[m->version_count++];
     ASSERT(m->version_count <= ARRAY_LEN(m->versions)); /* the last place is only for "other" */
+    *version = (struct client_version){.group = metrics_group_new(m->registry)};
     if (text.len > 0) {
         memcpy(version->text, text.data, text.len);
     }
     return version;
 }
 
-void rpc_metrics_client(struct rpc_metrics *m, struct slice version_text, bool is_stream)
+void rpc_metrics_client(struct rpc_metrics *m, struct slice version_text, bool is_stream,
+                        mono_ns now)
 {
-    struct client_version *version = version_find(m, version_text);
+    struct client_version *version = version_find(m, version_text, now);
+    version->used_at = now;
     struct metric **series = &version->requests[is_stream];
     if (*series == NULL) {
         struct buf labels = {0};
         buf_append_str(&labels, "client_api_version=\"");
         metrics_escape(slice_str(version->text), &labels);
         buf_printf(&labels, "\",type=\"%s\"", is_stream ? "stream" : "unary");
-        *series = metrics_counter(m->registry, "etcd_server_client_requests_total",
+        *series = metrics_counter(version->group, "etcd_server_client_requests_total",
                                   "The total number of client requests per client version.",
                                   buf_cstr(&labels));
         buf_fini(&labels);

@@ -8,6 +8,7 @@
 
 #include "base/metrics.h"
 #include "codec/proto/grpc.h"
+#include "env/env.h"
 
 struct rpc_metrics;
 
@@ -30,6 +31,7 @@ void rpc_metrics_stream_failed(struct rpc_metrics *metrics, enum rpc_stream stre
 void rpc_metrics_stream_ended(struct rpc_metrics *metrics, enum rpc_stream stream,
                               enum grpc_status why);
 /* One more request by a client that calls itself `version`. */
-void rpc_metrics_client(struct rpc_metrics *metrics, struct slice version, bool is_stream);
+void rpc_metrics_client(struct rpc_metrics *metrics, struct slice version, bool is_stream,
+                        mono_ns now);
 
 #endif

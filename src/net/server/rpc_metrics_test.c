@@ -9,10 +9,12 @@
 struct counting {
     struct metrics *registry;
     struct rpc_metrics *rpc;
+    mono_ns now;
 };
 
 static void setup(struct counting *c)
 {
+    c->now = 0;
     c->registry = metrics_new();
     c->rpc = rpc_metrics_new(c->registry, false);
 }
@@ -25,7 +27,7 @@ static void teardown(struct counting *c)
 
 static void client(struct counting *c, const char *version)
 {
-    rpc_metrics_client(c->rpc, slice_str(version), false);
+    rpc_metrics_client(c->rpc, slice_str(version), false, c->now);
 }
 
 static size_t series_count(struct counting *c)
@@ -115,9 +117,26 @@ TEST(rpc_metrics, a_version_with_a_zero_byte_is_no_version)
     setup(&c);
     client(&c, "3");
     for (unsigned i = 0; i < 3; i++) {
-        rpc_metrics_client(c.rpc, SLICE("3\0x"), false);
+        rpc_metrics_client(c.rpc, SLICE("3\0x"), false, c.now);
     }
     assert_int_equal(series_count(&c), 2);
     assert_int_equal((int)requests(&c, "other"), 3);
+    teardown(&c);
+}
+
+TEST(rpc_metrics, versions_of_the_past_make_room_for_new_ones)
+{
+    struct counting c;
+    setup(&c);
+    for (unsigned i = 0; i < 100; i++) {
+        char version[16];
+        snprintf(version, sizeof(version), "3.%u", i);
+        c.now += 600 * NS_PER_SEC;
+        client(&c, version);
+        client(&c, "steady");
+        assert_int_equal((int)requests(&c, version), 1);
+        assert_in_range(series_count(&c), 2, 32);
+    }
+    assert_int_equal((int)requests(&c, "steady"), 100);
     teardown(&c);
 }
