@@ -163,7 +163,10 @@ void h2__goaway(struct h2 *h2, enum h2_code code, struct slice debug)
 
 void h2_shutdown(struct h2 *h2)
 {
-    ASSERT(h2->drain == H2_DRAIN_NONE);
+    /* A server can stop while the connection of a single probe or scrape already drains. */
+    if (h2_is_draining(h2)) {
+        return;
+    }
     h2->drain = H2_DRAIN_NOTICE;
     /* After a GOAWAY of either side this sends nothing, and the session ends with its last stream. */
     int rv = nghttp2_submit_shutdown_notice(h2->session);

@@ -118,6 +118,9 @@ TEST(h2_shutdown, no_accepted_request_is_called_unprocessed)
         h2_shutdown(exchange.server);
         for (unsigned step = 0, rest = order; step < STEPS; step++, rest /= EVENT_COUNT) {
             play(&exchange, (enum event)(rest % EVENT_COUNT));
+            if (h2_is_draining(exchange.server)) {
+                h2_shutdown(exchange.server); /* A repetition changes nothing. */
+            }
         }
         play(&exchange, SEND_ALL);
         if (!exchange.is_terminated) {
