@@ -270,3 +270,112 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: etcd, instance: a, use: peer, kind: certificate}
             exp_annotations: {summary: "a: the peer certificate has expired; new TLS connections fail"}
+
+  # The backup service moves from a to b.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="backup", instance="a"}', values: '1x10 stale'}
+      - {series: 'etcdc_backup_covered_time_seconds{job="backup", instance="a"}', values: '0+60x10 stale'}
+      - {series: 'up{job="backup", instance="b"}', values: '_x12 1x30'}
+      - {series: 'etcdc_backup_covered_time_seconds{job="backup", instance="b"}', values: '_x12 720+60x30'}
+    alert_rule_test:
+      - {alertname: EtcdBackupOld, eval_time: 30m}
+
+  # The volume of a has room for three days until it is enlarged, and that of b for eight.
+  - interval: 1m
+    input_series:
+      - {series: 'etcdc_backup_full_in_seconds{job="backup", instance="a"}', values: '259200x20 Inf'}
+      - {series: 'etcdc_backup_full_in_seconds{job="backup", instance="b"}', values: '691200x21'}
+    alert_rule_test:
+      - {alertname: EtcdBackupVolumeFilling, eval_time: 14m}
+      - alertname: EtcdBackupVolumeFilling
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: backup, instance: a}
+            exp_annotations: {summary: "a: the backup volume will be full in 3d 0h 0m 0s; enlarge it, shorten the retention, or set --max-size and --compress"}
+      - {alertname: EtcdBackupVolumeFilling, eval_time: 21m}
+
+  # Member c is down, d was removed, and e was never a member. Instance b runs etcd 3.5.
+  - interval: 1m
+    input_series:
+      - {series: 'etcd_network_active_peers{job="etcd", instance="a", Remote="c"}', values: '0x10'}
+      - {series: 'etcd_network_active_peers{job="etcd", instance="a", Remote="d"}', values: '0x10'}
+      - {series: 'etcd_network_active_peers{job="etcd", instance="a", Remote="e"}', values: '0x10'}
+      - {series: 'etcd_network_known_peers{job="etcd", instance="a", Remote="c"}', values: '1x10'}
+      - {series: 'etcd_network_known_peers{job="etcd", instance="a", Remote="d"}', values: '0x10'}
+      - {series: 'etcd_network_active_peers{job="etcd", instance="b", Remote="c"}', values: '0x10'}
+    alert_rule_test:
+      - alertname: EtcdMemberNotReached
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: etcd, instance: a, Remote: c}
+            exp_annotations: {summary: "a cannot reach member c"}
+          - exp_labels: {severity: warning, job: etcd, instance: b, Remote: c}
+            exp_annotations: {summary: "b cannot reach member c"}
+
+  # A rolling restart, and a member that crashes every minute.
+  - interval: 1m
+    input_series:
+      - {series: 'etcd_server_leader_changes_seen_total{job="etcd", instance="a"}', values: '1x20 1 2 3 4 5x20'}
+      - {series: 'process_start_time_seconds{job="etcd", instance="a"}', values: '0x20 1260x24'}
+      - {series: 'process_start_time_seconds{job="etcd", instance="b"}', values: '0x22 1380x22'}
+      - {series: 'etcd_server_leader_changes_seen_total{job="etcd-loop", instance="a"}', values: '0+1x40'}
+      - {series: 'process_start_time_seconds{job="etcd-loop", instance="b"}', values: '0+60x40'}
+    alert_rule_test:
+      - alertname: EtcdLeaderChanges
+        eval_time: 32m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: etcd-loop}
+            exp_annotations: {summary: "etcd-loop: 15 leader changes in 15 minutes"}
+
+  # Long after a replacement, a scrape of a fails, and b restarts and replaces its database again.
+  - interval: 1m
+    input_series:
+      - {series: 'etcdc_server_replaced_databases_total{job="etcd", instance="a"}', values: '1x69 stale 1x70'}
+      - {series: 'process_start_time_seconds{job="etcd", instance="a"}', values: '0x140'}
+      - {series: 'etcdc_server_replaced_databases_total{job="etcd", instance="b"}', values: '1x140'}
+      - {series: 'process_start_time_seconds{job="etcd", instance="b"}', values: '0x119 7200x20'}
+    alert_rule_test:
+      - alertname: EtcdDatabaseReplaced
+        eval_time: 130m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: etcd, instance: b}
+            exp_annotations: {summary: "b has replaced its inconsistent database; the old one is in member/snap"}
+
+  # A new member receives half a quota of data.
+  - interval: 1m
+    input_series:
+      - {series: 'etcd_mvcc_db_total_size_in_bytes{job="etcd", instance="a"}', values: '0x2 1000x90'}
+      - {series: 'etcd_server_quota_backend_bytes{job="etcd", instance="a"}', values: '2000x93'}
+    alert_rule_test:
+      - {alertname: EtcdQuotaSoonUsedUp, eval_time: 20m}
+      - {alertname: EtcdQuotaSoonUsedUp, eval_time: 72m}
+
+  # The database disk of a hangs, b is idle, and c gets the CPU for half of the time.
+  - interval: 1m
+    input_series:
+      - {series: 'etcd_disk_backend_commit_duration_seconds_count{job="etcd", instance="a"}', values: '7x20'}
+      - {series: 'etcdc_backend_pending_bytes{job="etcd", instance="a"}', values: '4096x20'}
+      - {series: 'etcd_disk_backend_commit_duration_seconds_count{job="etcd", instance="b"}', values: '7x20'}
+      - {series: 'etcdc_backend_pending_bytes{job="etcd", instance="b"}', values: '0x20'}
+      - {series: 'etcdc_loop_pauses_total{job="etcd", instance="c"}', values: '0+100x20'}
+      - {series: 'etcdc_loop_paused_seconds_total{job="etcd", instance="c"}', values: '0+30x20'}
+    alert_rule_test:
+      - alertname: EtcdDatabaseSlow
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: etcd, instance: a}
+            exp_annotations: {summary: "a: high database commit latency: no commit completes"}
+      - alertname: EtcdLoopHeldUp
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: etcd, instance: c}
+            exp_annotations: {summary: "c: the event loop stalled 500 times in 5 minutes"}
+
+  # The restarts of two other members end streams.
+  - interval: 1m
+    input_series:
+      - {series: 'grpc_server_handled_total{job="etcd", instance="a", grpc_method="Watch", grpc_code="Unavailable"}', values: '0x9 5x2 10x20'}
+    alert_rule_test:
+      - {alertname: EtcdRequestsFail, eval_time: 16m}
+      - {alertname: EtcdRequestsFail, eval_time: 21m}

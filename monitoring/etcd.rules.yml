@@ -1,15 +1,18 @@
 # Alerts for clusters whose scrape job has "etcd" in its name, one job for each cluster.
 # Each corresponds to a rule of `etcdctl diagnose`, which docs/operations/troubleshooting.md#findings lists.
-# Tests: monitoring/etcd.rules.test.yml
+# An alert lasts as long as its fault. EtcdDatabaseReplaced and EtcdBackupNewTimeline report events, for an hour.
+# Tests: monitoring/etcd.rules.test.yml, monitoring/etcd.rules.days.test.yml
 groups:
   - name: etcd
     rules:
       # ---- the cluster does not answer, or is about to
       - alert: EtcdQuorumLost
-        # Read replicas do not vote. One that is down is recognized by its last sample.
+        # Read replicas do not vote. One that is down is recognized by its last sample, but only for a day.
+        # A leader proves a quorum, whatever targets are down.
         expr: >-
           sum by (job) (up{job=~".*etcd.*"} unless on (job, instance) last_over_time(etcdc_server_is_read_replica[1d]) == 1)
           <= count by (job) (up{job=~".*etcd.*"} unless on (job, instance) last_over_time(etcdc_server_is_read_replica[1d]) == 1) / 2
+          unless on (job) etcd_server_is_leader{job=~".*etcd.*"} == 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -27,7 +30,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is down"
       - alert: EtcdMemberNotReached
-        expr: etcd_network_active_peers{job=~".*etcd.*"} == 0
+        # Other releases keep the series of removed members. Before etcd 3.6, nothing tells them apart.
+        expr: |
+          etcd_network_active_peers{job=~".*etcd.*"} == 0 and on (job, instance, Remote) etcd_network_known_peers == 1
+          or etcd_network_active_peers{job=~".*etcd.*"} == 0 unless on (job, instance) etcd_network_known_peers
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -40,7 +46,12 @@ groups:
         annotations:
           summary: "{{ $labels.job }} tolerates only {{ $value }} more failures; see etcdctl member list --status"
       - alert: EtcdLeaderChanges
-        expr: max by (job) (increase(etcd_server_leader_changes_seen_total{job=~".*etcd.*"}[15m])) >= 4
+        # In a rolling restart, each member may hand over leadership and get it back. Only one restart of each
+        # is excused, so a crash loop still counts.
+        expr: |
+          max by (job) (increase(etcd_server_leader_changes_seen_total{job=~".*etcd.*"}[15m])) >= 4
+          unless max by (job) (increase(etcd_server_leader_changes_seen_total{job=~".*etcd.*"}[15m]))
+            < 4 + 2 * sum by (job) (changes(process_start_time_seconds{job=~".*etcd.*"}[20m]) > bool 0)
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -60,10 +71,12 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: members have different data, and no majority agrees"
       - alert: EtcdDatabaseReplaced
-        # increase() would miss a replacement between a start and the first scrape.
+        # increase() would miss a replacement between a start and the first scrape. Without last_over_time(), each
+        # failed scrape would repeat the alert an hour later. The last clause covers an equal count before a restart.
         expr: >-
           etcdc_server_replaced_databases_total{job=~".*etcd.*"} > 0
-          unless etcdc_server_replaced_databases_total == etcdc_server_replaced_databases_total offset 1h
+          unless etcdc_server_replaced_databases_total == last_over_time(etcdc_server_replaced_databases_total[1d] offset 1h)
+          or etcdc_server_replaced_databases_total{job=~".*etcd.*"} > 0 and time() - process_start_time_seconds < 3600
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has replaced its inconsistent database; the old one is in member/snap"
@@ -82,7 +95,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the database is at {{ $value | humanize1024 }}B, close to its quota; writes are rejected at the quota"
       - alert: EtcdQuotaSoonUsedUp
-        expr: predict_linear(etcd_mvcc_db_total_size_in_bytes{job=~".*etcd.*"}[4h], 4 * 3600) > (etcd_server_quota_backend_bytes{job=~".*etcd.*"} > 0)
+        # The trend alone would extrapolate a new member's first snapshot, and outlast a defragmentation.
+        expr: |
+          predict_linear(etcd_mvcc_db_total_size_in_bytes{job=~".*etcd.*"}[4h], 4 * 3600) > (etcd_server_quota_backend_bytes{job=~".*etcd.*"} > 0)
+          and etcd_mvcc_db_total_size_in_bytes > last_over_time(etcd_mvcc_db_total_size_in_bytes[1h] offset 1h)
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -107,11 +123,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: high WAL fsync latency: {{ $value | humanizeDuration }}"
       - alert: EtcdDatabaseSlow
-        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(etcd_disk_backend_commit_duration_seconds_bucket{job=~".*etcd.*"}[5m]))) > 1
+        # A commit that hangs is in no bucket.
+        expr: |
+          histogram_quantile(0.99, sum by (job, instance, le) (rate(etcd_disk_backend_commit_duration_seconds_bucket{job=~".*etcd.*"}[5m]))) > 1
+          or sum by (job, instance) (rate(etcd_disk_backend_commit_duration_seconds_count{job=~".*etcd.*"}[5m])) == 0
+            and on (job, instance) min_over_time(etcdc_backend_pending_bytes[5m]) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: high database commit latency: {{ $value | humanizeDuration }}"
+          summary: "{{ $labels.instance }}: high database commit latency: {{ if $value }}{{ $value | humanizeDuration }}{{ else }}no commit completes{{ end }}"
       - alert: EtcdNetworkSlow
         expr: histogram_quantile(0.99, sum by (job, instance, To, le) (rate(etcd_network_peer_round_trip_time_seconds_bucket{job=~".*etcd.*"}[5m]))) > 0.15
         for: 10m
@@ -119,11 +139,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the round trip to member {{ $labels.To }} takes {{ $value | humanizeDuration }}"
       - alert: EtcdLoopHeldUp
-        expr: increase(etcdc_loop_stall_seconds_count{job=~".*etcd.*"}[5m]) - ignoring (le) increase(etcdc_loop_stall_seconds_bucket{job=~".*etcd.*", le="0.262144"}[5m]) > 5
+        # The second clause sees pauses between iterations, as under a CPU quota.
+        expr: |
+          increase(etcdc_loop_stall_seconds_count{job=~".*etcd.*"}[5m]) - ignoring (le) increase(etcdc_loop_stall_seconds_bucket{job=~".*etcd.*", le="0.262144"}[5m]) > 5
+          or increase(etcdc_loop_pauses_total{job=~".*etcd.*"}[5m]) > 5 and rate(etcdc_loop_paused_seconds_total[5m]) > 0.25
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: the event loop stalled for more than 0.26 s, {{ $value | humanize }} times in 5 minutes"
+          summary: "{{ $labels.instance }}: the event loop stalled {{ $value | humanize }} times in 5 minutes"
       - alert: EtcdWatcherLate
         expr: etcdc_watch_lag_revisions{job=~".*etcd.*"} > 100000
         for: 10m
@@ -136,7 +159,8 @@ groups:
         expr: |
           sum by (job, instance, grpc_service, grpc_method) (rate(grpc_server_handled_total{job=~".*etcd.*", grpc_code=~"Unknown|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m]))
             / sum by (job, instance, grpc_service, grpc_method) (rate(grpc_server_handled_total{job=~".*etcd.*"}[5m])) > 0.05
-        for: 5m
+        # Twice the range, or the streams that a rolling restart ends would raise it afterwards.
+        for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of the requests for {{ $labels.grpc_method }} fail"
@@ -166,15 +190,28 @@ groups:
       # ---- backup, of the job that scrapes `etcdctl backup run --listen-metrics`
       # abs() catches a timestamp in the future. The second clause keeps the alert firing while the
       # clock catches up with such a timestamp after the service has stopped.
+      # A target that has vanished is excused once its job has a new one: the service has moved.
+      # The last two clauses hold while the target is down, however long. Under another job name than
+      # "backup", it is recognized by its earlier alert.
       - alert: EtcdBackupOld
         expr: |
-          abs(time() - last_over_time(etcdc_backup_covered_time_seconds[1d])) > 300
-          or (abs(time() - last_over_time(etcdc_backup_covered_time_seconds[1d]))
-              unless changes(etcdc_backup_covered_time_seconds[5m]) > 0)
+          (abs(time() - last_over_time(etcdc_backup_covered_time_seconds[1d])) > 300
+           or (abs(time() - last_over_time(etcdc_backup_covered_time_seconds[1d]))
+               unless changes(etcdc_backup_covered_time_seconds[5m]) > 0))
+          unless (last_over_time(etcdc_backup_covered_time_seconds[1d]) unless on (job, instance) up
+                  and on (job) (up unless up offset 2d))
+          or up{job="backup"} == 0
+          or up == 0 and on (job, instance) last_over_time(ALERTS{alertname="EtcdBackupOld"}[1d])
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: the backup is not current: its timestamp differs from the present by {{ $value | humanizeDuration }}"
+          summary: "{{ $labels.instance }}: the backup is not current: {{ if $value }}its timestamp differs from the present by {{ $value | humanizeDuration }}{{ else }}the service is down{{ end }}"
+      - alert: EtcdBackupVolumeFilling
+        expr: etcdc_backup_full_in_seconds < 7 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the backup volume will be full in {{ $value | humanizeDuration }}; enlarge it, shorten the retention, or set --max-size and --compress"
       # The series exists only with --exec. EtcdBackupOld covers a service that is down.
       - alert: EtcdBackupUploadOld
         expr: abs(time() - last_over_time(etcdc_backup_uploaded_time_seconds[5m])) > 300

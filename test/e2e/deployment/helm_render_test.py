@@ -129,7 +129,8 @@ def the_alerts_are_those_of_monitoring_for_the_jobs_of_the_release():
     def without_jobs(rule):
         return dict(rule, expr=re.sub(r'job=~?"[^"]*"(, )?', "", rule["expr"]).replace("{}", ""))
 
-    rendered, = spec["groups"]
+    rendered, of_pods = spec["groups"]
+    equal([rule["expr"] for rule in of_pods["rules"]], [f'absent(up{{job="{job}"}})' for job in jobs.values()])
     original, = yaml.safe_load(RULES.read_text())["groups"]
     equal([without_jobs(rule) for rule in rendered["rules"]], [without_jobs(rule) for rule in original["rules"]])
     for rule in rendered["rules"]:

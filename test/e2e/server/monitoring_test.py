@@ -8,8 +8,11 @@ import time
 import urllib.parse
 import urllib.request
 
+import yaml
+
 from harness import (ETCDCTL, RECENT, ROOT, Skip, equal, free_port, long_tier, official, run, scratch, skipped_part, test,
                      wait_until, which)
+from certificates import Authority, SecureServer
 from cluster import Cluster, Load
 
 PLACE = os.path.join(ROOT, "monitoring")
@@ -41,13 +44,11 @@ NEEDS_TLS = {"etcdc_tls_certificate_expiry_timestamp_seconds"}
 
 
 class Prometheus:
-    """Scrapes the clusters, each as a job, twice a second."""
+    """Scrapes the jobs twice a second."""
 
-    def __init__(self, clusters):
+    def __init__(self, jobs):
         self.url = f"http://127.0.0.1:{free_port()}"
         folder = scratch("prometheus")
-        jobs = [{"job_name": name, "static_configs": [{"targets": cluster.endpoints.split(",")}]}
-                for name, cluster in clusters.items()]
         with open(f"{folder}/prometheus.yml", "w", encoding="utf-8") as file:
             json.dump({"global": {"scrape_interval": "500ms", "evaluation_interval": "1s", "scrape_timeout": "500ms"},
                        "rule_files": [f"{PLACE}/etcd.rules.yml"], "scrape_configs": jobs}, file)
@@ -101,12 +102,30 @@ def the_rules_pass_their_tests():
     done = subprocess.run([which("promtool"), "check", "rules", "etcd.rules.yml"], cwd=PLACE, capture_output=True, text=True,
                           check=False)
     equal(done.returncode, 0, done.stdout + done.stderr)
-    done = subprocess.run(["promtool", "test", "rules", "etcd.rules.test.yml"], cwd=PLACE, capture_output=True, text=True,
-                          check=False)
+    done = subprocess.run(["promtool", "test", "rules", "etcd.rules.test.yml", "etcd.rules.days.test.yml"], cwd=PLACE,
+                          capture_output=True, text=True, check=False)
     equal(done.returncode, 0, done.stdout + done.stderr)
     done = subprocess.run(["promtool", "check", "config", "prometheus.yml"], cwd=PLACE, capture_output=True, text=True,
                           check=False)
     equal(done.returncode, 0, done.stdout + done.stderr)
+
+
+@test
+def the_configuration_scrapes_a_member_with_tls_and_passwords():
+    authority = Authority()
+    server = SecureServer(authority, authority.sign("member", "IP:127.0.0.1")).start()
+    for command in ("user add root:secret", "auth enable"):
+        subprocess.run([ETCDCTL, f"--endpoints={server.url}", "--command-timeout=60s", "--dial-timeout=60s", *server.credentials(),
+                        *command.split()], capture_output=True, check=True)
+    with open(f"{PLACE}/prometheus.yml", encoding="utf-8") as file:
+        text = file.read().replace("/etc/etcd/ca.pem", authority.ca)
+    job = dict(yaml.safe_load(text)["scrape_configs"][0], static_configs=[{"targets": [f"127.0.0.1:{server.port}"]}])
+    prometheus = Prometheus([job])
+    try:
+        # EtcdDatabaseSlow relies on an idle member having nothing pending.
+        equal(until_nothing_lacks(lambda: not prometheus.query('etcdc_backend_pending_bytes{job="etcd"} == 0')), False)
+    finally:
+        prometheus.stop()
 
 
 @test
@@ -122,7 +141,8 @@ def prometheus_finds_all_that_rules_and_dashboards_ask_for():
     loads = [Load(cluster.start().members, writers=2) for cluster in clusters.values()]
     watches = [subprocess.Popen([ETCDCTL, "--endpoints", cluster.endpoints, "watch", "writer/", "--prefix"],
                                 stdout=subprocess.DEVNULL) for cluster in clusters.values()]
-    prometheus = Prometheus(clusters)
+    prometheus = Prometheus([{"job_name": name, "static_configs": [{"targets": cluster.endpoints.split(",")}]}
+                             for name, cluster in clusters.items()])
     try:
         for job in clusters:
             def empty(job=job):

@@ -25,8 +25,9 @@ spec:
 {{- if .Values.monitoring.alerts }}
 {{- /* The file is a symbolic link. Each series gets this release's job, or several releases would raise each other's alerts. */}}
 {{- $rules := .Files.Get "files/etcd.rules.yml" | replace `job=~".*etcd.*"` (printf "job=%q" $job) }}
+{{- $rules = replace `job="backup"` (printf `job="%s-backup"` $job) $rules }}
 {{- $rules = regexReplaceAll `etcdc_tls_\w+` $rules (printf "${0}{job=%q}" $job) }}
-{{- $rules = regexReplaceAll `etcdc_backup_\w+` $rules (printf `${0}{job="%s-backup"}` $job) | replace `"}{` `", ` }}
+{{- $rules = regexReplaceAll `etcdc_backup_\w+|ALERTS` $rules (printf `${0}{job="%s-backup"}` $job) | replace `"}{` `", ` }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
@@ -36,4 +37,19 @@ metadata:
 spec:
   groups:
   {{- (fromYaml $rules).groups | required "files/etcd.rules.yml is not a rule file; it must link to monitoring/etcd.rules.yml" | toYaml | nindent 2 }}
+  {{- /* A pod that cannot be scheduled is no target, so only the chart knows that it is missing. */}}
+  - name: etcd-pods
+    rules:
+    - alert: EtcdQuorumLost
+      expr: absent(up{job="{{ $job }}"})
+      for: 5m
+      labels: {severity: critical}
+      annotations: {summary: "{{ $job }}: no member has a running pod"}
+    {{- if .Values.backup.enabled }}
+    - alert: EtcdBackupOld
+      expr: absent(up{job="{{ $job }}-backup"})
+      for: 10m
+      labels: {severity: critical}
+      annotations: {summary: "{{ $job }}: the backup service has no running pod"}
+    {{- end }}
 {{- end }}
