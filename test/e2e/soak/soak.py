@@ -64,11 +64,12 @@ def prepare(features):
     return build_client(scratch("client"))
 
 
-def run_seed(plan, client, keeps_logs=False):
+def run_seed(plan, client, keeps_logs=False, checks_alerts=True):
     directory, temporary, began = logs_of(plan), scratch("seed"), time.monotonic()
     shutil.rmtree(directory, ignore_errors=True)
     directory.mkdir(parents=True)
-    command = [*ISOLATED, sys.executable, Path(__file__).with_name("soak_run.py"), str(plan.seed), str(len(plan.steps)), client, directory]
+    command = [*ISOLATED, sys.executable, Path(__file__).with_name("soak_run.py"), str(plan.seed), str(len(plan.steps)), client,
+               "alerts" if checks_alerts else "no-alerts", directory]
     with open(directory / "timeline", "wb") as timeline:
         try:
             status = subprocess.run(command, stdin=subprocess.DEVNULL, stdout=timeline, stderr=timeline, check=False,

@@ -25,6 +25,9 @@ EXPECTED_FAILURES = (
           r"error: clientv3.*: watched: Unavailable: etcdserver: (request timed out|leader changed)"),
     Known("an upstream member rejects a simple token until it has applied the login", "upstream passwords -jwt",
           r"error: clientv3.*: (renew|lock|watched): .*invalid auth token"),
+    # See "Which watches move" in docs/operations/client-failover.md. The claim also blocks those of other clients.
+    Known("clientv3 with a password waits for a lock on a watch stream that stays at a cut-off member",
+          "passwords partition|one_way_partition", r"availability: .*: lock fails"),
 )
 
 

@@ -11,6 +11,8 @@ from soak_journal import eventually
 
 # The time that a cluster and its clients get to leave a failed member.
 FAILOVER_SECONDS = 3
+# With Prometheus, a fault of this length is sustained until its alert has been checked.
+SUSTAINED_SECONDS = 6
 # The member can notice these faults itself, so clients that know other members need not.
 MASKABLE = {"partition", "one_way_partition", "hang_disk"}
 # These faults fail the requests of the member's own clients, whatever the timing.
@@ -25,10 +27,15 @@ def _peers(site, member):
     return [other.number for other in site.members if other is not member]
 
 
+def _expect(site, alert, *members):
+    site.symptoms.append({(alert, member.instance) for member in members})
+
+
 @contextlib.contextmanager
 def kill(site, member, choose):
     process = member.process
     member.kill()
+    _expect(site, "EtcdMemberDown", member)
     yield lambda: process.returncode == -signal.SIGKILL
     member.start()
 
@@ -36,6 +43,7 @@ def kill(site, member, choose):
 @contextlib.contextmanager
 def pause(site, member, choose):
     member.process.send_signal(signal.SIGSTOP)
+    _expect(site, "EtcdMemberDown", member)
     yield lambda: _is_stopped(member.process)
     member.process.send_signal(signal.SIGCONT)
 
@@ -55,6 +63,8 @@ def starve(site, member, choose):
             process.send_signal(signal.SIGCONT)
     thread = threading.Thread(target=throttle, daemon=True)
     thread.start()
+    if period > 0.26 and member.release == "current":
+        site.symptoms.append({("EtcdLoopHeldUp", member.instance), ("EtcdMemberDown", member.instance)})  # scrapes may time out
     yield was_stopped.is_set
     is_over.set()
     thread.join()
@@ -74,19 +84,25 @@ def _both_ways(member, others):
 
 def partition(site, member, choose):
     """Clients still reach the member."""
+    _expect(site, "EtcdNoLeader", member)
     return _losing(site, _both_ways(member, _peers(site, member)))
 
 
 def vanish(site, member, choose):
+    _expect(site, "EtcdMemberDown", member)
     return _losing(site, [(CLIENTS, member.number), *_both_ways(member, _peers(site, member))])
 
 
 def one_way_partition(site, member, choose):
+    _expect(site, "EtcdMemberNotReached", member)
     return _losing(site, _both_ways(member, _peers(site, member))[choose.randrange(2)::2])
 
 
 def bad_link(site, member, choose):
-    return _losing(site, _both_ways(member, [choose.choice(_peers(site, member))]), choose.choice((30, 100)))
+    peer, percent = choose.choice(_peers(site, member)), choose.choice((30, 100))
+    if percent == 100:
+        _expect(site, "EtcdMemberNotReached", member)
+    return _losing(site, _both_ways(member, [peer]), percent)
 
 
 @contextlib.contextmanager
@@ -98,10 +114,15 @@ def _stalling(member, delay_ms):
 
 
 def slow_disk(site, member, choose):
-    return _stalling(member, choose.choice((50, 200, 600)))
+    delay_ms = choose.choice((50, 200, 600))
+    if delay_ms > 100:
+        _expect(site, "EtcdLogSlow", member)
+    return _stalling(member, delay_ms)
 
 
 def hang_disk(site, member, choose):
+    if member.release == "current":
+        _expect(site, "EtcdDiskStalled", member)
     return _stalling(member, 3600_000)
 
 
@@ -110,7 +131,7 @@ def applicable(site, names):
     return tuple(sorted(names, key=lambda name: (name != "slow_disk", name != "hang_disk"))[:len(site.members)])
 
 
-def inject(site, names, choose):
+def inject(site, names, choose, alerts):
     """Applies each fault to a different member, and ends them together. Returns the period in which clients with all
     endpoints should not have noticed them, or None."""
     leader, seconds = site.leader(), choose.choice((1, 3, 6, 10))
@@ -119,6 +140,7 @@ def inject(site, names, choose):
         victims.sort(key=lambda member: member is not leader)
     if names == ("kill",) and choose.random() < 0.3:
         names *= len(victims)
+    site.symptoms.clear()
     with contextlib.ExitStack() as faults:
         for name, member in zip(names, victims):
             site.note(f"{name} at {member.name}{', the leader,' if member is leader else ''} for {seconds} s")
@@ -128,6 +150,8 @@ def inject(site, names, choose):
         if seconds >= FAILOVER_SECONDS and DISABLING & set(names):
             time.sleep(seconds / 3)
             check_diagnosis_of_fault(site, 2 * seconds / 3)
+        if alerts and seconds >= SUSTAINED_SECONDS:
+            alerts.check_fault(site.symptoms)
         time.sleep(max(0, began + seconds - time.monotonic()))
         ended = time.monotonic()
     site.note("the faults end")

@@ -34,6 +34,7 @@ class Member(Host):
         self.site, self.release, self.is_replica = site, release, is_replica
         self.address = site.network.address(number)
         self.url, self.peer_url = (f"{site.scheme}://{self.address}:{port}" for port in (2379, 2380))
+        self.instance = f"{self.address}:2379"  # its label in Prometheus
         self.log = f"{site.logs}/{name}.log"
         self.lifetime = None
         self.stall = Stall()

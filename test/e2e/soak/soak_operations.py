@@ -62,6 +62,8 @@ def exceed_space(run, site, choose):
         if not site.ctl("put", f"filler/{number}", stdin="x" * 10**6, done_on="database space exceeded"):
             break
     eventually("fault", lambda: None if "NOSPACE" in site.ctl("alarm", "list") else "there is no NOSPACE alarm")
+    if run.alerts:
+        run.alerts.check_fault([{(name, member.instance) for name in ("EtcdQuotaNear", "EtcdRequestsFail") for member in site.members}])
     site.ctl("del", "filler/", "--prefix")
     _reclaim_space(site)
 

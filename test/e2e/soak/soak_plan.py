@@ -29,6 +29,7 @@ OPERATIONS = {
     "change_owner": ("-cloud-disk", "-previous"), "move_leader": ("-size-1",), "replace_disk": ("-size-1",),
     "replace_machine": ("-size-1",), "lose_quorum": ("-size-1",), "expand": ("size-1",),
 }
+ROUTINE = OPERATIONS.keys() - {"exceed_space", "restore", "lose_quorum"}
 NAMES = {*FEATURES, *FAULTS, *OPERATIONS, "size-1", "size-3", "size-5"}
 
 

@@ -1,4 +1,4 @@
-"""Runs one seed: soak_run.py SEED STEPS CLIENT_PROGRAM DIRECTORY. soak.py starts it in namespaces of its own.
+"""Runs one seed: soak_run.py SEED STEPS CLIENT_PROGRAM alerts|no-alerts DIRECTORY. soak.py starts it in namespaces of its own.
 
 It prints the timeline, and writes the logs, the histories and result.json to the directory."""
 import json
@@ -11,11 +11,12 @@ import harness
 import soak_faults
 import soak_history
 import soak_operations
+from soak_alerts import Alerts
 from soak_checks import check_backup, check_diagnosis_of_recovery, check_members, check_resources, check_tools, usage
 from soak_clients import LIBRARY_ENV, Clients
 from soak_journal import Abort, Journal
 from soak_leaders import excused_renewals, other_leaders
-from soak_plan import FAULTS, plan_of
+from soak_plan import FAULTS, ROUTINE, plan_of
 from soak_site import Site
 from soak_tokens import received_snapshots
 
@@ -23,11 +24,12 @@ from soak_tokens import received_snapshots
 class Run:
     """A disaster recovery ends one history of the clients, and begins another."""
 
-    def __init__(self, plan, program, directory):
+    def __init__(self, plan, program, directory, checks_alerts):
         self.plan, self.program, self.journal = plan, program, Journal()
         self.journal.facts |= plan.features
         self.site = Site(plan, self.journal, directory)
         self.clients = Clients(self.site, program)
+        self.alerts = Alerts(self.site) if checks_alerts else None
         self.baseline = {}
         self.masked_periods = []
         self.steps_done = []
@@ -77,9 +79,13 @@ class Run:
 
     def follow_plan(self):
         self.site.start()
+        if self.alerts:
+            self.alerts.start()
         check_members(self.site)
         self.begin_history()
         self.measure_baseline()
+        if self.alerts:
+            self.alerts.follow_membership()
         for number, step in enumerate(self.plan.steps):
             step = soak_faults.applicable(self.site, step)
             self.journal.note(f"step {number + 1}: {' and '.join(step)}")
@@ -87,18 +93,22 @@ class Run:
             choose = self.plan.generator(f"step/{number}")
             if step[0] not in FAULTS:
                 getattr(soak_operations, step[0])(self, self.site, choose)
-            elif period := soak_faults.inject(self.site, step, choose):
+            elif period := soak_faults.inject(self.site, step, choose, self.alerts):
                 self.masked_periods.append(period)
             check_members(self.site)
             self.clients.wait_for_progress()
             check_diagnosis_of_recovery(self.site)
+            if self.alerts:
+                self.alerts.check_quiet(is_routine=step[0] in ROUTINE)
             self.steps_done.append(step)
         self.end_history()
+        if self.alerts and self.site.has("backup") and self.plan.generator("dead backup").random() < 0.5:
+            self.alerts.check_dead_backup()
         check_members(self.site)
 
 
-def main(seed, steps, program, directory):
-    run = Run(plan_of(int(seed), int(steps)), program, directory)
+def main(seed, steps, program, mode, directory):
+    run = Run(plan_of(int(seed), int(steps)), program, directory, checks_alerts=mode == "alerts")
     try:
         run.follow_plan()
     except harness.Skip:

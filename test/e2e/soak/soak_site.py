@@ -16,6 +16,7 @@ from soak_member import Member
 HOSTS = 11  # five voters, a replica, and the retired machines of one recovery
 ROOT_USER = "root:secret"
 PROXY, GATEWAY = "127.0.0.1:23790", "127.0.0.1:23791"
+BACKUP_METRICS = "127.0.0.1:2390"
 # Errors of etcdctl that an election or a busy machine can cause at any time.
 TRANSIENT = (r"deadline exceeded|timed out|leader changed|no leader|Unavailable|connection refused|invalid auth token|"
              r"revision of auth store is old")
@@ -49,7 +50,7 @@ class Site:
         self.network = Network(hosts)
         self.cleanup = contextlib.ExitStack()
         self.scheme = "https" if self.has("tls") else "http"
-        self.authority = Authority()
+        self.authority = Authority(days=365)
         self.client_certificate = self.authority.sign("client", subject="/O=clients")  # a proxy must have no common name
         self.token_key = self.authority.sign("token")[1]
         self.cluster_token = "etcd-cluster"
@@ -60,6 +61,7 @@ class Site:
         commands = {"gateway": self._gateway_command, "proxy": self._proxy_command, "backup": self._backup_command}
         self.services = {name: Service(self, name, command) for name, command in commands.items() if self.has(name)}
         self.recoveries = 0
+        self.symptoms = []  # for each present fault, the alerts of which it must raise one if it lasts
         self.marker = 0  # the operator's latest write, which every member must serve
         self._names = itertools.count(1)
 
@@ -89,7 +91,7 @@ class Site:
 
     def _backup_command(self):
         return [ETCDCTL, *self.access(self.endpoints()), "backup", "run", "--to", self.backup_dir, "--flush-interval=250ms",
-                "--snapshot-interval=20s"]
+                "--snapshot-interval=20s", f"--listen-metrics={BACKUP_METRICS}"]
 
     def access(self, endpoints, user="root"):
         """The flags with which any of the clients connects."""

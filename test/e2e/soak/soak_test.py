@@ -4,7 +4,7 @@ import time
 from datetime import datetime, timezone
 from pathlib import Path
 
-from harness import equal, run, scratch, test
+from harness import IS_LONG, equal, run, scratch, test
 import soak_history
 from soak import prepare, run_seed
 from soak_clients import LIBRARY_ENV
@@ -92,7 +92,7 @@ def a_stale_renewal_needs_a_leader_of_another_release():
 def passes(seed, steps, subjects):
     plan = plan_of(seed, steps)
     assert set(subjects.split()) <= plan.features.union(*plan.steps), f"choose a new seed for {subjects}; this is {plan}"
-    outcome = run_seed(plan, client())
+    outcome = run_seed(plan, client(), checks_alerts=IS_LONG)
     assert not outcome.failures, str(outcome)
     print("# " + str(outcome).replace("\n", "\n# "), flush=True)
 
