@@ -17,6 +17,7 @@ void retention_find_ages(const struct retention *retention, const struct backup_
 {
     int64_t later_ms = clock.now_ms;
     int64_t age = 0;
+    int64_t started_ms = clock.now_ms - clock.uptime_ms;
     bool is_thinned = false;
     for (size_t i = count; i-- > 0;) {
         if (!files[i].is_snapshot) {
@@ -26,11 +27,13 @@ void retention_find_ages(const struct retention *retention, const struct backup_
         /* A snapshot is either older than the uptime, or its timestamp comes from the present clock. */
         int64_t at_least = clock.now_ms - files[i].ms;
         at_least = at_least < clock.uptime_ms ? at_least : clock.uptime_ms;
-        age += is_plausible(retention, interval, is_thinned) ? interval : 0;
+        /* The interval around the start may be an outage. */
+        bool may_be_long = is_thinned || (clock.is_thinned && later_ms < started_ms - SLACK_MS);
+        age += is_plausible(retention, interval, may_be_long) ? interval : 0;
         age = at_least > 0 && at_least > age ? at_least : age;
         ages[i] = age;
         later_ms = files[i].ms;
-        is_thinned = is_thinned || clock.is_thinned || age >= retention->all_ms;
+        is_thinned = is_thinned || age >= retention->all_ms;
     }
     /* A snapshot that was taken while the clock was behind is not older than its predecessors. */
     int64_t limit = INT64_MAX;

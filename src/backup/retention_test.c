@@ -173,6 +173,18 @@ TEST(retention, time_in_which_snapshots_failed_still_counts_after_one_has_succee
     }
 }
 
+TEST(retention, in_a_thinned_backup_long_intervals_count_but_the_last_outage_does_not)
+{
+    const struct backup_file files[] = {{.is_snapshot = true, .ms = NOW - 44 * HOUR},
+                                        {.is_snapshot = true, .ms = NOW - 32 * HOUR},
+                                        {.is_snapshot = true, .ms = NOW - 2 * HOUR}};
+    int64_t ages[3];
+    retention_find_ages(
+        &usual, files, 3,
+        (struct retention_clock){.now_ms = NOW, .uptime_ms = 2 * HOUR, .is_thinned = true}, ages);
+    assert_int_equal(ages[0], 14 * HOUR);
+}
+
 TEST(retention, nothing_expires_that_waits_for_its_upload)
 {
     static struct backup_file files[400];

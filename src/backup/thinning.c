@@ -17,7 +17,7 @@ static bool is_first_of_day(const struct backup_file *snapshot, const struct bac
     return previous == NULL || previous->ms / DAY_MS != snapshot->ms / DAY_MS;
 }
 
-/* ---- the proof of redundancy ----------------------------------------------------------------- */
+/* ---- proofs ---------------------------------------------------------------------------------- */
 
 static enum err hash_item(void *ctx, const struct bolt_item *item)
 {
@@ -39,6 +39,30 @@ static FALLIBLE hash_auth(struct disk *disk, const char *path, uint64_t *out, st
     }
     backup_database_close(&database);
     return err;
+}
+
+static FALLIBLE check_snapshot(struct backup_folder *folder, const struct backup_file *snapshot,
+                               struct errbuf *why)
+{
+    enum err err =
+        backup_snapshot_copy(folder->disk, backup_folder_path(folder, snapshot), NULL, why);
+    folder->unreadable = err == ERR_CORRUPT ? snapshot : NULL;
+    return err;
+}
+
+/* A restore falls back to an older snapshot, so the last fallback of a timeline goes only if its newest one is intact. */
+static FALLIBLE check_survivor(struct backup_folder *folder, const struct backup_file *file,
+                               struct errbuf *why)
+{
+    size_t later = 0;
+    backup_folder_select(folder, file->timeline);
+    for (const struct backup_file *other = file + 1; other < folder->files + folder->count;
+         other++) {
+        later += other->is_snapshot;
+    }
+    return file->is_snapshot && later == 1
+               ? check_snapshot(folder, backup_folder_newest_snapshot(folder), why)
+               : ERR_OK;
 }
 
 struct candidate {
@@ -71,7 +95,7 @@ static FALLIBLE prove(struct backup_folder *folder, struct candidate candidate, 
             return errf(why, ERR_CORRUPT, "%s: the file is truncated", changes);
         }
     }
-    return backup_snapshot_copy(folder->disk, base_path, NULL, why);
+    return check_snapshot(folder, candidate.base, why);
 }
 
 /* ---- choosing -------------------------------------------------------------------------------- */
@@ -196,17 +220,20 @@ static const struct backup_file *find_cheapest(struct backup_folder *folder, enu
 /* Returns the next file to delete, or NULL. It needs a proof if it is candidate_out->snapshot. */
 static const struct backup_file *choose(const struct thinning *thinning,
                                         struct backup_folder *folder,
-                                        struct candidate *candidate_out)
+                                        struct candidate *candidate_out, enum loss *loss_out)
 {
     enum loss loss = LOSS_FORBIDDEN;
     const struct backup_file *cheapest =
         thinning->may_lose_points ? find_cheapest(folder, &loss) : NULL;
-    *candidate_out = loss == LOSS_NOTHING ? (struct candidate){0}
-                                          : find_redundant(thinning, folder, SCOPE_HOURLY);
+    *candidate_out = (struct candidate){0};
+    if (loss != LOSS_NOTHING) {
+        *candidate_out = find_redundant(thinning, folder, SCOPE_HOURLY);
+    }
     if (candidate_out->snapshot == NULL && loss >= LOSS_REVISIONS) {
         *candidate_out =
             find_redundant(thinning, folder, cheapest == NULL ? SCOPE_ALL : SCOPE_DAILY);
     }
+    *loss_out = loss;
     return candidate_out->snapshot != NULL ? candidate_out->snapshot : cheapest;
 }
 
@@ -225,11 +252,12 @@ static FALLIBLE delete_file(struct backup_folder *folder, const struct backup_fi
 
 FALLIBLE thinning_run(struct thinning *thinning, struct backup_folder *folder, struct errbuf *why)
 {
-    thinning->redundant = thinning->lost = 0;
+    struct thinning_counts *counts = &thinning->counts;
     uploads_prune(&thinning->essential, folder);
     while (backup_folder_bytes(folder) > thinning->target) {
         struct candidate candidate;
-        const struct backup_file *file = choose(thinning, folder, &candidate);
+        enum loss loss;
+        const struct backup_file *file = choose(thinning, folder, &candidate, &loss);
         if (file == NULL) {
             break;
         }
@@ -241,9 +269,13 @@ FALLIBLE thinning_run(struct thinning *thinning, struct backup_folder *folder, s
             TRY(err == ERR_INVALID ? ERR_OK : err);
             continue;
         }
+        bool is_unsent = thinning->uploads != NULL && !uploads_has(thinning->uploads, file);
+        TRY(is_redundant ? ERR_OK : check_survivor(folder, file, why));
         TRY(delete_file(folder, file, why));
-        thinning->redundant += is_redundant;
-        thinning->lost += !is_redundant;
+        counts->redundant += is_redundant;
+        counts->lost += !is_redundant;
+        counts->bases += !is_redundant && loss == LOSS_REVISIONS;
+        counts->unsent += !is_redundant && is_unsent;
     }
     return ERR_OK;
 }

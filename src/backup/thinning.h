@@ -18,12 +18,18 @@ struct thinning {
     struct backup_file uploading; /* This one is not treated as redundant. */
     /* The set of snapshots whose proof has failed. The caller keeps it between runs, and frees it. */
     struct uploads essential;
-    /* The results of the last run. */
-    uint64_t redundant; /* snapshots deleted */
-    uint64_t lost;      /* other files deleted */
+    const struct uploads *uploads; /* NULL: nothing is uploaded */
+    /* Each run adds to these numbers of deleted files. */
+    struct thinning_counts {
+        uint64_t redundant;
+        uint64_t lost;  /* all others, including the following */
+        uint64_t bases; /* snapshots that change files depended on */
+        uint64_t unsent;
+    } counts;
 };
 
-/* It is no error if the target cannot be reached. Deleted files leave the folder, whose selection changes. */
+/* It is no error if the target cannot be reached. Deleted files leave the folder, whose selection changes.
+ * ERR_CORRUPT sets folder->unreadable if a snapshot is corrupt that was to replace another. */
 FALLIBLE thinning_run(struct thinning *thinning, struct backup_folder *folder, struct errbuf *why);
 
 #endif

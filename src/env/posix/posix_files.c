@@ -64,20 +64,13 @@ struct slice posix_files_next(struct slice *contents)
     return content;
 }
 
-void posix_volume_bytes(const char *path, uint64_t *total_out, uint64_t *free_out)
-{
-    struct statvfs info;
-    bool is_known = statvfs(path, &info) == 0 && info.f_blocks != 0;
-    *total_out = is_known ? (uint64_t)info.f_blocks * info.f_frsize : 0;
-    *free_out = is_known ? (uint64_t)info.f_bavail * info.f_frsize : 0;
-}
-
 int64_t posix_free_bytes(const char *path)
 {
-    uint64_t total = 0;
-    uint64_t available = 0;
-    posix_volume_bytes(path, &total, &available);
-    return total == 0 ? -1 : (int64_t)available;
+    struct statvfs info;
+    if (statvfs(path, &info) != 0 || info.f_blocks == 0) {
+        return -1;
+    }
+    return (int64_t)((uint64_t)info.f_bavail * info.f_frsize);
 }
 
 bool posix_is_missing(const char *path)

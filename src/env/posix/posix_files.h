@@ -23,8 +23,6 @@ struct slice posix_files_next(struct slice *contents);
 
 /* Returns the bytes available on the file system of `path`, or -1 if that is unknown. It may block. */
 int64_t posix_free_bytes(const char *path);
-/* Also returns the capacity. Both are 0 if they are not known. */
-void posix_volume_bytes(const char *path, uint64_t *total_out, uint64_t *free_out);
 /* Returns true only if it is certain that nothing exists at `path`. It may block. */
 bool posix_is_missing(const char *path);
 /* Returns the inode number of a directory that has a file with this extension (".wal"), 0 if the directory or such a

@@ -25,12 +25,6 @@
 
 struct backup_service;
 
-/* In bytes. A total of 0 means that neither is known. */
-struct backup_volume {
-    uint64_t total;
-    uint64_t free;
-};
-
 struct backup_service_options {
     const char *path;     /* of the directory */
     uint64_t flush_ns;    /* Changes are buffered for at most this long. */
@@ -39,8 +33,8 @@ struct backup_service_options {
     bool compresses;          /* new snapshots */
     uint64_t max_size;        /* the size budget in bytes; 0: none */
     bool is_max_size_initial; /* It does not apply to an existing backup that had no budget. */
-    struct backup_volume (*measure_volume)(void *ctx, const char *path); /* on any thread */
-    const char *metrics_address; /* "": no metrics are served */
+    int64_t (*free_bytes)(void *ctx, const char *path); /* on any thread; -1: not known */
+    const char *metrics_address;                        /* "": no metrics are served */
     const struct log *log;
     /* The client's TLS settings, for the HTTP request that looks for keys of the v2 API. */
     struct tls_options tls;

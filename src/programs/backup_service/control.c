@@ -207,6 +207,11 @@ static void on_auth_changed(struct backup_service *service, const struct backup_
     snapshots_plan(service->snapshots, 0);
 }
 
+static void on_snapshot_due(struct backup_service *service, const struct backup_event *event)
+{
+    snapshots_plan(service->snapshots, 0);
+}
+
 static void on_oversized(struct backup_service *service, const struct backup_event *event)
 {
     service->backup.is_oversized = true;
@@ -564,6 +569,7 @@ static const struct {
     [EVENT_AUTH_CHANGED] = {ANY_STATE, on_auth_changed},
     [EVENT_OVERSIZED] = {ANY_STATE, on_oversized},
     [EVENT_UPKEEP_DUE] = {ANY_STATE, on_upkeep_due},
+    [EVENT_SNAPSHOT_DUE] = {ANY_STATE, on_snapshot_due},
     [EVENT_FILES_LOST] = {ANY_STATE, on_files_lost},
     [EVENT_UPLOAD_DUE] = {ANY_STATE, on_upload_due},
     [EVENT_UPLOADED] = {ANY_STATE, on_uploaded},

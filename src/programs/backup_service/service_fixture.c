@@ -486,12 +486,13 @@ void rig_set_volume(struct rig *rig, uint64_t bytes)
     sim_disk_set_capacity(rig_disk(rig), bytes);
 }
 
-static struct backup_volume measure_volume(void *ctx, const char *path)
+static int64_t free_bytes(void *ctx, const char *path)
 {
     const struct rig *rig = ctx;
     uint64_t used = sim_disk_used(rig_disk(rig));
-    return (struct backup_volume){.total = rig->volume_bytes,
-                                  .free = rig->volume_bytes > used ? rig->volume_bytes - used : 0};
+    return rig->volume_bytes == 0     ? -1
+           : rig->volume_bytes > used ? (int64_t)(rig->volume_bytes - used)
+                                      : 0;
 }
 
 void rig_start(struct rig *rig)
@@ -608,7 +609,7 @@ void rig_init(struct rig *rig, uint64_t seed)
                                                    .hook = "",
                                                    .hook_timeout_ns = 60 * NS_PER_SEC,
                                                    .terminal = &rig->terminal,
-                                                   .measure_volume = measure_volume,
+                                                   .free_bytes = free_bytes,
                                                    .on_error = count_error,
                                                    .ctx = rig};
     rig_rebuild_cluster(rig, TOKEN);

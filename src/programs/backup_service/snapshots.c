@@ -167,10 +167,17 @@ static FALLIBLE store(struct snapshots *snapshots, struct errbuf *why)
     }
     TRY(bolt_check_file(disk, snapshots->part, why));
     TRY(backup_snapshot_label(disk, snapshots->part, file, make_notes(snapshots), why));
-    TRY(file->is_compressed ? compress_part(snapshots, why) : ERR_OK);
+    enum err err = file->is_compressed ? compress_part(snapshots, why) : ERR_OK;
+    if (err == ERR_NOSPACE) {
+        /* An uncompressed snapshot is better than none. */
+        (void)!disk_unlink(disk, snapshots->compressed_part, NULL);
+        file->is_compressed = false;
+    } else {
+        TRY(err);
+    }
     buf_printf(&path, "%s/", snapshots->backup->options.path);
     backup_file_name(file, &path);
-    enum err err = backup_store_part(disk, snapshots->part, buf_cstr(&path), why);
+    err = backup_store_part(disk, snapshots->part, buf_cstr(&path), why);
     buf_fini(&path);
     return err;
 }
@@ -205,6 +212,9 @@ static void on_stored(struct job *job)
     snapshots->state = SNAPSHOT_IDLE;
     snapshots->again_ns = AGAIN_MIN_POLLS * backup->poll_ns;
     backup__trouble(backup, TROUBLE_SNAPSHOT, NULL);
+    if (backup->options.compresses && !snapshots->file.is_compressed) {
+        LOG_WARN(backup->log, "stored the snapshot uncompressed", log_error(snapshots->why.text));
+    }
     LOG_INFO(backup->log, "took a snapshot", log_i64("revision", snapshots->file.last),
              log_u64("size", snapshots->file.size));
     backup__report(backup, (struct backup_event){.kind = EVENT_SNAPSHOT_STORED,

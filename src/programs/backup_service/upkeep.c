@@ -133,6 +133,18 @@ static FALLIBLE quarantine(struct upkeep *upkeep, struct errbuf *why)
                        why);
 }
 
+/* Returns ERR_AGAIN if it has set a file aside. */
+static FALLIBLE make_room(struct upkeep *upkeep, struct errbuf *why)
+{
+    enum err err =
+        volume_make_room(&upkeep->volume, upkeep->backup, &upkeep->folder, upkeep->clock, why);
+    if (err != ERR_CORRUPT || upkeep->folder.unreadable == NULL) {
+        return err;
+    }
+    TRY(quarantine(upkeep, why));
+    return ERR_AGAIN;
+}
+
 /* Returns ERR_AGAIN if it has changed the directory. */
 static FALLIBLE merge_some(struct upkeep *upkeep, struct errbuf *why)
 {
@@ -193,10 +205,7 @@ static void run_job(struct job *job)
         upkeep->is_listed = upkeep->err == ERR_OK;
         upkeep->err =
             upkeep->is_listed ? delete_some(upkeep, &upkeep->folder, &upkeep->why) : upkeep->err;
-        if (upkeep->err == ERR_OK) {
-            upkeep->err = volume_make_room(&upkeep->volume, backup, &upkeep->folder, upkeep->clock,
-                                           &upkeep->why);
-        }
+        upkeep->err = upkeep->err == ERR_OK ? make_room(upkeep, &upkeep->why) : upkeep->err;
         upkeep->err = upkeep->err == ERR_OK ? merge_some(upkeep, &upkeep->why) : upkeep->err;
         /* Uploads continue after a failure above: on a full disk they let files expire. */
         if (upkeep->is_listed && upkeep->may_upload && upkeep->err != ERR_AGAIN) {
@@ -327,8 +336,10 @@ void upkeep_begin(struct upkeep *upkeep, int64_t stored, bool may_upload,
     upkeep->deletes_sent = status->deletes_sent;
     upkeep->may_upload = status->has_hook && may_upload;
     upkeep->attempted = *attempted;
+    const struct backup_file none = {0};
     upkeep->volume.thinning.uploading =
-        uploads_has(&status->uploads, attempted) ? (struct backup_file){0} : *attempted;
+        uploads_has(&status->uploads, attempted) ? none : *attempted;
+    upkeep->volume.thinning.uploads = status->has_hook ? &upkeep->uploads : NULL;
     volume_prepare(&upkeep->volume, backup);
     uploads_copy(&status->uploads, &upkeep->uploads);
     upkeep->joined = upkeep->timeline == status->timeline ? upkeep->joined : 0;

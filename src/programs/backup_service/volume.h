@@ -18,9 +18,11 @@ struct volume {
     mono_ns room_is_due; /* It does not shrink before this time. */
     bool may_shrink;
     bool is_measured;
-    uint64_t redundant; /* The counts of `thinning`, for the whole job. */
-    uint64_t lost;
-    mono_ns logged[2]; /* when it last said that the space suffices, and that it does not */
+    bool wants_snapshot;
+    int64_t snapshot_ms; /* of the newest snapshot when the job began */
+    int64_t hurried_ms;  /* its value at the last EVENT_SNAPSHOT_DUE */
+    mono_ns short_until; /* It has deleted revisions that --keep asks for. */
+    mono_ns logged[2];   /* when it last said that the space suffices, and that it does not */
 };
 
 void volume_fini(struct volume *volume);
@@ -30,7 +32,7 @@ void volume_prepare(struct volume *volume, const struct backup *backup);
 FALLIBLE volume_make_room(struct volume *volume, const struct backup *backup,
                           struct backup_folder *folder, struct retention_clock clock,
                           struct errbuf *why);
-/* On the loop, after the job: updates the status, and logs. */
+/* On the loop, after the job: updates the status, logs, and may report EVENT_SNAPSHOT_DUE. */
 void volume_report(struct volume *volume, struct backup *backup);
 
 #endif

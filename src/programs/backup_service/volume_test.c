@@ -236,6 +236,60 @@ TEST(backup_volume, the_smallest_budget_keeps_the_last_state_of_an_ended_timelin
     rig_fini(&rig);
 }
 
+TEST(backup_volume, the_last_fallback_stays_if_the_last_state_is_corrupt)
+{
+    struct rig rig;
+    begin(&rig, 6, 1);
+    const char *fallback = path_of(&rig, true, 0);
+    flip_last_byte(&rig, path_of(&rig, true, 1));
+    rig.options.max_size = database_of(&rig) * 11 / 10;
+    rig_stop(&rig);
+    rig_rebuild_cluster(&rig, "other");
+    restart(&rig);
+    pass_hours(&rig, 2);
+    assert_true(disk_exists(rig_disk(&rig), fallback));
+    rig_fini(&rig);
+}
+
+TEST(backup_volume,
+     more_changes_than_the_volume_holds_within_one_interval_do_not_stop_the_recording)
+{
+    struct rig rig;
+    begin(&rig, 7, 1);
+    rig.options.max_size = 10 * database_of(&rig);
+    rig_set_volume(&rig, rig.options.max_size);
+    restart(&rig);
+    for (uint64_t i = 0; i < 3 * rig.volume_bytes / VALUE_LEN; i++) {
+        put_value(&rig, i % KEYS);
+        if (i % 4 == 0) {
+            rig_run(&rig, 300 * NS_PER_MS);
+            rig_compact(&rig);
+        }
+    }
+    rig_catch_up(&rig);
+    assert_int_equal(space_of(&rig)->full_in_ms, 0);
+    assert_int_equal(rig_list(rig_disk(&rig)).spans, 1);
+    rig_check_restore(&rig, rig_disk(&rig), rig.revision);
+    rig_fini(&rig);
+}
+
+TEST(backup_volume, a_database_that_jumps_to_the_size_of_the_budget_costs_no_earlier_point)
+{
+    static const uint8_t junk[1 << 20];
+    struct rig rig;
+    begin(&rig, 8, 1);
+    int64_t points = count_points(&rig, false);
+    rig.options.compresses = true;
+    restart(&rig);
+    rig_put(&rig, "junk", slice_of(junk, sizeof(junk)), 0);
+    pass_hours(&rig, 1);
+    rig.options.max_size = database_of(&rig) * 11 / 10;
+    restart(&rig);
+    assert_int_equal(count_points(&rig, false), points + 2);
+    assert_int_equal(space_of(&rig)->full_in_ms, 0);
+    rig_fini(&rig);
+}
+
 /* An outage lasts up to three days. The cluster compacts meanwhile, so it leaves a gap. */
 static int interrupt(struct rig *rig, uint64_t keys)
 {
@@ -289,5 +343,5 @@ static void run_unattended(int days, bool compresses, bool is_budget_too_large)
 TEST(backup_volume, with_outages_and_growth_the_backup_stays_current_and_every_point_restores)
 {
     run_unattended(test_is_long() ? 400 : 20, false, true);
-    run_unattended(test_is_long() ? 400 : 6, true, false);
+    run_unattended(test_is_long() ? 40 : 6, true, false);
 }

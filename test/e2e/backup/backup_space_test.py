@@ -82,9 +82,9 @@ def with_a_budget_the_backup_records_more_than_its_volume_holds():
         backup.wait_current()
         equal(backup.stop(), 0)
     contains(backup.said(), "deleted old restore points")
-    contains(backup_ctl("list", backup.folder)[2], "so old restore points will be thinned out")
+    contains(backup_ctl("list", backup.folder)[2], "Space is short now")
     space = json.loads(backup_ctl("list", backup.folder, "-w", "json")[1])["space"]
-    assert 10e6 < space["size"] < space["capacity"] < 32e6 < space["needed"], space
+    assert 10e6 < space["size"] < space["capacity"] < 50e6 < space["needed"], space
     ctl(server, "backup", "verify", "--cluster", backup.folder)
     server.stop()
 

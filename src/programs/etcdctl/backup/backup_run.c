@@ -23,12 +23,10 @@ static void on_service_error(void *ctx, const char *message)
     run->code = ctl__fail(run->ctl, CTL_ERROR, "%s", message);
 }
 
-static struct backup_volume measure_volume(void *ctx, const char *path)
+static int64_t free_bytes(void *ctx, const char *path)
 {
-    struct backup_volume volume = {0};
     UNUSED(ctx);
-    posix_volume_bytes(path, &volume.total, &volume.free);
-    return volume;
+    return posix_free_bytes(path);
 }
 
 static void on_interrupt(int signum, void *arg)
@@ -169,7 +167,7 @@ int ctl__backup_run_run(const struct command_call *call)
                                              .wants_tls = ctl->options.wants_tls,
                                              .terminal = ctl->terminal,
                                              .environment = ctl->environment,
-                                             .measure_volume = measure_volume,
+                                             .free_bytes = free_bytes,
                                              .on_error = on_service_error,
                                              .ctx = &run};
     if (read_flags(call->flags, &options, &why) != ERR_OK) {
