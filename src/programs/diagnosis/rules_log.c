@@ -39,6 +39,7 @@ static const struct {
     {"leader failed to send out heartbeat", WARNING_IGNORED},
     {"rejecting requests:", WARNING_IGNORED},
     {"TCP streaming connection", WARNING_SYMPTOM},
+    {"clients wait until this member has rejoined", WARNING_SYMPTOM},
     {"peer became inactive", WARNING_SYMPTOM},
     {"prober detected", WARNING_SYMPTOM},
     {"read index response", WARNING_SYMPTOM},

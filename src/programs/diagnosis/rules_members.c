@@ -593,6 +593,8 @@ static void report_leaderless_cluster(struct evaluation *e)
         may_be_cut_off = may_be_cut_off || !(member_is_running(member) || has_failed(e, member));
         silent = member_is_running(member) ? silent : text_list(e, silent, member->name);
     }
+    /* Without a member list, the silent ones are given endpoints. A host has that list in its data directory. */
+    bool has_asked_others = !e->now->health->is_complete && silent[0] != 0;
     const char *evidence =
         is_outage ? arena_printf(e->arena, "no member that responds has had one for at least %s",
                                  text_seconds(e, lasted))
@@ -610,7 +612,9 @@ static void report_leaderless_cluster(struct evaluation *e)
                                     : "",
                      evidence, may_be_cut_off ? " here" : "",
                      silent[0] == 0 ? "" : "; no response from ", silent),
-        may_be_cut_off ? ASK_ALL_MEMBERS : command_without_leader(e));
+        !may_be_cut_off    ? command_without_leader(e)
+        : has_asked_others ? "etcdctl diagnose  # on a member's host"
+                           : ASK_ALL_MEMBERS);
 }
 
 /* Members without a leader get no test requests, so those cannot show this outage. */

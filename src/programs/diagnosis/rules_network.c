@@ -124,27 +124,6 @@ struct link_rule {
     bool quotes_errors; /* A connection error replaces the summary, and follows the evidence. */
 };
 
-/* Returns the member with the most faulty links, or `count` if there is none. A tie goes against a follower:
- * all links of the leader carry traffic, so a fault of its own would show on all. */
-static size_t most_faulty(const struct sample *sample, const char *const *faults)
-{
-    size_t count = sample->count;
-    size_t worst = count;
-    size_t worst_links = 0;
-    for (size_t i = 0; i < count; i++) {
-        size_t links = 0;
-        for (size_t k = 0; k < count; k++) {
-            links += faults[i * count + k] != NULL || faults[k * count + i] != NULL;
-        }
-        if (links > worst_links || (links > 0 && links == worst_links &&
-                                    sample->members[worst].id == sample->health->leader)) {
-            worst = i;
-            worst_links = links;
-        }
-    }
-    return worst;
-}
-
 /* Returns the bytes per second on a link of the member that carries a snapshot, or carries much data and yet loses
  * segments or leaves its receiver a whole window behind; else -1. A firewall may spare established connections too, but
  * then they keep up. */
@@ -197,6 +176,31 @@ static enum conn_error peer_url_fault(const struct evaluation *e,
                         code == CONN_ERROR_OWN_REJECTED || code == CONN_ERROR_HANDSHAKE ||
                         (code == CONN_ERROR_UNTRUSTED && !has_peer_ca);
     return is_own_fault ? CONN_ERROR_UNKNOWN : code;
+}
+
+/* Returns the member with the most faulty links, or `count` if there is none. A tie goes against a member whose
+ * peer URL has failed a test, and then against a follower: all links of the leader carry traffic, so a
+ * fault of its own would show on all. */
+static size_t most_faulty(const struct evaluation *e, const char *const *faults)
+{
+    const struct sample *sample = e->now;
+    size_t count = sample->count;
+    size_t worst = count;
+    size_t worst_score = 0;
+    for (size_t i = 0; i < count; i++) {
+        size_t links = 0;
+        for (size_t k = 0; k < count; k++) {
+            links += faults[i * count + k] != NULL || faults[k * count + i] != NULL;
+        }
+        size_t score =
+            2 * links + (links > 0 && peer_url_fault(e, &sample->members[i]) != CONN_ERROR_UNKNOWN);
+        if (score > worst_score || (score > 0 && score == worst_score &&
+                                    sample->members[worst].id == sample->health->leader)) {
+            worst = i;
+            worst_score = score;
+        }
+    }
+    return worst;
 }
 
 /* The members' connection errors need a login and etcd.c. Their peer ports and their certificates need neither. */
@@ -303,7 +307,7 @@ static void blame_links(struct evaluation *e, const struct link_rule *rule)
             }
         }
     }
-    for (size_t i = most_faulty(e->now, faults); i < count; i = most_faulty(e->now, faults)) {
+    for (size_t i = most_faulty(e, faults); i < count; i = most_faulty(e, faults)) {
         const char *evidence = "";
         for (size_t k = 0; k < count; k++) {
             const char *own = faults[i * count + k];
