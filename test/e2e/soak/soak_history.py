@@ -62,9 +62,10 @@ def check_writes(records):
             yield f"{key} has two values at revision {revision}"
         if value:
             applied[value.rpartition(",")[2]].add(revision)  # an account has its balance before the comma
+    timed_out = {record.value.rpartition(",")[2] for record in records if record.error.startswith("DeadlineExceeded")}
     for value, revisions in applied.items():
         if len(revisions) > 1:
-            yield f"{value} was applied at the revisions {sorted(revisions)}"
+            yield f"{value} was applied at the revisions {sorted(revisions)}" + ", and passed its deadline" * (value in timed_out)
     for record in records:
         if record.op in WRITES and not record.succeeded and record.value in applied:
             if not record.error or re.search(REFUSALS, record.error):
