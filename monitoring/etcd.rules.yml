@@ -192,7 +192,7 @@ groups:
       # clock catches up with such a timestamp after the service has stopped.
       # A target that has vanished is excused once its job has a new one: the service has moved.
       # The last two clauses hold while the target is down, however long. Under another job name than
-      # "backup", it is recognized by its earlier alert.
+      # the supplied one, it is recognized by its earlier alert.
       - alert: EtcdBackupOld
         expr: |
           (abs(time() - last_over_time(etcdc_backup_covered_time_seconds[1d])) > 300
@@ -200,7 +200,7 @@ groups:
                unless changes(etcdc_backup_covered_time_seconds[5m]) > 0))
           unless (last_over_time(etcdc_backup_covered_time_seconds[1d]) unless on (job, instance) up
                   and on (job) (up unless up offset 2d))
-          or up{job="backup"} == 0
+          or up{job="continuous-backup"} == 0
           or up == 0 and on (job, instance) last_over_time(ALERTS{alertname="EtcdBackupOld"}[1d])
         for: 5m
         labels: {severity: critical}

@@ -13,7 +13,7 @@ scrape_configs:
       # key_file: /etc/etcd/prometheus.key
     static_configs:
       - targets: [10.0.0.1:2379, 10.0.0.2:2379, 10.0.0.3:2379]
-  - job_name: backup # etcdctl backup run --listen-metrics=10.0.0.5:2390
+  - job_name: continuous-backup # etcdctl backup run --listen-metrics=10.0.0.5:2390
     static_configs:
       - targets: [10.0.0.5:2390]
 rule_files: [etcd.rules.yml]

@@ -71,7 +71,7 @@ class Alerts:
         self.site.cleanup.callback(self.service.stop, signal.SIGKILL)
 
     def _publish_targets(self):
-        jobs = {"etcd": [member.instance for member in self.site.members], "backup": [BACKUP_METRICS] * self.site.has("backup")}
+        jobs = {"etcd": [member.instance for member in self.site.members], "continuous-backup": [BACKUP_METRICS] * self.site.has("backup")}
         for name, targets in jobs.items():
             _replace(self.directory / f"{name}.json", json.dumps([{"targets": targets}]))
         return set().union(*jobs.values())

@@ -25,7 +25,7 @@ spec:
 {{- if .Values.monitoring.alerts }}
 {{- /* The file is a symbolic link. Each series gets this release's job, or several releases would raise each other's alerts. */}}
 {{- $rules := .Files.Get "files/etcd.rules.yml" | replace `job=~".*etcd.*"` (printf "job=%q" $job) }}
-{{- $rules = replace `job="backup"` (printf `job="%s-backup"` $job) $rules }}
+{{- $rules = replace `job="continuous-backup"` (printf `job="%s-backup"` $job) $rules }}
 {{- $rules = regexReplaceAll `etcdc_tls_\w+` $rules (printf "${0}{job=%q}" $job) }}
 {{- $rules = regexReplaceAll `etcdc_backup_\w+|ALERTS` $rules (printf `${0}{job="%s-backup"}` $job) | replace `"}{` `", ` }}
 ---
