@@ -6,7 +6,7 @@
  *   3. the WAL. Until then the member has a database without a WAL, with which no server starts. */
 #include "etcd_restore.h"
 
-#include "backup/reader.h"
+#include "backup/gzip/reader.h"
 #include "backup/snapshot.h"
 #include "base/digest.h"
 #include "bootstrap/join_record.h"

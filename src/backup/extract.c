@@ -1,7 +1,7 @@
 #include "backup/extract.h"
 
 #include "backup/batch.h"
-#include "backup/database.h"
+#include "backup/gzip/database.h"
 #include "backup/snapshot.h"
 #include "codec/proto/pbwire.h"
 

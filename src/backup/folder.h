@@ -35,7 +35,7 @@ int64_t backup_timeline_ms(uint64_t timeline);
 struct backup_file {
     uint64_t timeline;
     bool is_snapshot;
-    bool is_compressed; /* a snapshot whose name ends in .db.gz (backup/compressed.h) */
+    bool is_compressed; /* a snapshot whose name ends in .db.gz (backup/gzip/compressed.h) */
     bool is_sent;       /* its name ends in BACKUP_SENT_END (backup/sent.h) */
     int64_t
         after; /* its changes are those behind this revision; of a snapshot the same as `last` */

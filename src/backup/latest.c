@@ -1,6 +1,6 @@
 #include "backup/latest.h"
 
-#include "backup/reader.h"
+#include "backup/gzip/reader.h"
 #include "backup/snapshot.h"
 
 #define LABEL_HEAD_LEN 1024

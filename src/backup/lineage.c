@@ -1,6 +1,6 @@
 #include "backup/lineage.h"
 
-#include "backup/database.h"
+#include "backup/gzip/database.h"
 #include "base/digest.h"
 
 /* Inherited writes are the oldest ones of a snapshot, so a few of those are enough. If an ancestor has compacted all

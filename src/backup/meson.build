@@ -1,8 +1,8 @@
 backup_lib = static_library('backup', files(
   'batch.c',
   'changefile.c',
-  'compressed.c',
-  'database.c',
+  'gzip/compressed.c',
+  'gzip/database.c',
   'extract.c',
   'finish.c',
   'folder.c',
@@ -12,7 +12,7 @@ backup_lib = static_library('backup', files(
   'lineage.c',
   'lookup.c',
   'names.c',
-  'reader.c',
+  'gzip/reader.c',
   'replay.c',
   'retention.c',
   'rows.c',
@@ -33,7 +33,7 @@ units += [
   ['backup_folder', files('folder_test.c'), backup_dep],
   ['backup_lookup', files('lookup_test.c'), backup_dep],
   ['backup_replay', files('replay_test.c'), backup_dep],
-  ['backup_compressed', files('compressed_test.c'), backup_dep],
+  ['backup_compressed', files('gzip/compressed_test.c'), backup_dep],
   ['joining', files('joining_test.c'), backup_dep],
   ['retention', files('retention_test.c'), backup_dep],
   ['backup_status', files('status_test.c'), backup_dep],
@@ -41,6 +41,6 @@ units += [
 
 fuzzers += [
   ['backup_status', files('status_fuzz.c'), backup_dep],
-  ['backup_compressed', files('compressed_fuzz.c'), backup_dep],
+  ['backup_compressed', files('gzip/compressed_fuzz.c'), backup_dep],
   ['changefile', files('changefile_fuzz.c'), backup_dep],
 ]

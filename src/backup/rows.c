@@ -1,6 +1,6 @@
 #include "backup/rows.h"
 
-#include "backup/database.h"
+#include "backup/gzip/database.h"
 #include "base/digest.h"
 #include "codec/proto/pbwire.h"
 

@@ -1,7 +1,7 @@
 #include "backup/snapshot.h"
 
-#include "backup/database.h"
-#include "backup/reader.h"
+#include "backup/gzip/database.h"
+#include "backup/gzip/reader.h"
 #include "base/digest.h"
 #include "base/mem.h"
 

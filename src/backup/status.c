@@ -1,6 +1,6 @@
 #include "backup/status.h"
 
-#include "backup/compressed.h"
+#include "backup/gzip/compressed.h"
 #include "backup/snapshot.h"
 #include "base/text/gotime.h"
 #include "codec/json/json.h"

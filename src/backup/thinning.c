@@ -1,6 +1,6 @@
 #include "backup/thinning.h"
 
-#include "backup/database.h"
+#include "backup/gzip/database.h"
 #include "backup/retention.h"
 #include "backup/snapshot.h"
 #include "backup/store.h"

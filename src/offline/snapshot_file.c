@@ -1,6 +1,6 @@
 #include "offline/snapshot_file.h"
 
-#include "backup/reader.h"
+#include "backup/gzip/reader.h"
 #include "backup/snapshot.h"
 #include "base/digest.h"
 #include "base/mem.h"

@@ -1,6 +1,6 @@
 #include "programs/backup_service/snapshots.h"
 
-#include "backup/compressed.h"
+#include "backup/gzip/compressed.h"
 #include "backup/lineage.h"
 #include "backup/store.h"
 #include "client/client_rpc.h"

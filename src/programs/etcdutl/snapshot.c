@@ -1,7 +1,7 @@
 /* The command `etcdutl snapshot`. */
 #include "programs/etcdutl/utl_priv.h"
 
-#include "backup/reader.h"
+#include "backup/gzip/reader.h"
 #include "base/text/gotext.h"
 #include "cli/humanize.h"
 #include "offline/snapshot_file.h"

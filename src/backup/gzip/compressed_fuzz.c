@@ -2,7 +2,7 @@
  *
  * Properties: a file that is read in place gives an error with a message, or as many bytes as its size says; content
  * that was compressed reads back unchanged. */
-#include "backup/compressed.h"
+#include "backup/gzip/compressed.h"
 
 #include "codec/gzip.h"
 #include "env/sim/sim.h"

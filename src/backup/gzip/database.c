@@ -1,6 +1,6 @@
-#include "backup/database.h"
+#include "backup/gzip/database.h"
 
-#include "backup/reader.h"
+#include "backup/gzip/reader.h"
 
 /* Without a memory map, a transaction keeps every page that it has read. So a scan begins another one after this many
  * bytes of rows. */

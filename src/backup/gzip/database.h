@@ -1,10 +1,10 @@
 /* Opens a database or a snapshot, compressed or not, for reading. A digest is not checked.
  *
  * Threads: one at a time; blocks. */
-#ifndef BACKUP_DATABASE_H
-#define BACKUP_DATABASE_H
+#ifndef BACKUP_GZIP_DATABASE_H
+#define BACKUP_GZIP_DATABASE_H
 
-#include "backup/compressed.h"
+#include "backup/gzip/compressed.h"
 #include "storage/backend/backend.h"
 #include "storage/bolt/bolt.h"
 

@@ -2,8 +2,8 @@
  * can be read from one in place, which needs no space on a volume that may be full.
  *
  * Threads: one at a time for each file; blocks. */
-#ifndef BACKUP_COMPRESSED_H
-#define BACKUP_COMPRESSED_H
+#ifndef BACKUP_GZIP_COMPRESSED_H
+#define BACKUP_GZIP_COMPRESSED_H
 
 #include "env/env.h"
 

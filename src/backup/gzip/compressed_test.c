@@ -1,6 +1,6 @@
-#include "backup/compressed.h"
+#include "backup/gzip/compressed.h"
 
-#include "backup/reader.h"
+#include "backup/gzip/reader.h"
 #include "base/mem.h"
 #include "codec/gzip.h"
 #include "env/posix/posix.h"

@@ -1,4 +1,4 @@
-#include "backup/reader.h"
+#include "backup/gzip/reader.h"
 
 #include "codec/gzip.h"
 

@@ -1,8 +1,8 @@
 /* Reads a snapshot once and in order, and decompresses it if it is gzip. The source may be a pipe.
  *
  * Threads: one at a time; blocks. */
-#ifndef BACKUP_READER_H
-#define BACKUP_READER_H
+#ifndef BACKUP_GZIP_READER_H
+#define BACKUP_GZIP_READER_H
 
 #include "env/env.h"
 
