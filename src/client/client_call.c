@@ -157,9 +157,14 @@ static bool call_continues(struct client_call *call, enum client_failure failure
         return client_recovery_continues(&call->recovery, failure,
                                          call->is_established || suits_another);
     }
+    /* A restarted member rejects the token. The attempts during its outage must not turn that into the result. */
+    if (failure == CLIENT_FAILURE_TOKEN) {
+        call->recovery.failures++;
+        return ++call->recovery.rejections < ATTEMPTS_MAX;
+    }
     /* clientv3 also repeats a write that the server has given up before the deadline, which may apply it twice. */
     return ++call->recovery.failures < ATTEMPTS_MAX &&
-           (suits_another || failure == CLIENT_FAILURE_TOKEN ||
+           (suits_another ||
             (failure == CLIENT_FAILURE_OUTAGE && call->is_repeatable && status != GRPC_INTERNAL));
 }
 

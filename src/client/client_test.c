@@ -19,7 +19,7 @@ struct answer {
     const char *message;
 };
 
-#define ANSWERS_MAX 8
+#define ANSWERS_MAX 101
 
 struct world {
     struct env *env;
@@ -644,6 +644,27 @@ TEST(client, with_a_certificate_for_a_login_a_call_is_repeated_while_roles_chang
     run(&world, client, false, &outcome);
     assert_string_equal(outcome.error, "etcdserver: user name is empty");
     assert_int_equal(world.asked, 1);
+    client_free(&client);
+    world_fini(&world);
+}
+
+TEST(client, a_stale_token_is_replaced_also_at_the_last_attempt_of_an_outage)
+{
+    struct world world;
+    struct outcome outcome;
+    struct login_outcome login;
+    world_init(&world);
+    for (size_t i = 0; i < 99; i++) {
+        world.answers[i] = (struct answer){GRPC_UNAVAILABLE, "etcdserver: leader changed"};
+    }
+    world.answers[99] = (struct answer){GRPC_UNAUTHENTICATED, "etcdserver: invalid auth token"};
+    world.answers[100] = (struct answer){GRPC_OK, NULL};
+    world.answer_count = 101;
+    struct client *client = connect_world(&world, "root");
+    log_in(&world, client, &login);
+    run(&world, client, true, &outcome);
+    assert_string_equal(outcome.error, "");
+    assert_string_equal(world.token, "token-2");
     client_free(&client);
     world_fini(&world);
 }
