@@ -1,6 +1,8 @@
 /* Growth cases for what members do among themselves, in the size of their state. */
 #include "growth.h"
 
+#include "server/request/requests.h"
+
 #include "rpc.pb-c.h"
 
 #define SHORT_LOG                                                                                  \
@@ -97,9 +99,23 @@ GROWTH_CASE(idle_cluster, .prepare = fill_state, .run = stay_idle, .n = 200, .me
             .duties = {&links_duty, &roster_duty, &priority_duty, &health_metrics_duty,
                        &root_user_duty})
 
+/* Without upstream members, a cluster records its version only at its bootstrap. */
+static void record_version(struct growth *g)
+{
+    struct server *leader = cluster_server(&g->cluster, g->cluster.leader);
+    char version[] = SERVER_FILES_VERSION;
+    sim_enter(g->cluster.members[g->cluster.leader].host);
+    struct raft_payload *payload = server__encode_version(leader, version, false);
+    node_propose_leading(leader->node, payload, raft_current_term(node_raft(leader->node)));
+    raft_payload_unref(&payload);
+    sim_leave(g->cluster.members[g->cluster.leader].host);
+    cluster_run(&g->cluster, NS_PER_SEC);
+}
+
 static void change_leader(struct growth *g)
 {
     unsigned next = g->cluster.followers[0];
+    record_version(g);
     growth_call(g, "MoveLeader targetID=%llu", id_of(g, next));
     growth_call(g, "Downgrade action=0 version=3.6");
     growth_call(g, "Downgrade action=1 version=3.6");
