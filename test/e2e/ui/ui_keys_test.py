@@ -97,7 +97,7 @@ def a_change_made_meanwhile_is_not_lost():
     put(server, "edit/both", "theirs")
     browser.shows("since you began editing")
     browser.click("button", "Save")
-    browser.shows("Another client has changed this key")
+    browser.shows("Another client has changed this key, at revision")
     contains(browser.text(".diff .removed"), "theirs")
     contains(browser.text(".diff .added"), "mine")
     equal(value_of(server, "edit/both"), b"theirs")
