@@ -128,7 +128,7 @@ static int compare_ns(const void *left, const void *right)
 {
     const uint64_t *a = left;
     const uint64_t *b = right;
-    return (*a > *b) - (*a < *b);
+    return THREE_WAY(*a, *b);
 }
 
 static uint64_t quiet_median_ns(struct scene *scene)

@@ -106,7 +106,7 @@ static int compare_ids(const void *left, const void *right)
 {
     int64_t a = *(const int64_t *)left;
     int64_t b = *(const int64_t *)right;
-    return (a > b) - (a < b);
+    return THREE_WAY(a, b);
 }
 
 static enum err note_lease(void *ctx, const struct backup_row *row)

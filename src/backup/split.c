@@ -273,7 +273,7 @@ static int compare(const void *left, const void *right)
     if (a->last != b->last) {
         return a->last < b->last ? -1 : 1;
     }
-    return (a->ms > b->ms) - (a->ms < b->ms);
+    return THREE_WAY(a->ms, b->ms);
 }
 
 static int64_t time_of(const struct split *s, const struct backup_file *file, int64_t now_ms)

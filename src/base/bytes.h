@@ -54,7 +54,7 @@ static inline int slice_cmp(struct slice a, struct slice b)
     if (order != 0) {
         return order;
     }
-    return (a.len > b.len) - (a.len < b.len);
+    return THREE_WAY(a.len, b.len);
 }
 
 static inline bool slice_starts(struct slice a, struct slice prefix)

@@ -15,7 +15,7 @@ TEST(bytes, slices_compare_by_bytes_then_length)
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         int order = slice_cmp(slice_str(cases[i].a), slice_str(cases[i].b));
-        assert_int_equal((order > 0) - (order < 0), cases[i].order);
+        assert_int_equal(THREE_WAY(order, 0), cases[i].order);
         assert_int_equal(slice_eq(slice_str(cases[i].a), slice_str(cases[i].b)),
                          cases[i].order == 0);
     }

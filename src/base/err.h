@@ -113,4 +113,8 @@ __attribute__((noreturn, cold)) void assert_failed(const char *file, int line, c
 
 #define ARRAY_LEN(array) (sizeof(array) / sizeof((array)[0]))
 
+/* Returns -1, 0 or 1, and may evaluate its arguments twice. Do not subtract two comparisons instead: gcc 12 for arm64
+ * can then compare unsigned numbers as signed ones. */
+#define THREE_WAY(a, b) ((a) < (b) ? -1 : (a) > (b))
+
 #endif

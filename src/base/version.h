@@ -21,8 +21,7 @@ FALLIBLE version_read_short(struct slice text, struct version *out);
 /* < 0: a is older. */
 static inline int version_cmp(struct version a, struct version b)
 {
-    return a.major != b.major ? (a.major > b.major) - (a.major < b.major)
-                              : (a.minor > b.minor) - (a.minor < b.minor);
+    return a.major != b.major ? THREE_WAY(a.major, b.major) : THREE_WAY(a.minor, b.minor);
 }
 
 /* Writes "3.6.0" into `out`, as the cluster's version is written down. */

@@ -248,7 +248,7 @@ static int by_age(const void *a, const void *b)
 {
     uint64_t first = (*(const struct keys2_node *const *)a)->created_index;
     uint64_t second = (*(const struct keys2_node *const *)b)->created_index;
-    return (first > second) - (first < second);
+    return THREE_WAY(first, second);
 }
 
 /* The members in the order in which they came; those that came too late count as well. */

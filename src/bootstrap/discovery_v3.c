@@ -102,7 +102,7 @@ static int by_age(const void *a, const void *b)
 {
     int64_t first = ((const struct found *)a)->created;
     int64_t second = ((const struct found *)b)->created;
-    return (first > second) - (first < second);
+    return THREE_WAY(first, second);
 }
 
 /* Reads the members in the order in which they have registered. */

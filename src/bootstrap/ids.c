@@ -20,7 +20,7 @@ static int by_id(const void *a, const void *b)
 {
     uint64_t left = *(const uint64_t *)a;
     uint64_t right = *(const uint64_t *)b;
-    return (left > right) - (left < right);
+    return THREE_WAY(left, right);
 }
 
 static uint64_t digest_head(const struct buf *data)

@@ -33,7 +33,7 @@ static int compare_weights(const void *left, const void *right)
     if (usage_weight(a) != usage_weight(b)) {
         return usage_weight(a) > usage_weight(b) ? -1 : 1;
     }
-    return (a->id > b->id) - (a->id < b->id);
+    return THREE_WAY(a->id, b->id);
 }
 
 bool usage_subtract(const Etcdcpb__Usage *before, const Etcdcpb__Usage *after, struct arena *arena,

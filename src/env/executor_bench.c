@@ -46,7 +46,7 @@ static int compare(const void *a, const void *b)
 {
     uint64_t left = *(const uint64_t *)a;
     uint64_t right = *(const uint64_t *)b;
-    return (left > right) - (left < right);
+    return THREE_WAY(left, right);
 }
 
 /* Idles as a loop does that waits for its client. */

@@ -53,7 +53,7 @@ static int order(struct alarm a, struct alarm b)
     if (a.type != b.type) {
         return a.type < b.type ? -1 : 1;
     }
-    return (a.member_id > b.member_id) - (a.member_id < b.member_id);
+    return THREE_WAY(a.member_id, b.member_id);
 }
 
 /* The position of an alarm, or the one that it would get. */

@@ -123,7 +123,7 @@ static int compare_leases(const void *a, const void *b)
 {
     lease_id first = *(const lease_id *)a;
     lease_id second = *(const lease_id *)b;
-    return (first > second) - (first < second);
+    return THREE_WAY(first, second);
 }
 
 static void need_leases(struct asker *asker, lease_id *ids, size_t count)

@@ -202,7 +202,7 @@ static bool is_before(struct range *range, size_t x, size_t y, uint64_t *budget)
     const struct range_ref *a = &range->refs[x];
     const struct range_ref *b = &range->refs[y];
     work_count(1);
-    int order = (a->order > b->order) - (a->order < b->order);
+    int order = THREE_WAY(a->order, b->order);
     if (order == 0 && sorts_by_value(range)) {
         order = compare_values(range, a, b, budget);
     }

@@ -23,7 +23,7 @@ struct model_row {
 
 static int order_i64(int64_t a, int64_t b)
 {
-    return (a > b) - (a < b);
+    return THREE_WAY(a, b);
 }
 
 static int model_order(const void *x, const void *y)
@@ -53,7 +53,7 @@ static int model_order(const void *x, const void *y)
     if (a->request->sort_order == ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__DESCEND) {
         order = -order;
     }
-    return order != 0 ? order : (a->at > b->at) - (a->at < b->at);
+    return order != 0 ? order : THREE_WAY(a->at, b->at);
 }
 
 static bool model_passes(const RangeRequest *request, const struct mvcc_row *row)

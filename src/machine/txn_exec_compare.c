@@ -12,7 +12,7 @@ typedef Etcdserverpb__Compare Compare;
 
 static int compare_int(int64_t a, int64_t b)
 {
-    return (a > b) - (a < b);
+    return THREE_WAY(a, b);
 }
 
 /* A union member of another target than the compare's counts as zero, as in etcd. */

@@ -254,7 +254,7 @@ static int by_revision(const void *a, const void *b)
 {
     int64_t first = ((const struct kv_row *)a)->mod_revision;
     int64_t second = ((const struct kv_row *)b)->mod_revision;
-    return (first > second) - (first < second);
+    return THREE_WAY(first, second);
 }
 
 /* etcd writes over rows of the same revision, and so loses v3 keys. */

@@ -145,7 +145,7 @@ static int compare_age(const void *left, const void *right)
     if (a->proposal.is_returned != b->proposal.is_returned) {
         return a->proposal.is_returned ? -1 : 1;
     }
-    return (a->serial > b->serial) - (a->serial < b->serial);
+    return THREE_WAY(a->serial, b->serial);
 }
 
 /* Moves returned proposals before those that their connections have made since. */

@@ -29,7 +29,7 @@ static inline int revision_cmp(struct revision a, struct revision b)
     if (a.main != b.main) {
         return a.main < b.main ? -1 : 1;
     }
-    return (a.sub > b.sub) - (a.sub < b.sub);
+    return THREE_WAY(a.sub, b.sub);
 }
 
 /* Writes REVISION_LEN bytes, or TOMBSTONE_LEN, and returns them as a slice of `out`. */

@@ -513,7 +513,7 @@ static int by_name(const void *a, const void *b)
     const struct named *left = a;
     const struct named *right = b;
     int order = slice_cmp(left->name, right->name);
-    return order != 0 ? order : (left->order > right->order) - (left->order < right->order);
+    return order != 0 ? order : THREE_WAY(left->order, right->order);
 }
 
 /* "name=url" pairs in order of name. */

@@ -83,7 +83,7 @@ static int by_start(const void *a, const void *b)
 {
     const struct symbol *first = a;
     const struct symbol *second = b;
-    return (first->start > second->start) - (first->start < second->start);
+    return THREE_WAY(first->start, second->start);
 }
 
 /* The functions of one table. */

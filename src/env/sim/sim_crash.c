@@ -122,7 +122,7 @@ static int compare_sectors(const void *a, const void *b)
 {
     uint64_t left = *(const uint64_t *)a;
     uint64_t right = *(const uint64_t *)b;
-    return (left > right) - (left < right);
+    return THREE_WAY(left, right);
 }
 
 /* The sectors below `size` that a change has touched, in order, each once. */

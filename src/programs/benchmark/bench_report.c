@@ -134,7 +134,7 @@ static int by_size(const void *a, const void *b)
 {
     uint64_t left = *(const uint64_t *)a;
     uint64_t right = *(const uint64_t *)b;
-    return (left > right) - (left < right);
+    return THREE_WAY(left, right);
 }
 
 static double seconds_of(uint64_t ns)

@@ -42,7 +42,7 @@ static int by_revision(const void *a, const void *b)
 {
     int64_t left = ((const struct audit_change *)a)->revision;
     int64_t right = ((const struct audit_change *)b)->revision;
-    return (left > right) - (left < right);
+    return THREE_WAY(left, right);
 }
 
 /* What was there at the last compaction comes by key, so revisions may be out of order, and there twice. */

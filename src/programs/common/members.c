@@ -99,7 +99,7 @@ static int compare_names(const void *left, const void *right)
     const struct member *a = left;
     const struct member *b = right;
     int order = strcmp(a->name, b->name);
-    return order != 0 ? order : (a->id > b->id) - (a->id < b->id);
+    return order != 0 ? order : THREE_WAY(a->id, b->id);
 }
 
 static void round_free(struct members_round *round)

@@ -382,7 +382,7 @@ static int compare_members(const void *left, const void *right)
     const struct member_sample *a = left;
     const struct member_sample *b = right;
     int order = strcmp(a->name, b->name);
-    return order != 0 ? order : (a->id > b->id) - (a->id < b->id);
+    return order != 0 ? order : THREE_WAY(a->id, b->id);
 }
 
 static void make_sample(struct checkup *checkup)

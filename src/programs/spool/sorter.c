@@ -63,7 +63,7 @@ static int compare_pending(const void *left, const void *right)
     const struct pending *a = left;
     const struct pending *b = right;
     int order = slice_cmp(a->entry.key, b->entry.key);
-    return order != 0 ? order : (a->index > b->index) - (a->index < b->index);
+    return order != 0 ? order : THREE_WAY(a->index, b->index);
 }
 
 static FALLIBLE write_run(struct sorter *sorter, struct errbuf *why)

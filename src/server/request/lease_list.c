@@ -55,7 +55,7 @@ static int by_deadline(const void *a, const void *b)
     if (left->deadline != right->deadline) {
         return left->deadline < right->deadline ? -1 : 1;
     }
-    return (left->id > right->id) - (left->id < right->id);
+    return THREE_WAY(left->id, right->id);
 }
 
 /* Runs on the loop or on the pool: it touches nothing but the list and the request's arena. */

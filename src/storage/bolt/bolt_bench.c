@@ -43,7 +43,7 @@ static int compare_double(const void *a, const void *b)
 {
     const double *x = a;
     const double *y = b;
-    return (*x > *y) - (*x < *y);
+    return THREE_WAY(*x, *y);
 }
 
 struct times {

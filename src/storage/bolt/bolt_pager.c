@@ -507,7 +507,7 @@ static int dirty_cmp(const void *a, const void *b)
 {
     const struct bolt_dirty *x = a;
     const struct bolt_dirty *y = b;
-    return (x->pgno > y->pgno) - (x->pgno < y->pgno);
+    return THREE_WAY(x->pgno, y->pgno);
 }
 
 /* Ascending allocations are the rule, so the sort is usually a look. */

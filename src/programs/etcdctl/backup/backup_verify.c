@@ -148,7 +148,7 @@ static int compare_links(const void *left, const void *right)
     if (a->revision != b->revision) {
         return a->revision < b->revision ? -1 : 1;
     }
-    return (a->checksum > b->checksum) - (a->checksum < b->checksum);
+    return THREE_WAY(a->checksum, b->checksum);
 }
 
 /* A restore reads only one of two overlapping files, and would not notice that they disagree. */
@@ -217,8 +217,7 @@ static int compare(const void *left, const void *right)
     if (a->revision != b->revision) {
         return a->revision < b->revision ? -1 : 1;
     }
-    return (a->compact_revision > b->compact_revision) -
-           (a->compact_revision < b->compact_revision);
+    return THREE_WAY(a->compact_revision, b->compact_revision);
 }
 
 /* Brings the copy from one revision to another. */

@@ -126,7 +126,7 @@ static int compare_rows(const void *left, const void *right)
     const struct client_row *a = left;
     const struct client_row *b = right;
     int order = slice_cmp(a->address, b->address);
-    return a->weight != b->weight ? (a->weight < b->weight) - (a->weight > b->weight)
+    return a->weight != b->weight ? THREE_WAY(b->weight, a->weight)
            : order != 0           ? order
                                   : slice_cmp(a->user, b->user);
 }
