@@ -123,9 +123,10 @@ def joins_again(first: Server, member: Server) -> None:
 @test
 def a_member_that_joins_by_snapshot_waits_for_no_timeout():
     """Its first entry is usually part of the snapshot. With this election timeout, it would propose another only after 105 s."""
-    first = Server(name="m0").start()
+    first = Server(name="m0", flags=["--snapshot-count=8", "--snapshot-catchup-entries=1"]).start()
     for _ in range(8):
         equal(ctl(first, "put", "large", stdin="v" * 1000000)[0], 0)
+    wait_until(lambda: "compacted Raft logs" in first.logged(), "the compaction of the log")
     for number in range(1, 4):
         replica = Local(f"m{number}", first, ("--read-replica", "--election-timeout=50000")).start(wait=False)
         wait_until(lambda: "ready to serve client requests" in replica.logged(), "readiness")
