@@ -37,20 +37,51 @@ static int is_next_in_path(X509_STORE_CTX *ctx, X509 *cert, X509 *issuer)
     return 0;
 }
 
-/* If a certificate has its issuer's name, OpenSSL takes it for self-signed and exempts it from constraints, and Go
- * does not. OpenSSL therefore gets a copy with a longer parsed subject. The copy keeps its original encoding, which
- * the signature covers; if it did not, the verification would fail. */
-static X509 *as_ordinary(X509 *cert)
+/* Go accepts any trusted version 1 certificate as a CA; OpenSSL accepts only a self-signed one. */
+static int allow_version_1_anchor(int is_ok, X509_STORE_CTX *ctx)
 {
-    if (X509_NAME_cmp(X509_get_subject_name(cert), X509_get_issuer_name(cert)) != 0) {
+    const STACK_OF(X509) *path = X509_STORE_CTX_get_app_data(ctx);
+    const X509 *anchor = sk_X509_value(path, sk_X509_num(path) - 1);
+    return is_ok || (X509_STORE_CTX_get_error(ctx) == X509_V_ERR_INVALID_CA &&
+                     X509_STORE_CTX_get_current_cert(ctx) == anchor &&
+                     X509_get_version(anchor) < X509_VERSION_3);
+}
+
+/* Returns false if the extension is absent, malformed or repeated. */
+static bool has_empty_key_usage(const X509 *cert)
+{
+    ASN1_BIT_STRING *usage = X509_get_ext_d2i(cert, NID_key_usage, NULL, NULL);
+    bool is_empty = usage != NULL && ASN1_BIT_STRING_check(usage, NULL, 0) == 1;
+    ASN1_BIT_STRING_free(usage);
+    return is_empty;
+}
+
+/* Returns a new reference to a certificate that OpenSSL reads as Go reads `cert`, or NULL.
+ *
+ * If a certificate has its issuer's name, OpenSSL takes it for self-signed and exempts it from constraints, so it gets
+ * a longer subject. An empty key usage is invalid for OpenSSL and absent for Go, so it is removed. Only the parsed
+ * fields of the copy change. It keeps its original encoding, which the signature covers; if it did not, the
+ * verification would fail. */
+static X509 *normalize(X509 *cert, bool is_anchor)
+{
+    bool renames =
+        !is_anchor && X509_NAME_cmp(X509_get_subject_name(cert), X509_get_issuer_name(cert)) == 0;
+    bool drops_usage = has_empty_key_usage(cert);
+    if (!renames && !drops_usage) {
         return X509_up_ref(cert) == 1 ? cert : NULL;
     }
     X509 *copy = X509_dup(cert);
-    if (copy != NULL &&
-        X509_NAME_add_entry_by_NID(X509_get_subject_name(copy), NID_description, MBSTRING_ASC,
-                                   (const unsigned char *)"issued", -1, -1, 0) != 1) {
+    if (copy == NULL || (renames && X509_NAME_add_entry_by_NID(
+                                        X509_get_subject_name(copy), NID_description, MBSTRING_ASC,
+                                        (const unsigned char *)"issued", -1, -1, 0) != 1)) {
         X509_free(copy);
         return NULL;
+    }
+    if (drops_usage) {
+        /* X509_delete_ext() would discard the original encoding. */
+        STACK_OF(X509_EXTENSION) *extensions = (void *)(uintptr_t)X509_get0_extensions(copy);
+        X509_EXTENSION_free(
+            X509v3_delete_ext(extensions, X509_get_ext_by_NID(copy, NID_key_usage, -1)));
     }
     return copy;
 }
@@ -65,6 +96,7 @@ static int verify_with_openssl(X509_STORE_CTX *ctx, X509_STORE *store, STACK_OF(
     X509_VERIFY_PARAM *param = X509_STORE_CTX_get0_param(ctx);
     X509_STORE_CTX_set0_trusted_stack(ctx, anchor);
     X509_STORE_CTX_set_app_data(ctx, path);
+    X509_STORE_CTX_set_verify_cb(ctx, allow_version_1_anchor);
     /* Go trusts every certificate of the CA file, even one that another CA has signed. */
     X509_VERIFY_PARAM_set_flags(param, X509_V_FLAG_PARTIAL_CHAIN | X509_V_FLAG_POLICY_CHECK);
     X509_VERIFY_PARAM_add0_policy(param, OBJ_nid2obj(NID_any_policy));
@@ -78,21 +110,21 @@ static int verify_with_openssl(X509_STORE_CTX *ctx, X509_STORE *store, STACK_OF(
 }
 
 /* The last certificate of `path` is trusted. */
-static int verify_path(const STACK_OF(X509) * path)
+static int verify_path(const STACK_OF(X509) * path, bool is_client)
 {
     int count = sk_X509_num(path);
     X509_STORE *store = X509_STORE_new();
     X509_STORE_CTX *ctx = X509_STORE_CTX_new();
     STACK_OF(X509) *copies = sk_X509_new_reserve(NULL, count);
     STACK_OF(X509) *anchor = sk_X509_new_null();
-    bool is_ready = store != NULL && ctx != NULL && copies != NULL && anchor != NULL &&
-                    sk_X509_push(anchor, sk_X509_value(path, count - 1)) > 0;
+    bool is_ready = store != NULL && ctx != NULL && copies != NULL && anchor != NULL;
     for (int i = 0; i < count && is_ready; i++) {
-        X509 *cert = sk_X509_value(path, i);
-        cert = i < count - 1 ? as_ordinary(cert) : X509_up_ref(cert) == 1 ? cert : NULL;
+        X509 *cert = normalize(sk_X509_value(path, i), i == count - 1);
         is_ready = cert != NULL && sk_X509_push(copies, cert) > 0;
     }
+    is_ready = is_ready && sk_X509_push(anchor, sk_X509_value(copies, count - 1)) > 0;
     int error = is_ready ? verify_with_openssl(ctx, store, copies, anchor) : X509_V_ERR_OUT_OF_MEM;
+    error = error == X509_V_OK ? tls__check_rules(copies, is_client) : error;
     X509_STORE_CTX_free(ctx);
     X509_STORE_free(store);
     sk_X509_free(anchor);
@@ -102,8 +134,7 @@ static int verify_path(const STACK_OF(X509) * path)
 
 static bool accepts_path(struct search *search)
 {
-    int error = verify_path(search->path);
-    error = error == X509_V_OK ? tls__check_rules(search->path, search->is_server) : error;
+    int error = verify_path(search->path, search->is_server);
     if (error == X509_V_OK) {
         *search->validity = tls__validity_of(search->path);
     }

@@ -327,9 +327,6 @@ const char *tls__find_caveat(X509 *cert, bool is_own)
                "enforced "
                "more strictly than by upstream etcd";
     }
-    if (!is_own && X509_get_version(cert) < X509_VERSION_3 && X509_check_ca(cert) == 0) {
-        return "this is a version 1 certificate that is not self-signed, so it cannot act as a CA";
-    }
     if (X509_get_ext_by_NID(cert, NID_proxyCertInfo, -1) >= 0 ||
         X509_get_ext_by_NID(cert, NID_sbgp_ipAddrBlock, -1) >= 0) {
         return "the certificate has proxyCertInfo or an RFC 3779 address block, which upstream "

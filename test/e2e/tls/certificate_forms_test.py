@@ -21,6 +21,7 @@ KEYS = {"ec": "-algorithm EC -pkeyopt ec_paramgen_curve:P-256", "rsa": "-algorit
 CA = {"basicConstraints": "critical,CA:TRUE", "keyUsage": "keyCertSign"}
 LEAF = {"subjectAltName": "IP:127.0.0.1"}
 NO_IDS = {"subjectKeyIdentifier": "none", "authorityKeyIdentifier": "none"}
+NO_BITS = "DER:03020000"
 WAIT_SECONDS = 60
 
 
@@ -119,6 +120,7 @@ ACCEPTED = [
     {"root": {"nameConstraints": "critical,permitted;DNS:corp.test"}, "leaf": {"name": "/CN=jane.doe"}},
     {"root": {"nameConstraints": "permitted;DNS:corp.test"}, "leaf": {"subjectAltName": "IP:127.0.0.1,DNS:*.corp.test"}},
     {"leaf": {"subjectAltName": "IP:127.0.0.1,DNS:x.b.test.,URI:urn:uuid:1,URI:spiffe://a.test/x,email:root"}},
+    {"middle": V1, "shape": "intermediate trusted"}, *({part: {"keyUsage": NO_BITS}} for part in ("middle", "root")),
     {"root": V1}, {"root": {"args": "-sha1"}}, {"root": {"key": "ed25519"}}, {"root": {"keyUsage": None}},
     {"root": {"key": "rsa"}, "leaf": {"args": "-sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:digest"}},
     {"middle": {"certificatePolicies": "1.2.3", "policyConstraints": "requireExplicitPolicy:0"},
@@ -135,6 +137,8 @@ REJECTED = [
     {"root": {"key": "rsa"}, "leaf": {"args": "-sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:20"}},
     {"root": {"basicConstraints": None}}, {"root": {"basicConstraints": "CA:FALSE"}}, {"root": {"keyUsage": "cRLSign"}},
     {"middle": {"basicConstraints": "CA:FALSE"}}, {"middle": V1},
+    {"middle": {"basicConstraints": None}, "shape": "intermediate trusted"},
+    {"middle": {"keyUsage": NO_BITS, "extendedKeyUsage": "codeSigning"}},
     {"root": {"basicConstraints": "CA:TRUE,pathlen:0"}, "middle": {}},
     {"root": {"basicConstraints": "CA:TRUE,pathlen:0"}, "middle": {"name": "{issuer}"}},
     {"leaf": {"1.2.3.4": "critical,ASN1:NULL"}}, {"leaf": {"nsCertType": "critical,client,server"}},
@@ -246,10 +250,26 @@ def random_combinations_are_judged_as_upstream():
             continue  # Upstream does not start with this curve in its CA file.
         if merged.get("shape") == "leaf trusted" and any(form.items() <= merged.get("leaf", {}).items() for form in UNPARSABLE):
             continue  # Nor with such a certificate.
+        if merged.get("shape") == "leaf trusted" and merged.get("leaf", {}).get("args") == "-sha224":
+            continue  # Python does not send this certificate to upstream, which does not list the hash.
         chains.append(Chain(**merged))
     for at in range(0, len(chains), 200):
         part = chains[at:at + 200]
         equal(disagreements(part, server_verdicts(ETCD, part), server_verdicts(upstream, part)), [])
+
+
+@test
+def a_leaf_with_an_empty_key_usage_works_on_both_sides():
+    """Python does not send such a certificate."""
+    chain = Chain(leaf={"keyUsage": NO_BITS})
+    trusted = write(chain.trusted)
+    for binary in if_official("3.7") + [ETCD]:
+        server = TlsServer(binary, chain.sent, chain.key, trusted).start()
+        for client in if_official("3.7", "etcdctl") + [ETCDCTL]:
+            done = subprocess.run([client, f"--endpoints=127.0.0.1:{server.tls_port}", "--cacert", trusted, "--cert", chain.sent,
+                                   "--key", chain.key, "--command-timeout=20s", "put", "k", "v"], capture_output=True, text=True, check=False)
+            equal(done.stdout, "OK\n", f"{client} with {binary}: {done.stderr}")
+        server.stop()
 
 
 def refolded(text, width):
