@@ -74,7 +74,8 @@ static bool parse_next(struct slice *rest, X509_CRL **out)
     } else if (rest->data[0] <= ' ') {
         *rest = slice_skip(*rest, 1);
     } else {
-        *rest = skip_past(*rest, SLICE("\n"));
+        struct slice line;
+        *rest = slice_split(*rest, '\n', &line);
     }
     return true;
 }
