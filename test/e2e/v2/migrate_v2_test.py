@@ -9,7 +9,7 @@ import subprocess
 from harness import ETCD, ETCDCTL, Server, contains, ctl, equal, run, scratch, test, which
 
 TRANSFORMER = """#!/usr/bin/python3
-import json, struct, sys
+import fcntl, json, struct, sys, termios, time
 def field(number, value):
     out = b""
     head = number << 3 | (2 if isinstance(value, bytes) else 0)
@@ -26,6 +26,10 @@ while text:
         row = field(1, b"moved" + node["key"].encode()) + field(2, node["createdIndex"]) + field(3, node["modifiedIndex"])
         row += field(4, 1) + field(5, node["value"].upper().encode())
         sys.stdout.buffer.write(struct.pack("<q", len(row)) + row)
+sys.stdout.flush()
+# Upstream closes the pipe when the program exits, and drops what it has not read yet.
+while any(fcntl.ioctl(1, termios.FIONREAD, bytes(4))):
+    time.sleep(0.01)
 """
 
 
