@@ -83,7 +83,7 @@ asan unit mutants failpoints sim-build sim-seeds: export CCACHE_NOHASHDIR = 1
 .PHONY: help debug release install failpoints sim sim-build sim-seeds asan tsan fuzz-build run cluster \
         test test-full test-long test-kubernetes check unit unit-long mutants asan-setup corpus deps-unit main-programs \
         e2e e2e-asan e2e-tsan soak parity fmt fmt-check lint lint-new layers docs docs-flags docs-check fuzz fuzz-pack bench bench-compare bench-growth \
-        bench-conditions bench-availability bench-kubernetes bench-replicas bench-fairness bench-tls bench-instructions cover cover-build clean deps deps-test deb static e2e-static dist image artifacts
+        bench-conditions bench-availability bench-kubernetes bench-large bench-replicas bench-fairness bench-tls bench-instructions cover cover-build clean deps deps-test deb static e2e-static dist image artifacts
 
 help: ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort | \
@@ -290,6 +290,9 @@ bench-availability: deps-test release ## compare with upstream etcd what clients
 
 bench-kubernetes: deps-test release ## compare with upstream etcd under a Kubernetes load; options in ARGS=, see ARGS=--help
 	@bench/bench-kubernetes $(ARGS)
+
+bench-large: deps-test release ## an operator's jobs on 8 and 30 GB, under load (root, 70 GB of disk); see ARGS=--help
+	@bench/bench-large $(ARGS)
 
 bench-replicas: deps-test release ## measure the CPU time that read replicas take off the voters
 	@bench/bench-replicas $(ARGS)

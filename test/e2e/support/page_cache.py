@@ -36,11 +36,17 @@ def _page_out(pid: int, path: str) -> None:
         os.close(process)
 
 
+def drop(path: str, pid: int | None = None) -> None:
+    """Drops the file's clean pages once, also those that the process has mapped."""
+    if pid is not None:
+        _page_out(pid, os.path.realpath(path))
+    with open(path, "rb") as file:
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
 def evict(pid: int, path: str) -> None:
     """Returns when less than 2 % of the file is cached."""
     def is_evicted() -> bool:
-        _page_out(pid, os.path.realpath(path))
-        with open(path, "rb") as file:
-            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        drop(path, pid)
         return cached_share(path) < 0.02
     wait_until(is_evicted, f"{path} leaves the page cache")

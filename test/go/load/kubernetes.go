@@ -6,7 +6,10 @@ package main
 
 import (
 	"errors"
+	"fmt"
+	"io"
 	"math/rand/v2"
+	"os"
 	"sync/atomic"
 	"time"
 
@@ -29,6 +32,8 @@ func init() {
 	}
 	add("k8s-create", "creates -nodes node leases and -pods pods", createObjects)
 	add("k8s-everyday", "reads and updates leases and pods at an even -write-rate, with prev_kv watches", runEveryday)
+	add("k8s-history", "overwrites a random pod -pods times", createHistory)
+	add("k8s-background", "k8s-everyday until standard input ends; an empty line announces its start", runBackground)
 	add("k8s-leases", "updates each node lease, with a prev_kv watch per connection",
 		func(s *settings, clients []*clientv3.Client) { updateAll(s, clients, nodeLeases()) })
 	add("k8s-pods", "updates each pod, with a prev_kv watch per connection",
@@ -42,10 +47,21 @@ func init() {
 	add("k8s-mix", "updates, events, watches, compaction and lists concurrently", runMix)
 }
 
+// createObjects uses a random order, which scatters the rows as updates would.
 func createObjects(s *settings, clients []*clientv3.Client) {
 	result := begin("k8s-create", "create")
-	nodeLeases().create(s, clients, result)
-	pods().create(s, clients, result)
+	nodeLeases().put(s, clients, rand.Perm(*nodeCount), result)
+	pods().put(s, clients, rand.Perm(*podCount), result)
+	result.print()
+}
+
+// createHistory leaves superseded rows between current ones. Each round is a tenth of a permutation, because a
+// transaction may not put a key twice.
+func createHistory(s *settings, clients []*clientv3.Client) {
+	result := begin("k8s-history", "create")
+	for range 10 {
+		pods().put(s, clients, rand.Perm(*podCount)[:*podCount/10], result)
+	}
 	result.print()
 }
 
@@ -67,18 +83,20 @@ func updateAll(s *settings, clients []*clientv3.Client, r *resource) {
 	events.print()
 }
 
-// runEveryday updates a pod for every three leases, each after a linearizable read. It then idles with its watches open.
-func runEveryday(s *settings, clients []*clientv3.Client) {
+// updateEvenly updates a pod for every three leases, each after a linearizable read. It calls ready() before the first,
+// and leaves its watches open until the function that it returns is called.
+func updateEvenly(s *settings, clients []*clientv3.Client, ready func(), isOver func(elapsed time.Duration) bool) func() {
 	leases, pods := nodeLeases(), pods()
 	leases.loadRevisions(s, clients[0])
 	pods.loadRevisions(s, clients[0])
 	events := begin("k8s-everyday", "event")
 	finish := watchAll(s, clients, events, leases, pods)
 	reads, updates := begin("k8s-everyday", "read"), begin("k8s-everyday", "update")
-	interval, end := time.Duration(float64(time.Second) / *writeRate), s.end()
+	interval := time.Duration(float64(time.Second) / *writeRate)
+	ready()
 	together(writers, func(writer int) {
 		r, client := []*resource{pods, leases, leases, leases}[writer%4], clients[writer%len(clients)]
-		for due := updates.began.Add(interval * time.Duration(writer)); due.Before(end); due = due.Add(writers * interval) {
+		for due := updates.began.Add(interval * time.Duration(writer)); !isOver(due.Sub(updates.began)); due = due.Add(writers * interval) {
 			time.Sleep(time.Until(due))
 			index, began := r.indexOf(writer), time.Now()
 			reads.add(began, r.get(s, client, index))
@@ -87,13 +105,33 @@ func runEveryday(s *settings, clients []*clientv3.Client) {
 	})
 	updates.print()
 	reads.print()
-	pause := end.Sub(updates.began) / 3
+	return func() {
+		finish()
+		events.print()
+	}
+}
+
+func runBackground(s *settings, clients []*clientv3.Client) {
+	var isOver atomic.Bool
+	go func() {
+		_, err := io.Copy(io.Discard, os.Stdin)
+		fail(err)
+		isOver.Store(true)
+	}()
+	finish := updateEvenly(s, clients, func() { fmt.Println() }, func(time.Duration) bool { return isOver.Load() })
+	finish()
+}
+
+// runEveryday idles with its watches open after the updates.
+func runEveryday(s *settings, clients []*clientv3.Client) {
+	duration := time.Until(s.end())
+	finish := updateEvenly(s, clients, func() {}, func(elapsed time.Duration) bool { return elapsed >= duration })
+	pause := duration / 3
 	time.Sleep(pause / 5) // The members commit their databases.
 	idle := begin("k8s-everyday", "idle")
 	time.Sleep(pause)
 	idle.print()
 	finish()
-	events.print()
 }
 
 func listAll(s *settings, clients []*clientv3.Client, limit int64, options ...clientv3.OpOption) {

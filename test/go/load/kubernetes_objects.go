@@ -90,14 +90,13 @@ func connectAPIServers(s *settings) []*clientv3.Client {
 	return clients
 }
 
-// create writes all objects in random order, which scatters their rows as updates would.
-func (r *resource) create(s *settings, clients []*clientv3.Client, result *calls) {
+// put writes the objects with the given distinct indexes.
+func (r *resource) put(s *settings, clients []*clientv3.Client, order []int, result *calls) {
 	const batch, workers = 48, 6 // The largest batch stays below the default request limit.
-	order := rand.Perm(r.count)
 	together(workers, func(worker int) {
-		for first := worker * batch; first < r.count; first += workers * batch {
+		for first := worker * batch; first < len(order); first += workers * batch {
 			var puts []clientv3.Op
-			for _, index := range order[first:min(first+batch, r.count)] {
+			for _, index := range order[first:min(first+batch, len(order))] {
 				puts = append(puts, clientv3.OpPut(r.key(index), r.value(index)))
 			}
 			ctx, cancel := s.call()
