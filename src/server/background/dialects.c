@@ -208,8 +208,14 @@ bool dialects_pause_apply(const struct server *server)
         return false;
     }
     raft_id leader = raft_leader(node_raft(server->node));
-    return leader != RAFT_NONE && leader != machine->member_id &&
-           peers_release(server->peers, leader).family == PEER_UNIDENTIFIED;
+    if (leader == RAFT_NONE || leader == machine->member_id) {
+        return false;
+    }
+    /* A peer that dialed before the replay had made it a member counts only at the next tick. */
+    enum peer_family family = peers_release(server->peers, leader).family;
+    return family == PEER_UNIDENTIFIED ||
+           (family == PEER_ETCDC_0_2 &&
+            survey_peers(server).oldest_upstream.family != PEER_UPSTREAM);
 }
 
 /* Drops the beginning of the log, so that this member sends a snapshot to every new one. */
