@@ -57,13 +57,19 @@ def try_slips(text, incident):
                 check_goal()
 
 
+def check_when_joined(site):
+    """The skipped step may be the one that waits for the members."""
+    site["m1"].output("wait_for 'voters: 3' etcdctl endpoint compare")
+    check(site)
+
+
 @test
 def a_restore():
     def incident():
         with recommended(with_wal=["m1", "m3"]) as site:
             site["backup"].output("ETCDCTL_ENDPOINTS=https://10.99.0.1:2379 etcdctl snapshot save /root/earlier.db")
             site["m1"].output("etcdctl del greeting; etcdctl del row/0")
-            yield site, lambda: check(site)
+            yield site, lambda: check_when_joined(site)
     try_slips(page("restore-cluster.md").replace("--from $BACKUP --data", "/root/earlier.db --data"), incident)
 
 
@@ -73,7 +79,7 @@ def a_lost_quorum():
         with recommended(with_wal=["m1"]) as site:
             site["m2"].lose_data()
             site["m3"].kill()
-            yield site, lambda: check(site)
+            yield site, lambda: check_when_joined(site)
     try_slips(f"{page('quorum-loss.md')}\n{section(RUNBOOKS + 'README.md', 'Comparing the members')}", incident)
 
 
