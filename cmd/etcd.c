@@ -470,6 +470,8 @@ static void confine(struct process *p)
         config_start_log_threads(p->config, &why) != ERR_OK) {
         fail_to_start(p, why.text);
     }
+    struct log log = config_log(p->config);
+    posix_notify_progress(&log);
     p->stage = STAGE_FINDING;
 }
 

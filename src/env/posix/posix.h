@@ -45,6 +45,9 @@ void posix_on_signal(struct env *env, int signum, signal_fn *fn, void *ctx);
  * none, or sending failed, which is logged. */
 struct log;
 bool posix_notify_ready(const struct log *log);
+/* Until then, extends the service manager's timeout for as long as the process reads or writes files. It starts a
+ * thread, because loading a database blocks the main one. */
+void posix_notify_progress(const struct log *log);
 
 /* Whether systemd's journal takes messages here. */
 bool posix_has_journal(void);

@@ -2,6 +2,7 @@
 #include "env/posix/posix.h"
 
 #include "base/log.h"
+#include "env/posix/posix_priv.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -12,6 +13,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/uio.h>
 #include <sys/un.h>
@@ -112,8 +114,52 @@ static int notify_send(const char *name, const char *state)
     return failure;
 }
 
+static atomic_bool is_ready;
+static long counted_blocks; /* The thread owns it once it runs. */
+
+/* Returns the 512-byte blocks that the process has read from disks or written to files. */
+static long transferred_blocks(void)
+{
+    struct rusage usage;
+    return getrusage(RUSAGE_SELF, &usage) == 0 ? usage.ru_inblock + usage.ru_oublock : 0;
+}
+
+/* The threshold of 1 MB/s is far above what a member logs while it waits for a quorum. A message that is lost is
+ * repeated, and posix_notify_ready() reports a socket that does not work. */
+static void *extend_timeout(void *name)
+{
+    enum { PERIOD_SECONDS = 5, PERIOD_BLOCKS_MIN = 10000 };
+    pthread_setname_np(pthread_self(), "notify");
+    while (!is_ready) {
+        long before = counted_blocks;
+        sleep(PERIOD_SECONDS);
+        counted_blocks = transferred_blocks();
+        if (!is_ready && counted_blocks - before >= PERIOD_BLOCKS_MIN) {
+            (void)notify_send(name, "EXTEND_TIMEOUT_USEC=120000000");
+        }
+    }
+    return NULL;
+}
+
+void posix_notify_progress(const struct log *log)
+{
+    char *name = getenv("NOTIFY_SOCKET");
+    pthread_t thread;
+    if (name == NULL || name[0] == 0) {
+        return;
+    }
+    counted_blocks = transferred_blocks();
+    int failure = posix__thread_create(&thread, POSIX_STACK_BYTES, false, extend_timeout, name);
+    if (failure == 0) {
+        pthread_detach(thread);
+    } else {
+        LOG_WARN(log, "cannot extend systemd's start timeout", log_error(strerror(failure)));
+    }
+}
+
 bool posix_notify_ready(const struct log *log)
 {
+    is_ready = true;
     const char *name = getenv("NOTIFY_SOCKET");
     if (name == NULL || name[0] == 0) {
         return false;

@@ -99,7 +99,9 @@ class Machine:
                     command, stdout=log, stderr=log, env=dict(variables, NOTIFY_SOCKET="/run/notify", PATH=QUIET["PATH"]))
             atexit.register(self.service.kill)  # a test that fails does not stop it
             try:
-                contains(manager.recv(1000), b"READY=1")
+                while (state := manager.recv(1000)).startswith(b"EXTEND_TIMEOUT_USEC="):
+                    pass
+                contains(state, b"READY=1")
             except TimeoutError as late:
                 raise AssertionError(f"not ready: {self.log()}") from late
         os.remove(self.path("run/notify"))
