@@ -21,8 +21,9 @@
 
 #include <inttypes.h>
 
-/* HashKV reads the whole database. */
-#define HASH_NS (600 * NS_PER_SEC)
+/* HashKV reads the whole database. This suffices for 30 GB at 10 MB/s. */
+#define HASH_NS (3600 * NS_PER_SEC)
+#define PAGE_NS (600 * NS_PER_SEC)
 #define WAIT_NS (20 * NS_PER_MS)
 #define SCAN_PAGE_KEYS_MAX 500
 
@@ -235,7 +236,7 @@ static void read_page(struct prover *prover)
     struct backup *backup = prover->backup;
     Etcdserverpb__RangeRequest request = range_pager_request(&prover->pager);
     prover->call = client_rpc_start(backup->client, METHOD_RANGE, &request,
-                                    loop_now(backup->loop) + HASH_NS, on_page, prover);
+                                    loop_now(backup->loop) + PAGE_NS, on_page, prover);
 }
 
 static void scan(struct prover *prover)

@@ -3,6 +3,8 @@
 #include "programs/common/ctl_priv.h"
 
 #include "client/client_rpc.h"
+#include "programs/common/output/progress.h"
+#include "storage/bolt/bolt_observer.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -12,6 +14,8 @@
 static void write_out(struct ctl *ctl, enum terminal_stream stream, struct buf *text)
 {
     if (text->len > 0) {
+        progress_erase(ctl);
+        ctl->printed_at = env_now_mono(ctl->env);
         ctl->terminal->write(ctl->terminal->ctx, stream, buf_slice(text));
         buf_reset(text);
     }
@@ -224,7 +228,7 @@ mono_ns ctl__deadline(const struct ctl *ctl)
     return env_now_mono(ctl->env) + ctl->command_timeout_ns;
 }
 
-bool ctl__call(struct ctl *ctl, struct client *client, struct ctl_rpc *rpc)
+static bool call_and_wait(struct ctl *ctl, struct client *client, struct ctl_rpc *rpc)
 {
     struct waiting_call waiting = {.rpc = rpc};
     rpc->reply = NULL;
@@ -237,6 +241,48 @@ bool ctl__call(struct ctl *ctl, struct client *client, struct ctl_rpc *rpc)
     client_call_start(client, &waiting.call);
     ctl__wait(ctl, &waiting.is_over);
     return rpc->status == GRPC_OK;
+}
+
+static bool reads_database(const struct ctl_rpc *rpc)
+{
+    return rpc->method == METHOD_DEFRAGMENT || rpc->method == METHOD_HASH_KV ||
+           (rpc->method == METHOD_COMPACT &&
+            ((const Etcdserverpb__CompactionRequest *)rpc->request)->physical);
+}
+
+/* The API reports no progress, and without any deadline a hung disk would hang a script. Returns false, with the
+ * error in `rpc`, if the member has not responded in time. */
+static bool extend_deadline(struct ctl *ctl, struct client *client, struct ctl_rpc *rpc)
+{
+    enum { SLOWEST_BYTES_PER_SECOND = 5000000, SECONDS_MAX = 86400 };
+    Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    struct ctl_rpc status = {.method = METHOD_STATUS,
+                             .request = &request,
+                             .deadline = rpc->deadline,
+                             .arena = rpc->arena};
+    if (call_and_wait(ctl, client, &status)) {
+        const Etcdserverpb__StatusResponse *response = status.reply;
+        uint64_t seconds = (uint64_t)response->dbsize / SLOWEST_BYTES_PER_SECOND;
+        rpc->deadline += (seconds < SECONDS_MAX ? seconds : SECONDS_MAX) * NS_PER_SEC;
+    }
+    rpc->reply = NULL;
+    rpc->status = status.status;
+    rpc->error = status.error;
+    return status.status != GRPC_DEADLINE_EXCEEDED;
+}
+
+bool ctl__call(struct ctl *ctl, struct client *client, struct ctl_rpc *rpc)
+{
+    struct progress_clock clock;
+    if (!reads_database(rpc)) {
+        return call_and_wait(ctl, client, rpc);
+    }
+    ASSERT(rpc->deadline != UINT64_MAX);
+    progress_clock_start(&clock, ctl);
+    bool is_ok = (!ctl->has_default_timeout || extend_deadline(ctl, client, rpc)) &&
+                 call_and_wait(ctl, client, rpc);
+    progress_clock_stop(&clock);
+    return is_ok;
 }
 
 int ctl__request(struct ctl *ctl, struct ctl_rpc *rpc)
@@ -356,10 +402,14 @@ static void ctl_init(struct ctl *ctl, enum log_format log_format, const char *co
     };
     ctl->log_core = log_core_new(&options);
     ctl->log = log_handle(ctl->log_core, NULL);
+    ctl->printed_at = env_now_mono(env);
+    bolt_observe_reads(progress_is_watched(ctl) ? progress_show_reading : NULL, ctl);
 }
 
 static void ctl_fini(struct ctl *ctl)
 {
+    bolt_observe_reads(NULL, NULL);
+    progress_erase(ctl);
     ctl__flush(ctl);
     client_free(&ctl->client);
     if (ctl->source != NULL) {

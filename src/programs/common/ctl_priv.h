@@ -36,9 +36,12 @@ struct ctl {
     const char *scratch;       /* the last directory of scratch_make(), or NULL */
     bool catches_interrupt;
     bool is_interrupted;
+    bool has_progress_line; /* The next output erases it. */
+    mono_ns printed_at;     /* when the run began, or the command last printed output or progress */
     /* From the flags, by ctl__setup(). */
     struct client_options options;
     uint64_t command_timeout_ns;
+    bool has_default_timeout;
     bool inspects_member;  /* A single endpoint is used even before it has rejoined its cluster. */
     bool waits_for_limits; /* for the clients of ctl__new_client() */
 };
@@ -113,7 +116,8 @@ struct ctl_rpc {
 
 /* When a command that starts now has to end. */
 mono_ns ctl__deadline(const struct ctl *ctl);
-/* Makes the call and waits for its end. False on failure: rpc->error says why. */
+/* Makes the call and waits for its end. False on failure: rpc->error says why. Without --command-timeout, a call
+ * that works through the whole database gets more time for its size. */
 bool ctl__call(struct ctl *ctl, struct client *client, struct ctl_rpc *rpc);
 /* Makes the call on ctl->client within --command-timeout. Returns CTL_OK, or an exit code after
  * printing the error. */

@@ -227,6 +227,7 @@ static void set_limits(struct ctl *ctl, const struct pflag_set *flags)
     ctl->options.keepalive_timeout_ns = positive(pflag_i64(flags, "keepalive-timeout"));
     ctl->options.dial_timeout_ns = positive(pflag_i64(flags, "dial-timeout"));
     ctl->command_timeout_ns = positive(pflag_i64(flags, "command-timeout"));
+    ctl->has_default_timeout = !pflag_changed(flags, "command-timeout");
     ctl->options.request_max = positive(pflag_i64(flags, "max-request-bytes"));
     ctl->options.reply_max = positive(pflag_i64(flags, "max-recv-bytes"));
 }

@@ -9,11 +9,20 @@
  * the mapped size there, and remapping is rare. An old map lives until no view refers to it. */
 #include "storage/bolt/bolt_priv.h"
 
+#include "storage/bolt/bolt_observer.h"
+
 #include <inttypes.h>
 #include <stdlib.h>
 
 #define MAP_LEN_MIN ((uint64_t)32 << 10)
 #define MAP_STEP ((uint64_t)1 << 30)
+#define OBSERVED_STEP ((uint64_t)16 << 20)
+
+static _Thread_local struct {
+    bolt_observer_fn *fn;
+    void *ctx;
+    uint64_t bytes;
+} observer;
 
 /* A page read without a map. */
 struct page_copy {
@@ -223,6 +232,23 @@ static bool find_moved(const struct bolt_tx *tx, uint64_t pgno, struct slice *ou
     return false;
 }
 
+void bolt_observe_reads(bolt_observer_fn *fn, void *ctx)
+{
+    observer.fn = fn;
+    observer.ctx = ctx;
+    observer.bytes = 0;
+}
+
+static void observe(const struct bolt_page *page)
+{
+    if (observer.fn != NULL && page->is_leaf) {
+        observer.bytes += page->len;
+        if (observer.bytes % OBSERVED_STEP < page->len) {
+            observer.fn(observer.ctx, observer.bytes);
+        }
+    }
+}
+
 FALLIBLE bolt__page_get(struct bolt_tx *tx, uint64_t pgno, enum bolt_extent extent,
                         struct bolt_page *out)
 {
@@ -233,6 +259,7 @@ FALLIBLE bolt__page_get(struct bolt_tx *tx, uint64_t pgno, enum bolt_extent exte
     if (!bolt__page_parse(bytes.data, bytes.len, out, &problem)) {
         return bolt__tx_page_error(tx, pgno, problem);
     }
+    observe(out);
     return is_moved ? ERR_OK : bolt__verify_page(tx, pgno, out, extent);
 }
 

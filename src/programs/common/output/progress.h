@@ -26,4 +26,19 @@ void progress_show(struct progress *progress, uint64_t done, uint64_t total);
 /* Takes the line away. */
 void progress_end(struct progress *progress);
 
+/* Erases the line, whoever has drawn it. */
+void progress_erase(struct ctl *ctl);
+
+/* A bolt_observer_fn, whose `ctx` is the ctl. It draws while the command itself shows no progress. */
+void progress_show_reading(void *ctx, uint64_t bytes);
+
+/* Counts the seconds of a wait for a member. */
+struct progress_clock {
+    struct ctl *ctl;
+    struct timer timer;
+    mono_ns began;
+};
+void progress_clock_start(struct progress_clock *clock, struct ctl *ctl);
+void progress_clock_stop(struct progress_clock *clock);
+
 #endif
