@@ -1,9 +1,10 @@
-"""bench/bench-kubernetes at a small scale. Its client checks the length of every list and that every watch is complete."""
+"""bench/bench-kubernetes and bench-large at a small scale. Their client checks the length of every list and that every watch is complete."""
+import os
 import re
 import subprocess
 import sys
 
-from harness import ROOT, Skip, Unsupported, contains, equal, run, test
+from harness import ROOT, Skip, Unsupported, contains, equal, long_tier, run, test
 
 
 def bench(*arguments):
@@ -40,6 +41,18 @@ def no_request_of_the_mix_fails_on_three_members():
     contains(report, "| failed requests | 0 |")
     assert re.search(r"\| CPU per read and update[^|]*\| [1-9]", report), report
     assert re.search(r"\| writes per second \| [1-9]", report), report
+
+
+@test
+@long_tier
+def each_job_of_the_large_benchmark_completes():
+    if os.geteuid() != 0:
+        raise Unsupported("not root: cannot evict a member's pages")
+    done = subprocess.run([f"{ROOT}/bench/bench-large", "etcd.c:1:0.02"], capture_output=True, text=True, check=False)
+    equal(done.returncode, 0, done.stderr)
+    equal(len(re.findall(r"^\| etcd\.c, 1 × ", done.stdout, re.M)), 12, done.stdout)
+    done = subprocess.run([f"{ROOT}/bench/bench-large", "etcd.c:3:1000000"], capture_output=True, text=True, check=False)
+    contains(done.stderr, "the stores need")
 
 
 run()
