@@ -336,8 +336,9 @@ docs: ## the manual as a searchable site, in build/site; fails on a dead link
 	@tools/setup docs
 	@tools/make-site build/site
 
-docs-flags: main-programs ## rewrite docs/reference/flags.md from `etcd --help`
+docs-flags: main-programs ## rewrite the references of flags and commands from --help
 	@tools/flag-reference build/release/etcd docs/reference/flags.md
+	@tools/command-reference build/release docs/reference/commands
 
 docs-check: ## check the links, files, functions and flags that the docs name
 	@tools/check-docs
