@@ -1,4 +1,5 @@
 """Hooks that make MkDocs render pages as CommonMark, with GitHub's tables and anchors. See tools/make-site."""
+import html
 import re
 from collections import Counter
 from typing import Any
@@ -9,6 +10,28 @@ from mkdocs.structure.toc import get_toc
 # The pages have no HTML, so a placeholder such as <name> stays visible.
 PARSER = MarkdownIt("commonmark", {"html": False}).enable("table")
 sources: dict[str, str] = {}
+# A prompt, and a command with its continuation lines or its here-document.
+COMMAND = re.compile(r"^(\w*\$ )(.*<<'?(\w+)'?.*\n(?:.*\n)*?\3$|(?:.*\\\n)*.*)\n", re.M)
+
+
+def span(kind: str, text: str) -> str:
+    """Returns nothing for an empty text."""
+    return f'<span class="{kind}">{html.escape(text)}</span>' if text else ""
+
+
+def render_code(_renderer: Any, tokens: list[Any], at: int, *_: object) -> str:
+    """Marks what copy.js copies: each command of a session, or a whole block that has no prompts."""
+    text = tokens[at].content
+    first, *parts = COMMAND.split(text)
+    if not parts:
+        return f"<pre><code>{html.escape(text) if tokens[at].info == 'text' else span('command', text.rstrip())}</code></pre>\n"
+    lines = [f'<span class="line">{span("prompt", prompt)}{span("command", command)}\n</span>{span("output", output)}'
+             for prompt, command, output in zip(parts[::4], parts[1::4], parts[3::4], strict=True)]
+    return f"<pre><code>{span('output', first)}{''.join(lines)}</code></pre>\n"
+
+
+PARSER.add_render_rule("code_block", render_code)
+PARSER.add_render_rule("fence", render_code)
 
 
 def on_page_markdown(markdown: str, page: Any, **_: object) -> str:

@@ -1,4 +1,4 @@
-"""The manual as a site (tools/make-site), and its generated flag reference."""
+"""The manual as a site (tools/make-site), and its generated references."""
 import functools
 import http.server
 import subprocess
@@ -6,8 +6,9 @@ import sys
 import threading
 from pathlib import Path
 
-from harness import ETCD, ROOT, contains, equal, run, scratch, test, which
+from harness import BUILD, ETCD, ROOT, contains, equal, run, scratch, test, which
 from browser import Browser
+from docs_session import sessions
 
 sys.path.append(f"{ROOT}/tools")
 from moved_pages import MOVED
@@ -40,6 +41,14 @@ def the_site_builds_and_in_a_browser_redirects_keep_anchors_and_search_finds_fla
         browser.click("input[name=q]")
         browser.keys("--max-txn-ops", "ENTER")
         browser.find("#mkdocs-search-results a[href*='reference/flags.html#']")
+        for query, page in (("cluster ID mismatch", "errors"), ("too many open files", "errors"), ("etcdctl member add", "etcdctl-member")):
+            browser.driver.get(f"{site}/search.html?q={query}")
+            contains(browser.find("#mkdocs-search-results a").get_attribute("href"), f"/{page}.html#")
+        browser.driver.get(f"{site}/docs/deployment/three-member-cluster.html")
+        copied = browser.script("const texts = []; navigator.clipboard.writeText = async (text) => texts.push(text);"
+                                "document.querySelectorAll('.copy').forEach((button) => button.click()); return texts")
+        equal(copied, ["\n".join([command, *lines]) if "<<" in command else command
+                       for _, command, lines in sessions(Path(ROOT, "docs/deployment/three-member-cluster.md").read_text())])
         equal(browser.complaints(), [])
         browser.stop()
         server.shutdown()
@@ -72,6 +81,15 @@ def the_flag_reference_is_current():
     subprocess.run([f"{ROOT}/tools/flag-reference", ETCD, page], check=True)
     contains(page.read_text(), "| `--heartbeat-interval` | `100` |")
     assert page.read_text() == Path(ROOT, "docs/reference/flags.md").read_text(), "the page is stale: run `make docs-flags`"
+
+
+@test
+def the_command_reference_is_current():
+    directory = Path(scratch("commands"))
+    subprocess.run([f"{ROOT}/tools/command-reference", BUILD, directory], check=True)
+    new, stored = ({page.stem: page.read_text() for page in one.iterdir()} for one in (directory, Path(ROOT, "docs/reference/commands")))
+    contains(new["etcdctl-member"], "| `--peer-urls string` |")
+    assert new == stored, "the pages are stale: run `make docs-flags`"
 
 
 run()
