@@ -47,15 +47,6 @@ static int allow_version_1_anchor(int is_ok, X509_STORE_CTX *ctx)
                      X509_get_version(anchor) < X509_VERSION_3);
 }
 
-/* Returns false if the extension is absent, malformed or repeated. */
-static bool has_empty_key_usage(const X509 *cert)
-{
-    ASN1_BIT_STRING *usage = X509_get_ext_d2i(cert, NID_key_usage, NULL, NULL);
-    bool is_empty = usage != NULL && ASN1_BIT_STRING_check(usage, NULL, 0) == 1;
-    ASN1_BIT_STRING_free(usage);
-    return is_empty;
-}
-
 /* Returns a new reference to a certificate that OpenSSL reads as Go reads `cert`, or NULL.
  *
  * If a certificate has its issuer's name, OpenSSL takes it for self-signed and exempts it from constraints, so it gets
@@ -66,7 +57,7 @@ static X509 *normalize(X509 *cert, bool is_anchor)
 {
     bool renames =
         !is_anchor && X509_NAME_cmp(X509_get_subject_name(cert), X509_get_issuer_name(cert)) == 0;
-    bool drops_usage = has_empty_key_usage(cert);
+    bool drops_usage = tls__key_usage(cert) == KEY_USAGE_EMPTY;
     if (!renames && !drops_usage) {
         return X509_up_ref(cert) == 1 ? cert : NULL;
     }

@@ -111,6 +111,9 @@ bool tls__find_chain(X509_STORE_CTX *handshake, bool is_server, struct tls_valid
 int tls__check_rules(const STACK_OF(X509) * chain, bool is_client);
 /* Returns X509_V_OK, or the reason why Go cannot parse the certificate. It parses all that a peer sends. */
 int tls__check_syntax(X509 *cert);
+/* Reads the extension as Go does: in strict DER, and only its nine defined bits. */
+enum key_usage { KEY_USAGE_ABSENT, KEY_USAGE_MALFORMED, KEY_USAGE_EMPTY, KEY_USAGE_SET };
+enum key_usage tls__key_usage(const X509 *cert);
 #define TLS_ERR_NEGATIVE_SERIAL X509_V_ERR_APPLICATION_VERIFICATION
 /* Returns why our own certificate, or a CA's, may fail where it works with upstream etcd; NULL: there is no reason. */
 const char *tls__find_caveat(X509 *cert, bool is_own);

@@ -262,6 +262,32 @@ static bool are_names_valid(const X509 *cert, bool is_constrained)
     return is_valid;
 }
 
+enum key_usage tls__key_usage(const X509 *cert)
+{
+    int at = X509_get_ext_by_NID(cert, NID_key_usage, -1);
+    if (at < 0) {
+        return KEY_USAGE_ABSENT;
+    }
+    /* The tag, a short length, the number of padding bits, and the bits. */
+    const ASN1_OCTET_STRING *value = X509_EXTENSION_get_data(X509_get_ext(cert, at));
+    const uint8_t *der = ASN1_STRING_get0_data(value);
+    int len = ASN1_STRING_length(value);
+    if (X509_get_ext_by_NID(cert, NID_key_usage, at) >= 0 || len < 3 ||
+        der[0] != V_ASN1_BIT_STRING || der[1] == 0 || der[1] > 127 || der[1] > len - 2) {
+        return KEY_USAGE_MALFORMED;
+    }
+    unsigned padding = der[2];
+    struct slice bits = slice_of(der + 3, (size_t)der[1] - 1);
+    if (bits.len == 0) {
+        return padding == 0 ? KEY_USAGE_EMPTY : KEY_USAGE_MALFORMED;
+    }
+    if (padding > 7 || (bits.data[bits.len - 1] & ((1u << padding) - 1)) != 0) {
+        return KEY_USAGE_MALFORMED;
+    }
+    return bits.data[0] != 0 || (bits.len > 1 && bits.data[1] >= 0x80) ? KEY_USAGE_SET
+                                                                       : KEY_USAGE_EMPTY;
+}
+
 int tls__check_syntax(X509 *cert)
 {
     enum { POINT_UNCOMPRESSED = 4 };
@@ -274,6 +300,9 @@ int tls__check_syntax(X509 *cert)
     }
     if (ASN1_STRING_type(X509_get0_serialNumber(cert)) == V_ASN1_NEG_INTEGER) {
         return TLS_ERR_NEGATIVE_SERIAL;
+    }
+    if (tls__key_usage(cert) == KEY_USAGE_MALFORMED) {
+        return X509_V_ERR_INVALID_EXTENSION;
     }
     return are_names_valid(cert, false) ? X509_V_OK : X509_V_ERR_UNSUPPORTED_NAME_SYNTAX;
 }

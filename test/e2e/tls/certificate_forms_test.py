@@ -272,6 +272,15 @@ def a_leaf_with_an_empty_key_usage_works_on_both_sides():
         server.stop()
 
 
+@test
+def key_usages_are_parsed_as_by_upstream():
+    verdicts = {**dict.fromkeys(["030100", "0303060040", "030400000001", "03020204"], True),
+                **dict.fromkeys(["03020701", "030107", "03810100", "2303030100", "03020285", "0303070080", "03020800", "030300"], False)}
+    chains = [Chain(middle={"keyUsage": f"DER:{usage}"}, leaf=NO_IDS) for usage in verdicts]
+    for binary in if_official("3.7") + [ETCD]:
+        equal(disagreements(chains, server_verdicts(binary, chains), verdicts.values()), [], binary)
+
+
 def refolded(text, width):
     lines = text.splitlines()
     return "\n".join([lines[0], *textwrap.wrap("".join(lines[1:-1]), width), lines[-1]]) + "\n"
