@@ -53,11 +53,13 @@ def answers_are_those_of_the_cluster():
                          ("get", "key05", "key20", "--sort-by=MODIFY"), ("export", "key2", "--details")):
                 args += ("--rev", str(revision))
                 equal(etcdctl(*args, "--backup", folder), etcdctl(*args, server=server), args)
+        changes = 0
         for args in (("history", "key07"), ("history", "key1", "--prefix", "--limit=20"), ("history", "key05", "--diff")):
             args += ("-w", "json")
             got, want = [without_times(said[1]) for said in (etcdctl(*args, "--backup", folder), etcdctl(*args, server=server))]
             equal(got, want, args)
-            equal(len(want) > 5, True)
+            changes += len(want)
+        equal(changes >= 20, True, changes)  # With some seeds, a single key has hardly any.
         equal(etcdctl("get", "", "--prefix", "--backup", folder), etcdctl("get", "", "--prefix", server=server))
         server.stop()
 
