@@ -11,7 +11,7 @@ import time
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 sys.path.insert(0, os.path.join(ROOT, "test/e2e/support"))
-import harness  # noqa: E402  pylint: disable=wrong-import-position
+import harness as harness  # noqa: E402  pylint: disable=wrong-import-position
 
 OTHER = shutil.which(os.environ.get("OTHER", "etcd"), path="/usr/bin:" + os.environ.get("PATH", ""))
 BENCHMARK = os.path.join(harness.BUILD, "benchmark")
