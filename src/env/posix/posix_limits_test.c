@@ -85,6 +85,7 @@ static int exhaust_tasks(void)
     while (atomic_load(&finished_count) < ARRAY_LEN(jobs)) {
         usleep(1000);
     }
+    executor_close(&readers); /* joins the threads that have given up their tasks */
     return 0;
 }
 

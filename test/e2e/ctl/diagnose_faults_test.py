@@ -26,6 +26,9 @@ IS_LONG = os.environ.get("ETCDC_LONG", "0") not in ("", "0")
 DAMAGE = os.environ.get("ROW_DAMAGE", os.path.join(ROOT, "build/asan/src/storage/row_damage"))
 DAY = 86400
 
+# ASan's default quarantine alone exceeds the members' memory limit.
+os.environ["ASAN_OPTIONS"] += ":quarantine_size_mb=8:malloc_context_size=6"
+
 
 def expect(at, rule, member, *flags, severity=None, evidence=""):
     name = getattr(member, "name", member)

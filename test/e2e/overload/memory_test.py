@@ -6,7 +6,7 @@ import time
 
 from grpc import RpcError, StatusCode
 
-from harness import ETCD, IS_SANITIZED, Server, Skip, contains, equal, run, test, wait_until
+from harness import ETCD, IS_SANITIZED, Server, Unsupported, contains, equal, run, test, wait_until
 from h2raw import ACK, PREFACE, SETTINGS, Peer, frame, literal, settings
 from hostile import HEAD, PUT_HEAD
 from pbtiny import Client, field, parse, put_request, range_request
@@ -83,7 +83,7 @@ def unread_watchers(server: Server, streams: int, each: int) -> list[Peer]:
 @test
 def near_the_ceiling_large_requests_are_refused_and_small_ones_served():
     if IS_SANITIZED:
-        raise Skip("a sanitizer's own memory exceeds the limit")
+        raise Unsupported("a sanitizer's own memory exceeds the limit")
     server = Server(flags=["--max-memory-bytes", str(CEILING)]).start()
     control = Client(server)
     lease = dict(parse(control.call("/etcdserverpb.Lease/LeaseGrant", field(1, 60))[2]))[2]
