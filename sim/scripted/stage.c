@@ -312,7 +312,7 @@ const char *reply_as_json(struct call *call, const ProtobufCMessageDescriptor *t
     Etcdserverpb__ResponseHeader **header = (void *)(reply + type->fields[0].offset);
     assert_int_equal((*header)->cluster_id, fake.options.cluster_id);
     assert_int_equal((*header)->member_id, fake.of[SELF].id);
-    assert_int_equal((*header)->raft_term, stage_raft().hard_state.term);
+    assert_int_equal((*header)->raft_term, stage.server->machine->applied_term);
     /* Compatibility: the Cluster service states no revision. */
     assert_int_equal((*header)->revision == 0, strstr(type->name, "Member") != NULL);
     *header = NULL;

@@ -335,7 +335,7 @@ static void entry_end(struct machine *machine)
         backend_end(machine->backend, entry->index, entry->term);
     }
     machine->applied = entry->index;
-    machine->applied_term = entry->term;
+    machine__set_applied_term(machine, entry->term);
     if (machine->v2_index != v2store_index(machine->v2)) {
         machine->v2_index = v2store_index(machine->v2);
         machine->v2_changed = entry->index;

@@ -101,7 +101,6 @@ static FALLIBLE begin(struct machine *machine, struct machine_snapshot *snapshot
 static FALLIBLE finish(struct machine *machine, struct machine_snapshot *snapshot,
                        struct errbuf *why)
 {
-    uint64_t term = apply_header(machine->apply).raft_term;
     set_aside(machine);
     machine->backend = machine->coming.backend;
     machine->lessor = machine->coming.lessor;
@@ -121,8 +120,7 @@ static FALLIBLE finish(struct machine *machine, struct machine_snapshot *snapsho
     machine->applied = snapshot->index;
     machine->has_repaired_members = false;
     TRY(machine__serve(machine, why));
-    apply_set_term(machine->apply, term);
-    machine->applied_term = snapshot->term;
+    machine__set_applied_term(machine, snapshot->term);
     (void)machine_tidy(machine);
     return ERR_OK;
 }

@@ -43,9 +43,12 @@ void machine_start_at(struct machine *machine, raft_index index,
     machine->conf_state = *conf_state;
 }
 
-void machine_set_term(struct machine *machine, raft_term term)
+void machine__set_applied_term(struct machine *machine, raft_term term)
 {
-    apply_set_term(machine->apply, term);
+    machine->applied_term = term;
+    if (machine->apply != NULL) { /* A migration has no store yet. */
+        apply_set_term(machine->apply, term);
+    }
 }
 
 void machine_free(struct machine **machine)
@@ -247,7 +250,7 @@ FALLIBLE machine__serve(struct machine *machine, struct errbuf *why)
         .lessor = machine->lessor,
     };
     machine->apply = apply_new(&apply);
-    machine->applied_term = backend_term(machine->backend);
+    machine__set_applied_term(machine, backend_term(machine->backend));
     report_rule_change(machine);
     return ERR_OK;
 }

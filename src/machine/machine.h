@@ -194,8 +194,6 @@ FALLIBLE machine_load(struct machine *machine, struct errbuf *why);
  * store. It may only count keys and take a note. There is one listener, and `ctx` must stay valid while entries
  * are applied. */
 void machine_on_rule_change(struct machine *machine, void (*changed)(void *ctx), void *ctx);
-/* Raft has begun this term: replies name it. */
-void machine_set_term(struct machine *machine, raft_term term);
 /* Commits all, and leaves the key index in a file for the next machine_load() (index_file.c). Nothing
  * can be applied afterwards. To be called before machine_free() at a clean stop; optional. */
 void machine_save_index(struct machine *machine);

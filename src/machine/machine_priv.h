@@ -12,6 +12,9 @@
 struct mvcc *machine__new_store(struct machine *machine, struct backend *backend);
 struct lessor *machine__new_lessor(struct machine *machine, struct backend *backend);
 FALLIBLE machine__serve(struct machine *machine, struct errbuf *why);
+/* Compatibility: responses carry the term of the last applied entry, not Raft's current term. A member that lags thus
+ * never shows a new term with older data, and Patroni recognizes a stale member by that. */
+void machine__set_applied_term(struct machine *machine, raft_term term);
 
 /* index_file.c: before mvcc_load(), gives the new store and lessor the keys that the last clean stop has
  * saved, if the database is as it was then. Removes the file. An error: both are good for closing

@@ -25,7 +25,7 @@ static struct slice member_list(struct server *server, struct arena *arena, memb
     out->header = pb_new(arena, &etcdserverpb__response_header__descriptor);
     out->header->cluster_id = server->machine->cluster_id;
     out->header->member_id = server->machine->member_id;
-    out->header->raft_term = raft_current_term(node_raft(server->node));
+    out->header->raft_term = server->machine->applied_term;
     out->members = arena_alloc(arena, (count + 1) * sizeof(out->members[0]));
     for (size_t i = 0; i < count; i++) {
         const struct member *member = member_set_at(server->machine->members, i);

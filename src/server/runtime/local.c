@@ -133,7 +133,7 @@ static void run_status(struct server *server, struct server_request *request)
     out->dbsizeinuse = (int64_t)backend.size_in_use;
     out->leader = raft.lead;
     out->raftindex = raft.hard_state.commit;
-    out->raftterm = raft.hard_state.term;
+    out->raftterm = header.raft_term;
     out->raftappliedindex = server->machine->applied;
     out->islearner = raft.is_learner;
     const char *storage = server_storage_version(server);

@@ -87,7 +87,6 @@ static void on_changed(void *ctx, const struct raft_soft_state *state)
     }
     server->leader = state->lead;
     server->is_leader = state->state == RAFT_LEADER;
-    machine_set_term(server->machine, raft_current_term(node_raft(server->node)));
     server_metrics_leader_changed(server->metrics, state->lead != RAFT_NONE, server->is_leader);
     if (state->lead != RAFT_NONE) {
         server__ask_new_leader(server);
