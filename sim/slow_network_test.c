@@ -355,7 +355,7 @@ static void change_document(struct cluster *c, enum document_change kind)
     struct raft *raft = node_raft(leader->node);
     sim_enter(c->members[c->leader].host);
     if (kind == CHANGE_V2_STORE) {
-        struct raft_payload *attributes = server__encode_publish(leader, true);
+        struct raft_payload *attributes = server__encode_publish(leader, ENTRY_PORTABLE);
         node_propose(leader->node, attributes, false);
         raft_payload_unref(&attributes);
     } else if (kind == CHANGE_MEMBERSHIP && raft_takes_conf_change(raft)) {

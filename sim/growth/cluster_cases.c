@@ -105,7 +105,7 @@ static void record_version(struct growth *g)
     struct server *leader = cluster_server(&g->cluster, g->cluster.leader);
     char version[] = SERVER_FILES_VERSION;
     sim_enter(g->cluster.members[g->cluster.leader].host);
-    struct raft_payload *payload = server__encode_version(leader, version, false);
+    struct raft_payload *payload = server__encode_version(leader, version, ENTRY_PORTABLE);
     node_propose_leading(leader->node, payload, raft_current_term(node_raft(leader->node)));
     raft_payload_unref(&payload);
     sim_leave(g->cluster.members[g->cluster.leader].host);

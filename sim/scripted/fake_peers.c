@@ -157,7 +157,7 @@ struct peer_release peers_release(const struct peers *peers, raft_id id)
 {
     const struct fake_peer *peer = &peers->of[fake_who(id)];
     return (struct peer_release){.family = peer->id == id ? peer->family : PEER_UNIDENTIFIED,
-                                 .version = {3, 7},
+                                 .version = {3, peer->minor == 0 ? 7 : peer->minor},
                                  .reports_upstream = peer->family == PEER_ETCDC};
 }
 

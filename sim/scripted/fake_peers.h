@@ -21,6 +21,7 @@ struct sent {
 struct fake_peer {
     raft_id id;
     enum peer_family family;
+    uint32_t minor;       /* of its version; 0 means 7 */
     mono_ns connected_at; /* 0: it is not connected. */
     unsigned counts[RAFT_MSG_COUNT];
     struct sent *last[RAFT_MSG_COUNT];

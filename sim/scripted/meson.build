@@ -15,6 +15,7 @@ units += [['scripted', files(
   'proposals_test.c',
   'reads_test.c',
   'refusals_test.c',
+  'releases_test.c',
   'retries_test.c',
   'standing_test.c',
   'succession_test.c',

@@ -237,18 +237,18 @@ TEST(proposals, an_entry_is_upstreams_encoding_and_states_a_dialect_only_where_t
     stage_close();
 }
 
-TEST(proposals, the_members_own_entries_mean_the_same_in_both_forms)
+TEST(proposals, the_members_own_entries_mean_the_same_in_every_form)
 {
-    for (int is_v3 = 0; is_v3 < 2; is_v3++) {
+    for (enum entry_form form = ENTRY_PORTABLE; form <= ENTRY_V2_METADATA; form++) {
         stage_open_follower(3, NULL);
         stage.config->name = "new\xff-\xc3\xa9";
-        stage_append(RAFT_ENTRY_NORMAL, server__encode_publish(stage.server, is_v3));
+        stage_append(RAFT_ENTRY_NORMAL, server__encode_publish(stage.server, form));
         const struct member *self = member_set_find(server_members(stage.server), fake.of[SELF].id);
         assert_string_equal(self->name, "new\xef\xbf\xbd-\xc3\xa9");
         assert_int_equal(self->client_urls.count, 1);
         assert_string_equal(self->client_urls.urls[0], "http://localhost:2379");
         stage_append(RAFT_ENTRY_NORMAL,
-                     server__encode_version(stage.server, (char[]){"3.5.0"}, is_v3));
+                     server__encode_version(stage.server, (char[]){"3.5.0"}, form));
         assert_string_equal(member_set_cluster_version(server_members(stage.server)), "3.5.0");
         stage_close();
     }

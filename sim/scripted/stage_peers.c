@@ -84,7 +84,7 @@ void stage_append(enum raft_entry_type type, struct raft_payload *payload)
     if (stage.leader != SELF) {
         replicate((struct raft_entry){.type = type, .payload = payload});
     } else if (type == RAFT_ENTRY_NORMAL) {
-        node_propose(stage.server->node, payload, false);
+        assert_int_equal(raft_propose(node_raft(stage.server->node), &payload, 1), ERR_OK);
     } else {
         assert_int_equal(
             raft_propose_conf_change_data(node_raft(stage.server->node), type, payload), ERR_OK);

@@ -6,8 +6,7 @@
  *   InternalRaftRequest   what clients do to keys, leases, users, alarms
  *   Request (bare)        the v2 API's (apply_v2.h), and how members publish themselves (membership.c)
  *
- * A bare Request is told apart as etcd does: by not being the other. Its second field is its
- * method, a string; InternalRaftRequest has none there any more. */
+ * entry_form.h tells them apart. */
 #include "machine/machine_priv.h"
 
 #include "base/budget.h"
@@ -17,6 +16,7 @@
 #include "codec/proto/pb_text.h"
 #include "codec/proto/pbwire.h"
 #include "machine/apply_v2.h"
+#include "machine/entry_form.h"
 
 #include <inttypes.h>
 
@@ -169,6 +169,9 @@ static const void *message_of(const Etcdserverpb__InternalRaftRequest *request,
     return type->field == 0 ? NULL : *(const void *const *)slot;
 }
 
+_Static_assert(REQUEST_V2 > REQUEST_VERSION_SET && REQUEST_V2 > REQUEST_ATTRIBUTES_SET,
+               "of metadata in both forms, the v3 form is found first");
+
 static void apply_decoded(struct machine *machine, const Etcdserverpb__InternalRaftRequest *request,
                           uint64_t *budget)
 {
@@ -201,25 +204,6 @@ static void apply_decoded(struct machine *machine, const Etcdserverpb__InternalR
     }
 }
 
-/* Is it a bare v2 Request? Its second field is one of the methods. */
-static bool is_v2(struct slice bytes)
-{
-    static const char *const methods[] = {"PUT", "SYNC", "DELETE", "POST", "GET", "QGET"};
-    struct pbwire_iter it = pbwire_iter_init(bytes);
-    struct pbwire_field field;
-    while (pbwire_next(&it, &field)) {
-        if (field.number != 2 || field.type != PBWIRE_BYTES) {
-            continue;
-        }
-        for (size_t i = 0; i < ARRAY_LEN(methods); i++) {
-            if (slice_eq_str(field.bytes, methods[i])) {
-                return true;
-            }
-        }
-    }
-    return false;
-}
-
 static bool continue_expiry(struct machine *machine, uint64_t *budget)
 {
     const struct machine_hooks *hooks = &machine->options.hooks;
@@ -236,6 +220,9 @@ static void apply_v2(struct machine *machine, const Etcdserverpb__Request *reque
     struct machine_request done = {.kind = REQUEST_V2, .message = request};
     if (request->method != NULL && strcmp(request->method, "PUT") == 0) {
         done.kind = machine__apply_v2_membership(machine, request, writes);
+    }
+    if (done.kind != REQUEST_V2) {
+        machine->exempt_index = machine->entry.index;
     }
     if (request->method != NULL && strcmp(request->method, "SYNC") == 0) {
         machine->entry.request = (struct machine_request){.kind = REQUEST_V2};
@@ -282,14 +269,12 @@ static FALLIBLE repeat_in_memory(struct machine *machine, struct slice bytes, st
             note_odd_names(machine, message, SLICE_EMPTY);
         }
     }
-    if (request->v2 != NULL) {
-        (void)machine__apply_v2_request(machine, request->v2, NULL, NULL);
-    }
     if (request->cluster_version_set != NULL) {
         machine__apply_version(machine, slice_str(request->cluster_version_set->ver), false);
-    }
-    if (request->cluster_member_attr_set != NULL) {
+    } else if (request->cluster_member_attr_set != NULL) {
         machine__apply_attributes(machine, request->cluster_member_attr_set, false);
+    } else if (request->v2 != NULL) {
+        (void)machine__apply_v2_request(machine, request->v2, NULL, NULL);
     }
     return ERR_OK;
 }
@@ -301,7 +286,7 @@ static void apply_bytes(struct machine *machine, const struct raft_entry *entry,
     struct errbuf why = {""};
     enum err err = ERR_OK;
     arena_reset(&machine->scratch);
-    if (is_v2(bytes)) {
+    if (entry_is_bare_v2(bytes)) {
         Etcdserverpb__Request *v2 = NULL;
         err = pb_decode_limits(&machine->scratch, &etcdserverpb__request__descriptor, bytes,
                                PB_LIMITS_STORED, &v2, &why);

@@ -30,6 +30,7 @@ server_lib = static_library('server', files(
   'background/preload.c',
   'background/priority.c',
   'background/publishing.c',
+  'background/releases.c',
   'background/replicas.c',
   'background/resync.c',
   'background/root_user.c',

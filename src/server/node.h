@@ -67,6 +67,9 @@ struct node_hooks {
     void (*returned)(void *ctx, const struct raft_entry *entry, raft_term term, bool is_overtaken);
     /* Returns true while proposals must wait although there is a leader. May be NULL. */
     bool (*holds)(void *ctx);
+    /* Judges each normal entry of this member just before it is appended or forwarded. After false the proposal is
+     * dropped. May be NULL. */
+    bool (*permits)(void *ctx, struct slice entry);
     /* Reserves disk space for an entry that the leader is about to append. After ERR_AGAIN the proposal waits, and after
      * ERR_NOSPACE it is dropped. Only with ERR_AGAIN may the hook have proposed something. May be NULL. */
     enum err (*reserve)(void *ctx, const struct raft_entry *entry);

@@ -204,6 +204,14 @@ static FALLIBLE reserve_space(const struct proposer *proposer, struct raft_paylo
                : hooks->reserve(hooks->ctx, &(struct raft_entry){.payload = payload});
 }
 
+static bool is_permitted(const struct proposer *proposer, const struct proposal *proposal)
+{
+    const struct node_hooks *hooks = &proposer->options->hooks;
+    bool is_own = proposal->member == RAFT_NONE || proposal->member == proposer->id;
+    return !is_own || hooks->permits == NULL ||
+           hooks->permits(hooks->ctx, raft_payload_slice(proposal->payload));
+}
+
 /* Appends or forwards one batch of the waiting proposals. Returns false if there was none. Only proposals
  * of this member's requests are stamped, because no others could be proposed again. */
 static bool propose_batch(struct proposer *proposer)
@@ -231,6 +239,10 @@ static bool propose_batch(struct proposer *proposer)
         const struct proposal *next = proposal_queue_next(queue, &batch);
         if (next == NULL || (!is_leader && count > 0 && next->is_wanted != is_wanted)) {
             break;
+        }
+        if (!is_permitted(proposer, next)) {
+            proposal_queue_served(queue, next, batch.now);
+            continue;
         }
         enum err space = is_leader ? reserve_space(proposer, next->payload) : ERR_OK;
         if (space == ERR_AGAIN) {

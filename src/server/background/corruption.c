@@ -18,6 +18,7 @@
 #include "server/background/duties.h"
 
 #include "codec/proto/pb.h"
+#include "server/background/releases.h"
 #include "server/background/replicas.h"
 
 #include "rpc.pb-c.h"
@@ -332,7 +333,7 @@ static void check_alarmed(struct checker *checker)
     }
     if (is_hash_of_majority(checker, checker->own.hash)) {
         checker->is_sound = true;
-        if (checker->is_healed) {
+        if (checker->is_healed && !releases_is_on_trial(checker->server)) {
             disarm_equals(checker);
         }
     } else if (differs_from_a_peer(checker) && comparison_error(checker->server) == NULL) {

@@ -254,9 +254,6 @@ void versions_found(struct versions *versions);
 /* Call it when a snapshot as of `index` is durable. */
 void versions_saved(struct versions *versions, raft_index index);
 void server__versions_applied(void *ctx, bool is_new); /* machine_hooks.versions */
-/* Does the recorded version promise that all members read requests about the cluster in the v3
- * form? */
-bool versions_is_v3(const struct server *server);
 /* Has one of Go's etcds among the members said that it is of `version` or newer? */
 bool versions_has_newer_etcd(const struct server *server, struct version version);
 /* REQUEST_DOWNGRADE: answers, or proposes what it asks for. */
@@ -342,8 +339,6 @@ void server__times(struct server *server, struct server_request *request);
 
 /* ---- the v2 API: v2.c, and its statistics in v2_stats.c --------------------------------------- */
 
-/* May entries of the v2 API be proposed? Not where an etcd may meet them that ends over them. */
-bool server__may_propose_v2(const struct server *server);
 /* Answers a REQUEST_V2_READ. False: it is for a later turn. */
 bool server__read_v2(struct server *server, struct server_request *request);
 

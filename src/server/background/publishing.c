@@ -2,12 +2,11 @@
  * When that entry is applied here, clients may be served. */
 #include "server/background/duties.h"
 
+#include "server/background/releases.h"
 #include "server/request/requests.h"
 
 struct publisher {
-    bool is_on;          /* an entry of ours is on its way */
-    bool is_v3;          /* in the form that etcd 3.7 needs */
-    bool is_done_v3;     /* such an entry was applied */
+    bool is_on;          /* An entry has been proposed to the current leader. */
     mono_ns proposed_at; /* it may be lost with a leader */
     /* The request IDs of this process's first and latest entry; 0 before the first. An entry of an earlier
      * process may still be in the log, and applying that one does not show that this member has caught up. */
@@ -16,17 +15,17 @@ struct publisher {
     bool is_applying_own; /* The entry being applied is in that range. Valid until has_published. */
 };
 
+static bool may_publish(const struct server *server)
+{
+    return server->leader != RAFT_NONE && !server->has_published &&
+           standing_may(server, MAY_PUBLISH) && !releases_are_pending(server);
+}
+
 static void publish(struct server *server)
 {
-    ASSERT(server->leader != RAFT_NONE);
-    if (!standing_may(server, MAY_PUBLISH)) {
-        return;
-    }
-    bool is_v3 = versions_is_v3(server);
-    struct raft_payload *payload = server__encode_publish(server, is_v3);
+    struct raft_payload *payload = server__encode_publish(server, releases_metadata_form(server));
     struct publisher *publisher = server->duties->publisher;
     publisher->is_on = true;
-    publisher->is_v3 = is_v3;
     publisher->proposed_at = loop_now(server->loop);
     publisher->last_id = server__request_id(raft_payload_slice(payload));
     publisher->first_id = publisher->first_id == 0 ? publisher->last_id : publisher->first_id;
@@ -37,32 +36,27 @@ static void publish(struct server *server)
     }
 }
 
-/* For the first time, or again: a member that joins learns the version of the cluster, on which the form
- * depends, after it has published. */
 static void tick(struct server *server)
 {
-    const struct publisher *publisher = server->duties->publisher;
     mono_ns patience = (mono_ns)config_request_timeout_ns(server->config);
-    bool is_late = loop_now(server->loop) - publisher->proposed_at >= patience;
-    bool lacks_v3 = !publisher->is_done_v3 && versions_is_v3(server);
-    if (server->leader != RAFT_NONE &&
-        ((!server->has_published && is_late) || (lacks_v3 && (is_late || !publisher->is_v3)))) {
+    if (loop_now(server->loop) - server->duties->publisher->proposed_at >= patience &&
+        may_publish(server)) {
         publish(server);
     }
 }
 
 static void leader_changed(struct server *server)
 {
-    if (server->leader != RAFT_NONE && !server->has_published) {
+    server->duties->publisher->is_on = false;
+    if (may_publish(server)) {
         publish(server);
     }
 }
 
-/* A restored member is permitted some time after it has learned of its leader. */
+/* Publishing may become possible some time after the leader is known. */
 static void turn(struct server *server)
 {
-    if (!server->duties->publisher->is_on && server->leader != RAFT_NONE && !server->is_stopping &&
-        standing_may(server, MAY_PUBLISH)) {
+    if (!server->duties->publisher->is_on && !server->is_stopping && may_publish(server)) {
         publish(server);
         server__kick(server);
     }
@@ -82,15 +76,12 @@ void server__note_unpublished(struct server *server, const struct raft_entry *en
 void server__published(void *ctx, member_id id)
 {
     struct server *server = ctx;
-    if (id == server->machine->member_id && server->duties->publisher->is_on &&
-        (server->has_published || server->duties->publisher->is_applying_own)) {
+    if (id == server->machine->member_id && !server->has_published &&
+        server->duties->publisher->is_applying_own) {
         struct startup_log_member self = server__log_identity(server);
         startup_log_published(server->config, &self);
-        server->duties->publisher->is_done_v3 |= server->duties->publisher->is_v3;
-        if (!server->has_published) {
-            server->has_published = true;
-            server->options.on_ready(server->options.ctx);
-        }
+        server->has_published = true;
+        server->options.on_ready(server->options.ctx);
     }
 }
 

@@ -13,6 +13,7 @@
 #include "base/digest.h"
 #include "base/password.h"
 #include "codec/proto/pb.h"
+#include "server/background/releases.h"
 #include "storage/password_file.h"
 #include "storage/side_file.h"
 
@@ -238,7 +239,7 @@ static void root_user_tick(struct server *server)
 {
     struct root_user *root = server->duties->root_user;
     if (root->is_done || root->is_busy || !server->has_published ||
-        loop_now(server->loop) < root->next_at) {
+        loop_now(server->loop) < root->next_at || releases_is_on_trial(server)) {
         return;
     }
     /* However late a restored cluster starts, it must not stay without authentication. */

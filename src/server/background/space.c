@@ -26,6 +26,7 @@
  * that has space disarms those. */
 #include "server/background/duties.h"
 
+#include "server/background/releases.h"
 #include "server/background/replicas.h"
 
 #define RETRY_NS NS_PER_SEC
@@ -172,7 +173,7 @@ static void mind_mark(struct server *server)
     bool is_proposed = server->duties->space->disarmed_at > 0 &&
                        loop_now(server->loop) - server->duties->space->disarmed_at < patience;
     if (!is_waiting || is_proposed || space_of_quorum(server) != SPACE_OK || server->is_stopping ||
-        !is_below_mark(server, &in_use)) {
+        releases_is_on_trial(server) || !is_below_mark(server, &in_use)) {
         return;
     }
     disarm(server, owner, in_use);

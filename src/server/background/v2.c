@@ -1,13 +1,11 @@
 /* The v2 store's place in the server (machine/apply_v2.h). Members answer from their own; the leader
- * tells them what has expired.
- *
- * An entry of the v2 API ends etcd 3.6 and newer. So none is proposed where such a one is a member, or
- * may take this directory over because the cluster has its version. */
+ * tells them what has expired. */
 #include "server/background/duties.h"
 
 #include "base/budget.h"
 #include "codec/proto/pb.h"
 #include "machine/apply_v2.h"
+#include "server/background/releases.h"
 
 /* Period at which the leader looks for expired keys. Compatibility: etcd's. */
 #define EXPIRE_NS (500 * NS_PER_MS)
@@ -20,19 +18,6 @@ struct v2_expiry {
     mono_ns proposed_at; /* the last removal of expired keys; 0: none yet */
 };
 
-static bool is_without_v2(const char *version)
-{
-    static const struct version first = {3, 6};
-    struct version read = {0};
-    return version_read(slice_str(version), &read) == ERR_OK && version_cmp(read, first) >= 0;
-}
-
-bool server__may_propose_v2(const struct server *server)
-{
-    return !is_without_v2(member_set_cluster_version(server->machine->members)) &&
-           !versions_has_newer_etcd(server, (struct version){3, 6});
-}
-
 /* Proposes to remove the keys that have expired. */
 static void tick(struct server *server)
 {
@@ -42,7 +27,7 @@ static void tick(struct server *server)
     if (!server->is_leader || v2store_next_expiry(server->machine->v2) > cutoff ||
         (server->duties->v2_expiry->proposed_at != 0 &&
          now - server->duties->v2_expiry->proposed_at < EXPIRE_NS) ||
-        !server__may_propose_v2(server)) {
+        !releases_accept(server, ENTRY_V2_DATA)) {
         return;
     }
     server->duties->v2_expiry->proposed_at = now;

@@ -18,13 +18,13 @@
 #include "server/background/duties.h"
 
 #include "codec/proto/pb.h"
+#include "server/background/releases.h"
 
 #include "membership.pb-c.h"
 
 #include <stdio.h>
 
 #define VERSION_MIN ((struct version){3, 0})
-#define VERSION_V3 ((struct version){3, 5}) /* requests about the cluster have a v3 form */
 /* How long a new cluster waits for its last members, and the leader for the version that it has proposed. */
 #define PATIENCE_NS (2 * NS_PER_SEC)
 
@@ -134,11 +134,6 @@ static struct version recorded_of(const struct server *server)
     return version_of(member_set_cluster_version(server->machine->members));
 }
 
-bool versions_is_v3(const struct server *server)
-{
-    return version_cmp(recorded_of(server), VERSION_V3) >= 0;
-}
-
 /* ---- what is told ---------------------------------------------------------------------------- */
 
 static void log_change(const struct server *server, const char *from, const char *to)
@@ -210,7 +205,7 @@ static void propose(struct server *server, struct version version)
     }
     version_write(version, to);
     struct raft_payload *payload =
-        server__encode_version(server, to, version_cmp(version, VERSION_V3) >= 0);
+        server__encode_version(server, to, releases_metadata_form(server));
     node_propose_leading(server->node, payload, raft_current_term(node_raft(server->node)));
     raft_payload_unref(&payload);
     server->duties->versions->proposed_at = loop_now(server->loop);

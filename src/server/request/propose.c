@@ -1,8 +1,4 @@
-/* How requests become entries of the log: a client's, and the member's own.
- *
- * Members publish their names and URLs, and the cluster its version, in one of two forms. etcd 3.4 knows the
- * v2 form alone, 3.7 drops it. So the v3 form is for clusters whose recorded version says that all members
- * read it, which all do since 3.5. */
+/* How requests become entries of the log: a client's, and the member's own. */
 #include "server/request/requests_priv.h"
 
 #include "base/text/utf8.h"
@@ -222,24 +218,40 @@ static struct raft_payload *v2_publish(struct server *server)
     return payload;
 }
 
-struct raft_payload *server__encode_publish(struct server *server, bool is_v3)
+/* Takes both payloads, which say the same, and returns them in `form`. */
+static struct raft_payload *metadata_in(enum entry_form form, struct raft_payload *v2,
+                                        struct raft_payload *v3)
 {
-    return is_v3 ? v3_publish(server) : v2_publish(server);
+    ASSERT(form != ENTRY_V2_DATA);
+    struct raft_payload *payload = NULL;
+    if (form == ENTRY_PORTABLE) {
+        uint32_t field = request_type(REQUEST_V2)->field;
+        payload = raft_payload_new(pbwire_bytes_size(field, v2->len) + v3->len);
+        uint8_t *at = pbwire_put_head(payload->bytes, field, v2->len);
+        memcpy(at, v2->bytes, v2->len);
+        memcpy(at + v2->len, v3->bytes, v3->len);
+    } else {
+        payload = raft_payload_ref(form == ENTRY_V2_METADATA ? v2 : v3);
+    }
+    raft_payload_unref(&v2);
+    raft_payload_unref(&v3);
+    ASSERT(entry_form_of(raft_payload_slice(payload)) == form);
+    return payload;
 }
 
-struct raft_payload *server__encode_version(struct server *server, char *version, bool is_v3)
+struct raft_payload *server__encode_publish(struct server *server, enum entry_form form)
 {
-    if (!is_v3) {
-        return v2_put(server, SLICE("/0/version"), slice_str(version));
-    }
-    struct arena arena;
-    arena_init(&arena);
-    Membershippb__ClusterVersionSetRequest *set =
-        pb_new(&arena, &membershippb__cluster_version_set_request__descriptor);
-    set->ver = version;
-    struct raft_payload *payload = server__encode_own(server, REQUEST_VERSION_SET, set);
-    arena_fini(&arena);
-    return payload;
+    struct raft_payload *v2 = v2_publish(server);
+    return metadata_in(form, v2, v3_publish(server));
+}
+
+struct raft_payload *server__encode_version(struct server *server, char *version,
+                                            enum entry_form form)
+{
+    Membershippb__ClusterVersionSetRequest set = MEMBERSHIPPB__CLUSTER_VERSION_SET_REQUEST__INIT;
+    set.ver = version;
+    struct raft_payload *v2 = v2_put(server, SLICE("/0/version"), slice_str(version));
+    return metadata_in(form, v2, server__encode_own(server, REQUEST_VERSION_SET, &set));
 }
 
 uint64_t server__change_id(struct slice entry)

@@ -8,6 +8,7 @@
 #ifndef SERVER_REQUEST_REQUESTS_H
 #define SERVER_REQUEST_REQUESTS_H
 
+#include "machine/entry_form.h"
 #include "server/request/states.h"
 #include "server/server_priv.h"
 
@@ -136,11 +137,12 @@ struct raft_payload *server__encode(struct server *server, struct server_request
 uint64_t server__request_id(struct slice entry);
 /* The id in the bytes of a ConfChange; 0: none. */
 uint64_t server__change_id(struct slice entry);
-struct raft_payload *server__encode_publish(struct server *server, bool is_v3);
+struct raft_payload *server__encode_publish(struct server *server, enum entry_form form);
 /* A request of the v2 API that the member itself makes. */
 struct raft_payload *server__encode_v2(struct server *server, char *method, struct slice path,
                                        struct slice value, wall_ns time);
-struct raft_payload *server__encode_version(struct server *server, char *version, bool is_v3);
+struct raft_payload *server__encode_version(struct server *server, char *version,
+                                            enum entry_form form);
 struct raft_payload *server__encode_nospace(struct server *server);
 
 /* A member's own request, of kind `kind`. */

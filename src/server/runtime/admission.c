@@ -3,6 +3,7 @@
 #include "server/runtime/runtime.h"
 
 #include "codec/proto/pb.h"
+#include "server/background/releases.h"
 #include "server/request/precheck.h"
 #include "state/rule.h"
 
@@ -17,7 +18,7 @@ static bool may_use_reserve(const struct server *server, const struct server_req
 /* What refuses a write before it costs anything. */
 static enum status refuses(struct server *server, const struct server_request *request)
 {
-    if (request->kind == REQUEST_V2 && !server__may_propose_v2(server)) {
+    if (request->kind == REQUEST_V2 && !releases_accept(server, ENTRY_V2_DATA)) {
         return STATUS_NOT_CAPABLE;
     }
     if (server->machine->dialects.own != DIALECT_NATIVE &&

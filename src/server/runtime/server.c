@@ -3,6 +3,7 @@
 #include "server/runtime/runtime.h"
 
 #include "server/background/priority.h"
+#include "server/background/releases.h"
 
 #include "bootstrap/bootstrapped.h"
 #include "bootstrap/joining.h"
@@ -183,6 +184,7 @@ struct node_hooks server__node_hooks(struct server *server)
         .read_index = server__on_read_index,
         .taken = server__on_proposal_taken,
         .holds = server__awaits_lost,
+        .permits = releases_permit,
         .reserve = space_reserve,
         .apply_room = apply_room,
         .returned = server__on_proposal_returned,

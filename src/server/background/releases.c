@@ -1,0 +1,142 @@
+#include "server/background/releases.h"
+
+#include "codec/proto/pb.h"
+#include "server/background/duties.h"
+
+/* The minor versions of the other members that run upstream etcd, as they last reported them. */
+struct upstream_span {
+    bool has_any;
+    uint32_t oldest; /* UINT32_MAX if there is none */
+    uint32_t newest;
+    bool is_complete; /* Every member has identified itself. */
+};
+
+static void span_add(struct upstream_span *span, const struct server *server, raft_id id)
+{
+    /* Only etcd.c runs as a read replica. */
+    if (id == RAFT_NONE || id == server->machine->member_id || replica_id_matches(id)) {
+        return;
+    }
+    struct peer_release release = peers_release(server->peers, id);
+    span->is_complete &= release.family != PEER_UNIDENTIFIED;
+    if (release.family == PEER_UPSTREAM) {
+        uint32_t minor = release.version.major > 3 ? UINT32_MAX : release.version.minor;
+        span->has_any = true;
+        span->oldest = minor < span->oldest ? minor : span->oldest;
+        span->newest = minor > span->newest ? minor : span->newest;
+    }
+}
+
+/* Until a new member has applied its own addition, only the list that it got when it joined is current. */
+static struct upstream_span span_of(const struct server *server)
+{
+    const struct machine *machine = server->machine;
+    const struct member_set *members = member_set_find(machine->members, machine->member_id) != NULL
+                                           ? machine->members
+                                           : machine->options.joined_members;
+    struct upstream_span span = {.oldest = UINT32_MAX, .is_complete = members != NULL};
+    for (size_t i = 0; members != NULL && i < member_set_count(members); i++) {
+        span_add(&span, server, member_set_at(members, i)->id);
+    }
+    span_add(&span, server, server->leader);
+    return span;
+}
+
+/* No member is older. It is 0 until a leader has heard from all members, and 4 if all run etcd.c. */
+static uint32_t recorded_minor(const struct server *server)
+{
+    struct version version;
+    const char *text = member_set_cluster_version(server->machine->members);
+    return version_read(slice_str(text), &version) == ERR_OK ? version.minor : 0;
+}
+
+static enum peer_family leader_family(const struct server *server)
+{
+    return server->is_leader ? PEER_ETCDC : peers_release(server->peers, server->leader).family;
+}
+
+bool releases_accept(const struct server *server, enum entry_form form)
+{
+    if (form == ENTRY_PORTABLE) {
+        return true;
+    }
+    struct upstream_span span = span_of(server);
+    uint32_t recorded = recorded_minor(server);
+    if (form == ENTRY_V3_METADATA) {
+        /* A downgrade in progress has begun with such an entry. */
+        return span.oldest >= 5 &&
+               (span.is_complete || recorded >= 5 || server->machine->downgrade.major != 0);
+    }
+    /* The v2 API stays available while a member is down, so the recorded version speaks for that member. */
+    bool allows_v2 = span.newest < 6 && recorded < 6;
+    if (form == ENTRY_V2_DATA) {
+        return allows_v2;
+    }
+    /* A member publishes before it has caught up. Its member list and recorded version may be outdated then, but its
+     * leader's report of upstream members is not. */
+    return allows_v2 && !dialects_may_have_3_7(server) &&
+           (span.is_complete || (server->config->enable_v2 && recorded >= 4 &&
+                                 leader_family(server) != PEER_UNIDENTIFIED));
+}
+
+/* Among upstream members, their own form is preferred. So is the v2 form with --enable-v2: releases of etcd.c up to 0.4
+ * apply both halves of a portable entry when they replay it, which would shift their v2 index. */
+enum entry_form releases_metadata_form(const struct server *server)
+{
+    struct upstream_span span = span_of(server);
+    enum entry_form form = span.newest >= 6 ? ENTRY_V3_METADATA : ENTRY_V2_METADATA;
+    bool is_preferred = span.has_any || server->config->enable_v2;
+    return is_preferred && releases_accept(server, form) ? form : ENTRY_PORTABLE;
+}
+
+/* A running member identifies itself when it dials, and upstream dials every 100 ms. */
+bool releases_are_pending(const struct server *server)
+{
+    bool may_be_mixed = leader_family(server) == PEER_UNIDENTIFIED ||
+                        server->machine->dialects.own != DIALECT_NATIVE;
+    return may_be_mixed && !span_of(server).is_complete &&
+           releases_metadata_form(server) == ENTRY_PORTABLE &&
+           loop_now(server->loop) - server->leader_since < server__election_ns(server) / 2;
+}
+
+bool releases_is_on_trial(const struct server *server)
+{
+    return server_is_learner(server) && span_of(server).has_any;
+}
+
+static bool raises_nospace(struct slice entry)
+{
+    Etcdserverpb__AlarmRequest *alarm = NULL;
+    struct arena arena;
+    arena_init(&arena);
+    bool raises =
+        pb_decode(&arena, &etcdserverpb__alarm_request__descriptor,
+                  entry_field(entry, request_type(REQUEST_ALARM)->field), &alarm, NULL) == ERR_OK &&
+        alarm->action == ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE &&
+        alarm->alarm == ETCDSERVERPB__ALARM_TYPE__NOSPACE;
+    arena_fini(&arena);
+    return raises;
+}
+
+/* Upstream's learner publishes its attributes, serves the v2 API, and raises NOSPACE at its quota. */
+static bool suits_learner(struct slice entry)
+{
+    return entry_field(entry, request_type(REQUEST_ATTRIBUTES_SET)->field).data != NULL ||
+           entry_is_bare_v2(entry) || raises_nospace(entry);
+}
+
+bool releases_permit(void *ctx, struct slice entry)
+{
+    const struct server *server = ctx;
+    if (!releases_accept(server, entry_form_of(entry))) {
+        LOG_WARN(&server->log,
+                 "dropped a proposal that the release of another member may be unable to apply");
+        return false;
+    }
+    if (releases_is_on_trial(server) && !suits_learner(entry)) {
+        LOG_WARN(&server->log,
+                 "dropped a proposal, because this member is a learner among upstream members");
+        return false;
+    }
+    return true;
+}

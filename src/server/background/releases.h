@@ -1,0 +1,27 @@
+/* What this member may propose, given the releases of the other members.
+ *
+ *   1. An entry has a form that every member applies (machine/entry_form.h).
+ *   2. A learner among upstream members proposes only what upstream's learner would.
+ *
+ * The proposer enforces both for every normal entry of this member. Callers ask beforehand only to choose a form, or to
+ * give a client the reason.
+ *
+ * Threads: loop thread only. */
+#ifndef SERVER_BACKGROUND_RELEASES_H
+#define SERVER_BACKGROUND_RELEASES_H
+
+#include "machine/entry_form.h"
+
+struct server;
+
+/* The hook node_hooks.permits; `ctx` is the server. It logs a refusal. */
+bool releases_permit(void *ctx, struct slice entry);
+bool releases_accept(const struct server *server, enum entry_form form);
+/* Returns an accepted form for this member's attributes and the cluster version. */
+enum entry_form releases_metadata_form(const struct server *server);
+/* Returns true for a short time after a leader is known, while that form is likely to change. */
+bool releases_are_pending(const struct server *server);
+/* Returns true if this member is a learner, and another member runs upstream etcd. */
+bool releases_is_on_trial(const struct server *server);
+
+#endif
