@@ -14,6 +14,7 @@
 #include "config/settings.h"
 #include "embed/embed.h"
 #include "env/posix/posix_process.h"
+#include "machine/entry_form.h"
 #include "net/tls/tls_expiry.h"
 #include "offline/incomplete.h"
 #include "proxy/v2_proxy.h"
@@ -231,6 +232,41 @@ static void check_audit_log(struct check *check)
     audit_close(&audit);
 }
 
+/* Upstream etcd replays the WAL from its last snapshot. These are warnings, because the target release is unknown. */
+static void check_replay(const struct check *check)
+{
+    const char *dir = config_wal_dir(check->config);
+    struct wal_position *snapshots = NULL;
+    struct wal_contents wal = {0};
+    struct errbuf why = {"it has no snapshot record"};
+    raft_index last[ENTRY_V2_DATA + 1] = {0};
+    size_t count = 0;
+    if (wal_snapshots(check->env->disk, dir, &snapshots, &count, &why) != ERR_OK || count == 0 ||
+        wal_read(check->env->disk, dir, snapshots[count - 1], &wal, &why) != ERR_OK) {
+        LOG_WARN(&check->log, "cannot check whether upstream etcd can replay the WAL",
+                 log_error(why.text));
+    }
+    for (size_t i = 0; i < wal.entry_count; i++) {
+        if (wal.entries[i].type == RAFT_ENTRY_NORMAL) {
+            last[entry_form_of(raft_payload_slice(wal.entries[i].payload))] = wal.entries[i].index;
+        }
+    }
+    if (last[ENTRY_V2_METADATA] > 0) {
+        LOG_WARN(&check->log, "upstream etcd 3.7.0 to 3.7.3 and 3.8 cannot replay the WAL",
+                 log_u64("entry", last[ENTRY_V2_METADATA]),
+                 log_str("remedy", "before you move to such a release, run this release of etcd.c "
+                                   "on every member, and check again"));
+    }
+    if (last[ENTRY_V2_DATA] > 0) {
+        LOG_WARN(&check->log, "upstream etcd 3.6 and later cannot replay the WAL",
+                 log_u64("entry", last[ENTRY_V2_DATA]),
+                 log_str("remedy", "before you move to such a release, delete the v2 keys, and "
+                                   "start each member once with --snapshot-count=1"));
+    }
+    wal_contents_fini(&wal);
+    mem_free(snapshots);
+}
+
 /* A member of --join has recorded the address in its URLs. */
 static FALLIBLE print_upstream(struct env *env, struct config *config, struct errbuf *why)
 {
@@ -267,6 +303,9 @@ int etcd_check(struct env *env, struct loop *loop, struct config *config)
     if (config_prints_upstream(config)) {
         judge(&check, "cannot print the settings for upstream etcd",
               print_upstream(env, config, &why), &why);
+        if (!check.is_faulty) {
+            check_replay(&check);
+        }
         return check.is_faulty;
     }
     enum err err = config->join.count > 0 ? config_assume_host(config, &why) : ERR_OK;
