@@ -1,82 +1,113 @@
-/* Start-up without a .snap file, which upstream 3.7 does not need.
+/* Raft snapshots without a v2 store, which upstream 3.7 does not need, and 3.8 neither saves nor sends.
  *
- * The database has everything that the file would hold except the keys of the v2 API. Its
+ * The database has everything that the store would hold except the keys of the v2 API. Its
  * membership is that of its consistent index, so the rebuilt snapshot moves forward to that index.
  * Replaying older membership changes over it could accept one that the cluster rejected. */
 #include "datadir/recover.h"
 
 #include "raft/confchange.h"
 #include "state/membership/member.h"
+#include "storage/bolt/bolt.h"
 
 #include <inttypes.h>
 
-FALLIBLE recover_wal_is_complete(struct disk *disk, const char *dir,
-                                 const struct wal_position *snapshots, size_t count, bool *out,
-                                 struct errbuf *why)
+FALLIBLE recover_wal_connects(struct disk *disk, const char *dir, struct wal_position from,
+                              struct wal_position to, bool *out, struct errbuf *why)
 {
-    struct wal_position newest = snapshots[count - 1];
+    ASSERT(from.index < to.index);
     struct wal_contents contents = {0};
-    if (snapshots[0].index > 0) {
-        *out = false; /* The first segment has been purged. */
-        return ERR_OK;
-    }
+    raft_index count = to.index - from.index;
     /* A snapshot from the leader leaves a gap. The later wal_open() reports real corruption. */
-    enum err err = wal_read(disk, dir, snapshots[0], &contents, why);
-    *out = err == ERR_OK && contents.entry_count >= newest.index &&
-           contents.entries[newest.index - 1].term == newest.term;
+    enum err err = wal_read(disk, dir, from, &contents, why);
+    *out = err == ERR_OK && contents.entry_count >= count &&
+           contents.entries[count - 1].term == to.term;
     wal_contents_fini(&contents);
     return err == ERR_CORRUPT ? ERR_OK : err;
 }
 
-struct membership_scan {
-    struct member_set *members;
-    enum err err;
-    struct errbuf *why;
-};
+typedef FALLIBLE row_reader(struct member_set *members, const struct bolt_item *row,
+                            struct errbuf *why);
 
-static bool scan_member(void *ctx, struct slice key, struct slice value)
+static FALLIBLE read_member(struct member_set *members, const struct bolt_item *row,
+                            struct errbuf *why)
 {
-    struct membership_scan *scan = ctx;
     struct member member = {0};
-    scan->err = member_decode_row(value, &member, scan->why);
-    if (scan->err == ERR_OK && (member_set_count(scan->members) == RAFT_MEMBERS_MAX ||
-                                member_set_add(scan->members, &member) != ERR_OK)) {
-        scan->err = errf(scan->why, ERR_CORRUPT, "member %" PRIx64 " is invalid", member.id);
+    enum err err = member_decode_row(row->value, &member, why);
+    if (err == ERR_OK && (member_set_count(members) == RAFT_MEMBERS_MAX ||
+                          member_set_add(members, &member) != ERR_OK)) {
+        err = errf(why, ERR_CORRUPT, "member %" PRIx64 " is invalid", member.id);
     }
     member_fini(&member);
-    return scan->err == ERR_OK;
+    return err;
 }
 
-static bool scan_removed_member(void *ctx, struct slice key, struct slice value)
+static FALLIBLE read_removed_member(struct member_set *members, const struct bolt_item *row,
+                                    struct errbuf *why)
 {
-    struct membership_scan *scan = ctx;
     char no_name[] = "";
     struct member member = {.name = no_name};
-    if (slice_hex_to_u64(key, &member.id) != ERR_OK ||
-        member_set_add(scan->members, &member) != ERR_OK ||
-        member_set_remove(scan->members, member.id) != ERR_OK) {
-        scan->err = errf(scan->why, ERR_CORRUPT,
-                         "the database's list of removed members has an invalid member ID");
+    if (slice_hex_to_u64(row->key, &member.id) != ERR_OK ||
+        member_set_add(members, &member) != ERR_OK ||
+        member_set_remove(members, member.id) != ERR_OK) {
+        return errf(why, ERR_CORRUPT,
+                    "the database's list of removed members has an invalid member ID");
     }
-    return scan->err == ERR_OK;
+    return ERR_OK;
 }
 
-static FALLIBLE read_membership(struct backend *backend, struct member_set *members,
-                                struct errbuf *why)
+static FALLIBLE read_version(struct member_set *members, const struct bolt_item *row,
+                             struct errbuf *why)
 {
-    struct membership_scan scan = {.members = members, .why = why};
-    struct slice text;
-    if (backend_get(backend, BUCKET_CLUSTER, SLICE("clusterVersion"), &text)) {
-        member_set_version(members, text);
+    UNUSED(why);
+    if (slice_eq_str(row->key, "clusterVersion")) {
+        member_set_version(members, row->value);
     }
-    backend_scan(backend, BUCKET_MEMBERS_REMOVED, SLICE_EMPTY, SLICE_EMPTY, scan_removed_member,
-                 &scan);
-    TRY(scan.err);
-    backend_scan(backend, BUCKET_MEMBERS, SLICE_EMPTY, SLICE_EMPTY, scan_member, &scan);
-    TRY(scan.err);
+    return ERR_OK;
+}
+
+/* A missing bucket has no rows. */
+static FALLIBLE read_bucket(struct bolt_tx *tx, enum backend_bucket which, row_reader *read,
+                            struct member_set *members, struct errbuf *why)
+{
+    const char *name = backend_bucket_name(which);
+    struct bolt_bucket *bucket = NULL;
+    struct bolt_cursor cursor;
+    struct bolt_item row;
+    enum err err = bolt_bucket(bolt_root(tx), slice_str(name), &bucket);
+    if (err == ERR_OK) {
+        bolt_cursor_init(&cursor, bucket);
+        err = bolt_cursor_first(&cursor, &row);
+    }
+    for (; err == ERR_OK; err = bolt_cursor_next(&cursor, &row)) {
+        TRY(read(members, &row, why));
+    }
+    TRY(bolt_tx_failure(tx, why));
+    return err == ERR_NOT_FOUND
+               ? ERR_OK
+               : errf(why, ERR_CORRUPT, "the database's bucket %s cannot be read", name);
+}
+
+static FALLIBLE read_membership(struct bolt_tx *tx, struct member_set *members, struct errbuf *why)
+{
+    TRY(read_bucket(tx, BUCKET_CLUSTER, read_version, members, why));
+    TRY(read_bucket(tx, BUCKET_MEMBERS_REMOVED, read_removed_member, members, why));
+    TRY(read_bucket(tx, BUCKET_MEMBERS, read_member, members, why));
     return member_set_count(members) > 0
                ? ERR_OK
                : errf(why, ERR_CORRUPT, "the database's member list is empty");
+}
+
+FALLIBLE recover_document(struct bolt *database, struct buf *out, struct errbuf *why)
+{
+    struct member_set *members = member_set_new(0);
+    struct bolt_tx *tx = bolt_read_begin(database);
+    enum err err = read_membership(tx, members, why);
+    bolt_read_end(&tx);
+    if (err == ERR_OK) {
+        member_set_encode_v2(members, out);
+    }
+    member_set_free(&members);
+    return err;
 }
 
 static bool is_named_by_change(const struct wal_contents *contents, member_id id)
@@ -132,7 +163,9 @@ FALLIBLE recover_snapshot_from_database(struct backend *backend, struct disk *di
                                         const char *wal_dir, struct snap *snap, struct errbuf *why)
 {
     struct member_set *members = member_set_new(0);
-    enum err err = read_membership(backend, members, why);
+    struct bolt_tx *tx = backend_snapshot_begin(backend);
+    enum err err = read_membership(tx, members, why);
+    backend_snapshot_end(backend, &tx);
     if (err == ERR_OK) {
         err = compare_with_wal(disk, wal_dir, snap, members, why);
     }

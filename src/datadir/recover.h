@@ -1,17 +1,20 @@
-/* Rebuilds a Raft snapshot from the database when no .snap file can be read.
+/* Rebuilds a Raft snapshot from the database when it lacks its v2 store, or its whole .snap file.
  *
- * Threads: the functions are synchronous, and run during start-up. */
+ * Threads: the functions are synchronous, and run during start-up; recover_document() runs on any thread. */
 #ifndef DATADIR_RECOVER_H
 #define DATADIR_RECOVER_H
 
 #include "storage/backend/backend.h"
 #include "storage/snap.h"
 
-/* Reports whether the WAL has every entry from the first one to its newest snapshot record, whose
- * index must be above 0. `snapshots` is the result of wal_snapshots(). */
-FALLIBLE recover_wal_is_complete(struct disk *disk, const char *dir,
-                                 const struct wal_position *snapshots, size_t count, bool *out,
-                                 struct errbuf *why);
+struct bolt;
+
+/* Reports whether the WAL has every entry between two of its snapshot records. */
+FALLIBLE recover_wal_connects(struct disk *disk, const char *dir, struct wal_position from,
+                              struct wal_position to, bool *out, struct errbuf *why);
+
+/* Appends the v2 store that has the database's membership and no keys. */
+FALLIBLE recover_document(struct bolt *database, struct buf *out, struct errbuf *why);
 
 /* Fills the empty configuration and data of `snap` with the database's membership. The index and
  * term of `snap` are those of a WAL record; it is an error if the WAL contradicts the database. */

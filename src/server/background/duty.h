@@ -70,6 +70,7 @@ struct takeover {
     enum err err; /* of reading them */
     struct errbuf why;
     struct machine_snapshot state;
+    struct buf rebuilt; /* the document, if the snapshot has none, as those of upstream 3.8 */
     struct backend
         *own_backend; /* The database that will be replaced is pinned while it is compared. */
     struct bolt_tx *own;

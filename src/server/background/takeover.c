@@ -3,7 +3,7 @@
  * (resync.c). For raft it goes like this:
  *
  *   1. its database has come (peer/peer_snapshot_in.c), and raft wants it
- *   2. its .snap file is written and synced, and the database and the document read (on the pool)
+ *   2. the database and the document are read, and its .snap file is written and synced (on the pool)
  *   3. its record is in the log, with the hard state that makes it count
  *   4. what was committed before is applied, then the machine takes the database over: in steps,
  *      between which this member answers from its old state
@@ -17,6 +17,7 @@
 #include "base/failpoint.h"
 #include "base/planted.h"
 #include "datadir/received_index.h"
+#include "datadir/recover.h"
 #include "datadir/replaced_database.h"
 #include "storage/bolt/bolt.h"
 
@@ -87,6 +88,12 @@ static FALLIBLE keep_if_diverged(struct takeover *takeover, const struct server 
                                   &takeover->kept_path, &takeover->why);
 }
 
+static struct slice document_of(const struct takeover *takeover)
+{
+    struct slice sent = raft_payload_slice(takeover->snapshot->data);
+    return sent.len > 0 ? sent : buf_slice(&takeover->rebuilt);
+}
+
 void takeover_read(struct takeover *takeover, const struct server *server)
 {
     ASSERT(takeover->snapshot != NULL);
@@ -97,10 +104,12 @@ void takeover_read(struct takeover *takeover, const struct server *server)
         server->machine, server__received_database(server->config, state->index, &arena),
         &state->file, &takeover->why);
     arena_fini(&arena);
+    if (takeover->err == ERR_OK && document_of(takeover).len == 0) {
+        takeover->err = recover_document(state->file, &takeover->rebuilt, &takeover->why);
+    }
     if (takeover->err == ERR_OK) {
         takeover->err = machine_snapshot_read(server->machine->cluster_id, takeover->hash_seed,
-                                              raft_payload_slice(takeover->snapshot->data), state,
-                                              &takeover->why);
+                                              document_of(takeover), state, &takeover->why);
     }
     if (takeover->err == ERR_OK) {
         takeover->err = record_if_ahead(state, server, &takeover->why);
@@ -136,6 +145,7 @@ void takeover_drop(struct takeover *takeover)
 {
     ASSERT(takeover->own == NULL);
     machine_snapshot_fini(&takeover->state);
+    buf_fini(&takeover->rebuilt);
     mem_free(takeover->kept_path);
     takeover->kept_path = NULL;
     takeover->snapshot = NULL;
@@ -172,10 +182,11 @@ static void save_run(struct job *job)
     struct installer *installer = CONTAINER_OF(job, struct installer, save_job);
     const struct server *server = installer->server;
     FAILPOINT(raftBeforeSaveSnap);
-    installer->save_err = snap_save(server->options.env->disk, config_snap_dir(server->config),
-                                    &installer->snap, &installer->takeover.why);
-    if (installer->save_err == ERR_OK) {
-        takeover_read(&installer->takeover, server);
+    takeover_read(&installer->takeover, server);
+    if (installer->takeover.err == ERR_OK) {
+        installer->snap.data = document_of(&installer->takeover);
+        installer->save_err = snap_save(server->options.env->disk, config_snap_dir(server->config),
+                                        &installer->snap, &installer->takeover.why);
     }
 }
 
@@ -216,10 +227,8 @@ void server__save_snapshot(void *ctx, const struct raft_snapshot *snapshot)
              log_u64("incoming-leader-snapshot-term", snapshot->term));
     takeover_begin(&installer->takeover, server, snapshot);
     installer->began = loop_now(server->loop);
-    installer->snap = (struct snap){.index = snapshot->index,
-                                    .term = snapshot->term,
-                                    .conf_state = snapshot->conf_state,
-                                    .data = raft_payload_slice(snapshot->data)};
+    installer->snap = (struct snap){
+        .index = snapshot->index, .term = snapshot->term, .conf_state = snapshot->conf_state};
     installer->save_job = (struct job){.run = save_run, .done = save_done};
     executor_submit(server->options.env->pool, &installer->save_job);
 }

@@ -101,8 +101,10 @@ static FALLIBLE start_without_file(struct boot *boot, const struct wal_position 
     }
     LOG_WARN(&boot->server->log, "none of the snapshot files recorded in the WAL can be read",
              log_str("dir", dir));
-    TRY(recover_wal_is_complete(boot->disk, config_wal_dir(boot->config), positions, count,
-                                &is_complete, boot->why));
+    if (positions[0].index == 0) { /* Otherwise the first segment has been purged. */
+        TRY(recover_wal_connects(boot->disk, config_wal_dir(boot->config), positions[0],
+                                 positions[count - 1], &is_complete, boot->why));
+    }
     if (is_complete) {
         return ERR_OK;
     }
@@ -139,6 +141,22 @@ static FALLIBLE rebuild_snapshot(struct boot *boot)
     return ERR_OK;
 }
 
+/* Discards the loaded file, with ERR_NOT_FOUND, if the member cannot start from it. Upstream 3.8 leaves old files behind
+ * when it installs a snapshot, and 3.7 saves a snapshot of 3.8 without a v2 store. */
+static FALLIBLE check_snap_file(struct boot *boot, struct wal_position newest)
+{
+    const struct wal_position own = {.index = boot->snap.index, .term = boot->snap.term};
+    bool is_usable = boot->snap.data.len > 0;
+    if (is_usable && own.index < newest.index) {
+        TRY(recover_wal_connects(boot->disk, config_wal_dir(boot->config), own, newest, &is_usable,
+                                 boot->why));
+    }
+    if (!is_usable) {
+        snap_fini(&boot->snap);
+    }
+    return is_usable ? ERR_OK : ERR_NOT_FOUND;
+}
+
 static FALLIBLE load_snapshot(struct boot *boot)
 {
     struct wal_position *positions = NULL;
@@ -160,6 +178,9 @@ static FALLIBLE load_snapshot(struct boot *boot)
     if (broken > 0) {
         LOG_WARN(&boot->server->log, "moved unreadable snapshot files aside", log_str("dir", dir),
                  log_u64("count", broken));
+    }
+    if (err == ERR_OK) {
+        err = check_snap_file(boot, positions[count - 1]);
     }
     bool has_file = err != ERR_NOT_FOUND;
     if (!has_file) {
