@@ -78,7 +78,9 @@ const char *web__version_to_join(const struct web *web, struct http_request *req
     struct version version = server_downgrade(web->api->server);
     char *text = arena_alloc(http_arena(request), VERSION_TEXT);
     if (version.major == 0) {
-        return server_cluster_version(web->api->server);
+        /* Upstream refuses to join without a version. A leader records this one while a member has not started. */
+        const char *decided = server_cluster_version(web->api->server);
+        return decided[0] != '\0' ? decided : "3.0.0";
     }
     version.minor++;
     version_write(version, text);

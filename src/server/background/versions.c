@@ -30,10 +30,11 @@
 
 struct versions {
     struct server *server;
-    char told[VERSION_TEXT];  /* "" while undecided */
-    struct version downgrade; /* as of the last look */
-    struct version recorded;  /* the same */
-    raft_index since;         /* the entry behind which a snapshot makes this member ready for it */
+    char told[VERSION_TEXT];   /* "" while undecided */
+    char stored[VERSION_TEXT]; /* stands in for `told` in a restored cluster; "" in a new one */
+    struct version downgrade;  /* as of the last look */
+    struct version recorded;   /* the same */
+    raft_index since; /* the entry behind which a snapshot makes this member ready for it */
     bool is_ready;
     raft_term term; /* in which this member began to lead */
     mono_ns leads_since;
@@ -173,7 +174,8 @@ static void tell(struct versions *versions)
 
 const char *server_cluster_version(const struct server *server)
 {
-    return server->duties->versions->told;
+    const struct versions *versions = server->duties->versions;
+    return versions->told[0] != '\0' ? versions->told : versions->stored;
 }
 
 const char *server_storage_version(const struct server *server)
@@ -403,6 +405,14 @@ static void load(struct server *server)
     versions->downgrade = server->machine->downgrade;
     versions->recorded = recorded_of(server);
     set_told(versions, told);
+    /* Compatibility: a restore keeps the version only in the database, and upstream reports that one. */
+    struct slice row;
+    struct version stored;
+    if (backend_get(server->machine->backend, BUCKET_CLUSTER, SLICE("clusterVersion"), &row) &&
+        version_read(row, &stored) == ERR_OK) {
+        bool is_ours = version_cmp(stored, version_of(SERVER_FILES_VERSION)) == 0;
+        version_write(is_ours ? told_with(server, stored) : stored, versions->stored);
+    }
     if (is_set(versions->downgrade)) {
         snapshotter_force(
             server->duties->snapshotter); /* the last one may be older than the downgrade */

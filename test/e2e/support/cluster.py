@@ -72,10 +72,6 @@ def added(at, server, *options, seconds=WAIT_SECONDS):
     """Adds the member as a user does: `member add`, again while the cluster is unhealthy, and a start with
     the variables that it prints."""
     end = time.monotonic() + seconds
-    # An upstream member exits if it joins before the cluster has decided on its version.
-    while server.binary != ETCD and at.url.startswith("http:") and "not_decided" in at.get("/version")[2]:
-        assert time.monotonic() < end, "the cluster has no version"
-        time.sleep(0.05)
     while True:
         code, out, err = ctl(at, "member", "add", server.name, "--peer-urls", server.peer_url, *options, check=False)
         if code == 0:
