@@ -13,7 +13,7 @@
 #include "cli/pflag.h"
 
 /* What the programs say of themselves: the etcdctl whose words these are. */
-#define CLI_VERSION "3.7.0"
+#define CLI_VERSION "3.7.5"
 #define CLI_API_VERSION "3.7"
 
 struct command;

@@ -36,8 +36,11 @@
 #include "env/sandbox/sandbox.h"
 
 /* How we present ourselves to clients that switch features on by version. */
-#define CONFIG_ETCD_VERSION "3.7.0"
+#define CONFIG_ETCD_VERSION "3.7.5"
 #define CONFIG_ETCD_MINOR "3.7"
+/* The storage version, and the version that peers see. Members of etcd.c take a peer with any other patch level for
+ * upstream etcd, and upstream's leader warns every four seconds of a member with a higher one. */
+#define CONFIG_PEER_VERSION CONFIG_ETCD_MINOR ".0"
 
 /* The release of etcd.c. meson.build and tools/version read it from here. */
 #define CONFIG_OWN_VERSION "0.4.0"

@@ -128,7 +128,7 @@ TEST(config, version_is_four_lines_of_etcd_and_one_of_ours)
     run_line(&run, "--version --name x");
     assert_int_equal(run.verdict, CONFIG_EXIT);
     assert_int_equal(run.status, 0);
-    expect_in(&run.out, "etcd Version: 3.7.0\nGit SHA: ");
+    expect_in(&run.out, "etcd Version: 3.7.5\nGit SHA: ");
     expect_in(&run.out, "\nGo Version: none\nGo OS/Arch: linux/");
     expect_in(&run.out, "\netcd.c Version: " CONFIG_OWN_VERSION "\n");
     assert_int_equal(run.err.len, 0);

@@ -87,10 +87,10 @@ TEST(startup_log, a_start_is_told_in_etcds_words)
                "\"quota-size-bytes\":2147483648,\"quota-size\":\"2.1 GB\"}\n");
     startup_log_start(f.config, &f.member, NULL);
     expect(&f, "\"starting etcd server\",\"local-member-id\":\"8e9e05c52164694d\","
-               "\"local-server-version\":\"3.7.0\",\"cluster-version\":\"to_be_decided\"}\n");
+               "\"local-server-version\":\"3.7.5\",\"cluster-version\":\"to_be_decided\"}\n");
     startup_log_start(f.config, &f.member, "3.6");
     expect(&f, "\"starting etcd server\",\"local-member-id\":\"8e9e05c52164694d\","
-               "\"local-server-version\":\"3.7.0\",\"cluster-id\":\"cdf818194e3a8c32\","
+               "\"local-server-version\":\"3.7.5\",\"cluster-id\":\"cdf818194e3a8c32\","
                "\"cluster-version\":\"3.6\"}\n");
     startup_log_published(f.config, &f.member);
     expect(&f, "\"published local member to cluster through raft\",\"local-member-id\":"
@@ -106,7 +106,7 @@ TEST(startup_log, the_settings_are_all_shown)
     fixture_init(&f, NULL);
     startup_log_server(f.config, false, 2);
     const char *line = buf_cstr(&f.lines);
-    assert_non_null(strstr(line, "\"msg\":\"starting an etcd server\",\"etcd-version\":\"3.7.0\","
+    assert_non_null(strstr(line, "\"msg\":\"starting an etcd server\",\"etcd-version\":\"3.7.5\","
                                  "\"git-sha\":"));
     assert_non_null(strstr(
         line, "\"max-cpu-set\":2,\"max-cpu-available\":2,\"member-initialized\":false,\"name\":"

@@ -110,7 +110,7 @@ const tests = {
   },
   async 'status of the member'() {
     const status = await client.maintenance.status();
-    assert.strictEqual(status.version, '3.7.0');
+    assert.strictEqual(status.version, '3.7.5');
     assert.notStrictEqual(status.leader, '0');
   },
 };

@@ -214,10 +214,10 @@ static void version(const struct web *web, struct http_request *request)
     }
     const char *cluster = web->is_client ? server_cluster_version(web->api->server)
                                          : web__version_to_join(web, request);
-    char *body = arena_printf(http_arena(request),
-                              "{\"etcdserver\":\"%s\",\"etcdcluster\":\"%s\",\"storage\":\"%s\"}",
-                              CONFIG_ETCD_VERSION, cluster[0] == '\0' ? "not_decided" : cluster,
-                              server_storage_version(web->api->server));
+    char *body = arena_printf(
+        http_arena(request), "{\"etcdserver\":\"%s\",\"etcdcluster\":\"%s\",\"storage\":\"%s\"}",
+        web->is_client ? CONFIG_ETCD_VERSION : CONFIG_PEER_VERSION,
+        cluster[0] == '\0' ? "not_decided" : cluster, server_storage_version(web->api->server));
     web__reply(web, request, 200, "application/json", slice_str(body));
 }
 

@@ -308,7 +308,7 @@ TEST(ctl, version)
 {
     struct screen terminal = {0};
     run(&terminal, "version");
-    assert_string_equal(buf_cstr(&terminal.out), "etcdctl version: 3.7.0\nAPI version: 3.7\n");
+    assert_string_equal(buf_cstr(&terminal.out), "etcdctl version: 3.7.5\nAPI version: 3.7\n");
     assert_int_equal(terminal.code, 0);
     fini(&terminal);
 }

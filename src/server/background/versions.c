@@ -181,7 +181,7 @@ const char *server_cluster_version(const struct server *server)
 const char *server_storage_version(const struct server *server)
 {
     return server->duties->versions->is_ready ? server->duties->versions->told
-                                              : CONFIG_ETCD_VERSION;
+                                              : CONFIG_PEER_VERSION;
 }
 
 struct version server_downgrade(const struct server *server)

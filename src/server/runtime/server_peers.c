@@ -215,7 +215,7 @@ void server__peers_open(struct server *server)
         .log = server->log,
         .metrics = server->options.metrics,
         .tls = server->options.tls_to_peers,
-        .version = CONFIG_ETCD_VERSION,
+        .version = CONFIG_PEER_VERSION,
         .member_id = server->machine->member_id,
         .cluster_id = server->machine->cluster_id,
         .own_urls = url_list_texts(&arena, &config->initial_advertise_peer_urls),

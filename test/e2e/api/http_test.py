@@ -99,7 +99,7 @@ def alarms_show_in_health_and_readyz():
 def version_is_that_of_etcd_3_6():
     status, headers, body = server.get("/version")
     equal((status, headers["Content-Type"]), (200, "application/json"))
-    equal(json.loads(body), {"etcdserver": "3.7.0", "etcdcluster": "3.7.0", "storage": "3.7.0"})
+    equal(json.loads(body), {"etcdserver": "3.7.5", "etcdcluster": "3.7.0", "storage": "3.7.0"})
     equal(server.get("/version", method="PUT")[0], 405)
 
 
@@ -127,7 +127,7 @@ def metrics_are_what_promtool_accepts():
     contains(headers["Content-Type"], "text/plain; version=0.0.4; charset=utf-8")
     for name in ("etcd_server_has_leader 1", "etcd_server_is_leader 1", "etcd_disk_wal_fsync_duration_seconds_bucket",
                  "etcd_disk_backend_commit_duration_seconds_count", "etcd_mvcc_db_total_size_in_bytes",
-                 'etcd_server_version{server_version="3.7.0"} 1', "process_resident_memory_bytes",
+                 'etcd_server_version{server_version="3.7.5"} 1', "process_resident_memory_bytes",
                  'grpc_server_handled_total{grpc_code="OK",grpc_method="Range",grpc_service="etcdserverpb.KV",grpc_type="unary"}',
                  "etcdc_loop_stall_seconds_bucket"):
         contains(body, name)

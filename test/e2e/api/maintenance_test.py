@@ -642,7 +642,7 @@ def etcdutl_defragments_and_hashes_a_directory():
     status, _, err = tool(ETCDUTL, "defrag", "--data-dir", "/none", check=False)
     equal(status, 1)
     contains(err, "Failed to defragment etcd data[/none] (")
-    equal(tool(ETCDUTL, "version")[1], "etcdutl version: 3.7.0\nAPI version: 3.7\n")
+    equal(tool(ETCDUTL, "version")[1], "etcdutl version: 3.7.5\nAPI version: 3.7\n")
     contains(tool(ETCDUTL, "completion", "bash")[1], "etcdutl")
     server.start()
 

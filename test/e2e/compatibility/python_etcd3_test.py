@@ -94,7 +94,7 @@ def compaction_forgets_history():
 @test
 def status_hash_and_members():
     status = client.status()
-    equal(status.version, "3.7.0")
+    equal(status.version, "3.7.5")
     equal(status.leader.id, next(client.members).id)
     if status.db_size <= 0 or status.raft_index <= 0:
         raise AssertionError(f"{status.db_size} {status.raft_index}")

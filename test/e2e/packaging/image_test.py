@@ -89,7 +89,7 @@ def an_image_is_whole_and_the_same_each_time():
         manifest = json.load(whole.extractfile("manifest.json"))[0]  # for Docker, which reads no index.json
         equal(json.load(whole.extractfile(manifest["Config"])), config)
         equal(gzip.decompress(whole.extractfile(manifest["Layers"][0]).read()), root.fileobj.getvalue())
-        equal(manifest["RepoTags"], ["etcd.c:1.2.3-1.abc", "etcd.c:3.7.0-c1.2.3_1.abc"])
+        equal(manifest["RepoTags"], ["etcd.c:1.2.3-1.abc", "etcd.c:3.7.5-c1.2.3_1.abc"])
 
 
 class Container(Server):

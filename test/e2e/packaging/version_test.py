@@ -25,7 +25,7 @@ def both_changelogs_begin_with_the_version():
 @test
 def the_example_manifests_name_the_image_of_the_version():
     for name in ("static-pod", "statefulset"):
-        tags = re.findall(r"image: \"?etcd\.c:(?:3\.7\.0-c)?([^\s\"]+)", Path(ROOT, f"examples/kubernetes/{name}.yaml").read_text())
+        tags = re.findall(r"image: \"?etcd\.c:(?:3\.7\.5-c)?([^\s\"]+)", Path(ROOT, f"examples/kubernetes/{name}.yaml").read_text())
         equal(set(tags), {VERSION}, name)
 
 

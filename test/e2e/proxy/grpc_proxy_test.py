@@ -49,7 +49,7 @@ def the_official_etcdctl_works_as_at_a_server() -> None:
     equal(say("lock", "door", "echo", "in"), "in\n")
     equal(say("compaction", "3"), "compacted revision 3\n")
     contains(ctl(proxy, "get", "a", "--rev=1", binary=theirs, check=False)[2], "required revision has been compacted")
-    contains(say("endpoint", "status"), "3.7.0")
+    contains(say("endpoint", "status"), "3.7.5")
     contains(ctl(proxy, "endpoint", "health", binary=theirs)[1], "is healthy")
     path = os.path.join(server.dir, "backup.db")
     contains(say("snapshot", "save", path), "Snapshot saved")
@@ -297,7 +297,7 @@ def endpoints_follow_the_members() -> None:
     until(lambda: f'"endpoints":["{second.url}"]' in proxy.logged())
     ctl(proxy, "put", "n", "1")
     equal([event.value for event in stream.events(1)], [b"1"])
-    equal(json.loads(proxy.get("/version")[2])["etcdserver"], "3.7.0")  # said by the member that is left
+    equal(json.loads(proxy.get("/version")[2])["etcdserver"], "3.7.5")  # said by the member that is left
     # A question without an answer changes nothing.
     second.kill()
     until(lambda: "Auto sync endpoints failed." in proxy.logged())

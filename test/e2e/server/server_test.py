@@ -262,7 +262,7 @@ def version_and_help():
     equal(done.returncode, 0)
     equal([line.split(":")[0] for line in done.stdout.splitlines()][:4],
           ["etcd Version", "Git SHA", "Go Version", "Go OS/Arch"])
-    equal(done.stdout.splitlines()[0], "etcd Version: 3.7.0")
+    equal(done.stdout.splitlines()[0], "etcd Version: 3.7.5")
     done = program("--help")
     equal(done.returncode, 0)
     for flag in ("--name", "--data-dir", "--listen-client-urls", "--snapshot-count", "--quota-backend-bytes"):
