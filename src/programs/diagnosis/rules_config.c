@@ -4,6 +4,7 @@
 #include "base/replica_id.h"
 #include "base/text/gotime.h"
 #include "base/text/url.h"
+#include "base/version.h"
 
 #define EXPIRY_WARNING (30 * DAY)
 #define EXPIRY_METRIC "etcdc_tls_certificate_expiry_timestamp_seconds"
@@ -333,6 +334,42 @@ void rule_versions(struct evaluation *e)
             rule_report_risk(e, SEVERITY_WARNING, member, "the version differs",
                              arena_printf(e->arena, "it runs %s; finish the upgrade", found),
                              "etcdctl endpoint status --cluster -w table");
+        }
+    }
+}
+
+/* The oldest release in test/e2e/compatibility/releases_test.py. Later minor versions are tested from their first. */
+#define TESTED_MINOR 4
+#define TESTED_PATCH 23
+
+/* The status needs a login, and the metrics may be on another port, so either one suffices. */
+static struct slice reported_version(const struct member_sample *member)
+{
+    const struct health_probe *probe = member->health == NULL ? NULL : member->health->probe;
+    const struct series *series = exposition_next(member->metrics, "etcd_server_version", NULL);
+    if (series != NULL) {
+        return series_label(series, "server_version");
+    }
+    return probe != NULL && probe->status != NULL ? slice_str(probe->status->version) : SLICE_EMPTY;
+}
+
+void rule_untested(struct evaluation *e)
+{
+    FOR_EACH_MEMBER (e->now, member) {
+        struct version version;
+        uint32_t patch = 0;
+        if (version_read_patch(reported_version(member), &version, &patch) != ERR_OK) {
+            continue;
+        }
+        int order = version_cmp(version, (struct version){3, TESTED_MINOR});
+        if (order < 0 || (order == 0 && patch < TESTED_PATCH)) {
+            rule_report_risk(
+                e, SEVERITY_WARNING, member, "the release is older than any tested with etcd.c",
+                arena_printf(
+                    e->arena,
+                    "it runs etcd %u.%u.%u; upgrade it to 3.%d.%d or later before you migrate",
+                    version.major, version.minor, patch, TESTED_MINOR, TESTED_PATCH),
+                "etcdctl endpoint status --cluster -w table");
         }
     }
 }
