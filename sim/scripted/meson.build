@@ -17,6 +17,7 @@ units += [['scripted', files(
   'refusals_test.c',
   'releases_test.c',
   'retries_test.c',
+  'snapshots_test.c',
   'standing_test.c',
   'succession_test.c',
   'survey_test.c',

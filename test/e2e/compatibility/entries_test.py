@@ -1,13 +1,12 @@
 """Our log entries are those that upstream 3.7 would write, and names that only earlier releases accept stay usable."""
 import random
-import struct
-from pathlib import Path
 
 from harness import ETCD, Server, contains, equal, official, pick_seed, run, test, which
 from cluster import Cluster, added, status, wait_for_log
 from odd_encodings import Encoder
 from pbtiny import Client, compare, delete_request, field, message, op, parse, put_request, range_request, txn_request
 from previous_release import release_0_3
+from wal_entries import normal_entries
 
 FLAGS = ["--bcrypt-cost=4", "--strict-reconfig-check=false"]
 LATIN = b"ren\xe9"
@@ -46,14 +45,8 @@ def switch(server, binary):
 
 def requests_in_wal(server):
     """Returns the fields of each client request, in their order, without the contents of the header."""
-    requests = []
-    with next(Path(server.data_dir, "member/wal").glob("*.wal")).open("rb") as wal:
-        while size := struct.unpack("<Q", wal.read(8))[0] & (2**56 - 1):
-            record = dict(parse(wal.read(size + -size % 8)[:size]))
-            fields = parse(dict(parse(record[3])).get(4, b"")) if record[1] == 2 else []
-            if HEADER in dict(fields) and max(dict(fields)) < 1300:
-                requests.append([(number, None if number == HEADER else value) for number, value in fields])
-    return requests
+    return [[(number, None if number == HEADER else value) for number, value in fields]
+            for fields in map(parse, normal_entries(server)) if HEADER in dict(fields) and max(dict(fields)) < 1300]
 
 
 @test

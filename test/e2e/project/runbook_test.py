@@ -297,6 +297,11 @@ def from_3_7_and_back():
 
 
 @test
+def from_3_7_0_and_back():
+    from_go_and_back("3.7.0")
+
+
+@test
 @long_tier
 def the_recommended_deployment_rolls_back():
     with recommended(with_wal=["m3"]) as site:
@@ -374,6 +379,11 @@ def a_trial_in_3_6():
 @test
 def a_trial_in_3_7():
     a_trial_as_a_learner("3.7")
+
+
+@test
+def a_trial_in_3_7_0():
+    a_trial_as_a_learner("3.7.0")
 
 
 if __name__ == "__main__":

@@ -410,7 +410,7 @@ def which(name):
 
 
 def official(version):
-    """The folder with the programs of an official etcd: "3.5", "3.6" or "3.7"."""
+    """The folder with the programs of an official etcd: "3.5", "3.6", "3.7", or a release such as "3.7.0"."""
     if _ONLY_UPSTREAM not in ("", version):
         raise Skip(LONG_ONLY)
     done = subprocess.run([f"{ROOT}/tools/go-etcd", version], capture_output=True, text=True, check=False)

@@ -1,4 +1,4 @@
-"""The servers of earlier releases, for long tests. $ETCDC_PREVIOUS and $ETCDC_0_3 can name directories that have them."""
+"""The servers of earlier releases, for long tests. $ETCDC_PREVIOUS, $ETCDC_0_3 and $ETCDC_0_4 can name directories that have them."""
 import fcntl
 import functools
 import os
@@ -33,3 +33,7 @@ def release_0_2():
 
 def release_0_3():
     return built("8bfd7119", "ETCDC_0_3")
+
+
+def release_0_4():
+    return built("ae52bad7", "ETCDC_0_4")

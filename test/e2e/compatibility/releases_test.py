@@ -1,0 +1,347 @@
+"""Trial, migration and rollback with each release of upstream etcd that the manual lists, under writes and with authentication.
+
+$ETCDC_3_8 can name a directory with a later build of 3.8."""
+import contextlib
+import itertools
+import json
+import os
+import re
+import signal
+import subprocess
+import threading
+from pathlib import Path
+
+from harness import (ETCD, IS_LONG, LONG_ONLY, ROOT, Server, Skip, contains, ctl, equal, official, run, scratch, test,
+                     wait_until, which)
+from cluster import Cluster, added, status, wait_for_log
+from pbtiny import Client, message, parse, put_request, range_request
+from previous_release import release_0_4
+from wal_entries import normal_entries
+
+MANUAL = Path(ROOT, "docs/deployment/migration.md").read_text(encoding="utf-8")
+RELEASES = re.findall(r"^\| (3\.\d+\.\d+) \|", MANUAL, re.M)
+REFERENCE = subprocess.check_output([ETCD, "--version"], text=True).split()[2]
+# The steady writes stay far below this count, so no snapshot hides an entry from a rollback by chance.
+SNAPSHOT_COUNT = 3000
+FLAGS = ["--bcrypt-cost=4", "--strict-reconfig-check=false", f"--snapshot-count={SNAPSHOT_COUNT}"]
+PUBLISHED = "published local member"
+# Upstream 3.7.4 and later log "dropping" where earlier releases panic.
+HARM = re.compile(r'^panic|"level":"(panic|fatal)"|dropping legacy v2|dropped a proposal|data inconsistency', re.M)
+
+
+def upstream(release):
+    if release == REFERENCE:
+        return official("3.7") + "/etcd"
+    if not IS_LONG:
+        raise Skip(LONG_ONLY)
+    if release == "3.8":
+        return (os.environ.get("ETCDC_3_8") or official("3.8.0-alpha.0")) + "/etcd"
+    binary = which("etcd") if release.startswith("3.4.") else official(release) + "/etcd"
+    if subprocess.check_output([binary, "--version"], text=True).split()[2] != release:
+        raise Skip(f"the installed etcd is not {release}")
+    return binary
+
+
+def log_in(client, seconds=5):
+    """Returns the metadata for root's calls, or None."""
+    code, _, reply = client.call("/etcdserverpb.Auth/Authenticate", message(f1="root", f2="pw"), timeout=seconds)
+    return [("token", dict(parse(reply))[2].decode())] if code == "OK" else None
+
+
+def must(member, method, body=b""):
+    """Repeats the call until it succeeds, and returns the fields of the response."""
+    def attempt():
+        with contextlib.closing(Client(member)) as client:
+            outcome[:] = client.call(f"/etcdserverpb.{method}", body, log_in(client), timeout=10)
+        return outcome[0] == "OK"
+    outcome = []
+    wait_until(attempt, lambda: f"{method} at {member.name}: {outcome}\n{member.logged()[-2000:]}")
+    return parse(outcome[2])
+
+
+def id_of(member):
+    return dict(parse(dict(must(member, "Maintenance/Status"))[1]))[2]
+
+
+class Site(Cluster):
+    """Three members, and a client that puts new keys at each of them in turn."""
+
+    def __init__(self, binaries):
+        super().__init__(flags=FLAGS, binaries=binaries)
+        self.everyone = list(self.members)
+        self.acknowledged = []
+        self.is_over = threading.Event()
+        self.writer = threading.Thread(target=self.write, daemon=True)
+        for member in self.members:
+            member.env = {"ETCD_SNAPSHOT_CATCHUP_BYTES": "0", "ETCD_SNAPSHOT_CATCHUP_ENTRIES": "10", "ETCD_LOGGER": "zap"}
+
+    def begin(self):
+        self.start()
+        must(self.members[0], "Auth/UserAdd", message(f1="root", f2="pw"))
+        must(self.members[0], "Auth/UserGrantRole", message(f1="root", f2="root"))
+        must(self.members[0], "Auth/AuthEnable")
+        for member in self.members:
+            member.ctl_flags = ["--user=root:pw"]
+        self.writer.start()
+
+    def write(self):
+        keys = (b"w/%d" % number for number in itertools.count())
+        for member in itertools.cycle(self.members):
+            with contextlib.closing(Client(member)) as client:
+                token = log_in(client, 1)
+                for key in itertools.islice(keys, 3):
+                    if self.is_over.wait(0.03):
+                        return
+                    if token and client.call("/etcdserverpb.KV/Put", put_request(key, key), token, timeout=1)[0] == "OK":
+                        self.acknowledged.append(key)
+
+    def unharmed(self):
+        for member in self.everyone:
+            if found := HARM.search(log := member.logged()):
+                raise AssertionError(f"{member.name}: {log[found.start():][:1500]}")
+        return True
+
+    def check(self):
+        """Writes continue, and every member has all acknowledged ones, and the same history."""
+        count = len(self.acknowledged) + 3
+        wait_until(lambda: self.unharmed() and len(self.acknowledged) >= count, "further writes")
+        revisions = []
+        for member in self.members:
+            reply = must(member, "KV/Range", range_request(b"w/", b"w0"))
+            values = {dict(parse(row))[5] for number, row in reply if number == 2}
+            equal(set(self.acknowledged[:count]) - values, set(), f"writes that {member.name} has lost")
+            revisions.append(dict(parse(dict(reply)[1]))[3])
+        hashes = {dict(must(member, "Maintenance/HashKV", message(f1=min(revisions))))[2] for member in self.members}
+        equal(len(hashes), 1, "different hashes")
+
+    def switch(self, member, binary=None, signum=signal.SIGTERM):
+        member.stop(signum)
+        member.binary = binary or member.binary
+        starts = member.logged().count(PUBLISHED)
+        member.start(wait=False)  # With authentication, /health fails in 3.5.0.
+        wait_until(lambda: self.unharmed() and member.logged().count(PUBLISHED) > starts, lambda: member.logged()[-3000:])
+        self.check()
+
+    def roll(self, binary):
+        for member in self.members:
+            self.switch(member, binary)
+
+    def lead(self, member):
+        def leads():
+            leader = dict(must(member, "Maintenance/Status")).get(4)
+            if leader != target and leader in by_id:
+                ctl(by_id[leader], "move-leader", f"{target:x}", check=False)
+            return leader == target
+        by_id, target = {id_of(one): one for one in self.members}, id_of(member)
+        wait_until(leads, f"{member.name} leads")
+
+    def send_snapshot(self, sender, receiver):
+        self.lead(sender)
+        receiver.stop()
+        logged = len(receiver.logged())
+        # A member keeps some entries before its snapshot, and releases before 3.6 have no flag for that.
+        kept = 5000 if json.loads(sender.get("/version")[2])["etcdserver"] < "3.6" else 10
+        with contextlib.closing(Client(sender)) as client:
+            put, token = client.channel.unary_unary("/etcdserverpb.KV/Put"), log_in(client, 60)
+            for _ in range((kept + SNAPSHOT_COUNT) // 200 + 5):
+                for call in [put.future(put_request(b"filler"), timeout=60, metadata=token) for _ in range(200)]:
+                    call.exception()
+        self.switch(receiver)
+        contains(receiver.logged()[logged:], '"applied snapshot"')
+
+    def try_learner(self, binary):
+        """Returns the learner, after it has caught up and has been removed again."""
+        first = self.members[0]
+        learner = added(first, Server(binary, name=f"learner{len(self.everyone)}", flags=FLAGS, env=first.env), "--learner")
+        self.everyone.append(learner.start(wait=False))
+        wait_until(lambda: self.unharmed() and PUBLISHED in learner.logged(), learner.logged)
+        self.check()
+        listed = re.search(rf"^(\w+), started, {learner.name}, \S+, {learner.url}, true", ctl(first, "member", "list")[1], re.M)
+        learner.process.expect_exit(0)
+        ctl(first, "member", "remove", listed[1])
+        learner.kill()
+        return learner
+
+    def wait_for_version(self, release):
+        for member in self.members:
+            wait_until(lambda one=member: f'"etcdcluster":"{release[:3]}.0"' in one.get("/version")[2], f"version {release}")
+
+
+@contextlib.contextmanager
+def site_of(binary):
+    site = Site([binary] * 3)
+    try:
+        site.begin()
+        yield site
+        site.check()
+    finally:
+        site.is_over.set()
+        for member in site.everyone:
+            member.kill()
+
+
+def forms_of_attributes(member, reader):
+    """The field numbers of each entry, in the WAL of `reader`, with which the member has published itself."""
+    return {tuple(number for number, _ in parse(entry)) for entry in normal_entries(reader) if member.url.encode() in entry}
+
+
+def rollback_warnings(member):
+    done = subprocess.run([ETCD, *member.command()[1:], "--check-config", "--print-upstream-env"], capture_output=True, text=True,
+                          check=True)
+    return re.findall(r'"msg":"([^"]*replay the WAL)"', done.stderr)
+
+
+def migrate(site, binary):
+    """Replaces the remaining members, and restarts one in the cluster that has no upstream member any more."""
+    for member in site.members:
+        if member.binary != binary:
+            site.switch(member, binary)
+    for member in site.members:
+        wait_for_log(member, "no member runs upstream etcd")
+    site.switch(site.members[1], signum=signal.SIGKILL)
+
+
+def there_and_back(release):
+    theirs = upstream(release)
+    with site_of(theirs) as site:
+        m1, m2, m3 = site.members
+        site.wait_for_version(release)
+        learner = site.try_learner(ETCD)  # It replays the log.
+        # A learner that a member has not dialed in time writes both forms.
+        assert forms_of_attributes(learner, learner) <= forms_of_attributes(m1, learner) | {(2, 100, 1301)}
+        site.switch(m3)
+
+        site.switch(m1, ETCD)
+        site.send_snapshot(m2, m1)
+        contains(site.try_learner(ETCD).logged(), '"applied snapshot"')
+        site.send_snapshot(m1, m3)
+        site.switch(m1, signum=signal.SIGKILL)
+        site.switch(m3)
+        migrate(site, ETCD)
+
+        for member in site.members:
+            wait_until(lambda one=member: not rollback_warnings(one), "a WAL that every release replays")
+        site.switch(m1, theirs)
+        site.switch(m2)
+        site.switch(m2, theirs)
+        site.switch(m3, theirs)
+        site.wait_for_version(release)
+        site.switch(m1)
+
+
+def test_each_release():
+    assert REFERENCE in RELEASES, RELEASES
+    for release in RELEASES:
+        def case(release=release):
+            there_and_back(release)
+        case.__name__ = f"with_{release}_and_back"
+        test(case)
+
+
+test_each_release()
+
+
+@test
+def every_release_applies_the_entries_that_were_proposed_before_it_started():
+    for release in RELEASES + ["3.8"] if IS_LONG else [REFERENCE]:
+        cluster = Cluster(binaries=[ETCD, ETCD, upstream(release)])
+        m1, m2, late = cluster.members
+        try:
+            m1.start(wait=False)
+            m2.start()
+            wait_until(lambda one=m1: "not_decided" not in one.get("/version")[2], "a cluster version")
+            late.start()
+            for member in m1, m2:
+                contains(ctl(late, "member", "list")[1], member.url, release)
+            equal(HARM.search(late.logged()), None, release)
+        finally:
+            for member in cluster.members:
+                member.kill()
+
+
+@test
+def the_log_of_0_4_needs_an_upgrade_before_a_rollback():
+    theirs, previous = upstream("3.7.0"), release_0_4()
+    with site_of(theirs) as site:
+        site.wait_for_version("3.7")
+        migrate(site, previous)
+        for member in site.members:
+            equal(rollback_warnings(member), ["upstream etcd 3.7.0 to 3.7.3 and 3.8 cannot replay the WAL"])
+        site.roll(ETCD)
+        for member in site.members:
+            wait_until(lambda one=member: not rollback_warnings(one), "a WAL that every release replays")
+        site.switch(site.members[0], theirs)
+        site.lead(site.members[1])
+        site.try_learner(theirs)
+        site.roll(theirs)
+
+
+@test
+def members_of_0_4_keep_the_same_v2_index_through_an_upgrade_and_a_rollback():
+    previous = release_0_4()
+    cluster = Cluster(flags=["--enable-v2"], binaries=[previous] * 3).start()
+    for at, binary in (0, ETCD), (1, previous), (1, ETCD), (2, ETCD), (0, previous), (2, ETCD), (0, previous):
+        cluster.members[at].binary = binary
+        cluster.members[at].restart()
+        wait_until(lambda: cluster.members[0].get("/v2/keys/k?value=v", "PUT")[0] < 300, "a v2 write")
+        equal(len({member.get("/v2/keys/k?quorum=true")[2] for member in cluster.members}), 1)
+    for member in cluster.members:
+        assert "rules of the upstream members" not in member.logged()
+    cluster.stop()
+
+
+@test
+def the_check_before_a_rollback_names_the_releases_that_would_exit():
+    member = Server(which("etcd"), flags=["--enable-v2"]).start(wait=False)  # Its health check would be a v2 entry.
+    wait_for_log(member, "ready to serve client requests")
+    member.stop()
+    equal(rollback_warnings(member), ["upstream etcd 3.7.0 to 3.7.3 and 3.8 cannot replay the WAL"])
+    member.binary = ETCD
+    member.start()
+    wait_until(lambda: not rollback_warnings(member), "a WAL that every release replays")
+    wait_until(lambda: member.get("/v2/keys/k?value=v", "PUT") and
+               rollback_warnings(member) == ["upstream etcd 3.6 and later cannot replay the WAL"], "a warning of v2 keys")
+    member.stop()
+
+
+@test
+def a_cluster_of_ours_moves_to_3_8_and_can_return_until_its_last_member():
+    theirs = upstream("3.8")
+    with site_of(ETCD) as site:
+        m1, m2, m3 = site.members
+        site.switch(m1, theirs)
+        site.send_snapshot(m1, m2)
+        site.switch(m2, signum=signal.SIGKILL)
+        site.try_learner(ETCD)
+        site.switch(m2, theirs)
+        site.send_snapshot(m3, m2)
+        site.roll(ETCD)
+        site.roll(theirs)
+        site.wait_for_version("3.8")
+
+
+@test
+def an_upstream_member_joins_before_the_cluster_version_is_decided():
+    """One founder stays down, which delays the decision."""
+    theirs, snapshot = upstream(REFERENCE), scratch("snapshot") + "/db"
+    source = Server(theirs).start()
+    ctl(source, "snapshot", "save", snapshot)
+    source.stop()
+    for is_restored in False, True:
+        cluster = Cluster(flags=FLAGS)
+        m1, m2, _ = cluster.members
+        for member in (m1, m2) if is_restored else ():
+            subprocess.run([os.path.dirname(ETCD) + "/etcdutl", "snapshot", "restore", snapshot, "--name", member.name, "--data-dir",
+                            member.data_dir, "--initial-advertise-peer-urls", member.peer_url, *member.flags[:2]],
+                           capture_output=True, check=True)
+        m1.start(wait=False)
+        m2.start()
+        assert not is_restored or json.loads(m2.get("/version")[2])["etcdcluster"] != "not_decided"
+        joiner = added(m2, Server(theirs, name="joiner")).start()
+        equal(status(joiner)["leader"] != 0, True)
+        for member in joiner, m1, m2:
+            member.kill()
+
+
+if __name__ == "__main__":
+    run()
