@@ -304,6 +304,7 @@ static enum err from_command_line(struct config *config, struct errbuf *why)
     if (discovers && !config__given(config, "initial-cluster")) {
         config->initial_cluster = "";
     }
+    config__record_given(config);
     TRY(config__gates_finish(config, why));
     if (strcmp(config->discovery_fallback, "proxy") == 0 && !config->enable_v2) {
         return errf(why, ERR_INVALID,
@@ -401,12 +402,14 @@ static enum err from_file(struct config *config, struct errbuf *why)
     const char *path = config->config_file;
     memset(priv->origins, 0, sizeof(priv->origins));
     memset(priv->gates, 0, sizeof(priv->gates));
+    priv->gates_typed = NULL;
     config__set_defaults(config);
     enum err err = config__from_file(config, path, why);
     for (size_t i = 0; i < config__row_count; i++) {
         note_overridden(config, &config__rows[i], guarded[i]);
     }
     if (err == ERR_OK) {
+        config__record_given(config);
         err = config__gates_finish(config, why);
     }
     if (err == ERR_OK) {

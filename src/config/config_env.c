@@ -7,17 +7,46 @@
 
 #define PREFIX "ETCD_"
 
+static char variable_letter(char letter)
+{
+    if (letter == '-') {
+        return '_';
+    }
+    return (char)(letter >= 'a' && letter <= 'z' ? letter - 'a' + 'A' : letter);
+}
+
 const char *config__env_name(const struct config *config, const char *flag)
 {
     char *name = arena_printf(&config->priv->arena, PREFIX "%s", flag);
     for (char *at = name; *at != 0; at++) {
-        if (*at == '-') {
-            *at = '_';
-        } else if (*at >= 'a' && *at <= 'z') {
-            *at = (char)(*at - 'a' + 'A');
-        }
+        *at = variable_letter(*at);
     }
     return name;
+}
+
+static bool is_variable_of(struct slice name, const char *flag)
+{
+    bool is_same = slice_starts(name, SLICE(PREFIX)) && name.len == strlen(PREFIX) + strlen(flag);
+    for (size_t i = 0; is_same && flag[i] != 0; i++) {
+        is_same = (char)name.data[strlen(PREFIX) + i] == variable_letter(flag[i]);
+    }
+    return is_same;
+}
+
+const struct config_row *config__variable_row(struct slice name)
+{
+    for (size_t i = 0; i < config__flag_count(); i++) {
+        if (is_variable_of(name, config__rows[i].name)) {
+            return &config__rows[i];
+        }
+    }
+    return NULL;
+}
+
+bool config__is_setting_variable(struct slice name)
+{
+    return config__variable_row(name) != NULL || is_variable_of(name, "config-file") ||
+           slice_eq_str(name, CONFIG_ARGUMENTS_VARIABLE);
 }
 
 const char *config__getenv(const struct config *config, const char *name)

@@ -101,6 +101,12 @@ static const struct yaml_node *find_path(const struct yaml_node *node, const cha
     return node;
 }
 
+const struct yaml_node *config__file_node(const struct config *config, const struct config_row *row)
+{
+    const char *key = config__key(row);
+    return key[0] == 0 ? NULL : find_path(config->priv->file, key);
+}
+
 /* Where maps belong, nothing else may stand. */
 static enum err check_maps(const struct yaml_node *root, struct errbuf *why)
 {

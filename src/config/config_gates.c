@@ -121,6 +121,12 @@ FALLIBLE config__gates_set(struct config *config, struct slice text, struct errb
     enum config_gate_state state[CONFIG_GATE_NAMES_MAX];
     struct config_priv *priv = config->priv;
     memcpy(state, priv->gates, sizeof(state));
+    if (text.len > 0) {
+        const char *typed = arena_strndup(&priv->arena, (const char *)text.data, text.len);
+        priv->gates_typed = priv->gates_typed == NULL
+                                ? typed
+                                : arena_printf(&priv->arena, "%s,%s", priv->gates_typed, typed);
+    }
     while (text.len > 0) {
         struct slice pair;
         text = slice_split(text, ',', &pair);

@@ -77,6 +77,7 @@ extern const struct config_alias config__aliases[];
 extern const size_t config__alias_count;
 
 #define CONFIG_EXTENSIONS_SECTION "Extensions (not in upstream etcd)"
+#define CONFIG_ARGUMENTS_VARIABLE "DAEMON_ARGS"
 #define CONFIG_ROWS_MAX 256
 #define CONFIG_DEFAULT_NAME "default"
 #define CONFIG_DEFAULT_PEER_URL "http://localhost:2380"
@@ -126,6 +127,9 @@ struct config_priv {
     struct goflag_set *set;
     bool wants_version;
     bool prints_upstream;
+    const char *given_values[CONFIG_ROWS_MAX]; /* see config__record_given(); NULL: not given */
+    const char *gates_typed;        /* all values of --feature-gates, with commas; NULL: none */
+    const char *const *environment; /* borrowed from `in` */
     const char *env_file;           /* NULL: none */
     const char **service_variables; /* of that file, with a final NULL */
     const struct yaml_node *file;  /* what the configuration file has; NULL: it could not be read */
@@ -169,6 +173,9 @@ FALLIBLE config__set_text(struct config *config, const struct config_row *row, c
  * ERR_CANCELED: a URL list is wrong; the sentence is the whole line for standard error. */
 FALLIBLE config__set_node(struct config *config, const struct config_row *row,
                           const struct yaml_node *node, struct errbuf *why);
+
+/* Returns false for the forms that only etcd.c reads, such as a quoted number or a list of URLs. */
+bool config__is_upstream_syntax(const struct config_row *row, const struct yaml_node *node);
 
 /* Returns false unless the node is a whole number. */
 bool config__whole(const struct yaml_node *node, int64_t *out);
@@ -234,12 +241,21 @@ void config__help(struct buf *out);  /* every flag */
 const char *config__getenv(const struct config *config, const char *name);
 /* ETCD_SOME_FLAG of "some-flag". In the configuration's memory. */
 const char *config__env_name(const struct config *config, const char *flag);
+/* Returns the row that the variable sets, or NULL. */
+const struct config_row *config__variable_row(struct slice name);
+/* Returns true for the variable of a row, ETCD_CONFIG_FILE and DAEMON_ARGS. */
+bool config__is_setting_variable(struct slice name);
 /* Replaces the environment with --env-file, and adds the flags in its DAEMON_ARGS. */
 FALLIBLE config__read_service(struct config *config, struct errbuf *why);
 /* ERR_CANCELED: a conflict, already logged as fatal. */
 FALLIBLE config__from_env(struct config *config, struct errbuf *why);
 /* ERR_CANCELED: already said on standard error. */
 FALLIBLE config__from_file(struct config *config, const char *path, struct errbuf *why);
+/* Returns the value under the row's own key in the configuration file, or NULL. */
+const struct yaml_node *config__file_node(const struct config *config,
+                                          const struct config_row *row);
+/* Saves the values for --print-upstream-env, before later steps replace them with derived ones. */
+void config__record_given(struct config *config);
 /* Values under older names take the place of today's. */
 void config__migrate(struct config *config);
 /* Everything embed.Config.Validate() asks; opens the log on the way. */

@@ -690,6 +690,27 @@ FALLIBLE config__set_node(struct config *config, const struct config_row *row,
     UNREACHABLE();
 }
 
+bool config__is_upstream_syntax(const struct config_row *row, const struct yaml_node *node)
+{
+    if (node->kind == YAML_KIND_NULL || row->kind == CONFIG_KIND_IGNORED) {
+        return true;
+    }
+    if (is_list_in_file(row)) {
+        return node->kind == YAML_KIND_LIST;
+    }
+    if (row->kind == CONFIG_KIND_BOOL || row->kind == CONFIG_KIND_GATE) {
+        return node->kind == YAML_KIND_BOOL;
+    }
+    if (row->kind == CONFIG_KIND_INT || row->kind == CONFIG_KIND_UINT ||
+        row->kind == CONFIG_KIND_UINT32 || row->kind == CONFIG_KIND_DURATION) {
+        return strcmp(config__kind_name(node), "number") == 0;
+    }
+    /* Upstream keeps the spaces around the commas of these. */
+    bool is_trimmed = row->kind == CONFIG_KIND_SET || strcmp(row->name, "auth-token") == 0;
+    return node->kind == YAML_KIND_STRING &&
+           (!is_trimmed || strpbrk((const char *)node->text.data, " \t\n") == NULL);
+}
+
 /* ---- to text
  * --------------------------------------------------------------------------------------- */
 

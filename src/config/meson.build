@@ -16,6 +16,7 @@ config_lib = static_library('config', files(
   'config_secrets.c',
   'config_service.c',
   'config_slips.c',
+  'config_upstream.c',
   'config_validate.c',
   'config_value.c',
   'env_file.c',

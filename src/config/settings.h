@@ -12,7 +12,7 @@ char **config_list_settings(const struct config *config, struct arena *arena, si
 /* Returns true with --print-upstream-env. */
 bool config_prints_upstream(const struct config *config);
 /* Appends an environment file with which upstream etcd runs this member. The URLs must be final.
- * ERR_UNSUPPORTED: a setting of upstream has no variable. */
+ * ERR_UNSUPPORTED: upstream cannot use the configuration file, and one of its settings has no variable. */
 FALLIBLE config_print_upstream(const struct config *config, struct buf *out, struct errbuf *why);
 
 #endif
