@@ -409,6 +409,7 @@ static enum err from_file(struct config *config, struct errbuf *why)
         note_overridden(config, &config__rows[i], guarded[i]);
     }
     if (err == ERR_OK) {
+        config__check_ignored_assignments(config);
         config__record_given(config);
         err = config__gates_finish(config, why);
     }

@@ -24,6 +24,16 @@ const char *config__env_name(const struct config *config, const char *flag)
     return name;
 }
 
+const char *config__flag_name(const struct config *config, struct slice variable)
+{
+    struct slice rest = slice_skip(variable, strlen(PREFIX));
+    char *flag = arena_strndup(&config->priv->arena, (const char *)rest.data, rest.len);
+    for (char *at = flag; *at != 0; at++) {
+        *at = *at == '_' ? '-' : (char)(*at >= 'A' && *at <= 'Z' ? *at - 'A' + 'a' : *at);
+    }
+    return flag;
+}
+
 static bool is_variable_of(struct slice name, const char *flag)
 {
     bool is_same = slice_starts(name, SLICE(PREFIX)) && name.len == strlen(PREFIX) + strlen(flag);
@@ -121,14 +131,10 @@ static const struct variable *find(const struct variable *variables, size_t coun
 static void warn_of_unknown(const struct config *config, const char *text, struct slice name)
 {
     struct arena *arena = &config->priv->arena;
-    char *flag = arena_strndup(arena, (const char *)name.data, name.len);
+    const char *copy = arena_strndup(arena, (const char *)name.data, name.len);
     const char *shown =
-        redact_name_is_secret(flag) ? arena_printf(arena, "%s=" REDACTED, flag) : text;
-    flag += strlen(PREFIX);
-    for (char *at = flag; *at != 0; at++) {
-        *at = *at == '_' ? '-' : (char)(*at >= 'A' && *at <= 'Z' ? *at - 'A' + 'a' : *at);
-    }
-    const char *nearest = config__nearest_flag(flag);
+        redact_name_is_secret(copy) ? arena_printf(arena, "%s=" REDACTED, copy) : text;
+    const char *nearest = config__nearest_flag(config__flag_name(config, name));
     if (nearest == NULL) {
         LOG_WARN(&config->priv->early, "unrecognized environment variable",
                  log_str("environment-variable", shown));

@@ -108,6 +108,16 @@ struct config_binding {
     struct config *config;
 };
 
+/* One NAME=value of the --env-file. */
+struct config_assignment {
+    const struct config_assignment *next;
+    const char *name;
+    const char *value;
+    const char *source; /* as written in the file */
+    size_t line;
+    unsigned pitfalls; /* enum env_file_pitfall */
+};
+
 struct config_priv {
     struct config_paths {
         const char *data_dir; /* The others were derived from this one. */
@@ -131,7 +141,7 @@ struct config_priv {
     const char *gates_typed;        /* all values of --feature-gates, with commas; NULL: none */
     const char *const *environment; /* borrowed from `in` */
     const char *env_file;           /* NULL: none */
-    const char **service_variables; /* of that file, with a final NULL */
+    const struct config_assignment *assignments; /* of that file, in order */
     const struct yaml_node *file;  /* what the configuration file has; NULL: it could not be read */
     size_t unknown_keys;           /* of the file */
     uint32_t second_document_line; /* of the file; 0: it has one document */
@@ -219,6 +229,18 @@ void config__check_slips(struct config *config);
 /* Returns true if the row is a duration, and the node a number that is implausible as nanoseconds. */
 bool config__lacks_unit(const struct config_row *row, const struct yaml_node *node);
 
+/* ---- faults of the --env-file (config_service_check.c) --------------------------------------- */
+
+/* Logs a fault, which fails the check. `name` is "" for a line without a variable. */
+void config__report_line(struct config *config, size_t line, const char *name, const char *reason);
+/* Returns the assignment that takes effect, or NULL. */
+const struct config_assignment *config__last_assignment(const struct config_assignment *from,
+                                                        const char *name);
+/* Reports misspelled names and misleading values. */
+void config__check_assignments(struct config *config);
+/* Reports the settings that the loaded configuration file lacks. */
+void config__check_ignored_assignments(struct config *config);
+
 /* ---- gates (config_gates.c) ------------------------------------------------------------------ */
 
 /* "A=true,B=false". ERR_INVALID with featuregate's sentence. */
@@ -241,6 +263,8 @@ void config__help(struct buf *out);  /* every flag */
 const char *config__getenv(const struct config *config, const char *name);
 /* ETCD_SOME_FLAG of "some-flag". In the configuration's memory. */
 const char *config__env_name(const struct config *config, const char *flag);
+/* The inverse, for a name that begins with ETCD_. */
+const char *config__flag_name(const struct config *config, struct slice variable);
 /* Returns the row that the variable sets, or NULL. */
 const struct config_row *config__variable_row(struct slice name);
 /* Returns true for the variable of a row, ETCD_CONFIG_FILE and DAEMON_ARGS. */

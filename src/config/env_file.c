@@ -24,13 +24,6 @@ static void skip_all(struct slice *text, const char *set)
     }
 }
 
-static void skip_line(struct slice *text)
-{
-    while (text->len > 0 && !is_at(*text, LINE_ENDS)) {
-        take_byte(text);
-    }
-}
-
 /* Reads what follows a backslash. A line end continues the value. */
 static void read_escaped(struct slice *text, struct buf *out)
 {
@@ -41,13 +34,38 @@ static void read_escaped(struct slice *text, struct buf *out)
     }
 }
 
-static void read_quoted(struct slice *text, struct buf *out)
+static unsigned expansion_at(struct slice text)
+{
+    bool is_expansion = is_at(text, "`") ||
+                        (is_at(text, "$") && is_at(slice_skip(text, 1), NAME_BYTES "{(")) ||
+                        (is_at(text, "%") && is_at(slice_skip(text, 1), "Hm"));
+    return is_expansion ? ENV_FILE_EXPANSION : 0;
+}
+
+/* Returns the pitfalls at the front of unquoted text. */
+static unsigned pitfalls_at(struct slice text, bool follows_blank)
+{
+    if (is_at(text, "\\") && is_at(slice_skip(text, 1), BLANKS "\r")) {
+        take_byte(&text);
+        skip_all(&text, BLANKS);
+        return is_at(text, LINE_ENDS) ? ENV_FILE_BROKEN_CONTINUATION : 0;
+    }
+    if (follows_blank && is_at(text, "#;")) {
+        return ENV_FILE_COMMENT;
+    }
+    return is_at(text, "'\"") ? ENV_FILE_INNER_QUOTE : expansion_at(text);
+}
+
+/* Returns the pitfalls. */
+static unsigned read_quoted(struct slice *text, struct buf *out)
 {
     uint8_t quote = take_byte(text);
+    unsigned pitfalls = 0;
     while (text->len > 0) {
+        pitfalls |= quote == '"' ? expansion_at(*text) : 0;
         uint8_t byte = take_byte(text);
         if (byte == quote) {
-            return;
+            return pitfalls | (is_at(*text, "#;") ? ENV_FILE_COMMENT : 0);
         }
         if (quote == '"' && byte == '\\' && is_at(*text, ESCAPED_IN_QUOTES "\n")) {
             read_escaped(text, out);
@@ -55,16 +73,19 @@ static void read_quoted(struct slice *text, struct buf *out)
             buf_append_byte(out, byte);
         }
     }
+    return pitfalls | ENV_FILE_OPEN_QUOTE;
 }
 
-/* Quotes count only at the beginning, and a '#' is part of the value. */
-static void read_value(struct slice *text, struct buf *out)
+/* Reads what follows the '=', and returns the pitfalls. Quotes count only at the beginning, and a '#' is part of the value. */
+static unsigned read_value(struct slice *text, struct buf *out)
 {
+    unsigned pitfalls = slice_starts(*text, SLICE("~/")) ? ENV_FILE_EXPANSION : 0;
     for (skip_all(text, BLANKS); is_at(*text, "'\""); skip_all(text, BLANKS)) {
-        read_quoted(text, out);
+        pitfalls |= read_quoted(text, out);
     }
     size_t end = out->len; /* without trailing blanks */
     while (text->len > 0 && !is_at(*text, LINE_ENDS)) {
+        pitfalls |= pitfalls_at(*text, is_at(slice_of(text->data - 1, 1), BLANKS "\n"));
         bool is_blank = is_at(*text, BLANKS);
         uint8_t byte = take_byte(text);
         if (byte == '\\') {
@@ -75,28 +96,48 @@ static void read_value(struct slice *text, struct buf *out)
         end = is_blank ? end : out->len;
     }
     out->len = end;
+    return pitfalls;
 }
 
-FALLIBLE env_file_next(struct slice *text, struct buf *out)
+/* Skips comments and empty lines. Returns true if the last of these lines ends in an unescaped backslash. */
+static bool skip_comments(struct slice *text)
+{
+    bool is_continued = false;
+    for (skip_all(text, BLANKS); is_at(*text, "#;" LINE_ENDS); skip_all(text, BLANKS)) {
+        is_continued = false;
+        while (text->len > 0 && !is_at(*text, LINE_ENDS)) {
+            is_continued = take_byte(text) == '\\' && !is_continued;
+        }
+        if (text->len > 0) {
+            take_byte(text);
+        }
+    }
+    return is_continued;
+}
+
+FALLIBLE env_file_next(struct slice *text, struct env_file_line *line, struct buf *out)
 {
     buf_reset(out);
-    for (skip_all(text, BLANKS LINE_ENDS); is_at(*text, "#;"); skip_all(text, BLANKS LINE_ENDS)) {
-        skip_line(text);
-    }
+    line->pitfalls = skip_comments(text) ? ENV_FILE_CONTINUED_COMMENT : 0;
+    line->source = *text;
     if (text->len == 0) {
         return ERR_EOF;
     }
     while (is_at(*text, NAME_BYTES)) {
         buf_append_byte(out, take_byte(text));
     }
-    skip_all(text, BLANKS);
-    if (out->len == 0 || !is_at(*text, "=")) {
-        skip_line(text);
-        return ERR_INVALID;
+    bool has_name = out->len > 0;
+    for (; text->len > 0 && !is_at(*text, "=" LINE_ENDS); take_byte(text)) {
+        has_name = has_name && is_at(*text, BLANKS);
     }
-    buf_append_byte(out, take_byte(text));
-    read_value(text, out);
-    return memchr(out->data, 0, out->len) == NULL ? ERR_OK : ERR_INVALID;
+    /* systemd reads the value of an invalid name too, which may span lines. */
+    bool has_value = is_at(*text, "=");
+    if (has_value) {
+        buf_append_byte(out, take_byte(text));
+        line->pitfalls |= read_value(text, out);
+    }
+    line->source.len -= text->len;
+    return has_name && has_value && memchr(out->data, 0, out->len) == NULL ? ERR_OK : ERR_INVALID;
 }
 
 void env_file_print(const char *assignment, struct buf *out)

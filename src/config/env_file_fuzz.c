@@ -8,13 +8,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct slice text = slice_of(data, size);
     struct buf assignment = {0};
     struct buf line = {0};
+    struct env_file_line found;
     struct buf again = {0};
     for (size_t before = size; before > 0; before = text.len) {
-        if (env_file_next(&text, &assignment) == ERR_OK) {
+        if (env_file_next(&text, &found, &assignment) == ERR_OK) {
             buf_reset(&line);
             env_file_print(buf_cstr(&assignment), &line);
             struct slice printed = buf_slice(&line);
-            enum err err = env_file_next(&printed, &again);
+            enum err err = env_file_next(&printed, &found, &again);
             ASSERT(err == ERR_OK && slice_eq(buf_slice(&again), buf_slice(&assignment)));
         }
         ASSERT(text.len < before);

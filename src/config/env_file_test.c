@@ -16,9 +16,10 @@ TEST(env_file, lines_are_read_as_systemd_reads_them)
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct slice text = slice_str(cases[i][0]);
+        struct env_file_line line;
         struct buf one = {0};
         struct buf all = {0};
-        for (enum err err; (err = env_file_next(&text, &one)) != ERR_EOF;) {
+        for (enum err err; (err = env_file_next(&text, &line, &one)) != ERR_EOF;) {
             buf_printf(&all, "%s|", err == ERR_OK ? buf_cstr(&one) : "?");
         }
         assert_string_equal(buf_cstr(&all), cases[i][1]);

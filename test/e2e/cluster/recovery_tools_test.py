@@ -106,7 +106,7 @@ DAEMON_ARGS="--data-dir '{server.data_dir}' --max-txn-ops=7 --scrub-interval=1h"
           {'ETCD_NAME="a b"', f"ETCD_DATA_DIR={server.data_dir}", "ETCD_MAX_TXN_OPS=7", "GOGC=50",
            "# Left out: ETCD_FORCE_NEW_CLUSTER", "# Left out: --scrub-interval"})
     fails(outcome(ETCD, f"--env-file={path}"), "need --check-config")
-    for text, reason in (("ETCD_DATA_DIR=/missing\n", "has no WAL"), ("\nexport ETCD_NAME=a\n", "line 2 of")):
+    for text, reason in (("ETCD_DATA_DIR=/missing\n", "has no WAL"), ("#\\\nETCD_NAME=a\n", "line 2 of")):
         path.write_text(text)
         fails(outcome(*check, "--print-upstream-env"), reason)
 
