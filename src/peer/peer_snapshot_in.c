@@ -51,6 +51,7 @@ struct peer_arrival {
     struct file *file;
     bool has_file; /* by its temporary name */
     uint64_t at;
+    uint64_t sync_ns;
     bool ends; /* the file is whole with this write */
     enum err err;
     struct errbuf why;
@@ -98,6 +99,11 @@ static void count_received(const struct peer_arrival *arrival, bool is_whole)
     uint64_t took = loop_now(arrival->peers->options.loop) - arrival->began;
     if (peer != NULL) {
         peers__snapshot_ends(&peer->metrics->snapshots_received, is_whole, took);
+    }
+    if (is_whole) {
+        histogram_observe(arrival->peers->arrival_sync,
+                          (double)arrival->sync_ns / (double)NS_PER_SEC);
+        histogram_observe(arrival->peers->arrival_save, (double)took / (double)NS_PER_SEC);
     }
 }
 
@@ -168,7 +174,9 @@ static FALLIBLE finish_file(struct peer_arrival *arrival, const char *path, stru
     const struct peers_options *options = &arrival->peers->options;
     struct disk *disk = options->env->disk;
     struct arena arena;
+    mono_ns began = env_now_mono(options->env);
     TRY(file_sync(arrival->file, why));
+    arrival->sync_ns = env_now_mono(options->env) - began;
     file_close(&arrival->file);
     TRY(look_through(disk, path, arrival->message.snapshot->index, why));
     arena_init(&arena);

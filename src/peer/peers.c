@@ -22,8 +22,21 @@ static const double round_trip_bounds[] = {0.0001, 0.0002, 0.0004, 0.0008, 0.001
                                            0.0064, 0.0128, 0.0256, 0.0512, 0.1024, 0.2048,
                                            0.4096, 0.8192, 1.6384, 3.2768};
 
-static const double snapshot_bounds[] = {0.1, 0.2,  0.4,  0.8,  1.6,   3.2,
-                                         6.4, 12.8, 25.6, 51.2, 102.4, 204.8};
+static const double snapshot_bounds[] = {0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 12.8, 25.6, 51.2};
+
+static void add_arrival_metrics(struct peers *peers)
+{
+    static const double sync_bounds[] = {0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064,
+                                         0.128, 0.256, 0.512, 1.024, 2.048, 4.096, 8.192};
+    peers->group = metrics_group_new(peers->options.metrics);
+    peers->arrival_sync = metrics_histogram(peers->group, "etcd_snap_db_fsync_duration_seconds",
+                                            "The latency distributions of fsyncing .snap.db file",
+                                            "", sync_bounds, ARRAY_LEN(sync_bounds));
+    peers->arrival_save =
+        metrics_histogram(peers->group, "etcd_snap_db_save_total_duration_seconds",
+                          "The total latency distributions of v3 snapshot save", "",
+                          snapshot_bounds, ARRAY_LEN(snapshot_bounds));
+}
 
 /* `way`: "send" or "receive". */
 static struct snapshot_metrics snapshot_metrics(struct metrics *registry, const char *way,
@@ -620,6 +633,7 @@ struct peers *peers_new(const struct peers_options *options)
     list_init(&peers->inbound);
     list_init(&peers->snapshots);
     list_init(&peers->arrivals);
+    add_arrival_metrics(peers);
     peers->snapshot_kept_min = PEER_SNAPSHOT_KEPT_MIN;
     task_init(&peers->tell_task, on_tell);
     task_init(&peers->bury_task, on_bury);
@@ -656,6 +670,7 @@ void peers_free(struct peers **peers_ptr)
     loop_task_remove(&peers->tell_task);
     loop_task_remove(&peers->bury_task);
     http_client_free(&peers->client);
+    metrics_free(&peers->group);
     mem_free(peers->own_urls);
     mem_free(peers);
     *peers_ptr = NULL;

@@ -158,6 +158,9 @@ struct peers {
     struct list snapshots; /* on their way out */
     struct list arrivals;  /* snapshots that come */
     unsigned arrival_count;
+    struct metrics *group; /* of the next two */
+    struct histogram *arrival_sync;
+    struct histogram *arrival_save;
     uint64_t snapshot_kept_min; /* PEER_SNAPSHOT_KEPT_MIN, unless a test lowers it */
     bool is_stopped;
     raft_id mistaken_for;

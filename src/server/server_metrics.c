@@ -5,6 +5,9 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+/* Beyond this many series, those of disarmed alarms are dropped. A client can raise an alarm for any ID. */
+#define ALARM_SERIES_MAX 256
+
 /* 1 ms to 8.192 s by factors of two: etcd's buckets for everything on disk. */
 static const double disk_bounds[] = {0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064,
                                      0.128, 0.256, 0.512, 1.024, 2.048, 4.096, 8.192};
@@ -114,7 +117,10 @@ struct server_metrics {
     struct metric *leases_expired;
     struct histogram *lease_ttls;
     struct version_metric versions[8]; /* that the cluster has had */
+    struct metric *promotions;
     struct metric *id;
+    struct metric **alarms; /* one for each alarm that a scrape has seen */
+    size_t alarm_count;
 };
 
 static struct metric *gauge(struct server *server, const char *name, const char *help)
@@ -212,6 +218,39 @@ static void collect_peers(struct server_metrics *m)
     }
 }
 
+/* Compatibility: upstream counts the requests that it has applied since its start. Its gauge therefore exceeds 1 for a
+ * repeated alarm, and loses an alarm at a restart. This one shows the stored alarms. */
+static void collect_alarms(struct server_metrics *m)
+{
+    static const char name[] = "etcd_debugging_server_alarms";
+    struct metrics *registry = m->server->options.metrics;
+    const struct alarms *alarms = m->server->machine->alarms;
+    if (m->alarm_count > ALARM_SERIES_MAX) {
+        metrics_remove(registry, name);
+        m->alarm_count = 0;
+    }
+    for (size_t i = 0; i < m->alarm_count; i++) {
+        metric_set(m->alarms[i], 0);
+    }
+    for (size_t i = 0; i < alarms_count(alarms); i++) {
+        struct alarm alarm = alarms_at(alarms, i);
+        char labels[64];
+        snprintf(labels, sizeof(labels), "alarm_type=\"%s\",server_id=\"%" PRIx64 "\"",
+                 alarm_type_name(alarm.type), alarm.member_id);
+        struct metric *series = metrics_find(registry, name, labels);
+        if (series == NULL) {
+            series =
+                metrics_gauge(registry, name,
+                              "Alarms for every member in cluster. 1 for 'server_id' label with "
+                              "current ID. 2 for 'alarm_type' label with type of this alarm",
+                              labels);
+            m->alarms = mem_realloc(m->alarms, (m->alarm_count + 1) * sizeof(struct metric *));
+            m->alarms[m->alarm_count++] = series;
+        }
+        metric_set(series, 1);
+    }
+}
+
 static void collect(void *ctx)
 {
     struct server_metrics *m = ctx;
@@ -227,6 +266,7 @@ static void collect(void *ctx)
     collect_stalls(m);
     recent_collect(&m->recent, loop_now(server->loop));
     collect_peers(m);
+    collect_alarms(m);
     raft_status(node_raft(server->node), &raft);
     wal_stats(node_wal(server->node), &wal);
     metric_set(m->proposals_applied, (double)server->machine->applied);
@@ -248,34 +288,6 @@ static void collect(void *ctx)
                               labels);
         metric_set(m->id, 1);
     }
-}
-
-/* What does not happen to a lone member, in a process without proxies; dashboards ask for it. */
-static void add_idle(struct server *s)
-{
-    static const struct {
-        const char *name;
-        const char *help;
-        bool is_gauge;
-    } rows[] = {
-        {"etcd_server_learner_promote_successes",
-         "The total number of successful learner promotions while this member is leader.", false},
-        {"etcd_server_snapshot_apply_in_progress_total",
-         "1 if the server is applying the incoming snapshot. 0 if none.", true},
-    };
-    static const double save_bounds[] = {0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 12.8, 25.6, 51.2};
-    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        if (rows[i].is_gauge) {
-            gauge(s, rows[i].name, rows[i].help);
-        } else {
-            counter(s, rows[i].name, rows[i].help);
-        }
-    }
-    disk_histogram(s, "etcd_snap_db_fsync_duration_seconds",
-                   "The latency distributions of fsyncing .snap.db file");
-    metrics_histogram(s->options.metrics, "etcd_snap_db_save_total_duration_seconds",
-                      "The total latency distributions of v3 snapshot save", "", save_bounds,
-                      ARRAY_LEN(save_bounds));
 }
 
 static void add_disk(struct server_metrics *m)
@@ -340,6 +352,9 @@ static void add_disk(struct server_metrics *m)
 static void add_server(struct server_metrics *m)
 {
     struct server *s = m->server;
+    m->promotions =
+        counter(s, "etcd_server_learner_promote_successes",
+                "The total number of successful learner promotions while this member is leader.");
     m->has_leader = gauge(s, "etcd_server_has_leader",
                           "Whether or not a leader exists. 1 is existence, 0 is not.");
     m->is_leader = gauge(s, "etcd_server_is_leader",
@@ -488,7 +503,6 @@ struct server_metrics *server_metrics_new(struct server *server)
     add_store(m);
     add_leases(m);
     add_work(m);
-    add_idle(server);
     add_proxy(server->options.metrics);
     metrics_on_collect(server->options.metrics, collect, m);
     return m;
@@ -496,6 +510,9 @@ struct server_metrics *server_metrics_new(struct server *server)
 
 void server_metrics_free(struct server_metrics **metrics)
 {
+    if (*metrics != NULL) {
+        mem_free((*metrics)->alarms);
+    }
     mem_free(*metrics);
     *metrics = NULL;
 }
@@ -680,6 +697,9 @@ static const char *answered_type(enum request_kind kind)
 void server_metrics_answered(struct server_metrics *m, enum request_kind kind, bool ok,
                              uint64_t took_ns)
 {
+    if (kind == REQUEST_MEMBER_PROMOTE && ok && m->server->is_leader) {
+        metric_add(m->promotions, 1);
+    }
     kind = kind == REQUEST_ALARM_LIST ? REQUEST_ALARM : kind; /* one type there */
     struct histogram **h = &m->answered[kind][ok];
     if (*h == NULL) {

@@ -31,6 +31,7 @@ struct installer {
     struct snap snap;
     enum err save_err;
     struct metric *kept_total;
+    struct metric *in_progress;
 };
 
 /* ---- for raft and for the comparison ---------------------------------------------------------- */
@@ -226,6 +227,7 @@ void server__save_snapshot(void *ctx, const struct raft_snapshot *snapshot)
              log_u64("incoming-leader-snapshot-index", snapshot->index),
              log_u64("incoming-leader-snapshot-term", snapshot->term));
     takeover_begin(&installer->takeover, server, snapshot);
+    metric_set(installer->in_progress, 1);
     installer->began = loop_now(server->loop);
     installer->snap = (struct snap){
         .index = snapshot->index, .term = snapshot->term, .conf_state = snapshot->conf_state};
@@ -251,6 +253,7 @@ static void installed(struct server *server, raft_index index)
     ASSERT(server->machine->applied == index);
     uint64_t took = env_now_mono(server->options.env) - installer->began;
     installer->is_recorded = false;
+    metric_set(installer->in_progress, 0);
     FAILPOINT(raftBeforeApplySnap);
     node_snapshot_installed(server->node);
     FAILPOINT(raftAfterApplySnap);
@@ -298,6 +301,9 @@ static void open(struct server *server)
 {
     server->duties->installer = NEW(struct installer);
     server->duties->installer->server = server;
+    server->duties->installer->in_progress =
+        metrics_gauge(server->options.metrics, "etcd_server_snapshot_apply_in_progress_total",
+                      "1 if the server is applying the incoming snapshot. 0 if none.", "");
     server->duties->installer->kept_total = metrics_counter(
         server->options.metrics, "etcdc_server_replaced_databases_total",
         "Databases of this member that differed from the leader's, and were replaced and kept.",

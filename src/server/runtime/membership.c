@@ -113,12 +113,44 @@ static bool yields_first(struct server *server, struct server_request *request, 
     return true;
 }
 
+void server__count_refused_promotion(struct server *server, const struct server_request *request,
+                                     enum status status)
+{
+    static const char name[] = "etcd_server_learner_promote_failures";
+    /* An automatic promotion is retried until the learner is ready, which should raise no alert. */
+    if (request->kind != REQUEST_MEMBER_PROMOTE || status == STATUS_OK || !server->is_leader ||
+        request->is_automatic) {
+        return;
+    }
+    /* Compatibility: the label has upstream's internal error, which for these two is not the client's. */
+    const char *reason = status_row(status)->text;
+    if (status == STATUS_MEMBER_NOT_FOUND) {
+        reason = "membership: ID not found";
+    } else if (status == STATUS_MEMBER_NOT_LEARNER) {
+        reason = "membership: can only promote a learner member";
+    }
+    struct buf labels = {0};
+    buf_append_str(&labels, "Reason=\"");
+    metrics_escape(slice_str(reason), &labels);
+    buf_append_byte(&labels, '"');
+    struct metric *series = metrics_find(server->options.metrics, name, buf_cstr(&labels));
+    if (series == NULL) {
+        series = metrics_counter(server->options.metrics, name,
+                                 "The total number of failed learner promotions (likely learner "
+                                 "not ready) while this member is leader.",
+                                 buf_cstr(&labels));
+    }
+    metric_add(series, 1);
+    buf_fini(&labels);
+}
+
 void server__change_members(struct server *server, struct server_request *request)
 {
     struct buf context = {0};
     struct raftpb_conf_change change = {.id = id_generator_next(&server->ids)};
     enum status status = make_change(server, request, &change, &context);
     change.context = buf_slice(&context);
+    server__count_refused_promotion(server, request, status);
     if (status == STATUS_NOT_LEADER && !request->is_forwarded) {
         if (request->state != REQUEST_AWAITS_LEADER) {
             server__move(server, request, REQUEST_AWAITS_LEADER);

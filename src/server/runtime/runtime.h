@@ -83,6 +83,9 @@ void server__run_prefixes(struct server *server, struct server_request *request)
 
 /* membership.c. REQUEST_MEMBER_*: proposes it, or refuses. */
 void server__change_members(struct server *server, struct server_request *request);
+/* Updates the metric if this member leads, and `status` refuses a client's promotion of a learner. */
+void server__count_refused_promotion(struct server *server, const struct server_request *request,
+                                     enum status status);
 
 /* timing.c: these are node_hooks.written and node_hooks.apply while tracing is enabled. */
 void server__time_written(void *ctx, const struct raft_entry *entries, size_t count, mono_ns began);

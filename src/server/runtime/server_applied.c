@@ -88,6 +88,7 @@ static void answer(struct server *server, struct server_request *request,
             return;
         }
     }
+    server__count_refused_promotion(server, request, done->status);
     server__finish(server, request, done->status);
 }
 
