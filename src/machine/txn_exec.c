@@ -624,6 +624,7 @@ static void txn_exec_init(struct txn_exec *exec, struct apply *apply, enum txn_e
     exec->arena = arena;
     exec->wants_reply = wants_reply;
     exec->operations_before = mvcc_operations(apply->options.mvcc);
+    exec->term = apply->term;
     exec->stage =
         kind == TXN_EXEC_TXN || kind == TXN_EXEC_TXN_READ ? TXN_EXEC_CHOOSE : TXN_EXEC_BEGIN;
 }

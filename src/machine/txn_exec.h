@@ -109,6 +109,7 @@ struct txn_exec {
     lease_id lease;             /* to be revoked */
     uint64_t cost;              /* of the quota */
     uint64_t operations_before; /* mvcc_operations() when it was opened */
+    uint64_t term;              /* of the response: a read can outlast the term of its revision */
 
     struct txn_exec_op *ops;  /* in preorder */
     struct txn_exec_op *lent; /* the apply's room for few of them */

@@ -26,6 +26,7 @@ static struct reply_header header_of(const struct txn_exec *exec, size_t at)
     }
     struct reply_header header = apply_header(exec->apply);
     header.revision = exec->ops[0].revision;
+    header.raft_term = exec->term;
     return header;
 }
 

@@ -662,6 +662,36 @@ TEST(exec, what_nobody_waits_for_changes_the_same_and_makes_no_reply)
 }
 
 /* One that only reads is given up between two steps, wherever it is. */
+/* The term 128 takes one more byte, also if it begins between measuring the response and writing it. */
+TEST(exec, a_read_keeps_the_term_in_which_it_began)
+{
+    struct test t;
+    test_open(&t, 5);
+    Etcdserverpb__TxnRequest request = ETCDSERVERPB__TXN_REQUEST__INIT;
+    bool is_done = false;
+    for (uint64_t first = 1; !is_done; first++) {
+        struct txn_exec exec;
+        struct reply_stream *stream;
+        struct slice reply;
+        Etcdserverpb__TxnResponse *response;
+        apply_set_term(t.run.apply, 127);
+        assert_int_equal(
+            txn_exec_open(&exec, t.run.apply, TXN_EXEC_TXN_READ, &request, &t.arena, true),
+            STATUS_OK);
+        uint64_t budget = first;
+        is_done = txn_exec_step(&exec, &budget);
+        apply_set_term(t.run.apply, 128);
+        budget = UINT64_MAX;
+        assert_true(is_done || txn_exec_step(&exec, &budget));
+        assert_int_equal(txn_exec_end(&exec, &reply, &stream), STATUS_OK);
+        assert_int_equal(
+            pb_decode(&t.arena, &etcdserverpb__txn_response__descriptor, reply, &response, NULL),
+            ERR_OK);
+        assert_int_equal(response->header->raft_term, 127);
+    }
+    test_close(&t);
+}
+
 TEST(exec, a_read_that_is_given_up_leaves_nothing_open)
 {
     struct test t;
