@@ -73,6 +73,7 @@ struct watch_feed {
     int64_t told;     /* at least next - 1 */
     int64_t asked;    /* the same, as the cluster answered when asked */
     int64_t target;   /* the store's newest revision when it began */
+    uint64_t term;    /* of the last response; 0: there was none */
     bool is_for_slow; /* It was made for a receiver that had been taken off. */
 };
 
@@ -326,6 +327,7 @@ static void put_on(struct watch_feed *feed, struct receiver *receiver)
 static void take_off(struct receiver *receiver)
 {
     struct watch_feed *feed = receiver->feed;
+    receiver->term = watch_receiver_term(receiver);
     receiver->feed = NULL;
     list_del(&receiver->feed_link);
     feed->receiver_count--;
@@ -544,12 +546,16 @@ static void on_update(struct client_watch *watch, const struct client_watch_upda
                       void *ctx)
 {
     UNUSED(watch);
+    struct watch_feed *feed = ctx;
+    if (update->response->header != NULL && update->response->header->raft_term != 0) {
+        feed->term = update->response->header->raft_term;
+    }
     if (update->is_end) {
-        on_end(ctx, update);
+        on_end(feed, update);
     } else if (update->response->n_events > 0) {
-        on_events(ctx, update->response);
+        on_events(feed, update->response);
     } else {
-        on_progress(ctx, update->response);
+        on_progress(feed, update->response);
     }
 }
 
@@ -625,6 +631,12 @@ int64_t watch_receiver_told(const struct receiver *receiver)
         return 0;
     }
     return max(max(feed->told, feed->asked), receiver->next - 1);
+}
+
+uint64_t watch_receiver_term(const struct receiver *receiver)
+{
+    const struct watch_feed *feed = receiver->feed;
+    return feed != NULL && feed->term > receiver->term ? feed->term : receiver->term;
 }
 
 /* ---- the hub --------------------------------------------------------------------------------- */

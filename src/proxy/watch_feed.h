@@ -52,6 +52,7 @@ struct receiver {
     struct watch_feed *feed; /* NULL: taken off */
     struct list feed_link;
     int64_t next;
+    uint64_t term;  /* the highest Raft term of the feeds that it has left */
     bool has_begun; /* The cluster is known to have reached the revision before `next`. */
 };
 
@@ -72,6 +73,8 @@ void watch_receiver_ask(const struct receiver *receiver);
 /* All events up to this revision have been told to the receiver. Returns 0 if it was taken off, or if the
  * cluster is not known to have reached its start. */
 int64_t watch_receiver_told(const struct receiver *receiver);
+/* Returns the Raft term that the cluster has last reported for the receiver's watch, or 0. */
+uint64_t watch_receiver_term(const struct receiver *receiver);
 
 /* ---- watch_serve.c, called by the hub ---------------------------------------------------------- */
 

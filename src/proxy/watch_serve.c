@@ -161,6 +161,14 @@ static void on_start(struct grpc_call *call)
 
 /* ---- making a watch -------------------------------------------------------------------------- */
 
+/* A response that the proxy makes must not have an older term than the events before it: clients take that
+ * for a stale member. */
+static void update_term(struct watch_call *w, const struct receiver *receiver)
+{
+    uint64_t term = watch_receiver_term(receiver);
+    w->header.raft_term = term > w->header.raft_term ? term : w->header.raft_term;
+}
+
 /* The header of a message that the proxy itself makes. */
 static Etcdserverpb__ResponseHeader header_at(const struct watch_call *w, int64_t revision)
 {
@@ -360,12 +368,12 @@ static void cancel(struct watch_call *w, int64_t id)
 {
     struct receiver *receiver = find(w, id);
     Etcdserverpb__WatchResponse response;
-    Etcdserverpb__ResponseHeader header = header_at(w, 0);
     etcdserverpb__watch_response__init(&response);
     if (receiver == NULL) {
         return;
     }
-    header.revision = watch_receiver_told(receiver);
+    update_term(w, receiver);
+    Etcdserverpb__ResponseHeader header = header_at(w, watch_receiver_told(receiver));
     if (header.revision == 0 && w->header.revision < receiver->next) {
         header.revision = w->header.revision; /* The watch has missed nothing up to there. */
     }
@@ -430,6 +438,7 @@ static bool respond_with_progress(struct watch_call *w)
     LIST_FOR_EACH (&w->receivers, node) {
         const struct receiver *receiver = CONTAINER_OF(node, struct receiver, link);
         int64_t one = watch_receiver_told(receiver);
+        update_term(w, receiver);
         told = one < told ? one : told;
         passed = receiver->next - 1 > passed ? receiver->next - 1 : passed;
     }
@@ -519,6 +528,7 @@ void proxy__watch_ended(struct receiver *receiver, int64_t compact_revision, con
         loop_task_add(w->proxy->loop, LOOP_STEP, &w->renounce);
         return;
     }
+    update_term(w, receiver);
     Etcdserverpb__WatchResponse response;
     Etcdserverpb__ResponseHeader header = header_at(w, 0);
     char *copy = mem_strdup(reason);
