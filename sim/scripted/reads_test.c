@@ -205,3 +205,25 @@ TEST(reads, a_pin_delays_the_stop_unless_it_has_ended_also_before_its_commit)
     assert_true(stage.world.is_stopped);
     stage_close();
 }
+
+static raft_term term_of_a_serializable_read(void)
+{
+    struct call *call = stage_submit(CALL(RANGE, range, "{'key':'YQ==','serializable':true}"));
+    assert_ends(call, STATUS_OK);
+    const Etcdserverpb__RangeResponse *response =
+        call_reply(call, &etcdserverpb__range_response__descriptor);
+    return response->header->raft_term;
+}
+
+TEST(reads, a_response_has_a_new_term_only_when_an_entry_of_it_is_applied)
+{
+    open_with_data(1);
+    raft_term old = stage.term;
+    stage.withholds_commits = true;
+    stage_elect(BOB);
+    assert_int_equal(term_of_a_serializable_read(), old);
+    stage.withholds_commits = false;
+    stage_ticks(1);
+    assert_int_equal(term_of_a_serializable_read(), old + 1);
+    stage_close();
+}
