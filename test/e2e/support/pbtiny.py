@@ -126,11 +126,11 @@ class Client:
 
 
 def without_identity(reply):
-    """A reply whose header keeps only its revision: what two different clusters must agree on."""
+    """A reply whose header has 1 for each ID and term that is set. test/masked-fields.md has the rules for their values."""
     out = bytearray()  # appending to bytes would copy them for every row
     for number, value in parse(reply):
         if number == 1:
-            value = b"".join(field(n, v) for n, v in parse(value) if n == 3)
+            value = b"".join(field(n, bool(v) if n in (1, 2, 4) else v) for n, v in parse(value))
         out += field(number, value)
     return bytes(out)
 

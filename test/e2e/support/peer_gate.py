@@ -23,6 +23,7 @@ class PeerGate:
         self.cut_off: set[str] = set()  # ids and names
         self.without_log = ""  # the id of a member that gets no entries, but all other messages
         self.keeps_log_stream = False  # Otherwise its silent stream of entries times out after 5 s.
+        self.log_streams: list[str] = []  # the reader's id for each stream of entries that a member has accepted
         self.breaks_at = 0  # bytes: the next request that is as long breaks off there; 0: none does
         self.refuses_snapshots = False
         self.probe_delays: dict[str, float] = {}  # seconds by name: probes of the round trip reach it this late
@@ -89,6 +90,8 @@ class PeerGate:
         """`reader`: the id of the member whose entries these are; empty: something else comes."""
         try:
             while piece := member.recv(65536):
+                if reader and piece.startswith(b"HTTP/1.1 200"):
+                    self.log_streams.append(reader)
                 if not reader or reader != self.without_log:
                     caller.sendall(piece)
                 elif self.keeps_log_stream:
