@@ -122,8 +122,7 @@ enum compare_guess txn_exec_predict(struct mvcc *mvcc, const Etcdserverpb__TxnRe
     return all;
 }
 
-/* What the index does not tell is in the row. One that only reads may meet another's transaction
- * half done, and the index with what it has changed so far. */
+/* What the index does not tell is in the row. */
 static bool holds_for_one(struct txn_exec *exec, const Compare *compare)
 {
     struct mvcc *mvcc = exec->apply->options.mvcc;

@@ -523,8 +523,17 @@ int64_t mvcc_end(struct mvcc *store)
 
 bool mvcc_get_version(struct mvcc *store, struct slice key, struct key_version *out)
 {
-    ASSERT(!store->is_suspended);
-    return mvcc_peek_version(store, key, out);
+    if (!keyindex_get(store->index, key, visible_at(store), out)) {
+        return false;
+    }
+    if (!out->is_newest) {
+        struct mvcc_row row;
+        ASSERT(store->is_suspended);
+        mvcc__parse(store, out->mod, mvcc__row_at(store, out->mod), &row);
+        out->create = row.create;
+        out->version = row.version;
+    }
+    return true;
 }
 
 bool mvcc_peek_version(const struct mvcc *store, struct slice key, struct key_version *out)

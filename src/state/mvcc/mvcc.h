@@ -147,7 +147,7 @@ bool mvcc_get(struct mvcc *store, struct slice key, struct mvcc_row *out);
 /* A read of one key at the current revision, in one step: its row as stored, or nothing when it
  * does not live. False: the row is longer than len_max or not in memory, and nothing was read. */
 bool mvcc_read_one(struct mvcc *store, struct slice key, size_t len_max, struct slice *raw_out);
-/* The same without touching the row: create, mod and version. */
+/* Only create, mod and version. The row is read only if a suspended transaction has changed the key. */
 bool mvcc_get_version(struct mvcc *store, struct slice key, struct key_version *out);
 /* The same for a guess: it also sees a transaction that is suspended. */
 bool mvcc_peek_version(const struct mvcc *store, struct slice key, struct key_version *out);

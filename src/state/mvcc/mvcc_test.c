@@ -851,3 +851,23 @@ TEST(mvcc, random_operations_restarts_and_crashes_equal_a_list_of_maps)
     }
     mem_free(data);
 }
+
+TEST(mvcc, the_version_of_a_key_shows_nothing_of_a_suspended_transaction)
+{
+    struct fixture f;
+    struct key_version version;
+    setup(&f);
+    put(&f, "a", "old");
+    begin(&f);
+    mvcc_delete(f.store, &(struct key_range){.kind = KEY_FROM});
+    mvcc_put(f.store, SLICE("b"), SLICE("new"), 0);
+    mvcc_suspend(f.store, NULL);
+    assert_false(mvcc_get_version(f.store, SLICE("b"), &version));
+    assert_true(mvcc_get_version(f.store, SLICE("a"), &version));
+    assert_int_equal(version.create, 2);
+    assert_int_equal(version.mod.main, 2);
+    assert_int_equal(version.version, 1);
+    mvcc_resume(f.store);
+    assert_int_equal(end(&f), 3);
+    teardown(&f);
+}
