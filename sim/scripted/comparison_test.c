@@ -282,3 +282,29 @@ TEST(comparison, a_copied_database_says_so_across_restarts_until_a_majority_conf
     }
     stage_close();
 }
+
+TEST(comparison, the_leaders_digest_is_adopted_also_while_an_entry_is_half_applied)
+{
+    uint64_t sums[2];
+    for (int is_half = 0; is_half < 2; is_half++) {
+        stage_open_follower(3, NULL);
+        for (char key[] = "a"; key[0] < 'z'; key[0]++) {
+            assert_ends(stage_submit(call_put(key, "v")), STATUS_OK);
+        }
+        stage.digest_offset = 1;
+        assert_true(reports(REPORT_WANTS_CHECK));
+        uint64_t own = check(0);
+        stage_half_apply(call_delete_range("a", "z", false));
+        if (!is_half) {
+            stage_finish_apply();
+        }
+        notice->verdict = notice->hash = own;
+        notice->digest = 77;
+        stage_heartbeat();
+        stage_finish_apply();
+        stage_restart(NULL);
+        sums[is_half] = backend_digest(stage.server->machine->backend).sum;
+        stage_close();
+    }
+    assert_int_equal(sums[0], sums[1]);
+}

@@ -65,6 +65,9 @@ void stage_ticks(unsigned count);
 bool stage_dies_in(void (*action)(void));
 void stage_stall_disk(bool is_stalled);
 void stage_pause_apply(bool is_paused);
+/* Submits a large write, and stops its entry after a few keys or users, until stage_finish_apply(). */
+void stage_half_apply(struct call *call);
+void stage_finish_apply(void);
 
 /* ---- peers: the member has reacted when these return ----------------------------------------- */
 

@@ -553,9 +553,9 @@ struct backend_digest backend_digest(const struct backend *backend)
     return backend->digest;
 }
 
+/* An entry may be half applied: its remaining rows add to the same sum, which is stored only after its end. */
 void backend_correct_digest(struct backend *backend, uint64_t offset)
 {
-    ASSERT(!backend->is_applying);
     backend->digest.sum += offset;
     backend->digest.is_known = true;
     backend->is_index_dirty = true;
