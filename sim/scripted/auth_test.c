@@ -246,3 +246,39 @@ TEST(auth, the_list_of_leases_needs_every_attached_key_and_a_peers_renewal_needs
     assert_replies(stage_submit(forwarded), lease_keep_alive, "{'ID':'5','TTL':'60'}");
     stage_close();
 }
+
+TEST(auth, a_half_applied_entry_discloses_no_key_of_a_lease)
+{
+    open_with_users();
+    stage_elect(SELF);
+    stage_ticks(5);
+    change(CALL(LEASE_GRANT, lease_grant, "{'ID':1,'TTL':60}"));
+    for (char json[] = "{'key':'keyA'}"; json[11] <= 'Z'; json[11]++) {
+        change(CALL(PUT, put, json));
+    }
+    struct call *txn =
+        CALL(TXN, txn,
+             "{'success':[{'request_delete_range':{'key':'keyA','range_end':'keyZ'}},"
+             "{'request_put':{'key':'hide','lease':1}}]}");
+    txn->request.who = (struct identity){.user = SLICE("root"),
+                                         .auth_revision = server_auth_revision(stage.server)};
+    stage_half_apply(txn);
+    const struct call *time =
+        as("u", CALL(LEASE_TIME_TO_LIVE, lease_time_to_live, "{'ID':1,'keys':true}"));
+    stage_finish_apply();
+    assert_ends(time, STATUS_PERMISSION_DENIED);
+    stage_close();
+}
+
+TEST(auth, a_follower_discloses_no_key_of_a_lease_that_only_the_leader_knows)
+{
+    open_with_users();
+    for (int is_root = 0; is_root < 2; is_root++) {
+        const struct call *time =
+            as(is_root ? "root" : "u",
+               CALL(LEASE_TIME_TO_LIVE, lease_time_to_live, "{'ID':1,'keys':true}"));
+        stage_answer(ANN, "/leases/internal", 200, SLICE("\x0a\5\x10\1\x2a\1x"));
+        assert_ends(time, is_root ? STATUS_OK : STATUS_PERMISSION_DENIED);
+    }
+    stage_close();
+}

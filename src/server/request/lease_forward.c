@@ -103,7 +103,16 @@ static void on_time(struct lease_question *question, struct slice body)
     reply_put_uint(&fields, 3, (uint64_t)answer->ttl);
     reply_put_uint(&fields, 4, (uint64_t)answer->grantedttl);
     for (size_t i = 0; i < answer->n_keys; i++) {
-        reply_put_bytes(&fields, 5, pb_bytes(answer->keys[i]));
+        /* The request was authorized by this member's keys of the lease, which may be fewer. */
+        struct slice key = pb_bytes(answer->keys[i]);
+        enum status status = permit_keys_still(question->server->machine, &request->who, AUTH_READ,
+                                               key, SLICE_EMPTY);
+        if (status != STATUS_OK && !request->who.is_member) {
+            buf_fini(&fields);
+            server__finish(question->server, request, status);
+            return;
+        }
+        reply_put_bytes(&fields, 5, key);
     }
     server__reply_lease_time(question->server, request, buf_slice(&fields));
     buf_fini(&fields);

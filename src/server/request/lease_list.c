@@ -107,6 +107,13 @@ static bool step_list(struct server *server, struct server_request *request, uin
         list->who.auth_revision = auth_revision(machine->auth);
     }
     list->needs_permit = !list->who.is_member && permit_admin(machine, &list->who) != STATUS_OK;
+    if (list->needs_permit && machine->entry.is_on) {
+        *budget = 0; /* The permission depends on the leases' keys, which are half changed. */
+        return false;
+    }
+    if (list->part == 0) {
+        list->header = apply_header(machine->apply);
+    }
     for (; list->part < LEASE_PARTS && list->status == STATUS_OK; list->part++) {
         if (*budget == 0) {
             return false;
@@ -143,7 +150,6 @@ void server__lease_list(struct server *server, struct server_request *request)
     list->read = (struct server_read){step_list, answer_list, drop_list};
     list->server = server;
     list->request = request;
-    list->header = apply_header(server->machine->apply);
     list->who = request->who;
     list->is_stale = request->who.auth_revision < auth_revision(server->machine->auth);
     list->job = (struct job){.run = run, .done = done};
@@ -157,11 +163,20 @@ struct lease_keys {
     struct buf body;  /* the fields of the keys */
     struct buf last;  /* the key after which to go on */
     uint64_t *budget; /* of this step */
+    struct machine *machine;
+    const struct identity *who; /* NULL: it may read all keys. */
+    enum status status;
 };
 
 static bool add_key(void *ctx, struct slice key)
 {
     struct lease_keys *keys = ctx;
+    if (keys->who != NULL) { /* The key may have been attached since the request was authorized. */
+        keys->status = permit_keys_still(keys->machine, keys->who, AUTH_READ, key, SLICE_EMPTY);
+    }
+    if (keys->status != STATUS_OK) {
+        return false;
+    }
     reply_put_bytes(&keys->body, 5, key);
     buf_reset(&keys->last);
     buf_append_slice(&keys->last, key);
@@ -198,6 +213,11 @@ static void answer_keys(struct server *server, struct server_request *request,
     struct reply_header header = apply_header(server->machine->apply);
     struct lease_info info;
     struct buf head = {0};
+    if (keys->status != STATUS_OK) {
+        drop_keys(read);
+        server__finish(server, request, keys->status);
+        return;
+    }
     bool exists = lessor_get(server->machine->lessor, message->id, &info);
     reply_put_header(&head, 1, &header);
     reply_put_uint(&head, 2, (uint64_t)message->id);
@@ -224,6 +244,8 @@ void server__lease_keys(struct server *server, struct server_request *request)
 {
     struct lease_keys *keys = ARENA_NEW(request->arena, struct lease_keys);
     keys->read = (struct server_read){step_keys, answer_keys, drop_keys};
+    keys->machine = server->machine;
+    keys->who = request->is_forwarded || request->who.is_member ? NULL : &request->who;
     server__drop_question(request);
     request->question = NULL;
     server__queue_read(server, request, &keys->read);
