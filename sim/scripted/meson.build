@@ -19,6 +19,7 @@ units += [['scripted', files(
   'retries_test.c',
   'snapshots_test.c',
   'standing_test.c',
+  'starved_test.c',
   'succession_test.c',
   'survey_test.c',
 ), [server_dep, offline_dep]]]

@@ -120,6 +120,8 @@ enum lease_renewal lessor_renew(struct lessor *lessor, lease_id id, int64_t *ttl
 uint64_t lessor_due(const struct lessor *lessor);
 /* One slice of the work that lessor_promote() put off. */
 void lessor_step(struct lessor *lessor);
+/* Makes lessor_expire() spare the leases that end after `horizon`. Initially it is UINT64_MAX. */
+void lessor_set_horizon(struct lessor *lessor, uint64_t horizon);
 /* Leases that are over, by deadline, then by id: at most `max`, and as long as no more than
  * `window` leases and keys of such leases are under way (a large one goes alone). Each is named
  * once, and again after LEASE_RETRY_S if it is still there. One slice: there may be more. */

@@ -64,6 +64,7 @@ struct due_heap {
 struct lessor {
     struct lessor_options options;
     uint64_t now;
+    uint64_t horizon; /* lessor_set_horizon() */
     struct parts leases;
     struct parts keys;
     struct lease strays; /* holds the keys whose lease does not exist; it is not among `leases` */
