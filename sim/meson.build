@@ -44,6 +44,7 @@ if cmocka_dep.found()
     ['sim_check', files('check_test.c'), world_dep],
     ['join', files('join_test.c'), sim_dep],
     ['bootstrap', files('bootstrap_test.c', 'cluster_fixture.c'), sim_dep],
+    ['held_input', files('held_input_test.c'), testbed_dep],
     ['identity', files('identity_test.c', 'cluster_fixture.c'), sim_dep],
     ['corruption', files('corruption_test.c', 'cluster_fixture.c'), sim_dep],
     ['roster', files('roster_test.c', 'cluster_fixture.c'), sim_dep],

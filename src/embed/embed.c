@@ -67,7 +67,9 @@ struct embed {
     struct hook repel_hook;
     mono_ns repelled_at; /* when client connections were last closed; 0: they are welcome */
     struct task release_task;
-    bool is_published; /* a leader is known and has this member's names */
+    mono_ns release_by;
+    uint64_t client_input; /* client_input() when release_task last ran */
+    bool is_published;     /* a leader is known and has this member's names */
     bool is_stopping;
     void (*stopped)(void *ctx);
     void *stopped_ctx;
@@ -379,6 +381,8 @@ static void on_published(void *ctx)
 
 /* An operator's request has at least this time between its first and its last bytes. */
 #define REPEL_NS (100 * NS_PER_MS)
+/* Clients that keep arriving delay the first responses by at most this time. */
+#define BACKLOG_NS (100 * NS_PER_MS)
 
 static bool is_for_operators(struct slice target)
 {
@@ -402,9 +406,7 @@ static void accept_clients(struct embed *member)
     member->is_serving = true;
     for (enum api_listener kind = 0; kind < KIND_COUNT; kind++) {
         if (has_clients(member, kind)) {
-            if (!member->serves_all) {
-                http_server_hold(member->http[kind], is_for_operators);
-            }
+            http_server_hold(member->http[kind], is_for_operators);
             serve(member, kind);
         }
     }
@@ -435,6 +437,7 @@ static void serve_clients_when_current(struct hook *hook)
         return;
     }
     loop_hook_remove(&member->serve_hook);
+    member->release_by = env_now_mono(member->options.env) + BACKLOG_NS;
     loop_task_add(member->options.loop, LOOP_INPUT, &member->release_task);
     if (member->is_published) {
         tell_ready(member);
@@ -453,6 +456,7 @@ static void repel_clients_while_behind(struct hook *hook)
         member->repelled_at = 0;
     } else if (member->is_serving && now - member->repelled_at >= REPEL_NS) {
         member->repelled_at = now;
+        loop_task_remove(&member->release_task);
         for (enum api_listener kind = 0; kind < KIND_COUNT; kind++) {
             if (has_clients(member, kind)) {
                 http_server_repel(member->http[kind], is_for_operators);
@@ -461,10 +465,31 @@ static void repel_clients_while_behind(struct hook *hook)
     }
 }
 
-/* It runs in the input phase, because the held connections have requests. */
+/* It grows with each accepted connection and each byte that is read. */
+static uint64_t client_input(const struct embed *member)
+{
+    uint64_t sum = 0;
+    for (enum api_listener kind = 0; kind < KIND_COUNT; kind++) {
+        if (has_clients(member, kind)) {
+            struct http_stats stats;
+            http_server_stats(member->http[kind], &stats);
+            sum += stats.connections_total + stats.bytes_in;
+        }
+    }
+    return sum;
+}
+
+/* It runs in the input phase, because the held connections have requests. It waits for an iteration without input: the
+ * listen backlog may have requests of clients that have left, whose close is read only after their data. */
 static void release_clients(struct task *task)
 {
     struct embed *member = CONTAINER_OF(task, struct embed, release_task);
+    uint64_t input = client_input(member);
+    if (input != member->client_input && loop_now(member->options.loop) < member->release_by) {
+        member->client_input = input;
+        loop_task_add(member->options.loop, LOOP_INPUT, task);
+        return;
+    }
     for (enum api_listener kind = 0; kind < KIND_COUNT; kind++) {
         if (member->http[kind] != NULL) {
             http_server_release(member->http[kind]);

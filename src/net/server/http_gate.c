@@ -5,8 +5,8 @@
 
 #include "codec/http/h2_peek.h"
 
-/* Reading continues up to this size, to notice a client that gives up. Its requests are then never run. */
-#define HELD_BYTES_MAX ((size_t)16 * 1024)
+/* Held input may exceed the largest body by this much, for headers and framing. */
+#define HELD_HEAD_MAX ((size_t)1024 * 1024)
 /* Bounds the work for a client that sends single bytes. */
 #define EXAMINED_BYTES_MAX ((size_t)4096)
 
@@ -40,10 +40,25 @@ static void let_in(struct http_conn *conn)
     conn->is_held = false;
     mem_secret_begin();
     http__h1_guard(conn, false);
-    stream_pause(&conn->stream, false);
+    admission_release(conn->server->options.admission, conn->admitted);
+    conn->admitted = 0;
     http__conn_begin(conn, buf_slice(&input));
     buf_fini(&input);
     mem_secret_end();
+}
+
+/* Reading never pauses, because that would hide the close of a client that gives up, and its requests would run long
+ * after it has left. A connection that sends too much is closed instead. */
+static void admit_held(struct http_conn *conn)
+{
+    const struct http_options *options = &conn->server->options;
+    size_t len = conn->pending.len;
+    if (len <= options->http_body_max + HELD_HEAD_MAX &&
+        admission_hold(options->admission, ADMISSION_VITAL, conn->admitted, len, NULL)) {
+        conn->admitted = len;
+    } else {
+        stream_kill(&conn->stream);
+    }
 }
 
 void http__held_input(struct http_conn *conn, struct slice bytes)
@@ -53,7 +68,7 @@ void http__held_input(struct http_conn *conn, struct slice bytes)
     buf_append_slice(&conn->pending, bytes);
     enum passage passage = passage_of(conn->server, buf_slice(&conn->pending));
     if (passage == PASSAGE_NONE) {
-        stream_pause(&conn->stream, conn->pending.len >= HELD_BYTES_MAX);
+        admit_held(conn);
         return;
     }
     /* A connection pool would reuse the connection of a probe for other requests. */

@@ -226,7 +226,7 @@ def a_restarted_member_serves_only_operators_until_it_has_rejoined():
     gateway.request("POST", "/v3/kv/range", '{"key": "aw==", "serializable": true}')
     abandoned.request("POST", "/v3/kv/deleterange", '{"key": "aw=="}')
     abandoned.close()
-    with socket.create_connection(("127.0.0.1", member.port), timeout=1) as flood, contextlib.suppress(TimeoutError):
+    with socket.create_connection(("127.0.0.1", member.port), timeout=60) as flood, contextlib.suppress(ConnectionError):
         flood.sendall(bytes(100 << 20))
         raise AssertionError("the member reads a held connection without a limit")
     probe.request("GET", "/version")
