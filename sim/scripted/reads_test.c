@@ -58,6 +58,56 @@ TEST(reads, when_memory_is_short_large_responses_are_refused_first_and_health_ch
     stage_close();
 }
 
+/* 128 gets of the key "large", after the operations `first`. */
+static struct call *call_gets(enum request_kind kind, const char *first)
+{
+    struct buf json = {0};
+    buf_printf(&json, "{'success':[%s", first);
+    for (int i = 0; i < 128; i++) {
+        buf_printf(&json, "{'request_range':{'key':'bGFyZ2U='}}%s", i < 127 ? "," : "]}");
+    }
+    struct call *call =
+        call_from_json(kind, &etcdserverpb__txn_request__descriptor, buf_cstr(&json));
+    buf_fini(&json);
+    call->request.takes_source = true;
+    return call;
+}
+
+TEST(reads, a_txn_of_many_gets_holds_only_a_part_of_its_response)
+{
+    open_with_data(20000);
+    struct call *calls[] = {call_gets(REQUEST_TXN_READ, ""),
+                            call_gets(REQUEST_TXN, "{'request_put':{'key':'keyA'}},")};
+    for (size_t i = 0; i < ARRAY_LEN(calls); i++) {
+        const struct reply_source *source = &calls[i]->request.source;
+        assert_ends(stage_submit(calls[i]), STATUS_OK);
+        assert_true(calls[i]->arena.used < source->len / 8);
+        source->close(source->ctx);
+    }
+    assert_no_read_is_open();
+    stage_close();
+}
+
+TEST(reads, a_txn_is_refused_when_memory_becomes_short_between_its_steps)
+{
+    open_with_data(200);
+    const struct admission_options options = {
+        .loop = stage.world.loop, .memory_max = 100000, .memory = measure_memory};
+    struct call *call = call_gets(REQUEST_TXN_READ, "");
+    memory_used = 0;
+    stage.server->options.admission = admission_new(&options);
+    stage.server->per_turn.reads = 100;
+    call->request.is_serializable = true;
+    (void)call_submit(&stage.world, call);
+    loop_turn(stage.world.loop, false);
+    assert_non_null(call->request.read);
+    memory_used = options.memory_max;
+    call_end(&stage.world, call, STATUS_MEMORY_SHORT);
+    admission_free(&stage.server->options.admission);
+    assert_no_read_is_open();
+    stage_close();
+}
+
 static void count_wake(void *ctx)
 {
     (*(unsigned *)ctx)++;

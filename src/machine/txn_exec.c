@@ -35,6 +35,8 @@ typedef Etcdserverpb__DeleteRangeRequest DeleteRangeRequest;
 
 /* A Range with more bytes is left open instead of copied. */
 #define COPY_BYTES_MAX ((uint64_t)32 * 1024)
+/* After this many copied bytes, smaller ones are too, so that many gets hold no more memory than one Range. */
+#define COPY_TOTAL_MAX ((size_t)64 * 1024)
 /* The small answers grow in one place up to this; larger ones, or more of them, have places of
  * their own: doubling what is large is a long copy. */
 #define OUT_MAX ((size_t)64 * 1024)
@@ -248,6 +250,7 @@ static bool check_ranges(struct txn_exec *exec, uint64_t *budget)
 static uint8_t *body_place(struct txn_exec *exec, struct txn_exec_op *op, size_t len)
 {
     op->body_len = len;
+    exec->copied += len;
     if (exec->out.len + len > OUT_MAX) {
         op->body = arena_alloc(exec->arena, len);
         return op->body;
@@ -260,7 +263,8 @@ static uint8_t *body_place(struct txn_exec *exec, struct txn_exec_op *op, size_t
 static bool range_one(struct txn_exec *exec, struct txn_exec_op *op)
 {
     struct slice raw;
-    if (exec->is_anchored || !apply__range_one(exec->apply, op->request, &raw)) {
+    if (exec->is_anchored || exec->copied >= COPY_TOTAL_MAX ||
+        !apply__range_one(exec->apply, op->request, &raw)) {
         return false;
     }
     apply__one_put(raw, body_place(exec, op, apply__one_len(raw)));
@@ -294,8 +298,9 @@ static void rows_end(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *bu
 {
     struct range *rows = exec->rows;
     uint64_t len = range_len(rows);
+    uint64_t len_max = exec->copied < COPY_TOTAL_MAX ? COPY_BYTES_MAX : sizeof(*rows);
     exec->is_ranging = false;
-    if (range_rows(rows) <= TXN_EXEC_COPY_ROWS_MAX && len <= COPY_BYTES_MAX) {
+    if (range_rows(rows) <= TXN_EXEC_COPY_ROWS_MAX && len <= len_max) {
         uint64_t all = UINT64_MAX;
         size_t filled = range_fill(rows, body_place(exec, op, (size_t)len), (size_t)len, &all);
         ASSERT(filled == len);

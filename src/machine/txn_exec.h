@@ -16,7 +16,7 @@
  * Small answers of a Txn are copied while they are at hand; the rows of a large Range, or of a
  * DeleteRange with prev_kv, are not: the Range is left open, as of its place in the transaction,
  * and is a piece of the reply (machine/reply_stream.h). So a reply takes the memory of what is
- * small in it.
+ * small in it. After 64 KiB of copies, a Range is left open whenever that takes less memory.
  *
  * Work is counted in units (machine/range.h).
  *
@@ -118,6 +118,7 @@ struct txn_exec {
     size_t at;      /* the one under way */
     size_t compare; /* of its compares */
     size_t kept;    /* operations with rows */
+    size_t copied;  /* bytes of the rows of the others */
 
     struct buf out;     /* small answers */
     struct range *rows; /* of the operation under way; or to be used again */

@@ -14,6 +14,7 @@ struct range_read {
 struct txn_read {
     struct server_read read;
     struct txn_exec exec;
+    bool is_refused;
 };
 
 /* Returns true if the read has to wait for its rows (machine/prefetch.h). */
@@ -35,7 +36,7 @@ static bool prefetch_read(struct server *server, struct server_request *request)
 }
 
 /* Many requests are admitted before the first of them is answered: each asks again for the memory that
- * its reply takes. Members' own questions, as those of /health, are answered. True: refused. */
+ * its reply takes. Members' own questions, as those of /health, are answered. Sets the text of the refusal. */
 static bool lacks_memory(struct server *server, struct server_request *request, uint64_t reply_len)
 {
     struct admission *admission = server->options.admission;
@@ -48,7 +49,6 @@ static bool lacks_memory(struct server *server, struct server_request *request, 
         return false;
     }
     request->text = arena_strndup(request->arena, why.text, strlen(why.text));
-    server__finish(server, request, STATUS_MEMORY_SHORT);
     return true;
 }
 
@@ -57,6 +57,7 @@ static void answer_with_stream(struct server *server, struct server_request *req
 {
     if (lacks_memory(server, request, reply_stream_len(stream))) {
         reply_stream_close(stream);
+        server__finish(server, request, STATUS_MEMORY_SHORT);
         return;
     }
     server__answer_stream(server, request, stream);
@@ -94,6 +95,7 @@ static void drop_range(struct server_read *read)
 void server__run_range(struct server *server, struct server_request *request)
 {
     if (lacks_memory(server, request, 0)) {
+        server__finish(server, request, STATUS_MEMORY_SHORT);
         return;
     }
     if (apply_range_one(server->machine->apply, request->message, request->arena,
@@ -121,14 +123,25 @@ static struct txn_exec *exec_of(struct server_read *read)
     return &CONTAINER_OF(read, struct txn_read, read)->exec;
 }
 
+/* Txns take turns, so all of them grow before the first one ends. */
 static bool step_txn(struct server *server, struct server_request *request, uint64_t *budget)
 {
-    return txn_exec_step(exec_of(request->read), budget);
+    struct txn_read *own = CONTAINER_OF(request->read, struct txn_read, read);
+    size_t before = request->arena->used + own->exec.out.len;
+    own->is_refused = lacks_memory(server, request, 0);
+    bool is_done = own->is_refused || txn_exec_step(&own->exec, budget);
+    admission_took(server->options.admission, request->arena->used + own->exec.out.len - before);
+    return is_done;
 }
 
 static void answer_txn(struct server *server, struct server_request *request,
                        struct server_read *read)
 {
+    if (CONTAINER_OF(read, struct txn_read, read)->is_refused) {
+        txn_exec_close(exec_of(read));
+        server__finish(server, request, STATUS_MEMORY_SHORT);
+        return;
+    }
     struct reply_stream *stream = NULL;
     enum status status = txn_exec_end(exec_of(read), &request->reply, &stream);
     budget_spend(&server->left.reads, request->reply.len / RANGE_UNIT_BYTES);
@@ -136,7 +149,6 @@ static void answer_txn(struct server *server, struct server_request *request,
         answer_with_stream(server, request, stream);
         return;
     }
-    admission_took(server->options.admission, request->reply.len);
     server__finish(server, request, status);
 }
 
