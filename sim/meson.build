@@ -75,6 +75,7 @@ if cmocka_dep.found()
     ['slow_network', files('slow_network_test.c', 'cluster_fixture.c'), sim_dep],
     ['times', files('times_test.c', 'cluster_fixture.c'), [sim_dep, undo_dep]],
     ['three_members', files('three_members_test.c'), sim_dep],
+    ['unfinished_input', files('unfinished_input_test.c'), testbed_dep],
   ]
   subdir('growth')
   subdir('scripted')

@@ -74,6 +74,7 @@ struct api *api_new(const struct api_options *options)
         .loop = options->loop,
         .pool = env_pool(options->env, POOL_CODEC),
         .body_max = api->body_max,
+        .admission = options->admission,
         .has_cert_users = api->config->client_tls.client_cert_auth,
         .reply = reply,
         .reply_begin = reply_begin,

@@ -10,6 +10,10 @@ struct ws {
     ws_message_fn *on_message;
     void *ctx;
     struct slice in; /* what ws_recv() was given and wslay has not read yet */
+    /* wslay's own buffer cannot be measured, and takes three allocations for a fragment of one byte. */
+    struct buf message;
+    size_t message_max;
+    bool takes_frame; /* The frame that is being read belongs to `message`. */
     struct buf out;
     bool is_in_parts; /* a message is begun and not ended */
 };
@@ -39,13 +43,37 @@ static ssize_t on_send(wslay_event_context_ptr context, const uint8_t *data, siz
     return (ssize_t)len;
 }
 
+static void on_frame_start(wslay_event_context_ptr context,
+                           const struct wslay_event_on_frame_recv_start_arg *arg, void *user_data)
+{
+    struct ws *ws = user_data;
+    ws->takes_frame = !wslay_is_ctrl_frame(arg->opcode);
+    if (ws->takes_frame && arg->payload_length > ws->message_max - ws->message.len) {
+        ws->takes_frame = false;
+        ws_send_close(ws, WSLAY_CODE_MESSAGE_TOO_BIG);
+        wslay_event_shutdown_read(context);
+    }
+}
+
+static void on_frame_chunk(wslay_event_context_ptr context,
+                           const struct wslay_event_on_frame_recv_chunk_arg *arg, void *user_data)
+{
+    struct ws *ws = user_data;
+    UNUSED(context);
+    if (ws->takes_frame) {
+        buf_append(&ws->message, arg->data, arg->data_length);
+    }
+}
+
 static void on_msg(wslay_event_context_ptr context, const struct wslay_event_on_msg_recv_arg *arg,
                    void *user_data)
 {
     struct ws *ws = user_data;
     UNUSED(context);
-    if (!wslay_is_ctrl_frame(arg->opcode)) {
-        ws->on_message(ws->ctx, slice_of(arg->msg, arg->msg_length));
+    UNUSED(arg);
+    if (ws->takes_frame) {
+        ws->on_message(ws->ctx, buf_slice(&ws->message));
+        buf_fini(&ws->message);
     }
 }
 
@@ -54,15 +82,19 @@ struct ws *ws_new(size_t message_max, ws_message_fn *on_message, void *ctx)
     static const struct wslay_event_callbacks callbacks = {
         .recv_callback = on_recv,
         .send_callback = on_send,
+        .on_frame_recv_start_callback = on_frame_start,
+        .on_frame_recv_chunk_callback = on_frame_chunk,
         .on_msg_recv_callback = on_msg,
     };
     struct ws *ws = NEW(struct ws);
     ws->on_message = on_message;
     ws->ctx = ctx;
+    ws->message_max = message_max;
     if (wslay_event_context_server_init(&ws->context, &callbacks, ws) != 0) {
         fatal("out of memory while opening a WebSocket connection");
     }
     wslay_event_config_set_max_recv_msg_length(ws->context, message_max);
+    wslay_event_config_set_no_buffering(ws->context, 1);
     return ws;
 }
 
@@ -70,6 +102,7 @@ void ws_free(struct ws **ws)
 {
     if (*ws != NULL) {
         wslay_event_context_free((*ws)->context);
+        buf_fini(&(*ws)->message);
         buf_fini(&(*ws)->out);
         mem_free(*ws);
         *ws = NULL;
@@ -88,6 +121,11 @@ FALLIBLE ws_recv(struct ws *ws, struct slice bytes)
     bool is_over =
         wslay_event_get_close_received(ws->context) || !wslay_event_want_read(ws->context);
     return is_over ? ERR_CLOSED : ERR_OK;
+}
+
+size_t ws_unfinished_len(const struct ws *ws)
+{
+    return ws->message.len;
 }
 
 /* wslay lets control frames pass what was queued before them: nothing is left in its queues. */

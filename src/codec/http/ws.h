@@ -21,6 +21,8 @@ void ws_free(struct ws **ws); /* safe on NULL */
 /* ERR_CLOSED: the peer has closed, or broke the protocol; what ws_output() then gives is the last,
  * and the connection ends after it. */
 FALLIBLE ws_recv(struct ws *ws, struct slice bytes);
+/* Returns how many bytes of an unfinished message are held. */
+size_t ws_unfinished_len(const struct ws *ws);
 void ws_send_text(struct ws *ws, struct slice text); /* copied */
 /* One message in several parts (RFC 6455 section 5.4), of which the last may be empty. No other
  * message in between; control frames find their way. Copied. */

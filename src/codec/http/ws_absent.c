@@ -29,6 +29,12 @@ FALLIBLE ws_recv(struct ws *ws, struct slice bytes)
     UNREACHABLE();
 }
 
+size_t ws_unfinished_len(const struct ws *ws)
+{
+    UNUSED(ws);
+    return 0;
+}
+
 void ws_send_text(struct ws *ws, struct slice text)
 {
     UNUSED(ws);

@@ -171,6 +171,8 @@ void gateway__free(struct gateway *gateway)
 {
     ASSERT(gateway->decode == NULL);
     loop_task_remove(&gateway->more);
+    stall_guard_update(&gateway->stall, 0);
+    admission_release(gateway->host->admission, gateway->admitted);
     buf_fini(&gateway->error);
     buf_fini(&gateway->line);
     buf_fini(&gateway->input);
@@ -376,6 +378,7 @@ static void translated(struct gateway *gateway, enum err err, struct slice messa
         return;
     }
     gateway->input_count++;
+    stall_guard_update(&gateway->stall, 0);
     grpc_local_send(gateway->call, message);
 }
 
@@ -476,6 +479,28 @@ static bool take_value(struct gateway *gateway)
     return true;
 }
 
+void gateway__admit(struct gateway *gateway)
+{
+    struct errbuf why;
+    uint64_t unfinished = gateway->carried + gateway->input.len;
+    uint64_t bytes = unfinished + (gateway->decode == NULL ? 0 : gateway->decode->text.len);
+    if (gateway->is_last && gateway->admitted == 0) {
+        return; /* The connection counts a body that came whole. */
+    }
+    if (admission_hold(gateway->host->admission, ADMISSION_VITAL, gateway->admitted, bytes, &why)) {
+        gateway->admitted = bytes;
+        stall_guard_update(&gateway->stall, gateway->decode == NULL ? unfinished : 0);
+    } else {
+        gateway__fail(gateway, GRPC_RESOURCE_EXHAUSTED, why.text);
+    }
+}
+
+static void gateway_on_stall(struct stall_guard *guard)
+{
+    gateway__fail(CONTAINER_OF(guard, struct gateway, stall), GRPC_RESOURCE_EXHAUSTED,
+                  STALL_GUARD_TEXT);
+}
+
 /* Sends what can be sent in this turn. While something must wait, so does what the client still
  * says. False: the gateway is gone. */
 static bool pump(struct gateway *gateway)
@@ -492,7 +517,14 @@ static bool pump(struct gateway *gateway)
     } else {
         buf_consume(&gateway->input, gateway->input_at);
     }
+    if (gateway->input_at > 0 && gateway->input.cap > 2 * (gateway->input.len + INLINE_MAX)) {
+        struct buf rest = {0}; /* An idle stream must not keep the memory of its largest value. */
+        buf_append_slice(&rest, buf_slice(&gateway->input));
+        buf_fini(&gateway->input);
+        gateway->input = rest;
+    }
     gateway->input_at = 0;
+    gateway__admit(gateway);
     bool is_held = gateway->is_waiting || gateway->decode != NULL;
     if (gateway->is_waiting) {
         loop_task_add(gateway->host->loop, LOOP_INPUT, &gateway->more);
@@ -544,6 +576,7 @@ void gateway__init(struct gateway *gateway, const struct gateway_host *host,
     *gateway = (struct gateway){.request = request, .host = host, .row = row, .carrier = carrier};
     gojson_init(&gateway->scan);
     task_init(&gateway->more, on_more);
+    stall_guard_init(&gateway->stall, host->admission, gateway_on_stall);
     pbjson_pieces_init(&gateway->pieces, row->response);
 }
 

@@ -22,8 +22,9 @@
 /* The listener that a gateway answers for. */
 struct gateway_host {
     struct loop *loop;
-    struct executor *pool; /* reads large values */
-    size_t body_max;       /* of one value */
+    struct executor *pool;       /* reads large values */
+    size_t body_max;             /* of one value */
+    struct admission *admission; /* counts the input of streams; may be NULL */
     /* Errors have their text twice, in "error" and in "message", as grpc-gateway v1's. */
     bool says_error_twice;
     bool has_cert_users; /* --client-cert-auth: over gRPC, a common name identifies a user. */

@@ -32,13 +32,16 @@ struct gateway {
     struct gojson scan;     /* of what is behind that */
     struct decode *decode;  /* a large value on its way through the pool; the end waits for it */
     struct task more;       /* goes on with the input in the next turn */
-    bool is_last;           /* nothing follows the input */
-    bool is_waiting;        /* `more` is due */
-    size_t input_count;     /* values sent */
-    bool has_input_ended;   /* no further value is taken */
-    bool is_unread;         /* the first one made no sense */
-    bool is_closed;         /* the call has been told so */
-    bool has_begun;         /* HTTP: the head of the answer has left; a large reply's first piece */
+    size_t carried;         /* bytes of an unfinished message that the carrier holds */
+    uint64_t admitted;      /* bytes of input that host->admission counts */
+    struct stall_guard stall;
+    bool is_last;         /* nothing follows the input */
+    bool is_waiting;      /* `more` is due */
+    size_t input_count;   /* values sent */
+    bool has_input_ended; /* no further value is taken */
+    bool is_unread;       /* the first one made no sense */
+    bool is_closed;       /* the call has been told so */
+    bool has_begun;       /* HTTP: the head of the answer has left; a large reply's first piece */
     bool is_busy; /* inside a function of grpc_local.h: the end is carried out when it returns */
     bool has_ended;
     enum grpc_status status;
@@ -56,6 +59,8 @@ bool gateway__open(struct gateway *gateway);
 /* Takes more of what the client says, and sends the values that are whole; `is_last`: nothing will
  * follow. The gateway may be gone afterwards: false then. */
 bool gateway__input(struct gateway *gateway, struct slice text, bool is_last);
+/* Counts the input that is held now, or fails the call. Call it after changing `carried`. */
+void gateway__admit(struct gateway *gateway);
 /* Ends the call: nobody waits for it, or it cannot go on. */
 void gateway__fail(struct gateway *gateway, enum grpc_status status, const char *text);
 /* The client is gone or there is room again. */

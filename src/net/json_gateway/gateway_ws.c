@@ -177,6 +177,7 @@ static const struct gateway_carrier socket_carrier = {
 static void on_message(void *ctx, struct slice message)
 {
     struct socket *socket = ctx;
+    socket->gateway.carried = 0;
     if (!socket->is_over && gateway__input(&socket->gateway, message, false) && !socket->is_over) {
         gateway__input(&socket->gateway, SLICE("\n"), false); /* the end of a number, too */
     }
@@ -197,7 +198,10 @@ static void on_input(struct http_request *request, struct slice bytes, void *ctx
     if (err != ERR_OK) {
         socket->is_broken = true;
         gateway__fail(&socket->gateway, GRPC_CANCELED, "");
+        return;
     }
+    socket->gateway.carried = ws_unfinished_len(socket->ws);
+    gateway__admit(&socket->gateway);
 }
 
 void gateway__upgrade(const struct gateway_host *host, struct http_request *request,

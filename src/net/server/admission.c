@@ -16,6 +16,9 @@
 #define TRIM_LEAST_NS (200 * NS_PER_MS)
 /* Between two lines of the log. */
 #define SAY_NS (10 * NS_PER_SEC)
+/* A message that arrives at less than 4 kbit/s has stalled. */
+#define STALL_NS (30 * NS_PER_SEC)
+#define STALL_BYTES ((uint64_t)16 * 1024)
 
 enum limit {
     LIMIT_REQUESTS,
@@ -173,6 +176,42 @@ void admission_took(struct admission *admission, uint64_t bytes)
 {
     if (admission != NULL) {
         admission->taken += bytes;
+    }
+}
+
+/* ---- unfinished messages --------------------------------------------------------------------- */
+
+static void stall_guard_on_timer(struct timer *timer)
+{
+    struct stall_guard *guard = CONTAINER_OF(timer, struct stall_guard, timer);
+    struct admission *admission = guard->admission;
+    const struct admission_options *options = &admission->options;
+    if (admission->held >= options->requests_max / 2 ||
+        (has_ceiling(admission) && memory_now(admission) >= options->memory_max / 2)) {
+        guard->stalled(guard);
+    } else {
+        timer_start(options->loop, timer, loop_now(options->loop) + STALL_NS);
+    }
+}
+
+void stall_guard_init(struct stall_guard *guard, struct admission *admission,
+                      void (*stalled)(struct stall_guard *guard))
+{
+    *guard = (struct stall_guard){.admission = admission, .stalled = stalled};
+    timer_init(&guard->timer, stall_guard_on_timer);
+}
+
+void stall_guard_update(struct stall_guard *guard, uint64_t len)
+{
+    if (guard->admission == NULL) {
+        return;
+    }
+    struct loop *loop = guard->admission->options.loop;
+    if (len == 0) {
+        timer_stop(loop, &guard->timer);
+    } else if (!timer_running(&guard->timer) || len >= guard->len + STALL_BYTES) {
+        guard->len = len;
+        timer_start(loop, &guard->timer, loop_now(loop) + STALL_NS);
     }
 }
 

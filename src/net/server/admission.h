@@ -60,4 +60,18 @@ bool admission_is_short(struct admission *admission);
 /* Notes that a request took `bytes` of memory: they count until memory is next measured. */
 void admission_took(struct admission *admission, uint64_t bytes);
 
+/* Bounds the time for which an unfinished message keeps other requests out. stalled() is called if the message has not
+ * grown by 16 KiB in 30 s while half of a limit is in use. Otherwise it may take any time, as with upstream etcd. */
+struct stall_guard {
+    struct timer timer;
+    struct admission *admission;
+    void (*stalled)(struct stall_guard *guard);
+    uint64_t len; /* of the message when the timer was started */
+};
+#define STALL_GUARD_TEXT "etcdserver: too many requests: an unfinished message has stalled"
+void stall_guard_init(struct stall_guard *guard, struct admission *admission,
+                      void (*stalled)(struct stall_guard *guard));
+/* Reports how much of the message has arrived. Report 0 after each message, and before freeing the guard. */
+void stall_guard_update(struct stall_guard *guard, uint64_t len);
+
 #endif

@@ -28,6 +28,7 @@ static void call_recycle(struct outq_owner *owner)
     ASSERT(list_empty(&call->run_link) && list_empty(&call->wait_link));
     ASSERT(!timer_running(&call->timer));
     server->calls_live--;
+    stall_guard_update(&call->stall, 0);
     admission_release(server->options.admission, call->admitted);
     if (call->field_cap > CALL_FIELDS_INLINE) {
         mem_free(call->fields);
@@ -134,6 +135,7 @@ struct grpc_call *grpc_call__new(struct http_server *server, struct http_origin 
     call->urgency = 3;
     call->started = loop_now(server->loop);
     timer_init(&call->timer, on_deadline);
+    stall_guard_init(&call->stall, server->options.admission, grpc_call__on_stall);
     list_init(&call->notify_link);
     list_init(&call->wait_link);
     list_init(&call->run_link);

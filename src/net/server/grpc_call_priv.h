@@ -71,13 +71,14 @@ struct grpc_call {
     struct timer timer;
     struct grpc_deframer deframer;
     struct buf inflated;
-    struct buf paused;     /* input that came while paused */
-    size_t paused_at;      /* The bytes of `paused` before this offset have been delivered. */
-    size_t unconsumed;     /* bytes of it for which the client's window is still shut */
-    uint64_t held;         /* bytes of ours in conn->held: incomplete or paused input */
-    struct list held_link; /* conn->receiving */
-    uint64_t held_at;      /* The value of conn->stream.bytes_in when `held` last changed. */
-    uint64_t admitted;     /* bytes of our requests that server->options.admission counts */
+    struct buf paused;        /* input that came while paused */
+    size_t paused_at;         /* The bytes of `paused` before this offset have been delivered. */
+    size_t unconsumed;        /* bytes of it for which the client's window is still shut */
+    uint64_t held;            /* bytes of ours in conn->held: incomplete or paused input */
+    struct list held_link;    /* conn->receiving */
+    uint64_t held_at;         /* The value of conn->stream.bytes_in when `held` last changed. */
+    uint64_t admitted;        /* bytes of our requests that server->options.admission counts */
+    struct stall_guard stall; /* of its unfinished message or body */
     bool is_gzip;
     bool is_paused;
     bool has_message;          /* unary: delivered, or waiting */
@@ -160,6 +161,7 @@ void grpc_call__resume_input(struct grpc_call *call);
 void grpc_call__begin(struct grpc_call *call);
 /* Framed messages; the end of them. */
 void grpc_call__input(struct grpc_call *call, struct slice bytes);
+void grpc_call__on_stall(struct stall_guard *guard);
 void grpc_call__input_end(struct grpc_call *call);
 /* Hands its one message, or its request, to the handler, when those before it let it. */
 void grpc_call__run_in_turn(struct grpc_call *call, struct slice message);
@@ -167,6 +169,7 @@ void grpc_call__run_in_turn(struct grpc_call *call, struct slice message);
 /* http_web.c: the header block is whole; more of the body, and its end, as h2_handler's. */
 void http__web_open(struct grpc_call *call);
 bool http__web_data(struct grpc_call *call, struct slice bytes);
+void http__web_stalled(struct grpc_call *call);
 void http__web_end(struct grpc_call *call);
 void http__web_run(struct grpc_call *call);    /* its turn has come */
 void http__web_moved(struct grpc_call *call);  /* a part of the answer has left */

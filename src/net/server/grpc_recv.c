@@ -404,6 +404,7 @@ void grpc_call__run_in_turn(struct grpc_call *call, struct slice message)
 
 static void on_message(struct grpc_call *call, struct grpc_frame frame)
 {
+    stall_guard_update(&call->stall, 0);
     if (frame.compressed && !inflate_message(call, &frame)) {
         return;
     }
@@ -487,6 +488,7 @@ static void held_update(struct grpc_call *call)
     size_t partial = call->deframer.delivered ? 0 : call->deframer.partial.len;
     uint64_t held = takes_input(call) ? partial + call->paused.len : 0;
     grpc_call__hold(call, held);
+    stall_guard_update(&call->stall, partial);
     bool is_too_much =
         call->conn == NULL ? held > CONN_HELD_FREE : grpc_call__holds_too_much(call->conn);
     if (is_too_much && takes_input(call)) {
@@ -498,6 +500,31 @@ static void held_update(struct grpc_call *call)
     if (takes_input(call) && held != call->admitted && !admit(call, held)) {
         grpc_call__hold(call, 0);
         grpc_deframer_reset(&call->deframer, 0);
+    }
+}
+
+void grpc_call__on_stall(struct stall_guard *guard)
+{
+    struct grpc_call *call = CONTAINER_OF(guard, struct grpc_call, stall);
+    if (call->is_web) {
+        http__web_stalled(call);
+    } else if (call->conn != NULL && !call->conn->stream.is_dead && takes_input(call) &&
+               !call->is_paused) {
+        grpc_call__hold(call, 0);
+        grpc_deframer_reset(&call->deframer, 0);
+        (void)admit(call, 0);
+        refuse(call, 0, GRPC_RESOURCE_EXHAUSTED, STALL_GUARD_TEXT);
+    }
+}
+
+/* An idle stream must not keep the memory of its largest message. */
+static void free_large_buffers(struct grpc_call *call)
+{
+    if (call->deframer.partial.len == 0 && call->deframer.partial.cap > ADMISSION_REQUEST_BULK) {
+        buf_fini(&call->deframer.partial);
+    }
+    if (call->inflated.cap > ADMISSION_REQUEST_BULK) {
+        buf_fini(&call->inflated);
     }
 }
 
@@ -513,6 +540,9 @@ static bool on_data(void *stream, struct slice bytes)
     bool was_paused = call->is_paused;
     struct slice rest = deliver(call, bytes);
     buf_append_slice(&call->paused, rest);
+    if (is_streaming_in(call)) {
+        free_large_buffers(call);
+    }
     held_update(call);
     if (was_paused && takes_input(call)) {
         call->unconsumed += bytes.len;

@@ -281,6 +281,14 @@ static void gather(struct grpc_call *call, struct slice bytes)
         return;
     }
     call->admitted = request->held.len;
+    stall_guard_update(&call->stall, request->held.len);
+}
+
+void http__web_stalled(struct grpc_call *call)
+{
+    if (call->request != NULL && call->request->refusal == NULL && !call->is_half_closed) {
+        refuse_busy(call, STALL_GUARD_TEXT);
+    }
 }
 
 bool http__web_data(struct grpc_call *call, struct slice bytes)

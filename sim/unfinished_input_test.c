@@ -1,0 +1,139 @@
+/* Unfinished messages count against the server-wide limits on every transport, and cannot keep others out for long. */
+#include "fuzz/testbed.h"
+
+#include "codec/http/h2.h"
+#include "unit.h"
+
+#include <stdlib.h>
+
+#define MESSAGE_LEN ((size_t)160000)
+#define FRAME_LEN ((size_t)16000)
+#define UPGRADE                                                                                    \
+    "GET /v3/watch HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"           \
+    "Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n"
+/* SETTINGS, and the HEADERS of a Watch on stream 1. */
+#define GRPC_WATCH                                                                                 \
+    H2_PREFACE                                                                                     \
+    "\0\0\0\4\0\0\0\0\0"                                                                           \
+    "\0\0\63\1\4\0\0\0\1\203\206\1\1a\4\31/etcdserverpb.Watch/Watch\17\20\20application/grpc"
+
+/* A message is its start, frames of FRAME_LEN blanks, and its end. */
+struct transport {
+    struct slice start;
+    struct slice frame;
+    struct slice end;
+};
+
+static struct transport transport_at(size_t index)
+{
+    const struct transport transports[] = {
+        /* The fragments of a WebSocket message. */
+        {SLICE(UPGRADE "\x01\x80\0\0\0\0"), SLICE("\x00\xfe\x3e\x80\0\0\0\0"),
+         SLICE("\x80\x82\0\0\0\0{}")},
+        /* A JSON value in several WebSocket messages. */
+        {SLICE(UPGRADE "\x81\x81\0\0\0\0{"), SLICE("\x81\xfe\x3e\x80\0\0\0\0"),
+         SLICE("\x81\x81\0\0\0\0}")},
+        /* The second value of a streamed HTTP body. */
+        {SLICE("POST /v3/watch HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n"
+               "22\r\n{\"create_request\":{\"key\":\"abcd\"}}{"),
+         SLICE("\r\n3e80\r\n"), SLICE("\r\n1\r\n}")},
+        /* A gRPC message of 5 * MESSAGE_LEN bytes. */
+        {SLICE(GRPC_WATCH "\0\0\5\0\0\0\0\0\1\0\0\x0c\x35\0"), SLICE("\0\x3e\x80\0\0\0\0\0\1"),
+         SLICE("\0\0\0\0\0\0\0\0\1")},
+    };
+    return index < ARRAY_LEN(transports) ? transports[index] : (struct transport){0};
+}
+
+static void discard_input(struct sock *sock, void *ctx)
+{
+    uint8_t bytes[4096];
+    enum err err = sock_read(sock, bytes, sizeof(bytes), &(size_t){0});
+    sock_want_read(sock, err == ERR_OK || err == ERR_AGAIN);
+}
+
+static void keep_sock(struct sock *sock, const struct errbuf *why, void *ctx)
+{
+    static const struct sock_handler handler = {.readable = discard_input};
+    sock_set_handler(sock, &handler, NULL);
+    *(struct sock **)ctx = sock;
+}
+
+static void send_bytes(struct testbed *bed, struct sock *sock, struct slice bytes)
+{
+    size_t len = 0;
+    sim_enter(bed->client);
+    enum err err = sock_writev(sock, &(struct iov){.data = bytes.data, .len = bytes.len}, 1, &len);
+    sim_leave(bed->client);
+    assert_true(err == ERR_CLOSED || len == bytes.len);
+    testbed_run(bed, 5 * NS_PER_MS, NULL);
+}
+
+static void send_frames(struct testbed *bed, struct sock *sock, size_t transport, size_t len)
+{
+    static uint8_t blanks[FRAME_LEN];
+    memset(blanks, ' ', sizeof(blanks));
+    for (size_t sent = 0; sent < len; sent += FRAME_LEN) {
+        send_bytes(bed, sock, transport_at(transport).frame);
+        send_bytes(bed, sock, slice_of(blanks, sizeof(blanks)));
+    }
+}
+
+static struct sock *begin_message(struct testbed *bed, size_t transport, size_t len)
+{
+    struct sock *sock = NULL;
+    sim_enter(bed->client);
+    net_connect(sim_host_env(bed->client)->net, "10.0.0.1", "2379", keep_sock, &sock);
+    sim_leave(bed->client);
+    testbed_run(bed, 20 * NS_PER_MS, NULL);
+    send_bytes(bed, sock, transport_at(transport).start);
+    send_frames(bed, sock, transport, len);
+    return sock;
+}
+
+/* In units of MESSAGE_LEN, rounded down. */
+static uint64_t in_flight(struct testbed *bed)
+{
+    static const char name[] = "\netcdc_server_request_bytes_in_flight ";
+    const struct buf *body =
+        &testbed_http(bed, 0, "2379", SLICE("GET /metrics"), SLICE_EMPTY)->body;
+    const char *line = memmem(body->data, body->len, name, strlen(name));
+    assert_non_null(line);
+    return (uint64_t)strtod(line + strlen(name), NULL) / MESSAGE_LEN;
+}
+
+TEST(unfinished_input, a_message_is_counted_and_is_dropped_only_if_it_stalls_under_pressure)
+{
+    for (size_t transport = 0; transport_at(transport).start.len > 0; transport++) {
+        struct testbed *bed = testbed_new();
+        testbed_flag(bed, "max-request-bytes=600000+max-request-bytes-in-flight=1200000");
+        testbed_start(bed, 0);
+        struct sock *slow = begin_message(bed, transport, MESSAGE_LEN);
+        testbed_run(bed, 65 * NS_PER_SEC, NULL);
+        assert_int_equal(in_flight(bed), 1);
+
+        (void)begin_message(bed, transport, 4 * MESSAGE_LEN);
+        (void)begin_message(bed, transport, 2 * MESSAGE_LEN); /* exceeds 80 % of the limit */
+        assert_int_equal(in_flight(bed), 5);
+
+        for (int i = 0; i < 4; i++) {
+            send_frames(bed, slow, transport, FRAME_LEN);
+            testbed_run(bed, 10 * NS_PER_SEC, NULL);
+        }
+        assert_int_equal(in_flight(bed), 1);
+        testbed_free(&bed);
+    }
+}
+
+TEST(unfinished_input, a_stream_keeps_no_memory_of_a_finished_message)
+{
+    struct testbed *bed = testbed_new();
+    testbed_start(bed, 0);
+    for (size_t transport = 0; transport_at(transport).start.len > 0; transport++) {
+        size_t before = sim_host_heap_bytes(testbed_host(bed, 0));
+        struct sock *sock = begin_message(bed, transport, 5 * MESSAGE_LEN);
+        send_bytes(bed, sock, transport_at(transport).end);
+        assert_true(sim_host_heap_bytes(testbed_host(bed, 0)) < before + 5 * MESSAGE_LEN);
+        assert_int_equal(in_flight(bed), 0);
+    }
+    testbed_free(&bed);
+}
