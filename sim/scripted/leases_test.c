@@ -56,6 +56,25 @@ TEST(leases, a_follower_asks_again_until_the_leader_responds_about_that_lease)
     stage_close();
 }
 
+TEST(leases, the_leaders_response_may_have_more_keys_than_a_request_has_elements)
+{
+    struct buf time = {0};
+    struct buf outer = {0};
+    reply_put_uint(&time, 2, 7);
+    for (size_t i = 0; i <= PB_ELEMENTS_MAX; i++) {
+        reply_put_bytes(&time, 5, SLICE("k"));
+    }
+    reply_put_bytes(&outer, 1, buf_slice(&time));
+    stage_open_follower(3, NULL);
+    const struct call *call = ask_time();
+    stage_answer(ANN, TIME, 200, buf_slice(&outer));
+    assert_ends(call, STATUS_OK);
+    assert_true(call->request.reply.len > time.len);
+    buf_fini(&time);
+    buf_fini(&outer);
+    stage_close();
+}
+
 TEST(leases, a_question_follows_the_leadership_also_to_this_member)
 {
     stage_open_follower(3, NULL);

@@ -152,7 +152,7 @@ struct http_server *api_http_server(struct api *api, enum api_listener kind)
         .http_body_max = api->body_max,
         .early_body_max = kind == API_PEER ? PEERS_BODY_MAX : 0,
         .body_refusal = api->body_refusal,
-        .streams_max = (uint32_t)config->max_concurrent_streams,
+        .streams_max = kind == API_PEER ? 0 : (uint32_t)config->max_concurrent_streams,
         .ping_min_ns = (uint64_t)config->grpc_keepalive_min_time_ns,
         .keepalive_ns = config->grpc_keepalive_interval_ns > 0
                             ? (uint64_t)config->grpc_keepalive_interval_ns

@@ -90,8 +90,8 @@ static void on_time(struct lease_question *question, struct slice body)
     struct server_request *request = question->request;
     const Etcdserverpb__LeaseTimeToLiveRequest *asked = request->message;
     void *decoded = NULL;
-    if (pb_decode(request->arena, &leasepb__lease_internal_response__descriptor, body, &decoded,
-                  NULL) != ERR_OK) {
+    if (pb_decode_limits(request->arena, &leasepb__lease_internal_response__descriptor, body,
+                         PB_LIMITS_NONE, &decoded, NULL) != ERR_OK) {
         return;
     }
     const Leasepb__LeaseInternalResponse *outer = decoded;
