@@ -9,6 +9,7 @@ units += [['scripted', files(
   'digests_test.c',
   'divergence_test.c',
   'forks_test.c',
+  'half_done_test.c',
   'leases_test.c',
   'members_test.c',
   'progress_test.c',
