@@ -839,3 +839,19 @@ TEST(lease, a_private_checkpoint_survives_a_restart_and_upstream_does_not_see_it
     }
     teardown(&f);
 }
+
+TEST(lease, no_renewal_succeeds_once_the_revocation_has_begun)
+{
+    struct fixture f;
+    int64_t ttl = 0;
+    setup(&f);
+    lessor_promote(f.lessor, 0);
+    backend_begin(f.backend);
+    assert_int_equal(lessor_grant(f.lessor, 7, 10, &ttl), ERR_OK);
+    assert_int_equal(lessor_renew(f.lessor, 7, &ttl), LEASE_RENEWED);
+    lessor_revoke_begin(f.lessor, 7);
+    assert_int_equal(lessor_renew(f.lessor, 7, &ttl), LEASE_ENDING);
+    lessor_revoke(f.lessor, 7);
+    backend_end(f.backend, ++f.index, 1);
+    teardown(&f);
+}
