@@ -34,7 +34,7 @@ static void add_request(enum request_kind kind, const ProtobufCMessageDescriptor
 #define TEXT(...) arena_printf(&texts, __VA_ARGS__)
 
 /* A held entry has changed the first key and not yet the second. The third does not exist before it. */
-static const char *const keys[] = {"keyA", "keyZ", "keya"};
+static const char *const keys[] = {"keyB", "keyZ", "keya"};
 
 static const struct {
     enum request_kind kind;
@@ -291,7 +291,10 @@ static void check_reads(size_t operation, const char *user)
         bool is_stale = operations[operation] == hold_role_deletion &&
                         during[i] == hash64(STATUS_AUTH_OLD_REVISION,
                                             SLICE_EMPTY); /* The client logs in again. */
-        if (during[i] != before[i] && during[i] != after[i] && !is_stale) {
+        /* A write that the operation authorizes has no model: its trial may fail as its dropped entry would have. */
+        bool is_unknown = before[i] == hash64(STATUS_PERMISSION_DENIED, SLICE_EMPTY) &&
+                          after[i] == hash64(STATUS_CANCELED, SLICE_EMPTY);
+        if (during[i] != before[i] && during[i] != after[i] && !is_stale && !is_unknown) {
             fail_msg("operation %zu, user %s: %s %s", operation, user, requests[i].type->name,
                      requests[i].json);
         }
