@@ -19,7 +19,7 @@ def stock():
 
 def normal(text):
     """Without what differs by right: versions, times, where a connection comes from."""
-    text = re.sub(r"\b3\.(4\.\d+|7\.0)\b", "VERSION", text)
+    text = re.sub(r"\b3\.(4\.\d+|7\.\d+)\b", "VERSION", text)
     text = re.sub(r'("expiration":")[^"]+', r"\1TIME", text)
     text = re.sub(r'(TTL: |"ttl":)(\d+)', lambda m: f"{m[1]}{round(int(m[2]), -2)}", text)
     text = re.sub(r"(with ID |^)[0-9a-f]+( to cluster|\[unstarted)", r"\1ID\2", text, flags=re.M)  # made of the time
