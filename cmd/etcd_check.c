@@ -14,11 +14,11 @@
 #include "config/settings.h"
 #include "embed/embed.h"
 #include "env/posix/posix_process.h"
-#include "machine/entry_form.h"
 #include "net/tls/tls_expiry.h"
 #include "offline/incomplete.h"
 #include "proxy/v2_proxy.h"
 #include "server/request/signed_tokens.h"
+#include "state/entry_form.h"
 #include "storage/password_file.h"
 #include "storage/wal/wal.h"
 

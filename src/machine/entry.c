@@ -6,7 +6,7 @@
  *   InternalRaftRequest   what clients do to keys, leases, users, alarms
  *   Request (bare)        the v2 API's (apply_v2.h), and how members publish themselves (membership.c)
  *
- * entry_form.h tells them apart. */
+ * state/entry_form.h tells them apart. */
 #include "machine/machine_priv.h"
 
 #include "base/budget.h"
@@ -16,7 +16,7 @@
 #include "codec/proto/pb_text.h"
 #include "codec/proto/pbwire.h"
 #include "machine/apply_v2.h"
-#include "machine/entry_form.h"
+#include "state/entry_form.h"
 
 #include <inttypes.h>
 

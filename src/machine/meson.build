@@ -9,7 +9,6 @@ machine_lib = static_library('machine', files(
   'cluster_version.c',
   'document.c',
   'entry.c',
-  'entry_form.c',
   'install.c',
   'index_file.c',
   'machine.c',

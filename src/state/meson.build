@@ -3,6 +3,7 @@ state_lib = static_library('state', files(
   'auth/gosort.c',
   'auth/permission_tree.c',
   'dialect.c',
+  'entry_form.c',
   'mvcc/keyindex.c',
   'mvcc/keyindex_changed.c',
   'mvcc/keyindex_compact.c',

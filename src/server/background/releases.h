@@ -1,6 +1,6 @@
 /* What this member may propose, given the releases of the other members.
  *
- *   1. An entry has a form that every member applies (machine/entry_form.h).
+ *   1. An entry has a form that every member applies (state/entry_form.h).
  *   2. A learner among upstream members proposes only what upstream's learner would.
  *
  * The proposer enforces both for every normal entry of this member. Callers ask beforehand only to choose a form, or to
@@ -10,7 +10,7 @@
 #ifndef SERVER_BACKGROUND_RELEASES_H
 #define SERVER_BACKGROUND_RELEASES_H
 
-#include "machine/entry_form.h"
+#include "state/entry_form.h"
 
 struct server;
 

@@ -8,9 +8,9 @@
 #ifndef SERVER_REQUEST_REQUESTS_H
 #define SERVER_REQUEST_REQUESTS_H
 
-#include "machine/entry_form.h"
 #include "server/request/states.h"
 #include "server/server_priv.h"
+#include "state/entry_form.h"
 
 /* The ReadIndex requests sent for one batch of reads. All were sent after those reads began, so the
  * response to any of them is linearizable. Each has its own context: a leader of upstream etcd

@@ -1,8 +1,9 @@
-#include "machine/entry_form.h"
+#include "state/entry_form.h"
 
 #include "codec/proto/pbwire.h"
-#include "machine/request_kind.h"
 
+/* Field numbers of InternalRaftRequest, and of the v2 Request. */
+enum { WRAPPED_V2 = 2, FIRST_METADATA = 1300 };
 enum { V2_METHOD = 2, V2_PATH = 3 };
 
 struct slice entry_field(struct slice entry, uint32_t number)
@@ -37,8 +38,8 @@ enum entry_form entry_form_of(struct slice entry)
     bool has_v2 = false;
     bool has_v3_metadata = false;
     while (pbwire_next(&it, &field)) {
-        has_v2 |= field.number == request_type(REQUEST_V2)->field;
-        has_v3_metadata |= field.number >= request_type(REQUEST_VERSION_SET)->field;
+        has_v2 |= field.number == WRAPPED_V2;
+        has_v3_metadata |= field.number >= FIRST_METADATA;
     }
     if (has_v2 == has_v3_metadata) {
         return ENTRY_PORTABLE;

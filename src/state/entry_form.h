@@ -6,8 +6,8 @@
  * apply only its v2 field, and 3.7 skips that field, which it has reserved. etcd.c applies only the v3 field.
  *
  * Threads: any. */
-#ifndef MACHINE_ENTRY_FORM_H
-#define MACHINE_ENTRY_FORM_H
+#ifndef STATE_ENTRY_FORM_H
+#define STATE_ENTRY_FORM_H
 
 #include "base/bytes.h"
 
