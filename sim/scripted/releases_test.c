@@ -57,11 +57,10 @@ TEST(releases, a_new_member_publishes_among_any_two_releases_and_stops_neither)
 {
     static const uint32_t releases[] = {UNKNOWN, OURS, 4, 5, 6, 7, 8};
     size_t count = ARRAY_LEN(releases);
-    for (size_t i = 0; i < 2 * count * count; i++) {
+    for (size_t i = 0; i < count * count; i++) {
         uint32_t leader = releases[i % count];
-        uint32_t other = releases[i / count % count];
-        bool has_v2 = i >= count * count;
-        stage_open(3, has_v2 ? "--enable-v2" : NULL);
+        uint32_t other = releases[i / count];
+        stage_open(3, NULL);
         identify(ANN, leader);
         identify(BOB, other);
         stage_elect(ANN);
@@ -73,7 +72,7 @@ TEST(releases, a_new_member_publishes_among_any_two_releases_and_stops_neither)
         if (other > OURS && (leader == other || leader == OURS)) {
             assert_int_equal(last_form(), other <= 5 ? ENTRY_V2_METADATA : ENTRY_V3_METADATA);
         } else if (leader == OURS && other == OURS) {
-            assert_int_equal(last_form(), has_v2 ? ENTRY_V2_METADATA : ENTRY_PORTABLE);
+            assert_int_equal(last_form(), ENTRY_PORTABLE);
         }
         stage_close();
     }
@@ -103,19 +102,16 @@ TEST(releases, the_proposer_drops_what_a_member_may_be_unable_to_apply)
         uint32_t leader;
         uint32_t other;
         uint32_t recorded;
-        bool has_v2;
         const char *passes; /* by enum entry_form */
     } cases[] = {
-        {OURS, OURS, 4, false, "yyyy"},    {OURS, 4, 4, false, "y-yy"},
-        {OURS, 5, 5, false, "yyyy"},       {OURS, 6, 4, false, "yy--"},
-        {7, OURS, 4, true, "yy--"},        {7, 4, 4, true, "y---"},
-        {OURS, UNKNOWN, 0, true, "y--y"},  {OURS, UNKNOWN, 4, true, "y-yy"},
-        {OURS, UNKNOWN, 4, false, "y--y"}, {UNKNOWN, OURS, 4, true, "y--y"},
-        {OURS, UNKNOWN, 5, false, "yy-y"}, {OURS, UNKNOWN, 6, true, "yy--"},
+        {OURS, OURS, 4, "yyyy"},    {OURS, 4, 4, "y-yy"},       {OURS, 5, 5, "yyyy"},
+        {OURS, 6, 4, "yy--"},       {7, OURS, 4, "yy--"},       {7, 4, 4, "y---"},
+        {OURS, UNKNOWN, 4, "y--y"}, {UNKNOWN, OURS, 4, "y--y"}, {OURS, UNKNOWN, 5, "yy-y"},
+        {OURS, UNKNOWN, 6, "yy--"},
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         char passes[] = "----";
-        stage_open_follower(3, cases[i].has_v2 ? "--enable-v2" : NULL);
+        stage_open_follower(3, NULL);
         record_version(cases[i].recorded);
         identify(ANN, cases[i].leader);
         identify(BOB, cases[i].other);
@@ -131,10 +127,21 @@ TEST(releases, the_proposer_drops_what_a_member_may_be_unable_to_apply)
 
 TEST(releases, a_report_of_3_7_outweighs_an_outdated_member_list)
 {
-    stage_open_follower(3, "--enable-v2");
+    stage_open_follower(3, NULL);
     fake.options.hooks.upstream_reported(stage.server,
                                          dialect_of_upstream((struct version){3, 7}, 0));
-    assert_int_equal(releases_metadata_form(stage.server), ENTRY_PORTABLE);
+    assert_false(releases_accept(stage.server, ENTRY_V2_METADATA));
+    stage_close();
+}
+
+TEST(releases, only_the_first_cluster_version_is_portable)
+{
+    stage_open_follower(3, NULL);
+    assert_int_equal(releases_version_form(stage.server), ENTRY_PORTABLE);
+    record_version(0);
+    assert_int_equal(releases_version_form(stage.server), ENTRY_V2_METADATA);
+    record_version(7);
+    assert_int_equal(releases_version_form(stage.server), ENTRY_V3_METADATA);
     stage_close();
 }
 

@@ -74,19 +74,28 @@ bool releases_accept(const struct server *server, enum entry_form form)
     }
     /* A member publishes before it has caught up. Its member list and recorded version may be outdated then, but its
      * leader's report of upstream members is not. */
-    return allows_v2 && !dialects_may_have_3_7(server) &&
-           (span.is_complete || (server->config->enable_v2 && recorded >= 4 &&
-                                 leader_family(server) != PEER_UNIDENTIFIED));
+    return allows_v2 && span.is_complete && !dialects_may_have_3_7(server);
 }
 
-/* Among upstream members, their own form is preferred. So is the v2 form with --enable-v2: releases of etcd.c up to 0.4
- * apply both halves of a portable entry when they replay it, which would shift their v2 index. */
+static enum entry_form if_accepted(const struct server *server, bool is_v3)
+{
+    enum entry_form form = is_v3 ? ENTRY_V3_METADATA : ENTRY_V2_METADATA;
+    return releases_accept(server, form) ? form : ENTRY_PORTABLE;
+}
+
 enum entry_form releases_metadata_form(const struct server *server)
 {
     struct upstream_span span = span_of(server);
-    enum entry_form form = span.newest >= 6 ? ENTRY_V3_METADATA : ENTRY_V2_METADATA;
-    bool is_preferred = span.has_any || server->config->enable_v2;
-    return is_preferred && releases_accept(server, form) ? form : ENTRY_PORTABLE;
+    return span.has_any ? if_accepted(server, span.newest >= 6) : ENTRY_PORTABLE;
+}
+
+/* etcd.c 0.4 replays a portable entry correctly only for the first version (request/propose.c). A later one is
+ * proposed when all members are known, and among members of etcd.c a snapshot follows it. */
+enum entry_form releases_version_form(const struct server *server)
+{
+    bool is_first = member_set_cluster_version(server->machine->members)[0] == '\0';
+    return is_first || span_of(server).has_any ? releases_metadata_form(server)
+                                               : if_accepted(server, recorded_minor(server) >= 5);
 }
 
 /* A running member identifies itself when it dials, and upstream dials every 100 ms. */

@@ -277,10 +277,10 @@ def the_log_of_0_4_needs_an_upgrade_before_a_rollback():
 
 
 @test
-def members_of_0_4_keep_the_same_v2_index_through_an_upgrade_and_a_rollback():
+def members_of_0_4_keep_the_same_v2_index_through_a_rollback_and_an_upgrade():
     previous = release_0_4()
-    cluster = Cluster(flags=["--enable-v2"], binaries=[previous] * 3).start()
-    for at, binary in (0, ETCD), (1, previous), (1, ETCD), (2, ETCD), (0, previous), (2, ETCD), (0, previous):
+    cluster = Cluster(flags=["--enable-v2"], binaries=[ETCD] * 3).start()
+    for at, binary in (0, previous), (1, previous), (2, ETCD), (1, previous), (2, previous), (0, ETCD), (1, previous), (1, ETCD):
         cluster.members[at].binary = binary
         cluster.members[at].restart()
         wait_until(lambda: cluster.members[0].get("/v2/keys/k?value=v", "PUT")[0] < 300, "a v2 write")
