@@ -51,3 +51,20 @@ enum entry_form entry_form_of(struct slice entry)
                        slice_starts(entry_field(entry, V2_PATH), SLICE("/0/"));
     return is_metadata ? ENTRY_V2_METADATA : ENTRY_V2_DATA;
 }
+
+bool entry_form_suits(enum entry_form form, struct version version, uint32_t patch)
+{
+    int from_3_5 = version_cmp(version, (struct version){3, 5});
+    int from_3_7 = version_cmp(version, (struct version){3, 7});
+    switch (form) {
+    case ENTRY_PORTABLE:
+        return true;
+    case ENTRY_V3_METADATA:
+        return from_3_5 >= 0;
+    case ENTRY_V2_METADATA:
+        return from_3_7 < 0 || (from_3_7 == 0 && patch >= 4);
+    case ENTRY_V2_DATA:
+        return from_3_5 <= 0;
+    }
+    UNREACHABLE();
+}

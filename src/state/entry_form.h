@@ -9,7 +9,7 @@
 #ifndef STATE_ENTRY_FORM_H
 #define STATE_ENTRY_FORM_H
 
-#include "base/bytes.h"
+#include "base/version.h"
 
 enum entry_form {
     ENTRY_PORTABLE,    /* every release: a request of the v3 API, or metadata in both forms */
@@ -20,6 +20,8 @@ enum entry_form {
 
 /* Reads only the outermost fields. A malformed entry is classified by the fields before the fault. */
 enum entry_form entry_form_of(struct slice entry);
+/* Returns false if that release of upstream etcd exits on such an entry. */
+bool entry_form_suits(enum entry_form form, struct version version, uint32_t patch);
 /* Returns true for a v2 request that is not wrapped in an InternalRaftRequest. */
 bool entry_is_bare_v2(struct slice entry);
 /* Returns the outermost length-delimited field with this number. Its `data` is NULL if there is none. */

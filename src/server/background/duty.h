@@ -276,6 +276,9 @@ void snapshotter_open(struct server *server, raft_index snapshot_index);
 void snapshotter_applied(struct server *server);
 /* Makes a snapshot due with the next applied entry, however few there are since the last. */
 void snapshotter_force(struct snapshotter *snapshotter);
+/* Drops the entries up to `index` from the Raft log as soon as they are applied, even if a member lacks them. Returns
+ * false if that was already requested. */
+bool snapshotter_drop_through(struct server *server, raft_index index);
 /* Call it when another member's state, as of `index`, has taken the place of this one's. */
 void snapshotter_installed(struct snapshotter *snapshotter, raft_index index);
 /* Makes room on a full disk: removes the log that a snapshot makes needless, for which it makes one

@@ -149,3 +149,32 @@ bool releases_permit(void *ctx, struct slice entry)
     }
     return true;
 }
+
+static bool would_exit(struct peer_release release, const struct raft_entry *entry)
+{
+    return entry->type == RAFT_ENTRY_NORMAL &&
+           !entry_form_suits(entry_form_of(raft_payload_slice(entry->payload)), release.version,
+                             release.patch);
+}
+
+bool releases_withhold(struct server *server, const struct raft_message *message)
+{
+    if (message->type != RAFT_MSG_APP) {
+        return false;
+    }
+    struct peer_release release = peers_release(server->peers, message->to);
+    for (size_t i = 0; release.family == PEER_UPSTREAM && i < message->entry_count; i++) {
+        if (!would_exit(release, &message->entries[i])) {
+            continue;
+        }
+        if (snapshotter_drop_through(server, message->entries[i].index)) {
+            LOG_WARN(&server->log,
+                     "a member's release cannot apply a log entry; it gets a snapshot instead, "
+                     "once other members have committed the entry",
+                     log_hex("remote-peer-id", message->to),
+                     log_u64("entry", message->entries[i].index));
+        }
+        return true;
+    }
+    return false;
+}

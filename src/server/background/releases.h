@@ -6,12 +6,16 @@
  * The proposer enforces both for every normal entry of this member. Callers ask beforehand only to choose a form, or to
  * give a client the reason.
  *
+ * A member can change its release while it is down, and older releases of etcd.c propose without these rules. So a leader
+ * also sends no member an entry on which it would exit.
+ *
  * Threads: loop thread only. */
 #ifndef SERVER_BACKGROUND_RELEASES_H
 #define SERVER_BACKGROUND_RELEASES_H
 
 #include "state/entry_form.h"
 
+struct raft_message;
 struct server;
 
 /* The hook node_hooks.permits; `ctx` is the server. It logs a refusal. */
@@ -25,5 +29,7 @@ enum entry_form releases_version_form(const struct server *server);
 bool releases_are_pending(const struct server *server);
 /* Returns true if this member is a learner, and another member runs upstream etcd. */
 bool releases_is_on_trial(const struct server *server);
+/* Returns true if the message has such an entry. The entry then leaves the log, so that Raft sends a snapshot. */
+bool releases_withhold(struct server *server, const struct raft_message *message);
 
 #endif

@@ -43,6 +43,7 @@ struct snapshotter {
     raft_index last_index;  /* of the newest snapshot */
     uint64_t kept_bytes;    /* of entries up to it that raft has still; only among others */
     raft_index compact_to;  /* the Raft log is being compacted up to here; 0: it is not */
+    raft_index unwanted;    /* snapshotter_drop_through() */
     raft_index counted;     /* fresh_bytes has the entries up to here */
     uint64_t fresh_bytes;   /* entries behind the newest snapshot take so much */
     uint64_t applied_bytes; /* of all entries since the start */
@@ -437,6 +438,32 @@ void snapshotter_force(struct snapshotter *s)
     s->is_forced = true;
 }
 
+bool snapshotter_drop_through(struct server *server, raft_index index)
+{
+    struct snapshotter *s = server->duties->snapshotter;
+    bool is_new = index > s->unwanted;
+    s->unwanted = is_new ? index : s->unwanted;
+    return is_new;
+}
+
+static void snapshots_tick(struct server *server)
+{
+    struct snapshotter *s = server->duties->snapshotter;
+    release_stored(server);
+    if (s->unwanted <= compacted_index(server) || s->unwanted > server->machine->applied) {
+        return;
+    }
+    if (s->unwanted <= s->last_index) {
+        s->compact_to = s->unwanted > s->compact_to ? s->unwanted : s->compact_to;
+        compact_step(server);
+    } else if (!s->is_busy) {
+        s->is_forced = true;
+        if (!server__is_applying(server) && !server__is_replacing(server)) {
+            snapshotter_applied(server);
+        }
+    }
+}
+
 bool server__is_unchanged_since(const struct server *server, raft_index index)
 {
     if (server->machine->v2_changed > index) {
@@ -520,7 +547,7 @@ static void free_snapshotter(struct server *server)
     server->duties->snapshotter = NULL;
 }
 
-const struct duty snapshot_duty = {.tick = release_stored,
+const struct duty snapshot_duty = {.tick = snapshots_tick,
                                    .turn = compact_step,
                                    .is_stopped = is_stopped,
                                    .free = free_snapshotter};

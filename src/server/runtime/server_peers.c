@@ -2,6 +2,7 @@
 #include "server/runtime/runtime.h"
 
 #include "server/background/priority.h"
+#include "server/background/releases.h"
 #include "server/background/replicas.h"
 
 #include <inttypes.h>
@@ -152,7 +153,8 @@ void server__send(void *ctx, const struct raft_message *messages, size_t count)
     server_stats_sent(server, messages, count);
     for (size_t i = 0; i < count; i++) {
         if (backpressure_withholds(server, &messages[i]) ||
-            succession_withholds(server, &messages[i]) || space_withholds(server, &messages[i])) {
+            succession_withholds(server, &messages[i]) || space_withholds(server, &messages[i]) ||
+            releases_withhold(server, &messages[i])) {
             peers_send(server->peers, messages + sent, i - sent);
             sent = i + 1;
             continue;

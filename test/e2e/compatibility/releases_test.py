@@ -276,6 +276,40 @@ def the_log_of_0_4_needs_an_upgrade_before_a_rollback():
         site.roll(theirs)
 
 
+def returns_as(release, first, while_down):
+    """m3 misses the entries that while_down(m1) causes, and starts again as a release that would exit on them."""
+    theirs = upstream(release)
+    cluster = Cluster(flags=["--enable-v2"], binaries=[first, ETCD, ETCD]).start()
+    m1, m2, m3 = cluster.members
+    wait_until(lambda: '"etcdcluster":"3.7.0"' in m3.get("/version")[2], "a cluster version")
+    wait_until(lambda: not rollback_warnings(m3), "a WAL that every release replays")
+    m3.stop()
+    while_down(m1)
+    ctl(m2, "put", "k", "v")
+    m3.binary, m3.flags = theirs, m3.flags[:2]
+    equal(ctl(m3.start(), "get", "k")[1], "k\nv\n")
+    contains(m1.logged() + m2.logged(), "cannot apply a log entry")
+    cluster.stop()
+
+
+@test
+def a_member_gets_a_snapshot_instead_of_a_v2_read():
+    returns_as(REFERENCE, ETCD, lambda m1: wait_until(lambda: m1.get("/v2/keys/k?quorum=true")[0] == 404, "a v2 read"))
+
+
+@test
+def a_member_gets_a_snapshot_instead_of_a_downgrade():
+    returns_as("3.4.23", ETCD, lambda m1: (ctl(m1, "downgrade", "enable", "3.5"), ctl(m1, "downgrade", "cancel")))
+
+
+@test
+def a_member_gets_a_snapshot_instead_of_an_entry_of_0_4():
+    def restart_and_upgrade(m1):
+        m1.restart().binary = ETCD
+        m1.restart()
+    returns_as("3.7.0", release_0_4(), restart_and_upgrade)
+
+
 @test
 def members_of_0_4_keep_the_same_v2_index_through_a_rollback_and_an_upgrade():
     previous = release_0_4()
