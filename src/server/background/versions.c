@@ -240,6 +240,26 @@ static struct version decide(const struct versions *versions, struct version rec
     return !is_set(target) && is_late && !is_set(recorded) ? VERSION_MIN : none;
 }
 
+/* Only a downgrade from 3.8 can end with members of etcd.c. An upstream leader ends the others. */
+static bool is_downgrade_complete(const struct server *server)
+{
+    struct version own = version_of(CONFIG_ETCD_VERSION);
+    return version_cmp(server->machine->downgrade, own) == 0 && survey_of(server).is_whole &&
+           !versions_has_newer_etcd(server, (struct version){own.major, own.minor + 1});
+}
+
+static void end_downgrade(struct server *server)
+{
+    const Membershippb__DowngradeInfoSetRequest off =
+        MEMBERSHIPPB__DOWNGRADE_INFO_SET_REQUEST__INIT;
+    struct raft_payload *payload = server__encode_own(server, REQUEST_DOWNGRADE_SET, &off);
+    LOG_INFO(&server->log, "the cluster has been downgraded",
+             log_str("cluster-version", CONFIG_PEER_VERSION));
+    node_propose_leading(server->node, payload, raft_current_term(node_raft(server->node)));
+    raft_payload_unref(&payload);
+    server->duties->versions->proposed_at = loop_now(server->loop);
+}
+
 static void tick(struct server *server)
 {
     struct versions *versions = server->duties->versions;
@@ -253,10 +273,14 @@ static void tick(struct server *server)
         versions->term = term;
         versions->leads_since = now;
     }
+    if (versions->proposed_at != 0 && now - versions->proposed_at < PATIENCE_NS) {
+        return;
+    }
     struct version wanted = decide(versions, recorded_of(server));
-    if (is_set(wanted) &&
-        (versions->proposed_at == 0 || now - versions->proposed_at >= PATIENCE_NS)) {
+    if (is_set(wanted)) {
         propose(server, wanted);
+    } else if (is_downgrade_complete(server)) {
+        end_downgrade(server);
     }
 }
 

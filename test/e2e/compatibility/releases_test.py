@@ -339,7 +339,7 @@ def the_check_before_a_rollback_names_the_releases_that_would_exit():
 
 
 @test
-def a_cluster_of_ours_moves_to_3_8_and_can_return_until_its_last_member():
+def a_cluster_of_ours_moves_to_3_8_and_returns_with_or_without_a_downgrade():
     theirs = upstream("3.8")
     with site_of(ETCD) as site:
         m1, m2, m3 = site.members
@@ -352,6 +352,17 @@ def a_cluster_of_ours_moves_to_3_8_and_can_return_until_its_last_member():
         site.roll(ETCD)
         site.roll(theirs)
         site.wait_for_version("3.8")
+
+        must(m1, "Maintenance/Downgrade", message(f1=1, f2="3.7"))
+        for member in site.members:
+            wait_until(lambda one=member: '"storage":"3.7.0"' in one.get("/version")[2], "storage version 3.7")
+        site.switch(m1, ETCD)
+        site.lead(m1)
+        site.switch(m2, ETCD)
+        assert "has been downgraded" not in m1.logged()
+        site.switch(m3, ETCD)
+        wait_until(lambda: not dict(must(m1, "Maintenance/Status"))[13], "the end of the downgrade")
+        site.try_learner(ETCD)
 
 
 @test
