@@ -77,6 +77,10 @@ static const char *meant_variable(const struct config *config, const char *name,
     if (edits_between(name, CONFIG_ARGUMENTS_VARIABLE) <= 2) {
         return CONFIG_ARGUMENTS_VARIABLE;
     }
+    /* These are the names of etcd 3.3, and closer to those of the CRL files. */
+    if (strcmp(name, "ETCD_CA_FILE") == 0 || strcmp(name, "ETCD_PEER_CA_FILE") == 0) {
+        return strstr(name, "PEER") != NULL ? "ETCD_PEER_TRUSTED_CA_FILE" : "ETCD_TRUSTED_CA_FILE";
+    }
     size_t least = 3;
     const char *flag = edits_between(name, "ETCD_CONFIG_FILE") < least ? "config-file" : NULL;
     for (size_t i = 0; i < config__flag_count(); i++) {
@@ -91,7 +95,9 @@ static const char *meant_variable(const struct config *config, const char *name,
     }
     /* Several words may also be a part of a name, like ETCD_QUOTA_BACKEND. One word, like ETCD_ENDPOINTS, is too vague. */
     if (flag == NULL && strncmp(name, "ETCD_", 5) == 0 && strchr(name + 5, '_') != NULL) {
-        flag = config__nearest_flag(config__flag_name(config, slice_str(name)));
+        const char *part = config__flag_name(config, slice_str(name));
+        const char *nearest = config__nearest_flag(part);
+        flag = nearest != NULL && strstr(nearest, part) != NULL ? nearest : NULL;
     }
     return flag == NULL ? NULL : config__env_name(config, flag);
 }

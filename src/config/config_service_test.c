@@ -64,6 +64,7 @@ TEST(config_service, a_misleading_line_fails_the_check)
         {"\netcd_name=a", "mean ETCD_NAME?"},
         {"\nETCD_QUOTA_BACKEND=1", "mean ETCD_QUOTA_BACKEND_BYTES?"},
         {"\nETCD_CONF_FILE=/f", "mean ETCD_CONFIG_FILE?"},
+        {"\nETCD_PEER_CA_FILE=/f", "mean ETCD_PEER_TRUSTED_CA_FILE?"},
         {"\nDEAMON_ARGS=--name=a", "mean DAEMON_ARGS?"},
         {"\nexport ETCD_NAME=a", "NAME=VALUE"},
         {"\nOTHER=z\374rich", "UTF-8"},
@@ -89,6 +90,7 @@ TEST(config_service, usual_files_pass)
         "PATH=$PATH:/opt # tools\nGOMAXPROCS=$(nproc)\nETCDCTL_CERT_FILE=/c\nETCDCTL_DEBUG=1",
         "ETCD_UNSUPPORTED_ARCH=arm\nETCD_VERSION=3\nETCD_LOG_OUTPUT=default\nETCD_PROXY=off",
         "ETCD_USER=a\nETCD_HOME=a\nETCD_OPTS=a\nETCD_ENDPOINTS=a\nETCD_IMAGE_TAG=a\nETCD_BIN=a",
+        "ETCD_ROOT_PASSWORD=a\nETCD_CLUSTER_NAME=a",
         "ETCD_SSL_DIR=a\nETCD_LOG_DIR=a\nETCD_CERT_DIR=a\nETCD_PORT=1\nETCD_IP=a",
         "ETCD_CONFIG_FILE=/dev/null\nETCD_MAX_WALS=5\nETCD_WAL_DIR=",
     };
