@@ -35,8 +35,8 @@ def upstream(release):
     if not IS_LONG:
         raise Skip(LONG_ONLY)
     if release == "3.8":
-        return (os.environ.get("ETCDC_3_8") or official("3.8.0-alpha.0")) + "/etcd"
-    binary = which("etcd") if release.startswith("3.4.") else official(release) + "/etcd"
+        return (os.environ.get("ETCDC_3_8") or official("3.8.0-alpha.0", "--server")) + "/etcd"
+    binary = which("etcd") if release.startswith("3.4.") else official(release, "--server") + "/etcd"
     if subprocess.check_output([binary, "--version"], text=True).split()[2] != release:
         raise Skip(f"the installed etcd is not {release}")
     return binary

@@ -409,11 +409,11 @@ def which(name):
     return path
 
 
-def official(version):
+def official(version, *options):
     """The folder with the programs of an official etcd: "3.5", "3.6", "3.7", or a release such as "3.7.0"."""
     if _ONLY_UPSTREAM not in ("", version):
         raise Skip(LONG_ONLY)
-    done = subprocess.run([f"{ROOT}/tools/go-etcd", version], capture_output=True, text=True, check=False)
+    done = subprocess.run([f"{ROOT}/tools/go-etcd", version, *options], capture_output=True, text=True, check=False)
     if done.returncode != 0:
         raise Skip(done.stderr.strip())
     return done.stdout.strip()
