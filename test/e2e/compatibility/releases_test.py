@@ -136,6 +136,7 @@ class Site(Cluster):
         wait_until(leads, f"{member.name} leads")
 
     def send_snapshot(self, sender, receiver):
+        self.switch(sender)  # Upstream does not compact its log for 30 s after it has sent a snapshot.
         self.lead(sender)
         receiver.stop()
         logged = len(receiver.logged())
@@ -206,7 +207,7 @@ def there_and_back(release):
     with site_of(theirs) as site:
         m1, m2, m3 = site.members
         site.wait_for_version(release)
-        learner = site.try_learner(ETCD)  # It replays the log.
+        learner = site.try_learner(ETCD)
         # A learner that a member has not dialed in time writes both forms.
         assert forms_of_attributes(learner, learner) <= forms_of_attributes(m1, learner) | {(2, 100, 1301)}
         site.switch(m3)
