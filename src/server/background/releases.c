@@ -110,7 +110,7 @@ bool releases_are_pending(const struct server *server)
 
 bool releases_is_on_trial(const struct server *server)
 {
-    return server_is_learner(server) && span_of(server).has_any;
+    return server_is_learner(server) && server->config->join.count == 0 && span_of(server).has_any;
 }
 
 static bool raises_nospace(struct slice entry)

@@ -1,7 +1,7 @@
 /* What this member may propose, given the releases of the other members.
  *
  *   1. An entry has a form that every member applies (state/entry_form.h).
- *   2. A learner among upstream members proposes only what upstream's learner would.
+ *   2. A learner on trial among upstream members proposes only what upstream's learner would.
  *
  * The proposer enforces both for every normal entry of this member. Callers ask beforehand only to choose a form, or to
  * give a client the reason.
@@ -27,7 +27,8 @@ enum entry_form releases_metadata_form(const struct server *server);
 enum entry_form releases_version_form(const struct server *server);
 /* Returns true for a short time after a leader is known, while the form of the attributes is likely to change. */
 bool releases_are_pending(const struct server *server);
-/* Returns true if this member is a learner, and another member runs upstream etcd. */
+/* Returns true if this member is a learner, and another member runs upstream etcd. With --join it is about to vote
+ * instead, and serves logins meanwhile. */
 bool releases_is_on_trial(const struct server *server);
 /* Returns true if the message has such an entry. The entry then leaves the log, so that Raft sends a snapshot. */
 bool releases_withhold(struct server *server, const struct raft_message *message);
