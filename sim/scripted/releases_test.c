@@ -196,3 +196,33 @@ TEST(releases, a_replay_gives_the_same_v2_index_and_a_snapshot_covers_the_v2_for
         stage_close();
     }
 }
+
+TEST(releases, a_leader_sends_no_member_an_entry_on_which_it_would_exit)
+{
+    static const struct {
+        uint32_t release;
+        const char *gets; /* by enum entry_form */
+    } cases[] = {{OURS, "yyyy"}, {4, "y-yy"}, {5, "yyyy"}, {6, "yyy-"}, {7, "yy--"}, {8, "yy--"}};
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        for (enum entry_form form = ENTRY_PORTABLE; form <= ENTRY_V2_DATA; form++) {
+            stage_open_leader(3, NULL);
+            identify(BOB, cases[i].release);
+            fake.of[ANN].is_silent = fake.of[BOB].is_silent = true;
+            stage_append(RAFT_ENTRY_NORMAL, entry_in(form));
+            bool gets = cases[i].gets[form] == 'y';
+            assert_int_equal(stage_count(BOB, RAFT_MSG_APP), gets);
+
+            raft_index index = stage_raft().last_index;
+            stage_ticks(2);
+            assert_int_equal(stage_logged("triggering snapshot"), 0);
+            fake.of[ANN].is_silent = false;
+            stage_ticks(5);
+            assert_true(stage.server->machine->applied >= index);
+            assert_int_equal(stage_raft().first_index > index, !gets);
+            stage_close();
+        }
+    }
+    assert_false(entry_form_suits(ENTRY_V2_METADATA, (struct version){3, 7}, 3));
+    assert_true(entry_form_suits(ENTRY_V2_METADATA, (struct version){3, 7}, 4));
+    assert_false(entry_form_suits(ENTRY_V2_METADATA, (struct version){3, 8}, 4));
+}
