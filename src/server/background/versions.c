@@ -250,8 +250,8 @@ static bool is_downgrade_complete(const struct server *server)
 
 static void end_downgrade(struct server *server)
 {
-    const Membershippb__DowngradeInfoSetRequest off =
-        MEMBERSHIPPB__DOWNGRADE_INFO_SET_REQUEST__INIT;
+    Membershippb__DowngradeInfoSetRequest off;
+    membershippb__downgrade_info_set_request__init(&off);
     struct raft_payload *payload = server__encode_own(server, REQUEST_DOWNGRADE_SET, &off);
     LOG_INFO(&server->log, "the cluster has been downgraded",
              log_str("cluster-version", CONFIG_PEER_VERSION));

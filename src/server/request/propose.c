@@ -260,7 +260,8 @@ struct raft_payload *server__encode_publish(struct server *server, enum entry_fo
 struct raft_payload *server__encode_version(struct server *server, char *version,
                                             enum entry_form form)
 {
-    Membershippb__ClusterVersionSetRequest set = MEMBERSHIPPB__CLUSTER_VERSION_SET_REQUEST__INIT;
+    Membershippb__ClusterVersionSetRequest set;
+    membershippb__cluster_version_set_request__init(&set);
     set.ver = version;
     struct raft_payload *v2 = v2_put(server, form, SLICE("/0/version"), slice_str(version));
     return metadata_in(form, v2, server__encode_own(server, REQUEST_VERSION_SET, &set));
