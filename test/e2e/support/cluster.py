@@ -4,7 +4,7 @@ import threading
 import time
 import urllib.request
 
-from harness import ETCD, WAIT_SECONDS, Server, contains, ctl, equal, started_servers, wait_until
+from harness import WAIT_SECONDS, Server, contains, ctl, equal, started_servers, wait_until
 from pbtiny import Client, parse, put_request, range_request
 
 CALL_SECONDS = 15
