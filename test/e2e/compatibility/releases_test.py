@@ -20,13 +20,17 @@ from wal_entries import normal_entries
 
 MANUAL = Path(ROOT, "docs/deployment/migration.md").read_text(encoding="utf-8")
 RELEASES = re.findall(r"^\| (3\.\d+\.\d+) \|", MANUAL, re.M)
-REFERENCE = subprocess.check_output([ETCD, "--version"], text=True).split()[2]
+REFERENCE = RELEASES[-1]
 # The steady writes stay far below this count, so no snapshot hides an entry from a rollback by chance.
 SNAPSHOT_COUNT = 3000
 FLAGS = ["--bcrypt-cost=4", "--strict-reconfig-check=false", f"--snapshot-count={SNAPSHOT_COUNT}"]
 PUBLISHED = "published local member"
 # Upstream 3.7.4 and later log "dropping" where earlier releases panic.
 HARM = re.compile(r'^panic|"level":"(panic|fatal)"|dropping legacy v2|dropped a proposal|data inconsistency', re.M)
+
+
+def release_of(binary):
+    return subprocess.check_output([binary, "--version"], text=True).split()[2]
 
 
 def upstream(release):
@@ -37,7 +41,7 @@ def upstream(release):
     if release == "3.8":
         return (os.environ.get("ETCDC_3_8") or official("3.8.0-alpha.0", "--server")) + "/etcd"
     binary = which("etcd") if release.startswith("3.4.") else official(release, "--server") + "/etcd"
-    if subprocess.check_output([binary, "--version"], text=True).split()[2] != release:
+    if release_of(binary) != release:
         raise Skip(f"the installed etcd is not {release}")
     return binary
 
@@ -231,7 +235,6 @@ def there_and_back(release):
 
 
 def test_each_release():
-    assert REFERENCE in RELEASES, RELEASES
     for release in RELEASES:
         def case(release=release):
             there_and_back(release)
@@ -240,6 +243,11 @@ def test_each_release():
 
 
 test_each_release()
+
+
+@test
+def clients_see_the_patch_level_of_the_reference():
+    equal({release_of(ETCD), release_of(upstream(REFERENCE))}, {REFERENCE})
 
 
 @test
