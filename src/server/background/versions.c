@@ -310,6 +310,11 @@ void versions_saved(struct versions *versions, raft_index index)
     struct server *server = versions->server;
     struct version target = server->machine->downgrade;
     char text[VERSION_TEXT];
+    if (!is_set(target) && versions->since > 0 && index >= versions->since &&
+        version_cmp(recorded_of(server), version_of(SERVER_FILES_VERSION)) == 0) {
+        versions->since = 0;
+        LOG_INFO(&server->log, "the data directory now records version 3.4");
+    }
     if (is_set(target) && !versions->is_ready && index >= versions->since &&
         version_cmp(recorded_of(server), target) <= 0) {
         versions->is_ready = true;

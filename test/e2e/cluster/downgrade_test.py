@@ -146,7 +146,7 @@ def any_etcd_from_3_4_on_takes_over_what_a_newer_one_has_left_to_ours():
         server.stop()
         server.binary = ETCD
         server.start()
-        until_logged(server, "saved snapshot to disk", 1)
+        until_logged(server, "now records version 3.4", 1)
         comes(lambda server=server: cluster_version(server), '"etcdcluster":"3.7.0"')
         server.stop()
         for binary in (which("etcd"), *(official(version) + "/etcd" for version in in_this_tier("3.5", "3.7"))):
