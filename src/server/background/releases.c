@@ -89,7 +89,7 @@ enum entry_form releases_metadata_form(const struct server *server)
     return span.has_any ? if_accepted(server, span.newest >= 6) : ENTRY_PORTABLE;
 }
 
-/* etcd.c 0.4 replays a portable entry correctly only for the first version (request/propose.c). A later one is
+/* etcd.c 0.4 replays a portable entry correctly only for the first version (server/request/propose.c). A later one is
  * proposed when all members are known, and among members of etcd.c a snapshot follows it. */
 enum entry_form releases_version_form(const struct server *server)
 {
