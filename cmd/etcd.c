@@ -67,9 +67,7 @@ struct process {
     struct join_probes *join_probes;   /* likewise */
     struct joined joined;              /* zero: the member joins no running cluster */
     bool is_discovered;
-    bool is_rolled_back; /* The member stops in order to join again. */
     bool is_stopping;
-    bool handles_signals;
     bool is_surplus; /* others have taken all places of the discovery token */
     struct errbuf why;
     enum stage stage;
@@ -99,9 +97,6 @@ static void on_signal(int signum, void *ctx)
     }
     p->signum = signum;
     startup_log_signal(p->config, signum);
-    if (p->member == NULL) { /* It is joining again, and has nothing to finish. */
-        posix_die_of(signum);
-    }
     stop_member(p);
 }
 
@@ -138,22 +133,11 @@ static void on_removed(void *ctx)
     stop_member(ctx);
 }
 
-static void on_rolled_back(void *ctx)
-{
-    struct process *p = ctx;
-    p->is_rolled_back = true;
-    stop_member(p);
-}
-
 /* Compatibility: until etcd serves, a signal ends it at once. Reading a large directory takes long,
  * and there is nothing to finish: what a kill leaves behind is a whole directory at any time. */
 static void on_serving(void *ctx)
 {
     struct process *p = ctx;
-    if (p->handles_signals) {
-        return;
-    }
-    p->handles_signals = true;
     posix_on_signal(p->env, SIGTERM, on_signal, p);
     posix_on_signal(p->env, SIGINT, on_signal, p);
     posix_on_signal(p->env, SIGHUP, on_hang_up, p);
@@ -351,7 +335,6 @@ static FALLIBLE start_member(struct process *p, struct errbuf *why)
         .on_serving = on_serving,
         .on_ready = on_ready,
         .on_removed = on_removed,
-        .on_rolled_back = on_rolled_back,
         .ctx = p,
         .joined = &p->joined,
     };
@@ -372,7 +355,7 @@ static FALLIBLE check_first_start(struct process *p, struct errbuf *why)
     return ERR_OK;
 }
 
-/* Runs the member until it has stopped. After a rollback, it starts again as a new member. */
+/* Runs the member until it has stopped. */
 static FALLIBLE run_member(struct process *p, struct errbuf *why)
 {
 #ifdef FAILPOINTS
@@ -383,17 +366,9 @@ static FALLIBLE run_member(struct process *p, struct errbuf *why)
     TRY(start_io_threads(p, why));
     p->disk_gauge = disk_gauge_new(p->env, p->loop, p->config->data_dir, config_wal_dir(p->config),
                                    config_backend_path(p->config));
-    for (;;) {
-        TRY(start_member(p, why));
-        loop_run(p->loop);
-        if (!p->is_rolled_back || p->signum != 0) {
-            return ERR_OK;
-        }
-        embed_free(&p->member);
-        member_set_free(&p->joined.members);
-        p->joined = (struct joined){0};
-        p->is_rolled_back = p->is_stopping = false;
-    }
+    TRY(start_member(p, why));
+    loop_run(p->loop);
+    return ERR_OK;
 }
 
 /* Compatibility: etcd calls whatever keeps it from starting "discovery failed". */

@@ -90,7 +90,7 @@ tests:
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: critical, job: etcd, instance: b}
-            exp_annotations: {summary: "b has different data than the majority, and has not been resynchronized"}
+            exp_annotations: {summary: "b has different data than the majority"}
       - alertname: EtcdDataDisputed
         eval_time: 10m
         exp_alerts:

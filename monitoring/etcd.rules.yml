@@ -63,7 +63,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has different data than the majority, and has not been resynchronized"
+          summary: "{{ $labels.instance }} has different data than the majority"
       - alert: EtcdDataDisputed
         expr: max by (job) (etcdc_server_data_disputed{job=~".*etcd.*"}) == 1
         for: 1m

@@ -5,7 +5,7 @@
  * host lose or roll back its disk. It checks that:
  *
  *   - the disks never hold two clusters, and a lost disk's member ID never returns;
- *   - only a member whose disk was rolled back reports a rollback, and no member exits;
+ *   - only a member whose disk was rolled back exits, and it joins again once the operator has emptied that disk;
  *   - the cluster becomes whole again with every acknowledged write, unless a majority of the disks was lost.
  *
  * SEED selects the first seed, SEEDS their number, and LOG prints the server logs. SIM_BUG plants a bug. */
@@ -103,17 +103,25 @@ static void run_close(struct run *run)
 
 /* ---- checks ---------------------------------------------------------------------------------- */
 
+static void wipe_host(struct run *run, unsigned at);
+static void start_host(struct run *run, unsigned at);
+
 static void check_host(struct run *run, unsigned at)
 {
     const struct sim_member *member = &run->cluster.members[at];
-    const struct server *server = server_at(run, at);
     struct host_state *host = &run->hosts[at];
+    if (host->is_rolled_back &&
+        (member->is_removed || strstr(sim_host_fatal(member->host), "was rolled back") != NULL ||
+         strstr(member->why.text, "was rolled back") != NULL)) {
+        assert_true(disk_exists(sim_host_disk(member->host), "/data/member/snap/db"));
+        host->is_rolled_back = false;
+        wipe_host(run, at);
+        start_host(run, at);
+    }
+    const struct server *server = server_at(run, at);
     if (sim_host_fatal(member->host)[0] != 0 || member->why.text[0] != 0 || member->is_removed) {
         RUN_FAIL(run, "m%u has exited: %s%s", at + 1, sim_host_fatal(member->host),
                  member->why.text);
-    }
-    if (member->is_rejoining && !host->is_rolled_back) {
-        RUN_FAIL(run, "m%u reports a rollback that has not happened", at + 1);
     }
     if (server == NULL) {
         return;
@@ -511,7 +519,7 @@ static void run_alone(struct run *run, unsigned at)
     give_flags(run, at, "10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379", 3);
 }
 
-TEST(bootstrap, an_image_from_when_the_member_was_alone_rejoins)
+TEST(bootstrap, an_image_from_when_the_member_was_alone_exits)
 {
     struct run run;
     run_open(&run, 1, 3);
@@ -540,22 +548,6 @@ TEST(bootstrap, a_host_that_ran_alone_does_not_serve_next_to_the_cluster)
     assert_true(sim_member_boot(&run.cluster.members[1]));
     cluster_run(&run.cluster, 20 * NS_PER_SEC);
     run_until_fatal(&run, sim_is_up(host_at(&run, 0)) ? 1 : 0, "have formed two separate clusters");
-    run_close(&run);
-}
-
-TEST(bootstrap, the_same_image_rejoins_twice)
-{
-    struct run run;
-    run_open(&run, 1, 3);
-    wait_until_whole(&run);
-    unsigned at = server_at(&run, 0)->is_leader ? 1 : 0;
-    take_image(&run, at);
-    write_key(&run, at);
-    advance(&run, NS_PER_SEC);
-    roll_back(&run, at);
-    roll_back(&run, at);
-    assert_string_equal(run.failure.text, "");
-    assert_int_equal(run.rejoins, 2);
     run_close(&run);
 }
 

@@ -97,31 +97,3 @@ TEST(forks, a_history_that_ends_before_the_log_begins_does_not_stop_the_member)
     cluster_close(&c);
     buf_fini(&stale);
 }
-
-/* Another data directory may run at the peer's address by then. */
-TEST(forks, a_forced_cluster_withholds_entries_after_a_reconnect_until_the_peer_responds)
-{
-    struct cluster c;
-    cluster_open(&c, 1, 1, NULL);
-    write_keys(&c, 1);
-    sim_member_flag(&c.members[0], "--force-new-cluster");
-    begin_next_term(&c);
-    unsigned peer = cluster_add_replica(&c, NULL);
-    cluster_shape(&c, peer, 5 * NS_PER_MS, 0);
-    write_keys(&c, 1);
-    struct server *leader = cluster_server(&c, 0);
-    const struct raft_message append = {.type = RAFT_MSG_APP,
-                                        .to = cluster_raft(&c, peer).id,
-                                        .term = cluster_raft(&c, 0).hard_state.term};
-    assert_false(succession_withholds(leader, &append));
-    mono_ns broken_at = sim_now(c.sim);
-    sim_net_break(sim_network(c.sim), sim_host_number(c.members[0].host),
-                  sim_host_number(c.members[peer].host));
-    while (!succession_withholds(leader, &append)) {
-        assert_true(sim_now(c.sim) < broken_at + 2 * NS_PER_SEC);
-        cluster_run(&c, NS_PER_MS);
-    }
-    cluster_run(&c, NS_PER_SEC);
-    assert_false(succession_withholds(leader, &append));
-    cluster_close(&c);
-}

@@ -181,15 +181,12 @@ static void retire_machines(struct past *past)
     past->retired_count++;
 }
 
-static void restore_host(struct past *past, unsigned at, enum past_step step)
+static void restore_host(struct past *past, unsigned at)
 {
     char token[16];
     snprintf(token, sizeof(token), "t%u", past->token);
     past_stop(past, at);
     restore_from_image(host_at(past, at), past->snapshot, ALL_THREE, token, NULL);
-    if (step == PAST_UPSTREAM_RESTORE || step == PAST_UPSTREAM_RESTORE_NEW_TOKEN) {
-        reset_side_files(sim_host_disk(host_at(past, at)), NULL);
-    }
     past_start(past, at, NULL);
 }
 
@@ -199,11 +196,15 @@ static void restore(struct past *past, enum past_step step, unsigned hosts)
     past->snapshot = restore_take_image(host_at(past, 0));
     write_many(past, "discarded", 10);
     retire_machines(past);
-    past->token += step == PAST_RESTORE_NEW_TOKEN || step == PAST_UPSTREAM_RESTORE_NEW_TOKEN;
+    past->restored_before = past->retired_count;
+    if (step == PAST_RESTORE_NEW_TOKEN) {
+        past->token++;
+        past->first_of_token = past->retired_count;
+    }
     for (unsigned at = 0; at < PAST_HOSTS; at++) {
         past->is_old[at] = at >= hosts;
         if (at < hosts) {
-            restore_host(past, at, step);
+            restore_host(past, at);
         }
     }
 }
@@ -290,7 +291,7 @@ void past_repeat_step(struct past *past, enum past_step step)
     } else if (step == PAST_REPLACE_ALL) {
         replace(past, 0);
     } else {
-        restore_host(past, 0, step);
+        restore_host(past, 0);
         past->is_old[0] = true; /* It has lost its writes, and has to be replaced. */
     }
 }

@@ -14,8 +14,6 @@ enum past_step {
     PAST_ROLL_BACK, /* and return */
     PAST_RESTORE,
     PAST_RESTORE_NEW_TOKEN,
-    PAST_UPSTREAM_RESTORE,
-    PAST_UPSTREAM_RESTORE_NEW_TOKEN,
     PAST_FORCE, /* at the first host; the others join again */
     PAST_REPLACE_ALL,
     PAST_STEP_COUNT,
@@ -27,6 +25,9 @@ struct past {
     /* The disks from before each step that retires machines. */
     struct disk *retired[PAST_STEPS_MAX][PAST_HOSTS];
     unsigned retired_count;
+    unsigned first_of_token; /* The first generation with the current token. */
+    unsigned
+        restored_before; /* A restore has reused the IDs of the generations from that one to before this one. */
     struct disk *snapshot;
     unsigned token;
     struct tally writes[PAST_WRITES_MAX]; /* Write n puts the key "k<n>". */

@@ -2,8 +2,8 @@
  *
  *   forced          one member continues with --force-new-cluster, perhaps after many rejected additions
  *   forced copy     a copy of a member's disk does so on a spare machine
- *   restored alone  the first member is restored from a snapshot, with its old token or a new one
- *   rolling         the members are restored one by one with their old token, while the others still run
+ *   restored alone  the first member is restored from a snapshot, with a new token
+ *   rolling         the members are restored one by one with a new token, while the others still run
  *
  * It also picks separate WAL directories, --join, short logs, slow replays, new members on either side, and an
  * earlier recovery of the predecessor. After every step:
@@ -49,7 +49,6 @@ struct run {
     bool is_replay_slow;
     struct host hosts[HOSTS];
     struct disk *snapshot;
-    const char *token;
     struct tally writes[WRITES_MAX]; /* Write n of the successor puts the key "k<n>". */
     unsigned write_count;
     struct tally ignored;
@@ -253,7 +252,8 @@ static void add_member(struct run *run, unsigned at, enum side side)
 static void restore(struct run *run, unsigned at, enum side side)
 {
     crash(run, at);
-    restore_from_image(host_at(run, at), run->snapshot, initial_cluster(run), run->token,
+    restore_from_image(host_at(run, at), run->snapshot, initial_cluster(run),
+                       side == SUCCESSOR ? "new" : "etcd-cluster",
                        run->has_wal_dir ? "/wal" : NULL);
     run->cluster.members[at].why.text[0] = 0;
     run->hosts[at].side = side;
@@ -350,7 +350,6 @@ static void recover(struct run *run)
         run->hosts[SPARE] = (struct host){.side = SUCCESSOR, .is_forced = true};
     } else if (run->procedure == RESTORED_ALONE) {
         crash_all(run);
-        run->token = draw(run, 3) == 0 ? "new" : run->token;
         restore(run, 0, SUCCESSOR);
     } else {
         for (unsigned left = VOTERS - draw(run, 2); left > 0; left--) {
@@ -423,7 +422,7 @@ static void check_writes(struct run *run)
 
 static void run_seed(struct run *run, uint64_t seed)
 {
-    *run = (struct run){.procedure = (enum procedure)(seed % PROCEDURES), .token = "etcd-cluster"};
+    *run = (struct run){.procedure = (enum procedure)(seed % PROCEDURES)};
     cluster_create(&run->cluster, seed, HOSTS);
     run->has_wal_dir = draw(run, 2) == 0;
     run->has_join = draw(run, 2) == 0;
@@ -464,41 +463,4 @@ TEST(recovery, a_recovered_cluster_stays_recovered)
         }
     }
     assert_int_equal(failures, 0);
-}
-
-/* The restore gives m1 an ID that the predecessor has removed. The other hosts then start from their old disks. */
-TEST(recovery, a_predecessor_that_has_replaced_a_restored_member_neither_stops_nor_absorbs_it)
-{
-    struct run run = {.procedure = ROLLING, .token = "etcd-cluster", .has_join = true};
-    struct disk *images[VOTERS];
-    cluster_create(&run.cluster, 1, HOSTS);
-    build_predecessor(&run);
-    crash(&run, 0);
-    disk_remove_tree(sim_host_disk(host_at(&run, 0)), "/data");
-    add_member(&run, 0, PREDECESSOR);
-    advance(&run, NS_PER_SEC);
-    crash_all(&run);
-    for (unsigned at = 0; at < VOTERS; at++) {
-        images[at] = sim_disk_clone(sim_host_disk(host_at(&run, at)));
-        restore(&run, at, SUCCESSOR);
-    }
-    start_side(&run, SUCCESSOR);
-    (void)settle(&run, SUCCESSOR);
-    advance(&run, NS_PER_SEC);
-    crash_all(&run);
-    for (unsigned at = 0; at < VOTERS; at++) {
-        if (at > 0) {
-            sim_host_restore(host_at(&run, at), images[at]);
-            run.hosts[at].side = PREDECESSOR;
-        }
-        sim_disk_free(&images[at]);
-        start(&run, at);
-    }
-    cluster_run(&run.cluster, 30 * NS_PER_SEC);
-    assert_string_equal(run.failure.text, "");
-    assert_int_equal(standing_state(cluster_server(&run.cluster, 0)).phase, PHASE_ACTIVE);
-    assert_false(serves(&run, 0));
-    assert_false(disk_exists(sim_host_disk(host_at(&run, 0)), "/data/member/rolled-back"));
-    sim_disk_free(&run.snapshot);
-    sim_free(&run.cluster.sim);
 }

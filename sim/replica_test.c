@@ -140,7 +140,8 @@ TEST(replica, a_lagging_replica_finds_its_inconsistency_under_load_and_resynchro
     for (unsigned voters = 1; voters <= 3; voters += 2) {
         struct cluster c;
         cluster_open(&c, 1, voters, NULL);
-        unsigned replica = cluster_add_replica(&c, NULL);
+        unsigned replica =
+            cluster_add_replica(&c, (const char *const[]){"--on-inconsistency=resync", NULL});
         work(&c, 50, 10);
         sim_host_delay(c.members[replica].host, 300 * NS_PER_MS);
         sim_enter(c.members[replica].host);

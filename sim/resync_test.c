@@ -11,6 +11,8 @@
 
 #define SNAP_DIR "/data/member/snap"
 
+static const char *const resyncs[] = {"--on-inconsistency=resync", NULL};
+
 static void count_kept_file(const char *name, void *ctx)
 {
     *(unsigned *)ctx += strncmp(name, "db.replaced-", 12) == 0;
@@ -58,7 +60,7 @@ static bool serves_reads(struct cluster *cluster, unsigned at)
 TEST(resync, at_the_limit_of_kept_databases_a_member_stays_fenced_and_keeps_voting)
 {
     struct cluster c;
-    cluster_open(&c, 1, 3, NULL);
+    cluster_open(&c, 1, 3, resyncs);
     unsigned at = c.followers[0];
     for (unsigned round = 1; round <= REPLACED_DATABASES_MAX; round++) {
         make_inconsistent(&c, at);
@@ -86,7 +88,7 @@ TEST(resync, at_the_limit_of_kept_databases_a_member_stays_fenced_and_keeps_voti
 TEST(resync, a_crash_between_keeping_and_replacing_does_not_use_up_the_limit)
 {
     struct cluster c;
-    cluster_open(&c, 1, 3, NULL);
+    cluster_open(&c, 1, 3, resyncs);
     unsigned at = c.followers[0];
     struct disk *disk = sim_host_disk(c.members[at].host);
     for (unsigned i = 0; i < REPLACED_DATABASES_MAX; i++) {
@@ -115,7 +117,7 @@ TEST(resync, a_member_that_only_reports_keeps_its_data_and_serves)
 TEST(resync, a_transfer_that_does_not_finish_is_abandoned_and_the_member_applies_again)
 {
     struct cluster c;
-    cluster_open(&c, 1, 3, NULL);
+    cluster_open(&c, 1, 3, resyncs);
     unsigned at = c.followers[0];
     struct disk *disk = sim_host_disk(c.members[at].host);
     sim_disk_fail(disk, SIM_OP_CREATE, "snap/tmp", 1, UINT64_MAX, ERR_NOSPACE);

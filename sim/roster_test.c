@@ -257,7 +257,7 @@ TEST(roster, a_voter_that_only_the_leader_misses_is_not_dead)
     scene_close(&scene);
 }
 
-TEST(roster, a_rolled_back_member_without_join_exits_and_stays_down)
+TEST(roster, a_rolled_back_member_exits_and_stays_down)
 {
     struct scene scene;
     struct tally writes = {0};
@@ -280,8 +280,12 @@ TEST(roster, a_rolled_back_member_without_join_exits_and_stays_down)
     /* No leader is left that knows of the rollback. */
     kill_member(&scene, scene.cluster.leader);
     sim_disk_crash(sim_host_disk(member->host), SIM_CRASH_LOSE, 0);
-    assert_false(sim_member_boot(member));
-    assert_non_null(strstr(member->why.text, "was rolled back"));
+    cluster_boot(&scene.cluster, at);
+    cluster_run(&scene.cluster, 10 * NS_PER_SEC);
+    assert_int_equal(cluster_raft(&scene.cluster, scene.cluster.followers[1]).lead, RAFT_NONE);
+    cluster_boot(&scene.cluster, scene.cluster.leader);
+    cluster_run(&scene.cluster, 10 * NS_PER_SEC);
+    assert_non_null(strstr(sim_host_fatal(member->host), "was rolled back"));
 
     /* The mark lapses beside the current data. */
     const char *path = "/data/member/rolled-back";

@@ -97,22 +97,6 @@ static void on_removed(void *ctx)
     embed_stop(member->embed, on_stopped, member);
 }
 
-static void start_again(struct timer *timer);
-
-static void on_stopped_to_rejoin(void *ctx)
-{
-    struct sim_member *member = ctx;
-    timer_init(&member->timer, start_again);
-    timer_start(sim_host_loop(member->host), &member->timer, 0);
-}
-
-static void on_rolled_back(void *ctx)
-{
-    struct sim_member *member = ctx;
-    member->is_rejoining = true;
-    embed_stop(member->embed, on_stopped_to_rejoin, member);
-}
-
 static bool start(struct sim_member *member)
 {
     struct embed_options options = {
@@ -123,7 +107,6 @@ static bool start(struct sim_member *member)
         .log_kept_bytes = member->log_kept_bytes,
         .pending_bytes_max = member->pending_bytes_max,
         .on_removed = on_removed,
-        .on_rolled_back = on_rolled_back,
         .ctx = member,
         .joined = member->joined.member_id == 0 ? NULL : &member->joined,
     };
@@ -203,18 +186,6 @@ static bool join_itself(struct sim_member *member)
     return true;
 }
 
-static void start_again(struct timer *timer)
-{
-    struct sim_member *member = CONTAINER_OF(timer, struct sim_member, timer);
-    embed_free(&member->embed);
-    member_set_free(&member->joined.members);
-    member->joined = (struct joined){0};
-    member->has_host = member->is_rejoining = false;
-    if (!join_itself(member)) {
-        fatal("it cannot join again: %s", member->why.text);
-    }
-}
-
 static bool run_member(struct sim_host *host, void *ctx)
 {
     struct sim_member *member = ctx;
@@ -264,7 +235,6 @@ bool sim_member_boot(struct sim_member *member)
     member->has_host = false;
     member->is_refused = false;
     member->is_removed = false;
-    member->is_rejoining = false;
     member->is_stopped = false;
     sim_boot(member->host, run_member, member);
     return sim_is_up(member->host);

@@ -28,7 +28,6 @@ struct sim_member {
     struct errbuf why;  /* it could not start */
     bool is_refused;    /* for what the others have said, which they may see otherwise later */
     bool is_removed;    /* from the cluster; it stops by itself */
-    bool is_rejoining;  /* It stops after a rollback, and then starts again by itself. */
     bool is_stopped;
     /* The program's log; may be NULL. */
     void (*log)(void *ctx, const struct sim_member *member, struct slice line);

@@ -135,7 +135,7 @@ static void on_snapshot(void *ctx, const struct raft_message *message)
     printf("snapshot %llu\n", (unsigned long long)message->snapshot->index);
 }
 
-static void on_removed(void *ctx, raft_id reporter, bool is_foreign)
+static void on_removed(void *ctx, raft_id reporter)
 {
     UNUSED(ctx);
     fatal("removed");

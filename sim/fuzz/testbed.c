@@ -103,8 +103,7 @@ void testbed_run(struct testbed *bed, uint64_t ns, const bool *is_done)
 struct server *testbed_server(struct testbed *bed, unsigned at)
 {
     const struct testbed_member *member = &bed->members[at];
-    bool is_open = member->is_running && member->sim.embed != NULL && !member->sim.is_removed &&
-                   !member->sim.is_rejoining;
+    bool is_open = member->is_running && member->sim.embed != NULL && !member->sim.is_removed;
     return is_open ? embed_server(member->sim.embed) : NULL;
 }
 

@@ -51,8 +51,8 @@ static void install_snapshot(struct growth *g)
 GROWTH_CASE(installing_a_snapshot, .prepare = leave_follower_behind, .run = install_snapshot,
             .n = 1200, .members = 3, .flags = {SHORT_LOG},
             .duties = {&takeover_duty, &snapshot_duty, &preload_duty, &publish_duty, &guard_duty,
-                       &standing_duty, &survey_duty, &succession_duty, &forks_duty, &progress_duty,
-                       &electorate_duty, &refusals_duty})
+                       &standing_duty, &survey_duty, &forks_duty, &progress_duty, &electorate_duty,
+                       &refusals_duty})
 
 static void check_consistency(struct growth *g)
 {
@@ -82,7 +82,7 @@ static void repair_follower(struct growth *g)
     assert_int_equal(g->cluster.snapshots, 1);
 }
 GROWTH_CASE(resynchronization, .prepare = fill_state, .run = repair_follower, .n = 200,
-            .members = 3, .duties = {&resync_duty})
+            .members = 3, .flags = {"--on-inconsistency=resync"}, .duties = {&resync_duty})
 
 /* These tasks handle members, not data. */
 static void stay_idle(struct growth *g)

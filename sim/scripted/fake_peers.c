@@ -182,11 +182,6 @@ bool peers_is_idle(const struct peers *peers)
     return true;
 }
 
-raft_id peers_mistaken_for(const struct peers *peers)
-{
-    return RAFT_NONE;
-}
-
 /* Only the test opens and closes connections. */
 /* clang-format off */
 void peers_add(struct peers *peers, raft_id id, const char *const *urls, size_t url_count) {}

@@ -45,7 +45,6 @@ static bool confirms(void)
 static void open_with_history(const char *flag)
 {
     stage_open_follower(3, flag);
-    fake.of[BOB].extensions.notice.last_index = 100;
     assert_true(admits(ANN, RAFT_MSG_HEARTBEAT, 2, HISTORY({2, 21, 4, 4})));
 }
 
@@ -61,7 +60,7 @@ TEST(forks, a_follower_adopts_only_the_terms_that_its_log_has_reached_and_keeps_
     assert_int_equal(own_record(3).id, 0);
     assert_true(admits(BOB, RAFT_MSG_HEARTBEAT, 2, HISTORY({1, 11, 0, 0})));
     assert_true(admits(BOB, RAFT_MSG_VOTE, 3, HISTORY({1, 11, 0, 0})));
-    assert_true(forks_lacks_term(stage.server, 11));
+    assert_int_equal(own_record(1).id, 0);
 
     stage.withholds_commits = true;
     stage_append(RAFT_ENTRY_NORMAL, NULL);
@@ -73,7 +72,7 @@ TEST(forks, a_follower_adopts_only_the_terms_that_its_log_has_reached_and_keeps_
     stage_heartbeat();
     assert_int_equal(own_record(3).last, next + 1);
     stage_restart(NULL);
-    assert_false(forks_lacks_term(stage.server, 31));
+    assert_int_equal(own_record(3).id, 31);
     assert_int_equal(own_record(2).last, next - 1);
     assert_int_equal(own_record(3).first, next);
     stage_close();
@@ -108,7 +107,8 @@ TEST(forks, a_leader_omits_its_history_only_while_the_same_process_confirms_it)
         assert_true(standing_admits(stage.server, &response, &fake.of[BOB].extensions));
     }
     stage_restart(NULL);
-    assert_false(forks_lacks_term(stage.server, id));
+    fake.of[BOB].family = PEER_ETCDC;
+    assert_int_equal(own_record(2).id, id);
     stage_close();
 }
 
@@ -180,23 +180,6 @@ TEST(forks, uncommitted_entries_conflict_only_with_a_committed_term_of_the_same_
     stage_close();
 }
 
-/* The last old member of a rolling restore meets a leader whose history has no commit yet. */
-TEST(forks, a_successor_is_recognized_before_its_first_commit_by_its_shorter_log)
-{
-    struct notice *notice = &fake.of[BOB].extensions.notice;
-    stage_open_follower(3, NULL);
-    notice->last_index = stage_raft().hard_state.commit;
-    assert_true(admits(BOB, RAFT_MSG_HEARTBEAT, 3, HISTORY({3, 30, 0, 0})));
-    notice->last_index--;
-    assert_true(admits(BOB, RAFT_MSG_VOTE, 3, HISTORY({3, 30, 0, 0})));
-    assert_true(admits(BOB, RAFT_MSG_HEARTBEAT, 3, HISTORY({3, 31, 0, 0})));
-    assert_true(admits(BOB, RAFT_MSG_HEARTBEAT, 3, HISTORY({2, 20, 0, 0})));
-    assert_false(forks_is_successor(stage.server));
-    assert_false(admits(BOB, RAFT_MSG_HEARTBEAT, 3, HISTORY({3, 30, 0, 0})));
-    assert_int_equal(stage_metric("etcdc_server_history_conflicts_total"), 1);
-    stage_close();
-}
-
 TEST(forks, the_log_overrules_a_stored_history_of_another_log)
 {
     for (raft_index extra = 0; extra < 2; extra++) {
@@ -217,7 +200,7 @@ TEST(forks, the_log_overrules_a_stored_history_of_another_log)
         assert_int_equal(disk_write_file(stage.disk, "/data/member/terms", buf_slice(&terms), NULL),
                          ERR_OK);
         stage_start(NULL);
-        assert_int_equal(own_record(2).id, extra > 0 ? 0 : 21);
+        assert_int_equal(own_record(2).id, 0);
         assert_int_equal(own_record(3).id, 0);
         stage_close();
         buf_fini(&terms);

@@ -21,6 +21,5 @@ units += [['scripted', files(
   'snapshots_test.c',
   'standing_test.c',
   'starved_test.c',
-  'succession_test.c',
   'survey_test.c',
 ), [server_dep, offline_dep]]]

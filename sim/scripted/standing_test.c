@@ -1,6 +1,7 @@
 /* server/standing/standing.c: what a member stores about its state, and how it acts on it. */
 #include "stage.h"
 
+#include "datadir/rollback.h"
 #include "datadir/state_file.h"
 #include "server/standing/standing_priv.h"
 
@@ -82,30 +83,42 @@ TEST(standing, an_exit_binds_its_mark_to_the_wal_unless_a_write_hangs_for_two_se
     }
 }
 
-static unsigned rejoins;
-
-static void on_rolled_back(void *ctx)
+TEST(standing, a_marked_member_takes_part_only_after_a_read_index_below_its_lost_entry)
 {
-    rejoins++;
-}
-
-TEST(standing, only_a_rolled_back_member_with_join_and_a_stored_mark_rejoins)
-{
-    enum { REJOINS, HAS_DIVERGED, LACKS_JOIN, LACKS_MARK, LACKS_OWNER, CASES };
-    for (int which = 0; which < CASES; which++) {
+    const struct rollback_mark mark = {SIDE_FILE_ROLLED_BACK, "the evidence", 50};
+    for (raft_index index = 49; index <= 50; index++) {
         stage_open_follower(3, NULL);
-        rejoins = 0;
-        stage.config->join.count = which != LACKS_JOIN;
-        stage.server->options.on_rolled_back = which == LACKS_OWNER ? NULL : on_rolled_back;
-        if (which == LACKS_MARK) {
-            sim_disk_fail(stage.disk, SIM_OP_CREATE, "rolled-back", 1, UINT64_MAX, ERR_IO);
-        }
-        assert_true(standing_report(
-            stage.server, which == HAS_DIVERGED ? EVIDENCE_CONTRADICTED : EVIDENCE_LOST_ENTRIES,
-            "why"));
-        stage_ticks(10);
-        assert_int_equal(rejoins, which == REJOINS);
-        assert_int_equal(stage.last_words.text[0] == 0, which == REJOINS);
+        assert_int_equal(rollback_mark(stage.config, stage.disk, &mark, true, NULL), ERR_OK);
+        stage_restart(NULL);
+        stage.drops_reads = true;
+        stage_ticks(60);
+        assert_int_equal(stage_count(BOB, RAFT_MSG_PRE_VOTE), 0);
+        assert_int_equal(stage_logged("delete member/rolled-back"), 1);
+        const struct raft_message vote = {.type = RAFT_MSG_VOTE, .term = 9};
+        assert_false(stage_admits(BOB, vote));
+        assert_false(
+            stage_admits(BOB, (struct raft_message){.type = RAFT_MSG_HEARTBEAT, .term = 9}));
+        stage_send(BOB,
+                   (struct raft_message){.type = RAFT_MSG_READ_INDEX_RESP, .term = 9, .index = 1});
+        assert_int_equal(stage_state().phase, PHASE_MARKED);
+        stage_grant_read(BOB, 9, index);
+        assert_int_equal(stage_state().phase, index < 50 ? PHASE_ACTIVE : PHASE_ROLLED_BACK);
+        assert_int_equal(stage_admits(BOB, vote), index < 50);
+        assert_int_equal(disk_exists(stage.disk, MARK), index >= 50);
         stage_close();
     }
+}
+
+TEST(standing, a_removed_leader_exits_only_after_a_voter_has_reported_the_removal)
+{
+    stage_open_leader(3, NULL);
+    stage_change(RAFTPB_ADD_LEARNER_NODE, CAT);
+    stage_change(RAFTPB_REMOVE_NODE, SELF);
+    fake.options.hooks.removed(stage.server, fake.of[CAT].id);
+    stage_ticks(15);
+    assert_int_equal(stage_logged("permanently removed"), 0);
+    fake.options.hooks.removed(stage.server, fake.of[ANN].id);
+    stage_ticks(1);
+    assert_int_equal(stage_logged("permanently removed"), 1);
+    stage_close();
 }

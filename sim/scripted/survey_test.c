@@ -108,7 +108,7 @@ TEST(survey, a_lone_member_yields_to_an_unknown_member_of_its_cluster_unless_it_
         assert_false(exits_at(7, 1));
         assert_false(exits_at(fake.options.cluster_id, fake.of[SELF].id));
         assert_int_equal(exits_at(fake.options.cluster_id, 1), !is_forced);
-        assert_int_equal(stage_logged("ignoring a peer"), is_forced);
+        assert_int_equal(stage_logged("but is no member"), is_forced);
         stage_close();
     }
 }

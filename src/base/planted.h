@@ -68,10 +68,6 @@
     X(stale_leader_stops,                                                                          \
       "one heartbeat of a suspended leader stops a majority that has moved on")                    \
     X(replay_talks, "a member exchanges messages while it replays old memberships")                \
-    X(succession_ignored, "a recovered cluster takes its predecessor for its own")                 \
-    X(unrelated_admitted, "a recovered cluster admits any history that does not contradict it")    \
-    X(rival_tolerated, "a member keeps serving beside a serving cluster that has removed it")      \
-    X(new_successor_followed, "an old member follows a restored leader that has no commit yet")    \
     X(copy_votes, "a copy of the leader's database counts as a second vote for it")                \
     X(fence_not_stored, "a restart lifts the fence")                                               \
     /* The log. */                                                                                 \

@@ -58,25 +58,23 @@ static void refuse(struct founder_check_options *options)
           (unsigned long long)options->member_id);
 }
 
-bool listed_members_parse(struct slice body, struct listed_members *out)
+/* Returns true if `body`, a response to GET /members, shows that this member has run. */
+static bool lists_as_published(struct slice body, raft_id member)
 {
     struct arena arena;
     struct json *json = NULL;
-    out->all.count = out->published.count = 0;
+    bool is_published = false;
     arena_init(&arena);
     bool is_list = json_parse(&arena, body, &json, NULL) == ERR_OK && json->kind == JSON_ARRAY;
-    for (const struct json *one = is_list ? json->children.first : NULL; one != NULL && is_list;
+    for (const struct json *one = is_list ? json->children.first : NULL; one != NULL;
          one = one->next) {
         const struct json *urls = json_get(one, "clientURLs");
         uint64_t id = 0;
-        is_list = json_to_u64(json_get(one, "id"), &id) == ERR_OK && id != RAFT_NONE &&
-                  raft_id_set_add(&out->all, id);
-        if (is_list && urls != NULL && urls->kind == JSON_ARRAY && urls->children.count > 0) {
-            is_list = raft_id_set_add(&out->published, id);
-        }
+        is_published |= json_to_u64(json_get(one, "id"), &id) == ERR_OK && id == member &&
+                        urls != NULL && urls->kind == JSON_ARRAY && urls->children.count > 0;
     }
     arena_fini(&arena);
-    return is_list;
+    return is_published;
 }
 
 static void on_members(void *ctx, const struct peer_answer *answer)
@@ -84,13 +82,12 @@ static void on_members(void *ctx, const struct peer_answer *answer)
     struct founder_question *question = ctx;
     struct founder_check *check = question->check;
     struct founder_check_options *options = &check->options;
-    struct listed_members listed;
     question->call = NULL;
     LOG_DEBUG(options->log, "requested the member list from another initial member",
               log_u64("status", answer->status), log_slice("members", answer->body),
               log_error(answer->why));
-    if (answer->status == 200 && listed_members_parse(answer->body, &listed) &&
-        raft_id_set_has(&listed.published, options->member_id) && !PLANTED(bootstrap_again)) {
+    if (answer->status == 200 && lists_as_published(answer->body, options->member_id) &&
+        !PLANTED(bootstrap_again)) {
         check->has_objection = true;
     }
     if (check->has_objection && options->objected == NULL) {

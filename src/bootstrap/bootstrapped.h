@@ -15,14 +15,6 @@ struct log;
 struct member_set;
 struct peers;
 
-/* A response to GET /members. */
-struct listed_members {
-    struct raft_id_set all;
-    struct raft_id_set published; /* These have run. */
-};
-/* Returns false if `body` is no member list. */
-bool listed_members_parse(struct slice body, struct listed_members *out);
-
 struct founder_check_options {
     struct loop *loop;
     struct disk *disk;

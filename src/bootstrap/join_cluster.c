@@ -18,7 +18,6 @@
 #include "bootstrap/own_host.h"
 #include "client/endpoint.h"
 #include "config/join.h"
-#include "datadir/rollback.h"
 #include "raft/types.h"
 #include "state/membership/member.h"
 #include "storage/bolt/bolt.h"
@@ -129,9 +128,6 @@ FALLIBLE join_cluster_recall(struct config *config, struct env *env, bool *is_du
 {
     bool joins = config->join.count > 0;
     bool has_log = false;
-    if (joins && !config->force_new_cluster) {
-        TRY(rollback_set_aside(config, env, why));
-    }
     /* Without --join, opening the data directory reports the error, with its remedy. */
     enum err err = wal_exists(env->disk, config_wal_dir(config), &has_log, why);
     TRY(joins ? err : ERR_OK);

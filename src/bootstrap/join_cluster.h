@@ -24,9 +24,8 @@
 
 #include "bootstrap/joining.h"
 
-/* Prepares every start, with or without --join, and determines whether this member has to join. With --join,
- * data that was rolled back is moved aside first (rollback.h). A member with a WAL gets its recorded address
- * (own_host.h), and in `joined_out` what it has recorded when it joined, if that is still there.
+/* Prepares every start, with or without --join, and determines whether this member has to join. A member with a
+ * WAL gets its recorded address (own_host.h), and in `joined_out` what it has recorded when it joined, if that is still there.
  *
  * ERR_INVALID: other hosts cannot reach the URLs in the flags */
 FALLIBLE join_cluster_recall(struct config *config, struct env *env, bool *is_due_out,

@@ -76,9 +76,6 @@ static void allow_data(struct sandbox *sandbox, struct arena *arena, const struc
     sandbox_allow(sandbox, SANDBOX_NEW_FILE, config_backend_path(config));
     sandbox_allow(sandbox, SANDBOX_DIRECTORY, config->wal_dir);
     sandbox_allow(sandbox, SANDBOX_CONTENTS, config->wal_dir);
-    if (config->wal_dir[0] != 0 && config->join.count > 0) {
-        sandbox_need(sandbox, SANDBOX_MOVES_FILES); /* See rollback_set_aside(). */
-    }
     if (config->restore_from[0] != 0) {
         sandbox_allow(sandbox, SANDBOX_READ, config->restore_from);
         sandbox_need(sandbox, SANDBOX_MOVES_FILES);

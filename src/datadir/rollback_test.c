@@ -32,24 +32,28 @@ static struct config *load_config(struct disk *disk, struct buf *log)
     return config;
 }
 
-TEST(rollback, no_directory_is_set_aside_or_deleted_beyond_the_limit)
+TEST(rollback, no_flipped_bit_lifts_a_mark_or_changes_its_lost_entry)
 {
+    const struct rollback_mark mark = {SIDE_FILE_ROLLED_BACK, "evidence", 77};
     struct disk *disk = sim_disk_new();
-    struct env *env = sim_env_new(1, disk);
     struct buf log = {0};
     struct config *config = load_config(disk, &log);
     struct errbuf why;
-    for (unsigned kept = 0; kept <= ROLLBACK_KEPT_MAX; kept++) {
-        bool is_full = kept == ROLLBACK_KEPT_MAX;
-        assert_int_equal(disk_mkdir_all(disk, "/data/member", 0700, &why), ERR_OK);
-        assert_int_equal(rollback_mark(config, disk, SIDE_FILE_ROLLED_BACK, "evidence", true, &why),
-                         ERR_OK);
-        assert_int_equal(rollback_set_aside(config, env, &why), is_full ? ERR_EXISTS : ERR_OK);
-        assert_int_equal(disk_exists(disk, "/data/member/rolled-back"), is_full);
+    raft_index lost = 0;
+    assert_int_equal(disk_mkdir_all(disk, "/data/member", 0700, &why), ERR_OK);
+    assert_int_equal(rollback_mark(config, disk, &mark, true, &why), ERR_OK);
+    assert_int_equal(rollback_check(config, disk, &lost, &why), ERR_OK);
+    assert_int_equal(lost, 77);
+    assert_int_equal(rollback_check(config, disk, NULL, &why), ERR_CORRUPT);
+    assert_non_null(strstr(why.text, "delete member/rolled-back"));
+    for (unsigned bit = 0; sim_disk_flip(disk, "/data/member/rolled-back", bit / 8, bit % 8);
+         bit++) {
+        lost = 0;
+        assert_true(rollback_check(config, disk, &lost, &why) == ERR_CORRUPT || lost == 77);
+        assert_true(sim_disk_flip(disk, "/data/member/rolled-back", bit / 8, bit % 8));
     }
     config_free(&config);
     buf_fini(&log);
-    sim_env_free(&env);
     sim_disk_free(&disk);
 }
 
@@ -60,10 +64,11 @@ TEST(rollback, a_diverged_member_is_told_what_forcing_a_new_cluster_discards)
     struct config *config = load_config(disk, &log);
     struct errbuf why;
     assert_int_equal(disk_mkdir_all(disk, "/data/member", 0700, &why), ERR_OK);
-    assert_int_equal(rollback_mark(config, disk, SIDE_FILE_DIVERGED, "evidence", true, &why),
-                     ERR_OK);
-    assert_int_equal(rollback_check(config, disk, &why), ERR_CORRUPT);
-    assert_non_null(strstr(why.text, "restore"));
+    const struct rollback_mark mark = {SIDE_FILE_DIVERGED, "evidence", 77};
+    raft_index lost = 0;
+    assert_int_equal(rollback_mark(config, disk, &mark, true, &why), ERR_OK);
+    assert_int_equal(rollback_check(config, disk, &lost, &why), ERR_CORRUPT);
+    assert_non_null(strstr(why.text, "delete member/diverged"));
     assert_non_null(strstr(why.text, "discard the cluster's data"));
     config->force_new_cluster = true;
     assert_int_equal(rollback_clear(config, disk, &why), ERR_OK);

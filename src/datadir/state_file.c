@@ -4,6 +4,8 @@
 #include "base/mem.h"
 
 #define HEAD_BYTES 16
+#define BINDING_BYTES 32
+#define BINDING_TAG ((uint64_t)0xffff << 48)
 #define CRC_BYTES 4
 #define RETRY_NS (10 * NS_PER_SEC)
 
@@ -14,6 +16,7 @@ struct state_file {
     struct timer retry;
     bool is_stopped;
     bool was_unreadable;
+    bool outlived_binding;
 
     /* The thread pool owns these while `is_writing`. */
     bool is_writing;
@@ -81,13 +84,38 @@ static void on_retry(struct timer *timer)
     write_if_due(CONTAINER_OF(timer, struct state_file, retry));
 }
 
+static void append_binding(struct wal_point point, struct buf *out)
+{
+    uint8_t *at = buf_extend(out, BINDING_BYTES);
+    memset(at, 0, BINDING_BYTES);
+    put_le64(at, BINDING_TAG | point.segment);
+    put_le32(at + 8, (uint32_t)point.offset + 1);
+    put_le32(at + 12, point.crc);
+}
+
+/* Removes the binding from the end of `body`. Returns false if there is none. */
+static bool take_binding(struct slice *body, struct wal_point *out)
+{
+    if (body->len < BINDING_BYTES ||
+        get_le64(body->data + body->len - BINDING_BYTES) < BINDING_TAG) {
+        return false;
+    }
+    body->len -= BINDING_BYTES;
+    const uint8_t *at = body->data + body->len;
+    *out = (struct wal_point){.segment = get_le64(at) - BINDING_TAG,
+                              .offset = get_le32(at + 8) & ~1u,
+                              .crc = get_le32(at + 12)};
+    return true;
+}
+
 static void set_due(struct state_file *file, struct slice contents)
 {
-    ASSERT(contents.len <= STATE_FILE_BYTES_MAX - HEAD_BYTES - CRC_BYTES);
+    ASSERT(contents.len <= STATE_FILE_BYTES_MAX - HEAD_BYTES - BINDING_BYTES - CRC_BYTES);
     buf_reset(&file->due);
     put_le64(buf_extend(&file->due, 8), file->options.cluster_id);
     put_le64(buf_extend(&file->due, 8), file->options.member_id);
     buf_append(&file->due, contents.data, contents.len);
+    append_binding(wal_synced_point(file->options.wal), &file->due);
     uint32_t crc = crc32c(0, file->due.data, file->due.len);
     put_le32(buf_extend(&file->due, CRC_BYTES), crc);
 }
@@ -107,7 +135,20 @@ void state_file_store_now(struct state_file *file, struct slice contents)
     }
 }
 
-static FALLIBLE unwrap(const struct state_file *file, struct slice bytes, struct buf *contents,
+static FALLIBLE check_binding(struct state_file *file, struct wal_point point, struct errbuf *why)
+{
+    const struct state_file_options *options = &file->options;
+    enum err err = wal_find_point(options->env->disk, options->wal_dir, point, why);
+    if (err == ERR_INVALID) {
+        /* It would count again once that segment is purged. */
+        TRY(side_file_remove(options->env->disk, options->dir, options->which, why));
+        return errf(why, ERR_EXISTS, "it belongs to another WAL");
+    }
+    file->outlived_binding = err == ERR_NOT_FOUND;
+    return file->outlived_binding ? ERR_OK : err;
+}
+
+static FALLIBLE unwrap(struct state_file *file, struct slice bytes, struct buf *contents,
                        struct errbuf *why)
 {
     if (bytes.len < HEAD_BYTES + CRC_BYTES || get_le32(bytes.data + bytes.len - CRC_BYTES) !=
@@ -118,7 +159,12 @@ static FALLIBLE unwrap(const struct state_file *file, struct slice bytes, struct
         get_le64(bytes.data + 8) != file->options.member_id) {
         return errf(why, ERR_EXISTS, "it belongs to another member");
     }
-    buf_append(contents, bytes.data + HEAD_BYTES, bytes.len - HEAD_BYTES - CRC_BYTES);
+    struct slice body = slice_of(bytes.data + HEAD_BYTES, bytes.len - HEAD_BYTES - CRC_BYTES);
+    struct wal_point point;
+    if (take_binding(&body, &point)) {
+        TRY(check_binding(file, point, why));
+    }
+    buf_append_slice(contents, body);
     return ERR_OK;
 }
 
@@ -150,6 +196,11 @@ struct state_file *state_file_open(const struct state_file_options *options, str
 bool state_file_was_unreadable(const struct state_file *file)
 {
     return file->was_unreadable;
+}
+
+bool state_file_outlived_binding(const struct state_file *file)
+{
+    return file->outlived_binding;
 }
 
 void state_file_stop(struct state_file *file)

@@ -1,9 +1,12 @@
 /* A small file in the member directory that keeps the state of a background task across restarts.
  *
- * A file that is corrupt or belongs to another member has no contents. Errors are logged and counted, and a write is
- * retried.
+ * A file that is corrupt, or belongs to another member or another WAL, has no contents. Errors are logged and counted,
+ * and a write is retried.
  *
- * Format: the cluster ID and the member ID, the contents, and the CRC-32C of all that, little-endian in 8, 8 and 4 bytes.
+ * Format, little-endian: the cluster ID and the member ID in 8 bytes each, the contents, the binding, and the CRC-32C
+ * of all that. The binding is a point of the WAL: its segment in 6 bytes, 2 bytes of ones, its offset plus 1 and its
+ * checksum in 4 bytes each, and 16 zeros. Releases up to 0.4 write none. They skip it as a term of the far future, or
+ * as surplus bytes.
  *
  * Threads: loop thread only. */
 #ifndef DATADIR_STATE_FILE_H
@@ -14,6 +17,7 @@
 #include "env/env.h"
 #include "env/loop.h"
 #include "storage/side_file.h"
+#include "storage/wal/wal.h"
 
 #define STATE_FILE_BYTES_MAX 8192
 
@@ -28,12 +32,16 @@ struct state_file_options {
     enum side_file which;
     uint64_t cluster_id;
     uint64_t member_id;
+    const struct wal *wal; /* borrowed until the last store */
+    const char *wal_dir;
 };
 
 /* Appends the stored contents to `contents`. It blocks, so call it before the member starts. */
 struct state_file *state_file_open(const struct state_file_options *options, struct buf *contents);
 /* Returns true if the file existed at that time, and was corrupt or could not be read. */
 bool state_file_was_unreadable(const struct state_file *file);
+/* Returns true if the WAL segment that the file was bound to has been purged. */
+bool state_file_outlived_binding(const struct state_file *file);
 /* Copies `contents` and stores them on the thread pool. Of several calls in a row, only the last may reach the disk. */
 void state_file_store(struct state_file *file, struct slice contents);
 /* Blocks until they are durable, unless the write fails or an earlier one is still being retried. */

@@ -547,14 +547,6 @@ static void on_removed(void *ctx)
     }
 }
 
-static void on_rolled_back(void *ctx)
-{
-    struct embed *member = ctx;
-    if (!member->is_stopping) {
-        member->options.on_rolled_back(member->options.ctx);
-    }
-}
-
 static struct admission *admission_of(struct embed *member)
 {
     struct admission_options options = {
@@ -618,7 +610,6 @@ static FALLIBLE open_member(struct embed *member, struct errbuf *why)
         .pending_bytes_max = member->options.pending_bytes_max,
         .on_ready = on_published,
         .on_removed = on_removed,
-        .on_rolled_back = member->options.on_rolled_back == NULL ? NULL : on_rolled_back,
         .joined = joined != NULL && joined->member_id != 0 ? joined : NULL,
         .ctx = member,
     };

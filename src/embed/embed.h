@@ -63,9 +63,6 @@ struct embed_options {
     void (*on_ready)(void *ctx);
     /* This member was removed from the cluster: stop it. May be NULL. */
     void (*on_removed)(void *ctx);
-    /* With --join, the data directory was rolled back: stop the member, and start again with
-     * join_cluster_recall(). If this is NULL, the process exits. */
-    void (*on_rolled_back)(void *ctx);
     void *ctx;
     /* From bootstrap/joining.h, when the member joins a running cluster; NULL, or without an id once
      * on_bound() is back: it does not. */

@@ -133,7 +133,7 @@ static void warn_of_verdicts(struct force *force)
                        "Warning: this member rejects clients, because its data differed "
                        "from the others'. Prefer another member.\n");
     }
-    if (rollback_check(force->config, force->disk, &mark) != ERR_OK) {
+    if (rollback_check(force->config, force->disk, NULL, &mark) != ERR_OK) {
         buf_printf(force->report, "Warning: %s.\n", mark.text);
     }
     buf_fini(&standing);

@@ -258,6 +258,26 @@ static FALLIBLE fresh_bucket(struct bolt_tx *tx, const char *name, struct bolt_b
     return bolt_bucket_create(bolt_root(tx), slice_str(name), out);
 }
 
+/* Sets *found if the bucket has a row for one of the new members. */
+static FALLIBLE find_old_ids(struct restore *r, struct bolt_tx *tx, enum backend_bucket which,
+                             bool *found)
+{
+    struct bolt_bucket *bucket = NULL;
+    struct bolt_cursor cursor;
+    struct bolt_item item;
+    enum err err = bolt_bucket(bolt_root(tx), slice_str(backend_bucket_name(which)), &bucket);
+    if (err == ERR_OK) {
+        bolt_cursor_init(&cursor, bucket);
+        err = bolt_cursor_first(&cursor, &item);
+    }
+    for (; err == ERR_OK; err = bolt_cursor_next(&cursor, &item)) {
+        uint64_t id = 0;
+        *found |=
+            slice_hex_to_u64(item.key, &id) == ERR_OK && member_set_find(r->members, id) != NULL;
+    }
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
 static FALLIBLE put_members(const struct restore *r, struct bolt_tx *tx)
 {
     struct bolt_bucket *bucket = NULL;
@@ -385,6 +405,10 @@ static FALLIBLE change_rows(struct restore *r, struct bolt_tx *tx)
         put_be64(timeline, r->options->folder->timeline);
         TRY(bolt_put(meta, SLICE(BACKUP_RESTORED_KEY), slice_of(timeline, sizeof(timeline))));
         TRY(identify(r, tx));
+    }
+    if (r->options->report != NULL) {
+        TRY(find_old_ids(r, tx, BUCKET_MEMBERS, &r->options->report->repeats_ids));
+        TRY(find_old_ids(r, tx, BUCKET_MEMBERS_REMOVED, &r->options->report->repeats_ids));
     }
     log_members(r);
     TRY(put_members(r, tx));

@@ -21,6 +21,7 @@
 /* The caller zeroes this, and frees `alarms`. */
 struct restore_report {
     size_t member_count;
+    bool repeats_ids; /* A new member has the ID of a current or former member in the snapshot. */
     /* The snapshot's alarms, as text. With a chain they are cleared. Otherwise they stay, as on the members that
      * upstream's etcdutl restores from the same file. */
     struct buf alarms;

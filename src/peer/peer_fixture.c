@@ -38,7 +38,7 @@ static void on_snapshot(void *ctx, const struct raft_message *message)
     ((struct peer_host *)ctx)->snapshot_index = message->snapshot->index;
 }
 
-static void on_removed(void *ctx, raft_id reporter, bool is_foreign)
+static void on_removed(void *ctx, raft_id reporter)
 {
     struct peer_host *host = ctx;
     ASSERT(reporter != RAFT_NONE);

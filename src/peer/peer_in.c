@@ -89,7 +89,7 @@ static void refused(struct peer_in *in)
     peer__deactivate(peer, "dial", peers__stream_name(in->kind), why.text);
     redial_later(in);
     if (in->status == 410) {
-        peer__told_removed(peer, slice_eq_str(text, PEER_FOREIGN_TEXT));
+        peer__told_removed(peer);
     }
 }
 
@@ -179,14 +179,6 @@ static void dial(struct peer_in *in)
     snprintf(priority, sizeof(priority), "%llu",
              (unsigned long long)peers->options.leader_priority);
     fields[count++] = (struct http_field){SLICE(PEER_PRIORITY_FIELD), slice_str(priority)};
-    const struct peers_hooks *hooks = &peers->options.hooks;
-    uint64_t succession = hooks->succession == NULL ? 0 : hooks->succession(hooks->ctx);
-    char succession_text[PEER_ID_TEXT];
-    if (succession != 0) {
-        snprintf(succession_text, sizeof(succession_text), "%llx", (unsigned long long)succession);
-        fields[count++] =
-            (struct http_field){SLICE(PEER_SUCCESSION_FIELD), slice_str(succession_text)};
-    }
     snprintf(path, sizeof(path), "/raft/stream/%s/%s",
              in->kind == PEER_STREAM_MSGAPP ? "msgapp" : "message", peers->id_text);
     in->url = peer->url;

@@ -106,7 +106,7 @@ static void on_end(struct http_call *call, enum err err, const char *trouble, vo
         peer__drained(peer);
     }
     if (was_removed) {
-        peer__told_removed(peer, false);
+        peer__told_removed(peer);
     }
 }
 

@@ -33,22 +33,12 @@ void peers__refuse(const struct peers *peers, struct http_request *request, unsi
     http_reply(request, status, fields, is_stream ? 4 : 3, slice_str(body));
 }
 
-/* Status 410 stops the sender. One whose cluster was recovered without this member is spared, unless both could serve. */
+/* Status 410 stops the sender. */
 static void refuse_removed(const struct peers *peers, struct http_request *request, raft_id from)
 {
-    const struct peers_hooks *hooks = &peers->options.hooks;
-    struct slice text;
-    uint64_t succession = 0;
     LOG_WARN(&peers->log, "rejected stream from remote peer because it was removed",
              log_str("local-member-id", peers->id_text), log_hex("remote-peer-id-from", from));
-    if (hooks->lacks_term != NULL && http_header(request, PEER_SUCCESSION_FIELD, &text) &&
-        slice_hex_to_u64(text, &succession) == ERR_OK &&
-        hooks->lacks_term(hooks->ctx, succession)) {
-        peers__refuse(peers, request, hooks->has_contact(hooks->ctx) ? 410 : 412,
-                      PEER_FOREIGN_TEXT);
-    } else {
-        peers__refuse(peers, request, 410, "removed member");
-    }
+    peers__refuse(peers, request, 410, "removed member");
 }
 
 static bool has_method(struct http_request *request, const char *method)
@@ -208,8 +198,6 @@ static void serve_stream(struct peers *peers, struct http_request *request, stru
         return;
     }
     if (!http_header(request, "X-Raft-To", &to) || !slice_eq_str(to, peers->id_text)) {
-        raft_id wanted = RAFT_NONE;
-        peers->mistaken_for = slice_hex_to_u64(to, &wanted) == ERR_OK ? wanted : RAFT_NONE;
         LOG_WARN(&peers->log, "ignored streaming request; ID mismatch",
                  log_str("local-member-id", peers->id_text), log_slice("remote-peer-id-header", to),
                  log_hex("remote-peer-id-from", from), log_str("cluster-id", peers->cluster_text));

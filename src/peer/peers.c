@@ -410,11 +410,6 @@ bool peers_active_since(const struct peers *peers, raft_id id, mono_ns *since_ou
     return true;
 }
 
-raft_id peers_mistaken_for(const struct peers *peers)
-{
-    return peers->mistaken_for;
-}
-
 struct peer_streams peers_streams(const struct peers *peers, raft_id id)
 {
     const struct peer *peer = peers__find(peers, id);
@@ -561,9 +556,9 @@ void peers__received(struct peers *peers, const struct raft_message *message)
     }
 }
 
-void peer__told_removed(const struct peer *peer, bool is_foreign)
+void peer__told_removed(const struct peer *peer)
 {
-    peer->peers->options.hooks.removed(peer->peers->options.hooks.ctx, peer->id, is_foreign);
+    peer->peers->options.hooks.removed(peer->peers->options.hooks.ctx, peer->id);
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */

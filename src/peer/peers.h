@@ -58,17 +58,10 @@ struct peers_hooks {
     uint32_t (*upstream_dialect)(void *ctx);
     /* A peer's upstream_dialect() was not 0. Called before the messages of that connection. May be NULL. */
     void (*upstream_reported)(void *ctx, uint32_t dialect);
-    /* A peer says that this member has been removed from the cluster; it may repeat that. `is_foreign`: that peer
-     * has a leader, and lacks this member's succession. */
-    void (*removed)(void *ctx, raft_id reporter, bool is_foreign);
+    /* A peer says that this member has been removed from the cluster; it may repeat that. */
+    void (*removed)(void *ctx, raft_id reporter);
     /* Was this member removed? Its streams are answered with 410. */
     bool (*is_removed)(void *ctx, raft_id id);
-    /* Returns the ID of this member's last succession (peer/term_history.h), or 0. May be NULL. */
-    uint64_t (*succession)(void *ctx);
-    /* Returns true if this member's history lacks the term with that ID. May be NULL. */
-    bool (*lacks_term)(void *ctx, uint64_t id);
-    /* Returns true if this member is in contact with a leader. Required with lacks_term(). */
-    bool (*has_contact)(void *ctx);
 };
 
 struct tls;
@@ -146,9 +139,6 @@ bool peers_is_early(const struct peers *peers, const struct http_request *reques
 
 /* Gives the time since which messages reach this peer; false: they do not. */
 bool peers_active_since(const struct peers *peers, raft_id id, mono_ns *since_out);
-
-/* Returns the other member that a peer last tried to reach at this member's address, or RAFT_NONE. */
-raft_id peers_mistaken_for(const struct peers *peers);
 
 /* The open message streams between this member and a peer. */
 struct peer_streams {

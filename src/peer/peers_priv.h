@@ -163,7 +163,6 @@ struct peers {
     struct histogram *arrival_save;
     uint64_t snapshot_kept_min; /* PEER_SNAPSHOT_KEPT_MIN, unless a test lowers it */
     bool is_stopped;
-    raft_id mistaken_for;
 };
 
 /* peers.c */
@@ -171,7 +170,7 @@ const char *peers__stream_name(enum peer_stream_kind kind); /* as etcd's log cal
 struct peer *peers__find(const struct peers *peers, raft_id id);
 void peers__add_remote(struct peers *peers, raft_id id, struct slice urls);
 /* The fields of every request; returns how many. */
-#define PEER_FIELDS_MAX 11
+#define PEER_FIELDS_MAX 10
 size_t peers__fields(struct peers *peers, struct http_field out[PEER_FIELDS_MAX]);
 /* Members of etcd.c recognize each other by this field of their requests. Go's etcd ignores it. */
 #define PEER_PROGRAM_FIELD "X-Server-Program"
@@ -180,10 +179,6 @@ size_t peers__fields(struct peers *peers, struct http_field out[PEER_FIELDS_MAX]
 #define PEER_PRIORITY_FIELD "X-Leader-Priority"
 /* The presence of this field announces PEER_ETCDC. */
 #define PEER_DIALECTS_FIELD "X-Dialects"
-/* This field carries peers_hooks.succession in hexadecimal, unless that is 0. */
-#define PEER_SUCCESSION_FIELD "X-Succession"
-/* The body of a refusal by a member that lacks that succession. */
-#define PEER_FOREIGN_TEXT "the peer is not part of this restore or forced new cluster"
 /* This field carries peers_hooks.upstream_dialect in decimal, in requests and in the responses of streams. */
 #define PEER_UPSTREAM_FIELD "X-Upstream-Dialect"
 struct http_field peers__upstream_field(struct peers *peers);
@@ -195,7 +190,7 @@ uint64_t peers__dial_ns(const struct peers *peers);
 void peers__received(struct peers *peers, const struct raft_message *message);
 /* False: it was not for us. */
 bool peers__accepts(struct peers *peers, const struct raft_message *message);
-void peer__told_removed(const struct peer *peer, bool is_foreign);
+void peer__told_removed(const struct peer *peer);
 void peer__activate(struct peer *peer);
 /* "failed to <action> <peer> on <source> (<why>)" */
 void peer__deactivate(struct peer *peer, const char *action, const char *source, const char *why);

@@ -51,45 +51,6 @@ bool term_history_has_committed(const struct term_history *history, raft_term te
     return false;
 }
 
-const struct term_record *term_history_succession(const struct term_history *history)
-{
-    for (size_t i = history->count; i-- > 0;) {
-        if (history->records[i].id != 0 && history->records[i].id % 2 == 0) {
-            return &history->records[i];
-        }
-    }
-    return NULL;
-}
-
-bool term_history_includes(const struct term_history *history, const struct term_record *record)
-{
-    for (size_t i = 0; i < history->count; i++) {
-        if (history->records[i].term == record->term) {
-            return history->records[i].id == record->id;
-        }
-    }
-    return false;
-}
-
-/* A restore repeats terms and indexes, so they count only where no ID can. All logs begin with term 1. */
-static bool is_shared(const struct term_record *a, const struct term_record *b)
-{
-    bool overlap = a->first != 0 && a->first <= b->last && b->first <= a->last;
-    return a->term == b->term && (a->id != 0 ? a->id == b->id : overlap && a->term > 1);
-}
-
-bool term_history_is_related(const struct term_history *own, const struct term_history *other)
-{
-    for (size_t i = own->count; i-- > 0;) {
-        for (size_t k = other->count; k-- > 0;) {
-            if (is_shared(&own->records[i], &other->records[k])) {
-                return true;
-            }
-        }
-    }
-    return false;
-}
-
 static bool merge_record(struct term_record *into, const struct term_record *from)
 {
     bool has_id = into->id == 0 && from->id != 0;
@@ -113,13 +74,12 @@ bool term_history_add(struct term_history *history, const struct term_record *re
         return merge_record(&records[at - 1], record);
     }
     bool is_full = history->count == TERM_HISTORY_MAX;
-    size_t oldest = term_history_succession(history) == records;
-    if ((record->id == 0 && record->first == 0) || (is_full && at <= oldest)) {
+    if ((record->id == 0 && record->first == 0) || (is_full && at == 0)) {
         return false;
     }
     if (is_full) {
         at--;
-        memmove(records + oldest, records + oldest + 1, (at - oldest) * sizeof(*records));
+        memmove(records, records + 1, at * sizeof(*records));
     } else {
         memmove(records + at + 1, records + at, (history->count - at) * sizeof(*records));
         history->count++;

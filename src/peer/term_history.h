@@ -10,9 +10,6 @@
  * Two histories that contradict each other therefore prove a fork. Either fact may be unknown, as for a term that
  * upstream etcd led, and an unknown fact contradicts nothing.
  *
- * An ID is odd, except in the first term after a restore or a forced new cluster. That term is a *succession*: it
- * tells the recovered cluster from its predecessor, which has the same cluster ID and may have the same member IDs.
- *
  * Encoding: for each term, in ascending order, its four fields as little-endian 64-bit words.
  *
  * Threads: any; the functions hold no state. */
@@ -21,7 +18,7 @@
 
 #include "raft/types.h"
 
-/* Older terms are forgotten, except the last succession, and a fork before them is no longer visible. */
+/* Older terms are forgotten, and a fork before them is no longer visible. */
 #define TERM_HISTORY_MAX 128
 #define TERM_RECORD_BYTES 32
 
@@ -32,6 +29,12 @@ struct term_record {
         first; /* The entries from `first` to `last` are committed and have this term; 0: none is known. */
     raft_index last;
 };
+
+/* Compatibility: the ID is odd, because releases 0.3 and 0.4 take an even one for the first term after a recovery. */
+static inline uint64_t term_id_new(uint64_t random)
+{
+    return random | 1;
+}
 
 /* Zero-initialize it. Its records never contradict each other. */
 struct term_history {
@@ -47,13 +50,6 @@ const struct term_record *term_history_compare(const struct term_history *own,
                                                const struct term_history *other);
 /* Returns true if an entry of `term` is known to be committed. */
 bool term_history_has_committed(const struct term_history *history, raft_term term);
-/* Returns the newest succession, or NULL. */
-const struct term_record *term_history_succession(const struct term_history *history);
-/* Returns true if the history has that term with that ID. */
-bool term_history_includes(const struct term_history *history, const struct term_record *record);
-/* Returns true if both have a term with the same ID. For a term whose ID `own` lacks, as after a leader of upstream
- * etcd, a committed entry with the same index counts instead. */
-bool term_history_is_related(const struct term_history *own, const struct term_history *other);
 
 /* Adds the facts of `record`, which must not contradict the history. Returns true if they are more than a later
  * `last`, which changes with every entry and can be read from the log again. */

@@ -112,15 +112,3 @@ TEST(term_history, a_full_history_forgets_its_oldest_term)
     assert_int_equal(history.records[1].term, 7);
     assert_int_equal(history.records[TERM_HISTORY_MAX - 1].term, 2 * TERM_HISTORY_MAX + 2);
 }
-
-TEST(term_history, the_last_succession_is_never_forgotten)
-{
-    struct term_history history = {0};
-    for (raft_term term = 1; term <= 3 * TERM_HISTORY_MAX; term++) {
-        const struct term_record record = {.term = term, .id = term == 2 || term == 5 ? 8 : 7};
-        assert_true(term_history_add(&history, &record));
-        assert_true(term_history_includes(&history, &record));
-    }
-    assert_int_equal(term_history_succession(&history)->term, 5);
-    assert_int_equal(history.records[1].term, 2 * TERM_HISTORY_MAX + 2);
-}

@@ -90,7 +90,6 @@ server_lib = static_library('server', files(
   'standing/forks.c',
   'standing/guard.c',
   'standing/standing.c',
-  'standing/succession.c',
   'standing/survey.c',
   'standing/electorate.c',
   'standing/progress.c',

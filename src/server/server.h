@@ -48,9 +48,6 @@ struct server_options {
     void (*on_ready)(void *ctx); /* once: published, clients may be served */
     /* Once: this member was removed from the cluster, and is to be stopped. May be NULL. */
     void (*on_removed)(void *ctx);
-    /* Once, with --join: the data directory was rolled back, so the member is to be stopped and started again
-     * (datadir/rollback.h). If this is NULL, the process exits. */
-    void (*on_rolled_back)(void *ctx);
     const struct joined *joined; /* of joining.h; NULL: the member joins no running cluster */
     void *ctx;
 };

@@ -41,6 +41,8 @@ struct state_file *server__open_state_file(const struct server *server, enum sid
         .which = which,
         .cluster_id = server->machine->cluster_id,
         .member_id = server->machine->member_id,
+        .wal = node_wal(server->node),
+        .wal_dir = config_wal_dir(server->config),
     };
     return state_file_open(&options, contents);
 }

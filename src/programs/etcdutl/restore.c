@@ -220,6 +220,8 @@ static FALLIBLE restore_moment(struct ctl *ctl, struct restore_point *moment,
                        moment->status.has_v2_keys ? "Warning: " BACKUP_V2_WARNING ".\n" : "");
         show_restored(ctl, moment, findings.written_ms);
         if (report.member_count > 1 && !options.repeats_id) {
+            buf_append_str(&ctl->err, "Warning: if you have done this restore before, both clusters may have the same "
+                           "IDs. In that case, restore with a new --initial-cluster-token.\n");
             show_arguments(ctl, &options);
         }
     }
@@ -315,6 +317,13 @@ static int restore_file(struct ctl *ctl, const struct command_call *call,
                    "Warning: the snapshot has active alarms: %s. The restored cluster rejects "
                    "writes until you run `etcdctl alarm disarm`.\n",
                    buf_cstr(&report.alarms));
+    }
+    if (code == CTL_OK && report.repeats_ids) {
+        buf_append_str(
+            &ctl->err,
+            "Warning: the restored cluster reuses IDs of the cluster in the snapshot, so its "
+            "old machines can undo the restore. Keep them switched off, or restore all "
+            "members with a new --initial-cluster-token.\n");
     }
     options->report = NULL;
     buf_fini(&report.alarms);

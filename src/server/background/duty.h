@@ -97,6 +97,11 @@ FALLIBLE takeover_step(struct takeover *takeover, struct server *server);
 /* Lets go of what has been read; safe when there is nothing. */
 void takeover_drop(struct takeover *takeover);
 
+/* ---- this member's removal: leaving.c --------------------------------------------------------- */
+
+/* peers_hooks.removed; `ctx` is the server. */
+void leaving_on_report(void *ctx, raft_id reporter);
+
 /* ---- replacing inconsistent data: resync.c ---------------------------------------------------- */
 
 /* Returns true while no further entry may be begun. */

@@ -1,29 +1,13 @@
-/* This member was removed from the cluster: it stops, after a moment.
- *
- * With --join, a member that learns of its removal at its start may be an old disk image of a host that has since
- * replaced it. The cluster then lists a successor with this member's name and peer URL, and arrives here when it
- * dials that successor. This member then rejoins as after any rollback. A retired machine, whose successor runs
- * elsewhere, and a member that an operator has removed stay out and leave their data in place. */
+/* This member was removed from the cluster: it stops, after a moment. */
 #include "server/background/duties.h"
-
-#include "codec/json/json.h"
-
-#include <inttypes.h>
-
-#define LIST_TIMEOUT_NS (2 * NS_PER_SEC)
-#define DIAL_CHECK_NS (100 * NS_PER_MS)
-#define LIST_LEN_MAX ((size_t)1 << 20)
 
 struct leaving {
     struct server *server;
     bool is_on;
     bool needs_confirmation; /* Possibly no remaining voter knows that the removal is committed. */
+    bool is_confirmed; /* A voter has reported it. From 0.4 on, the commit is then on its disk. */
     mono_ns leave_by;
     struct timer timer;
-    struct peer_call *call; /* This asks for the member list. */
-    size_t asked_count;
-    member_id successor;
-    mono_ns give_up_at; /* This member waits until then for a peer that dials the successor. */
 };
 
 /* The others may still need to hear that the removal is committed. Source: etcd's stopWithDelay. */
@@ -42,102 +26,19 @@ static void announce_removal(struct server *server)
     }
 }
 
-static bool is_successor(const struct server *server, const struct json *row, uint64_t *id_out)
-{
-    const struct url_list *own = &server->config->initial_advertise_peer_urls;
-    const struct json *urls = json_get(row, "peerURLs");
-    if (json_to_u64(json_get(row, "id"), id_out) != ERR_OK ||
-        *id_out == server->machine->member_id || urls == NULL || urls->kind != JSON_ARRAY ||
-        !slice_eq_str(json_string_or(json_get(row, "name"), SLICE_EMPTY), server->config->name)) {
-        return false;
-    }
-    for (const struct json *url = urls->children.first; url != NULL; url = url->next) {
-        for (size_t i = 0; i < own->count; i++) {
-            if (slice_eq_str(json_string_or(url, SLICE_EMPTY), own->items[i].text)) {
-                return true;
-            }
-        }
-    }
-    return false;
-}
-
-static void await_dial(struct server *server)
-{
-    struct leaving *leaving = server->duties->leaving;
-    mono_ns now = loop_now(server->loop);
-    if (peers_mistaken_for(server->peers) == leaving->successor) {
-        struct errbuf evidence;
-        errf(&evidence, ERR_OK, "member %" PRIx64 " has replaced this member at the same address",
-             leaving->successor);
-        (void)standing_report(server, EVIDENCE_LOST_ENTRIES, evidence.text);
-    } else if (now < leaving->give_up_at) {
-        timer_start(server->loop, &leaving->timer, now + DIAL_CHECK_NS);
-    } else {
-        LOG_WARN(&server->log,
-                 "another machine has replaced this member, and the cluster connects to that "
-                 "machine; exiting without changing the data directory",
-                 log_hex("successor-member-id", leaving->successor));
-        announce_removal(server);
-    }
-}
-
-static void ask_next_member(struct server *server);
-
-static void on_member_list(void *ctx, const struct peer_answer *answer)
+void leaving_on_report(void *ctx, raft_id reporter)
 {
     struct server *server = ctx;
-    struct arena arena;
-    struct json *list = NULL;
-    uint64_t id = 0;
-    bool has_successor = false;
-    server->duties->leaving->call = NULL;
-    arena_init(&arena);
-    bool is_list = answer->status == 200 && answer->cluster_id == server->machine->cluster_id &&
-                   json_parse(&arena, answer->body, &list, NULL) == ERR_OK &&
-                   list->kind == JSON_ARRAY;
-    for (const struct json *row = is_list ? list->children.first : NULL;
-         row != NULL && !has_successor; row = row->next) {
-        has_successor = is_successor(server, row, &id);
-    }
-    arena_fini(&arena);
-    /* The list may be that of a recovered cluster's predecessor. */
-    if (has_successor && !succession_is_unproven(server, id)) {
-        /* The peers dial again when their streams to this host's previous process have timed out. */
-        server->duties->leaving->successor = id;
-        server->duties->leaving->give_up_at =
-            loop_now(server->loop) + (mono_ns)server->config->raft_read_timeout_ns + LEAVE_NS;
-        await_dial(server);
-    } else if (is_list) {
-        announce_removal(server);
-    } else {
-        LOG_WARN(&server->log,
-                 "failed to get the member list from a peer, which is needed to check whether a "
-                 "new member has replaced this one",
-                 log_u64("status-code", answer->status), log_error(answer->why));
-        ask_next_member(server);
-    }
-}
-
-static void ask_next_member(struct server *server)
-{
-    static const struct peer_question question = {.method = "GET",
-                                                  .path = "/members",
-                                                  .timeout_ns = LIST_TIMEOUT_NS,
-                                                  .answer_max = LIST_LEN_MAX};
-    struct leaving *leaving = server->duties->leaving;
-    if (leaving->asked_count >= server->connected.count) {
-        announce_removal(server);
-        return;
-    }
-    leaving->call = peers_ask(server->peers, server->connected.ids[leaving->asked_count++],
-                              &question, on_member_list, server);
+    server->duties->leaving->is_confirmed |=
+        !raft_id_set_has(&server->machine->conf_state.learners, reporter);
+    (void)standing_report(server, EVIDENCE_REMOVAL, NULL);
 }
 
 /* A leader that commits its own removal may be the only one to know. If the others crash now, they need its vote,
  * so it neither acknowledges the removal nor exits before one of them has applied it. */
 static bool awaits_confirmation(const struct server *server)
 {
-    return server->duties->leaving->needs_confirmation && !succession_is_removal_confirmed(server);
+    return server->duties->leaving->needs_confirmation && !server->duties->leaving->is_confirmed;
 }
 
 static void on_leave(struct timer *timer)
@@ -146,14 +47,9 @@ static void on_leave(struct timer *timer)
     if (!standing_may(server, MAY_RUN)) {
         return;
     }
-    if (server->duties->leaving->successor != RAFT_NONE) {
-        await_dial(server);
-    } else if (server->config->join.count > 0 && server->config->join_replace &&
-               !server->has_published) {
-        ask_next_member(server);
-    } else if (awaits_confirmation(server) ||
-               (server__is_applying(server) &&
-                loop_now(server->loop) < server->duties->leaving->leave_by)) {
+    if (awaits_confirmation(server) ||
+        (server__is_applying(server) &&
+         loop_now(server->loop) < server->duties->leaving->leave_by)) {
         timer_start(server->loop, timer, loop_now(server->loop) + FOLLOWER_LEAVE_NS);
     } else {
         announce_removal(server);
@@ -222,7 +118,6 @@ static void open(struct server *server)
 static void stop(struct server *server)
 {
     timer_stop(server->loop, &server->duties->leaving->timer);
-    peer_call_cancel(&server->duties->leaving->call);
 }
 
 static void free_leaving(struct server *server)

@@ -76,14 +76,6 @@ static void on_answer(void *ctx, const struct peer_answer *answer)
     }
 }
 
-/* A predecessor must not raise an alarm. It still agrees at the revision of a new restore, where the initial check
- * has to find members that were restored from different snapshots. */
-static bool may_compare(const struct server *server, raft_id id)
-{
-    return !succession_is_unproven(server, id) ||
-           (standing_began_restored(server) && checker_holds_clients(server));
-}
-
 /* `only` is RAFT_NONE for all members. */
 static void ask_members(struct peer_hashes *hashes, raft_id only, int64_t revision,
                         void (*done)(void *ctx), void *ctx)
@@ -107,8 +99,7 @@ static void ask_members(struct peer_hashes *hashes, raft_id only, int64_t revisi
     for (size_t i = 0; i < member_set_count(members); i++) {
         raft_id id = member_set_at(members, i)->id;
         if (id != server->machine->member_id && !member_is_replica(member_set_at(members, i)) &&
-            may_compare(server, id) && (only == RAFT_NONE || id == only) &&
-            hashes->count < ARRAY_LEN(hashes->of)) {
+            (only == RAFT_NONE || id == only) && hashes->count < ARRAY_LEN(hashes->of)) {
             struct peer_hash *hash = &hashes->of[hashes->count++];
             *hash = (struct peer_hash){.hashes = hashes, .member = id};
             hashes->waiting++;

@@ -39,6 +39,7 @@ struct boot {
     bool lacks_snap_file; /* `snap` is rebuilt from a WAL record and the database. */
     struct snap snap;
     bool is_received; /* the database is as another member sent it, and may be ahead of the WAL */
+    raft_index lost_index; /* of member/rolled-back, if that holds; else 0 */
     struct wal_summary summary;
     raft_index newest_snapshot; /* of the WAL's committed records, with or without a file */
     struct wal *wal;
@@ -681,13 +682,13 @@ static struct standing_origin origin_of(const struct boot *boot, const struct ra
 {
     struct standing_origin origin = {
         .membership_at = logged_index(boot),
-        .restored_at = raft->last_index == boot->summary.restored_at ? raft->last_index : 0,
+        .is_restored = raft->last_index != 0 && raft->last_index == boot->summary.restored_at,
         .is_forced = boot->config->force_new_cluster ||
                      (boot->summary.recovered_in > INITIAL_TERM &&
                       boot->summary.recovered_in == raft->hard_state.term),
-        .recovered_in = boot->config->force_new_cluster && boot->has_log
-                            ? raft->hard_state.term
-                            : boot->summary.recovered_in,
+        .was_recovered =
+            (boot->config->force_new_cluster && boot->has_log) || boot->summary.recovered_in != 0,
+        .lost_index = boot->lost_index,
     };
     for (size_t i = 0; i < boot->contents.entry_count; i++) {
         const struct raft_entry *entry = &boot->contents.entries[i];
@@ -703,7 +704,7 @@ static struct standing_origin origin_of(const struct boot *boot, const struct ra
 static FALLIBLE open_storage(struct boot *boot)
 {
     if (!boot->config->force_new_cluster) {
-        TRY(rollback_check(boot->config, boot->disk, boot->why));
+        TRY(rollback_check(boot->config, boot->disk, &boot->lost_index, boot->why));
     }
     if (boot->has_log) {
         TRY(load_snapshot(boot));
@@ -727,7 +728,7 @@ static FALLIBLE open_storage(struct boot *boot)
     }
     TRY(open_log(boot));
     /* A refused start must keep the marks. */
-    return rollback_clear(boot->config, boot->disk, boot->why);
+    return boot->lost_index != 0 ? ERR_OK : rollback_clear(boot->config, boot->disk, boot->why);
 }
 
 static FALLIBLE boot_member(struct boot *boot)

@@ -91,11 +91,6 @@ static bool is_removed(void *ctx, raft_id id)
     return member_set_is_removed(server->machine->members, id);
 }
 
-static bool has_contact(void *ctx)
-{
-    return server_has_contact(ctx);
-}
-
 bool server__may_forward(void *ctx, raft_id leader)
 {
     const struct server *server = ctx;
@@ -152,8 +147,7 @@ void server__send(void *ctx, const struct raft_message *messages, size_t count)
     watch_heartbeats(server, messages, count);
     server_stats_sent(server, messages, count);
     for (size_t i = 0; i < count; i++) {
-        if (backpressure_withholds(server, &messages[i]) ||
-            succession_withholds(server, &messages[i]) || space_withholds(server, &messages[i]) ||
+        if (backpressure_withholds(server, &messages[i]) || space_withholds(server, &messages[i]) ||
             releases_withhold(server, &messages[i])) {
             peers_send(server->peers, messages + sent, i - sent);
             sent = i + 1;
@@ -237,10 +231,7 @@ void server__peers_open(struct server *server)
                   .upstream_dialect = dialects_report_upstream,
                   .upstream_reported = dialects_on_upstream_report,
                   .room = on_peer_room,
-                  .removed = succession_on_removal_report,
-                  .succession = forks_succession_id,
-                  .lacks_term = forks_lacks_term,
-                  .has_contact = has_contact,
+                  .removed = leaving_on_report,
                   .is_removed = is_removed},
     };
     if (options.local_address != NULL) {

@@ -36,19 +36,23 @@ static struct rival *find_rival(const struct server *server, raft_id id)
     return NULL;
 }
 
-/* The request bypasses Raft, which may follow another leader or none by now. */
-static void request_read_index(struct server *server, struct rival *rival)
+void divergence_ask_read_index(struct server *server, raft_id leader, uint64_t context)
 {
-    uint8_t context[8];
-    put_be64(context, rival->context);
-    struct raft_entry entry = {.payload = raft_payload_copy(slice_of(context, sizeof(context)))};
+    uint8_t bytes[8];
+    put_be64(bytes, context);
+    struct raft_entry entry = {.payload = raft_payload_copy(slice_of(bytes, sizeof(bytes)))};
     const struct raft_message request = {.type = RAFT_MSG_READ_INDEX,
                                          .from = server->machine->member_id,
-                                         .to = rival->id,
+                                         .to = leader,
                                          .entries = &entry,
                                          .entry_count = 1};
     peers_send(server->peers, &request, 1);
     raft_payload_unref(&entry.payload);
+}
+
+static void request_read_index(struct server *server, struct rival *rival)
+{
+    divergence_ask_read_index(server, rival->id, rival->context);
     rival->asked_at = loop_now(server->loop);
 }
 
@@ -140,13 +144,13 @@ bool divergence_rejects_read_index(struct server *server, raft_id leader, raft_i
     return true;
 }
 
-static bool is_response_to(const struct rival *rival, const struct raft_message *message)
+bool divergence_is_response(const struct raft_message *message, uint64_t context)
 {
     if (message->type != RAFT_MSG_READ_INDEX_RESP || message->entry_count != 1) {
         return false;
     }
-    struct slice context = raft_payload_slice(message->entries[0].payload);
-    return context.len == 8 && get_be64(context.data) == rival->context;
+    struct slice bytes = raft_payload_slice(message->entries[0].payload);
+    return bytes.len == 8 && get_be64(bytes.data) == context;
 }
 
 bool divergence_intercepts(struct server *server, const struct raft_message *message)
@@ -155,7 +159,7 @@ bool divergence_intercepts(struct server *server, const struct raft_message *mes
     if (rival == NULL) {
         return false;
     }
-    if (is_response_to(rival, message)) {
+    if (divergence_is_response(message, rival->context)) {
         if (rival->is_contradicted && message->term == rival->term) {
             report_contradicted(server, rival->id, rival->term);
         } else {

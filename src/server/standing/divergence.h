@@ -28,4 +28,8 @@ void divergence_on_conflict(struct server *server, const struct raft_message *me
 /* Requests a read index from `leader`, whose log seems shorter than this member's committed log. */
 void divergence_suspect(struct server *server, raft_id leader);
 
+/* Sends a read index request that bypasses Raft, which may follow another leader or none. */
+void divergence_ask_read_index(struct server *server, raft_id leader, uint64_t context);
+bool divergence_is_response(const struct raft_message *message, uint64_t context);
+
 #endif

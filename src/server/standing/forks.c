@@ -6,8 +6,6 @@
 
 /* A follower that has been silent for this many heartbeat intervals may have restarted from another disk. */
 #define CONFIRMATION_HEARTBEATS 3
-/* A restored member shows this ID, which no history has, until its first leader has chosen one. */
-#define UNNAMED_SUCCESSION 2
 
 struct leadership {
     raft_id id;
@@ -23,9 +21,9 @@ struct forks {
     struct term_history history;
     struct state_file *file;
     bool is_unsaved;
+    uint64_t bound_segment;
+    bool is_bound_after_publishing;
     bool has_crossed;
-    bool is_successor;
-    bool has_stored_succession;
     raft_index observed;         /* The history covers the committed log up to this entry. */
     struct leadership committer; /* This leader has last advanced the commit index. */
     struct leadership compared;  /* This leader's history agrees with the own one. */
@@ -34,8 +32,6 @@ struct forks {
     /* On a leader, these are the last confirmations of its followers. */
     struct confirmation confirmations[RAFT_MEMBERS_MAX];
     size_t confirmation_count;
-    /* Most voters have run upstream etcd. They have no history until a leader has been heard for this many ticks. */
-    uint64_t migration_ticks;
     mono_ns next_log_at;
     struct metric *conflicts_total;
 };
@@ -71,45 +67,6 @@ static void record(struct server *server, const struct term_record *fact)
         forget(forks);
     }
     forks->is_unsaved |= term_history_add(&forks->history, fact);
-    forks->is_successor |= term_history_succession(&forks->history) != NULL;
-}
-
-/* Returns NULL if there has been no recovery, or no leader has given the last one an ID yet. */
-static const struct term_record *own_succession(const struct server *server)
-{
-    const struct term_record *last = term_history_succession(&server->standing->forks->history);
-    return last != NULL && last->term > server->standing->origin.recovered_in ? last : NULL;
-}
-
-bool forks_is_successor(const struct server *server)
-{
-    return server->standing->forks->is_successor && !PLANTED(succession_ignored);
-}
-
-bool forks_has_succession(const struct server *server, const struct term_history *theirs)
-{
-    return own_succession(server) != NULL && term_history_includes(theirs, own_succession(server));
-}
-
-uint64_t forks_succession_id(void *ctx)
-{
-    const struct term_record *succession = own_succession(ctx);
-    if (succession == NULL) {
-        return standing_state(ctx).phase == PHASE_RESTORED ? UNNAMED_SUCCESSION : 0;
-    }
-    return succession->id;
-}
-
-bool forks_lacks_term(void *ctx, uint64_t id)
-{
-    const struct server *server = ctx;
-    const struct term_history *history = &server->standing->forks->history;
-    for (size_t i = 0; i < history->count; i++) {
-        if (history->records[i].id == id) {
-            return false;
-        }
-    }
-    return true;
 }
 
 /* Returns the last entry up to `high` that has the term of entry `low`. */
@@ -153,25 +110,17 @@ static void observe(struct server *server)
     }
 }
 
-/* A member without peers or a predecessor has nobody to compare with, and is spared the write. */
+/* A member without peers has nobody to compare with, and is spared the write. */
 static void save(struct server *server)
 {
     struct forks *forks = server->standing->forks;
     struct buf bytes = {0};
-    if (!forks->is_unsaved || server->is_stopping ||
-        (machine_is_alone(server->machine) && !forks->is_successor)) {
+    if (!forks->is_unsaved || server->is_stopping || machine_is_alone(server->machine)) {
         return;
     }
     forks->is_unsaved = false;
     term_history_encode(&forks->history, &bytes);
-    struct slice contents = PLANTED(history_not_stored) ? SLICE_EMPTY : buf_slice(&bytes);
-    /* Only the succession tells the first entries from the predecessor's, so it is durable before them. */
-    if (forks->is_successor && !forks->has_stored_succession) {
-        state_file_store_now(forks->file, contents);
-    } else {
-        state_file_store(forks->file, contents);
-    }
-    forks->has_stored_succession = own_succession(server) != NULL;
+    state_file_store(forks->file, PLANTED(history_not_stored) ? SLICE_EMPTY : buf_slice(&bytes));
     buf_fini(&bytes);
 }
 
@@ -199,15 +148,6 @@ static void adopt(struct server *server, const struct raft_message *heartbeat,
         forks->adopted = (struct leadership){.id = heartbeat->from, .term = heartbeat->term};
     }
     save(server);
-}
-
-static void adopt_succession(struct server *server, const struct term_history *leaders)
-{
-    const struct term_record *succession = term_history_succession(leaders);
-    if (succession != NULL && server->standing->state.phase == PHASE_RESTORED) {
-        record(server, &(struct term_record){.term = succession->term, .id = succession->id});
-        save(server);
-    }
 }
 
 bool forks_has_crossed(const struct server *server)
@@ -295,16 +235,10 @@ void forks_write(struct server *server, const struct raft_message *message,
     extensions->history = &forks->history;
 }
 
-static bool on_conflict(struct server *server, const struct raft_message *message,
-                        const struct term_history *theirs, raft_term term)
+static bool on_conflict(struct server *server, const struct raft_message *message, raft_term term)
 {
     bool only_reports = server->config->inconsistency_action == CONFIG_INCONSISTENCY_REPORT;
     metric_add(server->standing->forks->conflicts_total, 1);
-    if (forks_is_successor(server) && !forks_has_succession(server, theirs)) {
-        succession_log_predecessor(server, message->from,
-                                   "it continues a different history than member/terms");
-        return true;
-    }
     if (standing__may_log(server, &server->standing->forks->next_log_at)) {
         LOG_ERROR(&server->log,
                   "another member continues a different history of this cluster, as after a "
@@ -350,48 +284,6 @@ static raft_term find_foreign_tail(const struct raft *raft, const struct term_hi
     return 0;
 }
 
-/* Until its first commit, a successor's history conflicts with nothing, but its log is shorter than what its predecessor
- * has committed. Returns the term of the own last committed entry in that case, or 0. */
-static raft_term find_discarded_commit(const struct server *server,
-                                       const struct peer_extensions *extensions)
-{
-    const struct term_record *succession = term_history_succession(extensions->history);
-    raft_index commit = server_commit_index(server);
-    raft_term term = term_at(node_raft(server->node), commit);
-    bool is_discarded = succession != NULL && term < succession->term &&
-                        extensions->notice.flags != 0 && extensions->notice.last_index < commit;
-    return is_discarded && !PLANTED(new_successor_followed) ? term : 0;
-}
-
-/* A predecessor's history contradicts nothing if it begins late, as after a migration. So once a recovered cluster has
- * committed an entry, a leader or candidate needs evidence that it belongs. Before that, succession.c asks for it. */
-static bool lacks_evidence(const struct server *server, const struct raft_message *message,
-                           const struct term_history *theirs)
-{
-    const struct term_record *succession = own_succession(server);
-    if (succession == NULL || server->standing->forks->migration_ticks > 0 ||
-        PLANTED(unrelated_admitted) ||
-        term_at(node_raft(server->node), server_commit_index(server)) < succession->term) {
-        return false;
-    }
-    bool cannot_win = is_vote_request(message) && message->log_term < succession->term;
-    return !cannot_win && !term_history_is_related(&server->standing->forks->history, theirs);
-}
-
-static void log_unrelated(struct server *server, raft_id id)
-{
-    if (standing__may_log(server, &server->standing->forks->next_log_at)) {
-        LOG_ERROR(
-            &server->log,
-            "ignoring a peer that is not part of this member's restore or forced new cluster",
-            log_hex("remote-member-id", id),
-            log_str("evidence", "its history has nothing in common with member/terms"),
-            log_str("remedy",
-                    "check which side has the current data. If this member has, stop that peer; "
-                    "otherwise stop this member, delete its member/terms, and start it"));
-    }
-}
-
 bool forks_reject(struct server *server, const struct raft_message *message,
                   const struct peer_extensions *extensions)
 {
@@ -412,18 +304,11 @@ bool forks_reject(struct server *server, const struct raft_message *message,
     const struct term_record *conflict = term_history_compare(&forks->history, theirs);
     raft_term term =
         conflict != NULL ? conflict->term : find_foreign_tail(node_raft(server->node), theirs);
-    term = term != 0 ? term : find_discarded_commit(server, extensions);
     if (term != 0) {
-        return on_conflict(server, message, theirs, term);
-    }
-    if (lacks_evidence(server, message, theirs)) {
-        metric_add(forks->conflicts_total, 1);
-        log_unrelated(server, message->from);
-        return true;
+        return on_conflict(server, message, term);
     }
     if (message->type == RAFT_MSG_HEARTBEAT) {
         forks->compared = (struct leadership){.id = message->from, .term = message->term};
-        adopt_succession(server, theirs);
     }
     if (message->type == RAFT_MSG_HEARTBEAT &&
         message->term == raft_current_term(node_raft(server->node))) {
@@ -442,25 +327,16 @@ bool forks_doubt_leader(const struct server *server, const struct raft_message *
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
-/* Upstream members store no succession. If they were a majority, they could later elect a leader without evidence. */
-static bool can_store_succession(const struct server *server)
-{
-    const struct raft_id_set *voters = &server->machine->conf_state.voters;
-    size_t upstream = 0;
-    for (size_t i = 0; i < voters->count; i++) {
-        upstream += standing__is_upstream(server, voters->ids[i]);
-    }
-    return upstream <= voters->count / 2;
-}
-
+/* The file is bound to the WAL again in each segment, because old ones are purged. It is also bound after the member has
+ * published itself: until that entry, the WALs of two restores or of two copies of an image can be equal. */
 static void forks_tick(struct server *server)
 {
     struct forks *forks = server->standing->forks;
-    if (server_has_contact(server) && !can_store_succession(server)) {
-        forks->migration_ticks = 2 * server->config->election_ticks;
-    } else if (server_has_contact(server) && forks->migration_ticks > 0) {
-        forks->migration_ticks--;
-    }
+    uint64_t segment = wal_synced_point(node_wal(server->node)).segment;
+    forks->is_unsaved |= segment != forks->bound_segment ||
+                         server->has_published != forks->is_bound_after_publishing;
+    forks->bound_segment = segment;
+    forks->is_bound_after_publishing = server->has_published;
     observe(server);
     save(server);
 }
@@ -472,9 +348,8 @@ static void forks_leader_changed(struct server *server)
     if (!server->is_leader || is_same(forks->adopted, server->machine->member_id, term)) {
         return;
     }
-    struct term_record fact = {.term = term, .id = env_random_u64(server->options.env) | 3};
-    fact.id -=
-        forks->is_successor && own_succession(server) == NULL && can_store_succession(server);
+    struct term_record fact = {.term = term,
+                               .id = term_id_new(env_random_u64(server->options.env))};
     forks->adopted = (struct leadership){.id = server->machine->member_id, .term = term};
     forks->confirmation_count = 0;
     record(server, &fact);
@@ -491,18 +366,6 @@ static bool is_outdated(const struct term_history *history, const struct raft *r
            history->records[history->count - 1].term < term_at(raft, status.first_index - 1);
 }
 
-/* A member that was down meanwhile still asks for the succession. */
-static void keep_only_succession(struct forks *forks)
-{
-    const struct term_record *succession = term_history_succession(&forks->history);
-    forget(forks);
-    if (succession != NULL) {
-        (void)term_history_add(
-            &forks->history, &(struct term_record){.term = succession->term, .id = succession->id});
-    }
-}
-
-/* --force-new-cluster keeps the history, which tells the members that it removes from those of another recovery. */
 static void forks_load(struct server *server)
 {
     struct forks *forks = NEW(struct forks);
@@ -517,15 +380,13 @@ static void forks_load(struct server *server)
         LOG_WARN(&server->log, "the recorded history of terms is invalid; starting without it");
     }
     buf_fini(&bytes);
-    forks->is_successor = server->standing->origin.recovered_in != 0 ||
-                          term_history_succession(&forks->history) != NULL;
-    if (is_outdated(&forks->history, node_raft(server->node))) {
-        keep_only_succession(forks);
+    if (state_file_outlived_binding(forks->file) ||
+        is_outdated(&forks->history, node_raft(server->node))) {
+        forget(forks);
     }
     raft_status(node_raft(server->node), &status);
     term_history_truncate(&forks->history, status.hard_state.term, status.last_index);
     observe(server);
-    forks->has_stored_succession = own_succession(server) != NULL;
 }
 
 static void forks_stop(struct server *server)

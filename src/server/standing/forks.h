@@ -6,11 +6,8 @@
  *   - A candidate gets no vote. A write is on a majority, so no member of a discarded history can win once that
  *     majority knows the write to be committed.
  *   - A leader is not followed. Its read index then shows who has the majority (divergence.h).
- *   - A peer that lacks this member's succession is a predecessor, and is ignored even if it has a majority.
  *
- * A recovered cluster also ignores a peer whose history has nothing in common with its own.
- *
- * With --on-inconsistency=report any other conflict is only reported, and a database that a snapshot replaces is kept.
+ * With --on-inconsistency=report a conflict is only reported, and a database that a snapshot replaces is kept.
  *
  * Threads: loop thread only. */
 #ifndef SERVER_STANDING_FORKS_H
@@ -23,10 +20,6 @@ void forks_write(struct server *server, const struct raft_message *message,
 /* Returns true if the sender's history conflicts with this member's; the caller must then drop the message. */
 bool forks_reject(struct server *server, const struct raft_message *message,
                   const struct peer_extensions *extensions);
-/* Returns true if this member's cluster has been restored or forced. */
-bool forks_is_successor(const struct server *server);
-/* Returns true if the history of a peer shows that it has taken part in the last such recovery. */
-bool forks_has_succession(const struct server *server, const struct term_history *theirs);
 /* Returns true if this member has committed entries with another leader since its start, and the sender of
  * `heartbeat` has not shown that it has them. */
 bool forks_doubt_leader(const struct server *server, const struct raft_message *heartbeat);

@@ -14,10 +14,15 @@
  * An image from when its member was the only voter elects itself. It learns of the real cluster from that cluster's
  * leader, or from the endpoints of --join (survey.c).
  *
+ * An operator who reverts all disks may start one host too early, which marks it. So a restarted member with that mark
+ * asks the leader for a read index, and takes no part in Raft until then. An index below the lost entry proves that a
+ * majority has lost it too, and lifts the mark. At any other index the member exits again.
+ *
  * Compatibility: upstream panics on such a heartbeat. */
 #include "server/standing/standing_priv.h"
 
 #include "base/planted.h"
+#include "datadir/rollback.h"
 #include "raft/conflict.h"
 #include "server/standing/divergence.h"
 #include "server/standing/forks.h"
@@ -29,6 +34,9 @@ struct guard {
     uint64_t logged_count;
     mono_ns next_log_at;
     mono_ns next_error_at;
+    raft_index lost_index;
+    uint64_t context; /* It identifies the read index requests of a marked member. */
+    mono_ns next_request_at;
 };
 
 static bool may_log_error(struct server *server)
@@ -62,14 +70,14 @@ bool guard_is_alone_without(const struct server *server, member_id id)
 
 /* Every member of a cluster was added through its log. So, unless a recovery lies between them, the side that does
  * not know the other is the old one. */
-bool guard_report_outgrown(struct server *server, enum evidence evidence, member_id other)
+void guard_report_outgrown(struct server *server, member_id other)
 {
     struct errbuf detail;
     errf(&detail, ERR_OK,
          "this member was started on an old copy of its data directory, from before the cluster "
          "added member %" PRIx64,
          other);
-    return standing_report(server, evidence, detail.text);
+    (void)standing_report(server, EVIDENCE_LOST_ENTRIES, detail.text);
 }
 
 bool guard_detects_rival(struct server *server, const struct raft_message *message)
@@ -81,7 +89,7 @@ bool guard_detects_rival(struct server *server, const struct raft_message *messa
         return false;
     }
     if (guard_is_alone_without(server, message->from)) {
-        (void)guard_report_outgrown(server, EVIDENCE_LOST_ENTRIES, message->from);
+        guard_report_outgrown(server, message->from);
     } else if (may_log_error(server)) {
         LOG_ERROR(&server->log,
                   "another member leads in the same term; the disk of a voter was rolled back",
@@ -94,7 +102,7 @@ bool guard_detects_rival(struct server *server, const struct raft_message *messa
 void guard_on_other_history(struct server *server, const struct raft_message *message)
 {
     if (guard_is_alone_without(server, message->from)) {
-        (void)guard_report_outgrown(server, EVIDENCE_LOST_ENTRIES, message->from);
+        guard_report_outgrown(server, message->from);
     } else {
         divergence_on_conflict(server, message);
     }
@@ -127,15 +135,73 @@ void guard_on_invalid_message(struct server *server, const struct raft_message *
              ") has lost acknowledged writes: it acknowledged entry %" PRIu64 " in term %" PRIu64
              ", but its WAL now ends at entry %" PRIu64,
              server->machine->member_id, message->commit, message->term, raft.last_index);
+        server->standing->guard->lost_index = message->commit;
         (void)standing_report(server, EVIDENCE_LOST_ENTRIES, evidence.text);
     }
 }
 
+/* ---- a restart with the mark ----------------------------------------------------------------- */
+
+raft_index guard_lost_index(const struct server *server)
+{
+    return server->standing->guard->lost_index;
+}
+
+static void on_read_index(struct server *server, const struct raft_message *response)
+{
+    struct errbuf text;
+    if (response->index >= guard_lost_index(server)) {
+        errf(&text, ERR_OK,
+             "this member (%" PRIx64 ") has lost entry %" PRIu64 ", which it had acknowledged",
+             server->machine->member_id, guard_lost_index(server));
+        (void)standing_report(server, EVIDENCE_LOST_ENTRIES, text.text);
+        return;
+    }
+    LOG_WARN(&server->log, "the majority was rolled back too; this member continues",
+             log_u64("lost-index", guard_lost_index(server)),
+             log_u64("leader-commit-index", response->index));
+    if (rollback_clear(server->config, server->options.env->disk, &text) != ERR_OK) {
+        fatal("cannot delete member/rolled-back: %s", text.text);
+    }
+    server->standing->guard->lost_index = 0;
+    (void)standing_report(server, EVIDENCE_CLUSTER_REVERTED, NULL);
+}
+
+bool guard_intercepts(struct server *server, const struct raft_message *message)
+{
+    struct guard *guard = server->standing->guard;
+    if (guard->lost_index == 0) {
+        return false;
+    }
+    if (guard->context != 0 && divergence_is_response(message, guard->context)) {
+        on_read_index(server, message);
+    } else if (message->type == RAFT_MSG_HEARTBEAT &&
+               loop_now(server->loop) >= guard->next_request_at) {
+        guard->context = guard->context != 0 ? guard->context : id_generator_next(&server->ids);
+        guard->next_request_at = loop_now(server->loop) + SERVER_READ_RETRY_NS;
+        divergence_ask_read_index(server, message->from, guard->context);
+    }
+    return true;
+}
+
 /* ---- life cycle ------------------------------------------------------------------------------ */
+
+static void guard_tick(struct server *server)
+{
+    log_invalid(server);
+    if (server->standing->state.phase == PHASE_MARKED && may_log_error(server)) {
+        struct errbuf why;
+        rollback_explain(server->config, SIDE_FILE_ROLLED_BACK, "from an earlier start", &why);
+        LOG_ERROR(&server->log,
+                  "not voting or serving until a leader shows that the cluster was rolled back too",
+                  log_error(why.text));
+    }
+}
 
 static void guard_load(struct server *server)
 {
     server->standing->guard = NEW(struct guard);
+    server->standing->guard->lost_index = server->standing->origin.lost_index;
     server->standing->guard->invalid_total =
         metrics_counter(server->options.metrics, "etcdc_server_invalid_raft_messages_total",
                         "Raft messages from other members that were dropped as invalid.", "");
@@ -147,4 +213,4 @@ static void guard_free(struct server *server)
     server->standing->guard = NULL;
 }
 
-const struct duty guard_duty = {.load = guard_load, .tick = log_invalid, .free = guard_free};
+const struct duty guard_duty = {.load = guard_load, .tick = guard_tick, .free = guard_free};

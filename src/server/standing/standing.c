@@ -63,10 +63,21 @@ static void log_verdict(const struct server *server)
             "the file if \"etcdctl endpoint hashkv --cluster\" shows equal hashes",
     };
     enum data_verdict verdict = server->standing->state.data;
+    struct log_field remedy = {.kind = LOG_KIND_SKIP};
+    if (verdict == DATA_OUTVOTED &&
+        server->config->inconsistency_action != CONFIG_INCONSISTENCY_RESYNC) {
+        remedy = log_str("remedy", "if the majority has the right data, restart this member with "
+                                   "--on-inconsistency=resync; otherwise rebuild the cluster from "
+                                   "this member with `etcdutl force-new-cluster`");
+    } else if (verdict == DATA_DISSENTING) {
+        remedy =
+            log_str("remedy", "start all voters; if still no majority agrees, rebuild the cluster "
+                              "from the right member with `etcdutl force-new-cluster`");
+    }
     metric_set(server->standing->outvoted_metric, verdict == DATA_OUTVOTED);
     LOG_AT(&server->log, verdict == DATA_SOUND ? LOG_LEVEL_INFO : LOG_LEVEL_ERROR,
            messages[verdict], log_hex("local-member-id", server->machine->member_id),
-           log_str("on-inconsistency", server->config->on_inconsistency));
+           log_str("on-inconsistency", server->config->on_inconsistency), remedy);
 }
 
 void standing_on_copy(struct server *server)
@@ -91,19 +102,19 @@ static enum side_file mark_of(const struct standing *standing)
     return standing->state.phase == PHASE_DIVERGED ? SIDE_FILE_DIVERGED : SIDE_FILE_ROLLED_BACK;
 }
 
-static bool write_mark(const struct server *server, bool binds)
+static void write_mark(const struct server *server, bool binds)
 {
-    const struct standing *standing = server->standing;
+    const struct rollback_mark mark = {.file = mark_of(server->standing),
+                                       .evidence = server->standing->detail.text,
+                                       .lost_index = guard_lost_index(server)};
     struct errbuf why;
-    if (rollback_mark(server->config, server->options.env->disk, mark_of(standing),
-                      standing->detail.text, binds, &why) == ERR_OK) {
-        return true;
+    if (rollback_mark(server->config, server->options.env->disk, &mark, binds, &why) != ERR_OK) {
+        LOG_ERROR(
+            &server->log,
+            "cannot write the marker file that prevents a restart; do not restart this member "
+            "with this data directory",
+            log_error(why.text));
     }
-    LOG_ERROR(&server->log,
-              "cannot write the marker file that prevents a restart; do not restart this member "
-              "with this data directory",
-              log_error(why.text));
-    return false;
 }
 
 /* The mark keeps a restarted member from voting, and from accepting a snapshot that would replace its data. */
@@ -115,28 +126,17 @@ static void begin_exit(struct server *server, const char *detail)
         fatal("%s", detail);
     }
     errf(&standing->detail, ERR_OK, "%s", detail);
-    standing->is_marked = write_mark(server, false);
+    write_mark(server, false);
     standing->exit_at =
         loop_now(server->loop) + (standing->state.phase == PHASE_DIVERGED ? REPORT_NS : 0);
 }
 
-/* The owner may stop the server, which it cannot do while a peer's input is being read. */
 static void continue_exit(struct server *server)
 {
     struct standing *standing = server->standing;
     struct errbuf why;
-    if (standing->state.phase == PHASE_ROLLED_BACK && standing->is_marked &&
-        server->config->join.count > 0 && server->options.on_rolled_back != NULL) {
-        LOG_ERROR(&server->log,
-                  "the data directory was rolled back or has lost acknowledged writes; stopping "
-                  "this member to rejoin as a new one",
-                  log_str("data-dir", server->config->data_dir), log_error(standing->detail.text));
-        standing->exit_at = 0;
-        server->options.on_rolled_back(server->options.ctx);
-        return;
-    }
     if (node_is_idle(server->node)) {
-        (void)write_mark(server, true);
+        write_mark(server, true);
     } else if (loop_now(server->loop) < standing->exit_at + DRAIN_NS) {
         return;
     }
@@ -171,7 +171,7 @@ bool standing_report(struct server *server, enum evidence evidence, const char *
 {
     struct standing *standing = server->standing;
     struct member_state from = standing->state;
-    struct member_state to = member_state_next(from, evidence, forks_is_successor(server));
+    struct member_state to = member_state_next(from, evidence);
     bool confirms_copy = standing->is_copy && evidence == EVIDENCE_LIKE_MAJORITY;
     if (to.phase == from.phase && to.data == from.data && to.service == from.service &&
         !confirms_copy) {
@@ -205,8 +205,7 @@ bool standing_report(struct server *server, enum evidence evidence, const char *
 bool standing_admits(struct server *server, const struct raft_message *message,
                      const struct peer_extensions *extensions)
 {
-    if (!standing_may(server, MAY_VOTE) ||
-        succession_doubts(server, message, extensions->history) ||
+    if (!standing_may(server, MAY_VOTE) || guard_intercepts(server, message) ||
         divergence_intercepts(server, message) || forks_reject(server, message, extensions)) {
         return false;
     }
@@ -232,11 +231,6 @@ void standing_set_origin(struct server *server, struct standing_origin origin)
     server->standing->origin = origin;
 }
 
-bool standing_began_restored(const struct server *server)
-{
-    return server->standing->origin.restored_at != 0;
-}
-
 bool standing_began_forced(const struct server *server)
 {
     return server->standing->origin.is_forced;
@@ -248,18 +242,12 @@ static void watch_own_log(struct server *server)
     const struct machine *machine = server->machine;
     if (standing->state.phase == PHASE_REPLAYING &&
         (machine->applied >= standing->origin.membership_at || PLANTED(replay_talks))) {
-        bool is_restored = standing->origin.restored_at != 0;
-        (void)standing_report(server, is_restored ? EVIDENCE_UNUSED_RESTORE : EVIDENCE_REPLAYED,
-                              NULL);
+        bool is_marked = standing->origin.lost_index != 0;
+        (void)standing_report(server, is_marked ? EVIDENCE_MARK : EVIDENCE_REPLAYED, NULL);
         if (member_set_is_removed(machine->members, machine->member_id) &&
             member_set_find(machine->members, machine->member_id) == NULL) {
             (void)standing_report(server, EVIDENCE_REMOVAL, NULL);
         }
-    }
-    /* An applied entry is durable. */
-    if (standing->state.phase == PHASE_RESTORED &&
-        machine->applied > standing->origin.restored_at) {
-        (void)standing_report(server, EVIDENCE_FIRST_ENTRY, NULL);
     }
 }
 
@@ -300,7 +288,7 @@ static void standing_load(struct server *server)
         state.data = (enum data_verdict)stored.data[0];
         standing->is_copy = stored.data[1] != 0;
     } else if (stored.len > 0 || state_file_was_unreadable(standing->file)) {
-        state = member_state_next(state, EVIDENCE_VERDICT_LOST, false);
+        state = member_state_next(state, EVIDENCE_VERDICT_LOST);
         standing->is_copy = true; /* It may be one. */
     }
     buf_fini(&stored);
@@ -309,7 +297,7 @@ static void standing_load(struct server *server)
 
 static void standing_start(struct server *server)
 {
-    if (standing_began_forced(server) || standing_began_restored(server)) {
+    if (standing_began_forced(server) || server->standing->origin.is_restored) {
         (void)standing_report(server, EVIDENCE_NEW_DATA, NULL);
     }
     if (server->standing->state.data != DATA_SOUND) {

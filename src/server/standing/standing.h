@@ -1,7 +1,6 @@
 /* Decides what this member may do. Detectors only report evidence, transitions.h turns it into a state, and standing.c
  * stores that state and acts on it. The rest of the server asks standing_may().
  *
- *   succession.c   the sender belongs to the cluster from before a restore or a forced new cluster
  *   forks.c        the sender continues another history of the Raft log
  *   divergence.c   a majority follows such a leader
  *   guard.c        the own disk was rolled back
@@ -28,19 +27,17 @@ extern const struct duty forks_duty;
 extern const struct duty guard_duty;
 extern const struct duty progress_duty;
 extern const struct duty refusals_duty;
-extern const struct duty succession_duty;
 extern const struct duty survey_duty;
 
 /* What the disk shows at the start. */
 struct standing_origin {
     raft_index membership_at; /* The applied membership may be obsolete before this entry. */
-    raft_index restored_at;   /* The WAL ends with this last entry of a restore; or 0. */
+    bool is_restored;         /* The WAL has only the entries of a restore. */
     bool is_forced;           /* No election has followed a forced new cluster. */
-    raft_term recovered_in;   /* The term of the last restore or forced new cluster; or 0. */
+    bool was_recovered;       /* The WAL shows a restore or a forced new cluster. */
+    raft_index lost_index;    /* This committed entry is lost, says member/rolled-back; or 0. */
 };
 void standing_set_origin(struct server *server, struct standing_origin origin);
-/* Returns true if this process has started on a newly restored directory. */
-bool standing_began_restored(const struct server *server);
 bool standing_began_forced(const struct server *server);
 
 bool standing_may(const struct server *server, enum permission permission);
@@ -61,21 +58,11 @@ void refusals_sweep(struct server *server);
 /* Shows an incoming message to the detectors. Returns true if it is for Raft. */
 bool standing_admits(struct server *server, const struct raft_message *message,
                      const struct peer_extensions *extensions);
-/* Returns true if an outgoing message must be dropped, because its recipient may be a predecessor. */
-bool succession_withholds(struct server *server, const struct raft_message *message);
 /* Returns what the detectors add to an outgoing message; valid until the next call into this module. */
 struct peer_extensions standing_extensions(struct server *server,
                                            const struct raft_message *message);
 /* Call it after Raft has dropped `message` with ERR_INVALID. */
 void guard_on_invalid_message(struct server *server, const struct raft_message *message);
-/* peers_hooks.removed, .succession and .lacks_term; `ctx` is the server. */
-void succession_on_removal_report(void *ctx, raft_id reporter, bool is_foreign);
-uint64_t forks_succession_id(void *ctx);
-bool forks_lacks_term(void *ctx, uint64_t id);
-/* Returns true if a voter has reported this member's removal. From 0.4 on, that means that the commit is on its disk. */
-bool succession_is_removal_confirmed(const struct server *server);
-/* Returns true if a machine of the predecessor may still run under the ID of this member of the cluster. */
-bool succession_is_unproven(const struct server *server, member_id id);
 
 /* ---- reads ----------------------------------------------------------------------------------- */
 

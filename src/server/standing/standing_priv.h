@@ -14,7 +14,6 @@ struct standing {
     struct metric *outvoted_metric;
     struct errbuf detail; /* of the evidence that ends the process */
     mono_ns exit_at;      /* 0: no exit is due. */
-    bool is_marked;
     void (*on_service)(void *ctx, bool is_newly_fenced);
     void *on_service_ctx;
     bool is_newly_fenced;
@@ -30,7 +29,6 @@ struct standing {
     struct guard *guard;
     struct keeping_up *progress;
     struct refusals *refusals;
-    struct succession *succession;
     struct survey *survey;
 };
 
@@ -48,17 +46,15 @@ static inline bool standing__is_upstream(const struct server *server, raft_id id
     return peers_program(server->peers, id, &program) && !program.is_etcdc;
 }
 
-/* succession.c */
-/* Returns true unless the sender is known not to belong to the predecessor. `history` may be NULL. */
-bool succession_doubts(struct server *server, const struct raft_message *message,
-                       const struct term_history *history);
-void succession_log_predecessor(struct server *server, raft_id id, const char *evidence);
-
 /* guard.c */
+/* Returns true if the member is marked as rolled back, and has consumed the message. */
+bool guard_intercepts(struct server *server, const struct raft_message *message);
+/* Returns the committed entry that this member has acknowledged and lost, or 0. */
+raft_index guard_lost_index(const struct server *server);
 /* Returns true if this member leads alone and has never heard of member `id`. */
 bool guard_is_alone_without(const struct server *server, member_id id);
-/* Reports that this member's disk predates member `other`, and returns the result of standing_report(). */
-bool guard_report_outgrown(struct server *server, enum evidence evidence, member_id other);
+/* Reports that this member's disk predates member `other`. */
+void guard_report_outgrown(struct server *server, member_id other);
 /* Returns true if `message` comes from another leader of this leader's own term. */
 bool guard_detects_rival(struct server *server, const struct raft_message *message);
 /* Call it when a leader's history conflicts with this member's (forks.h). */

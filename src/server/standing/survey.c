@@ -1,5 +1,7 @@
 /* Asks the endpoints of --join which cluster they serve, while this member has a reason to doubt its own. That finds a
- * host that first ran without the flag, and a disk image from before a restore or from when its member was alone. */
+ * host that first ran without the flag, and a disk image from before a restore or from when its member was alone.
+ *
+ * A restored or forced member only logs what it finds, because the endpoints may lead to old machines. */
 #include "server/standing/standing_priv.h"
 
 #include "bootstrap/join_survey.h"
@@ -41,7 +43,7 @@ static void on_foreign_cluster(struct server *server, const char *endpoint, uint
     bool is_superseded = server->config->cluster_size > 0 && !server->has_published &&
                          server->leader == RAFT_NONE &&
                          survey->foreign_members.count >= wanted_quorum(server);
-    if (is_undersized(server) || is_superseded) {
+    if ((is_undersized(server) || is_superseded) && !server->standing->origin.was_recovered) {
         struct errbuf detail;
         errf(&detail, ERR_OK,
              "the hosts in --join have formed two separate clusters: %s serves cluster %" PRIx64
@@ -69,10 +71,15 @@ static void on_survey_response(void *ctx, const char *endpoint, uint64_t cluster
     }
     if (cluster_id != server->machine->cluster_id) {
         on_foreign_cluster(server, endpoint, cluster_id, id);
-    } else if (guard_is_alone_without(server, id) &&
-               !guard_report_outgrown(server, EVIDENCE_UNKNOWN_MEMBER, id)) {
-        succession_log_predecessor(server, id,
-                                   "it serves at an endpoint of --join, and is no member");
+    } else if (!guard_is_alone_without(server, id)) {
+        return;
+    } else if (!server->standing->origin.was_recovered) {
+        guard_report_outgrown(server, id);
+    } else if (standing__may_log(server, &server->standing->survey->next_log_at)) {
+        LOG_ERROR(&server->log,
+                  "an endpoint of --join serves under this cluster's ID, but is no member",
+                  log_str("endpoint", endpoint), log_hex("remote-member-id", id),
+                  log_str("remedy", "stop the side that has the outdated data"));
     }
 }
 

@@ -2,12 +2,10 @@
 
 #define IN(state) (1u << (state))
 #define ANY (~0u)
-/* A restored member has no entries that it could have lost, or that a leader could contradict. */
 #define HAS_RUN (IN(PHASE_ACTIVE) | IN(PHASE_REMOVED))
 
 enum subject {
     OF_PHASE,
-    OF_PHASE_UNLESS_SUCCESSOR,
     OF_DATA,
     OF_SERVICE,
 };
@@ -18,13 +16,12 @@ static const struct transition {
     unsigned to;
 } transitions[EVIDENCE_COUNT] = {
     [EVIDENCE_REPLAYED] = {OF_PHASE, IN(PHASE_REPLAYING), PHASE_ACTIVE},
-    [EVIDENCE_UNUSED_RESTORE] = {OF_PHASE, IN(PHASE_REPLAYING), PHASE_RESTORED},
-    [EVIDENCE_FIRST_ENTRY] = {OF_PHASE, IN(PHASE_RESTORED), PHASE_ACTIVE},
-    [EVIDENCE_REMOVAL] = {OF_PHASE, IN(PHASE_RESTORED) | IN(PHASE_ACTIVE), PHASE_REMOVED},
-    [EVIDENCE_LOST_ENTRIES] = {OF_PHASE, HAS_RUN, PHASE_ROLLED_BACK},
+    [EVIDENCE_MARK] = {OF_PHASE, IN(PHASE_REPLAYING), PHASE_MARKED},
+    [EVIDENCE_CLUSTER_REVERTED] = {OF_PHASE, IN(PHASE_MARKED), PHASE_ACTIVE},
+    [EVIDENCE_REMOVAL] = {OF_PHASE, IN(PHASE_MARKED) | IN(PHASE_ACTIVE), PHASE_REMOVED},
+    [EVIDENCE_LOST_ENTRIES] = {OF_PHASE, HAS_RUN | IN(PHASE_MARKED), PHASE_ROLLED_BACK},
     [EVIDENCE_CONTRADICTED] = {OF_PHASE, HAS_RUN, PHASE_DIVERGED},
-    [EVIDENCE_UNKNOWN_MEMBER] = {OF_PHASE_UNLESS_SUCCESSOR, IN(PHASE_ACTIVE), PHASE_ROLLED_BACK},
-    [EVIDENCE_OTHER_CLUSTER] = {OF_PHASE_UNLESS_SUCCESSOR, IN(PHASE_ACTIVE), PHASE_SUPERSEDED},
+    [EVIDENCE_OTHER_CLUSTER] = {OF_PHASE, IN(PHASE_ACTIVE), PHASE_SUPERSEDED},
     [EVIDENCE_VERDICT_LOST] = {OF_DATA, IN(DATA_SOUND), DATA_UNVERIFIED},
     [EVIDENCE_UNLIKE_LEADER] = {OF_DATA, IN(DATA_SOUND), DATA_DISSENTING},
     [EVIDENCE_LIKE_LEADER] = {OF_DATA, IN(DATA_DISSENTING), DATA_SOUND},
@@ -40,19 +37,18 @@ static const struct transition {
 };
 
 #define SERVES (MAY_SHOW_DATA | MAY_PROPOSE | MAY_SERVE)
-#define TAKES_PART (MAY_RUN | MAY_VOTE | MAY_CAMPAIGN | MAY_LEAD | SERVES)
 
-/* A peer that lists a restored member as published is its predecessor (succession.c), so it must not publish yet. A
- * removed member still tells the others that its removal is committed. */
+/* Of a marked member's messages, guard.c passes none to Raft. A removed member still tells the others that its removal is
+ * committed. */
 static const unsigned phase_permits[PHASE_COUNT] = {
     [PHASE_REPLAYING] = MAY_RUN | SERVES,
-    [PHASE_RESTORED] = TAKES_PART,
-    [PHASE_ACTIVE] = TAKES_PART | MAY_PUBLISH | MAY_RESYNC,
+    [PHASE_MARKED] = MAY_RUN | MAY_VOTE | SERVES,
+    [PHASE_ACTIVE] =
+        MAY_RUN | MAY_VOTE | MAY_CAMPAIGN | MAY_LEAD | MAY_PUBLISH | MAY_RESYNC | SERVES,
     [PHASE_REMOVED] = MAY_RUN | MAY_VOTE | MAY_SHOW_DATA,
 };
 
-struct member_state member_state_next(struct member_state state, enum evidence evidence,
-                                      bool is_successor)
+struct member_state member_state_next(struct member_state state, enum evidence evidence)
 {
     ASSERT(evidence < EVIDENCE_COUNT);
     const struct transition *row = &transitions[evidence];
@@ -61,7 +57,7 @@ struct member_state member_state_next(struct member_state state, enum evidence e
     } else if (row->subject == OF_SERVICE) {
         state.service =
             (row->from & IN(state.service)) != 0 ? (enum service_level)row->to : state.service;
-    } else if ((row->from & IN(state.phase)) != 0 && (row->subject == OF_PHASE || !is_successor)) {
+    } else if ((row->from & IN(state.phase)) != 0) {
         state.phase = (enum member_phase)row->to;
     }
     return state;

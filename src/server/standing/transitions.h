@@ -12,7 +12,7 @@
 
 enum member_phase {
     PHASE_REPLAYING, /* Its disk has a newer membership than it has applied. */
-    PHASE_RESTORED,  /* Its WAL has only the entries of a restore. */
+    PHASE_MARKED,    /* It has exited as rolled back, and checks whether the cluster was, too. */
     PHASE_ACTIVE,
     PHASE_REMOVED,
     PHASE_ROLLED_BACK,
@@ -41,14 +41,12 @@ enum service_level {
 
 enum evidence {
     EVIDENCE_REPLAYED,
-    EVIDENCE_UNUSED_RESTORE,
-    EVIDENCE_FIRST_ENTRY, /* An entry after the restore is durable. */
+    EVIDENCE_MARK,             /* It has replayed, and member/rolled-back holds. */
+    EVIDENCE_CLUSTER_REVERTED, /* A majority follows a leader that lacks the lost entry too. */
     EVIDENCE_REMOVAL,
-    EVIDENCE_LOST_ENTRIES, /* The disk is older than what this member has done. */
-    EVIDENCE_CONTRADICTED, /* A majority follows a leader that lacks its committed entries. */
-    /* Nothing shows that these two are not from a predecessor. */
-    EVIDENCE_UNKNOWN_MEMBER, /* A member serves that this only voter has never heard of. */
-    EVIDENCE_OTHER_CLUSTER,  /* The hosts of --join serve another cluster instead of this one. */
+    EVIDENCE_LOST_ENTRIES,  /* The disk is older than what this member has done. */
+    EVIDENCE_CONTRADICTED,  /* A majority follows a leader that lacks its committed entries. */
+    EVIDENCE_OTHER_CLUSTER, /* The hosts of --join serve another cluster instead of this one. */
     /* Evidence that changes the verdict on the data. */
     EVIDENCE_VERDICT_LOST,
     EVIDENCE_UNLIKE_LEADER,
@@ -85,9 +83,7 @@ struct member_state {
     enum service_level service;
 };
 
-/* `is_successor`: the member's cluster has been restored or forced. */
-struct member_state member_state_next(struct member_state state, enum evidence evidence,
-                                      bool is_successor);
+struct member_state member_state_next(struct member_state state, enum evidence evidence);
 /* Returns a set of `enum permission`. */
 unsigned member_state_permits(struct member_state state, enum config_inconsistency action);
 

@@ -2,39 +2,37 @@
 
 #include "unit.h"
 
-/* One letter per state, in the order of the enums: rePlaying, resTored, Active, Removed, rolled Back, Diverged,
+/* One letter per state, in the order of the enums: rePlaying, Marked, Active, Removed, rolled Back, Diverged,
  * Superseded; sound, dissenting, outvoted, unverified; normal, delayed, cut off, stalled, behind. */
-static const char phases[] = "PTARBDS";
+static const char phases[] = "PMARBDS";
 static const char verdicts[] = "sdou";
 static const char levels[] = "ndcsb";
 
 /* The next state from each of those; a dot means no change. */
 static const struct {
     const char *phase;
-    const char *successors_phase;
     const char *data;
     const char *service;
 } expected[EVIDENCE_COUNT] = {
-    [EVIDENCE_REPLAYED] = {"A......", "A......", "....", "....."},
-    [EVIDENCE_UNUSED_RESTORE] = {"T......", "T......", "....", "....."},
-    [EVIDENCE_FIRST_ENTRY] = {".A.....", ".A.....", "....", "....."},
-    [EVIDENCE_REMOVAL] = {".RR....", ".RR....", "....", "....."},
-    [EVIDENCE_LOST_ENTRIES] = {"..BB...", "..BB...", "....", "....."},
-    [EVIDENCE_CONTRADICTED] = {"..DD...", "..DD...", "....", "....."},
-    [EVIDENCE_UNKNOWN_MEMBER] = {"..B....", ".......", "....", "....."},
-    [EVIDENCE_OTHER_CLUSTER] = {"..S....", ".......", "....", "....."},
-    [EVIDENCE_VERDICT_LOST] = {".......", ".......", "u...", "....."},
-    [EVIDENCE_UNLIKE_LEADER] = {".......", ".......", "d...", "....."},
-    [EVIDENCE_LIKE_LEADER] = {".......", ".......", ".s..", "....."},
-    [EVIDENCE_UNLIKE_MAJORITY] = {".......", ".......", "oo.o", "....."},
-    [EVIDENCE_LIKE_MAJORITY] = {".......", ".......", ".sss", "....."},
-    [EVIDENCE_NEW_DATA] = {".......", ".......", ".sss", "....."},
-    [EVIDENCE_PROGRESS] = {".......", ".......", "....", ".nnnn"},
-    [EVIDENCE_DELAY] = {".......", ".......", "....", "d...."},
-    [EVIDENCE_ELECTION] = {".......", ".......", "....", "d.d.."},
-    [EVIDENCE_ISOLATION] = {".......", ".......", "....", "cc.cc"},
-    [EVIDENCE_STALL] = {".......", ".......", "....", "sss.."},
-    [EVIDENCE_LAG] = {".......", ".......", "....", "bbbb."},
+    [EVIDENCE_REPLAYED] = {"A......", "....", "....."},
+    [EVIDENCE_MARK] = {"M......", "....", "....."},
+    [EVIDENCE_CLUSTER_REVERTED] = {".A.....", "....", "....."},
+    [EVIDENCE_REMOVAL] = {".RR....", "....", "....."},
+    [EVIDENCE_LOST_ENTRIES] = {".BBB...", "....", "....."},
+    [EVIDENCE_CONTRADICTED] = {"..DD...", "....", "....."},
+    [EVIDENCE_OTHER_CLUSTER] = {"..S....", "....", "....."},
+    [EVIDENCE_VERDICT_LOST] = {".......", "u...", "....."},
+    [EVIDENCE_UNLIKE_LEADER] = {".......", "d...", "....."},
+    [EVIDENCE_LIKE_LEADER] = {".......", ".s..", "....."},
+    [EVIDENCE_UNLIKE_MAJORITY] = {".......", "oo.o", "....."},
+    [EVIDENCE_LIKE_MAJORITY] = {".......", ".sss", "....."},
+    [EVIDENCE_NEW_DATA] = {".......", ".sss", "....."},
+    [EVIDENCE_PROGRESS] = {".......", "....", ".nnnn"},
+    [EVIDENCE_DELAY] = {".......", "....", "d...."},
+    [EVIDENCE_ELECTION] = {".......", "....", "d.d.."},
+    [EVIDENCE_ISOLATION] = {".......", "....", "cc.cc"},
+    [EVIDENCE_STALL] = {".......", "....", "sss.."},
+    [EVIDENCE_LAG] = {".......", "....", "bbbb."},
 };
 
 enum { STATES = PHASE_COUNT * DATA_COUNT * SERVICE_COUNT };
@@ -57,12 +55,8 @@ TEST(transitions, every_pair_of_state_and_evidence)
     for (unsigned at = 0; at < STATES; at++) {
         for (unsigned evidence = 0; evidence < EVIDENCE_COUNT; evidence++) {
             struct member_state from = state_at(at);
-            struct member_state to = member_state_next(from, (enum evidence)evidence, false);
+            struct member_state to = member_state_next(from, (enum evidence)evidence);
             expect(phases, expected[evidence].phase, from.phase, to.phase);
-            expect(verdicts, expected[evidence].data, from.data, to.data);
-            expect(levels, expected[evidence].service, from.service, to.service);
-            to = member_state_next(from, (enum evidence)evidence, true);
-            expect(phases, expected[evidence].successors_phase, from.phase, to.phase);
             expect(verdicts, expected[evidence].data, from.data, to.data);
             expect(levels, expected[evidence].service, from.service, to.service);
         }
@@ -77,14 +71,14 @@ static void check_permissions(struct member_state state, enum config_inconsisten
         unsigned permission;
         const char *phases;
     } rows[] = {
-        {MAY_RUN, "PTAR"},
-        {MAY_VOTE, "TAR"},
-        {MAY_CAMPAIGN, "TA"},
+        {MAY_RUN, "PMAR"},
+        {MAY_VOTE, "MAR"},
+        {MAY_CAMPAIGN, "A"},
         {MAY_PUBLISH, "A"},
-        {MAY_LEAD, is_trusted ? "TA" : ""},
-        {MAY_SHOW_DATA, is_trusted ? "PTAR" : ""},
-        {MAY_PROPOSE, is_trusted && state.service == SERVICE_NORMAL ? "PTA" : ""},
-        {MAY_SERVE, is_trusted && strchr("nd", levels[state.service]) != NULL ? "PTA" : ""},
+        {MAY_LEAD, is_trusted ? "A" : ""},
+        {MAY_SHOW_DATA, is_trusted ? "PMAR" : ""},
+        {MAY_PROPOSE, is_trusted && state.service == SERVICE_NORMAL ? "PMA" : ""},
+        {MAY_SERVE, is_trusted && strchr("nd", levels[state.service]) != NULL ? "PMA" : ""},
         {MAY_RESYNC, is_replaceable ? "A" : ""},
     };
     unsigned wanted = 0;

@@ -251,6 +251,21 @@ static void gathered(struct timer *timer)
     start(CONTAINER_OF(timer, struct wal, gathered));
 }
 
+static void note_synced_point(struct wal *wal)
+{
+    const struct wal__open_tail *tail = &wal->tail;
+    ASSERT(tail->out.len == 0);
+    if (!tail->is_dirty) {
+        wal->synced_point = (struct wal_point){
+            .segment = tail->segment.seq, .offset = tail->offset, .crc = tail->crc};
+    }
+}
+
+struct wal_point wal_synced_point(const struct wal *wal)
+{
+    return wal->synced_point;
+}
+
 /* Takes over what the job did and forgets it; *finished gets its writes. */
 static void collect(struct wal *wal, struct list *finished)
 {
@@ -274,6 +289,7 @@ static void collect(struct wal *wal, struct list *finished)
     }
     wal->spare_bytes = wal->spare != NULL ? wal->spare_bytes : 0;
     wal->tail_bytes = wal->tail.room - wal->tail.offset;
+    note_synced_point(wal);
     LIST_FOR_EACH (&job->writes, node) {
         const struct wal_write *write = CONTAINER_OF(node, struct wal_write, link);
         wal->pending_bytes -= bytes_of_entries(write->entries, write->entry_count);
@@ -409,6 +425,7 @@ FALLIBLE wal_open(const struct wal_config *config, struct wal_position start_at,
         return err;
     }
     wal->tail_bytes = wal->tail.room - wal->tail.offset;
+    note_synced_point(wal);
     wal->is_doubtful = wal->env->pool != NULL && is_half_full(wal);
     wal->executor = env_executor_new(wal->env, "wal", 1);
     wal_check(wal);

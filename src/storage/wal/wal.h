@@ -109,6 +109,21 @@ FALLIBLE wal_dump(struct disk *disk, const char *dir, wal_record_fn *each, void 
 FALLIBLE wal_scan(struct disk *disk, const char *dir, wal_record_fn *each, void *ctx,
                   struct wal_position **out, size_t *count_out, struct errbuf *why);
 
+/* The end of a record. The checksum covers all earlier records, so it tells this WAL from every other. */
+struct wal_point {
+    uint64_t segment; /* its sequence number */
+    uint64_t offset;  /* a multiple of 8 */
+    uint32_t crc;
+};
+
+/* Checks that the WAL in `dir` passes through `point`; it reads that segment up to there.
+ *
+ * ERR_INVALID     it has other records, or ends earlier
+ * ERR_NOT_FOUND   the segment has been purged
+ * ERR_CORRUPT, ERR_IO */
+FALLIBLE wal_find_point(struct disk *disk, const char *dir, struct wal_point point,
+                        struct errbuf *why);
+
 /* Removes the oldest segments that nobody holds a lock on, as long as more than `keep` are there.
  * Blocks: call it from a job. */
 FALLIBLE wal_purge(struct disk *disk, const char *dir, size_t keep, size_t *removed_out,
@@ -238,6 +253,8 @@ struct wal_stats {
     uint64_t cuts_unprepared; /* the next segment was not preallocated in time */
 };
 void wal_stats(const struct wal *wal, struct wal_stats *out);
+/* Returns a recent point that is durable. */
+struct wal_point wal_synced_point(const struct wal *wal);
 size_t wal_segment_count(const struct wal *wal); /* locked ones */
 bool wal_is_idle(const struct wal *wal);         /* nothing in flight */
 

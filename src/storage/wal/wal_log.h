@@ -73,6 +73,7 @@ struct wal_job {
 };
 
 struct wal {
+    struct wal_point synced_point; /* the loop's */
     uint32_t magic;
     struct env *env;
     struct executor *executor;

@@ -447,3 +447,35 @@ FALLIBLE wal_snapshot_conf_state(struct disk *disk, const char *dir, raft_index 
     *out = search.conf_state;
     return ERR_OK;
 }
+
+static FALLIBLE read_to_point(struct wal__reader *reader, struct wal_point point,
+                              struct errbuf *why)
+{
+    enum wal__next next = WAL_NEXT_RECORD;
+    while (next == WAL_NEXT_RECORD && reader->offset < point.offset) {
+        struct raftpb_record record;
+        TRY(wal__reader_next(reader, &next, &record, why));
+    }
+    return reader->offset == point.offset && reader->crc == point.crc ? ERR_OK : ERR_INVALID;
+}
+
+FALLIBLE wal_find_point(struct disk *disk, const char *dir, struct wal_point point,
+                        struct errbuf *why)
+{
+    struct wal__segments all;
+    size_t at = 0;
+    TRY(wal__list(disk, dir, &all, why));
+    while (at < all.count && all.list[at].seq < point.segment) {
+        at++;
+    }
+    enum err err = at == all.count ? ERR_INVALID : ERR_NOT_FOUND;
+    if (at < all.count && all.list[at].seq == point.segment) {
+        const struct wal__segments one = {.list = &all.list[at], .count = 1};
+        struct wal__reader reader;
+        wal__reader_init(&reader, disk, dir, &one);
+        err = read_to_point(&reader, point, why);
+        wal__reader_fini(&reader);
+    }
+    wal__segments_fini(&all);
+    return err;
+}

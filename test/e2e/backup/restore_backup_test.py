@@ -160,7 +160,9 @@ def three_members_restore_the_same_folder_far_above():
                                member.peer_url, "--bump-revision", "1000", "--mark-compacted", *args],
                               capture_output=True, text=True, check=False)
     one, two, three = cluster.members
-    printed = restore_member(one).stdout.splitlines()[-1].split()
+    done = restore_member(one)
+    contains(done.stderr, "new --initial-cluster-token")
+    printed = done.stdout.splitlines()[-1].split()
     alone = f"--initial-cluster={two.name}={two.peer_url}"
     for wrong in (alone, "--initial-cluster-token=other"):
         done = restore_member(two, *printed, wrong)
@@ -171,29 +173,6 @@ def three_members_restore_the_same_folder_far_above():
         reply = json.loads(ctl(member, "get", "", "--prefix", "-w", "json")[1])
         equal((reply["count"], reply["header"]["revision"]), (4, first + 1004))
         contains(ctl(member, "get", "", "--prefix", "--rev", str(first + 4), check=False)[2], "has been compacted")
-    # The backup has not recorded this cluster, so the same restore gives the same IDs. The old member must not win.
-    again, stopped, old = cluster.members
-    ctl(old, "put", "bad", "write")
-    again.stop()
-    stopped.stop()
-    shutil.rmtree(again.data_dir)
-    restore_member(again)
-    again.start(wait=False)
-    wait_until(lambda: "has already been bootstrapped" in again.logged(), "the old member to be ignored")
-    again.kill()
-    # The same holds if the old member starts later, before the first election.
-    old.stop()
-    logged = len(again.logged())
-    again.start(wait=False)
-    wait_until(lambda: "is starting a new election" in again.logged()[logged:], "an election")
-    old.start(wait=False)
-    wait_until(lambda: "has already been bootstrapped" in again.logged()[logged:], "the old member to be ignored")
-    shutil.rmtree(stopped.data_dir)
-    restore_member(stopped)
-    stopped.start()
-    again.wait_healthy()
-    equal(ctl(again, "get", "bad")[1], "")
-    old.kill()
     cluster.stop()
 
 

@@ -1,5 +1,5 @@
 """Members of etcd.c that apply the same entries and come to other data: the one that differs from the majority
-serves no client, takes the leader's database over, and goes on."""
+serves no client. With --on-inconsistency=resync it takes the leader's database over, and goes on."""
 import glob
 import os
 import signal
@@ -13,6 +13,7 @@ from peer_gate import PeerGate
 
 DAMAGE = os.environ.get("ROW_DAMAGE", os.path.join(ROOT, "build/asan/src/storage/row_damage"))
 DIFFERS = "data inconsistency detected: this member differs from the majority"
+RESYNC = "--on-inconsistency=resync"
 HEALED = "resynchronized the database from the leader"
 
 
@@ -24,9 +25,10 @@ def comes(server, line, seconds=60):
         time.sleep(0.02)
 
 
-def damage(member):
+def damage(member, flags=(RESYNC,)):
     """On the disk of a stopped member the newest change of the key `sound` is one of `wrong`."""
     member.stop()
+    member.flags = [*member.flags, *flags]
     subprocess.run([DAMAGE, os.path.join(member.data_dir, "member/snap/db"), "sound", "wrong"], check=True)
 
 
@@ -38,16 +40,22 @@ def lead(cluster, member):
 
 
 @test
-def a_follower_that_differs_is_healed_under_load():
+def a_follower_that_differs_keeps_its_data_until_it_is_told_to_resync_under_load():
     cluster = Cluster().start()
     cluster.ctl("put", "sound", "1")
     wrong = cluster.others(cluster.leader())[0]
     ctl(wrong, "get", "sound")
-    damage(wrong)
+    damage(wrong, flags=())
     wrong.start()
     load = Load(cluster.others(wrong), writers=3)
     ctl(cluster.others(wrong)[0], "put", "sound", "2")  # version 2, but 1 where the key is not there
     comes(wrong, DIFFERS)
+    contains(wrong.logged(), RESYNC)
+    time.sleep(2)  # A resynchronization would begin at the next heartbeat.
+    equal(HEALED in wrong.logged(), False)
+    wrong.stop()
+    wrong.flags = [*wrong.flags, RESYNC]
+    wrong.start(wait=False)
     comes(wrong, HEALED)
     load.stop()
     equal(load.failures(), [])

@@ -214,7 +214,7 @@ def a_full_or_corrupt_replica_raises_no_alarm():
     checks = "--corrupt-check-time=200ms"
     voter = Server(name="m1", flags=[checks]).start()
     ctl(voter, "put", "a", "sound")
-    replica = Replica("r1", [voter], [*PATIENT, checks, "--quota-backend-bytes=200000"]).start()
+    replica = Replica("r1", [voter], [*PATIENT, checks, "--quota-backend-bytes=200000", "--on-inconsistency=resync"]).start()
     client = Client(voter)
     # The warning comes earlier, when a large put would not fit but a small one still does.
     wait_until(lambda: client.kv("Put", put_request(b"large", b"x" * 100000))[0] == "OK" and

@@ -110,6 +110,7 @@ class Hosts:
             shutil.rmtree(member.data_dir)
             os.rename(image, member.data_dir)
             member.start(wait=False)
+            member.process.expect_exit(1)
 
             def is_noticed(member=member, logged=logged):
                 return "was rolled back" in member.logged()[logged:]
@@ -117,10 +118,12 @@ class Hosts:
             wait_until(lambda: is_noticed() or self.status(leader)["raftTerm"] != term, member.logged, PATIENCE_SECONDS)
             if is_noticed():
                 break
+        equal(member.process.wait(PATIENCE_SECONDS), 1)
+        equal(os.path.exists(os.path.join(member.data_dir, "member/snap/db")), True)
+        shutil.rmtree(member.data_dir)
+        member.start(wait=False)
         self.wait_whole(gone=(member.name, roles[member.name][0]))
         self.check_writes()
-        aside, = (name for name in os.listdir(member.data_dir) if name.startswith("member.rolled-back-"))
-        equal(os.path.exists(os.path.join(member.data_dir, aside, "snap/db")), True)
         contains(member.logged(), "invalid Raft")
 
     def restore_all(self):
