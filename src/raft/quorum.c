@@ -25,7 +25,7 @@ static uint64_t majority_committed(const struct raft_id_set *voters, quorum_ack_
         insert_sorted(sorted, i, ack(priv, voters->ids[i]));
     }
     /* n/2+1 members are at or above this place in ascending order. */
-    return sorted[voters->count - (voters->count / 2 + 1)];
+    return sorted[voters->count - quorum_size(voters->count)];
 }
 
 uint64_t quorum_committed(const struct quorum_joint *joint, quorum_ack_fn *ack, const void *priv)
@@ -48,7 +48,7 @@ static enum quorum_result majority_vote(const struct raft_id_set *voters, quorum
         yes += v == QUORUM_VOTE_YES;
         missing += v == QUORUM_VOTE_NONE;
     }
-    uint32_t need = voters->count / 2 + 1;
+    size_t need = quorum_size(voters->count);
     if (yes >= need) {
         return QUORUM_WON;
     }

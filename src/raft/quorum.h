@@ -7,6 +7,12 @@
 
 #include "raft/types.h"
 
+/* Returns the size of the smallest majority. */
+static inline size_t quorum_size(size_t voters)
+{
+    return voters / 2 + 1;
+}
+
 struct quorum_joint {
     struct raft_id_set incoming;
     struct raft_id_set outgoing; /* empty unless a joint configuration is in force */

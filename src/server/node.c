@@ -324,6 +324,20 @@ static void persist(struct node *node, struct slot *slot)
 
 /* ---- phases -------------------------------------------------------------------------------- */
 
+/* The order of the indexes. Only a late disk lets `usable` exceed `stable`, and a snapshot that replaces the log makes both 0. */
+static void node_check(const struct node *node)
+{
+    struct raft_status raft;
+    raft_status(node->raft, &raft);
+    ASSERT(raft.stable <= raft.usable && raft.usable <= raft.last_index);
+    ASSERT(node->stored <= raft.stable || raft.stable == 0);
+    ASSERT(node->stored <= raft.hard_state.commit && node->handed <= raft.hard_state.commit);
+    ASSERT(raft.applied <= node->handed || raft.applied <= node->stored);
+    /* The database gets no entry that the WAL lacks. */
+    ASSERT(node->handed <= node->stored || node->storable == node->stored ||
+           PLANTED(database_ahead));
+}
+
 static void drive(struct node *node)
 {
     raft_set_disk(node->raft, watch_disk(node));
@@ -362,6 +376,9 @@ static void drive(struct node *node)
         }
         complete(node);
         raft_set_disk(node->raft, watch_disk(node));
+        if (SLOW_CHECKS) {
+            node_check(node);
+        }
     }
 }
 

@@ -32,6 +32,7 @@
 #define SERVER_NODE_H
 
 #include "env/loop.h"
+#include "raft/quorum.h"
 #include "raft/raft.h"
 #include "server/flow.h"
 #include "storage/wal/wal.h"

@@ -71,7 +71,7 @@ enum request_state {
     REQUEST_AWAITS_LEADER,
     /* Its entry is attached, but not proposed: an earlier write is being checked, or the member may not propose. */
     REQUEST_HELD,
-    /* Its entry is attached, and not applied. While `handed_at` is 0, ending the request withdraws it. */
+    /* Its entry is attached, and not applied. Until `is_in_raft`, ending the request withdraws it. */
     REQUEST_PROPOSED,
     /* It is a physical compaction that has been applied, and waits for the removal of its rows. */
     REQUEST_REMOVING,
@@ -95,11 +95,13 @@ struct server_request {
     bool
         has_old_leader : 1; /* The leader cannot judge an automatic removal, so this member does. */
     bool is_prefetched : 1; /* The server sets it when it has looked for a read's rows. */
-    struct identity who;    /* on whose behalf */
-    struct flow flow;       /* of a write */
-    struct usage *usage;    /* pays for the work; the server takes this reference; may be NULL */
-    struct slice token;     /* of `who`, to forward to the leader; may be empty */
-    const void *message;    /* the decoded protobuf, of the type that kind tells */
+    bool
+        is_in_raft : 1; /* The server sets it when Raft takes the entry, which may then be applied. */
+    struct identity who; /* on whose behalf */
+    struct flow flow;    /* of a write */
+    struct usage *usage; /* pays for the work; the server takes this reference; may be NULL */
+    struct slice token;  /* of `who`, to forward to the leader; may be empty */
+    const void *message; /* the decoded protobuf, of the type that kind tells */
     struct slice
         encoded;         /* as received, for limits and logs; only that of REQUEST_V2 is proposed */
     const char *letters; /* of the token for a login whose message has only their digest; or NULL */
@@ -141,7 +143,7 @@ struct server_request {
     struct list lane_link;           /* while it is RANGING */
     struct lease_question *question; /* to the leader, in AWAITS_LEASE */
     struct peer_call *call;          /* the same in AWAITS_LEADER */
-    mono_ns handed_at;               /* raft has it; 0: not yet, or it needs none */
+    mono_ns handed_at;               /* Raft got its entry or read index request; or 0 */
     mono_ns began_at;                /* when it was its turn to be applied or answered */
     mono_ns ended_at;
     /* The server records the times of a write's entry only while tracing is enabled; 0 is "not yet". */

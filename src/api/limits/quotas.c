@@ -473,7 +473,7 @@ static void submit_barrier(struct limit_state *state)
 void quotas__complete(struct limit_state *state, struct quota_write *write,
                       const struct server_request *request)
 {
-    if (request->status == STATUS_OK || request->handed_at == 0 || request->began_at != 0) {
+    if (request->status == STATUS_OK || !request->is_in_raft || request->began_at != 0) {
         write_free(write);
         return;
     }

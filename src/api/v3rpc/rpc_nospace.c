@@ -75,7 +75,7 @@ bool rpc__resubmit_rule(struct api *api, struct server_request *request)
     const Etcdserverpb__PutRequest *put = request->message;
     ASSERT(request->status == STATUS_NO_SPACE);
     /* A put that Raft never had was refused for a disk without any reserve. */
-    if (request->kind != REQUEST_PUT || request->handed_at == 0 || api->lasting.is_stopping ||
+    if (request->kind != REQUEST_PUT || !request->is_in_raft || api->lasting.is_stopping ||
         !rule_is_valid(pb_bytes(put->key), pb_bytes(put->value), put->lease) ||
         alarms_count(server_machine(api->server)->alarms) > ALARMS_MAX) {
         return false;

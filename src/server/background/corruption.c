@@ -243,7 +243,7 @@ static bool check_compacted(struct checker *checker)
         checked += peer->is_there;
     }
     if (count_of(checker, checker->own.hash) < checked + 1) {
-        raise_minority(checker, (peers->count + 1) / 2 + 1);
+        raise_minority(checker, quorum_size(peers->count + 1));
         return true;
     }
     if (checked == peers->count) {
@@ -308,7 +308,7 @@ static bool is_hash_of_majority(const struct checker *checker, uint32_t hash)
         const struct peer_hash *peer = &checker->peers->of[i];
         count += peer->is_there && peer->hash == hash && raft_id_set_has(voters, peer->member);
     }
-    return count > voters->count / 2;
+    return count >= quorum_size(voters->count);
 }
 
 static bool differs_from_a_peer(const struct checker *checker)

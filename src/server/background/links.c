@@ -206,7 +206,7 @@ static uint32_t tolerance_with(const struct server *server, member_id added)
     const struct member_view *voters[RAFT_MEMBERS_MAX];
     size_t votes[RAFT_MEMBERS_MAX] = {0};
     size_t count = healthy_voters(server, added, voters);
-    size_t quorum = (server->machine->conf_state.voters.count + (added != 0)) / 2 + 1;
+    size_t quorum = quorum_size(server->machine->conf_state.voters.count + (added != 0));
     for (size_t i = 0; i < count; i++) {
         for (size_t k = 0; k < count; k++) {
             votes[i] += i == k || are_linked(voters[i], voters[k]);
@@ -260,7 +260,7 @@ bool server_failure_tolerance(const struct server *server, struct server_toleran
     uint64_t size = server->config->cluster_size > voters ? server->config->cluster_size : voters;
     *out = (struct server_tolerance){
         .failures = tolerance_with(server, 0),
-        .failures_max = (uint32_t)((size - 1) / 2),
+        .failures_max = (uint32_t)(size - quorum_size(size)),
     };
     if (out->failures < out->failures_max) {
         find_weakness(server, &out->reason);
@@ -303,7 +303,8 @@ member_id links_witness(const struct server *server, member_id id)
 bool links_has_quorum(const struct server *server)
 {
     const struct member_view *voters[RAFT_MEMBERS_MAX];
-    return healthy_voters(server, 0, voters) > server->machine->conf_state.voters.count / 2;
+    return healthy_voters(server, 0, voters) >=
+           quorum_size(server->machine->conf_state.voters.count);
 }
 
 FALLIBLE links_check_promotion(const struct server *server, member_id id, struct errbuf *why)

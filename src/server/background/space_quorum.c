@@ -73,7 +73,7 @@ enum space_level space_of_quorum(const struct server *server)
     for (size_t i = 0; i < voters->count; i++) {
         counts[space_of_member(server, voters->ids[i])]++;
     }
-    size_t tolerated = (voters->count - 1) / 2;
+    size_t tolerated = voters->count - quorum_size(voters->count);
     if (counts[SPACE_OUT] > tolerated) {
         return SPACE_OUT;
     }

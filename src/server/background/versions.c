@@ -386,7 +386,6 @@ static void propose_downgrade(struct server *server, struct server_request *requ
     set->enabled = is_set(target);
     set->ver = text;
     request->kind = REQUEST_DOWNGRADE_SET;
-    request->handed_at = 0; /* Raft has had only its read index. */
     request->message = set;
     struct raft_payload *payload = server__encode(server, request);
     server__attach(server, request, payload);

@@ -14,11 +14,6 @@
 
 /* ---- the state of the others ----------------------------------------------------------------- */
 
-static size_t quorum(size_t voters)
-{
-    return voters / 2 + 1;
-}
-
 static bool is_started(const struct member *member)
 {
     return member->name[0] != '\0';
@@ -66,13 +61,14 @@ enum status server__may_add(const struct server *server, bool is_learner)
     if (is_learner) {
         /* etcd wants all voters connected here, too. But a learner changes no quorum, and it is what takes the
          * place of a dead voter. */
-        return voters.connected >= quorum(voters.count) ? STATUS_OK : STATUS_UNHEALTHY;
+        return voters.connected >= quorum_size(voters.count) ? STATUS_OK : STATUS_UNHEALTHY;
     }
-    if (!is_first && voters.started < quorum(voters.count + 1)) {
+    if (!is_first && voters.started < quorum_size(voters.count + 1)) {
         return STATUS_MEMBER_NOT_ENOUGH_STARTED;
     }
-    return voters.count == 1 || voters.connected >= quorum(voters.count + 1) ? STATUS_OK
-                                                                             : STATUS_UNHEALTHY;
+    return voters.count == 1 || voters.connected >= quorum_size(voters.count + 1)
+               ? STATUS_OK
+               : STATUS_UNHEALTHY;
 }
 
 enum status server__may_remove(const struct server *server, member_id id)
@@ -84,14 +80,14 @@ enum status server__may_remove(const struct server *server, member_id id)
     if (!server->config->strict_reconfig_check || (member != NULL && member->is_learner)) {
         return STATUS_OK;
     }
-    if (rest.started < quorum(rest.count)) {
+    if (rest.started < quorum_size(rest.count)) {
         return STATUS_MEMBER_NOT_ENOUGH_STARTED;
     }
     if ((id != server->machine->member_id && !peers_active_since(server->peers, id, &since)) ||
         server->requests->hooks.is_out_of_space(server, id)) {
         return STATUS_OK; /* the quorum of today does without it */
     }
-    return all.connected >= 1 + quorum(all.count - 1) ? STATUS_OK : STATUS_UNHEALTHY;
+    return all.connected >= 1 + quorum_size(all.count - 1) ? STATUS_OK : STATUS_UNHEALTHY;
 }
 
 /* Only the leader can say yes: it alone knows how far the learner's log is. */
@@ -119,7 +115,7 @@ enum status server__may_promote(struct server *server, member_id id)
     if (learner.match * 100 < self.match * READY_PERCENT) {
         return STATUS_LEARNER_NOT_READY;
     }
-    bool is_safe = voters.started + 1 >= quorum(voters.count + 1);
+    bool is_safe = voters.started + 1 >= quorum_size(voters.count + 1);
     return is_safe || !server->config->strict_reconfig_check ? STATUS_OK
                                                              : STATUS_MEMBER_NOT_ENOUGH_STARTED;
 }
@@ -130,8 +126,8 @@ bool server__is_ready_to_vote(struct server *server, const struct member *learne
     mono_ns since = 0;
     return is_started(learner) && peers_active_since(server->peers, learner->id, &since) &&
            loop_now(server->loop) - since >= CONNECTED_NS &&
-           voters.connected >= quorum(voters.count) &&
-           voters.connected + 1 >= quorum(voters.count + 1) &&
+           voters.connected >= quorum_size(voters.count) &&
+           voters.connected + 1 >= quorum_size(voters.count + 1) &&
            server__may_promote(server, learner->id) == STATUS_OK;
 }
 
@@ -139,6 +135,6 @@ bool server__spares(const struct server *server, member_id id)
 {
     struct voters rest = voters_of(server, id);
     /* With the quorum of today. Else the change would wait in the log, and remove a member that is back. */
-    return rest.connected >= quorum(voters_of(server, 0).count) &&
+    return rest.connected >= quorum_size(voters_of(server, 0).count) &&
            server__may_remove(server, id) == STATUS_OK;
 }

@@ -15,7 +15,7 @@
 enum effect {
     NEVER,
     IF_MEMBERS, /* if it is a membership change, which reads the member list after the leader has made it */
-    IF_HANDED, /* once Raft has taken its entry, until that is proved lost (resubmit.c) */
+    IF_IN_RAFT, /* once Raft has taken its entry, until that is proved lost (resubmit.c) */
     MAYBE,
 };
 
@@ -56,7 +56,7 @@ static const struct {
     [REQUEST_HELD]              = {NEVER,      {TIMEOUT, TIMEOUT, CANCELED, NO_LEADER, REFUSED, FENCED,  REFUSED, STOPPED},
         TO(PROPOSED)},
     /* After a fence the other members may still apply it, so its outcome is unknown. */
-    [REQUEST_PROPOSED]          = {IF_HANDED,  {TIMEOUT, TIMEOUT, CANCELED, NO_LEADER, REFUSED, TIMEOUT, STOPPED, STOPPED},
+    [REQUEST_PROPOSED]          = {IF_IN_RAFT,  {TIMEOUT, TIMEOUT, CANCELED, NO_LEADER, REFUSED, TIMEOUT, STOPPED, STOPPED},
         TO(WORKING) | TO(REMOVING)},
     [REQUEST_REMOVING]          = {MAYBE,      {WAITS,   WAITS,   CANCELED, WAITS,     WAITS,   FENCED,  WAITS,   STOPPED},
         0},
@@ -77,8 +77,8 @@ static bool may_have_effect(const struct server_request *request)
         return false;
     case IF_MEMBERS:
         return request_changes_members(request->kind);
-    case IF_HANDED:
-        return request->handed_at != 0;
+    case IF_IN_RAFT:
+        return request->is_in_raft;
     case MAYBE:
         break;
     }

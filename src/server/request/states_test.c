@@ -36,10 +36,10 @@ static void expect_outcomes(struct server_request request, enum request_event ev
     assert_string_equal(got, expected);
 }
 
-static struct server_request impatient(enum request_kind kind, mono_ns handed_at)
+static struct server_request impatient(enum request_kind kind, bool is_in_raft)
 {
     return (struct server_request){
-        .kind = kind, .needs_leader = true, .may_refuse = always, .handed_at = handed_at};
+        .kind = kind, .needs_leader = true, .may_refuse = always, .is_in_raft = is_in_raft};
 }
 
 TEST(request_states, each_event_ends_a_request_as_listed)
@@ -53,7 +53,7 @@ TEST(request_states, each_event_ends_a_request_as_listed)
     for (enum request_event event = 0; event < REQUEST_EVENT_COUNT; event++) {
         bool is_optional = event == REQUEST_ON_NO_LEADER || event == REQUEST_ON_REFUSAL;
         expect_outcomes(impatient(REQUEST_PUT, 0), event, expected[event]);
-        expect_outcomes((struct server_request){.kind = REQUEST_PUT, .handed_at = 1}, event,
+        expect_outcomes((struct server_request){.kind = REQUEST_PUT, .is_in_raft = true}, event,
                         is_optional ? ".............." : expected[event]);
     }
 }

@@ -109,6 +109,7 @@ static void reset(struct server_request *request)
     request->is_prefetched = false;
     request->question = NULL;
     request->call = NULL;
+    request->is_in_raft = false;
     request->handed_at = request->began_at = request->ended_at = 0;
     request->wal_queued_at = request->wal_synced_at = request->committed_at = 0;
     request->position = 0;

@@ -66,7 +66,7 @@ static void give_up_lost(struct server *server)
         if (!is_settled || request->started >= elected) {
             return;
         }
-        if (request->handed_at != 0 && request->handed_at < elected) {
+        if (request->is_in_raft && request->handed_at < elected) {
             server__give_up(server, request, STATUS_TIMEOUT_LEADER_FAILED);
         }
     }

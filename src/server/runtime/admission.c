@@ -100,7 +100,7 @@ const char *server_startup_obstacle(struct server *server)
     /* If the only voter lost its disk, it would restore again, without the writes since. */
     const struct config *config = server->config;
     if (config->restore_from[0] != 0 && !config->force_new_cluster &&
-        server->machine->conf_state.voters.count <= config->cluster_size / 2) {
+        server->machine->conf_state.voters.count < quorum_size(config->cluster_size)) {
         return "the restored cluster waits until a majority of --cluster-size votes";
     }
     return server__awaits_dns(server) ? "a running voter has not connected to this member yet; its "

@@ -70,7 +70,7 @@ static bool has_majority(const struct comparison *comparison, uint64_t hash)
         return true;
     }
     return hash != 0 && configuration->voters_outgoing.count == 0 &&
-           (votes - copies > configuration->voters.count / 2 ||
+           (votes - copies >= quorum_size(configuration->voters.count) ||
             votes == configuration->voters.count);
 }
 

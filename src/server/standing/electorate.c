@@ -38,7 +38,7 @@ bool electorate_is_leaderless(const struct server *server)
             voters->ids[i] == server->machine->member_id ||
             (elector->id == voters->ids[i] && loop_now(server->loop) < elector->leaderless_until);
     }
-    return count > voters->count / 2;
+    return count >= quorum_size(voters->count);
 }
 
 static void electorate_tick(struct server *server)

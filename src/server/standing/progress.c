@@ -112,7 +112,7 @@ static bool hears(const struct server *server, raft_id id, uint64_t ticks)
         voters += !peer.is_learner;
         heard += !peer.is_learner && is_heard;
     }
-    return heard > voters / 2;
+    return heard >= quorum_size(voters);
 }
 
 bool progress_hears_quorum(const struct server *server)

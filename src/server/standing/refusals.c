@@ -56,7 +56,7 @@ static bool is_indispensable(const struct server *server)
         is_voter = is_voter || is_self;
         connected += !is_self && peers_active_since(server->peers, voters->ids[i], &since);
     }
-    return is_voter && connected <= voters->count / 2;
+    return is_voter && connected < quorum_size(voters->count);
 }
 
 static void refusals_tick(struct server *server)

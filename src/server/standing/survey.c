@@ -18,15 +18,10 @@ struct survey {
     struct raft_id_set foreign_members; /* These members of it have responded. */
 };
 
-static uint64_t wanted_quorum(const struct server *server)
-{
-    return server->config->cluster_size / 2 + 1;
-}
-
 static bool is_undersized(const struct server *server)
 {
     return server->is_leader && server->has_published &&
-           server->machine->conf_state.voters.count < wanted_quorum(server);
+           server->machine->conf_state.voters.count < quorum_size(server->config->cluster_size);
 }
 
 /* One stray host must not stop a member of a full-sized cluster that merely waits for its peers. So that takes
@@ -42,7 +37,7 @@ static void on_foreign_cluster(struct server *server, const char *endpoint, uint
     (void)raft_id_set_add(&survey->foreign_members, id); /* A full set is a quorum. */
     bool is_superseded = server->config->cluster_size > 0 && !server->has_published &&
                          server->leader == RAFT_NONE &&
-                         survey->foreign_members.count >= wanted_quorum(server);
+                         survey->foreign_members.count >= quorum_size(server->config->cluster_size);
     if ((is_undersized(server) || is_superseded) && !server->standing->origin.was_recovered) {
         struct errbuf detail;
         errf(&detail, ERR_OK,
