@@ -98,7 +98,7 @@ static void run_close(struct run *run)
     for (unsigned i = 0; i < run->cluster.count; i++) {
         sim_disk_free(&run->hosts[i].image);
     }
-    sim_free(&run->cluster.sim);
+    cluster_discard(&run->cluster);
 }
 
 /* ---- checks ---------------------------------------------------------------------------------- */

@@ -1,5 +1,6 @@
 #include "check_raft.h"
 
+#include "base/digest.h"
 #include "base/mem.h"
 
 struct entry_record {
@@ -58,22 +59,11 @@ void check_raft_leader(struct check_raft *check, const char *name, raft_id id, r
     }
 }
 
-/* FNV-1a, by bytes: they are short. */
-static uint64_t digest_of(const struct raft_entry *entry)
-{
-    uint64_t digest = 0xcbf29ce484222325u ^ (uint64_t)entry->type;
-    struct slice data = raft_payload_slice(entry->payload);
-    for (size_t i = 0; i < data.len; i++) {
-        digest = (digest ^ data.data[i]) * 0x100000001b3u;
-    }
-    return digest;
-}
-
 void check_raft_entry(struct check_raft *check, const char *name, const struct raft_entry *entry)
 {
     struct entry_record *record =
         element(&check->entries, entry->index, sizeof(struct entry_record));
-    uint64_t digest = digest_of(entry);
+    uint64_t digest = hash64(entry->type, raft_payload_slice(entry->payload));
     if (record->term == 0) {
         *record = (struct entry_record){.term = entry->term, .digest = digest};
     } else if (record->term != entry->term || record->digest != digest) {

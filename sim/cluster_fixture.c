@@ -1,5 +1,6 @@
 #include "cluster_fixture.h"
 
+#include "cluster_checks.h"
 #include "codec/proto/pb.h"
 
 #include "rpc.pb-c.h"
@@ -53,6 +54,7 @@ static void open_world(struct cluster *cluster, uint64_t seed, unsigned count)
     cluster->clock = sim_host_new(cluster->sim, "clock");
     sim_boot(cluster->clock, clock_main, NULL);
     timer_init(&cluster->alarm, cluster_on_alarm);
+    cluster_checks_open(cluster);
 }
 
 void cluster_create(struct cluster *cluster, uint64_t seed, unsigned count)
@@ -127,7 +129,13 @@ void cluster_close(struct cluster *cluster)
             assert_int_equal(sim_member_stop(&cluster->members[i], cluster->sim), 0);
         }
     }
+    cluster_discard(cluster);
+}
+
+void cluster_discard(struct cluster *cluster)
+{
     sim_free(&cluster->sim);
+    cluster_checks_close(cluster);
 }
 
 void cluster_boot(struct cluster *cluster, unsigned at)

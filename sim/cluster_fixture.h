@@ -1,7 +1,8 @@
 /* For tests: a cluster of whole members on simulated hosts, with control over links and disks.
  *
  * Requests go straight to server_submit(), so only traffic between members is on the network.
- * Members are named by their index, from 0. All times are simulated, so tests may assert them. */
+ * Members are named by their index, from 0. All times are simulated, so tests may assert them.
+ * The safety checkers of cluster_checks.h run throughout. */
 #ifndef SIM_CLUSTER_FIXTURE_H
 #define SIM_CLUSTER_FIXTURE_H
 
@@ -16,6 +17,8 @@ struct cluster {
     struct sim_member members[CLUSTER_MEMBERS_MAX];
     struct sim_host *clock; /* its timer ends cluster_run() */
     struct timer alarm;
+    struct cluster_checks *checks;
+    const char *unchecked; /* A test sets a reason here before it forks or corrupts the cluster. */
     unsigned count;
     unsigned leader; /* as of the last cluster_wait_leader() */
     unsigned followers[CLUSTER_MEMBERS_MAX - 1];
@@ -48,6 +51,8 @@ void cluster_open_ranked(struct cluster *cluster, uint64_t seed, unsigned count,
 unsigned cluster_add_replica(struct cluster *cluster, const char *const *flags);
 /* Stops the members that run, and checks that they have freed their memory. */
 void cluster_close(struct cluster *cluster);
+/* Kills them instead. */
+void cluster_discard(struct cluster *cluster);
 /* Runs for `ns`. Unlike sim_run_for(), it does not continue to the next event of a member. */
 void cluster_run(struct cluster *cluster, uint64_t ns);
 void cluster_boot(struct cluster *cluster, unsigned at);

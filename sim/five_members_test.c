@@ -1,7 +1,7 @@
 /* Five members side by side in one process, each alone in its cluster, with a disk of its own. They
  * are killed at any moment, in the middle of a start and of an operation of their disk too, and
  * opened again. What one has acknowledged stays. */
-#include "sim_member.h"
+#include "cluster_fixture.h"
 
 #include "base/mem.h"
 #include "client/client_rpc.h"
@@ -146,13 +146,15 @@ static void expect_clients(struct sim_host *clients, uint64_t seed)
 
 static void run_world(uint64_t seed, unsigned strikes)
 {
-    struct sim_member members[MEMBERS];
+    struct cluster cluster;
+    cluster_create(&cluster, seed, MEMBERS);
+    struct sim_member *members = cluster.members;
     struct writer writers[MEMBERS] = {0};
-    struct sim *sim = sim_new(seed);
+    struct sim *sim = cluster.sim;
     struct sim_rng *rng = sim_rng(sim);
     for (unsigned i = 0; i < MEMBERS; i++) {
         writers[i].rng = sim_derive_rng(sim, "writer", i);
-        sim_member_init(&members[i], sim, i + 1, 0);
+        sim_member_flag(&members[i], "--initial-cluster=m%u=http://10.0.0.%u:2380", i + 1, i + 1);
         sim_member_flag(&members[i], "--snapshot-count=40");
         sim_member_flag(&members[i], "--experimental-snapshot-catchup-entries=10");
         sim_member_flag(&members[i], "--backend-batch-interval=20ms");
@@ -193,10 +195,7 @@ static void run_world(uint64_t seed, unsigned strikes)
         assert_true(writers[i].puts > puts[i]);
     }
     sim_kill(clients, SIM_DEATH_KILL);
-    for (unsigned i = 0; i < MEMBERS; i++) {
-        assert_int_equal(sim_member_stop(&members[i], sim), 0);
-    }
-    sim_free(&sim);
+    cluster_close(&cluster);
 }
 
 TEST(five_members, lose_nothing_acknowledged_when_killed_at_any_moment)

@@ -603,7 +603,7 @@ static bool run_seed(uint64_t seed, struct errbuf *why)
         return_retired(&run, seed % 4 == 3);
     }
     *why = run.failure;
-    sim_free(&run.own.cluster.sim);
+    cluster_discard(&run.own.cluster);
     return why->text[0] == 0;
 }
 
@@ -627,7 +627,7 @@ TEST(identity, reused_names_and_addresses_harm_no_cluster)
 static void run_close(struct run *run)
 {
     assert_string_equal(run->failure.text, "");
-    sim_free(&run->own.cluster.sim);
+    cluster_discard(&run->own.cluster);
 }
 
 static void wait_for_log(struct run *run, const char *text)

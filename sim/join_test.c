@@ -1,8 +1,6 @@
 /* Members that join a running cluster by themselves, and a cluster that replaces one of them, on simulated
  * hosts and sockets. */
-#include "sim_member.h"
-
-#include "server/runtime/runtime.h"
+#include "cluster_fixture.h"
 
 #include "unit.h"
 
@@ -12,52 +10,19 @@
 #define VOTERS 3 /* --cluster-size */
 #define PATIENCE_NS (120 * NS_PER_SEC)
 
-struct cluster {
-    struct sim *sim;
-    struct sim_member members[MEMBERS]; /* the first one founds it */
-};
-
-static void on_log(void *ctx, const struct sim_member *member, struct slice line)
-{
-    UNUSED(ctx);
-    if (getenv("LOG") != NULL) {
-        fprintf(stderr, "%s %.*s", sim_host_name(member->host), (int)line.len,
-                (const char *)line.data);
-    }
-}
-
-static void boot(struct sim_member *member)
-{
-    if (!sim_member_boot(member)) {
-        fail_msg("%s: %s%s", sim_host_name(member->host), member->why.text,
-                 sim_host_fatal(member->host));
-    }
-}
-
+/* The first member bootstraps the cluster. */
 static void cluster_init(struct cluster *cluster, uint64_t seed)
 {
-    *cluster = (struct cluster){.sim = sim_new(seed)};
+    cluster_create(cluster, seed, MEMBERS);
+    sim_member_flag(&cluster->members[0], "--initial-cluster=m1=http://10.0.0.1:2380");
     for (unsigned i = 0; i < MEMBERS; i++) {
         struct sim_member *member = &cluster->members[i];
-        sim_member_init(member, cluster->sim, i + 1, i == 0 ? 1 : 0);
         if (i > 0) {
             sim_member_join_itself(member, "http://10.0.0.1:2379");
         }
         sim_member_flag(member, "--dead-member-timeout=1m");
         sim_member_flag(member, "--cluster-size=%u", VOTERS);
-        member->log = on_log;
-        sim_host_delay(member->host, NS_PER_MS);
     }
-}
-
-static void cluster_fini(struct cluster *cluster)
-{
-    for (unsigned i = 0; i < MEMBERS; i++) {
-        if (sim_is_up(cluster->members[i].host)) {
-            assert_int_equal(sim_member_stop(&cluster->members[i], cluster->sim), 0);
-        }
-    }
-    sim_free(&cluster->sim);
 }
 
 /* The members that the first one knows as voters with a name, as bits. */
@@ -101,24 +66,24 @@ TEST(join, one_becomes_three_and_an_emptied_host_joins_again)
 {
     struct cluster cluster;
     cluster_init(&cluster, 1);
-    boot(&cluster.members[1]); /* it waits for the cluster */
+    cluster_boot(&cluster, 1); /* it waits for the cluster */
     sim_run_for(cluster.sim, 5 * NS_PER_SEC);
-    boot(&cluster.members[0]);
-    boot(&cluster.members[2]);
+    cluster_boot(&cluster, 0);
+    cluster_boot(&cluster, 2);
     wait_for_voters(&cluster, 7);
     struct sim_member *third = &cluster.members[2];
     member_id id = id_of(third);
     sim_kill(third->host, SIM_DEATH_POWER);
-    boot(third);
+    cluster_boot(&cluster, 2);
     wait_for_voters(&cluster, 7);
     assert_int_equal(id_of(third), id); /* an ordinary start */
     sim_kill(third->host, SIM_DEATH_KILL);
     sim_host_wipe(third->host);
-    boot(third);
+    cluster_boot(&cluster, 2);
     wait_for_voters(&cluster, 3);
     wait_for_voters(&cluster, 7);
     assert_true(id_of(third) != id);
-    cluster_fini(&cluster);
+    cluster_close(&cluster);
 }
 
 TEST(join, a_member_that_stays_away_is_replaced)
@@ -126,18 +91,18 @@ TEST(join, a_member_that_stays_away_is_replaced)
     struct cluster cluster;
     cluster_init(&cluster, 2);
     for (unsigned i = 0; i < 3; i++) {
-        boot(&cluster.members[i]);
+        cluster_boot(&cluster, i);
     }
     wait_for_voters(&cluster, 7);
     sim_kill(cluster.members[2].host, SIM_DEATH_KILL);
     sim_run_for(cluster.sim, 70 * NS_PER_SEC);
     assert_int_equal(voters_of(&cluster), 7); /* no learner can take its place */
-    boot(&cluster.members[3]);
+    cluster_boot(&cluster, 3);
     wait_for_voters(&cluster, 0xf);
     wait_for_voters(&cluster, 0xb);
     sim_run_for(cluster.sim, 70 * NS_PER_SEC);
     assert_int_equal(voters_of(&cluster), 0xb);
-    cluster_fini(&cluster);
+    cluster_close(&cluster);
 }
 
 /* ---- faults ---------------------------------------------------------------------------------- */
@@ -171,13 +136,12 @@ static void set_up(struct storm *storm, unsigned at)
 
 static void cut(struct storm *storm, unsigned at, bool is_cut)
 {
-    struct sim_net *net = sim_network(storm->cluster.sim);
     storm->is_cut_off[at] = is_cut;
     for (unsigned i = 0; i < MEMBERS; i++) {
         if (i != at) {
             bool is_link_cut = is_cut || storm->is_cut_off[i];
-            sim_net_link(net, at, i)->is_cut = is_link_cut;
-            sim_net_link(net, i, at)->is_cut = is_link_cut;
+            cluster_link(&storm->cluster, at, i)->is_cut = is_link_cut;
+            cluster_link(&storm->cluster, i, at)->is_cut = is_link_cut;
         }
     }
 }
@@ -210,7 +174,7 @@ static void end_fault(struct storm *storm, unsigned at)
     struct sim_member *member = &storm->cluster.members[at];
     cut(storm, at, false);
     if (!sim_is_up(member->host)) {
-        boot(member);
+        cluster_boot(&storm->cluster, at);
     }
     storm->back_at[at] = 0;
     storm->well_since[at] = sim_now(storm->cluster.sim);
@@ -224,7 +188,7 @@ static void tend(struct storm *storm, unsigned at)
         assert_int_equal(sim_member_exit(member), 0);
         sim_host_wipe(member->host);
         set_up(storm, at);
-        boot(member);
+        cluster_boot(&storm->cluster, at);
     } else if (!sim_is_up(member->host) && storm->back_at[at] == 0) {
         fail_msg("m%u: %s", at + 1, sim_host_fatal(member->host));
     }
@@ -303,7 +267,7 @@ static unsigned weather(uint64_t seed)
             sim_member_flag(&storm.cluster.members[0], "--auto-promote");
             sim_member_flag(&storm.cluster.members[0], "--dead-member-timeout=10s");
         }
-        boot(&storm.cluster.members[i]);
+        cluster_boot(&storm.cluster, i);
     }
     go_on(&storm, 60 * NS_PER_SEC);
     assert_int_equal(storm.voters, (1u << MEMBERS) - 1);
@@ -315,7 +279,7 @@ static unsigned weather(uint64_t seed)
     }
     go_on(&storm, 2 * PATIENCE_NS);
     assert_int_equal(storm.voters, (1u << MEMBERS) - 1); /* all are back */
-    cluster_fini(&storm.cluster);
+    cluster_close(&storm.cluster);
     return storm.removals;
 }
 

@@ -410,5 +410,5 @@ void site_finish(struct site *site)
         assert_true(sim_call(site->apps[i].host, app_close, &site->apps[i]));
         assert_int_equal(sim_exit(site->apps[i].host), 0);
     }
-    sim_free(&site->cluster.sim);
+    cluster_discard(&site->cluster);
 }

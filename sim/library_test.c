@@ -144,6 +144,7 @@ static void restore(struct site *site, unsigned at, uint64_t ns)
     site_run(site, NS_PER_SEC);
     site->available_since = UINT64_MAX;
     site->is_restoring = true;
+    site->cluster.unchecked = "a restore";
     for (unsigned i = 0; i < MEMBERS; i++) {
         sim_kill(member_host(site, i), SIM_DEATH_KILL);
         sim_host_restore(member_host(site, i), image);
@@ -364,7 +365,7 @@ TEST(library, a_revocation_stays_at_its_stalled_member_and_fails_later)
     assert_int_equal(revocations.failed, MEMBERS - 1); /* There is no such lease. */
     cluster_run(&site.cluster, 5 * NS_PER_SEC);
     assert_int_equal(revocations.failed, MEMBERS);
-    sim_free(&site.cluster.sim);
+    cluster_discard(&site.cluster);
 }
 
 TEST(library, a_write_outlasts_a_pause_of_all_members)
@@ -381,7 +382,7 @@ TEST(library, a_write_outlasts_a_pause_of_all_members)
     call_each_member(&site.apps[0], METHOD_PUT, &put, &puts);
     cluster_run(&site.cluster, 15 * NS_PER_SEC);
     assert_int_equal(puts.succeeded, MEMBERS);
-    sim_free(&site.cluster.sim);
+    cluster_discard(&site.cluster);
 }
 
 static const char *balance_to_second(void *ctx, unsigned place, const char *name)
@@ -402,7 +403,7 @@ TEST(library, a_single_endpoint_reaches_another_member_through_a_load_balancer)
         stalls[i].run(&site, 0, 10 * NS_PER_SEC);
         assert_string_equal(site.failure.text, "");
         assert_true(app->watches[0].heard_at + 3 * NS_PER_SEC > sim_now(site.cluster.sim));
-        sim_free(&site.cluster.sim);
+        cluster_discard(&site.cluster);
     }
 }
 
@@ -426,5 +427,5 @@ TEST(library, a_connection_outlasts_a_stall_if_no_other_can_be_made)
     call_each_member(app, METHOD_PUT, &put, &puts);
     site_run(&site, NS_PER_SEC);
     assert_int_equal(puts.succeeded, MEMBERS);
-    sim_free(&site.cluster.sim);
+    cluster_discard(&site.cluster);
 }

@@ -385,7 +385,7 @@ void operator_close(struct run *run)
             sim_disk_free(&run->hosts[at].images[moment]);
         }
     }
-    sim_free(&run->cluster.sim);
+    cluster_discard(&run->cluster);
 }
 
 void operator_take_images(struct run *run, unsigned moment)

@@ -31,6 +31,7 @@ static void open_scenario(struct run *run)
     run->voters = VOTERS;
     run->is_scripted = true;
     cluster_create(&run->cluster, test_number("SEED", 1), VOTERS);
+    run->cluster.unchecked = "the mistakes fork the history";
     run->rng = sim_rng(run->cluster.sim);
     run->hosts[M1].is_favorite = true;
     operator_bootstrap(run);

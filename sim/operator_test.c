@@ -43,6 +43,7 @@ static void run_open(struct run *run, uint64_t seed)
 {
     *run = (struct run){.voters = seed % 8 == 0 ? 5 : 3};
     cluster_create(&run->cluster, seed, run->voters);
+    run->cluster.unchecked = "the mistakes fork the history";
     run->rng = sim_rng(run->cluster.sim);
     unsigned kind = draw(run, 10);
     run->mistake = kind < 4 ? MISTAKE_RESTORE : kind < 9 ? MISTAKE_IMAGES : MISTAKE_MIGRATION;

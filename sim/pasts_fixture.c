@@ -254,6 +254,7 @@ void past_open(struct past *past, uint64_t seed)
 {
     *past = (struct past){.story = "new"};
     cluster_create(&past->cluster, seed, PAST_HOSTS);
+    past->cluster.unchecked = "recoveries fork the history";
     for (unsigned at = 0; at < PAST_HOSTS; at++) {
         past_start(past, at, NULL);
     }

@@ -225,6 +225,7 @@ static void start(struct run *run, unsigned at)
         sim_member_flag(member, "--snapshot-catchup-entries=1");
         sim_member_flag(member, "--snapshot-catchup-bytes=1");
     }
+    run->cluster.unchecked = host->is_forced ? "a forced new cluster" : run->cluster.unchecked;
     host->is_forced = false;
     host->replay_until = 0;
     if (sim_member_boot(member) && member->embed != NULL && run->is_replay_slow) {
@@ -302,6 +303,7 @@ static void build_predecessor(struct run *run)
     if (draw(run, 3) == 0) {
         for (unsigned at = 0; at < initial; at++) {
             restore(run, at, PREDECESSOR);
+            run->cluster.unchecked = "a restore with the same IDs";
         }
         start_side(run, PREDECESSOR);
     }
@@ -444,7 +446,7 @@ static void run_seed(struct run *run, uint64_t seed)
     check_writes(run);
     check_quorum(run);
     sim_disk_free(&run->snapshot);
-    sim_free(&run->cluster.sim);
+    cluster_discard(&run->cluster);
 }
 
 TEST(recovery, a_recovered_cluster_stays_recovered)

@@ -332,7 +332,7 @@ static void run_seed(struct run *run, uint64_t seed)
         steps[draw(run, ARRAY_LEN(steps))](run);
         settle(run);
     }
-    sim_free(&run->cluster.sim);
+    cluster_discard(&run->cluster);
     check_state_free(&run->state);
 }
 

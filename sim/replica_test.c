@@ -148,6 +148,7 @@ TEST(replica, a_lagging_replica_finds_its_inconsistency_under_load_and_resynchro
         struct mvcc *store = cluster_server(&c, replica)->machine->mvcc;
         mvcc_begin(store);
         mvcc_put(store, SLICE("stray"), SLICE("write"), 0);
+        c.unchecked = "a stray write";
         mvcc_end(store);
         sim_leave(c.members[replica].host);
         work(&c, 300, 10);

@@ -43,6 +43,7 @@ static void make_inconsistent(struct cluster *cluster, unsigned at)
     sim_enter(cluster->members[at].host);
     mvcc_begin(store);
     mvcc_put(store, SLICE("stray"), SLICE("write"), 0);
+    cluster->unchecked = "a stray write";
     mvcc_end(store);
     sim_leave(cluster->members[at].host);
     write_keys(cluster, 1);

@@ -22,6 +22,7 @@ struct sim_host {
     struct env *env;
     struct loop *loop;
     unsigned number;
+    unsigned disk_changes;
     uint64_t delay_ns;
     struct sim_hardware hardware;
     mono_ns busy_until[HOST_DEVICE_COUNT];
@@ -43,6 +44,8 @@ struct sim {
     struct sim_net *net;
     struct list hosts; /* the one that has turned last stands at the end */
     unsigned host_count;
+    void (*observer)(struct sim_host *host, void *ctx);
+    void *observer_ctx;
 };
 
 /* fatal() has no context: whose program is at work. One world at a time, one thread. */
@@ -184,6 +187,7 @@ static void insert_disk(struct sim_host *host)
 void sim_host_wipe(struct sim_host *host)
 {
     ASSERT(!sim_is_up(host));
+    host->disk_changes++;
     sim_disk_free(&host->disk);
     insert_disk(host);
 }
@@ -191,6 +195,7 @@ void sim_host_wipe(struct sim_host *host)
 void sim_host_restore(struct sim_host *host, const struct disk *image)
 {
     ASSERT(!sim_is_up(host));
+    host->disk_changes++;
     sim_disk_free(&host->disk);
     host->disk = sim_disk_clone(image);
     host_disk_init(&host->view, host->disk, die, host);
@@ -385,7 +390,9 @@ struct sim_host *sim_step(struct sim *sim)
     list_del(&next->link);
     list_add_tail(&sim->hosts, &next->link);
     set_clock(next);
-    sim_call(next, turn, NULL);
+    if (sim_call(next, turn, NULL) && sim->observer != NULL) {
+        sim->observer(next, sim->observer_ctx);
+    }
     return next;
 }
 
@@ -397,6 +404,17 @@ void sim_run_for(struct sim *sim, uint64_t ns)
 }
 
 /* ---- observers ------------------------------------------------------------------------------- */
+
+void sim_observe(struct sim *sim, void (*observer)(struct sim_host *host, void *ctx), void *ctx)
+{
+    sim->observer = observer;
+    sim->observer_ctx = ctx;
+}
+
+unsigned sim_host_disk_changes(const struct sim_host *host)
+{
+    return host->disk_changes;
+}
 
 struct env *sim_host_env(struct sim_host *host)
 {

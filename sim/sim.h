@@ -64,6 +64,8 @@ mono_ns sim_now(const struct sim *sim);
  * host; it may have died of it. */
 struct sim_host *sim_step(struct sim *sim);
 void sim_run_for(struct sim *sim, uint64_t ns);
+/* sim_step() calls `observer` after each turn that the host has survived. */
+void sim_observe(struct sim *sim, void (*observer)(struct sim_host *host, void *ctx), void *ctx);
 
 struct sim_host *sim_host_new(struct sim *sim, const char *name);
 /* The host's program: sets up what its loop then drives. False: it has ended by itself. */
@@ -83,6 +85,8 @@ void sim_host_hardware(struct sim_host *host, const struct sim_hardware *hardwar
 void sim_host_wipe(struct sim_host *host);
 /* Gives the host a copy of `image` (sim_disk_clone) as its disk; while no program runs. */
 void sim_host_restore(struct sim_host *host, const struct disk *image);
+/* Returns the number of calls of these two. */
+unsigned sim_host_disk_changes(const struct sim_host *host);
 /* Its program stands still until then, as under SIGSTOP; connections stay. Half of the time that
  * breaks off a wait, which then ends without what has happened meanwhile (sim_env_interrupt). */
 void sim_host_pause(struct sim_host *host, mono_ns until);

@@ -236,6 +236,7 @@ bool sim_member_boot(struct sim_member *member)
     member->is_refused = false;
     member->is_removed = false;
     member->is_stopped = false;
+    member->boots++;
     sim_boot(member->host, run_member, member);
     return sim_is_up(member->host);
 }

@@ -29,6 +29,7 @@ struct sim_member {
     bool is_refused;    /* for what the others have said, which they may see otherwise later */
     bool is_removed;    /* from the cluster; it stops by itself */
     bool is_stopped;
+    unsigned boots;
     /* The program's log; may be NULL. */
     void (*log)(void *ctx, const struct sim_member *member, struct slice line);
     void *log_ctx;

@@ -1,10 +1,9 @@
 /* Three members of one cluster, whole, on simulated hosts and sockets: they elect a leader, any
  * of them takes writes and answers reads, and what is acknowledged stays when members are killed. */
-#include "sim_member.h"
+#include "cluster_fixture.h"
 
 #include "base/mem.h"
 #include "client/client_rpc.h"
-#include "server/server.h"
 
 #include "rpc.pb-c.h"
 #include "unit.h"
@@ -14,113 +13,46 @@
 #define MEMBERS 3
 #define CALL_NS (10 * NS_PER_SEC)
 
-/* ---- members --------------------------------------------------------------------------------- */
-
-struct cluster {
-    struct sim *sim;
-    struct sim_member members[MEMBERS];
-    struct sim_host *clients;
-    struct client *client[MEMBERS]; /* one for each member */
-};
-
-/* How often a member has taken another one's state. */
-static unsigned installs;
-
-static void on_log(void *ctx, const struct sim_member *member, struct slice line)
-{
-    char text[200];
-    UNUSED(ctx);
-    snprintf(text, sizeof(text), "%.*s", (int)line.len, (const char *)line.data);
-    installs += strstr(text, "\"applied snapshot\"") != NULL;
-    if (getenv("LOG") != NULL) {
-        fprintf(stderr, "%s %.*s", sim_host_name(member->host), (int)line.len,
-                (const char *)line.data);
-    }
-}
-
-static void boot(struct sim_member *member)
-{
-    if (!sim_member_boot(member)) {
-        fail_msg("%s: %s%s", sim_host_name(member->host), member->why.text,
-                 sim_host_fatal(member->host));
-    }
-}
+static struct sim_host *client_host;
+static struct client *clients[MEMBERS]; /* one for each member */
 
 /* ---- the cluster ----------------------------------------------------------------------------- */
 
 static bool clients_main(struct sim_host *host, void *ctx)
 {
-    struct cluster *cluster = ctx;
     for (unsigned i = 0; i < MEMBERS; i++) {
         char text[32];
         const char *endpoint = text;
         struct client_options options = {.endpoints = &endpoint, .endpoint_count = 1};
         struct errbuf why;
         snprintf(text, sizeof(text), "10.0.0.%u:2379", i + 1);
-        if (client_new(sim_host_env(host), sim_host_loop(host), &options, &cluster->client[i],
-                       &why) != ERR_OK) {
+        if (client_new(sim_host_env(host), sim_host_loop(host), &options, &clients[i], &why) !=
+            ERR_OK) {
             fatal("%s", why.text);
         }
     }
     return true;
 }
 
-static void cluster_open(struct cluster *cluster, uint64_t seed)
+static void open_with_clients(struct cluster *cluster, uint64_t seed)
 {
-    struct sim *sim = sim_new(seed);
-    *cluster = (struct cluster){.sim = sim};
+    cluster_create(cluster, seed, MEMBERS);
     for (unsigned i = 0; i < MEMBERS; i++) {
         struct sim_member *member = &cluster->members[i];
-        sim_member_init(member, sim, i + 1, MEMBERS);
         sim_member_flag(member, "--backend-batch-interval=20ms");
         sim_member_flag(member, "--snapshot-count=20");
         sim_member_flag(member, "--experimental-snapshot-catchup-entries=5");
         member->log_kept_bytes = 1;
-        member->log = on_log;
-        sim_host_delay(member->host, NS_PER_MS);
-        boot(member);
+        cluster_boot(cluster, i);
     }
-    cluster->clients = sim_host_new(sim, "clients");
-    sim_boot(cluster->clients, clients_main, cluster);
-}
-
-static void cluster_close(struct cluster *cluster)
-{
-    sim_kill(cluster->clients, SIM_DEATH_KILL);
-    for (unsigned i = 0; i < MEMBERS; i++) {
-        if (sim_is_up(cluster->members[i].host)) {
-            assert_int_equal(sim_member_stop(&cluster->members[i], cluster->sim), 0);
-        }
-    }
-    sim_free(&cluster->sim);
-}
-
-/* The member that leads, by its own account, in the newest term. */
-static struct sim_member *leader_of(struct cluster *cluster)
-{
-    struct sim_member *leader = NULL;
-    uint64_t term = 0;
-    for (unsigned i = 0; i < MEMBERS; i++) {
-        struct sim_member *member = &cluster->members[i];
-        if (!sim_is_up(member->host) || !server_is_leader(embed_server(member->embed))) {
-            continue;
-        }
-        struct reply_header header = server_header(embed_server(member->embed));
-        if (header.raft_term > term) {
-            term = header.raft_term;
-            leader = member;
-        }
-    }
-    return leader;
+    client_host = sim_host_new(cluster->sim, "clients");
+    sim_boot(client_host, clients_main, cluster);
 }
 
 static struct sim_member *wait_for_leader(struct cluster *cluster)
 {
-    for (unsigned i = 0; i < 1000 && leader_of(cluster) == NULL; i++) {
-        sim_run_for(cluster->sim, 10 * NS_PER_MS);
-    }
-    assert_non_null(leader_of(cluster));
-    return leader_of(cluster);
+    cluster_wait_leader(cluster);
+    return &cluster->members[cluster->leader];
 }
 
 /* ---- calls ----------------------------------------------------------------------------------- */
@@ -160,10 +92,10 @@ static void wait_call(struct cluster *cluster, struct call *call)
 static void start(struct cluster *cluster, unsigned at, enum method_id method, const void *request,
                   struct call *call)
 {
-    sim_enter(cluster->clients);
+    sim_enter(client_host);
     mono_ns deadline = sim_now(cluster->sim) + CALL_NS; /* its loop may not have turned for long */
-    client_rpc_start(cluster->client[at], method, request, deadline, on_reply, call);
-    sim_leave(cluster->clients);
+    client_rpc_start(clients[at], method, request, deadline, on_reply, call);
+    sim_leave(client_host);
 }
 
 static void put(struct cluster *cluster, unsigned at, const char *key, const char *value)
@@ -197,7 +129,7 @@ static void expect(struct cluster *cluster, unsigned at, const char *key, const 
 TEST(three_members, any_of_them_takes_writes_and_answers_reads)
 {
     struct cluster cluster;
-    cluster_open(&cluster, 1);
+    open_with_clients(&cluster, 1);
     wait_for_leader(&cluster);
     for (unsigned i = 0; i < MEMBERS; i++) {
         char value[8];
@@ -235,16 +167,15 @@ TEST(three_members, who_was_away_for_long_gets_the_whole_state)
 {
     struct cluster cluster;
     unsigned at = 0;
-    cluster_open(&cluster, 2);
+    open_with_clients(&cluster, 2);
     struct sim_member *late = some_follower(&cluster, &at);
     put_many(&cluster, 0, 30);
     sim_kill(late->host, SIM_DEATH_POWER);
     put_many(&cluster, 30, 150);
-    installs = 0;
-    boot(late);
+    cluster_boot(&cluster, at);
     expect(&cluster, at, "key29", "149");
     expect(&cluster, at, "key0", "120");
-    assert_int_equal(installs, 1);
+    assert_int_equal(cluster.snapshots, 1);
     put(&cluster, at, "key0", "new");
     expect(&cluster, (at + 1) % 3, "key0", "new");
     cluster_close(&cluster);
@@ -256,19 +187,19 @@ TEST(three_members, who_has_restarted_brings_a_late_one_up_to_date_alone)
 {
     struct cluster cluster;
     unsigned at = 0;
-    cluster_open(&cluster, 4);
+    open_with_clients(&cluster, 4);
     struct sim_member *late = some_follower(&cluster, &at);
     sim_kill(late->host, SIM_DEATH_POWER);
     put_many(&cluster, 0, 90);
     sim_run_for(cluster.sim, 100 * NS_PER_MS);
-    struct sim_member *second = wait_for_leader(&cluster);
+    cluster_wait_leader(&cluster);
     for (unsigned i = 0; i < MEMBERS; i++) {
         if (sim_is_up(cluster.members[i].host)) {
             sim_kill(cluster.members[i].host, SIM_DEATH_POWER);
         }
     }
-    boot(second);
-    boot(late);
+    cluster_boot(&cluster, cluster.leader);
+    cluster_boot(&cluster, at);
     expect(&cluster, at, "key29", "89");
     put(&cluster, at, "key0", "new");
     cluster_close(&cluster);
@@ -279,11 +210,11 @@ TEST(three_members, who_has_restarted_brings_a_late_one_up_to_date_alone)
 TEST(three_members, a_snapshot_that_is_made_right_after_a_restart_counts)
 {
     struct cluster cluster;
-    cluster_open(&cluster, 5);
+    open_with_clients(&cluster, 5);
     for (unsigned i = 0; i < MEMBERS; i++) {
         sim_kill(cluster.members[i].host, SIM_DEATH_KILL);
         sim_member_flag(&cluster.members[i], "--snapshot-count=100000");
-        boot(&cluster.members[i]);
+        cluster_boot(&cluster, i);
     }
     put_many(&cluster, 0, 700); /* more than a segment */
     sim_run_for(cluster.sim, 100 * NS_PER_MS);
@@ -293,11 +224,11 @@ TEST(three_members, a_snapshot_that_is_made_right_after_a_restart_counts)
     struct sim_member *first = &cluster.members[0];
     sim_member_flag(first, "--snapshot-count=1");
     sim_member_flag(first, "--max-wals=1");
-    boot(first);
+    cluster_boot(&cluster, 0);
     sim_run_for(cluster.sim, 31 * NS_PER_SEC); /* old files are removed */
     sim_kill(first->host, SIM_DEATH_POWER);
-    boot(first);
-    boot(&cluster.members[1]);
+    cluster_boot(&cluster, 0);
+    cluster_boot(&cluster, 1);
     expect(&cluster, 0, "key9", "699");
     cluster_close(&cluster);
 }
@@ -319,7 +250,7 @@ TEST(three_members, an_own_snapshot_may_be_overtaken_by_another_members_state)
     for (unsigned missed = 0; missed < 20; missed++) {
         struct cluster cluster;
         unsigned at = 0;
-        cluster_open(&cluster, 3);
+        open_with_clients(&cluster, 3);
         const struct sim_member *late = some_follower(&cluster, &at);
         put_many(&cluster, 0, missed);
         sim_host_delay(late->host, 400 * NS_PER_MS);
@@ -341,11 +272,11 @@ TEST(three_members, a_crash_while_the_state_arrives_loses_nothing)
     for (uint64_t count = 1; count <= 40; count += 3) {
         struct cluster cluster;
         unsigned at = 0;
-        cluster_open(&cluster, count);
+        open_with_clients(&cluster, count);
         struct sim_member *late = some_follower(&cluster, &at);
         sim_kill(late->host, SIM_DEATH_POWER);
         put_many(&cluster, 0, 90);
-        boot(late);
+        cluster_boot(&cluster, at);
         sim_kill_at(late->host, count, SIM_DEATH_POWER);
         for (unsigned i = 0; i < 100 && sim_is_up(late->host); i++) {
             sim_run_for(cluster.sim, 10 * NS_PER_MS);
@@ -353,7 +284,7 @@ TEST(three_members, a_crash_while_the_state_arrives_loses_nothing)
         if (sim_is_up(late->host)) {
             sim_kill(late->host, SIM_DEATH_POWER);
         }
-        boot(late);
+        cluster_boot(&cluster, at);
         expect(&cluster, at, "key29", "89");
         put(&cluster, at, "key0", "new");
         expect(&cluster, (at + 1) % 3, "key0", "new");

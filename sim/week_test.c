@@ -4,14 +4,13 @@
  * by itself, and at the end all members have the same.
  *
  * One day, with ETCDC_LONG=1 seven. Run by test/e2e/cluster/sim_test.py. */
-#include "sim_member.h"
+#include "cluster_fixture.h"
 
 #include "client/client_rpc.h"
 #include "net/tls/tls.h"
 
 #include "base/mem.h"
 #include "rpc.pb-c.h"
-#include "server/runtime/runtime.h"
 #include "unit.h"
 
 #include <stdlib.h>
@@ -33,8 +32,7 @@
 #define RUSH_NS (3 * MINUTE_NS)
 
 struct week {
-    struct sim *sim;
-    struct sim_member members[MEMBERS];
+    struct cluster cluster;
     struct sim_host *host; /* of the client */
     struct client *client;
     struct timer next;
@@ -56,7 +54,7 @@ static void on_put(void *ctx, const struct client_result *result, void *reply)
         week->answered++;
     } else if (strcmp(result->message, "etcdserver: mvcc: database space exceeded") == 0) {
         week->refused++;
-        week->refused_at = sim_now(week->sim);
+        week->refused_at = sim_now(week->cluster.sim);
     } else {
         fatal("put %llu: %s", (unsigned long long)week->count, result->error);
     }
@@ -108,7 +106,7 @@ static void replace_certificate(struct week *week, unsigned number)
 {
     static const char *const files[] = {"/data/fixtures/peer/cert.pem",
                                         "/data/fixtures/peer/key.pem"};
-    struct sim_host *host = week->members[number].host;
+    struct sim_host *host = week->cluster.members[number].host;
     struct disk *disk = sim_host_disk(host);
     char address[16];
     const char *const name = address;
@@ -126,8 +124,7 @@ static void replace_certificate(struct week *week, unsigned number)
 static void boot_all(struct week *week)
 {
     for (unsigned i = 0; i < MEMBERS; i++) {
-        struct sim_member *member = &week->members[i];
-        sim_member_init(member, week->sim, i + 1, MEMBERS);
+        struct sim_member *member = &week->cluster.members[i];
         sim_member_flag(member, "--initial-cluster=m1=https://10.0.0.1:2380,"
                                 "m2=https://10.0.0.2:2380,m3=https://10.0.0.3:2380");
         sim_member_flag(member, "--listen-peer-urls=https://10.0.0.%u:2380", i + 1);
@@ -140,10 +137,7 @@ static void boot_all(struct week *week)
         sim_member_flag(member, "--auto-compaction-mode=periodic");
         sim_member_flag(member, "--auto-compaction-retention=1h");
         sim_member_flag(member, "--nospace-disarm-threshold-percent=60");
-        sim_host_delay(member->host, NS_PER_MS);
-        if (!sim_member_boot(member)) {
-            expect_up(member);
-        }
+        cluster_boot(&week->cluster, i);
     }
 }
 
@@ -175,22 +169,20 @@ static uint32_t hash_of(struct sim_member *member)
 
 static void pass(struct week *week, uint64_t ns)
 {
-    sim_run_for(week->sim, ns);
+    sim_run_for(week->cluster.sim, ns);
     if (!sim_is_up(week->host)) {
         fail_msg("the client: %s", sim_host_fatal(week->host));
     }
     for (unsigned i = 0; i < MEMBERS; i++) {
-        expect_up(&week->members[i]);
+        expect_up(&week->cluster.members[i]);
     }
 }
 
 static void restart(struct week *week, unsigned number)
 {
-    struct sim_member *member = &week->members[number];
-    assert_int_equal(sim_member_stop(member, week->sim), 0);
-    if (!sim_member_boot(member)) {
-        expect_up(member);
-    }
+    struct sim_member *member = &week->cluster.members[number];
+    assert_int_equal(sim_member_stop(member, week->cluster.sim), 0);
+    cluster_boot(&week->cluster, number);
 }
 
 static void live_a_day(struct week *week, unsigned day)
@@ -202,9 +194,10 @@ static void live_a_day(struct week *week, unsigned day)
     week->pause_ns = USUAL_PAUSE_NS;
     assert_true(week->refused > refused); /* the quota was reached */
     pass(week, 4 * HOUR_NS);
-    assert_true(sim_now(week->sim) - week->refused_at > HOUR_NS); /* and writes go on since long */
+    assert_true(sim_now(week->cluster.sim) - week->refused_at >
+                HOUR_NS); /* and writes go on since long */
     for (unsigned i = 0; i < MEMBERS; i++) {
-        assert_true(file_bytes(&week->members[i]) <= ROOMY_BYTES);
+        assert_true(file_bytes(&week->cluster.members[i]) <= ROOMY_BYTES);
         replace_certificate(week, i);
     }
     pass(week, HOUR_NS);
@@ -217,25 +210,23 @@ static void live_a_day(struct week *week, unsigned day)
 TEST(week, needs_no_hand)
 {
     unsigned days = test_is_long() ? 7 : 1;
-    struct week week = {.sim = sim_new(1), .pause_ns = USUAL_PAUSE_NS};
+    struct week week = {.pause_ns = USUAL_PAUSE_NS};
+    cluster_create(&week.cluster, 1, MEMBERS);
     /* Like the heartbeats, the confirmations of times would take most of the run. */
     assert_true(knobs_set(&(struct knobs){.confirm_every_ms = 30000}));
     boot_all(&week);
-    week.host = sim_host_new(week.sim, "client");
+    week.host = sim_host_new(week.cluster.sim, "client");
     sim_boot(week.host, client_main, &week);
     for (unsigned day = 0; day < days; day++) {
         live_a_day(&week, day);
         printf("# day %u: %llu puts, %llu refused, files of %llu bytes\n", day + 1,
                (unsigned long long)week.answered, (unsigned long long)week.refused,
-               (unsigned long long)file_bytes(&week.members[0]));
+               (unsigned long long)file_bytes(&week.cluster.members[0]));
     }
     sim_kill(week.host, SIM_DEATH_KILL);
-    sim_run_for(week.sim, MINUTE_NS);
+    sim_run_for(week.cluster.sim, MINUTE_NS);
     for (unsigned i = 0; i < MEMBERS; i++) {
-        assert_int_equal(hash_of(&week.members[i]), hash_of(&week.members[0]));
+        assert_int_equal(hash_of(&week.cluster.members[i]), hash_of(&week.cluster.members[0]));
     }
-    for (unsigned i = 0; i < MEMBERS; i++) {
-        assert_int_equal(sim_member_stop(&week.members[i], week.sim), 0);
-    }
-    sim_free(&week.sim);
+    cluster_close(&week.cluster);
 }

@@ -385,6 +385,7 @@ static void measure(const struct growth_case *c, unsigned n, struct growth *g)
     *g = (struct growth){.n = n};
     list_init(&g->streams);
     cluster_open(&g->cluster, 1, c->members == 0 ? 1 : c->members, flags);
+    g->cluster.unchecked = "the work of the checkers would be measured too";
     g->host = sim_host_new(g->cluster.sim, "client");
     sim_boot(g->host, client_main, NULL);
     growth_connect(g, g->cluster.leader, NULL);
@@ -402,7 +403,7 @@ static void measure(const struct growth_case *c, unsigned n, struct growth *g)
     disconnect(g);
     buf_fini(&g->reply);
     arena_fini(&g->arena);
-    sim_free(&g->cluster.sim);
+    cluster_discard(&g->cluster);
 }
 
 void growth_check(struct growth_case *c)

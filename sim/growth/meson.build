@@ -1,5 +1,4 @@
 units += [['growth', files(
-  '../cluster_fixture.c',
   'auth_cases.c',
   'cluster_cases.c',
   'growth.c',
@@ -8,4 +7,4 @@ units += [['growth', files(
   'v2_cases.c',
   'watch_cases.c',
   'growth_test.c',
-), [sim_dep, script_dep]]]
+), [cluster_dep, script_dep]]]

@@ -329,13 +329,13 @@ static void node_check(const struct node *node)
 {
     struct raft_status raft;
     raft_status(node->raft, &raft);
-    ASSERT(raft.stable <= raft.usable && raft.usable <= raft.last_index);
-    ASSERT(node->stored <= raft.stable || raft.stable == 0);
-    ASSERT(node->stored <= raft.hard_state.commit && node->handed <= raft.hard_state.commit);
-    ASSERT(raft.applied <= node->handed || raft.applied <= node->stored);
+    SLOW_ASSERT(raft.stable <= raft.usable && raft.usable <= raft.last_index);
+    SLOW_ASSERT(node->stored <= raft.stable || raft.stable == 0);
+    SLOW_ASSERT(node->stored <= raft.hard_state.commit && node->handed <= raft.hard_state.commit);
+    SLOW_ASSERT(raft.applied <= node->handed || raft.applied <= node->stored);
     /* The database gets no entry that the WAL lacks. */
-    ASSERT(node->handed <= node->stored || node->storable == node->stored ||
-           PLANTED(database_ahead));
+    SLOW_ASSERT(node->handed <= node->stored || node->storable == node->stored ||
+                PLANTED(database_ahead));
 }
 
 static void drive(struct node *node)
@@ -376,9 +376,7 @@ static void drive(struct node *node)
         }
         complete(node);
         raft_set_disk(node->raft, watch_disk(node));
-        if (SLOW_CHECKS) {
-            node_check(node);
-        }
+        node_check(node);
     }
 }
 
