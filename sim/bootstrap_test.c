@@ -527,6 +527,7 @@ TEST(bootstrap, an_image_from_when_the_member_was_alone_exits)
     take_image(&run, 0);
     wait_until_whole(&run);
     member_id old_id = run.hosts[0].id;
+    run.cluster.unchecked = "the image forks the history";
     /* The others elect a leader in the term in which the image will elect itself. */
     kill_host(&run, 0);
     advance(&run, 5 * NS_PER_SEC);

@@ -1,6 +1,7 @@
 /* Single stories of member/terms. operator_test.c has the seeded ones. */
 #include "cluster_fixture.h"
 
+#include "base/digest.h"
 #include "datadir/state_file.h"
 #include "peer/term_history.h"
 
@@ -9,7 +10,8 @@
 #define TERMS_PATH "/data/member/terms"
 /* The frame of state_file.h. */
 #define HEAD_BYTES 16
-#define TAIL_BYTES 4
+#define CRC_BYTES 4
+#define TAIL_BYTES (32 + CRC_BYTES)
 
 static const char *const short_log[] = {"--snapshot-count=5", "--snapshot-catchup-entries=1",
                                         "--snapshot-catchup-bytes=1", NULL};
@@ -79,6 +81,9 @@ TEST(forks, a_history_that_ends_before_the_log_begins_does_not_stop_the_member)
     cluster_open(&c, 1, 3, NULL);
     write_keys(&c, 1);
     read_terms(&c, 0, &stale);
+    stale.len -= TAIL_BYTES; /* Release 0.4 wrote no binding. */
+    uint32_t crc = crc32c(0, stale.data, stale.len);
+    put_le32(buf_extend(&stale, CRC_BYTES), crc);
     cluster_close(&c);
 
     cluster_open(&c, 2, 3, short_log);
@@ -94,6 +99,36 @@ TEST(forks, a_history_that_ends_before_the_log_begins_does_not_stop_the_member)
     assert_true(sim_is_up(c.members[0].host));
     cluster_get(&c, 0, "k", &reads);
     cluster_wait_ok(&c, &reads);
+    cluster_close(&c);
+    buf_fini(&stale);
+}
+
+TEST(forks, the_history_outlives_purges_but_a_file_from_before_them_does_not)
+{
+    struct cluster c;
+    struct buf stale = {0};
+    struct tally writes = {0};
+    cluster_open(&c, 1, 3, (const char *const[]){"--snapshot-count=5", "--max-wals=1", NULL});
+    write_keys(&c, 1);
+    read_terms(&c, 1, &stale);
+    uint64_t id = newest_record(&c, 0).id;
+    for (unsigned i = 0; i < 30; i++) {
+        cluster_put(&c, c.leader, "k", 10000, 0, &writes);
+        cluster_wait_ok(&c, &writes);
+    }
+    cluster_run(&c, 31 * NS_PER_SEC);
+    for (unsigned at = 0; at < 3; at++) {
+        sim_kill(c.members[at].host, SIM_DEATH_POWER);
+    }
+    assert_int_equal(
+        disk_write_file(sim_host_disk(c.members[1].host), TERMS_PATH, buf_slice(&stale), NULL),
+        ERR_OK);
+    for (unsigned at = 0; at < 2; at++) {
+        cluster_boot(&c, at);
+        cluster_run(&c, NS_PER_SEC);
+        assert_int_equal(newest_record(&c, at).id, at == 0 ? id : 0);
+        sim_kill(c.members[at].host, SIM_DEATH_KILL);
+    }
     cluster_close(&c);
     buf_fini(&stale);
 }

@@ -64,7 +64,6 @@ struct run {
     struct side other;
     struct machine_state machines[MACHINES];
     const struct machine_state *dns[VOTERS]; /* The names m1 to m3 lead to these. */
-    bool may_move_data;                      /* The cluster connects to the retired machine. */
     struct sim_rng *rng;
     const char *awaited; /* `is_heard` is set when a host logs this text. */
     bool is_heard;
@@ -223,31 +222,12 @@ static void wipe(struct machine_state *machine)
 
 /* ---- checks ---------------------------------------------------------------------------------- */
 
-struct data_search {
-    struct disk *disk;
-    bool may_be_aside;
-    bool is_found;
-};
-
-static void look_for_data(const char *name, void *ctx)
-{
-    struct data_search *search = ctx;
-    char wal[128];
-    char db[128];
-    bool has_wal = false;
-    snprintf(wal, sizeof(wal), "/data/%s/wal", name);
-    snprintf(db, sizeof(db), "/data/%s/snap/db", name);
-    search->is_found |= (search->may_be_aside || strcmp(name, "member") == 0) &&
-                        wal_exists(search->disk, wal, &has_wal, NULL) == ERR_OK && has_wal &&
-                        disk_exists(search->disk, db);
-}
-
 static void check_data(struct run *run, const struct machine_state *machine)
 {
-    struct data_search search = {.disk = sim_host_disk(host_of(machine)),
-                                 .may_be_aside = machine->is_intruder && run->may_move_data};
-    if (disk_list(search.disk, "/data", look_for_data, &search, NULL) != ERR_OK ||
-        !search.is_found) {
+    struct disk *disk = sim_host_disk(host_of(machine));
+    bool has_wal = false;
+    if (wal_exists(disk, "/data/member/wal", &has_wal, NULL) != ERR_OK || !has_wal ||
+        !disk_exists(disk, "/data/member/snap/db")) {
         RUN_FAIL(run, "the data directory of %s is gone", machine->address);
     }
 }
@@ -494,7 +474,7 @@ static void return_retired(struct run *run, bool is_dns_stale)
     }
     if (is_dns_stale) {
         run->dns[at] = retired;
-        run->may_move_data = successor->is_spared = true;
+        successor->is_spared = true;
         for (unsigned i = 0; i < VOTERS; i++) {
             sim_net_break(sim_network(run->own.cluster.sim), sim_host_number(host_of(successor)),
                           sim_host_number(host_of(&run->machines[i])));
@@ -711,12 +691,16 @@ TEST(identity, the_source_of_a_moved_disk_does_not_displace_the_running_copy)
     struct machine_state *retired = &run.machines[0];
     struct machine_state *successor = &run.machines[SPARE];
     switch_off(&run, retired);
-    retired->is_intruder = run.may_move_data = true;
+    retired->is_intruder = true;
     sim_host_restore(host_of(successor), sim_host_disk(host_of(retired)));
     run.dns[0] = successor;
     configure_own(successor, 0, true);
     switch_on(successor);
     settle(&run, &run.own);
+    switch_on(retired);
+    wait_for_log(&run, "dropped invalid Raft messages");
+    switch_off(&run, retired);
+    wipe(retired); /* as its error advises */
     switch_on(retired);
     wait_for_log(&run, "only 0 of 3 voters reach this host");
     write_key(successor);

@@ -302,6 +302,7 @@ TEST(roster, a_rolled_back_member_exits_and_stays_down)
     sim_disk_free(&marked);
     sim_disk_free(&current);
 
+    scene.cluster.unchecked = "a forced new cluster";
     sim_member_flag(member, "--force-new-cluster");
     cluster_boot(&scene.cluster, at);
     WAIT_UNTIL(&scene, cluster_server(&scene.cluster, at)->has_published);
@@ -351,6 +352,7 @@ static void lose_writes_of_the_leader(unsigned later_writes)
     put_keys(&scene, 20);
     kill_member(&scene, intact);
     kill_member(&scene, reverted);
+    scene.cluster.unchecked = "a majority loses writes";
     sim_host_restore(scene.cluster.members[reverted].host, image);
     cluster_boot(&scene.cluster, reverted);
     cluster_boot(&scene.cluster, absent);

@@ -83,7 +83,7 @@ TEST(comparison, only_a_verdict_or_a_dispute_over_known_digests_fences)
         {KNOWN, OTHER, OTHER, DATA_OUTVOTED, true},
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        stage_open_follower(3, NULL);
+        stage_open_follower(3, "--on-inconsistency=resync");
         uint64_t digest = backend_digest(stage.server->machine->backend).sum;
         bool is_disputed = (cases[i].flags & DISPUTED) != 0;
         bool is_sound = cases[i].result == DATA_SOUND;

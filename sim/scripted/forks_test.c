@@ -45,6 +45,7 @@ static bool confirms(void)
 static void open_with_history(const char *flag)
 {
     stage_open_follower(3, flag);
+    fake.of[BOB].extensions.notice.last_index = 100;
     assert_true(admits(ANN, RAFT_MSG_HEARTBEAT, 2, HISTORY({2, 21, 4, 4})));
 }
 
