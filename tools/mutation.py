@@ -79,5 +79,7 @@ def instrument(text: str, mutants: list[Mutant]) -> str:
         if one.operator:
             pieces[one.operator - 1] += "), "
             pieces[one.operator + len(COMPARISONS[one.new])] += f", {one.new}, ("
-    return (f'#pragma GCC system_header\n#define MUTANT_FILE "{mutants[0].path}"\n#define MUTANT_COUNT {len(mutants)}\n'
+    # The exemption misses a skipped assignment whose variable is read by an inline function of another header.
+    return ('#pragma GCC system_header\n#pragma GCC diagnostic ignored "-Wmaybe-uninitialized"\n'
+            f'#define MUTANT_FILE "{mutants[0].path}"\n#define MUTANT_COUNT {len(mutants)}\n'
             f'#include "{"../" * mutants[0].path.count("/")}tools/mutants.h"\n#line 1\n{"".join(pieces)}')
