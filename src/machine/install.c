@@ -69,9 +69,6 @@ static void set_aside(struct machine *machine)
         .v2 = machine->v2,
     };
     backend_limit_commits(old->backend, UINT64_MAX);
-    machine->backend = NULL;
-    machine->lessor = NULL;
-    machine->mvcc = NULL;
     machine->alarms = NULL;
     machine->apply = NULL;
     list_init(&old->link);
