@@ -1,157 +1,12 @@
 /* The state of a member is replaced by that of another one while it is in use. */
-#include "machine/machine.h"
+#include "machine/machine_fixture.h"
 
 #include "base/chunk.h"
-#include "codec/proto/pb.h"
-#include "env/env.h"
-#include "storage/backend/manual_env.h"
 #include "storage/bolt/bolt.h"
-#include "unit.h"
-
-#include "raft_internal.pb-c.h"
 
 #include <stdio.h>
 
-struct world {
-    const char *dir;
-    struct manual_env manual;
-    struct log_core *log;
-    char *member_dir;
-    char *path; /* of the database */
-    struct machine *machine;
-    struct arena arena;
-    unsigned done;                /* requests applied */
-    unsigned versions;            /* versions applied */
-    enum status status;           /* of the last one */
-    uint64_t events;              /* told to the watcher */
-    int64_t last_event;           /* its revision */
-    int64_t canceled_for;         /* compact revision of a canceled watcher */
-    struct raft_payload *payload; /* of the newest entry, which may be half applied */
-};
-
-static unsigned indexes_read; /* from their files, as the log says */
-
-static void look_for_index(void *ctx, enum log_level level, struct slice text)
-{
-    UNUSED(ctx);
-    UNUSED(level);
-    indexes_read += memmem(text.data, text.len, "loaded the key index", 20) != NULL;
-}
-
-static int64_t clock_zero(void *ctx)
-{
-    UNUSED(ctx);
-    return 0;
-}
-
-static void on_done(void *ctx, const struct machine_done *done)
-{
-    struct world *w = ctx;
-    w->done++;
-    w->status = done->status;
-    if (done->stream != NULL) {
-        reply_stream_close(done->stream);
-    }
-}
-
-static enum err on_conf_change(void *ctx, const struct raft_conf_change *change,
-                               struct raft_conf_state *out)
-{
-    UNUSED(ctx);
-    UNUSED(change);
-    UNUSED(out);
-    return ERR_INVALID;
-}
-
-static void on_published(void *ctx, member_id id)
-{
-    UNUSED(ctx);
-    UNUSED(id);
-}
-
-static void on_compacted(void *ctx, int64_t revision)
-{
-    UNUSED(ctx);
-    UNUSED(revision);
-}
-
-static void on_versions(void *ctx, bool is_new)
-{
-    struct world *w = ctx;
-    w->versions += is_new;
-}
-
-static void on_wake(void *ctx)
-{
-    UNUSED(ctx);
-}
-
-static void world_open(struct world *w, struct disk *disk, const char *dir)
-{
-    struct errbuf why = {""};
-    *w = (struct world){.dir = dir};
-    arena_init(&w->arena);
-    manual_env_init(&w->manual, disk);
-    w->log = log_core_new(&(struct log_options){.level = LOG_LEVEL_INFO,
-                                                .clock = clock_zero,
-                                                .sinks = {{look_for_index, NULL}},
-                                                .sink_count = 1});
-    w->member_dir = mem_printf("%s/member", dir);
-    w->path = mem_printf("%s/snap/db", w->member_dir);
-    const char *snap_dir = arena_printf(&w->arena, "%s/snap", w->member_dir);
-    assert_int_equal(disk_mkdir_all(disk, snap_dir, 0700, &why), ERR_OK);
-    struct machine_options options = {
-        .env = &w->manual.env,
-        .version = "3.7.0",
-        .member_dir = w->member_dir,
-        .compact_batch_limit = 1000,
-        .compact_sleep_ms = 10,
-        .log = log_handle(w->log, NULL),
-        .hooks = {.ctx = w,
-                  .conf_change = on_conf_change,
-                  .published = on_published,
-                  .versions = on_versions,
-                  .done = on_done,
-                  .compacted = on_compacted,
-                  .watch_wake = on_wake},
-    };
-    w->machine = machine_new(&options);
-    struct backend_options database = {.env = &w->manual.env, .path = w->path};
-    assert_int_equal(machine_open(w->machine, &database, &why), ERR_OK);
-    w->machine->member_id = 1;
-    w->machine->cluster_id = 2;
-    w->machine->members = member_set_new(2);
-    assert_int_equal(machine_load(w->machine, &why), ERR_OK);
-}
-
-static void world_close(struct world *w)
-{
-    manual_settle(&w->manual);
-    machine_free(&w->machine);
-    raft_payload_unref(&w->payload);
-    log_core_free(&w->log);
-    mem_free(w->member_dir);
-    mem_free(w->path);
-    arena_fini(&w->arena);
-}
-
 /* ---- entries --------------------------------------------------------------------------------- */
-
-static bool apply(struct world *w, const Etcdserverpb__InternalRaftRequest *request,
-                  uint64_t budget)
-{
-    struct buf bytes = {0};
-    pb_encode(request, &bytes);
-    raft_payload_unref(&w->payload);
-    w->payload = raft_payload_copy(buf_slice(&bytes));
-    struct raft_entry entry = {.index = w->machine->applied + 1, .term = 3, .payload = w->payload};
-    bool is_applied = machine_apply(w->machine, &entry, NULL, &budget);
-    if (!is_applied && budget > 0) {
-        is_applied = machine_step(w->machine, &budget);
-    }
-    buf_fini(&bytes);
-    return is_applied;
-}
 
 static void put(struct world *w, const char *key, unsigned number)
 {
@@ -162,7 +17,7 @@ static void put(struct world *w, const char *key, unsigned number)
     put.key = pb_binary(slice_str(key));
     put.value = pb_binary(slice_str(value));
     request.put = &put;
-    assert_true(apply(w, &request, UINT64_MAX));
+    assert_true(world_apply(w, &request, UINT64_MAX));
     assert_int_equal(w->status, STATUS_OK);
 }
 
@@ -183,7 +38,7 @@ static bool delete_all(struct world *w, uint64_t budget)
     all.key = pb_binary(SLICE("key"));
     all.range_end = pb_binary(SLICE("kez"));
     request.delete_range = &all;
-    return apply(w, &request, budget);
+    return world_apply(w, &request, budget);
 }
 
 static void compact(struct world *w, int64_t revision)
@@ -192,7 +47,7 @@ static void compact(struct world *w, int64_t revision)
     Etcdserverpb__InternalRaftRequest request = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
     compaction.revision = revision;
     request.compaction = &compaction;
-    assert_true(apply(w, &request, UINT64_MAX));
+    assert_true(world_apply(w, &request, UINT64_MAX));
 }
 
 static uint32_t hash(struct mvcc *store)
@@ -468,7 +323,7 @@ static void grant_lease(struct world *w, int64_t id)
     grant.id = id;
     grant.ttl = 1000;
     request.lease_grant = &grant;
-    assert_true(apply(w, &request, UINT64_MAX));
+    assert_true(world_apply(w, &request, UINT64_MAX));
     assert_int_equal(w->status, STATUS_OK);
 }
 
@@ -480,7 +335,7 @@ static void put_leased(struct world *w, int64_t lease)
     put.value = pb_binary(SLICE("v"));
     put.lease = lease;
     request.put = &put;
-    assert_true(apply(w, &request, UINT64_MAX));
+    assert_true(world_apply(w, &request, UINT64_MAX));
     assert_int_equal(w->status, STATUS_OK);
 }
 
@@ -628,7 +483,7 @@ static void apply_version(struct world *w, const char *version)
     membershippb__cluster_version_set_request__init(&set);
     set.ver = text;
     request.cluster_version_set = &set;
-    assert_true(apply(w, &request, UINT64_MAX));
+    assert_true(world_apply(w, &request, UINT64_MAX));
 }
 
 static void apply_downgrade(struct world *w, const char *version)
@@ -641,7 +496,7 @@ static void apply_downgrade(struct world *w, const char *version)
     set.enabled = version[0] != '\0';
     set.ver = text;
     request.downgrade_info_set = &set;
-    assert_true(apply(w, &request, UINT64_MAX));
+    assert_true(world_apply(w, &request, UINT64_MAX));
 }
 
 static const char *row(struct world *w, enum backend_bucket bucket, const char *key)

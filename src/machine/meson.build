@@ -33,7 +33,7 @@ units += [
   ['alarm', files('alarm_test.c', '../storage/backend/manual_env.c'), machine_dep],
   ['apply', files('apply_test.c', '../storage/backend/manual_env.c'), machine_dep],
   ['apply_txn', files('apply_txn_test.c', '../storage/backend/manual_env.c'), machine_dep],
-  ['machine', files('machine_test.c', '../storage/backend/manual_env.c'), machine_dep],
+  ['machine', files('machine_test.c', 'entry_test.c', '../storage/backend/manual_env.c'), machine_dep],
   ['membership', files('membership_test.c', '../storage/backend/manual_env.c'), machine_dep],
   ['permit', files('permit_test.c', '../storage/backend/manual_env.c'), machine_dep],
   ['range', files('range_test.c', '../storage/backend/manual_env.c'), machine_dep],
