@@ -87,6 +87,23 @@ TEST(confchange, a_change_without_a_member_changes_nothing)
     assert_string_equal(after(&c, RAFT_CONF_AUTO, "r0"), "voters=(1 2 3)");
 }
 
+TEST(confchange, changes_beyond_the_count_are_ignored)
+{
+    struct tracker_config c = voters_123();
+    struct raft_conf_change change = change_of(RAFT_CONF_AUTO, "l4 l5");
+    change.change_count = 1;
+    assert_int_equal(tracker_config_change(&c, &change, &c), ERR_OK);
+    assert_int_equal(c.learners.count, 1);
+}
+
+TEST(confchange, an_empty_change_with_a_joint_transition_enters_and_never_leaves)
+{
+    struct tracker_config c = voters_123();
+    assert_string_equal(after(&c, RAFT_CONF_JOINT_EXPLICIT, ""), "voters=(1 2 3)&&(1 2 3)");
+    assert_string_equal(after(&c, RAFT_CONF_JOINT_EXPLICIT, ""), "refused");
+    assert_string_equal(after(&c, RAFT_CONF_JOINT_IMPLICIT, ""), "refused");
+}
+
 TEST(confchange, more_members_than_fit_are_refused)
 {
     struct tracker_config c = {.voters.incoming = {.count = 1, .ids = {1}}};

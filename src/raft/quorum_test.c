@@ -199,6 +199,22 @@ TEST(conf_state, nonsense_is_not_valid)
     assert_false(raft_conf_state_is_valid(&bad)); /* no voters */
 }
 
+TEST(conf_state, a_full_set_is_valid_and_a_larger_count_is_not)
+{
+    struct raft_conf_state full;
+    memset(&full, 0xff, sizeof(full)); /* The final padding looks like one more ID. */
+    full.voters.count = full.voters_outgoing.count = 0;
+    full.learners.count = full.learners_next.count = 0;
+    full.auto_leave = false;
+    for (raft_id id = 1; id <= RAFT_MEMBERS_MAX; id++) {
+        assert_true(raft_id_set_add(&full.voters, id));
+    }
+    assert_true(raft_conf_state_is_valid(&full));
+    full.learners_next = full.voters;
+    full.learners_next.count = UINT32_MAX;
+    assert_false(raft_conf_state_is_valid(&full));
+}
+
 TEST(id_set, a_prefix_is_not_equal)
 {
     struct raft_id_set one = {.count = 1, .ids = {1}};

@@ -59,6 +59,23 @@ TEST(raft_start, the_vote_and_the_applied_index_survive_a_restart)
     subject_free(&s);
 }
 
+TEST(raft_start, entries_without_a_hard_state_are_dropped_unless_they_follow_a_snapshot)
+{
+    struct raft_conf_state conf = conf_state_of("123");
+    for (int has_snapshot = 0; has_snapshot <= 1; has_snapshot++) {
+        struct subject *s = NEW(struct subject);
+        struct raft_config config = raft_config_default(1, 1);
+        struct raft_entry entry = {.index = has_snapshot ? 6 : 1, .term = 1};
+        config.snapshot = has_snapshot ? raft_snapshot_new(5, 1, &conf, NULL) : NULL;
+        config.entries = &entry;
+        config.entry_count = 1;
+        assert_int_equal(raft_new(&config, NULL, &s->raft), ERR_OK);
+        assert_int_equal(subject_status(s).last_index, has_snapshot ? 6 : 0);
+        raft_snapshot_unref(&config.snapshot);
+        subject_free(&s);
+    }
+}
+
 TEST(raft_start, all_membership_changes_but_the_last_are_committed_if_they_were_validated)
 {
     static const struct raft_entry entries[] = {
