@@ -82,6 +82,19 @@ TEST(wal_allocation, space_is_given_back_from_the_tail_first_and_only_while_idle
     wal_sim_fini(&w);
 }
 
+TEST(wal_allocation, the_next_segment_is_given_back_if_the_tail_cannot_be_truncated)
+{
+    struct wal_world w = wal_sim_new("f1.1");
+    wal_sim_open(&w, WAL_ORIGIN);
+    wal_world_append(&w, 1, 1, 1, 10);
+    wal_sim_drain(&w);
+    uint64_t used = sim_disk_used(w.env->disk);
+    sim_disk_fail(w.env->disk, SIM_OP_TRUNCATE, SECOND, 1, 1, ERR_IO);
+    give_back(&w, 1000);
+    assert_int_equal(sim_disk_used(w.env->disk), used - WAL_SMALL);
+    wal_sim_fini(&w);
+}
+
 TEST(wal_allocation, small_records_that_reach_beyond_the_segment_get_room)
 {
     for (int are_snapshots = 0; are_snapshots <= 1; are_snapshots++) {
