@@ -160,7 +160,10 @@ TEST(timeline, an_excursion_in_an_older_file_becomes_a_gap)
     for (size_t i = 0; i < ARRAY_LEN(points); i++) {
         timeline_add(&timeline, points[i]);
     }
+    timeline.discarded_from_ms = 1000;
+    timeline.discarded_until_ms = 5405000;
     assert_true(timeline_resume(&timeline, 9020000));
+    assert_int_equal(timeline.discarded_until_ms, 9009000); /* the first time that is trusted */
     assert_int_equal(timeline.count, 3);
     assert_int_equal(timeline.points[1].ms, 9009000);
     assert_false(timeline_resume(&timeline, 90200000));
@@ -206,5 +209,27 @@ TEST(timeline, a_step_also_concerns_earlier_processes_unless_the_clock_has_skipp
         timeline_step(&timeline, cases[i].start_ms, now, now + cases[i].step_ms);
         assert_int_equal(timeline.points[0].confirmed_ms != 0, cases[i].is_verified);
         timeline_fini(&timeline);
+    }
+}
+
+TEST(timeline, a_clock_that_never_skipped_was_ahead_from_the_first_point)
+{
+    struct timeline_point points[] = {{10000, 1, 10000}, {13000, 2, 13000}, {16000, 3, 16000}};
+    struct timeline timeline = {
+        .points = points, .count = ARRAY_LEN(points), .cap = ARRAY_LEN(points)};
+    assert_true(timeline_resume(&timeline, 12000));
+    assert_int_equal(timeline.count, 0);
+}
+
+TEST(timeline, the_interval_that_counts_as_known_grows_by_a_second_per_hour)
+{
+    const struct timeline_point before = {1500, 1, 1000};
+    for (int64_t hours = 0; hours <= 2; hours++) {
+        struct timeline_point after = {.ms =
+                                           before.confirmed_ms + TIMELINE_WINDOW_MS + hours * 1000};
+        int64_t now = after.ms + hours * DAY_MS / 24;
+        assert_true(timeline_is_known(before, after, now));
+        after.ms++;
+        assert_false(timeline_is_known(before, after, now + 1));
     }
 }

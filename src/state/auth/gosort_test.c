@@ -54,3 +54,43 @@ TEST(gosort, equal_items_end_up_where_go_puts_them)
     assert_int_equal(checksum_of_orders(GOSORT_CURRENT), 391686657);
     assert_int_equal(checksum_of_orders(GOSORT_1_19), 1770155609);
 }
+
+enum { ADVERSARY_ITEMS = 1000, UNDECIDED = ADVERSARY_ITEMS };
+
+/* Chooses the keys during the sort, so that every pivot is among the least items (McIlroy's adversary). */
+static struct {
+    struct item items[ADVERSARY_ITEMS];
+    uint32_t next_key;
+    uint32_t pivot;
+    unsigned comparisons;
+} adversary;
+
+static bool adversary_is_less(const void *a, const void *b)
+{
+    struct item *first = &adversary.items[((const struct item *)a)->place];
+    struct item *second = &adversary.items[((const struct item *)b)->place];
+    adversary.comparisons++;
+    if (first->key == UNDECIDED && second->key == UNDECIDED) {
+        (first->place == adversary.pivot ? first : second)->key = adversary.next_key++;
+    }
+    if (first->key == UNDECIDED || second->key == UNDECIDED) {
+        adversary.pivot = (first->key == UNDECIDED ? first : second)->place;
+    }
+    return first->key < second->key;
+}
+
+TEST(gosort, the_worst_pivots_do_not_make_it_quadratic)
+{
+    void *list[ADVERSARY_ITEMS];
+    adversary.next_key =
+        20; /* These begin in swapped pairs, or the list would count as nearly sorted. */
+    for (uint32_t i = 0; i < ADVERSARY_ITEMS; i++) {
+        adversary.items[i] = (struct item){i < adversary.next_key ? i ^ 1 : UNDECIDED, i};
+        list[i] = &adversary.items[i];
+    }
+    gosort(list, ADVERSARY_ITEMS, adversary_is_less, GOSORT_CURRENT);
+    for (uint32_t i = 1; i < ADVERSARY_ITEMS; i++) {
+        assert_true(has_lower_key(list[i - 1], list[i]));
+    }
+    assert_in_range(adversary.comparisons, 20 * ADVERSARY_ITEMS, 40 * ADVERSARY_ITEMS);
+}

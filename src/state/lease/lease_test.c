@@ -257,6 +257,7 @@ TEST(lease, a_row_that_is_no_lease_is_a_damaged_database)
     const struct slice rows[] = {
         SLICE("\x08"),             /* cut off */
         SLICE("\x08\x4e\x10\x3c"), /* of another lease */
+        SLICE("\x0d\x4d\0\0\0"),   /* its ID is no varint */
         SLICE(""),
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
@@ -853,5 +854,21 @@ TEST(lease, no_renewal_succeeds_once_the_revocation_has_begun)
     assert_int_equal(lessor_renew(f.lessor, 7, &ttl), LEASE_ENDING);
     lessor_revoke(f.lessor, 7);
     backend_end(f.backend, ++f.index, 1);
+    teardown(&f);
+}
+
+TEST(lease, only_leases_that_end_after_the_horizon_are_spared)
+{
+    struct fixture f;
+    lease_id id;
+    setup(&f);
+    lessor_promote(f.lessor, 0);
+    grant(&f, 1, 10);
+    uint64_t deadline = f.now + 10 * S;
+    advance(&f, 20 * S);
+    lessor_set_horizon(f.lessor, deadline - 1);
+    assert_int_equal(lessor_expire(f.lessor, SIZE_MAX, &id, 1), 0);
+    lessor_set_horizon(f.lessor, deadline);
+    assert_int_equal(lessor_expire(f.lessor, SIZE_MAX, &id, 1), 1);
     teardown(&f);
 }

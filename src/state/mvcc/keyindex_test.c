@@ -405,3 +405,80 @@ TEST(keyindex, a_range_has_changed_if_one_of_its_keys_has)
     assert_false(keyindex_may_have_changed(index, &around, 3));
     keyindex_free(&index);
 }
+
+TEST(keyindex, a_walk_skips_subtrees_of_deleted_keys)
+{
+    enum { DELETED = 2000 };
+    struct keyindex *index = keyindex_new();
+    struct key_range all = {.kind = KEY_FROM};
+    struct keyindex_iter iter;
+    struct key_version got;
+    uint64_t budget = DELETED / 10;
+    for (int i = 0; i < DELETED; i++) {
+        char key[16];
+        snprintf(key, sizeof(key), "%04d", i);
+        put(index, key, 2 + 2 * i);
+        delete (index, key, 3 + 2 * i);
+    }
+    put(index, "live", 2 + 2 * DELETED);
+    keyindex_iter_init(&iter, index, &all, INT64_MAX);
+    assert_true(keyindex_iter_next(&iter, &got, &budget));
+    assert_true(slice_eq_str(got.key, "live"));
+    keyindex_iter_fini(&iter);
+    keyindex_free(&index);
+}
+
+enum { SEARCHED_REVISIONS = 6, SEARCHED_SUBS = 2 };
+
+static void expect_next_change(void *ctx, struct key_change change)
+{
+    unsigned *seen = ctx;
+    assert_int_equal(change.rev.main, 1 + *seen / SEARCHED_SUBS);
+    assert_int_equal(change.rev.sub, *seen % SEARCHED_SUBS);
+    ++*seen;
+}
+
+TEST(keyindex, a_search_uses_its_budget_and_gives_each_change_of_a_revision_once)
+{
+    struct keyindex *index = keyindex_new();
+    struct key_range all = {.kind = KEY_FROM};
+    for (unsigned i = 0; i < SEARCHED_REVISIONS * SEARCHED_SUBS; i++) {
+        struct revision rev = {.main = 1 + i / SEARCHED_SUBS, .sub = i % SEARCHED_SUBS};
+        assert_true(keyindex_restore(index, SLICE("k"), rev, 1, i + 1, 100));
+    }
+    for (uint64_t per_step = 0; per_step <= SEARCHED_REVISIONS; per_step++) {
+        struct keyindex_search search = {.first = 1, .last = SEARCHED_REVISIONS};
+        uint64_t budget = per_step;
+        unsigned seen = 0;
+        while (!keyindex_search_step(index, &all, &search, &budget, expect_next_change, &seen)) {
+            assert_int_equal(budget, 0);
+            budget = per_step;
+        }
+        assert_int_equal(seen, SEARCHED_REVISIONS * SEARCHED_SUBS);
+        buf_fini(&search.key);
+    }
+    keyindex_free(&index);
+}
+
+TEST(keyindex, a_count_that_begins_inside_a_subtree_excludes_its_earlier_keys)
+{
+    enum { COUNT = 5000 }; /* three levels */
+    struct keyindex *index = keyindex_new();
+    char key[16];
+    for (int i = 0; i < COUNT; i++) {
+        snprintf(key, sizeof(key), "%04d", i);
+        put(index, key, 2 + i);
+    }
+    for (int first = 0; first < COUNT; first += 97) {
+        struct keyindex_iter iter;
+        struct key_count total = {0};
+        uint64_t budget = COUNT;
+        snprintf(key, sizeof(key), "%04d", first);
+        struct key_range range = {.kind = KEY_FROM, .from = slice_str(key)};
+        keyindex_iter_init(&iter, index, &range, 2 + COUNT);
+        assert_true(keyindex_iter_count(&iter, &budget, &total));
+        assert_int_equal(total.keys, COUNT - first);
+        keyindex_iter_fini(&iter);
+    }
+    keyindex_free(&index);
+}

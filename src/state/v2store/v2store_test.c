@@ -22,6 +22,8 @@ static const char *told(struct v2_outcome *outcome)
         v2_outcome_write_error(outcome, SLICE("/1"), &text);
     } else {
         v2_event_write(outcome->event, SLICE("/1"), &text);
+        v2_event_unref(&outcome->event);
+        assert_null(outcome->event);
     }
     v2_outcome_fini(outcome);
     return buf_cstr(&text);
@@ -106,6 +108,14 @@ TEST(v2store, directories_list_what_is_not_hidden)
                         "{\"action\":\"get\",\"node\":{\"dir\":true,\"nodes\":[{\"key\":\"/dir\","
                         "\"dir\":true,\"modifiedIndex\":1,\"createdIndex\":1}]}}");
     assert_non_null(strstr(get(store, "/1/dir/_hidden", false), "\"value\":\"h\""));
+    assert_non_null(strstr(get(store, "/1", true), "\"/dir/a/x\""));
+    struct slice value;
+    assert_false(v2store_value(store, SLICE("/1/dir"), &value));
+    size_t count;
+    struct slice *names = v2store_names(store, SLICE("/1/dir"), &count);
+    assert_int_equal(count, 3);
+    assert_true(slice_eq_str(names[0], "a") && slice_eq_str(names[1], "b"));
+    mem_free(names);
     v2store_free(&store);
 }
 
@@ -285,6 +295,22 @@ TEST(v2store, the_history_has_a_thousand_events)
     saw(store, &seen, "");
     DO(store, set, "/1/a");
     saw(store, &seen, "/1/a@1007 ");
+    forget(store, &seen);
+    v2store_free(&store);
+}
+
+TEST(v2store, a_watcher_that_finds_nothing_in_the_history_waits)
+{
+    struct v2store *store = v2store_new(1);
+    struct seen seen = {0};
+    /* The store must initialize its own fields. */
+    memset(&seen.watcher.since, 0xff, sizeof(seen.watcher) - offsetof(struct v2_watcher, since));
+    DO(store, set, "/1/a");
+    DO(store, delete, "/1/a");
+    assert_int_equal(watch(store, &seen, "/1/a/b", 1), V2_OK);
+    saw(store, &seen, "");
+    DO(store, set, "/1/a/b");
+    saw(store, &seen, "/1/a/b@3 ");
     forget(store, &seen);
     v2store_free(&store);
 }

@@ -465,6 +465,7 @@ struct check {
     size_t behind;
     size_t members;
     size_t futures;
+    size_t with_prev;
 };
 
 static bool is_on(const struct list *list, const struct list *node)
@@ -488,6 +489,7 @@ static void check_watcher(void *ctx, struct linmap_node *node)
     check->behind += watcher->state != WATCHER_SYNCED && !is_future;
     check->members += watcher->state == WATCHER_IN_WINDOW;
     check->futures += is_future;
+    check->with_prev += (watcher->flags & WATCH_PREV_KV) != 0;
     ASSERT(is_future == (has_extra && heap_has(&watcher->extra[0].future)));
     ASSERT(is_future || is_on(list_of(watcher, (enum watch_state)watcher->state), &watcher->link));
     watch__group_check(hub, watcher->group);
@@ -509,6 +511,7 @@ void watch_hub_check(const struct watch_hub *hub)
     heap_check(&hub->future);
     ASSERT(hub->flushed <= hub->revision);
     ASSERT(hub->turn.first == hub->flushed + 1);
+    ASSERT(hub->turn.event_count > 0 || hub->turn.bytes == 0);
     ASSERT(hub->flushed < hub->revision || hub->turn.group_count == 0);
     ASSERT(!hub->is_looking || hub->flushed < hub->revision);
     ASSERT(!hub->is_looking || hub->turn.group_count == 0);
@@ -527,4 +530,5 @@ void watch_hub_check(const struct watch_hub *hub)
     ASSERT(check.behind == hub->behind_count || is_closing);
     ASSERT(check.members == hub->member_count || is_closing);
     ASSERT(check.futures == hub->future.count || is_closing);
+    ASSERT(check.with_prev == hub->prev_count || is_closing);
 }

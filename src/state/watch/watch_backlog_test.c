@@ -201,3 +201,22 @@ TEST(watch_backlog, a_row_that_its_own_revision_replaced_may_be_gone)
     assert_string_equal(watch_world_told(w), "1: 0 @1502 PUT b=2(1502,1502,1)\n");
     history_free(w);
 }
+
+TEST(watch_backlog, each_row_found_through_the_index_is_charged_as_a_seek)
+{
+    enum { ROWS_PER_STEP = 20 };
+    struct watch_world *w =
+        history_new(&(struct watch_options){.step_cost = ROWS_PER_STEP * ROW_COST});
+    watch_world_watch(w, 1, "b", "c", 2, 0);
+    uint64_t checked = 0;
+    for (bool has_more = true; has_more;) {
+        uint64_t before = w->hub->row_count;
+        bool has_backlog = w->hub->backlog_changes > 0;
+        has_more = watch_hub_step(w->hub);
+        uint64_t rows = has_backlog ? w->hub->row_count - before : 0;
+        assert_in_range(rows, 0, ROWS_PER_STEP);
+        checked += rows;
+    }
+    assert_true(checked > EVENTS / 2);
+    history_free(w);
+}

@@ -93,3 +93,15 @@ TEST(watch_recent, a_body_that_is_small_or_over_half_the_bound_is_not_kept)
         catch_up_and_free(w);
     }
 }
+
+/* A group of other keys may get the same address, and its watchers would then receive these bodies. */
+TEST(watch_recent, bodies_are_dropped_with_their_group)
+{
+    struct watch_world *w = stalled_world_new(3, 20000);
+    assert_true(watch_cancel(w->streams[FAST].stream, 0));
+    assert_int_equal(w->hub->recent.count, 3);
+    assert_true(watch_cancel(w->streams[STALLED].stream, 0));
+    assert_int_equal(w->hub->recent.count, 0);
+    watch_world_fini(w);
+    mem_free(w);
+}
