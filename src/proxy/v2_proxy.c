@@ -293,6 +293,7 @@ static size_t answer_fields(const struct passage *passage, struct http_field *ou
 /* ---- the answer ------------------------------------------------------------------------------ */
 
 static void ask(struct passage *passage);
+static void on_failure(struct passage *passage, bool has_arrived, bool is_stale, const char *why);
 
 /* The client has left, or takes more of the answer. */
 static void on_client(struct http_request *request, bool is_gone, void *ctx)
@@ -319,9 +320,14 @@ static void on_head(struct http_call *call, unsigned status, void *ctx)
     uint64_t len = 0;
     passage->call = call;
     passage->status = status;
+    if (status == LOOP_DETECTED) {
+        http_call_cancel(&passage->call); /* The body is of no use, and may have any length. */
+        on_failure(passage, false, false, "this URL points to the proxy itself");
+        return;
+    }
     bool is_whole = http_call_field(call, "Content-Length", &length) &&
                     slice_to_u64(length, &len) == ERR_OK && len <= WHOLE_MAX;
-    if (status == LOOP_DETECTED || is_whole || strcmp(passage->method, "HEAD") == 0) {
+    if (is_whole || strcmp(passage->method, "HEAD") == 0) {
         return; /* on_end() answers */
     }
     count_handled(passage);
@@ -406,8 +412,6 @@ static void on_end(struct http_call *call, enum err err, const char *why, void *
     } else if (err != ERR_OK) {
         on_failure(passage, http_call_was_sent(call),
                    http_call_is_reused(call) && err != ERR_TIMEOUT, why);
-    } else if (passage->status == LOOP_DETECTED) {
-        on_failure(passage, false, false, "this URL points to the proxy itself");
     } else {
         reply_whole(passage);
     }

@@ -172,6 +172,20 @@ def a_member_that_advertises_the_proxy_itself_is_left_out():
 
 
 @test
+def the_body_of_a_response_that_reports_a_loop_is_not_collected():
+    class Member(http.server.BaseHTTPRequestHandler):
+        protocol_version = "HTTP/1.1"
+
+        def do_GET(self):
+            self.wfile.write(b"HTTP/1.1 508 Loop Detected\r\n\r\nthis body never ends")
+
+    mock = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Member)
+    threading.Thread(target=mock.serve_forever, daemon=True).start()
+    member = Server(flags=["--enable-v2", "--advertise-client-urls", f"http://127.0.0.1:{mock.server_port}"]).start()
+    equal(Proxy([member]).start().get("/v2/keys/a")[0], 502)
+
+
+@test
 def a_write_is_not_sent_to_a_second_member():
     """A member that takes a request and breaks off may have done it."""
     cluster = cluster_of(1)
