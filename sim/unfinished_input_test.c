@@ -2,6 +2,8 @@
 #include "fuzz/testbed.h"
 
 #include "codec/http/h2.h"
+#include "net/server/admission.h"
+#include "net/server/http.h"
 #include "unit.h"
 
 #include <stdlib.h>
@@ -16,6 +18,12 @@
     H2_PREFACE                                                                                     \
     "\0\0\0\4\0\0\0\0\0"                                                                           \
     "\0\0\63\1\4\0\0\0\1\203\206\1\1a\4\31/etcdserverpb.Watch/Watch\17\20\20application/grpc"
+
+/* The same for POST /, and the first 10 bytes of its body. */
+#define WEB_POST                                                                                   \
+    H2_PREFACE "\0\0\0\4\0\0\0\0\0"                                                                \
+               "\0\0\6\1\4\0\0\0\1\203\206\204\1\1a"                                               \
+               "\0\0\12\0\0\0\0\0\1unfinished"
 
 /* A message is its start, frames of FRAME_LEN blanks, and its end. */
 struct transport {
@@ -78,13 +86,19 @@ static void send_frames(struct testbed *bed, struct sock *sock, size_t transport
     }
 }
 
-static struct sock *begin_message(struct testbed *bed, size_t transport, size_t len)
+static struct sock *open_connection(struct testbed *bed)
 {
     struct sock *sock = NULL;
     sim_enter(bed->client);
     net_connect(sim_host_env(bed->client)->net, "10.0.0.1", "2379", keep_sock, &sock);
     sim_leave(bed->client);
     testbed_run(bed, 20 * NS_PER_MS, NULL);
+    return sock;
+}
+
+static struct sock *begin_message(struct testbed *bed, size_t transport, size_t len)
+{
+    struct sock *sock = open_connection(bed);
     send_bytes(bed, sock, transport_at(transport).start);
     send_frames(bed, sock, transport, len);
     return sock;
@@ -135,5 +149,56 @@ TEST(unfinished_input, a_stream_keeps_no_memory_of_a_finished_message)
         assert_true(sim_host_heap_bytes(testbed_host(bed, 0)) < before + 5 * MESSAGE_LEN);
         assert_int_equal(in_flight(bed), 0);
     }
+    testbed_free(&bed);
+}
+
+static void count_request(struct http_request *request, void *ctx)
+{
+    ++*(unsigned *)ctx;
+    http_reply(request, 200, NULL, 0, SLICE_EMPTY);
+}
+
+static bool admits(struct testbed *bed, struct admission *admission, uint64_t bytes)
+{
+    struct errbuf why;
+    sim_enter(bed->client);
+    bool is_admitted = admission_hold(admission, ADMISSION_WRITE, 0, bytes, &why);
+    admission_release(admission, is_admitted ? bytes : 0);
+    sim_leave(bed->client);
+    return is_admitted;
+}
+
+/* A member serves such requests only over TLS, which the testbed lacks, so this test has a server of its own. */
+TEST(unfinished_input, an_http_2_body_that_is_not_grpc_is_counted_and_is_dropped_if_it_stalls)
+{
+    struct testbed *bed = testbed_new();
+    struct loop *loop = sim_host_loop(bed->client);
+    const struct slice end = SLICE("\0\0\0\0\1\0\0\0\1");
+    unsigned served = 0;
+    sim_enter(bed->client);
+    struct admission *admission =
+        admission_new(&(struct admission_options){.loop = loop, .requests_max = 30});
+    const struct http_options options = {
+        .has_plain_web = true, .admission = admission, .on_request = count_request, .ctx = &served};
+    struct http_server *server = http_server_new(sim_host_env(bed->client), loop, &options);
+    assert_int_equal(http_server_listen(server, "10.0.0.1", "2379", NULL, NULL), ERR_OK);
+    sim_leave(bed->client);
+
+    struct sock *first = open_connection(bed);
+    send_bytes(bed, first, SLICE(WEB_POST));
+    testbed_run(bed, 65 * NS_PER_SEC, NULL);
+    assert_true(admits(bed, admission, 20));
+    assert_false(admits(bed, admission, 21));
+
+    struct sock *second = open_connection(bed);
+    send_bytes(bed, second, SLICE(WEB_POST)); /* exceeds half of the limit */
+    assert_false(admits(bed, admission, 11));
+    testbed_run(bed, 35 * NS_PER_SEC, NULL);
+    assert_true(admits(bed, admission, 20));
+
+    send_bytes(bed, first, end);
+    assert_int_equal(served, 0);
+    send_bytes(bed, second, end);
+    assert_int_equal(served, 1);
     testbed_free(&bed);
 }

@@ -3,6 +3,7 @@
 What single calls look like on the wire is test/grpc_wire_test.py; hostile ones are hostile_grpc_test.py."""
 import re
 import signal
+import ssl
 import sys
 import threading
 import time
@@ -135,6 +136,25 @@ def a_stock_client_waits_for_its_turn_when_streams_are_few():
         call = channel.unary_unary("/etcdserverpb.KV/Put")
         calls = [call.future(put_request(b"%d" % i, b"v"), timeout=SECONDS) for i in range(300)]
         equal(len([c.result() for c in calls]), 300)
+    server.stop()
+
+
+@test
+def the_stream_limit_of_clients_does_not_apply_on_the_peer_port():
+    """Only with TLS does that port speak HTTP/2."""
+    server = Server(flags=["--max-concurrent-streams", "2", "--peer-auto-tls"])
+    server.peer_url = server.peer_url.replace("http:", "https:")
+    server.start()
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
+    tls.set_alpn_protocols(["h2"])
+    peer = Peer(server.peer_port, tls=tls)
+    streams = (1, 3, 5, 7)
+    get_version = b"\x82\x87\x01\x01a\x04\x08/version"
+    peer.send(b"".join(frame(HEADERS, END_HEADERS, stream, get_version) for stream in streams))
+    peer.send(b"".join(frame(DATA, 1, stream) for stream in streams))
+    equal([peer.ended(stream) and peer.fields(stream).get(":status") for stream in streams], ["200"] * len(streams))
+    peer.close()
     server.stop()
 
 
