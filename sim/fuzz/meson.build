@@ -26,5 +26,7 @@ fuzzers += [
   ['join', files('join_fuzz.c'), [testbed_dep, script_dep]],
   ['member_files', files('member_files_fuzz.c'), testbed_dep],
   ['server', files('server_fuzz.c'), [testbed_dep, script_dep]],
+  ['ui', files('ui_fuzz.c'), [testbed_dep, ui_dep]],
+  ['v2_proxy', files('v2_proxy_fuzz.c'), [testbed_dep, proxy_dep]],
   ['v2http', files('v2http_fuzz.c'), testbed_dep],
 ]

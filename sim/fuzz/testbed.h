@@ -90,9 +90,13 @@ struct testbed_http {
 
 /* Sends a request, and runs the world until the response is complete or the request seems to wait for something.
  *
- * `head` is "METHOD target", and then header lines, separated by \n. The version, Host and Content-Length are added. */
+ * `head` is "METHOD target", and then header lines, separated by \n. The version and Content-Length are added, and
+ * Host if it is missing. */
 struct testbed_http *testbed_http(struct testbed *bed, unsigned at, const char *port,
                                   struct slice head, struct slice body);
+/* The same for a server that is not a member. */
+struct testbed_http *testbed_http_to(struct testbed *bed, const char *host, const char *port,
+                                     struct slice head, struct slice body);
 /* Consumes one request of an input: its head, an empty line, its body, and a form feed. */
 void testbed_http_next(struct slice *input, struct slice *head_out, struct slice *body_out);
 /* Aborts if the response claims to be JSON and is not a sequence of JSON values. */

@@ -88,9 +88,10 @@ static bool write_request(struct slice head, struct slice body, struct buf *out)
 {
     struct slice line;
     bool is_framed = true;
+    bool has_host = head.len > 0 && memmem(head.data, head.len, "\nHost:", 6) != NULL;
     head = slice_split(head, '\n', &line);
     buf_append_slice(out, line);
-    buf_append_str(out, " HTTP/1.1\r\nHost: etcd\r\n");
+    buf_append_str(out, has_host ? " HTTP/1.1\r\n" : " HTTP/1.1\r\nHost: etcd\r\n");
     while (head.len > 0) {
         head = slice_split(head, '\n', &line);
         is_framed &= !slice_starts(line, SLICE("Upgrade:")) &&
@@ -110,8 +111,14 @@ struct testbed_http *testbed_http(struct testbed *bed, unsigned at, const char *
                                   struct slice head, struct slice body)
 {
     char host[16];
-    struct slice method = head;
     snprintf(host, sizeof(host), "10.0.0.%u", at + 1);
+    return testbed_http_to(bed, host, port, head, body);
+}
+
+struct testbed_http *testbed_http_to(struct testbed *bed, const char *host, const char *port,
+                                     struct slice head, struct slice body)
+{
+    struct slice method = head;
     while (method.len > 0 && method.data[0] < ' ') {
         method = slice_skip(method, 1);
     }

@@ -65,6 +65,7 @@ fuzzers += [
   ['grpc_client', files('client/grpc_client_fuzz.c', 'net_fixture.c'), net_dep],
   ['h2', files('server/h2_fuzz.c', 'net_fixture.c'), net_dep],
   ['http_query', files('server/http_query_fuzz.c'), net_dep],
+  ['http_tunnel', files('client/http_tunnel_fuzz.c', 'net_fixture.c'), net_dep],
   ['tls_chain', files('tls/tls_chain_fuzz.c'), [net_dep, ssl_dep]],
   ['tls_crl', files('tls/tls_crl_fuzz.c'), [net_dep, ssl_dep]],
   ['tls_names', files('tls/tls_names_fuzz.c'), [net_dep, ssl_dep]],

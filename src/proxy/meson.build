@@ -28,3 +28,5 @@ units += [['proxy_range_cache', files('range_cache_test.c'), [proxy_dep]]]
 units += [['proxy_logins', files('logins_test.c'), [proxy_dep]]]
 units += [['proxy_owned_keys', files('owned_keys_test.c'), [proxy_dep]]]
 units += [['proxy_rewrite', files('rewrite_test.c'), [proxy_dep, proto_dep]]]
+
+fuzzers += [['proxy_rewrite', files('rewrite_fuzz.c'), [proxy_dep, proto_dep]]]

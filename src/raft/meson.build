@@ -31,6 +31,7 @@ units += [
   ['raft_sim', files('raft_sim_test.c', 'raft_sim_run.c', 'raft_sim_fixture.c', 'raft_sim_check.c'),
     raft_planted_dep],
 ]
+fuzzers += [['confchange', files('confchange_fuzz.c'), raft_dep]]
 fuzzers += [['raft', files('raft_fuzz.c'), raft_dep]]
 units += [
   ['quorum', files('quorum_test.c'), raft_dep],

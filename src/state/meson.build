@@ -68,6 +68,7 @@ fuzzers += [
   ['keyindex', files('mvcc/keyindex_fuzz.c'), state_dep],
   ['lease', files('lease/lease_fuzz.c', '../storage/backend/manual_env.c'), state_dep],
   ['member', files('membership/member_fuzz.c'), state_dep],
+  ['rule', files('rule_fuzz.c'), state_dep],
   ['v2store', files('v2store/v2store_fuzz.c'), state_dep],
   ['watch', files('watch/watch_fuzz.c', 'watch/watch_fixture.c', '../storage/backend/manual_env.c'), state_dep],
 ]

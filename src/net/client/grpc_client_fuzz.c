@@ -2,11 +2,13 @@
  * arbitrary pieces, while the client's socket is full now and then and the clock jumps.
  *
  * Input: one byte of options (1: SETTINGS, and heads of all three answers, are put in front; 2:
- * small writes; 4: the server resets at the end; 8: the stream is cancelled in the middle), then
- * records: a byte that says how much follows (0: one second passes), and that many bytes.
+ * small writes; 4: the server resets at the end; 8: the stream is cancelled in the middle; 16: the
+ * first call takes a large response in pieces), then records: a byte that says how much follows
+ * (0: one second passes), and that many bytes.
  *
  * Properties: every call ends exactly once, with a text when it failed; no message comes after its
- * end; what the client writes is its preface and whole frames; nothing is left behind. */
+ * end; the pieces of a successful response have the announced length; what the client writes is
+ * its preface and whole frames; nothing is left behind. */
 #include "net/client/grpc_client.h"
 
 #include "net/net_fixture.h"
@@ -22,12 +24,33 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 struct outcome {
     unsigned ends;
     unsigned messages;
+    struct grpc_stream *stream;
+    struct grpc_sink sink;
+    size_t missing; /* bytes that were announced to the sink and have not arrived */
 };
+
+static void sink_begin(struct grpc_sink *sink, uint32_t len)
+{
+    struct outcome *outcome = CONTAINER_OF(sink, struct outcome, sink);
+    ASSERT(outcome->messages == 0);
+    outcome->messages++;
+    outcome->missing = len;
+}
+
+static void sink_piece(struct grpc_sink *sink, struct slice bytes)
+{
+    struct outcome *outcome = CONTAINER_OF(sink, struct outcome, sink);
+    ASSERT(outcome->ends == 0);
+    ASSERT(bytes.len <= outcome->missing);
+    outcome->missing -= bytes.len;
+    grpc_stream_consume(outcome->stream, bytes.len);
+}
 
 static void ended(struct outcome *outcome, const struct grpc_result *result)
 {
     outcome->ends++;
     ASSERT(outcome->ends == 1);
+    ASSERT(outcome->missing == 0 || result->status != GRPC_OK);
     ASSERT(result->message != NULL);
     ASSERT(!result->unseen || result->status != GRPC_OK);
 }
@@ -117,15 +140,23 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     struct env *env = fake_env_new();
     struct loop *loop = loop_new(env);
-    struct outcome unary = {0};
+    struct outcome unary = {.sink = {.window = 1000, .begin = sink_begin, .piece = sink_piece}};
     struct outcome late = {0};
     struct outcome bidi = {0};
-    struct grpc_conn_options options = {
-        .host = "h", .port = "1", .message_max = 2000, .keepalive_ns = 3 * NS_PER_SEC};
+    bool has_sink = (data[0] & 16) != 0;
+    struct grpc_conn_options options = {.host = "h",
+                                        .port = "1",
+                                        .message_max = 2000,
+                                        .first_window = has_sink ? 100 : 0,
+                                        .keepalive_ns = 3 * NS_PER_SEC};
     struct grpc_conn *conn = grpc_conn_open(env, loop, &options);
     struct fake_sock *sock = fake_accept(env);
     struct grpc_metadata metadata = {SLICE("a-bin"), SLICE("\0\1")};
-    grpc_unary(conn, "/T/E", SLICE("ask"), &metadata, 1, UINT64_MAX, on_unary, &unary);
+    unary.stream =
+        grpc_unary(conn, "/T/E", SLICE("ask"), &metadata, 1, UINT64_MAX, on_unary, &unary);
+    if (has_sink) {
+        grpc_stream_set_sink(unary.stream, &unary.sink);
+    }
     grpc_unary(conn, "/T/E", SLICE("ask"), NULL, 0, loop_now(loop) + 5 * NS_PER_SEC, on_unary,
                &late);
     struct grpc_stream *stream =

@@ -3,13 +3,15 @@
  *
  * Input: one byte of options (1: the preface and SETTINGS are put in front; 2: small writes; 4: the
  * peer resets at the end; 8: HTTP/2 carries more than gRPC; 16: the server stops gracefully
- * after the first second; 32: it holds the connection, except for paths with /e), then records: a byte that says how much
- * follows (0: one second passes), and that many bytes.
+ * after the first second; 32: it holds the connection, except for paths with /e; 64: few bytes may be in flight,
+ * keepalive is short, and a body in pieces may be long), then records: a byte that says how much follows (0: one second
+ * passes), and that many bytes.
  *
  * Properties: no assertion of the server fails; every call that a handler was given can be
  * finished; what an HTTP/2 server writes is a sequence of whole frames; nothing is left behind. */
 #include "base/mem.h"
 #include "net/net_fixture.h"
+#include "net/server/admission.h"
 #include "net/server/http.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -19,6 +21,7 @@ struct target {
     size_t held_count;
     struct http_request *waits;  /* of a path with /h */
     struct http_request *paused; /* the body of a path with /e */
+    struct grpc_call *bidi;      /* has received the last message, and resumes after a second */
     bool stops;
     uint64_t begun;
     uint64_t finished;
@@ -36,7 +39,9 @@ static struct target *target_of(struct grpc_call *call)
 
 static void finish(struct grpc_call *call, enum grpc_status status, const char *message)
 {
-    target_of(call)->finished++;
+    struct target *target = target_of(call);
+    target->bidi = target->bidi == call ? NULL : target->bidi;
+    target->finished++;
     grpc_call_finish(call, status, message);
 }
 
@@ -78,6 +83,9 @@ static void held_finish(struct target *target)
         target->paused = NULL;
         http_input_pause(request, false);
     }
+    if (target->bidi != NULL) {
+        grpc_call_pause(target->bidi, false);
+    }
 }
 
 static void bidi_start(struct grpc_call *call)
@@ -87,6 +95,7 @@ static void bidi_start(struct grpc_call *call)
 
 static void bidi_message(struct grpc_call *call, struct slice message)
 {
+    target_of(call)->bidi = call;
     grpc_call_send_copy(call, message);
     grpc_call_pause(call, message.len % 3 == 1);
     if (message.len % 7 == 6) {
@@ -255,6 +264,21 @@ static void play(struct loop *loop, struct env *env, struct http_server *server,
     }
 }
 
+static enum admission_class class_of(const struct grpc_method *method)
+{
+    return ADMISSION_WRITE;
+}
+
+static void set_limits(struct loop *loop, struct http_options *options)
+{
+    options->admission =
+        admission_new(&(struct admission_options){.loop = loop, .requests_max = 300});
+    options->admission_of = class_of;
+    options->body_refusal = "{}";
+    options->early_body_max = 10000;
+    options->keepalive_ns = 20 * NS_PER_SEC;
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     if (size < 2) {
@@ -271,6 +295,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                                    .is_early = is_early,
                                    .ctx = &target,
                                    .grpc_ctx = &target};
+    if ((data[0] & 64) != 0) {
+        set_limits(loop, &options);
+    }
     struct http_server *server = http_server_new(env, loop, &options);
     http_server_service(server, &service);
     if ((data[0] & 32) != 0) {
@@ -299,6 +326,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     held_finish(&target);
     loop_turn(loop, false);
     http_server_free(&server);
+    admission_free(&options.admission);
     ASSERT(target.begun == target.finished);
     fake_sock_free(&sock);
     loop_free(&loop);
