@@ -55,6 +55,8 @@ OPTIONS_static-$(ARCH) = $(STATIC_OPTIONS) --cross-file build/sysroot-$(ARCH)/me
 COVER_FLAGS := -fprofile-instr-generate=$(CURDIR)/build/cover/profiles/%m%c.profraw
 OPTIONS_cover := -Ddebug=false -Doptimization=2 -Dbenches=false -Dfailpoints=true -Db_lundef=false -Dc_link_args=$(COVER_FLAGS) \
     -Dc_args="$(COVER_FLAGS) -fcoverage-mapping -fprofile-update=atomic -mllvm -runtime-counter-relocation"
+OPTIONS_fuzz-cover := -Ddebug=false -Doptimization=0 -Dbenches=false -Db_lundef=false -Dc_link_args=-fprofile-instr-generate \
+    -Dc_args="-fprofile-instr-generate -fcoverage-mapping"
 
 # Meson looks for the C++ compiler of some test programs only when it configures, and `make test` installs none.
 FOUND_asan = $(shell command -v c++)
@@ -82,7 +84,7 @@ asan unit mutants failpoints sim-build sim-seeds: export CCACHE_NOHASHDIR = 1
 .DEFAULT_GOAL := debug
 .PHONY: help debug release install failpoints sim sim-build sim-seeds asan tsan fuzz-build run cluster \
         test test-full test-long test-kubernetes check unit unit-long mutants asan-setup corpus deps-unit main-programs \
-        e2e e2e-asan e2e-tsan soak parity fmt fmt-check lint lint-new layers docs docs-flags docs-check fuzz fuzz-pack bench bench-compare bench-growth \
+        e2e e2e-asan e2e-tsan soak parity fmt fmt-check lint lint-new layers docs docs-flags docs-check fuzz fuzz-pack fuzz-cover bench bench-compare bench-growth \
         bench-conditions bench-availability bench-kubernetes bench-large bench-replicas bench-fairness bench-tls bench-instructions cover cover-build clean deps deps-test deb static e2e-static dist image artifacts
 
 help: ## this list
@@ -270,6 +272,11 @@ fuzz: fuzz-build ## every fuzz target for TIME seconds, or TIME=forever; F=wal f
 
 fuzz-pack: fuzz-build ## minimize what the fuzzers have found into corpus/; F=wal for one
 	@tools/fuzz-all pack $(F)
+
+fuzz-cover: deps ## the share of the code that parses network input which the corpora alone reach; fails below 90 %
+	@tools/setup cover
+	$(call configure,fuzz-cover,CC=clang LLVM_PROFILE_FILE=/dev/null)
+	@tools/fuzz-cover $(NINJA)
 
 bench: deps ## all micro-benchmarks; B=bolt for one; B=list names them
 	$(call configure,bench)
