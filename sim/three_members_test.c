@@ -226,6 +226,9 @@ TEST(three_members, a_snapshot_that_is_made_right_after_a_restart_counts)
     sim_member_flag(first, "--max-wals=1");
     cluster_boot(&cluster, 0);
     sim_run_for(cluster.sim, 31 * NS_PER_SEC); /* old files are removed */
+    /* The client would wait on its dead connection for longer than the call lasts. */
+    sim_net_break(sim_network(cluster.sim), sim_host_number(client_host),
+                  sim_host_number(first->host));
     sim_kill(first->host, SIM_DEATH_POWER);
     cluster_boot(&cluster, 0);
     cluster_boot(&cluster, 1);
