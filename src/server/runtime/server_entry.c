@@ -146,19 +146,21 @@ void server__continue_entries(struct server *server)
     raft_index handed = 0;
     while (backlog->count > 0 && server->left.apply > 0 && backpressure_allows_entry(server)) {
         struct raft_entry entry = backlog->entries[backlog->first];
-        if (!server->machine->entry.is_on &&
-            server__prefetch_entries(server, backlog->entries + backlog->first,
-                                     backlog->count - backlog->first)) {
+        bool is_resumed = server->machine->entry.is_on;
+        if (!is_resumed && server__prefetch_entries(server, backlog->entries + backlog->first,
+                                                    backlog->count - backlog->first)) {
             break;
         }
-        bool is_applied = server->machine->entry.is_on ? continue_entry(server, false)
-                                                       : apply_entry(server, &entry);
+        bool is_applied = is_resumed ? continue_entry(server, false) : apply_entry(server, &entry);
         if (!is_applied) {
             break;
         }
         handed = entry.index;
         backlog_pop(server);
         digests_applied(server);
+        if (is_resumed) {
+            break; /* Otherwise a series of large entries would starve what waits for the end of one. */
+        }
     }
     server__charge(server, NULL);
     if (handed != 0) {
