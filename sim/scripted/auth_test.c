@@ -270,6 +270,54 @@ TEST(auth, a_half_applied_entry_discloses_no_key_of_a_lease)
     stage_close();
 }
 
+/* Takes the key "hide" from the lease 1, and gives it "hidf" many steps later; or the other way around. */
+static struct call *swap_hidden_keys(bool is_reversed)
+{
+    struct buf json = {0};
+    buf_printf(&json, "{'success':[{'request_put':{'key':'hid%c'}},", is_reversed ? 'f' : 'e');
+    for (int letter = 'A'; letter <= 'Z'; letter++) {
+        buf_printf(&json, "{'request_put':{'key':'key%c'}},", letter);
+    }
+    buf_printf(&json, "{'request_put':{'key':'hid%c','lease':1}}]}", is_reversed ? 'e' : 'f');
+    struct call *call = CALL(TXN, txn, buf_cstr(&json));
+    buf_fini(&json);
+    return as("root", call);
+}
+
+TEST(auth, a_renewal_waits_for_at_most_one_txn_that_changes_the_keys_of_its_lease)
+{
+    open_with_users();
+    stage_elect(SELF);
+    stage_ticks(5);
+    change(CALL(LEASE_GRANT, lease_grant, "{'ID':1,'TTL':60}"));
+    change(CALL(LEASE_GRANT, lease_grant, "{'ID':2,'TTL':60}"));
+    change(CALL(PUT, put, "{'key':'hide','lease':1}"));
+    change(CALL(PUT, put, "{'key':'mine','lease':2}"));
+    stage.server->per_turn.apply = 0;
+    const struct call *first = swap_hidden_keys(false);
+    const struct call *second = swap_hidden_keys(true);
+    stage.server->per_turn.apply = 50;
+    while (lessor_first_key(stage.server->machine->lessor, 1, &(struct slice){0})) {
+        assert_waits(first);
+        loop_turn(stage.world.loop, false);
+    }
+    stage.server->per_turn.apply = stage.server->left.apply = 0;
+    const struct call *renewal = as("u", CALL(LEASE_RENEW, lease_keep_alive, "{'ID':1}"));
+    const struct call *hash = as("root", CALL(HASH, hash, "{}"));
+    assert_waits(renewal);
+    assert_ends(as("u", CALL(LEASE_RENEW, lease_keep_alive, "{'ID':2}")), STATUS_OK);
+    change(CALL(LEASE_RENEW, lease_keep_alive, "{'ID':1}"));
+    stage.server->per_turn.apply = 200;
+    for (unsigned turns = 0; first->done == 0 && turns < 100; turns++) {
+        loop_turn(stage.world.loop, false);
+    }
+    assert_waits(second);
+    assert_int_equal(hash->request.state, REQUEST_WORKING);
+    assert_ends(renewal, STATUS_PERMISSION_DENIED);
+    stage_finish_apply();
+    stage_close();
+}
+
 TEST(auth, a_follower_discloses_no_key_of_a_lease_that_only_the_leader_knows)
 {
     open_with_users();

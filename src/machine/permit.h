@@ -32,6 +32,9 @@ enum status permit_request(struct machine *machine, const struct identity *who,
  * False may also mean that the check is costly: the cost of this call is linear in the size of the request. */
 bool permit_is_evident(struct machine *machine, const struct identity *who, enum request_kind kind,
                        const void *message);
+/* Returns true if permit_request() would decide by the keys of a lease that the entry in progress has half changed. */
+bool permit_must_wait(struct machine *machine, const struct identity *who, enum request_kind kind,
+                      const void *message);
 enum status permit_entry(struct machine *machine, dialect_flags dialect, const struct identity *who,
                          enum request_kind kind, const void *message);
 /* Whether permit_entry() refuses a write of this kind whenever permit_request() does, given the same

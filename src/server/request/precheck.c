@@ -10,7 +10,6 @@
 /* What occurs in any branch of a Txn. */
 struct txn_traits {
     bool is_nested;
-    bool names_lease;
     bool deletes_tail; /* from a key to the last one */
     bool keeps_old;    /* a Put with ignore_value or ignore_lease */
     /* The bounds of the revisions that Ranges name. */
@@ -27,7 +26,6 @@ static void add_traits(const Etcdserverpb__TxnRequest *txn, struct txn_traits *t
             traits->is_nested = true;
             add_traits(op->request_txn, traits);
         } else if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT) {
-            traits->names_lease |= op->request_put->lease != 0;
             traits->keeps_old |= op->request_put->ignore_value || op->request_put->ignore_lease;
         } else if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE) {
             traits->deletes_tail |=
@@ -109,13 +107,6 @@ bool precheck_passes(struct machine *machine, const struct identity *who, enum r
            has_valid_strings(machine->auth, who, kind, message) &&
            (kind == REQUEST_TXN ? txn_passes(machine, message)
                                 : validate_auth_change(kind, message) == STATUS_OK);
-}
-
-bool precheck_must_wait(struct machine *machine, const struct identity *who,
-                        const Etcdserverpb__TxnRequest *txn)
-{
-    return machine->entry.is_on && permit_admin(machine, who) != STATUS_OK &&
-           traits_of(txn).names_lease;
 }
 
 enum status precheck_refusal(struct machine *machine, const struct identity *who,

@@ -9,17 +9,12 @@
 
 #include "machine/permit.h"
 
-#include "rpc.pb-c.h"
-
 /* Returns true if etcd 3.7 can decode the write's entry. It exits otherwise. */
 bool precheck_is_utf8(const struct identity *who, const void *message);
 /* Returns true if the write can be proposed without further checks. The cost is linear in the size of the message,
  * which has the limited depth of a client's request. */
 bool precheck_passes(struct machine *machine, const struct identity *who, enum request_kind kind,
                      const void *message);
-/* Returns true if the Txn's permission depends on the keys of a lease, while an entry may have changed half of them. */
-bool precheck_must_wait(struct machine *machine, const struct identity *who,
-                        const Etcdserverpb__TxnRequest *txn);
 /* Returns the refusal in the current state, or STATUS_OK. A Txn also needs txn_exec_open_trial(). */
 enum status precheck_refusal(struct machine *machine, const struct identity *who,
                              enum request_kind kind, const void *message);

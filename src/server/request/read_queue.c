@@ -72,11 +72,23 @@ static struct server_request *next_in_lanes(struct requests *requests)
     }
 }
 
+/* The request stays in its list. In a lane that counts as a step, so that the lane does not spin. */
+static void await_entry(struct server *server, struct server_request *request)
+{
+    if (request->state == REQUEST_RANGING) {
+        budget_spend(&server->left.reads, READ_STEP_UNITS);
+        server__move(server, request, REQUEST_RANGING);
+    }
+}
+
 static void run_metered(struct server *server, struct server_request *request)
 {
     struct server_meter meter = server__meter_begin(&server->left.reads);
     server__charge(server, request);
-    if (request->read == NULL && request_is_write(request->kind)) {
+    if (request->read == NULL && !request->is_forwarded &&
+        permit_must_wait(server->machine, &request->who, request->kind, request->message)) {
+        await_entry(server, request);
+    } else if (request->read == NULL && request_is_write(request->kind)) {
         server__check_held(server, request);
     } else if (request->read == NULL) {
         server->requests->hooks.run_read(server, request);

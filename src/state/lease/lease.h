@@ -156,6 +156,8 @@ int64_t lessor_remaining_s(const struct lessor *lessor, const struct lease_info 
 typedef bool lease_key_fn(void *ctx, struct slice key);
 void lessor_keys(const struct lessor *lessor, lease_id id, struct slice after, lease_key_fn *each,
                  void *ctx);
+/* Returns false if the entry that is being applied has changed no key of the lease so far. True may be a guess. */
+bool lessor_keys_are_changing(const struct lessor *lessor, lease_id id);
 void lessor_strays(const struct lessor *lessor, lease_key_fn *each, void *ctx);
 /* All leases, in no order that may be seen: one part of `LEASE_PARTS` a call. */
 #define LEASE_PARTS 1024

@@ -7,6 +7,7 @@
 
 #include "base/digest.h"
 #include "base/mem.h"
+#include "storage/backend/backend.h"
 
 /* ---- a map in parts -------------------------------------------------------------------------- */
 
@@ -134,6 +135,24 @@ static struct lease_key *key_find(struct lessor *lessor, struct slice bytes, uin
     return node == NULL ? NULL : CONTAINER_OF(node, struct lease_key, node);
 }
 
+/* Returns the index of the entry that is being applied, or 0. */
+static uint64_t current_entry(const struct lessor *lessor)
+{
+    const struct backend *backend = lessor->options.backend;
+    return backend_is_applying(backend) ? backend_consistent_index(backend) + 1 : 0;
+}
+
+static void note_change(struct lessor *lessor, const struct lease *lease)
+{
+    lessor->changed_by[(uint64_t)lease->id % CHANGE_SLOTS] = current_entry(lessor);
+}
+
+bool lessor_keys_are_changing(const struct lessor *lessor, lease_id id)
+{
+    uint64_t entry = current_entry(lessor);
+    return entry != 0 && lessor->changed_by[(uint64_t)id % CHANGE_SLOTS] == entry;
+}
+
 static void attach(struct lessor *lessor, struct slice bytes, struct lease *lease)
 {
     uint64_t hash = hash64(lessor->options.seed, bytes);
@@ -142,12 +161,14 @@ static void attach(struct lessor *lessor, struct slice bytes, struct lease *leas
         return;
     }
     if (key != NULL) {
+        note_change(lessor, key->lease);
         tree_remove(lessor, key);
     }
     if (lease == NULL) {
         key_free(lessor, key);
         return;
     }
+    note_change(lessor, lease);
     tree_insert(lessor, lease, key != NULL ? key : key_new(lessor, bytes, hash));
 }
 

@@ -61,6 +61,9 @@ struct due_heap {
     enum due_kind kind;
 };
 
+/* Leases that share a slot count as changing together. It is prime, to spread the IDs. */
+#define CHANGE_SLOTS 1021
+
 struct lessor {
     struct lessor_options options;
     uint64_t now;
@@ -77,7 +80,8 @@ struct lessor {
     struct due_heap due[DUE_KINDS];
     uint64_t key_bytes;
     uint64_t changes;
-    uint64_t ending_keys; /* of the leases named by lessor_expire() */
+    uint64_t ending_keys;              /* of the leases named by lessor_expire() */
+    uint64_t changed_by[CHANGE_SLOTS]; /* the last entry that changed a lease's keys, by lease ID */
     struct lessor_stats stats;
     bool is_loaded;
     uint64_t load_from;   /* the row, as a number, with which lessor_load() continues */
