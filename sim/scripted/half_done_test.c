@@ -1,350 +1,561 @@
-/* Every request gets its right result while a long operation is half done.
- *
- * Each operation is held, and gets all requests: Range, Put and DeleteRange with every pair of options, and Txns with
- * every pair of operations. The model is the same member at rest, before and after the operation. */
-#include "stage.h"
+/* The operations that span iterations of the event loop, and how each is held half done. See half_done.h. */
+#include "half_done.h"
 
-#include "base/digest.h"
-#include "server/request/precheck.h"
+#include "storage/backend/backend_priv.h"
 
-#define REQUESTS_MAX 8192
-#define SPAN "'range_end':'keyz'"
-#define ALL "'key':'keyA'," SPAN
+#include "etcdserver.pb-c.h"
 
-/* ---- requests -------------------------------------------------------------------------------- */
+#define OPERATION(what, ...)                                                                       \
+    TEST(half_done, requests_are_right_during_##what)                                              \
+    {                                                                                              \
+        check_operation(&(struct operation){.name = #what, __VA_ARGS__});                          \
+    }
 
-static struct arena texts;
-static struct {
-    enum request_kind kind;
-    const ProtobufCMessageDescriptor *type;
-    const char *json;
-} requests[REQUESTS_MAX];
-static size_t request_count;
+/* The operation's own request. */
+static struct call *own;
 
-static void add_request(enum request_kind kind, const ProtobufCMessageDescriptor *type,
-                        const char *json)
+static struct machine *machine(void)
 {
-    assert_true(request_count < REQUESTS_MAX);
-    requests[request_count].kind = kind;
-    requests[request_count].type = type;
-    requests[request_count++].json = json;
+    return stage.server->machine;
 }
 
-#define TYPE(name) (&etcdserverpb__##name##_request__descriptor)
-#define TEXT(...) arena_printf(&texts, __VA_ARGS__)
-
-/* A held entry has changed the first key and not yet the second. The third does not exist before it. */
-static const char *const keys[] = {"keyB", "keyZ", "keya"};
-
-static const struct {
-    enum request_kind kind;
-    const ProtobufCMessageDescriptor *type;
-    const char *field;
-    const char *options[12];
-} methods[] = {
-    {REQUEST_RANGE,
-     TYPE(range),
-     "request_range",
-     {"'serializable':true", SPAN, "'revision':1", "'revision':28", "'revision':99999", "'limit':2",
-      "'keys_only':true", "'count_only':true", "'sort_target':'VERSION'", "'sort_order':'DESCEND'",
-      "'min_create_revision':3"}},
-    {REQUEST_PUT,
-     TYPE(put),
-     "request_put",
-     {"'prev_kv':true", "'ignore_value':true", "'ignore_lease':true", "'lease':1", "'lease':9"}},
-    {REQUEST_DELETE_RANGE,
-     TYPE(delete_range),
-     "request_delete_range",
-     {"'prev_kv':true", SPAN, "'range_end':'AA=='"}},
-};
-
-static void add_option_pairs(size_t method, const char *key)
+static void submit_own(struct call *call)
 {
-    for (const char *const *a = methods[method].options; *a != NULL; a++) {
-        for (const char *const *b = a + 1; *b != NULL; b++) {
-            if (strncmp(*a, *b, strcspn(*a, ":")) != 0) {
-                add_request(methods[method].kind, methods[method].type,
-                            TEXT("{'key':'%s',%s,%s}", key, *a, *b));
-            }
-        }
+    own = stage_submit(as_user("root", call));
+}
+
+static bool own_waits(void)
+{
+    return own->done == 0;
+}
+
+static void assert_own_succeeds(void)
+{
+    if (!stage.server->is_stopping) {
+        assert_ends(own, STATUS_OK);
     }
 }
 
-static void add_txn(const char *json)
+static void stall(const char *executor)
 {
-    bool writes = strstr(json, "request_put") != NULL || strstr(json, "request_delete") != NULL;
-    add_request(writes ? REQUEST_TXN : REQUEST_TXN_READ, TYPE(txn), json);
+    sim_env_delay_executor(stage.world.env, executor, 3600 * NS_PER_SEC);
 }
 
-static void add_txns(size_t key_count)
+/* The stalled executor runs the jobs that it has, and stalls at the next. */
+static void run_stalled_jobs(void)
 {
-    static const char *const compares[] = {
-        "'target':'VERSION','version':2", "'target':'CREATE','create_revision':2",
-        "'target':'MOD','result':'LESS','mod_revision':54", "'target':'VALUE','value':'valu'",
-        "'target':'LEASE','lease':1"};
-    const char *ops[64];
-    size_t count = 0;
-    for (size_t key = 0; key < key_count; key++) {
-        for (size_t i = 0; i < ARRAY_LEN(methods); i++) {
-            for (const char *const *option = methods[i].options; *option != NULL; option++) {
-                assert_true(count < ARRAY_LEN(ops));
-                ops[count++] = TEXT("{'%s':{'key':'%s',%s}}", methods[i].field, keys[key], *option);
-            }
-        }
-    }
-    for (size_t a = 0; a < count; a++) {
-        for (size_t b = 0; b < count; b++) {
-            add_txn(TEXT("{'success':[%s,%s]}", ops[a], ops[b]));
-        }
-        for (size_t i = 0; i < ARRAY_LEN(compares); i++) {
-            add_txn(TEXT("{'compare':[{%s,%s}],'success':[{'request_txn':{'success':[%s]}}]}",
-                         a % 2 == 0 ? ALL : "'key':'keyA'", compares[i], ops[a]));
-        }
-    }
+    sim_env_hasten_jobs(stage.world.env, 0);
+    stage_settle();
 }
 
-static void list_requests(void)
+static struct call *delete_all(void)
 {
-    arena_init(&texts);
-    request_count = 0;
-    for (size_t i = 0; i < ARRAY_LEN(methods); i++) {
-        for (size_t key = 0; key < ARRAY_LEN(keys); key++) {
-            add_option_pairs(i, keys[key]);
-        }
-    }
-    add_txns(test_is_long() ? ARRAY_LEN(keys) : 1);
-    add_request(REQUEST_HASH_KV, &etcdserverpb__hash_kvrequest__descriptor, "{}");
-    add_request(REQUEST_ALARM_LIST, TYPE(alarm), "{}");
-    add_request(REQUEST_MEMBER_LIST, TYPE(member_list), "{}");
-    add_request(REQUEST_LEASE_LIST, TYPE(lease_leases), "{}");
-    add_request(REQUEST_LEASE_GRANT, TYPE(lease_grant), "{'ID':1,'TTL':60}");
-    add_request(REQUEST_COMPACT, TYPE(compaction), "{'revision':40}");
-    add_request(REQUEST_AUTH_STATUS, TYPE(auth_status), "{}");
-    add_request(REQUEST_USER_LIST, TYPE(auth_user_list), "{}");
-    add_request(REQUEST_USER_GET, TYPE(auth_user_get), "{'name':'u'}");
-    add_request(REQUEST_ROLE_LIST, TYPE(auth_role_list), "{}");
-    add_request(REQUEST_ROLE_GET, TYPE(auth_role_get), "{'role':'r'}");
+    return CALL(DELETE_RANGE, delete_range, "{" ALL ",'prev_kv':true}");
 }
 
-/* ---- the member ------------------------------------------------------------------------------ */
-
-static struct call *as(const char *user, struct call *call)
+/* 40 KB each, outside the range of the cases. */
+static void put_large_values(void)
 {
-    call->request.who = (struct identity){.user = slice_str(user),
-                                          .auth_revision = server_auth_revision(stage.server)};
-    return call;
-}
-
-static void change(struct call *call)
-{
-    assert_ends(stage_submit(as("root", call)), STATUS_OK);
-}
-
-/* The keys keyA to keyZ have two versions and the lease 1. The user u may use all but the first. */
-static void open_with_state(void)
-{
-    stage_open_follower(3, "--compaction-batch-limit=1");
-    change(CALL(LEASE_GRANT, lease_grant, "{'ID':1,'TTL':60}"));
-    for (int i = 0; i < 2 * 26; i++) {
-        change(CALL(PUT, put, TEXT("{'key':'key%c','value':'valu','lease':1}", 'A' + i % 26)));
+    static char value[40000];
+    for (int i = 0; i < 4; i++) {
+        memset(value, 'a' + i, sizeof(value) - 1);
+        run_as_root(call_put(formatted("large%d", i), value));
     }
-    change(call_compact(2, false));
-    change(CALL(ROLE_ADD, auth_role_add, "{'name':'r'}"));
-    change(CALL(GRANT_PERMISSION, auth_role_grant_permission,
-                "{'name':'r','perm':{'permType':'READWRITE','key':'keyB'," SPAN "}}"));
-    static const char *const users[] = {"a", "b", "c", "root", "u"};
-    for (size_t i = 0; i < ARRAY_LEN(users); i++) {
-        change(
-            CALL(USER_ADD, auth_user_add, TEXT("{'name':'%s','hashedPassword':'hash'}", users[i])));
-        change(CALL(GRANT_ROLE, auth_user_grant_role, TEXT("{'user':'%s','role':'r'}", users[i])));
-    }
-    change(CALL(GRANT_ROLE, auth_user_grant_role, "{'user':'root','role':'root'}"));
-    change(CALL(AUTH_ENABLE, auth_enable, "{}"));
     stage_ticks(2);
 }
 
-/* ---- operations: each returns when it is half done ------------------------------------------- */
+/* ---- large entries --------------------------------------------------------------------------- */
+
+/* keyB has left the lease, and keyZ not yet. */
+static bool has_deleted_half(void)
+{
+    lease_id first = 0;
+    lease_id last = 0;
+    return machine()->entry.is_on &&
+           lessor_lease_of(machine()->lessor, SLICE("\x91\xec\x81"), &first) &&
+           lessor_lease_of(machine()->lessor, SLICE("\x91\xec\x99"), &last) && first == 0 &&
+           last == 1;
+}
+
+static void apply_until(bool (*is_reached)(void))
+{
+    stage.server->per_turn.apply = 10;
+    for (unsigned turns = 0; !is_reached(); turns++) {
+        assert_true(turns < 1000);
+        loop_turn(stage.world.loop, false);
+    }
+    stage.server->per_turn.apply = stage.server->left.apply = 0;
+}
+
+static void hold_entry(struct call *call, bool (*is_reached)(void))
+{
+    stage.server->per_turn.apply = 0;
+    submit_own(call);
+    apply_until(is_reached);
+}
+
+/* Prefixes is an estimate from the key index. */
+#define DELETES_KEYS                                                                               \
+    .visibility = IS_COMMITTED, .shows_in = KIND(PREFIXES), .is_half_done = has_deleted_half,      \
+    .finish = assert_own_succeeds
 
 static void hold_delete(void)
 {
-    stage_half_apply(as("root", CALL(DELETE_RANGE, delete_range, "{" ALL ",'prev_kv':true}")));
+    hold_entry(delete_all(), has_deleted_half);
 }
+OPERATION(a_delete, .begin = hold_delete, DELETES_KEYS)
 
+/* Only in the middle may the user u use the leases 1 and 2, and not the lease 3. */
 static void hold_txn(void)
 {
-    stage_half_apply(as(
-        "root",
+    hold_entry(
         CALL(TXN, txn,
              "{'success':[{'request_put':{'key':'keyA'}},{'request_put':{'key':'keya','lease':1}},"
-             "{'request_delete_range':{'key':'keyB','range_end':'keya'}}]}")));
+             "{'request_put':{'key':'hidA'}},{'request_put':{'key':'zzzz','lease':3}},"
+             "{'request_delete_range':{'key':'keyB','range_end':'keya'}},"
+             "{'request_put':{'key':'hidB','lease':1}},{'request_put':{'key':'hidC','lease':2}},"
+             "{'request_delete_range':{'key':'zzzz','range_end':'AA=='}}]}"),
+        has_deleted_half);
 }
+OPERATION(a_txn, .begin = hold_txn, DELETES_KEYS)
 
 static void hold_revocation(void)
 {
-    stage_half_apply(as("root", CALL(LEASE_REVOKE, lease_revoke, "{'ID':1}")));
+    hold_entry(CALL(LEASE_REVOKE, lease_revoke, "{'ID':1}"), has_deleted_half);
+}
+OPERATION(a_revocation, .begin = hold_revocation, DELETES_KEYS)
+
+static bool have_some_lost_role(void)
+{
+    unsigned holders = 0;
+    for (const char *name = "abcu"; *name != 0; name++) {
+        holders += auth_has_role(auth_user(machine()->auth, slice_of(name, 1)), "r");
+    }
+    return machine()->entry.is_on && holders > 0 && holders < 4;
 }
 
 static void hold_role_deletion(void)
 {
-    stage_half_apply(as("root", CALL(ROLE_DELETE, auth_role_delete, "{'role':'r'}")));
+    hold_entry(CALL(ROLE_DELETE, auth_role_delete, "{'role':'r'}"), have_some_lost_role);
+}
+OPERATION(a_role_deletion, .visibility = IS_COMMITTED, .changes_auth = true,
+          .begin = hold_role_deletion, .is_half_done = have_some_lost_role,
+          .finish = assert_own_succeeds)
+
+static void put_v2_keys(void)
+{
+    for (int i = 0; i < 20; i++) {
+        run_as_root(
+            call_from_json(REQUEST_V2, &etcdserverpb__request__descriptor,
+                           "{'Method':'POST','Path':'LzEv','Expiration':'1700000000000000000'}"));
+    }
+}
+
+static bool is_expiring(void)
+{
+    return machine()->entry.is_expiry;
+}
+
+static void hold_v2_expiry(void)
+{
+    stage.server->per_turn.apply = 0;
+    stage_append(RAFT_ENTRY_NORMAL, server__encode_v2(stage.server, (char[]){"SYNC"}, SLICE_EMPTY,
+                                                      SLICE_EMPTY, INT64_MAX / 2));
+    apply_until(is_expiring);
+}
+/* Each v2 key expires at an index of its own. */
+OPERATION(a_v2_expiry, .visibility = IS_COMMITTED, .shows_in = KIND(V2_READ),
+          .prepare = put_v2_keys, .begin = hold_v2_expiry, .is_half_done = is_expiring)
+
+/* ---- late disks ------------------------------------------------------------------------------ */
+
+static void hold_prefetch(void)
+{
+    stage_pause_apply(true);
+    submit_own(delete_all());
+}
+
+static bool has_backlog(void)
+{
+    return own_waits() && stage.server->backlog.count > 0;
+}
+OPERATION(a_wait_for_cold_rows, .visibility = IS_COMMITTED, .begin = hold_prefetch,
+          .is_half_done = has_backlog, .finish = assert_own_succeeds)
+
+static struct call *delete_some(void)
+{
+    return CALL(DELETE_RANGE, delete_range, "{'key':'keyA','range_end':'keyM'}");
+}
+
+static void hold_wal(void)
+{
+    stall("wal");
+    submit_own(delete_some());
+    stage_ticks(2);
+    assert_own_succeeds();
+}
+
+static bool is_ahead_of_wal(void)
+{
+    assert_true(backend_committed_index(machine()->backend) <= stage_raft().stable);
+    return machine()->applied > stage_raft().stable;
+}
+OPERATION(applying_ahead, .visibility = IS_APPLIED, .begin = hold_wal,
+          .is_half_done = is_ahead_of_wal)
+
+static void hold_commit(void)
+{
+    stall("backend");
+    run_as_root(delete_some());
+    stage_ticks(2);
+}
+
+static bool is_committing(void)
+{
+    return backend_commit_began(machine()->backend, &(uint64_t){0}) != 0;
+}
+OPERATION(a_commit, .visibility = IS_APPLIED, .begin = hold_commit, .is_half_done = is_committing)
+
+/* ---- maintenance ----------------------------------------------------------------------------- */
+
+static uint64_t pending_ops(void)
+{
+    struct backend_stats stats;
+    backend_stats(machine()->backend, &stats);
+    return stats.pending_ops;
 }
 
 static void hold_compaction(void)
 {
-    change(call_compact(39, false));
-    assert_false(mvcc_is_compacted(stage.server->machine->mvcc, 39));
+    run_as_root(call_compact(39, false));
+    uint64_t ops = pending_ops();
+    for (unsigned turns = 0; pending_ops() < ops + 2; turns++) { /* until it has removed rows */
+        assert_true(turns < 1000);
+        loop_turn(stage.world.loop, true);
+    }
 }
+
+static bool is_compacting(void)
+{
+    return !mvcc_is_compacted(machine()->mvcc, 39);
+}
+OPERATION(a_compaction, .is_paced_by_writes = true, .visibility = IS_APPLIED,
+          .shows_in = KIND(HASH) | KIND(PREFIXES), .begin = hold_compaction,
+          .is_half_done = is_compacting)
 
 static void hold_defragmentation(void)
 {
-    stage_stall_disk(true);
-    const struct call *call = stage_submit(as("root", CALL(DEFRAGMENT, defragment, "{}")));
-    assert_int_equal(call->request.state, REQUEST_WORKING);
+    stall("backend");
+    submit_own(CALL(DEFRAGMENT, defragment, "{}"));
+    run_stalled_jobs(); /* The copy now lacks whatever is written. */
 }
 
-static void (*const operations[])(void) = {hold_delete,     hold_txn,
-                                           hold_revocation, hold_role_deletion,
-                                           hold_compaction, hold_defragmentation};
-
-static void finish_operation(void)
+static bool is_defragmenting(void)
 {
-    stage_finish_apply();
-    stage_stall_disk(false);
+    return server_is_defragmenting(stage.server);
+}
+OPERATION(a_defragmentation, .begin = hold_defragmentation, .is_half_done = is_defragmenting,
+          .finish = assert_own_succeeds)
+
+/* Frees most of the file. */
+static void free_pages(void)
+{
+    put_large_values();
+    run_as_root(call_delete_range("large", "largf", false));
+    run_as_root(CALL(PUT, put, "{'key':'keyZ','lease':1}"));
+    submit_own(call_compact(mvcc_revision(machine()->mvcc), true));
+    for (unsigned ticks = 0; own_waits() && ticks < 20; ticks++) {
+        stage_ticks(1);
+    }
+    assert_own_succeeds();
+}
+
+static bool is_shrinking(void)
+{
+    return backend__shrink_commits(machine()->backend);
+}
+
+static void hold_shrinking(void)
+{
+    stall("backend");
+    stage.config->backend_shrink_delay_ns = 50 * NS_PER_MS;
+    uint64_t pages = backend_page_count(machine()->backend);
     stage_ticks(3);
+    for (unsigned commits = 0; backend_page_count(machine()->backend) >= pages; commits++) {
+        assert_true(commits < 10);
+        run_stalled_jobs();
+        stage_ticks(1);
+    }
+}
+OPERATION(shrinking, .prepare = free_pages, .begin = hold_shrinking, .is_half_done = is_shrinking)
+
+/* ---- long reads: each must give what it would have given at its beginning -------------------- */
+
+static const struct call *whole;
+
+static void assert_own_is_unchanged(void)
+{
+    assert_own_succeeds();
+    assert_true(own->request.status == STATUS_STOPPED ||
+                slice_eq(own->request.reply, whole->request.reply));
 }
 
-/* ---- results --------------------------------------------------------------------------------- */
-
-static struct call *calls[REQUESTS_MAX];
-
-static struct server_request *prepare(size_t at, const char *user)
+static void hold_hash(void)
 {
-    calls[at] = as(user, call_from_json(requests[at].kind, requests[at].type, requests[at].json));
-    struct server_request *request = &calls[at]->request;
-    request->is_serializable = request_type(request->kind)->way == REQUEST_AT_ONCE;
-    request->flow.connection = 1; /* The operation must not wait in the same lane. */
-    return request;
+    whole = stage_submit(as_user("root", CALL(HASH, hash, "{}")));
+    stall("pool");
+    submit_own(CALL(HASH, hash, "{}"));
+}
+OPERATION(a_hash, .begin = hold_hash, .is_half_done = own_waits, .finish = assert_own_is_unchanged)
+
+static struct server_read paused;
+
+static bool skip_step(struct server *server, struct server_request *request, uint64_t *budget)
+{
+    *budget = 0;
+    return false;
 }
 
-static bool is_proposed_directly(const struct server_request *request)
+static void hold_read(struct call *(*make)(void))
 {
-    return request_is_write(request->kind) &&
-           precheck_passes(stage.server->machine, &request->who, request->kind, request->message);
+    whole = stage_submit(as_user("root", make()));
+    own = as_user("root", make());
+    own->request.is_serializable = true;
+    stage.server->per_turn.reads = 0;
+    assert_waits(stage_submit(own));
+    stage.server->per_turn.reads = 8;
+    loop_turn(stage.world.loop, false);
+    stage.server->per_turn.reads = SERVER_READ_UNITS;
+    assert_non_null(own->request.read);
+    paused = *own->request.read;
+    own->request.read->step = skip_step;
 }
 
-/* Runs all requests after begin() has returned, and drops their proposals. Those that need a read index request it
- * before begin(), because they would otherwise wait for its entry. */
-static void submit_all(const char *user, void (*begin)(void))
+static void resume_read(void)
 {
-    raft_index read_index = stage.server->machine->applied;
-    stage.drops_reads = true;
-    for (size_t i = 0; i < request_count; i++) {
-        const struct server_request *request = prepare(i, user);
-        if (!request->is_serializable && !is_proposed_directly(request)) {
-            (void)call_submit(&stage.world, calls[i]);
-        }
+    if (own_waits()) {
+        *own->request.read = paused;
     }
     stage_settle();
-    begin();
-    stage.drops_proposals = true;
-    for (size_t i = 0; i < request_count; i++) {
-        if (calls[i]->request.started == 0) {
-            (void)call_submit(&stage.world, calls[i]);
-        }
-    }
-    stage.drops_reads = false;
-    stage_grant_read(ANN, stage.term, read_index);
-    assert_true(list_empty(requests_in(stage.server, REQUEST_AWAITS_READ_INDEX)));
+    assert_own_is_unchanged();
 }
 
-/* Hashes each status and response. A write whose proposal was dropped counts as canceled. */
-static void collect(uint64_t *results)
+static struct call *sorted_range(void)
 {
-    for (size_t i = 0; i < request_count; i++) {
-        if (stage.drops_proposals && calls[i]->request.state == REQUEST_PROPOSED) {
-            server_cancel(stage.server, &calls[i]->request, STATUS_CANCELED);
-        }
+    return CALL(RANGE, range, "{" ALL ",'revision':28,'sort_target':'VALUE'}");
+}
+
+static void hold_range(void)
+{
+    hold_read(sorted_range);
+}
+OPERATION(a_long_range, .begin = hold_range, .is_half_done = own_waits, .finish = resume_read)
+
+static struct call *reading_txn(void)
+{
+    return CALL(TXN_READ, txn,
+                "{'compare':[{" ALL ",'target':'VALUE','value':'valu'}],"
+                "'success':[{'request_range':{" ALL "}},{'request_range':{'key':'keyZ'}}]}");
+}
+
+static void hold_reading_txn(void)
+{
+    hold_read(reading_txn);
+}
+OPERATION(a_reading_txn, .begin = hold_reading_txn, .is_half_done = own_waits,
+          .finish = resume_read)
+
+static size_t received;
+
+static void receive_until(size_t len)
+{
+    const struct reply_source *source = &own->request.source;
+    for (unsigned turns = 0; received < len; turns++) {
+        uint8_t bytes[8192];
+        size_t got = 0;
+        enum err err = source->fill(source->ctx, bytes, sizeof(bytes), &got);
+        assert_true(turns < 1000 && (err == ERR_OK || err == ERR_AGAIN));
+        assert_true(slice_starts(slice_skip(whole->request.reply, received), slice_of(bytes, got)));
+        received += got;
+        loop_turn(stage.world.loop, false);
     }
+}
+
+/* The large values come first. A small budget keeps the member from reading ahead to the other keys. */
+static void hold_response(void)
+{
+    static const char everything[] = "{'key':'AA==','range_end':'AA=='}";
+    whole = stage_submit(as_user("root", CALL(RANGE, range, everything)));
+    struct call *call = CALL(RANGE, range, everything);
+    call->request.takes_source = true;
+    stage.server->per_turn.sources = 1;
+    submit_own(call);
+    assert_int_equal(own->request.source.len, whole->request.reply.len);
+    received = 0;
+    receive_until(1);
+    stage.server->per_turn.sources = SERVER_SOURCE_UNITS;
+}
+
+static bool is_sending(void)
+{
+    return !list_empty(&stage.server->requests->sources) && mvcc_is_in_use(machine()->mvcc);
+}
+
+static void receive_rest(void)
+{
+    if (!stage.server->is_stopping) {
+        receive_until(whole->request.reply.len);
+    }
+    own->request.source.close(own->request.source.ctx);
+}
+OPERATION(a_slow_response, .prepare = put_large_values, .begin = hold_response,
+          .is_half_done = is_sending, .finish = receive_rest)
+
+/* ---- snapshots ------------------------------------------------------------------------------- */
+
+static void hold_own_snapshot(void)
+{
+    stall("pool");
+    snapshotter_force(stage.server->duties->snapshotter);
+    run_as_root(delete_some());
+}
+
+static bool is_saving(void)
+{
+    return stage_logged("triggering snapshot") > stage_logged("saved snapshot to disk");
+}
+OPERATION(taking_a_snapshot, .visibility = IS_APPLIED, .begin = hold_own_snapshot,
+          .is_half_done = is_saving)
+
+/* All tests share these, which are never freed. */
+static struct raft_snapshot *snapshot;
+static struct buf database;
+
+/* Runs the member further for its database, and replaces it with a new one. */
+static void make_snapshot(void)
+{
+    if (snapshot != NULL) {
+        return;
+    }
+    run_as_root(delete_some());
+    run_as_root(CALL(PUT, put, "{'key':'keya','lease':3}"));
+    run_as_root(CALL(LEASE_REVOKE, lease_revoke, "{'ID':2}"));
+    run_as_root(call_compact(39, false));
+    stage_ticks(5);
+    struct machine_document *document = machine_document_new(machine());
     stage_settle();
-    for (size_t i = 0; i < request_count; i++) {
-        results[i] = hash64(calls[i]->request.status, calls[i]->request.reply);
-        call_free(calls[i]);
-    }
-    stage.drops_proposals = false;
-}
-
-static uint64_t before[REQUESTS_MAX];
-static uint64_t during[REQUESTS_MAX];
-static uint64_t after[REQUESTS_MAX];
-
-static void check_reads(size_t operation, const char *user)
-{
-    open_with_state();
-    submit_all(user, stage_settle);
-    collect(before);
-    submit_all(user, operations[operation]);
-    finish_operation();
-    collect(during);
-    submit_all(user, stage_settle);
-    collect(after);
-    for (size_t i = 0; i < request_count; i++) {
-        bool is_stale = operations[operation] == hold_role_deletion &&
-                        during[i] == hash64(STATUS_AUTH_OLD_REVISION,
-                                            SLICE_EMPTY); /* The client logs in again. */
-        /* A write that the operation authorizes has no model: its trial may fail as its dropped entry would have. */
-        bool is_unknown = before[i] == hash64(STATUS_PERMISSION_DENIED, SLICE_EMPTY) &&
-                          after[i] == hash64(STATUS_CANCELED, SLICE_EMPTY);
-        if (during[i] != before[i] && during[i] != after[i] && !is_stale && !is_unknown) {
-            fail_msg("operation %zu, user %s: %s %s", operation, user, requests[i].type->name,
-                     requests[i].json);
-        }
-    }
-    world_check(&stage.world);
+    struct raft_payload *data = machine_document_end(&document);
+    snapshot = raft_snapshot_new(machine()->applied, machine()->applied_term,
+                                 &machine()->conf_state, data);
+    stage_stop();
+    assert_int_equal(
+        disk_read_file(stage.disk, "/data/member/snap/db", (size_t)1 << 30, &database, NULL),
+        ERR_OK);
+    database.len = (size_t)256 << 10; /* The rest is the file's unused reserve. */
     stage_close();
+    open_with_state(ANN);
 }
 
-TEST(half_done, a_read_or_a_refusal_is_that_of_the_state_before_or_after_the_operation)
+static void send_snapshot(void)
 {
-    list_requests();
-    for (size_t operation = 0; operation < ARRAY_LEN(operations); operation++) {
-        check_reads(operation, "root");
-        check_reads(operation, "u");
-    }
-    arena_fini(&texts);
-}
-
-/* Returns the digest of the rows. Without users, no token becomes stale when the role is deleted. */
-static uint64_t run_writes(size_t operation, bool is_held, uint64_t *results)
-{
-    open_with_state();
-    change(CALL(AUTH_DISABLE, auth_disable, "{}"));
-    operations[operation]();
-    if (!is_held) {
-        finish_operation();
-    }
-    for (size_t i = 0; i < request_count; i++) {
-        if (is_proposed_directly(prepare(i, ""))) {
-            (void)call_submit(&stage.world, calls[i]);
-        } else {
-            server_reject(stage.server, &calls[i]->request, STATUS_CANCELED);
-        }
-    }
+    struct arena arena;
+    arena_init(&arena);
+    const char *path = server__received_database(stage.config, snapshot->index, &arena);
+    assert_int_equal(disk_write_file(stage.disk, path, buf_slice(&database), NULL), ERR_OK);
+    arena_fini(&arena);
+    fake.options.hooks.snapshot(stage.server, &(struct raft_message){.type = RAFT_MSG_SNAP,
+                                                                     .from = fake.of[ANN].id,
+                                                                     .to = fake.of[SELF].id,
+                                                                     .term = stage.term,
+                                                                     .snapshot = snapshot});
     stage_settle();
-    finish_operation();
-    collect(results);
-    uint64_t digest = backend_digest(stage.server->machine->backend).sum;
-    world_check(&stage.world);
-    stage_close();
-    return digest;
 }
 
-TEST(half_done, a_write_has_the_same_result_as_after_the_operation)
+static void hold_received_snapshot(void)
 {
-    list_requests();
-    for (size_t operation = 0; operation < ARRAY_LEN(operations); operation++) {
-        uint64_t digest = run_writes(operation, false, after);
-        assert_int_equal(run_writes(operation, true, during), digest);
-        assert_memory_equal(during, after, request_count * sizeof(after[0]));
-    }
-    arena_fini(&texts);
+    stall("pool");
+    send_snapshot();
 }
+
+static bool is_installing(void)
+{
+    return server__is_installing(stage.server);
+}
+OPERATION(saving_a_received_snapshot, .visibility = IS_COMMITTED, .roles = AS_FOLLOWER,
+          .prepare = make_snapshot, .begin = hold_received_snapshot, .is_half_done = is_installing)
+
+/* Loading has no budget that a test could withhold, so the linker diverts mvcc_load() here. */
+static enum { LOADS_ALL, LOADS_HALF, LOADS_NO_MORE } loading;
+FALLIBLE real_load(struct mvcc *store, size_t rows_max,
+                   struct errbuf *why) __asm__("__real_mvcc_load");
+FALLIBLE held_load(struct mvcc *store, size_t rows_max,
+                   struct errbuf *why) __asm__("__wrap_mvcc_load");
+
+FALLIBLE held_load(struct mvcc *store, size_t rows_max, struct errbuf *why)
+{
+    if (loading == LOADS_ALL || stage.server == NULL) {
+        return real_load(store, rows_max, why);
+    }
+    if (loading == LOADS_HALF) {
+        assert_int_equal(real_load(store, 45, why), ERR_AGAIN);
+        loading = LOADS_NO_MORE;
+    }
+    return ERR_AGAIN;
+}
+
+static void hold_loading(void)
+{
+    loading = LOADS_HALF;
+    send_snapshot();
+}
+
+static bool is_loading(void)
+{
+    return machine()->coming.mvcc != NULL;
+}
+
+static void resume_loading(void)
+{
+    loading = LOADS_ALL;
+    stage_settle();
+}
+OPERATION(loading_a_received_snapshot, .visibility = IS_COMMITTED, .roles = AS_FOLLOWER,
+          .prepare = make_snapshot, .begin = hold_loading, .is_half_done = is_loading,
+          .finish = resume_loading)
+
+static void hold_replaced_state(void)
+{
+    hold_reading_txn();
+    send_snapshot();
+}
+
+static bool has_replaced_state(void)
+{
+    return machine_is_replaced(machine());
+}
+OPERATION(a_read_of_a_replaced_state, .visibility = IS_APPLIED, .roles = AS_FOLLOWER,
+          .prepare = make_snapshot, .begin = hold_replaced_state,
+          .is_half_done = has_replaced_state, .finish = resume_read)
+
+/* ---- leadership ------------------------------------------------------------------------------ */
+
+static void hold_transfer(void)
+{
+    raft_transfer_leader(node_raft(stage.server->node), fake.of[ANN].id);
+    stage_settle();
+}
+
+static bool is_transferring(void)
+{
+    return stage_raft().lead_transferee != RAFT_NONE;
+}
+
+/* The successor never campaigns, so Raft gives up after an election timeout. */
+static void let_transfer_fail(void)
+{
+    if (!stage.server->is_stopping) {
+        stage_ticks(10);
+    }
+}
+OPERATION(a_leadership_transfer, .roles = AS_LEADER, .begin = hold_transfer,
+          .is_half_done = is_transferring, .finish = let_transfer_fail)

@@ -9,6 +9,10 @@ units += [['scripted', files(
   'digests_test.c',
   'divergence_test.c',
   'forks_test.c',
+  'half_done_cases.c',
+  'half_done_check.c',
+  'half_done_member.c',
+  'half_done_streams.c',
   'half_done_test.c',
   'leases_test.c',
   'members_test.c',
@@ -22,4 +26,4 @@ units += [['scripted', files(
   'standing_test.c',
   'starved_test.c',
   'survey_test.c',
-), [server_dep, offline_dep]]]
+), [server_dep, offline_dep, declare_dependency(link_args: '-Wl,--wrap=mvcc_load')]]]

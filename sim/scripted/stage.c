@@ -5,6 +5,8 @@
 #include "env/sim/sim_net.h"
 #include "offline/restore.h"
 
+#include "etcdserver.pb-c.h"
+
 #include <stdlib.h>
 
 #define TICK_NS (100 * NS_PER_MS)
@@ -319,6 +321,10 @@ struct call *call_from_json(enum request_kind kind, const ProtobufCMessageDescri
     if (pbjson_decode(&arena, type, slice_str(requoted(&arena, json, '\'', '"')), &message, &why) !=
         ERR_OK) {
         fail_msg("%s: %s", json, why.text);
+    }
+    if (kind == REQUEST_V2 || kind == REQUEST_V2_READ) { /* The decoder knows no optional fields. */
+        Etcdserverpb__Request *v2 = message;
+        v2->has_path = v2->has_expiration = true;
     }
     struct call *call = call_new(kind, message);
     arena_fini(&arena);

@@ -26,7 +26,7 @@ struct stage {
     enum who leader; /* SELF: no peer leads. */
     raft_term term;  /* of that peer */
     bool drops_proposals;
-    bool drops_reads;
+    bool drops_reads; /* also as followers, which then confirm no read index */
     bool withholds_commits;
     /* The leader's notice has the member's own state, plus these. */
     int64_t log_ahead;

@@ -173,7 +173,7 @@ static void respond_as_follower(enum who who, const struct raft_message *message
     struct raft_message response = {.type = message->type + 1, .term = message->term};
     bool is_vote = message->type == RAFT_MSG_VOTE || message->type == RAFT_MSG_PRE_VOTE;
     if (message->type == RAFT_MSG_HEARTBEAT) {
-        response.context = message->context;
+        response.context = stage.drops_reads ? SLICE_EMPTY : message->context;
     } else if (message->type == RAFT_MSG_APP && !stage.withholds_acks) {
         response.index = message->index + message->entry_count;
     } else if (!is_vote || !stage.grants_votes) {
