@@ -257,17 +257,23 @@ static bool is_defragmenting(void)
 OPERATION(a_defragmentation, .begin = hold_defragmentation, .is_half_done = is_defragmenting,
           .finish = assert_own_succeeds)
 
+static void compact_all(void)
+{
+    const struct call *call =
+        stage_submit(as_user("root", call_compact(mvcc_revision(machine()->mvcc), true)));
+    for (unsigned ticks = 0; call->done == 0 && ticks < 20; ticks++) {
+        stage_ticks(1);
+    }
+    assert_ends(call, STATUS_OK);
+}
+
 /* Frees most of the file. */
 static void free_pages(void)
 {
     put_large_values();
     run_as_root(call_delete_range("large", "largf", false));
     run_as_root(CALL(PUT, put, "{'key':'keyZ','lease':1}"));
-    submit_own(call_compact(mvcc_revision(machine()->mvcc), true));
-    for (unsigned ticks = 0; own_waits() && ticks < 20; ticks++) {
-        stage_ticks(1);
-    }
-    assert_own_succeeds();
+    compact_all();
 }
 
 static bool is_shrinking(void)
@@ -394,6 +400,8 @@ static void hold_response(void)
     received = 0;
     receive_until(1);
     stage.server->per_turn.sources = SERVER_SOURCE_UNITS;
+    run_as_root(delete_some());
+    compact_all(); /* The response still needs the deleted rows. */
 }
 
 static bool is_sending(void)
@@ -408,8 +416,8 @@ static void receive_rest(void)
     }
     own->request.source.close(own->request.source.ctx);
 }
-OPERATION(a_slow_response, .prepare = put_large_values, .begin = hold_response,
-          .is_half_done = is_sending, .finish = receive_rest)
+OPERATION(a_slow_response, .visibility = IS_APPLIED, .prepare = put_large_values,
+          .begin = hold_response, .is_half_done = is_sending, .finish = receive_rest)
 
 /* ---- snapshots ------------------------------------------------------------------------------- */
 
