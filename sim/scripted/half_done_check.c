@@ -330,6 +330,10 @@ static uint64_t run_changes(struct batch *batch, const struct selection *changes
     }
     collect(batch, changes);
     uint64_t digest = state_digest();
+    if (is_held) { /* The files must have that state, too. */
+        stage_restart(NULL);
+        assert_int_equal(state_digest(), digest);
+    }
     stage_close();
     return digest;
 }

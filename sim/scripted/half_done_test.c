@@ -247,15 +247,17 @@ static void hold_defragmentation(void)
 {
     stall("backend");
     submit_own(CALL(DEFRAGMENT, defragment, "{}"));
-    run_stalled_jobs(); /* The copy now lacks whatever is written. */
+    run_as_root(delete_some());
+    stage_ticks(2);
+    run_stalled_jobs(); /* The copy lacks that commit, and the swap is next. */
 }
 
 static bool is_defragmenting(void)
 {
     return server_is_defragmenting(stage.server);
 }
-OPERATION(a_defragmentation, .begin = hold_defragmentation, .is_half_done = is_defragmenting,
-          .finish = assert_own_succeeds)
+OPERATION(a_defragmentation, .visibility = IS_APPLIED, .begin = hold_defragmentation,
+          .is_half_done = is_defragmenting, .finish = assert_own_succeeds)
 
 static void compact_all(void)
 {
@@ -348,14 +350,16 @@ static void resume_read(void)
 
 static struct call *sorted_range(void)
 {
-    return CALL(RANGE, range, "{" ALL ",'revision':28,'sort_target':'VALUE'}");
+    return CALL(RANGE, range, "{" ALL ",'sort_target':'VALUE'}");
 }
 
 static void hold_range(void)
 {
     hold_read(sorted_range);
+    run_as_root(CALL(PUT, put, "{'key':'hidB'}")); /* It moves the keys in the index. */
 }
-OPERATION(a_long_range, .begin = hold_range, .is_half_done = own_waits, .finish = resume_read)
+OPERATION(a_long_range, .visibility = IS_APPLIED, .begin = hold_range, .is_half_done = own_waits,
+          .finish = resume_read)
 
 static struct call *reading_txn(void)
 {
