@@ -554,20 +554,12 @@ OPERATION(a_read_of_a_replaced_state, .visibility = IS_APPLIED, .roles = AS_FOLL
 static void hold_transfer(void)
 {
     raft_transfer_leader(node_raft(stage.server->node), fake.of[ANN].id);
-    stage_settle();
+    stage_ticks(5); /* The successor never campaigns, so Raft gives up after five more. */
 }
 
 static bool is_transferring(void)
 {
     return stage_raft().lead_transferee != RAFT_NONE;
 }
-
-/* The successor never campaigns, so Raft gives up after an election timeout. */
-static void let_transfer_fail(void)
-{
-    if (!stage.server->is_stopping) {
-        stage_ticks(10);
-    }
-}
 OPERATION(a_leadership_transfer, .roles = AS_LEADER, .begin = hold_transfer,
-          .is_half_done = is_transferring, .finish = let_transfer_fail)
+          .is_half_done = is_transferring)
