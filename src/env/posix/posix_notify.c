@@ -2,6 +2,7 @@
 #include "env/posix/posix.h"
 
 #include "base/log.h"
+#include "base/poison.h"
 #include "env/posix/posix_priv.h"
 
 #include <errno.h>
@@ -211,6 +212,11 @@ void posix_die_of(int signum)
     if (is_init()) {
         exit(0);
     }
+#ifdef HAS_ASAN
+    if (getenv("ETCDC_CHECK_LEAKS") != NULL) {
+        exit(0); /* LeakSanitizer runs only at an exit. */
+    }
+#endif
     signal(signum, SIG_DFL);
     raise(signum);
     exit(128 + signum); /* a signal that was ignored */
