@@ -88,6 +88,65 @@ TEST(reads, a_txn_of_many_gets_holds_only_a_part_of_its_response)
     stage_close();
 }
 
+/* Reads and closes the source of the call. */
+static void *decode_source(struct call *call, const ProtobufCMessageDescriptor *descriptor)
+{
+    const struct reply_source *source = &call->request.source;
+    assert_non_null(source->fill);
+    uint8_t *bytes = arena_alloc(&call->arena, source->len);
+    for (size_t at = 0, len = 0; at < source->len; at += len) {
+        enum err err = source->fill(source->ctx, bytes + at, source->len - at, &len);
+        assert_true(err == ERR_OK || err == ERR_AGAIN);
+        stage_ticks(1);
+    }
+    void *message = NULL;
+    assert_int_equal(pb_decode_limits(&call->arena, descriptor, slice_of(bytes, source->len),
+                                      PB_LIMITS_STORED, &message, NULL),
+                     ERR_OK);
+    source->close(source->ctx);
+    return message;
+}
+
+#define SWAP "{'key':'bGFyZ2U=','prev_kv':true}"
+
+TEST(reads, a_txn_does_not_copy_a_large_prev_kv)
+{
+    open_with_data(100000);
+    struct call *call = CALL(TXN, txn, "{'success':[{'request_put':" SWAP "}]}");
+    call->request.takes_source = true;
+    assert_ends(stage_submit(call), STATUS_OK);
+    assert_true(call->arena.used < 10000);
+    const Etcdserverpb__TxnResponse *txn =
+        decode_source(call, &etcdserverpb__txn_response__descriptor);
+    assert_int_equal(txn->responses[0]->response_put->prev_kv->value.len, 100000);
+    assert_no_read_is_open();
+    stage_close();
+}
+
+TEST(reads, a_put_does_not_copy_its_prev_kv_while_memory_is_short)
+{
+    open_with_data(20000);
+    const struct admission_options options = {
+        .loop = stage.world.loop, .memory_max = 100000, .memory = measure_memory};
+    memory_used = options.memory_max;
+    stage.server->options.admission = admission_new(&options);
+    struct call *call = CALL(PUT, put, "{'key':'bGFyZ2U=','prev_kv':true,'lease':7}");
+    call->request.takes_source = true;
+    assert_ends(stage_submit(call), STATUS_LEASE_NOT_FOUND);
+    call = CALL(PUT, put, SWAP);
+    call->request.takes_source = true;
+    assert_ends(stage_submit(call), STATUS_OK);
+    assert_true(call->arena.used < 10000);
+    const Etcdserverpb__PutResponse *put =
+        decode_source(call, &etcdserverpb__put_response__descriptor);
+    assert_int_equal(put->prev_kv->value.len, 20000);
+    assert_int_equal(put->header->revision, put->prev_kv->mod_revision + 1);
+    assert_int_equal(put->header->member_id, stage.server->machine->member_id);
+    admission_free(&stage.server->options.admission);
+    assert_no_read_is_open();
+    stage_close();
+}
+
 TEST(reads, a_txn_is_refused_when_memory_becomes_short_between_its_steps)
 {
     open_with_data(200);

@@ -188,10 +188,8 @@ enum status apply__put_body(struct apply *apply, const Etcdserverpb__PutRequest 
     return STATUS_OK;
 }
 
-enum status apply_put(struct apply *apply, const Etcdserverpb__PutRequest *request,
-                      struct arena *arena, struct slice *reply_out)
+enum status apply__admit_put(struct apply *apply, const Etcdserverpb__PutRequest *request)
 {
-    int64_t revision;
     uint64_t cost = apply_cost_put(request);
     enum status status = apply__alarm_refuses(apply, cost);
     if (status == STATUS_OK) {
@@ -200,10 +198,20 @@ enum status apply_put(struct apply *apply, const Etcdserverpb__PutRequest *reque
                      ? STATUS_LEASE_NOT_FOUND
                      : apply__put_check(apply, request);
     }
+    if (status == STATUS_OK) {
+        apply__charge(apply, cost);
+    }
+    return status;
+}
+
+enum status apply_put(struct apply *apply, const Etcdserverpb__PutRequest *request,
+                      struct arena *arena, struct slice *reply_out)
+{
+    int64_t revision;
+    enum status status = apply__admit_put(apply, request);
     if (status != STATUS_OK) {
         return status;
     }
-    apply__charge(apply, cost);
     buf_reset(&apply->scratch);
     mvcc_begin(apply->options.mvcc);
     status = apply__put_body(apply, request, &apply->scratch, &revision);

@@ -35,6 +35,8 @@ enum status apply__put_body(struct apply *apply, const Etcdserverpb__PutRequest 
                             struct buf *out, int64_t *revision_out);
 /* Whether a put could be applied: its lease and, where it refers to it, its key exist. */
 enum status apply__put_check(struct apply *apply, const Etcdserverpb__PutRequest *request);
+/* Checks a put that is in no Txn, and charges its cost if it passes. */
+enum status apply__admit_put(struct apply *apply, const Etcdserverpb__PutRequest *request);
 
 /* The cost of a Txn in the dialect of the entry being applied. */
 uint64_t apply__cost_entry(const struct apply *apply, const Etcdserverpb__TxnRequest *request);

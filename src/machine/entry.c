@@ -93,6 +93,9 @@ static void tell(struct machine *machine, const struct machine_request *request,
 
 static enum txn_exec_kind exec_kind(enum request_kind kind)
 {
+    if (kind == REQUEST_PUT) {
+        return TXN_EXEC_PUT;
+    }
     ASSERT(kind == REQUEST_TXN || kind == REQUEST_DELETE_RANGE || kind == REQUEST_LEASE_REVOKE);
     return kind == REQUEST_TXN            ? TXN_EXEC_TXN
            : kind == REQUEST_DELETE_RANGE ? TXN_EXEC_DELETE
@@ -126,15 +129,19 @@ static void apply_request(struct machine *machine, const struct machine_request 
         return;
     }
     budget_spend(budget, type->work == NULL ? 0 : type->work(request->message));
+    bool is_direct =
+        type->apply != NULL && !(request->kind == REQUEST_PUT && request->is_memory_short);
     enum status status =
-        type->apply != NULL
-            ? type->apply(machine, request->message, request->arena, &reply)
-            : txn_exec_open(&machine->entry.exec, machine->apply, exec_kind(request->kind),
-                            request->message, request->arena, gets_reply(machine, request));
-    bool has_steps = type->apply == NULL || machine->entry.deleted_role != NULL;
+        is_direct ? type->apply(machine, request->message, request->arena, &reply)
+                  : txn_exec_open(&machine->entry.exec, machine->apply, exec_kind(request->kind),
+                                  request->message, request->arena, gets_reply(machine, request));
+    bool has_steps = !is_direct || machine->entry.deleted_role != NULL;
     if (status != STATUS_OK || !has_steps) {
         tell(machine, request, began, status, reply, NULL, NULL);
         return;
+    }
+    if (!is_direct && request->is_memory_short) {
+        txn_exec_avoid_copies(&machine->entry.exec);
     }
     machine->entry.is_on = true;
     machine->entry.request = *request;

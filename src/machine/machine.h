@@ -42,7 +42,8 @@ struct machine_request {
     struct arena *arena; /* the reply lives in it */
     struct identity who; /* who asked for it, as the entry says */
     dialect_flags dialect;
-    void *owner; /* the proposer's */
+    void *owner;          /* the proposer's */
+    bool is_memory_short; /* affects how the reply is held, but not its bytes */
 };
 
 /* What came of a request. */
@@ -91,6 +92,7 @@ struct machine_options {
     /* The pace at which compacted rows are removed; they are invisible from the entry on. */
     uint32_t compact_batch_limit;
     uint32_t compact_sleep_ms;
+    uint64_t retained_bytes_max; /* see mvcc_options */
     struct log log;
     struct machine_hooks hooks;
     /* The learner limit for a new entry of upstream etcd or an older release, which states none. A

@@ -21,8 +21,9 @@
 #include "codec/proto/pb.h"
 #include "codec/proto/pbwire.h"
 
-/* rpc.proto: RangeResponse.kvs, DeleteRangeResponse.prev_kvs. Their tags are equally long. */
+/* rpc.proto: RangeResponse.kvs, PutResponse.prev_kv, DeleteRangeResponse.prev_kvs. Their tags are equally long. */
 #define KVS_FIELD 2
+#define PREV_KV_FIELD 2
 #define PREV_KVS_FIELD 3
 #define REFS_CAP_MIN 64
 /* What a step of the heap costs: some twenty levels in memory that is not cached. */
@@ -760,12 +761,12 @@ void range_open_beside(const struct mvcc_read *other, const RangeRequest *reques
     range_begin(range, header);
 }
 
-void range_be_prev_kvs(struct range *range)
+void range_be_prev_kvs(struct range *range, bool is_put)
 {
     ASSERT(range->stage == RANGE_HEAD);
     ASSERT(range->edge_at == 0);
     ASSERT(range->head_len == 0);
-    range->row_field = PREV_KVS_FIELD;
+    range->row_field = is_put ? PREV_KV_FIELD : PREV_KVS_FIELD;
     range->tail_len = 0;
 }
 

@@ -120,8 +120,8 @@ void range_open_beside(const struct mvcc_read *other, const Etcdserverpb__RangeR
 /* Returns true if keyindex_select() can find the rows of the request. Sets the input of *out. */
 bool range_is_selection(const Etcdserverpb__RangeRequest *request, struct key_selection *out);
 void range_close(struct range *range);
-/* Makes it, before its first byte, the prev_kvs of a DeleteRangeResponse, and nothing but them. */
-void range_be_prev_kvs(struct range *range);
+/* Makes it, before its first byte, only the prev_kvs of a DeleteRangeResponse or the prev_kv of a PutResponse. */
+void range_be_prev_kvs(struct range *range, bool is_put);
 /* Works until the length is known (true) or *budget units are used up. */
 bool range_measure(struct range *range, uint64_t *budget);
 /* Length of the whole reply in bytes, once it is measured. */

@@ -293,14 +293,23 @@ static enum status rows_open(struct txn_exec *exec, const RangeRequest *request)
     return status;
 }
 
+static uint64_t copy_len_max(const struct txn_exec *exec)
+{
+    return exec->copied < COPY_TOTAL_MAX ? COPY_BYTES_MAX : sizeof(struct range);
+}
+
+void txn_exec_avoid_copies(struct txn_exec *exec)
+{
+    exec->copied += COPY_TOTAL_MAX;
+}
+
 /* Measured: copied if it is small, else left open. */
 static void rows_end(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *budget)
 {
     struct range *rows = exec->rows;
     uint64_t len = range_len(rows);
-    uint64_t len_max = exec->copied < COPY_TOTAL_MAX ? COPY_BYTES_MAX : sizeof(*rows);
     exec->is_ranging = false;
-    if (range_rows(rows) <= TXN_EXEC_COPY_ROWS_MAX && len <= len_max) {
+    if (range_rows(rows) <= TXN_EXEC_COPY_ROWS_MAX && len <= copy_len_max(exec)) {
         uint64_t all = UINT64_MAX;
         size_t filled = range_fill(rows, body_place(exec, op, (size_t)len), (size_t)len, &all);
         ASSERT(filled == len);
@@ -341,39 +350,47 @@ static bool do_range(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *bu
 
 /* ---- writes ---------------------------------------------------------------------------------- */
 
+/* The rows that go are a Range of them, as of before. */
+static void prev_kvs_open(struct txn_exec *exec, struct txn_exec_op *op, ProtobufCBinaryData key,
+                          ProtobufCBinaryData range_end, uint64_t *budget)
+{
+    RangeRequest *range = pb_new(exec->arena, &etcdserverpb__range_request__descriptor);
+    range->key = key;
+    range->range_end = range_end;
+    enum status status = rows_open(exec, range);
+    ASSERT(status == STATUS_OK); /* the current revision is never compacted */
+    bool is_measured = range_measure(exec->rows, budget);
+    ASSERT(is_measured); /* by the index */
+    range_be_prev_kvs(exec->rows, op->kind == TXN_EXEC_OP_PUT);
+    rows_end(exec, op, budget);
+}
+
 static bool do_put(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *budget)
 {
     const PutRequest *put = op->request;
     struct buf *out = &exec->out;
     size_t start = out->len;
+    struct key_version previous;
+    if (put->prev_kv && exec->wants_reply &&
+        mvcc_get_version(exec->apply->options.mvcc, pb_bytes(put->key), &previous) &&
+        previous.row_len > copy_len_max(exec)) {
+        prev_kvs_open(exec, op, put->key, (ProtobufCBinaryData){0}, budget);
+        ASSERT(op->rows != NULL);
+    }
+    bool copies = exec->wants_reply && op->rows == NULL;
     /* Fails only in an entry that no proposer has checked, where an earlier operation deletes the
      * very key that this one refers to: the response is empty, and every member does the same. */
-    enum status status =
-        apply__put_body(exec->apply, put, exec->wants_reply ? out : NULL, &op->revision);
+    enum status status = apply__put_body(exec->apply, put, copies ? out : NULL, &op->revision);
     UNUSED(status);
     op->body_at = start;
     op->body_len = out->len - start;
+    exec->copied += op->body_len;
     budget_spend(budget, PUT_UNITS + (put->value.len + op->body_len) / RANGE_UNIT_BYTES);
     if (out->len > OUT_MAX && op->body_len > 0) {
         op->body = arena_dup(exec->arena, out->data + start, op->body_len);
         out->len = start;
     }
     return true;
-}
-
-/* The rows that go are a Range of them, as of before. */
-static void prev_kvs_open(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *budget)
-{
-    const DeleteRangeRequest *request = op->request;
-    RangeRequest *range = pb_new(exec->arena, &etcdserverpb__range_request__descriptor);
-    range->key = request->key;
-    range->range_end = request->range_end;
-    enum status status = rows_open(exec, range);
-    ASSERT(status == STATUS_OK); /* the current revision is never compacted */
-    bool is_measured = range_measure(exec->rows, budget);
-    ASSERT(is_measured); /* by the index */
-    range_be_prev_kvs(exec->rows);
-    rows_end(exec, op, budget);
 }
 
 static bool do_delete(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *budget)
@@ -383,7 +400,7 @@ static bool do_delete(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *b
     if (!exec->is_deleting) {
         struct key_range keys = key_range_of(pb_bytes(request->key), pb_bytes(request->range_end));
         if (request->prev_kv && exec->wants_reply) {
-            prev_kvs_open(exec, op, budget);
+            prev_kvs_open(exec, op, request->key, request->range_end, budget);
         }
         mvcc_delete_begin(mvcc, &keys, &exec->keys);
         exec->is_deleting = true;
@@ -549,7 +566,7 @@ static void summary_add_lease(struct txn_summary *summary, lease_id lease)
 const struct txn_summary *txn_exec_summarize(const struct txn_exec *exec)
 {
     ASSERT(exec->stage == TXN_EXEC_END);
-    if (exec->status != STATUS_OK) {
+    if (exec->status != STATUS_OK || exec->kind == TXN_EXEC_PUT) {
         return NULL;
     }
     struct txn_summary *summary = ARENA_NEW(exec->arena, struct txn_summary);
@@ -583,6 +600,8 @@ static enum txn_exec_op_kind first_kind(enum txn_exec_kind kind)
     case TXN_EXEC_TXN:
     case TXN_EXEC_TXN_READ:
         return TXN_EXEC_OP_TXN;
+    case TXN_EXEC_PUT:
+        return TXN_EXEC_OP_PUT;
     case TXN_EXEC_DELETE:
         return TXN_EXEC_OP_DELETE;
     case TXN_EXEC_REVOKE:
@@ -601,6 +620,8 @@ static enum status refuses(struct txn_exec *exec)
         return apply__alarm_refuses(apply, exec->cost);
     case TXN_EXEC_TXN_READ:
         return STATUS_OK;
+    case TXN_EXEC_PUT:
+        return apply__admit_put(apply, exec->request);
     case TXN_EXEC_DELETE: {
         enum status status = apply__alarm_refuses(apply, 0);
         const DeleteRangeRequest *request = exec->request;

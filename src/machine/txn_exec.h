@@ -14,7 +14,7 @@
  * is written or compacted between its steps.
  *
  * Small answers of a Txn are copied while they are at hand; the rows of a large Range, or of a
- * DeleteRange with prev_kv, are not: the Range is left open, as of its place in the transaction,
+ * write with prev_kv, are not: the Range is left open, as of its place in the transaction,
  * and is a piece of the reply (machine/reply_stream.h). So a reply takes the memory of what is
  * small in it. After 64 KiB of copies, a Range is left open whenever that takes less memory.
  *
@@ -31,6 +31,7 @@
 enum txn_exec_kind {
     TXN_EXEC_TXN,
     TXN_EXEC_TXN_READ,
+    TXN_EXEC_PUT, /* slower than apply_put(), but it need not copy the prev_kv */
     TXN_EXEC_DELETE,
     TXN_EXEC_REVOKE,
 };
@@ -140,10 +141,12 @@ enum status txn_exec_open(struct txn_exec *exec, struct apply *apply, enum txn_e
 /* Opens a read that only finds the status with which a writing Txn would be refused now. */
 enum status txn_exec_open_trial(struct txn_exec *exec, struct apply *apply,
                                 const Etcdserverpb__TxnRequest *request, struct arena *arena);
+/* For when memory is short: from now on, rows are left open whenever that takes less memory than a copy. */
+void txn_exec_avoid_copies(struct txn_exec *exec);
 /* True when all is done but the end. */
 bool txn_exec_step(struct txn_exec *exec, uint64_t *budget);
 /* Between the last step and txn_exec_end(). The result is in the request's arena; NULL if the
- * request failed. */
+ * request failed or is a Put. */
 const struct txn_summary *txn_exec_summarize(const struct txn_exec *exec);
 /* Makes what was written readable. STATUS_OK: the reply is *pieces_out, to be closed, or, with
  * that NULL, *reply_out. Any other status has changed nothing. The reply is empty if a Range has failed

@@ -48,8 +48,10 @@ static enum status check_prefixes(const struct api *api, struct server_request *
 
 static enum status check_put_call(const struct api *api, struct server_request *request)
 {
+    const Etcdserverpb__PutRequest *put = request->message;
     UNUSED(api);
-    return check_put(request->message);
+    request->takes_source = put->prev_kv;
+    return check_put(put);
 }
 
 static enum status check_delete_call(const struct api *api, struct server_request *request)

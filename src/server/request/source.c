@@ -14,10 +14,13 @@
 
 #include "base/budget.h"
 #include "base/planted.h"
+#include "net/server/admission.h"
 #include "server/request/read_ahead.h"
 
 /* A reply up to this long is made whole: it takes less than a source's way through the layers. */
 #define WHOLE_MAX ((uint64_t)64 * 1024)
+/* The same while memory is short. The reply of a write cannot be refused. */
+#define WHOLE_MAX_WHEN_SHORT ((uint64_t)1024)
 /* The first source of a turn gets so much however long the turn was: some 0.1 ms, or 20 KB in rows of
  * 256 bytes. With less, each write would carry little, and cost client and server more than the rows. */
 #define FIRST_UNITS ((uint64_t)512)
@@ -105,7 +108,7 @@ static void read_ahead(struct server_source *job)
     }
 }
 
-/* For when many stalled clients hold all the memory for reading ahead. */
+/* For when memory is short, or many stalled clients hold all the memory for reading ahead. */
 static bool read_on_loop(struct server_source *job, size_t want, struct reply_piece *out)
 {
     uint8_t *bytes = mem_alloc(want);
@@ -124,7 +127,9 @@ static enum err source_next(void *ctx, size_t want, struct reply_piece *out)
     if (job->is_lost) {
         return ERR_CANCELED;
     }
-    read_ahead(job);
+    if (!admission_is_short(job->server->options.admission)) {
+        read_ahead(job);
+    }
     bool has_piece = read_ahead_is_empty(&job->ahead) ? read_on_loop(job, want, out)
                                                       : read_ahead_take(&job->ahead, want, out);
     job->has_moved = job->has_moved || has_piece;
@@ -274,7 +279,9 @@ void server__answer_stream(struct server *server, struct server_request *request
 {
     uint64_t len = reply_stream_len(stream);
     ASSERT(request->source.fill == NULL);
-    if (request->takes_source && len > WHOLE_MAX) {
+    if (request->takes_source &&
+        (len > WHOLE_MAX ||
+         (len > WHOLE_MAX_WHEN_SHORT && admission_is_short(server->options.admission)))) {
         struct server_source *job = ARENA_NEW(request->arena, struct server_source);
         job->server = server;
         job->stream = stream;

@@ -9,6 +9,7 @@
 #include "server/runtime/runtime.h"
 
 #include "base/budget.h"
+#include "net/server/admission.h"
 
 /* Between two looks at the clock: 100 keys. */
 #define STEP_UNITS ((uint64_t)1000)
@@ -84,6 +85,8 @@ static bool apply_entry(struct server *server, const struct raft_entry *entry)
             .who = request->who,
             .dialect = request->dialect,
             .owner = request,
+            .is_memory_short =
+                request->takes_source && admission_is_short(server->options.admission),
         };
     }
     struct server_meter meter = server__meter_begin(&server->left.apply);

@@ -1,15 +1,16 @@
 """What all clients together may use: --max-memory-bytes and --max-request-bytes-in-flight."""
 import json
+import signal
 import subprocess
 import threading
 import time
 
 from grpc import RpcError, StatusCode
 
-from harness import ETCD, IS_SANITIZED, Server, Unsupported, contains, equal, run, test, wait_until
+from harness import ETCD, IS_SANITIZED, Server, Unsupported, contains, equal, long_tier, run, test, wait_until
 from h2raw import ACK, PREFACE, SETTINGS, Peer, frame, literal, settings
 from hostile import HEAD, PUT_HEAD
-from pbtiny import Client, field, parse, put_request, range_request
+from pbtiny import Client, field, op, parse, put_request, range_request, txn_request
 from watchlib import create_request
 
 MIB = 1 << 20
@@ -119,6 +120,42 @@ def near_the_ceiling_large_requests_are_refused_and_small_ones_served():
         time.sleep(0.1)
     control.close()
     equal(server.stop(), -15)
+
+
+@test
+@long_tier
+def unread_responses_of_writes_stay_within_the_ceiling():
+    if IS_SANITIZED:
+        raise Unsupported("a sanitizer's own memory exceeds the limit")
+    ceiling = 80 * MIB
+    puts = [put_request(b"%d" % i, prev=True) for i in range(4000)]
+    gets = txn_request(success=[op(put=put_request(b"k")), *[op(range=range_request(b"0"))] * 2])
+    peaks = []
+    for keys, size, method, requests in ((128, MIB, b"Put", puts[:128]), (4000, 30000, b"Put", puts), (1, 30000, b"Txn", [gets] * 4000),
+                                         (128, MIB, b"Txn", [txn_request(success=[op(put=put) for put in puts[:128]])])):
+        server = Server(flags=["--max-memory-bytes", str(ceiling)]).start()
+        client = Client(server)
+        for i in range(keys):
+            wait_until(lambda: client.kv("Put", put_request(b"%d" % i, bytes(size)))[0] == "OK", "a put")
+        peak = Peak(server)
+        peak.start()
+        head = HEAD.replace(literal(b":path", b"/etcdserverpb.KV/Range"), literal(b":path", b"/etcdserverpb.KV/" + method))
+        peers = [Peer(server.port) for _ in range(8)]
+        server.pause()  # so that all are admitted before the first is applied
+        for i, request in enumerate(requests):
+            peers[i % 8].send(frame(1, 4, 2 * i + 1, head) + frame(0, 1, 2 * i + 1, b"\0" + len(request).to_bytes(4, "big") + request))
+        server.process.send_signal(signal.SIGCONT)
+        wait_until(lambda: series(server, "etcd_mvcc_put_total") >= keys + 100 and series(server, "etcd_server_proposals_pending") == 0, "the writes")
+        revision = int(series(server, "etcd_debugging_mvcc_current_revision"))
+        client.call("/etcdserverpb.KV/Compact", field(1, revision) + field(2, True), timeout=2)  # It may wait for the responses.
+        peak.is_over = True
+        peak.join()
+        peaks.append(peak.most // MIB)
+        for one in *peers, client:
+            one.close()
+        equal(server.stop(), -15)
+    print(f"# peaks in MiB: {peaks}")
+    assert max(peaks) * MIB < ceiling + MARGIN
 
 
 @test
