@@ -100,6 +100,17 @@ static void tell(struct observer *o, int64_t revision, struct slice kv)
     buf_fini(&out);
 }
 
+/* Each observer gets its own copy of the events. Returns false if the call has ended for lack of memory. */
+static bool admit_copy(struct observer *o, const struct watch_batch *batch)
+{
+    struct errbuf why;
+    if (admission_may_take(o->api->options.admission, batch->body->len, &why)) {
+        return true;
+    }
+    end(o, GRPC_RESOURCE_EXHAUSTED, why.text);
+    return false;
+}
+
 static bool is_writable(void *ctx)
 {
     struct observer *o = ctx;
@@ -122,6 +133,9 @@ static void on_watch_canceled(void *ctx, watch_id id, int64_t compact_revision, 
 static void on_key_events(void *ctx, const struct watch_batch *batch)
 {
     struct observer *o = ctx;
+    if (!admit_copy(o, batch)) {
+        return;
+    }
     struct watch_event_iter iter = watch_event_iter_init(batch->body);
     struct watch_event event;
     bool is_deleted = false;
@@ -169,6 +183,9 @@ static void follow(struct observer *o, int64_t revision, struct slice key, struc
 static void on_first_events(void *ctx, const struct watch_batch *batch)
 {
     struct observer *o = ctx;
+    if (!admit_copy(o, batch)) {
+        return;
+    }
     struct watch_event_iter iter = watch_event_iter_init(batch->body);
     struct watch_event event;
     struct buf key = {0};

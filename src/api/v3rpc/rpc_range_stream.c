@@ -182,8 +182,14 @@ static void pump(struct range_stream *stream)
     while (stream->left > 0 && grpc_call_writable(stream->call)) {
         size_t room = stream->cap - stream->to;
         size_t len = 0;
-        enum err err = source->fill(source->ctx, stream->bytes + stream->to,
-                                    room < stream->left ? room : (size_t)stream->left, &len);
+        struct errbuf why;
+        room = room < stream->left ? room : (size_t)stream->left;
+        if (!admission_may_take(rpc__api(stream->call)->options.admission, room, &why)) {
+            end_reading(stream);
+            rpc__finish(stream->call, GRPC_RESOURCE_EXHAUSTED, why.text);
+            return;
+        }
+        enum err err = source->fill(source->ctx, stream->bytes + stream->to, room, &len);
         if (err == ERR_AGAIN) {
             if (!source->wait(source->ctx, pump_soon, stream)) {
                 pump_soon(stream);

@@ -179,6 +179,21 @@ void gateway__free(struct gateway *gateway)
     pbjson_pieces_fini(&gateway->pieces);
 }
 
+/* Returns true if there is memory to convert `len` bytes of the response. Otherwise the call fails in the next
+ * iteration, because its handler is still running. */
+static bool admit_output(struct gateway *gateway, size_t len)
+{
+    enum { JSON_COST = 4 }; /* three copies in base64 */
+    struct errbuf why;
+    if (!gateway->lacks_memory &&
+        !admission_may_take(gateway->host->admission, (uint64_t)len * JSON_COST, &why)) {
+        gateway->lacks_memory = true;
+        buf_append_str(&gateway->error, why.text);
+        loop_task_add(gateway->host->loop, LOOP_INPUT, &gateway->more);
+    }
+    return !gateway->lacks_memory;
+}
+
 /* A message of the answer as JSON; a stream's stands inside {"result":…}. */
 static void on_message(void *ctx, struct slice message)
 {
@@ -186,6 +201,9 @@ static void on_message(void *ctx, struct slice message)
     bool is_stream = gateway->row->kind != GRPC_UNARY;
     struct arena arena;
     void *decoded = NULL;
+    if (is_stream && !admit_output(gateway, message.len)) {
+        return;
+    }
     arena_init(&arena);
     enum err err =
         pb_decode_limits(&arena, gateway->row->response, message, PB_LIMITS_NONE, &decoded, NULL);
@@ -227,21 +245,25 @@ static void on_end(void *ctx, enum grpc_status status, const char *text)
     struct gateway *gateway = ctx;
     gateway->call = NULL;
     gateway->has_ended = true;
-    gateway->status = status;
-    buf_append_str(&gateway->error, text);
+    gateway->status = gateway->lacks_memory ? GRPC_RESOURCE_EXHAUSTED : status;
+    buf_append_str(&gateway->error, gateway->lacks_memory ? "" : text);
     settle(gateway);
 }
 
 static bool is_writable(void *ctx)
 {
     struct gateway *gateway = ctx;
-    return http_reply_writable(gateway->request);
+    return !gateway->lacks_memory && http_reply_writable(gateway->request);
 }
 
 /* A large reply, as it is made. */
 static void on_piece(void *ctx, struct slice bytes, bool is_last)
 {
     struct gateway *gateway = ctx;
+    /* The first piece always leaves: an error status would claim that an applied write was rejected. */
+    if (gateway->has_begun && !admit_output(gateway, gateway->pieces.rest.len + bytes.len)) {
+        return;
+    }
     buf_reset(&gateway->line);
     pbjson_pieces_add(&gateway->pieces, bytes, is_last, &gateway->line);
     gateway->carrier->piece(gateway, buf_slice(&gateway->line), is_last);
@@ -551,7 +573,11 @@ static void on_more(struct task *task)
 {
     struct gateway *gateway = CONTAINER_OF(task, struct gateway, more);
     gateway->is_waiting = false;
-    pump(gateway);
+    if (gateway->lacks_memory) {
+        gateway__fail(gateway, GRPC_RESOURCE_EXHAUSTED, "");
+    } else {
+        pump(gateway);
+    }
 }
 
 bool gateway__input(struct gateway *gateway, struct slice text, bool is_last)

@@ -44,6 +44,8 @@ struct gateway {
     bool has_begun;       /* HTTP: the head of the answer has left; a large reply's first piece */
     bool is_busy; /* inside a function of grpc_local.h: the end is carried out when it returns */
     bool has_ended;
+    bool
+        lacks_memory; /* A part of the response was dropped: `error` is set, and `more` ends the call. */
     enum grpc_status status;
     struct buf error;            /* the text of the end */
     struct buf line;             /* unary: the reply; else scratch */

@@ -14,6 +14,8 @@
 #define TRIM_TENTHS 7
 #define TRIM_REST 100
 #define TRIM_LEAST_NS (200 * NS_PER_MS)
+/* A response may always take this much at a time, so that renewals and small events continue. */
+#define TAKE_ALWAYS_MAX ((uint64_t)16 * 1024)
 /* Between two lines of the log. */
 #define SAY_NS (10 * NS_PER_SEC)
 /* A message that arrives at less than 4 kbit/s has stalled. */
@@ -118,14 +120,14 @@ bool admission_is_short(struct admission *admission)
            memory_now(admission) >= share(admission->options.memory_max, ADMISSION_READ);
 }
 
-bool admission_has_memory(struct admission *admission, enum admission_class class,
-                          struct errbuf *why)
+static bool has_memory_for(struct admission *admission, enum admission_class class, uint64_t bytes,
+                           struct errbuf *why)
 {
     if (admission == NULL || !has_ceiling(admission) || class == ADMISSION_VITAL) {
         return true;
     }
     uint64_t max = admission->options.memory_max;
-    uint64_t used = memory_now(admission);
+    uint64_t used = memory_now(admission) + bytes;
     if (used < share(max, class)) {
         return true;
     }
@@ -136,6 +138,21 @@ bool admission_has_memory(struct admission *admission, enum admission_class clas
          " (--max-memory-bytes=%" PRIu64 ")",
          used, share(max, class), max);
     return false;
+}
+
+bool admission_has_memory(struct admission *admission, enum admission_class class,
+                          struct errbuf *why)
+{
+    return has_memory_for(admission, class, 0, why);
+}
+
+bool admission_may_take(struct admission *admission, uint64_t bytes, struct errbuf *why)
+{
+    if (bytes > TAKE_ALWAYS_MAX && !has_memory_for(admission, ADMISSION_WRITE, bytes, why)) {
+        return false;
+    }
+    admission_took(admission, bytes);
+    return true;
 }
 
 bool admission_hold(struct admission *admission, enum admission_class class, uint64_t old,

@@ -65,6 +65,19 @@ static bool has_memory(struct world *world, enum admission_class class)
     return admission_has_memory(world->admission, class, &why);
 }
 
+TEST(admission, a_response_grows_only_up_to_the_ceiling_unless_its_steps_are_small)
+{
+    struct world world = world_new(MIB, 100 * MIB);
+    struct errbuf why;
+    memory = 95 * MIB;
+    assert_false(admission_may_take(world.admission, 6 * MIB, &why));
+    assert_true(admission_may_take(world.admission, 4 * MIB, &why));
+    memory = 100 * MIB;
+    assert_false(admission_may_take(world.admission, MIB, &why));
+    assert_true(admission_may_take(world.admission, 1000, &why));
+    world_fini(&world);
+}
+
 TEST(admission, each_class_may_use_up_its_part_of_the_bytes_in_flight)
 {
     struct world world = world_new(1000000, 0);

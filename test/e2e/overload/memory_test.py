@@ -1,13 +1,14 @@
 """What all clients together may use: --max-memory-bytes and --max-request-bytes-in-flight."""
 import json
 import signal
+import socket
 import subprocess
 import threading
 import time
 
 from grpc import RpcError, StatusCode
 
-from harness import ETCD, IS_SANITIZED, Server, Unsupported, contains, equal, long_tier, run, test, wait_until
+from harness import ETCD, IS_SANITIZED, Server, Unsupported, contains, equal, long_tier, memory_within, run, test, wait_until
 from h2raw import ACK, PREFACE, SETTINGS, Peer, frame, literal, settings
 from hostile import HEAD, PUT_HEAD
 from pbtiny import Client, field, op, parse, put_request, range_request, txn_request
@@ -66,6 +67,12 @@ class Crowd(threading.Thread):
                     self.texts.add(error.details())
             time.sleep(0.1)
         self.client.close()
+
+
+def call_frames(i: int, path: bytes, request: bytes) -> bytes:
+    """The i-th call of a connection."""
+    head = HEAD.replace(literal(b":path", b"/etcdserverpb.KV/Range"), literal(b":path", path))
+    return frame(1, 4, 2 * i + 1, head) + frame(0, 1, 2 * i + 1, b"\0" + len(request).to_bytes(4, "big") + request)
 
 
 def unread_watchers(server: Server, streams: int, each: int) -> list[Peer]:
@@ -139,11 +146,10 @@ def unread_responses_of_writes_stay_within_the_ceiling():
             wait_until(lambda: client.kv("Put", put_request(b"%d" % i, bytes(size)))[0] == "OK", "a put")
         peak = Peak(server)
         peak.start()
-        head = HEAD.replace(literal(b":path", b"/etcdserverpb.KV/Range"), literal(b":path", b"/etcdserverpb.KV/" + method))
         peers = [Peer(server.port) for _ in range(8)]
         server.pause()  # so that all are admitted before the first is applied
         for i, request in enumerate(requests):
-            peers[i % 8].send(frame(1, 4, 2 * i + 1, head) + frame(0, 1, 2 * i + 1, b"\0" + len(request).to_bytes(4, "big") + request))
+            peers[i % 8].send(call_frames(i, b"/etcdserverpb.KV/" + method, request))
         server.process.send_signal(signal.SIGCONT)
         wait_until(lambda: series(server, "etcd_mvcc_put_total") >= keys + 100 and series(server, "etcd_server_proposals_pending") == 0, "the writes")
         revision = int(series(server, "etcd_debugging_mvcc_current_revision"))
@@ -156,6 +162,40 @@ def unread_responses_of_writes_stay_within_the_ceiling():
         equal(server.stop(), -15)
     print(f"# peaks in MiB: {peaks}")
     assert max(peaks) * MIB < ceiling + MARGIN
+
+
+@test
+@long_tier
+def responses_that_hold_whole_values_fail_at_the_ceiling():
+    ceiling = (200 if IS_SANITIZED else 64) * MIB
+    keys = {"key": "aw==", "range_end": "bA=="}
+    for path, request in ((b"/v3/kv/range", keys), (b"/v3/watch", {"create_request": keys}),
+                          (b"/etcdserverpb.KV/RangeStream", range_request(b"k", b"l")), (b"/v3electionpb.Election/Observe", field(1, b"k"))):
+        server = Server(flags=["--max-memory-bytes", str(ceiling)]).start()
+        client = Client(server)
+        client.put_all((b"k%d" % i, bytes(MIB)) for i in range(6))
+        peak = Peak(server)
+        peak.start()
+        if isinstance(request, dict):
+            body = json.dumps(request).encode()
+            peers = [socket.create_connection(("127.0.0.1", server.port)) for _ in range(200)]
+            for peer in peers:
+                peer.sendall(b"POST %s HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: %d\r\n\r\n%s" % (path, len(body), body))
+        else:
+            peers = [Peer(server.port)]
+            peers[0].send(b"".join(call_frames(i, path, request) for i in range(200)))
+        if b"range" not in path.lower():
+            wait_until(lambda: series(server, "etcd_debugging_mvcc_watcher_total") == 200, "the watchers")
+            equal(client.kv("Put", put_request(b"k/0", bytes(MIB)))[0], "OK")
+        wait_until(lambda: series(server, 'etcdc_server_refused_total{limit="memory"}') >= 100, f"{path} is refused")
+        for one in *peers, client:
+            one.close()
+        wait_until(lambda: series(server, "etcd_debugging_mvcc_watcher_total") == 0, "no watchers")
+        peak.is_over = True
+        peak.join()
+        print(f"# {path.decode()}: peak {peak.most // MIB} MiB")
+        memory_within(peak.most, ceiling + MARGIN, path)
+        equal(server.stop(), -15)
 
 
 @test
