@@ -40,7 +40,6 @@ struct rpc_lastings {
     /* While this member is unavailable. Otherwise `retries` is NULL. */
     struct retries *retries;
     mono_ns outage_began;
-    int64_t compaction_horizon; /* for rpc_lasting.may_move() */
 };
 
 /* rpc_guard.c's: the permissions that long-lived calls depend on. */

@@ -53,7 +53,6 @@ api_lib = static_library('api', files(
   'v2http/v2_record.c',
   'v2http/v2_watch.c',
   'v3rpc/watch_reply.c',
-  'v3rpc/watch_resume.c',
 ), include_directories: inc, dependencies: [proto_dep])
 
 api_dep = declare_dependency(link_with: api_lib, dependencies: [server_dep, net_dep, trace_dep])
@@ -63,7 +62,6 @@ units += [
   ['check', files('v3rpc/check_test.c'), api_dep],
   ['password_turn', files('password_turn_test.c'), api_dep],
   ['retries', files('v3rpc/retries_test.c'), api_dep],
-  ['watch_resume', files('v3rpc/watch_resume_test.c'), api_dep],
   ['rpc_lease', files('v3rpc/rpc_lease_test.c', 'member_fixture.c'), api_dep],
   ['rpc_watch', files('v3rpc/rpc_watch_test.c', 'member_fixture.c'), api_dep],
   ['watch_reply', files('v3rpc/watch_reply_test.c', '../state/watch/watch_fixture.c', '../storage/backend/manual_env.c'), api_dep],

@@ -164,7 +164,7 @@ static void stream_start(struct client_stream *stream)
     if (stream->requires_leader) {
         metadata[count++] = client__needs_leader;
     }
-    if (client->count > 1 && stream->remote == NULL) {
+    if (client->count > 1 && stream->remote == NULL && !stream->declines_failover) {
         metadata[count++] = client__fails_over;
     }
     LOG_DEBUG(client->log, "opening a stream", log_str("method", stream->path),

@@ -34,9 +34,10 @@ struct client_stream_handler {
 struct client_stream {
     const char *path; /* "/etcdserverpb.Watch/Watch"; borrowed as long as it is open */
     const struct client_stream_handler *handler;
-    mono_ns deadline;     /* UINT64_MAX: none */
-    bool requires_leader; /* a member that has lost its leader is to end it */
-    bool is_reopened;     /* when it ends: so it leaves an endpoint that is left out or stalled */
+    mono_ns deadline;       /* UINT64_MAX: none */
+    bool requires_leader;   /* a member that has lost its leader is to end it */
+    bool is_reopened;       /* when it ends: so it leaves an endpoint that is left out or stalled */
+    bool declines_failover; /* An unavailable member is not to end it. */
     const struct remote *remote; /* the only endpoint to ask; NULL: any */
     const struct grpc_metadata
         *metadata; /* its own, as of a call; borrowed as long as it is open */

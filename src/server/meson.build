@@ -71,7 +71,6 @@ server_lib = static_library('server', files(
   'request/timeout.c',
   'request/tokens.c',
   'runtime/admission.c',
-  'runtime/compaction_horizon.c',
   'runtime/local.c',
   'runtime/membership.c',
   'runtime/prefixes.c',

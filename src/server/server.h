@@ -171,13 +171,8 @@ void server_on_service(struct server *server, void (*notify)(void *ctx, bool is_
                        void *ctx);
 /* Returns a static sentence while this member sends clients to other members, and otherwise NULL. */
 const char *server_unavailable_reason(const struct server *server);
-/* Returns the revision up to which the other members may have compacted by the time that a watch resumes there. It
- * covers this member's Raft log and regular compactions. */
-int64_t server_compaction_horizon(const struct server *server);
 /* Returns true from the time that the cluster continues without this member, whose disk is full, until it has caught up. */
 bool server_is_left_behind(const struct server *server);
-/* Returns true if another member ran upstream etcd or 0.2 when it was last heard of. */
-bool server_has_other_release(const struct server *server);
 /* Returns false if this member is cut off, and the others already lacked a quorum without it. A client that left could
  * only end up at a frozen member. */
 bool server_others_may_serve(const struct server *server);

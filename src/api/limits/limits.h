@@ -116,12 +116,6 @@ struct limit_stream {
     limit_wake_fn *wake; /* may be NULL */
 };
 
-/* Returns true if a rule applies to the stream. */
-static inline bool limit_stream_is_limited(const struct limit_stream *stream)
-{
-    return stream->match.count > 0;
-}
-
 /* Returns true if the counts allow a new watcher that the rates have admitted, and begins the stream if necessary.
  * The caller's fields are borrowed until the next call or limit_stream_end(). */
 bool limit_stream_admit(struct limit_stream *stream, struct limits *limits,

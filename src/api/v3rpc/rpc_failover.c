@@ -22,10 +22,15 @@ bool rpc__is_clientv3(const struct grpc_call *call)
     return false;
 }
 
-bool rpc__fails_over(const struct grpc_call *call)
+bool rpc__asks_for_failover(const struct grpc_call *call)
 {
     struct slice value;
-    return rpc__is_clientv3(call) || grpc_call_metadata(call, METHOD_FAILOVER_METADATA, 0, &value);
+    return grpc_call_metadata(call, METHOD_FAILOVER_METADATA, 0, &value);
+}
+
+bool rpc__fails_over(const struct grpc_call *call)
+{
+    return rpc__is_clientv3(call) || rpc__asks_for_failover(call);
 }
 
 static uint64_t content_of(const struct grpc_call *call)

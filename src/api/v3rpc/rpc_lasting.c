@@ -52,7 +52,6 @@ static void lastings_on_service(void *ctx, bool is_newly_fenced)
     if (server_unavailable_reason(api->server) == NULL) {
         return;
     }
-    api->lasting.compaction_horizon = server_compaction_horizon(api->server);
     LIST_FOR_EACH (&api->lasting.calls, link) {
         struct rpc_lasting *lasting = CONTAINER_OF(link, struct rpc_lasting, link);
         if (lasting->may_move != NULL && lasting->may_move(lasting)) {

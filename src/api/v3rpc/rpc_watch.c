@@ -14,11 +14,10 @@
  * to detect a start in the future. The fragments of a response share its header.
  *
  * A call ends when the client leaves, when a member without a leader may not serve it (hasleader),
- * when an unavailable member can move it unnoticed, or when the process stops. That the client has
+ * when it has asked to leave an unavailable member, or when the process stops. That the client has
  * closed its side does not end it, as in etcd. */
 #include "api/v3rpc/rpc_priv.h"
 #include "api/v3rpc/watch_reply.h"
-#include "api/v3rpc/watch_resume.h"
 
 #include "base/mem.h"
 #include "machine/machine.h"
@@ -92,9 +91,7 @@ struct watch_call {
     struct buf delayed; /* the WatchCreateRequest that `waiter` is for */
     bool was_current;   /* The credentials were, when that request arrived. */
     uint64_t unsent;    /* events sent since the stream's output was empty */
-    struct watch_resume resume;
-    int64_t
-        common_progress;   /* The last revision that was reported to all present watchers, or 0. */
+    mono_ns move_announced_at;
     int64_t highest_start; /* The highest start revision; 0 once its watcher is canceled. */
     watch_id highest_start_id;
 };
@@ -106,9 +103,6 @@ static void send(struct watch_call *w, const struct watch_reply *reply)
     struct buf *message = &w->watch->message;
     if (reply->canceled && reply->id == w->highest_start_id) {
         w->highest_start = 0;
-    }
-    if (reply->canceled && !reply->created) {
-        watch_resume_canceled(&w->resume, reply->id);
     }
     buf_reset(message);
     watch_reply_put(message, reply);
@@ -139,7 +133,6 @@ static void forget(struct watch_call *w)
     limit_stream_end(&w->limit);
     limit_waiter_cancel(&w->waiter);
     buf_fini(&w->delayed);
-    watch_resume_fini(&w->resume);
     mem_free(w);
 }
 
@@ -293,7 +286,6 @@ static void send_events(struct watch_call *w, const struct watch_batch *batch)
     if (grpc_call_queued(w->call) == 0) {
         w->unsent = 0;
     }
-    watch_resume_events(&w->resume, batch->id, batch->body->last_revision);
     w->unsent += batch->body->event_count;
     limit_stream_charge(&w->limit, batch->body->len);
     if (send_small(w, &reply.header, batch->id, batch->body)) {
@@ -348,8 +340,6 @@ static void sink_progress(void *ctx, watch_id id, int64_t revision)
     struct watch_call *w = ctx;
     struct watch_reply reply = {.header = header_at(w->watch, revision), .id = id};
     if (!must_reauthenticate(w)) { /* it would cover events that were withheld */
-        w->common_progress = id == WATCH_ID_NONE ? revision : w->common_progress;
-        watch_resume_progress(&w->resume, id, revision);
         send_timed(w, &reply, w->watch->times.progress);
     }
 }
@@ -487,8 +477,6 @@ static void create(struct watch_call *w, const Etcdserverpb__WatchCreateRequest 
     }
     if (err == ERR_OK) {
         limit_stream_add_watcher(&w->limit);
-        w->common_progress = 0;
-        watch_resume_created(&w->resume, reply.id, request.start_revision, reply.header.revision);
         if (request.start_revision > w->highest_start) {
             w->highest_start = request.start_revision;
             w->highest_start_id = reply.id;
@@ -636,61 +624,25 @@ static void resume_throttled(struct task *task)
 
 /* ---- a call's life -------------------------------------------------------------------------- */
 
-/* clientv3 resumes with a token that another member may not know, or after a login that needs a quorum. */
-static enum watch_resumer resumer_of(const struct grpc_call *call)
-{
-    struct slice version = SLICE_EMPTY;
-    if (!rpc__is_clientv3(call) || grpc_call_token(call).len > 0) {
-        return WATCH_RESUMER_NONE;
-    }
-    bool is_old = grpc_call_metadata(call, "client-api-version", 0, &version) && version.len == 3 &&
-                  slice_cmp(version, SLICE("3.6")) < 0;
-    return is_old ? WATCH_RESUMER_OLD_CLIENTV3 : WATCH_RESUMER_CLIENTV3;
-}
-
-/* Returns true if another member would create the stream's watchers. Other releases reject them on a learner, and
- * during an election. */
-static bool is_welcome_elsewhere(struct watch_call *w)
-{
-    const struct server *server = w->watch->api->server;
-    struct identity who;
-    arena_reset(&w->watch->arena);
-    return !server_has_other_release(server) && !limit_stream_is_limited(&w->limit) &&
-           rpc__who_in(w->call, &w->watch->arena, &who) == STATUS_OK &&
-           (!server_auth_is_enabled(server) || who.auth_revision >= server_auth_revision(server));
-}
-
-/* METHOD_FAILOVER_METADATA also asks for a progress notification before a move, which this starts if necessary. */
-static bool can_resume(struct watch_call *w, int64_t horizon)
-{
-    struct server *server = w->watch->api->server;
-    int64_t revision = server_header(server).revision;
-    if (rpc__is_clientv3(w->call)) {
-        /* The others may have compacted all that a cut-off member has. A stream that needs a leader takes this risk,
-         * because it would soon end here too. */
-        if (!server_may_reach_leader(server) && !w->lasting.needs_leader && revision > horizon) {
-            horizon = revision;
-        }
-        return watch_resume_is_seamless(&w->resume, horizon);
-    }
-    if (watch_stream_watchers(w->stream) == 0 || w->common_progress >= horizon) {
-        return true;
-    }
-    if (revision >= horizon) {
-        watch_stream_ask_progress(w->stream);
-    }
-    return false;
-}
-
-/* A client with unread output would resume at any later time. */
-static bool may_move(struct rpc_lasting *lasting)
+static bool watch_may_move(struct rpc_lasting *lasting)
 {
     struct watch_call *w = CONTAINER_OF(lasting, struct watch_call, lasting);
-    const struct rpc_lastings *all = &lasting->api->lasting;
-    mono_ns since = w->started > all->outage_began ? w->started : all->outage_began;
-    return loop_now(lasting->api->options.loop) - since < MOVE_WITHIN_NS &&
-           grpc_call_queued(w->call) == 0 && rpc__may_refuse(w->call) &&
-           can_resume(w, all->compaction_horizon) && is_welcome_elsewhere(w);
+    mono_ns outage_began = lasting->api->lasting.outage_began;
+    mono_ns since = w->started > outage_began ? w->started : outage_began;
+    mono_ns now = loop_now(lasting->api->options.loop);
+    if (now - since >= MOVE_WITHIN_NS || !rpc__may_refuse(w->call)) {
+        return false;
+    }
+    if (!rpc__asks_for_failover(w->call) || watch_stream_watchers(w->stream) == 0) {
+        return true;
+    }
+    /* An idle watcher would otherwise resume at a revision that was compacted long ago. The notification leaves
+     * before the next sweep. WithRequireLeader gets none: clientv3 before 3.6 could repeat an event after it. */
+    if (w->move_announced_at < since) {
+        w->move_announced_at = now;
+        watch_stream_ask_progress(w->stream);
+    }
+    return w->move_announced_at < now;
 }
 
 static void on_stop(struct rpc_lasting *lasting, enum status why)
@@ -724,15 +676,17 @@ static void on_start(struct grpc_call *call)
     w->started = loop_now(watch->api->options.loop);
     w->stream = watch_stream_open(server_watch_hub(watch->api->server), &watch_sink, w);
     rpc__lasting_begin(call, &w->lasting, on_stop);
-    w->resume.client = resumer_of(call);
-    w->lasting.may_move = rpc__fails_over(call) ? may_move : NULL;
+    /* A move can end a watch, so the client must have asked for it. One that needs a leader expects such an end. */
+    if (rpc__asks_for_failover(call) || (w->lasting.needs_leader && rpc__is_clientv3(call))) {
+        w->lasting.may_move = watch_may_move;
+    }
     timer_init(&w->tick, on_tick);
     list_add_tail(&watch->calls, &w->link);
     list_init(&w->throttled_link);
     grpc_call_set_data(call, w);
     grpc_call_urgency(call, WATCH_URGENCY);
-    /* Its first watcher might tie it to this member. */
-    if (w->lasting.may_move != NULL && may_move(&w->lasting)) {
+    /* A watcher without a start revision would begin at this member's old one. */
+    if (w->lasting.may_move != NULL && watch_may_move(&w->lasting)) {
         on_stop(&w->lasting, STATUS_NOT_SERVING);
         return;
     }

@@ -6,19 +6,7 @@
 
 #include "server/background/duty.h"
 
-/* The latest compaction that this process has applied. */
-struct compaction_trend {
-    mono_ns at;
-    int64_t revision;       /* The store's, at that time; 0: there was none. */
-    uint64_t interval_ns;   /* since the previous one; 0: unknown */
-    bool keeps_an_interval; /* It kept all revisions since then, as those of Kubernetes do. */
-};
-
-/* Call it when a compaction has been applied (compaction_horizon.c). */
-void server__note_compaction(struct server *server);
-
 struct runtime {
-    struct compaction_trend compactions;
     bool is_started;
     struct member_set *founders; /* of a new cluster, until the start */
     struct founder_check *founder_check;

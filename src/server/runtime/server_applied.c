@@ -17,7 +17,6 @@ static void follow_up(struct server *server, enum request_kind kind, const void 
     }
     if (kind == REQUEST_COMPACT && status == STATUS_OK) {
         server__compact_soon(server);
-        server__note_compaction(server);
     }
     if (status == STATUS_OK) {
         server__auth_applied(server, kind, message);

@@ -63,7 +63,6 @@ struct watch_piece {
 struct watch_body {
     uint32_t refs;
     uint32_t event_count;
-    int64_t last_revision; /* of the last event */
     size_t len;
     size_t piece_count;
     struct watch_piece *pieces;

@@ -155,7 +155,6 @@ static size_t add_event(struct watch_hub *hub, struct watch_body *body,
     body->bytes.len += (size_t)(at - start);
     add_copied(body, (size_t)(at - start));
     body->event_count++;
-    body->last_revision = event->rev.main;
     work_count(WORK_NODE_STEPS);
     work_count_bytes(copied + prev.len);
     if (body->bytes.len < (body->sealed_pieces == 0 ? FIRST_BLOCK_BYTES : BLOCK_BYTES)) {

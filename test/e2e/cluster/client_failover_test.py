@@ -6,7 +6,7 @@ import select
 import signal
 import socket
 
-from harness import ETCD, ETCDCTL, RECENT, Server, contains, ctl, equal, official, run, test, wait_until
+from harness import ETCDCTL, RECENT, Server, contains, ctl, equal, official, run, test, wait_until
 from cluster import Cluster, added, wait_for_log
 from grpc_proxy import Proxy
 from h2raw import Peer, grpc_call
@@ -48,8 +48,7 @@ def only_clients_that_repeat_a_call_are_refused():
     expect_health(health, NOT_SERVING)
     calls = [begin(member, path, request, fields) for fields in (CLIENTV3, [("etcdc-failover", "true")]) for path, request in (
         ("/etcdserverpb.KV/Put", put_request(b"refused", b"v")), ("/etcdserverpb.KV/Range", range_request(b"k")),
-        ("/etcdserverpb.Auth/Authenticate", b""), ("/v3lockpb.Lock/Lock", LOCK), ("/etcdserverpb.Watch/Watch", b""),
-        ("/etcdserverpb.Lease/LeaseKeepAlive", b"\x08\1"))]
+        ("/etcdserverpb.Auth/Authenticate", b""), ("/v3lockpb.Lock/Lock", LOCK), ("/etcdserverpb.Lease/LeaseKeepAlive", b"\x08\1"))]
     for call in calls:
         expect_refusal(call)
     for path, request in (("KV/Range", range_request(b"k") + b"\x38\1"), ("Maintenance/Status", b"")):  # serializable
@@ -165,50 +164,32 @@ def a_watch_can_resume_at_a_learner():
         one.kill()
 
 
-def check_outage(member, others, moving, staying, *login):
-    """The streams that stay receive nothing but the next event."""
+@test
+def a_watch_moves_only_if_its_client_has_asked_for_it():
+    member, *others = Cluster(3, ["--bcrypt-cost=4"]).start().members
+    proxy = Proxy([member, Server()]).start()  # Its second endpoint is down.
+    token = enable_authentication(member)
     for other in others:
-        ctl(other, *login, "get", "k")
-    before = [len(stream.body(1)) for stream in staying]
+        ctl(other, "--user=root:r", "get", "k")
+    own, kubernetes, *staying = (watch(member, [*fields, token], start=1) for fields in (
+        [("etcdc-failover", "true")], [*CLIENTV3, ("hasleader", "true")], CLIENTV3, []))
+    staying.append(watch(proxy, [token], start=1))
+    wait_until(lambda: member.metric("etcd_debugging_mvcc_watcher_total") == 5, "the proxy's watch")
+    created, refusals = len(own.body(1)), member.metric("etcdc_server_refusals_total")
     for other in others:
         other.pause()
-    for stream in moving:
+    for stream in (own, kubernetes):
         expect_refusal(stream)
-    wait_until(lambda: member.metric("etcdc_server_serving") == 0, "the outage")
+        equal(len(stream.body(1)) > created, stream is own)  # a progress notification
     expect_refusal(begin(member, "/etcdserverpb.Auth/Authenticate", b"", CLIENTV3))  # after some sweeps
+    equal(member.metric("etcdc_server_refusals_total"), refusals + 3)
     for other in others:
         other.process.send_signal(signal.SIGCONT)
     member.wait_healthy()
-    ctl(member, *login, "put", "k", "after the outage")
-    for stream, length in zip(staying, before):
+    ctl(member, "--user=root:r", "put", "k", "after the outage")
+    for stream in staying:
         expect_event(stream, b"after the outage")
-        rest = stream.body(1)[length:]
-        equal(int.from_bytes(rest[1:5], "big"), len(rest) - 5)
-
-
-@test
-def a_watch_moves_only_if_its_client_can_resume_it_unnoticed():
-    member, *others = Cluster(3, ["--bcrypt-cost=4"]).start().members
-    own = [("etcdc-failover", "true")]
-    compacted, own_compacted = watch(member, CLIENTV3, start=1), watch(member, own, start=1)
-    for words in ("put other 2", "put other 3", "compact 3"):
-        ctl(member, *words.split())
-    ctl(member, "put", "other", "4")
-    from_now, idle = watch(member, CLIENTV3), watch(member, CLIENTV3, start=4)
-    check_outage(member, others, [own_compacted, watch(member, CLIENTV3, start=5), watch(member, [*CLIENTV3, ("hasleader", "true")], start=4)],
-                 [compacted, from_now, idle, watch(member, [], start=5)])
-    check_outage(member, others, [compacted, from_now], [])  # They have had an event.
-    token = enable_authentication(member)
-    check_outage(member, others, [watch(member, [*own, token])], [watch(member, [*CLIENTV3, token], start=7)], "--user=root:r")
-    for one in (member, *others):
-        one.kill()
-
-
-@test
-def a_watch_stays_while_a_member_runs_upstream_etcd():
-    member, *others = Cluster(3, [], [ETCD, ETCD, official(RECENT) + "/etcd"]).start().members
-    check_outage(member, others, [], [watch(member, CLIENTV3, start=2)])
-    for one in (member, *others):
+    for one in (proxy, member, *others):
         one.kill()
 
 

@@ -28,8 +28,8 @@ EXPECTED_FAILURES = (
     Known("release 0.2 ends a write at its deadline in a way that makes clientv3 repeat it", "previous",
           r"once: clientv3.*, and passed its deadline"),
     # See "Which watches move" in docs/operations/client-failover.md. The claim also blocks those of other clients.
-    Known("clientv3 with a password waits for a lock on a watch stream that stays at a cut-off member",
-          "passwords partition|one_way_partition", r"availability: .*: lock fails"),
+    Known("clientv3 waits for a lock on a watch stream that stays at a cut-off member",
+          "partition|one_way_partition", r"availability: .*: lock fails"),
 )
 
 

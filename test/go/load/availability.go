@@ -172,9 +172,11 @@ func (p *probe) measure(put, get probeCall) {
 }
 
 // watch calls started once the first watch exists. Like an application, it watches again after an error.
-func (p *probe) watch(ctx context.Context, client *clientv3.Client, revision int64, started func()) {
+func (p *probe) watch(ctx context.Context, client *clientv3.Client, revision int64, isTimed bool, started func()) {
 	arrivals := map[string]time.Time{}
-	p.locked(func() { p.arrivals = append(p.arrivals, arrivals) })
+	if isTimed {
+		p.locked(func() { p.arrivals = append(p.arrivals, arrivals) })
+	}
 	for ; ; time.Sleep(100 * time.Millisecond) {
 		responses := client.Watch(ctx, probePrefix, clientv3.WithPrefix(), clientv3.WithRev(revision+1))
 		started()
@@ -203,7 +205,8 @@ func (p *probe) startStreams(endpoint string, revision int64) clientv3.LeaseID {
 	var starting sync.WaitGroup
 	for _, ctx := range []context.Context{background, clientv3.WithRequireLeader(background)} {
 		starting.Add(1)
-		go p.watch(ctx, watcher, revision, sync.OnceFunc(starting.Done))
+		// A plain watch stays at a failed member, so only the order of its events is checked.
+		go p.watch(ctx, watcher, revision, ctx != background, sync.OnceFunc(starting.Done))
 	}
 	starting.Wait()
 	lease := insist(func(ctx context.Context) (*clientv3.LeaseGrantResponse, error) {
