@@ -18,6 +18,8 @@
 /* A connection is undecided again this long after its last refusal, because its other endpoints may be back. */
 #define MEMORY_NS (30 * NS_PER_SEC)
 #define REFUSALS_MAX 65536
+/* A stream then stays, because the connections in a proxy's pool can all look as if their streams stayed away. */
+#define STREAM_REFUSALS_MAX 8
 
 /* With two endpoints, every second call can return. So a departure outweighs several returns. */
 #define SCORE_DEPARTURE 4
@@ -149,7 +151,14 @@ void retries_free(struct retries **retries)
     *retries = NULL;
 }
 
-uint8_t retries_arrive(struct retries *retries, const struct retry_attempt *attempt)
+/* A host counts as one more connection, whose score is unused. */
+static struct retry_attempt from_host(struct retry_attempt attempt)
+{
+    attempt.connection = hash_pair(attempt.host, 0);
+    return attempt;
+}
+
+static uint8_t note_return(struct retries *retries, const struct retry_attempt *attempt)
 {
     for (int i = 0; i <= 2 * JITTER_SLOTS; i++) {
         int distance = (i + 1) / 2;
@@ -172,6 +181,14 @@ uint8_t retries_arrive(struct retries *retries, const struct retry_attempt *atte
     return 0;
 }
 
+uint8_t retries_arrive(struct retries *retries, const struct retry_attempt *attempt)
+{
+    const struct retry_attempt of_host = from_host(*attempt);
+    uint8_t on_any = note_return(retries, &of_host);
+    uint8_t on_this = note_return(retries, attempt);
+    return on_this > 0 ? on_this : on_any;
+}
+
 static bool is_nearly_over(const struct retries *retries, uint64_t timeout_ns, uint64_t elapsed_ns)
 {
     timeout_ns = budget_least(timeout_ns, retries->timeout_ns);
@@ -192,7 +209,7 @@ bool retries_may_refuse(const struct retries *retries, const struct retry_attemp
         return has_paused || is_mobile || attempt->is_stream;
     }
     if (attempt->is_stream) {
-        return has_paused && (is_mobile || attempt->refusals == 1);
+        return has_paused && attempt->refusals < (is_mobile ? STREAM_REFUSALS_MAX : 2);
     }
     /* A third refusal may fail the call, which is no loss once calls would fail by waiting. */
     return has_paused && is_mobile &&
@@ -231,7 +248,7 @@ static struct refusal *refusal_new(struct retries *retries, const struct retry_a
     return refusal;
 }
 
-void retries_note_refusal(struct retries *retries, const struct retry_attempt *attempt, mono_ns now)
+static void note_absence(struct retries *retries, const struct retry_attempt *attempt, mono_ns now)
 {
     struct refusal *refusal = find_absent(retries, key_of(attempt, 0));
     refusal = refusal != NULL ? refusal : refusal_new(retries, attempt, now);
@@ -242,6 +259,16 @@ void retries_note_refusal(struct retries *retries, const struct retry_attempt *a
     refusal->last_at = now;
     list_del(&refusal->link);
     list_add_tail(&retries->recent, &refusal->link);
+}
+
+void retries_note_refusal(struct retries *retries, const struct retry_attempt *attempt, mono_ns now)
+{
+    note_absence(retries, attempt, now);
+    /* Without the pause, an equal call of another program on that host would be taken for this one. */
+    if (attempt->is_stream || now - attempt->started >= PAUSE_NS) {
+        const struct retry_attempt of_host = from_host(*attempt);
+        note_absence(retries, &of_host, now);
+    }
 }
 
 static bool has_older(const struct list *list, uint64_t ns, mono_ns now)

@@ -9,6 +9,9 @@
  *   - If they stay away, all are. But a client may allow only three attempts, so the third refusal of a call waits
  *     until the outage has lasted almost as long as the call could have waited.
  *
+ * Through a proxy such as nginx, each attempt can arrive on another connection. So a refusal is also remembered for
+ * its host, which only carries the call's count over.
+ *
  * A new call that is mistaken for a returning one only waits, as with upstream etcd.
  *
  * Threads: loop thread only. Memory: about 12 MB at most; the oldest refusals are forgotten first. */
@@ -21,6 +24,7 @@ struct retries;
 
 struct retry_attempt {
     uint64_t connection;
+    uint64_t host;    /* A hash of the connection's source address. */
     uint64_t content; /* A hash of method and request. retries_may_refuse() does not need it. */
     mono_ns started;
     mono_ns deadline;  /* UINT64_MAX: none. All attempts of a call have about the same. */

@@ -14,6 +14,7 @@ struct model {
     unsigned outage_ms;
     unsigned backoff_ms;
     unsigned jitter_ms; /* Delays an attempt on its way. */
+    unsigned pool;      /* A proxy uses this many connections in turn. */
     bool are_equal;
     bool are_streams;
     bool awaits_login;
@@ -43,6 +44,7 @@ static void arrive(struct retries *retries, const struct model *model, struct mo
 {
     uint64_t left_ms = call->began_ms + TIMEOUT_MS - call->sent_ms;
     call->attempt = (struct retry_attempt){
+        .connection = model->pool == 0 ? 0 : (call->began_ms * 100 + call->refusals) % model->pool,
         .content = model->are_equal ? 0 : call->began_ms,
         .started = call->arrives_ms * NS_PER_MS,
         .deadline = model->are_streams ? UINT64_MAX : (call->arrives_ms + left_ms) * NS_PER_MS,
@@ -138,6 +140,20 @@ TEST(retries, a_stream_that_has_returned_twice_stays)
                                                .are_streams = true,
                                                .awaits_login = i >= 2});
         assert_int_equal(seen.most_refusals, 2);
+    }
+}
+
+TEST(retries, refusals_end_for_a_call_that_returns_on_other_connections)
+{
+    struct model model = {.endpoints = 1, .calls = 1, .outage_ms = 4900, .pool = 1000};
+    assert_int_equal(run(model).refusals, 1);
+    model.are_streams = true;
+    assert_int_equal(run(model).refusals, 2);
+    model.calls = 5;
+    model.interval_ms = 1001;
+    model.outage_ms = 20000;
+    for (model.pool = 2; model.pool < 10; model.pool++) {
+        assert_in_range(run(model).most_refusals, 2, 8);
     }
 }
 

@@ -44,6 +44,7 @@ static struct retry_attempt attempt_of(struct retries *retries, struct grpc_call
     bool is_stream = grpc_call_method(call)->kind == GRPC_BIDI;
     struct retry_attempt attempt = {
         .connection = grpc_call_origin(call)->connection,
+        .host = hash64(0, grpc_call_origin(call)->host),
         .started = grpc_call_started(call),
         .deadline = grpc_call_deadline(call),
         .is_stream = is_stream,
