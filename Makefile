@@ -258,7 +258,7 @@ e2e-tsan: deps-test asan ## clusters under load, under TSan; T=book for another 
 soak: deps-test release ## real clusters with random features and faults (root): new seeds for TIME=20m, or SEED=7
 	@/usr/bin/python3 test/e2e/soak/soak.py $(SEED) --time=$(TIME) $(STEPS:%=--steps=%) --with='$(WITH)' --jobs=$(JOBS)
 
-parity: deps-test release ## stock clients under faults, compared with upstream etcd (root): N=12 new seeds, or SEED=7
+parity: deps-test release ## stock clients under faults, compared with upstream etcd (root): N=13 new seeds, or SEED=7
 	@tools/setup full parity
 	@/usr/bin/python3 test/e2e/soak/parity.py $(SEED) $(N:%=--count=%) $(CANDIDATE:%=--candidate=%) --jobs=$(JOBS)
 

@@ -4,10 +4,10 @@ from typing import NamedTuple
 
 CLIENTV3 = ("clientv3-3.4", "clientv3-3.5", "clientv3-3.7")
 OTHER_CLIENTS = ("jetcd", "grpcio", "node", "rust", "json")
-PROXIES = ("haproxy", "gateway", "grpc-proxy")
+PROXIES = ("haproxy", "nginx", "gateway", "grpc-proxy")
 # Each is a function of parity_site.py or soak_faults.py. Consecutive seeds take them in turn.
 FAULTS = ("hang_disk", "partition", "restart_under_load", "lose_quorum", "restart_cut_off", "slow_disks", "kill", "one_way_partition",
-          "slow_disk", "pause", "split", "full_disk")
+          "slow_disk", "pause", "split", "full_disk", "starve")
 # The key, whether there is a start revision, and the options.
 WATCHES = (("busy", True, "plain"), ("busy", False, "plain"), ("idle", True, "plain"), ("idle", False, "plain"), ("busy", True, "kubernetes"))
 
@@ -33,11 +33,13 @@ class Plan:
         self.features = {"passwords"} if choose.random() < 0.4 else set()
         if self.fault in ("hang_disk", "slow_disk", "slow_disks"):
             self.features.add("cloud-disk")
+        if self.fault == "starve":  # Only the leader renews leases, and they must have the time to expire.
+            self.seconds, self.hits_leader = 20, True
         self.clients = [*CLIENTV3, *(OTHER_CLIENTS[(seed + offset) % len(OTHER_CLIENTS)] for offset in (0, 3))]
         self.proxy = choose.choice(PROXIES)
         few = 7 if self.fault == "split" else 3  # Each member that refuses can use up two attempts.
         self.sessions = [Session(client, route, choose.sample(WATCHES, choose.randint(1, 4)), choose.choice((0, few)) * (client == CLIENTV3[-1]))
-                         for client in self.clients for route in ("one", "all", self.proxy) if (client, route) != ("json", "grpc-proxy")]
+                         for client in self.clients for route in ("one", "all", self.proxy) if client != "json" or route not in ("nginx", "grpc-proxy")]
 
     def generator(self, purpose):
         return random.Random(f"parity/{self.seed}/{purpose}")

@@ -22,6 +22,15 @@ HAPROXY = f"""listen etcd
     option httpchk GET /readyz
     default-server check port 2381 inter 1s fall 3 rise 1 on-marked-down shutdown-sessions
 """
+# It opens a connection for each call.
+NGINX = """daemon off; master_process off; pid nginx.pid;
+events {{ worker_connections 4000; }}
+http {{
+    access_log off;
+    upstream etcd {{ {servers} }}
+    server {{ listen {address} http2; location / {{ grpc_pass etcd; grpc_read_timeout 1h; client_body_timeout 1h; }} }}
+}}
+"""
 
 
 class PlainMember(Member):
@@ -32,7 +41,8 @@ class PlainMember(Member):
             self.data_dir = f"{self.disk}/data"
 
     def command(self):
-        return [*self.network.inside(self.number), self.site.binary, *self._common_flags(), *self.cluster_flags]
+        patience = ["--election-timeout=2500"] * (self.site.plan.fault == "starve")  # An election would end that fault.
+        return [*self.network.inside(self.number), self.site.binary, *self._common_flags(), *self.cluster_flags, *patience]
 
     def series(self):
         """All metrics, with their labels."""
@@ -56,6 +66,9 @@ class PlainSite(Site):
             path = Path(self.logs, "haproxy.cfg")
             path.write_text(HAPROXY + "".join(f"    server {address} {address}\n" for address in addresses))
             return ["/usr/sbin/haproxy", "-db", "-n", "2000", "-f", path]
+        if self.plan.proxy == "nginx":
+            Path(self.logs, "nginx.conf").write_text(NGINX.format(address=PROXY, servers=" ".join(f"server {address};" for address in addresses)))
+            return ["/usr/sbin/nginx", "-e", "stderr", "-p", self.logs, "-c", "nginx.conf"]
         own = [f"--data-dir={self.backup_dir}"] if self.plan.proxy == "grpc-proxy" else ["--retry-delay=1s"]
         return [self.binary, self.plan.proxy, "start", f"--listen-addr={PROXY}", f"--endpoints={','.join(addresses)}", *own]
 
@@ -115,6 +128,17 @@ def restart_cut_off(site, member, choose):
     with soak_faults.partition(site, member, choose) as has_effect:
         member.start()
         yield has_effect
+
+
+@contextlib.contextmanager
+def starve(site, member, choose):
+    """The member runs every 0.4 s, for less than a round trip to its peers."""
+    site.network.detour.low_ms = site.network.detour.high_ms = 40
+    for other in site.members[1:]:
+        site.network.delay(member.number, other.number)
+    with soak_faults.starve(site, member, choose, periods=[0.36], slice_seconds=0.04) as has_effect:
+        yield has_effect
+    site.network.heal()
 
 
 @contextlib.contextmanager

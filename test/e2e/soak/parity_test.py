@@ -35,8 +35,8 @@ def errors_of_the_server_are_not_merged_with_those_of_the_transport():
 
 
 @test
-def sixty_consecutive_seeds_give_each_client_each_fault():
-    met = {(plan.fault, session.client) for plan in map(Plan, range(7, 67)) for session in plan.sessions}
+def consecutive_seeds_give_each_client_each_fault():
+    met = {(plan.fault, session.client) for plan in map(Plan, range(7, 7 + len(FAULTS) * len(OTHER_CLIENTS))) for session in plan.sessions}
     equal(met, {(fault, client) for fault in FAULTS for client in CLIENTV3 + OTHER_CLIENTS})
 
 

@@ -49,13 +49,13 @@ def pause(site, member, choose):
 
 
 @contextlib.contextmanager
-def starve(site, member, choose):
+def starve(site, member, choose, periods=(0.1, 0.3), slice_seconds=0.002):
     """Lets the process run in short slices, as a CPU quota does."""
-    process, period = member.process, choose.choice((0.1, 0.3))
+    process, period = member.process, choose.choice(periods)
     is_over, was_stopped = threading.Event(), threading.Event()
 
     def throttle():
-        while not is_over.wait(0.002) and process.poll() is None:
+        while not is_over.wait(slice_seconds) and process.poll() is None:
             process.send_signal(signal.SIGSTOP)
             time.sleep(period)
             if _is_stopped(process):
