@@ -7,6 +7,11 @@
  *                                    errno 0 kills the process
  *     BADFS=short                    every pwrite and pread transfers half, after an EINTR
  *     BADFS_HANG=part:file           while `file` exists, no sync, write, open, rename or stat ends
+ *     BADFS_HOST=directory           syncs do nothing, so that a busy disk is no fault, and each of
+ *                                    these files in the directory causes a fault while it exists:
+ *         slow-disk, stalled-disk    every sync takes 300 ms, or does not end
+ *         clock-ahead, clock-behind  the wall clock is a minute ahead, or an hour behind
+ *         leak                       the program starts with 105 MiB more memory in use
  *
  * The nth fails once and not again: a program that tries again would falsely succeed. A failed
  * pwrite has written half, up to the end of a page, which is where the kernel stops. Says on
@@ -26,6 +31,7 @@
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <sys/types.h>
+#include <time.h>
 #include <unistd.h>
 
 static atomic_long seen;
@@ -93,6 +99,9 @@ static bool strikes_at_once(const char *call, int fd)
 
 static bool strikes_fd(const char *call, int fd)
 {
+    if (getenv("BADFS_HOST") != NULL) {
+        return false;
+    }
     int kept = errno;
     char path[4096];
     path_of(fd, path, sizeof(path));
@@ -148,14 +157,61 @@ ssize_t pread64(int fd, void *data, size_t len, off_t offset)
     return pread(fd, data, len, offset);
 }
 
+static bool has_fault(const char *name)
+{
+    const char *directory = getenv("BADFS_HOST");
+    if (directory == NULL) {
+        return false;
+    }
+    char path[4096];
+    int kept = errno;
+    snprintf(path, sizeof(path), "%s/%s", directory, name);
+    bool exists = access(path, F_OK) == 0;
+    errno = kept;
+    return exists;
+}
+
+__attribute__((constructor)) static void leak(void)
+{
+    if (has_fault("leak") &&
+        mmap(NULL, (size_t)105 << 20, PROT_READ | PROT_WRITE,
+             MAP_PRIVATE | MAP_ANONYMOUS | MAP_POPULATE, -1, 0) == MAP_FAILED) {
+        abort();
+    }
+}
+
+int clock_gettime(clockid_t clock, struct timespec *out)
+{
+    static _Thread_local __typeof__(&clock_gettime) real;
+    if (real == NULL) {
+        real = (__typeof__(&clock_gettime))dlsym(RTLD_NEXT, "clock_gettime");
+    }
+    int result = real(clock, out);
+    if (result == 0 && clock == CLOCK_REALTIME) {
+        out->tv_sec += has_fault("clock-ahead") ? 60 : has_fault("clock-behind") ? -3600 : 0;
+    }
+    return result;
+}
+
+static int sync_with(int (*real)(int), const char *call, int fd)
+{
+    while (has_fault("stalled-disk")) {
+        usleep(10000);
+    }
+    if (has_fault("slow-disk")) {
+        usleep(300000);
+    }
+    return getenv("BADFS_HOST") != NULL ? 0 : strikes_fd(call, fd) ? -1 : real(fd);
+}
+
 int fsync(int fd)
 {
-    return strikes_fd("fsync", fd) ? -1 : REAL(fsync)(fd);
+    return sync_with(REAL(fsync), "fsync", fd);
 }
 
 int fdatasync(int fd)
 {
-    return strikes_fd("fdatasync", fd) ? -1 : REAL(fdatasync)(fd);
+    return sync_with(REAL(fdatasync), "fdatasync", fd);
 }
 
 int fallocate(int fd, int mode, off_t offset, off_t len)

@@ -8,12 +8,12 @@ from harness import ROOT, Skip, equal, scratch
 
 
 @functools.cache
-def shim(name: str = "badfs") -> str:
+def shim() -> str:
     compiler = shutil.which("cc") or shutil.which("gcc")
     if compiler is None:
         raise Skip("no C compiler")
-    out = os.path.join(scratch(name), f"{name}.so")
+    out = os.path.join(scratch("badfs"), "badfs.so")
     done = subprocess.run([compiler, "-shared", "-fPIC", "-O1", "-D_GNU_SOURCE", "-o", out,
-                           os.path.join(ROOT, f"test/{name}.c"), "-ldl"], capture_output=True, text=True, check=False)
+                           os.path.join(ROOT, "test/badfs.c"), "-ldl"], capture_output=True, text=True, check=False)
     equal(done.returncode, 0, done.stderr)
     return out

@@ -1,4 +1,4 @@
-"""Runs `etcdctl diagnose`, and makes clusters on hosts with faults on demand (test/sick_host.c)."""
+"""Runs `etcdctl diagnose`, and makes clusters on hosts with faults on demand (test/badfs.c)."""
 import contextlib
 import json
 import os
@@ -61,7 +61,7 @@ def first_finding(server: Server, rule: str, member: str | None, *flags: str) ->
 def on_sick_host(server: Server) -> Server:
     """Go programs ignore a preloaded library, so upstream etcd is only told not to sync."""
     if server.binary == ETCD:
-        server.env = {"LD_PRELOAD": shim("sick_host"), "SICK_HOST": server.dir}
+        server.env = {"LD_PRELOAD": shim(), "BADFS_HOST": server.dir}
     else:
         server.flags.append("--unsafe-no-fsync")
     return server
@@ -97,7 +97,7 @@ def host_fault(server: Server, name: str) -> Iterator[None]:
 
 def concurrently(binaries: Sequence[str], *scenarios: Callable[[str], None]) -> None:
     """Runs each scenario with each kind of server. They mostly wait."""
-    shim("sick_host")
+    shim()
     with ThreadPoolExecutor(5) as pool:
         running = [pool.submit(scenario, binary) for binary in binaries for scenario in scenarios]
     failures = [error for one in running if (error := one.exception())]
