@@ -1,6 +1,5 @@
-"""Watch with stock clients, and recorded histories under load against the nine rules of watch_history.py."""
+"""Watch with stock clients, and recorded histories under load (watch_history.py)."""
 import os
-import random
 import subprocess
 import threading
 import time
@@ -9,8 +8,7 @@ os.environ.setdefault("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
 
 from harness import ETCD, Server, Skip, contains, equal, long_tier, memory_within, pick_seed, run, test, wait_until, which  # noqa: E402
 from pbtiny import Client, delete_request, put_request  # noqa: E402
-from watch_history import (FLAGS, LONG, SMALL_WINDOW, Log, Txn, Watcher, check_metrics, history,  # noqa: E402
-                           metric)
+from watch_history import FLAGS, LONG, SMALL_WINDOW, check_metrics, history  # noqa: E402
 from watchlib import Stream, create_request, progress_request  # noqa: E402
 
 
@@ -42,53 +40,6 @@ def histories_under_load_compaction_kills_and_slow_readers():
         lone(50000, 2, pick_seed(1))
 
 
-# ---- the checker is checked ---------------------------------------------------------------------
-
-@test
-def the_checker_sees_what_is_wrong():
-    """Each rule, broken in a recording that was right."""
-    rng = random.Random(5)
-    txns = [Txn(i, rng) for i in range(200)]
-    for number, txn in enumerate(txns):
-        txn.revision = number + 2
-    log = Log(txns)
-
-    def recording(prev):
-        watcher = Watcher(None, b"k/", b"k0", prev=prev)
-        record = [(1, True, False, [])]
-        wanted = [event for event in log.events if watcher.wants(event)]
-        for revision in sorted({event[0] for event in wanted}):
-            record.append((revision, False, False, [e[4] if prev else e[3] for e in wanted if e[0] == revision]))
-        record.append((log.revision, False, False, []))
-        watcher.sessions = [(1, record)]
-        return watcher, record
-
-    def broken(what, change, prev=True):
-        watcher, record = recording(prev)
-        change(record)
-        try:
-            watcher.check(log)
-        except AssertionError:
-            return
-        raise AssertionError(f"not seen: {what}")
-
-    for prev in (False, True):
-        assert recording(prev)[0].check(log) > 300
-    many = next(i for i, r in enumerate(recording(True)[1]) if len(r[3]) > 2)
-    broken("lost", lambda r: r[20][3].pop())
-    broken("lost revision", lambda r: r.pop(20))
-    broken("twice", lambda r: r.insert(20, r[20]))
-    broken("order of revisions", lambda r: r.insert(20, r.pop(21)))
-    broken("order in a revision", lambda r: r[many][3].reverse())
-    broken("split", lambda r: r.insert(many, (*r[many][:3], [r[many][3].pop(0)])))
-    broken("another's event", lambda r: r[20][3].append(log.events[0][4]))
-    broken("wrong prev", lambda r: r[150][3].__setitem__(0, r[150][3][0][:-1] + b"!"))
-    broken("no prev", lambda r: [x[3].__setitem__(i, e[3]) for x in r for i, w in enumerate(x[3])
-                                 for e in log.events if e[4] == w and e[5]])
-    broken("note ahead", lambda r: r.insert(20, (r[25][0], False, False, [])))
-    broken("nothing at the end", lambda r: r.pop(-2))
-
-
 # ---- stock clients ------------------------------------------------------------------------------
 
 def etcdctl(server, *args, stdin=None):
@@ -106,7 +57,7 @@ def session(server, args, writes, lines, stdin=None):
             process.stdin.flush()
         client = Client(server)
         end = time.monotonic() + 20
-        while metric(server, "etcd_debugging_mvcc_watcher_total") < max(1, (stdin or b"").count(b"\n")):
+        while server.metric("etcd_debugging_mvcc_watcher_total") < max(1, (stdin or b"").count(b"\n")):
             assert time.monotonic() < end, f"no watcher: {args} {server.binary}"
             time.sleep(0.02)
         for method, request in writes:
@@ -121,7 +72,7 @@ def session(server, args, writes, lines, stdin=None):
     finally:
         process.kill()
         process.wait()
-        while metric(server, "etcd_debugging_mvcc_watcher_total") > 0:
+        while server.metric("etcd_debugging_mvcc_watcher_total") > 0:
             time.sleep(0.02)
 
 
@@ -233,7 +184,7 @@ def one_that_never_reads_costs_little_and_slows_nobody():
         stream.send(create_request(b"s/", b"s0", prev=True))
     reader = Stream(server)
     reader.create(key=b"s/", end=b"s0")
-    wait_until(lambda: metric(server, "etcd_debugging_mvcc_watcher_total") == 11, "all watchers exist")
+    wait_until(lambda: server.metric("etcd_debugging_mvcc_watcher_total") == 11, "all watchers exist")
     client = Client(server)
     client.put_all((b"s/%d" % (i % 10), b"x" * 5000) for i in range(200))
     before = resident(server)
@@ -242,8 +193,8 @@ def one_that_never_reads_costs_little_and_slows_nobody():
     grown = resident(server) - before
     # The store itself has grown by 10 MB of rows; ten watchers that kept a queue would have by 200 MB.
     memory_within(grown, 40000, "kB of growth")
-    assert metric(server, "etcd_debugging_mvcc_slow_watcher_total") == 10
-    assert metric(server, "etcdc_watch_lag_revisions") > 1000
+    assert server.metric("etcd_debugging_mvcc_slow_watcher_total") == 10
+    assert server.metric("etcdc_watch_lag_revisions") > 1000
     stuck[0].start_reading()
     equal(stuck[0].next().created, True)
     equal([e.mod for e in stuck[0].events(2200)], list(range(2, 2202)))
@@ -269,7 +220,7 @@ def a_client_that_asks_and_never_reads_is_not_asked_after():
     equal(client.kv("Put", put_request(b"flood/1"))[0], "OK")
     stream.close()
     check_after = time.monotonic() + 60
-    while metric(server, "etcd_debugging_mvcc_watcher_total") > 0:
+    while server.metric("etcd_debugging_mvcc_watcher_total") > 0:
         assert time.monotonic() < check_after
         time.sleep(0.1)
     client.close()

@@ -411,8 +411,7 @@ def a_follower_forwards_a_promotion_with_its_token():
 
         until(is_promoted, "the learner does not catch up")
         ctl(leader, root, "auth", "disable")
-    for member in cluster.members:
-        member.kill()
+    cluster.kill()
 
 
 run()

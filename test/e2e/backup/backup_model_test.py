@@ -40,7 +40,7 @@ from pathlib import Path
 from harness import BUILD, ETCD, IS_SHORT, Server, contains, ctl, equal, if_official, pick_seed, run, scratch, test
 from backups import (Backup, Clock, backup_ctl, clock_library, flip_byte, keep_ids, read_status, restore_into,
                      seconds_of, spans)
-import cluster as members
+from cluster import Cluster, same_state
 from datadir import db_path, first, long_form, must, note, rows
 from pbtiny import Client, delete_request, message, op, parse, put_request, range_request, txn_request
 
@@ -97,7 +97,7 @@ def corrupt_contents(path, position):
             position += 1 / os.path.getsize(path)
 
 
-class Cluster:
+class Source:
     """One member, and the record of all its states."""
 
     def __init__(self, binary, dice):
@@ -193,7 +193,7 @@ class Model:
         self.sampler = random.Random(seed)
         self.dir = scratch(f"model{seed}")
         self.trace = []
-        self.cluster = Cluster(binary_for(seed % 10), self.dice)
+        self.cluster = Source(binary_for(seed % 10), self.dice)
         self.spare = Server()  # never started: the target of the restores that are only inspected
         self.data_dirs = []  # of the restored clusters; each has a preallocated WAL
         self.clock = Clock()
@@ -658,7 +658,7 @@ class Hosts:
     def __init__(self, seed):
         self.dice = random.Random(seed)
         self.trace = []
-        self.cluster = members.Cluster(3, flags=["--heartbeat-interval=20", "--election-timeout=200"])
+        self.cluster = Cluster(3, flags=["--heartbeat-interval=20", "--election-timeout=200"])
         self.service = Backup(self.cluster.endpoints, "--snapshot-interval=500ms")
         self.keys = {}
         self.points = []  # (timeline, revision, keys, family)
@@ -753,7 +753,7 @@ class Hosts:
         equal(self.restore(third, *printed).returncode, 0)
         third.start(wait=False)
         self.check_keys(self.cluster.members)
-        members.same_state(self.cluster.members)
+        same_state(self.cluster.members)
 
     def run(self):
         self.cluster.start()

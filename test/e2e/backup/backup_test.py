@@ -16,7 +16,7 @@ from harness import ETCDCTL, ROOT, Server, binaries, contains, ctl, equal, free_
 from acked import hash_kv
 from backups import HASH, LEASE, WAIT_SECONDS, Backup, backup_ctl, changes, check_complete, fill_up, records, spans
 from certificates import Authority, SecureServer
-from cluster import Cluster, Load, Writer
+from cluster import Cluster, Load
 from mounts import mounted
 from pbtiny import Client, message, parse
 
@@ -245,15 +245,13 @@ def what_was_sent_can_be_deleted():
 @test
 def old_files_go():
     server = Server().start()
-    writer = Writer([server], 0)
     with Backup(address(server), "--snapshot-interval=200ms", "--keep=2s", "--keep-hourly=0", "--keep-daily=0") as backup:
         backup.wait_current()
-        writer.start()
+        load = Load([server], 1)
         backup.wait(lambda: bool(backup.change_files()))
         recorded = backup.last()
         backup.wait(lambda: all(int(os.path.basename(path)[:12]) > recorded for path in backup.snapshots() + backup.change_files()))
-        writer.is_over = True
-        writer.join()
+        load.stop()
         backup.wait_current()
         backup.stop()  # or retention deletes files while they are read
         check_complete(backup, server)

@@ -8,12 +8,11 @@ ETCDC_THIRD=/path/of/etcd makes another etcd the third member: not one before 3.
 of a watch ahead of its events. What is known of a round that fails is left in build/chaos."""
 import os
 import random
-import shutil
 import signal
 import time
 from collections.abc import Callable
 
-from harness import ETCD, ROOT, pick_seed, run, test
+from harness import ETCD, pick_seed, run, test
 from cluster import Cluster
 from history import Log, Wrong
 from mounts import fill, mounted
@@ -190,19 +189,9 @@ class Round:
         self.say(f"over, at revision {revision}")
         return log
 
-    def keep(self) -> str:
-        """What is known, to look into a failure."""
-        folder = os.path.join(ROOT, "build/chaos", str(self.seed))
-        shutil.rmtree(folder, ignore_errors=True)
-        os.makedirs(folder)
-        for member in self.members:
-            shutil.copy(member.log, os.path.join(folder, member.name + ".log"))
-        with open(os.path.join(folder, "faults"), "w", encoding="utf-8") as file:
-            file.writelines(line + "\n" for line in self.said)
-        with open(os.path.join(folder, "operations"), "w", encoding="utf-8") as file:
-            for source in (*self.recorders, *self.probers):
-                file.writelines(f"{operation}\n" for operation in source.operations)
-        return folder
+    def keep(self) -> os.PathLike:
+        operations = [operation for source in (*self.recorders, *self.probers) for operation in source.operations]
+        return self.cluster.keep_logs(f"chaos/{self.seed}", faults=self.said, operations=operations)
 
     def run(self) -> None:
         for thread in (*self.recorders, *self.watchers):

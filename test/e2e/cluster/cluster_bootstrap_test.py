@@ -2,10 +2,9 @@
 import json
 import os
 import shutil
-import subprocess
 import time
 
-from harness import BUILD, STOP_SECONDS, Server, contains, ctl, equal, free_port, run, scratch, test
+from harness import STOP_SECONDS, Server, contains, ctl, equal, free_port, run, scratch, test
 from cluster import Cluster, same_state
 
 
@@ -69,13 +68,7 @@ def a_restored_snapshot_founds_a_cluster_of_three():
     ctl(old, "snapshot", "save", snapshot)
     old.stop()
     cluster = Cluster(flags=["--initial-cluster-token", "new"])
-    founders = cluster.members[0].flags[1]
-    for member in cluster.members:
-        done = subprocess.run([f"{BUILD}/etcdutl", "snapshot", "restore", snapshot, "--name", member.name, "--data-dir",
-                               member.data_dir, "--initial-cluster", founders, "--initial-cluster-token", "new",
-                               "--initial-advertise-peer-urls", member.peer_url], capture_output=True, text=True, check=False)
-        equal(done.returncode, 0, done.stderr)
-    cluster.start()
+    cluster.restore(snapshot, "--initial-cluster-token=new").start()
     for member in cluster.members:
         equal(ctl(member, "get", "key7")[1], "key7\n7\n")
         equal(len(ctl(member, "member", "list")[1].splitlines()), 3)

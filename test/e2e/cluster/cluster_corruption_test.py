@@ -1,8 +1,7 @@
 """Members whose data differ are found: restored from two snapshots that differ in one value."""
 import os
-import subprocess
 
-from harness import BUILD, STOP_SECONDS, Server, alarm_comes, contains, ctl, equal, run, scratch, test
+from harness import STOP_SECONDS, Server, alarm_comes, contains, ctl, equal, run, scratch, test
 from cluster import Cluster
 
 _snapshots = []
@@ -22,19 +21,14 @@ def snapshots():
 
 def differing(*flags):
     """A cluster whose third member has another value than the two. A resynchronization would repair it before the checks run."""
-    cluster = Cluster(flags=[*flags, "--on-inconsistency=report"])
-    for member, snapshot in zip(cluster.members, [snapshots()[0]] * 2 + [snapshots()[1]]):
-        subprocess.run([f"{BUILD}/etcdutl", "snapshot", "restore", snapshot, "--name", member.name, "--data-dir",
-                        member.data_dir, "--initial-cluster", member.flags[1], "--initial-advertise-peer-urls",
-                        member.peer_url], capture_output=True, check=True)
-    return cluster
+    cluster = Cluster(flags=[*flags, "--on-inconsistency=report"]).expect_damage()
+    return cluster.restore(snapshots()[0], members=cluster.members[:2]).restore(snapshots()[1], members=cluster.members[2:])
 
 
 @test
 def a_periodic_check_raises_the_alarm():
     cluster = differing("--experimental-corrupt-check-time=1s")
-    for member in cluster.members:
-        member.start(wait=False)  # the alarm may come before a member is healthy
+    cluster.start(wait=False)  # the alarm may come before a member is healthy
     alarm_comes(cluster.members[0], "alarm:CORRUPT")
     leader = cluster.leader()
     contains(leader.logged(), "same compact revision then hashes must match")

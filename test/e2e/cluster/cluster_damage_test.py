@@ -5,7 +5,7 @@ import subprocess
 import time
 
 from harness import RECENT, ROOT, STOP_SECONDS, Server, alarm_comes, contains, ctl, equal, if_official, run, test
-from cluster import Cluster, Load, status
+from cluster import Cluster, Load, status, wait_for_log
 
 DAMAGE = os.environ.get("ROW_DAMAGE", os.path.join(ROOT, "build/asan/src/storage/row_damage"))
 CHECKS = ("--corrupt-check-time=1s", "--feature-gates=CompactHashCheck=true", "--compact-hash-check-time=1s")
@@ -14,22 +14,6 @@ CHECKS = ("--corrupt-check-time=1s", "--feature-gates=CompactHashCheck=true", "-
 def mixed(*flags):
     """Ours, upstream if it is available, ours."""
     return Cluster(binaries=[None, *(if_official(RECENT) or [None]), None], flags=flags).start()
-
-
-def lead(cluster, member):
-    end = time.monotonic() + 60
-    while (leader := cluster.leader()) is not member:
-        if time.monotonic() > end:
-            raise AssertionError(f"{leader.name} leads, and not {member.name}")
-        ctl(leader, "move-leader", f"{status(member)['id']:x}", check=False)  # it may have just lost the lead
-
-
-def comes(server, line, times=1, seconds=60):
-    end = time.monotonic() + seconds
-    while server.logged().count(line) < times:
-        if time.monotonic() > end:
-            raise AssertionError(f"{line!r} is not in:\n{server.logged()[-3000:]}")
-        time.sleep(0.05)
 
 
 def damage(member):
@@ -42,16 +26,15 @@ def damage(member):
 def members_that_are_well_pass_every_check():
     cluster = mixed(*CHECKS)
     for leader in cluster.members[:2]:
-        lead(cluster, leader)  # before the load: puts that an etcd drops while it hands over time out
+        cluster.lead(leader)  # before the load: puts that an etcd drops while it hands over time out
         load = Load(cluster.members, writers=3)
-        while load.count() < 50:  # there is something to compact
-            time.sleep(0.02)
+        load.wait_for_writes(17)  # there is something to compact
         for _ in range(2):
             seen = leader.logged().count("successfully checked hash on whole cluster")
             revision = int(ctl(leader, "endpoint", "status", "-w", "fields")[1].split('"Revision" : ')[1].split()[0])
             ctl(leader, "compact", str(revision - 5))
-            comes(leader, "successfully checked hash on whole cluster", seen + 1)
-        comes(leader, '"finished peer corruption check","number-of-peers-checked":2')
+            wait_for_log(leader, "successfully checked hash on whole cluster", times=seen + 1)
+        wait_for_log(leader, '"finished peer corruption check","number-of-peers-checked":2')
         load.stop()
         equal(load.failures(), [])
     equal(ctl(cluster.members[0], "alarm", "list")[1], "")
@@ -61,15 +44,15 @@ def members_that_are_well_pass_every_check():
 @test
 def a_periodic_check_finds_the_damaged_member():
     for leader, damaged in ((0, 1), (1, 0), (0, 2)):
-        cluster = mixed("--corrupt-check-time=1s")
+        cluster = mixed("--corrupt-check-time=1s").expect_damage()
         leader, damaged = cluster.members[leader], cluster.members[damaged]
         ctl(leader, "put", "a", "sound")
         ctl(damaged, "get", "a")  # it has it, too
         wrong = status(damaged)["id"]
         damage(damaged)
         damaged.start(wait=False)  # the check may come before it is healthy
-        comes(damaged, "ready to serve client requests", times=2)
-        lead(cluster, leader)
+        wait_for_log(damaged, "ready to serve client requests", times=2)
+        cluster.lead(leader)
         alarm_comes(leader, f"memberID:{wrong} alarm:CORRUPT")
         logs = "".join(member.logged() for member in cluster.members)  # another may lead for a moment, and find it
         contains(logs, "same compact revision then hashes must match")
@@ -83,7 +66,7 @@ def a_periodic_check_finds_the_damaged_member():
 @test
 def a_check_of_compactions_finds_the_damaged_member():
     for leader, damaged in ((0, 1), (1, 0)):
-        cluster = mixed(*CHECKS[1:])
+        cluster = mixed(*CHECKS[1:]).expect_damage()
         leader, damaged = cluster.members[leader], cluster.members[damaged]
         for value in ("sound", "newer", "newest"):
             ctl(leader, "put", "a", value)
@@ -91,7 +74,7 @@ def a_check_of_compactions_finds_the_damaged_member():
         wrong = status(damaged)["id"]
         damage(damaged)
         damaged.start()
-        lead(cluster, leader)
+        cluster.lead(leader)
         ctl(leader, "compact", "3")
         alarm_comes(leader, f"memberID:{wrong} alarm:CORRUPT")
         contains(leader.logged(), "Detected compaction hash mismatch")
@@ -101,7 +84,7 @@ def a_check_of_compactions_finds_the_damaged_member():
 @test
 def a_damaged_member_that_checks_itself_first_does_not_serve():
     for damaged in (0, 1):
-        cluster = mixed()
+        cluster = mixed().expect_damage()
         damaged = cluster.members[damaged]
         ctl(damaged, "put", "a", "sound")
         damage(damaged)
@@ -126,17 +109,14 @@ def a_sound_member_that_checks_itself_first_serves():
     ctl(cluster.members[0], "put", "a", "sound")
     for member in cluster.members:
         member.restart()
-        comes(member, "initial corruption checking passed; no corruption")
+        wait_for_log(member, "initial corruption checking passed; no corruption")
     equal(ctl(cluster.members[0], "get", "a")[1], "a\nsound\n")
     cluster.stop()
-    for member in cluster.members:  # all at once: nobody can be asked
-        member.start(wait=False)
-    for member in cluster.members:
-        member.wait_healthy()
+    cluster.start()  # all at once: nobody can be asked
     cluster.stop()
     lone = Server(flags=[flag]).start()
     lone.restart()
-    comes(lone, "initial corruption checking passed; no corruption")
+    wait_for_log(lone, "initial corruption checking passed; no corruption")
     lone.stop()
 
 

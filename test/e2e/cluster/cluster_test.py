@@ -37,8 +37,7 @@ def a_leader_killed_under_load_takes_nothing_acknowledged_along():
     time.sleep(1)
     load.stop()
     same_state(cluster.members)
-    for member in cluster.members:
-        load.check(member)
+    cluster.converge()
     print(f"# {load.count()} puts, {len(load.failures())} failures, longest pause "
           f"{max(writer.longest for writer in load.writers):.2f} s")
     cluster.stop()

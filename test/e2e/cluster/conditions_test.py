@@ -109,13 +109,8 @@ def a_cluster_at_the_edge_keeps_acknowledged_writes_when_all_members_are_killed(
     profile = PROFILES["edge"]
     with cluster_under(profile) as cluster:
         began, before = time.monotonic(), bytes_sent(range(MEMBERS), range(MEMBERS))
-        load = Load(cluster.members, writers=MEMBERS)
-        try:
-            while min(writer.count for writer in load.writers) < 20:
-                assert time.monotonic() < began + DEADLINE_SECONDS, f"too few writes: {load.failures()}"
-                time.sleep(0.02)
-        finally:
-            load.stop()
+        with Load(cluster.members, writers=MEMBERS) as load:
+            load.wait_for_writes(20, DEADLINE_SECONDS)
         # A commit needs a round trip to a follower and an fsync there.
         at_least((time.monotonic() - began) / max(writer.count for writer in load.writers),
                  (profile.links[0].rtt_ms + profile.disks[0].fsync_ms) / 1000, "seconds per put")
@@ -125,8 +120,7 @@ def a_cluster_at_the_edge_keeps_acknowledged_writes_when_all_members_are_killed(
             drop_cache(member.data_dir)
         cluster.start()
         same_state(cluster.members, DEADLINE_SECONDS)
-        for member in cluster.members:
-            load.check(member)
+        cluster.converge()
 
 
 if __name__ == "__main__":

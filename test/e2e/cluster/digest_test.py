@@ -41,7 +41,7 @@ def lead(cluster, member):
 
 @test
 def a_follower_that_differs_keeps_its_data_until_it_is_told_to_resync_under_load():
-    cluster = Cluster().start()
+    cluster = Cluster().expect_damage().start()
     cluster.ctl("put", "sound", "1")
     wrong = cluster.others(cluster.leader())[0]
     ctl(wrong, "get", "sound")
@@ -85,7 +85,7 @@ def corrupt_alarm(member):
 
 @test
 def an_alarm_of_data_that_were_healed_is_cleared():
-    cluster = Cluster().start()
+    cluster = Cluster().expect_damage().start()
     cluster.ctl("put", "sound", "1")
     wrong = cluster.others(cluster.leader())[0]
     ctl(wrong, "get", "sound")
@@ -110,7 +110,7 @@ def a_value_that_changed_on_a_disk_raises_the_alarm_and_is_healed():
     for leads in (False, True):
         # Only a leader checks. If `wrong` is to lead, the others must not find it out before it does.
         checks = ["--corrupt-check-time=1s"]
-        cluster = Cluster(flags=[] if leads else checks).start()
+        cluster = Cluster(flags=[] if leads else checks).expect_damage().start()
         cluster.ctl("put", "a", "sound")
         wrong = cluster.others(cluster.leader())[0]
         ctl(wrong, "get", "a")
@@ -133,7 +133,7 @@ def a_value_that_changed_on_a_disk_raises_the_alarm_and_is_healed():
 
 @test
 def a_leader_that_differs_lets_another_lead_and_is_healed():
-    cluster = Cluster().start()
+    cluster = Cluster().expect_damage().start()
     cluster.ctl("put", "sound", "1")
     wrong = cluster.leader()
     damage(wrong)
@@ -164,7 +164,7 @@ def members_of_an_etcd_are_left_alone():
 
 @test
 def a_fenced_member_says_so_votes_and_clients_go_on_elsewhere():
-    cluster = Cluster()
+    cluster = Cluster().expect_damage()
     gate = PeerGate(cluster)
     leader = cluster.start().leader()
     wrong, third = cluster.others(leader)

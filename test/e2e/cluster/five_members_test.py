@@ -10,11 +10,12 @@ import shutil
 import time
 from collections.abc import Callable
 
-from harness import ETCD, RECENT, ROOT, Skip, ctl, equal, official, pick_seed, run, skipped_part, test
-from cluster import Cluster, added, status
+from harness import ETCD, RECENT, Skip, ctl, equal, official, pick_seed, run, skipped_part, test
+from acked import header_revision
+from cluster import Cluster, added, must, status
 from netns import Host, Network
-from pbtiny import delete_request, parse
-from recorder import END, KEYS, PREFIX, Prober, Recorder, Watcher, connect, judge
+from pbtiny import delete_request
+from recorder import END, KEYS, PREFIX, Prober, Recorder, Watcher, judge
 
 CHAPTERS = 12 if os.environ.get("ETCDC_LONG", "0") not in ("", "0") else 1
 CHAPTER_SECONDS = 50.0
@@ -127,10 +128,8 @@ class Story:
             victim.start(wait=False)
 
     def all_die(self) -> None:
-        for member in self.members:
-            member.kill()
-        for member in self.members:
-            member.start(wait=False)
+        self.cluster.kill()
+        self.cluster.start(wait=False)
 
     def two_are_cut_off(self) -> None:
         first = self.some()
@@ -161,12 +160,7 @@ class Story:
 
     def empty(self) -> int:
         """Deletes all keys; returns the revision behind which a history begins with nothing."""
-        client = connect(self.members[0])
-        code, details, reply = client.kv("DeleteRange", delete_request(b"\0", b"\0"))
-        client.close()
-        if code != "OK":
-            raise AssertionError(f"DeleteRange: {code} {details}")
-        return int(dict(parse(dict(parse(reply))[1]))[3])
+        return header_revision(must(self.members, "KV/DeleteRange", delete_request(b"\0", b"\0")))
 
     def chapter(self, number: int, seed: int) -> None:
         behind = self.empty()
@@ -192,26 +186,13 @@ class Story:
             last = probers.pop(self.members[0].name)
             revision, log = judge(self.members, recorders, [last, *probers.values()], watchers, behind)
         except BaseException:
-            print(f"# ETCDC_SEED={seed}; see {self.keep(recorders)}", flush=True)
+            kept = self.cluster.keep_logs("five", story=self.said, operations=[one for source in recorders for one in source.operations])
+            print(f"# ETCDC_SEED={seed}; see {kept}", flush=True)
             raise
         operations = sum(len(recorder.operations) for recorder in recorders)
         kinds = sum(member.binary != ETCD for member in self.members)
         print(f"# chapter {number}: {events} events, {operations} operations, {len(log.changes)} revisions up to {revision}; "
               f"{kinds} of {len(self.members)} members are Go's", flush=True)
-
-    def keep(self, recorders: list[Recorder]) -> str:
-        """What is known, to look into a failure."""
-        folder = os.path.join(ROOT, "build/five")
-        shutil.rmtree(folder, ignore_errors=True)
-        os.makedirs(folder)
-        for member in self.members:
-            shutil.copy(member.log, os.path.join(folder, member.name + ".log"))
-        with open(os.path.join(folder, "story"), "w", encoding="utf-8") as file:
-            file.writelines(line + "\n" for line in self.said)
-        with open(os.path.join(folder, "operations"), "w", encoding="utf-8") as file:
-            for source in recorders:
-                file.writelines(f"{operation}\n" for operation in source.operations)
-        return folder
 
 
 @test

@@ -1,8 +1,11 @@
-"""The judge of test/e2e/cluster/chaos_test.py: it accepts what a store does, and names each thing that none does."""
-import copy
+"""The checks of history.py, acked.py and cluster.py: they accept what a store does, and name each thing that none does."""
+from dataclasses import replace
+from pathlib import Path
 
-from harness import contains, equal, run, test
-from history import Event, Log, Operation, Watched, Wrong, check_operations, check_watch
+from harness import ETCD, contains, ctl, equal, run, test, wait_until
+from acked import Load, Write, Writer
+from cluster import ACCUSATIONS, Cluster
+from history import Event, Log, Operation, Watched, check_operations, check_watch
 
 # Revision 2: a=1. 3: a=2, b=1. 4: a deleted, m=1. 5: a=3
 EVENTS = [Event(b"a", b"1", 2, 2, None, True), Event(b"a", b"2", 2, 3, b"1", True), Event(b"b", b"b1", 3, 3, None, True),
@@ -28,7 +31,7 @@ def history():
 def verdict(check, *args):
     try:
         check(*args)
-    except Wrong as why:
+    except AssertionError as why:
         return str(why)
     return ""
 
@@ -105,10 +108,48 @@ def watches_are_held_to_etcds_promises():
     early.responses.append((3, []))
     contains(told(early), "had not heard")  # complete, it says
     for change in ({"previous": b"9"}, {"create": 1}):
-        event = copy.copy(EVENTS[0])
-        for name, value in change.items():
-            setattr(event, name, value)
-        contains(told(watched(events=[event])), "replaced" if "previous" in change else "whether its key is new")
+        contains(told(watched(events=[replace(EVENTS[0], **change)])), "replaced" if "previous" in change else "whether its key is new")
+    contains(told(watched(events=EVENTS[:2])), "had not heard")  # a part of a revision
+    equal(told(replace(watched(events=EVENTS[:2]), is_cut=True)), "")
+    contains(told(Watched(b"a", b"z", 1, [(3, []), (5, EVENTS)])), "had been complete")
+    contains(told(replace(watched(), has_deletions=False)), "instead of")
+    equal(told(replace(watched(events=EVENTS[3:4]), has_puts=False)), "")
+    bare = watched(start=4, events=[replace(EVENTS[3], previous=None)], end=b"b")
+    equal(["replaced" in verdict(check_watch, Log(EVENTS), bare, compacted) for compacted in (3, 4)], [True, False])
+    contains(verdict(check_watch, Log([replace(EVENTS[0], wire=(b"x", b""))]), watched(events=EVENTS[:1])), "the bytes")
+
+
+@test
+def a_writer_accepts_only_what_it_has_sent():
+    def judge_rows(**rows):
+        """a=1 was acknowledged at revision 2. A transaction with a=2 and b=2 got no response."""
+        writer = Writer([], 0)
+        a, b = writer.prefix + b"a", writer.prefix + b"b"
+        writer.writes, writer.versions = [Write({a: b"1"}, None, 0, 1, 2), Write({a: b"2", b: b"2"}, None, 1)], {a: 2, b: 1}
+        return verdict(writer.compare, {writer.prefix + key.encode(): row for key, row in rows.items()}, 4, "m1")
+    equal(judge_rows(a=(b"1", 2, 2, 1)) + judge_rows(a=(b"2", 2, 3, 2), b=(b"2", 3, 3, 1)), "")
+    for said in judge_rows(), judge_rows(a=(b"1", 3, 3, 1)), judge_rows(a=(b"2", 2, 3, 2)), judge_rows(a=(b"2", 2, 3, 2), b=(b"2", 4, 4, 1)):
+        contains(said, "lost write")
+    contains(judge_rows(a=(b"2", 2, 4, 3), b=(b"2", 3, 4, 2)), "written twice")
+
+
+@test
+def a_cluster_notices_lost_writes_different_hashes_and_accusations():
+    cluster = Cluster(2, ["--heartbeat-interval=20", "--election-timeout=200"])
+    one, two = cluster.members
+    for member in one, two:  # Each is a cluster of its own, and both have the same ID.
+        member.flags += [f"--initial-cluster={member.name}={one.peer_url}", f"--initial-advertise-peer-urls={one.peer_url}"]
+    cluster.start().patience = 0
+    with Load([one], 1) as load:
+        load.wait_for_writes()
+    wait_until(lambda: "lost write: m2" in verdict(cluster.check), "the lost write")
+    ctl(two, "put", "other", "1")
+    wait_until(lambda: "equal hashes" in verdict(cluster.check), "the different hash")
+    cluster.kill()
+    Path(two.log).write_text("data inconsistency detected\n", encoding="ascii")
+    contains(verdict(cluster.stop), "m2 has logged")
+    program = Path(ETCD).read_bytes()
+    equal([text for text in ACCUSATIONS if text.encode() not in program], [], "accusations that no member can log")
 
 
 run()

@@ -11,7 +11,7 @@ from typing import Any
 from harness import (BUILD, ETCD, ETCDCTL, ROOT, Server, Skip, contains, ctl, equal, long_tier, official, run, scratch, test,
                      wait_until, which)
 from certificates import Authority
-from cluster import Writer, added, same_state
+from cluster import Load, added, same_state
 from docs_session import Shell, sessions
 from netns import Host, Network
 
@@ -257,22 +257,16 @@ def joins_go(binary: str) -> None:
     """A lone member of Go's becomes three of ours, and clients that try again notice nothing."""
     first = Server(binary=binary, name="m1").start()
     joiners = [Local(name, first) for name in ("m2", "m3")]
-    writers = [Writer([first, *joiners], number, at=0) for number in range(3)]
-    for writer in writers:
-        writer.start()
+    load = Load([first, *joiners], 3, at=0)
     one_becomes_three(first, joiners)
     joins_again(first, joiners[1])
     first.stop()
     first.binary = ETCD
     first.start()
     wait_for_voters(first, ["m1", "m2", "m3"])
-    for writer in writers:
-        sent = writer.sent
-        wait_until(lambda: writer.acked > sent, lambda: f"a write after {writer.failures[-5:]}")
-        writer.is_over = True
-        writer.join()
-        print(f"# longest pause {writer.longest:.2f} s")
-        writer.check(first)
+    load.wait_for_writes(2)
+    load.stop()
+    load.check(first)
     same_state([first, *joiners])
     stop(*joiners, first)
 

@@ -41,8 +41,7 @@ def the_leader_knows_of_leases_that_a_follower_has_granted_or_revoked():
     equal(lease_call(leader, "timetolive", 2)["TTL"], "-1")
     lease_call(follower, "grant", 4)
     equal(lease_call(leader, "timetolive", 4)["grantedTTL"], "600")
-    for member in cluster.members:
-        member.kill()
+    cluster.kill()
 
 
 @test
@@ -58,8 +57,7 @@ def a_write_that_waits_for_its_check_keeps_its_place():
         assert peer.ended(stream)
         equal(peer.fields(stream)["grpc-status"], "0")
     equal(ctl(follower, "get", "k")[1], "k\nsecond\n")
-    for member in cluster.members:
-        member.kill()
+    cluster.kill()
 
 
 @test
@@ -76,8 +74,7 @@ def a_write_is_judged_by_the_permissions_that_a_follower_has_acknowledged():
         first, second = (client.call("/etcdserverpb.KV/Put", put_request(b"k"), token)[1] for _ in range(2))
         contains((verdict, "etcdserver: revision of auth store is old"), first)  # on which clients retry
         equal(second, verdict)
-    for member in cluster.members:
-        member.kill()
+    cluster.kill()
 
 
 @test
@@ -94,8 +91,7 @@ def a_txn_that_a_compaction_overtakes_is_applied_as_upstream_does():
     contains(peer.fields(3)["grpc-message"], "the transaction was applied")
     same_state(cluster.members)
     contains(dict(parse(Client(leader).kv("Range", range_request(b"k"))[2]))[2], b"written")
-    for member in cluster.members:
-        member.kill()
+    cluster.kill()
 
 
 run()

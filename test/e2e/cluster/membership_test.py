@@ -406,7 +406,7 @@ def a_learner_that_is_left_alone_is_forced_to_be_a_cluster():
 @test
 def a_removed_member_that_is_forced_serves_or_names_a_remedy_that_works():
     for knows in (True, False):
-        cluster = Cluster(3, flags=[LAX]).start()
+        cluster = Cluster(3, flags=[LAX]).expect_damage().start()
         leader = cluster.leader()
         removed = cluster.others(leader)[0]
         member_id = status(removed)["id"]

@@ -102,8 +102,7 @@ def an_upstream_voter_disables_priorities_and_replicas():
         is_refused(Replica("r1", [upstream]), "cannot join with --read-replica")
         is_refused(Replica("r1", [ours]), "cannot join with --read-replica", "(m3) does not support read replicas")
         equal(sorted(roles(ours)), ["m1", "m2", "m3"])
-        for member in cluster.members:
-            member.kill()
+        cluster.kill()
 
 
 # ---- replicas ------------------------------------------------------------------------------------

@@ -32,8 +32,7 @@ def forcing_keeps_a_copy_happens_once_and_suits_upstream():
     survivor, other, _ = cluster.members
     ctl(survivor, "put", "a", "1")
     fails(force(survivor), "is running")
-    for member in cluster.members:
-        member.kill()
+    cluster.kill()
     fails(force(survivor, f"--wal-dir={survivor.dir}"), "has no WAL")
     fails(force(survivor, f"--copy-dir={other.data_dir}"), "nothing was changed")
     assert Path(other.data_dir, "member/snap/db").exists()
@@ -85,7 +84,7 @@ def a_comparison_notices_another_cluster_and_a_url_that_leads_to_another_member(
 
 @test
 def a_comparison_notices_two_leaders_with_the_same_data():
-    cluster = Cluster().start()
+    cluster = Cluster().expect_damage().start()
     first, _, last = cluster.members
     last.stop()
     last.flags = [*last.flags, "--force-new-cluster", f"--listen-peer-urls=http://127.0.0.1:{free_port()}"]

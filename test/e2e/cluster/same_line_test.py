@@ -7,8 +7,9 @@ import shutil
 import signal
 import subprocess
 
-from harness import BUILD, ETCD, LONG_ONLY, Server, Skip, contains, ctl, equal, run, scratch, test, wait_until
+from harness import ETCD, LONG_ONLY, Server, Skip, contains, ctl, equal, run, scratch, test, wait_until
 from certificates import Authority
+from cluster import Cluster
 from conditions import PROFILES, network_under
 from slowfs import slow_disk
 
@@ -28,11 +29,12 @@ class Member(Server):
         return [*self.prefix, ETCD, "--name", self.name, "--data-dir", self.data_dir, *self.own, *self.flags]
 
 
-class Hosts:
+class Hosts(Cluster):
     def __init__(self, members, addresses):
         authority = Authority()
         cert, key = authority.sign("member", ",".join(f"IP:{address}" for address in addresses))
-        self.members, self.acknowledged = members, set()
+        super().__init__(members=members)
+        self.acknowledged = set()
         self.credentials = ["--cacert", authority.ca]
         for member in members:
             member.env = {"ETCD_JOIN_PASSWORD": PASSWORD}
@@ -97,6 +99,8 @@ class Hosts:
 
     def roll_back(self):
         """Only the leader that has seen the lost acknowledgements notices a rollback, so an election means another try."""
+        self.check()
+        self.expect_damage()
         while True:
             roles = self.wait_whole()
             leader, member = (next(each for each in self.members if roles[each.name][1] == role) for role in ("leader", "follower"))
@@ -129,15 +133,8 @@ class Hosts:
     def restore_all(self):
         backup = os.path.join(scratch("backup"), "backup.db")
         self.ctl(self.members[0], "snapshot", "save", backup)
-        cluster = ",".join(f"{member.name}={member.peer_url}" for member in self.members)
-        for member in self.members:
-            member.kill()
-            shutil.rmtree(member.data_dir)
-            subprocess.run([f"{BUILD}/etcdutl", "snapshot", "restore", backup, "--name", member.name, "--data-dir", member.data_dir,
-                            "--initial-cluster", cluster, "--initial-advertise-peer-urls", member.peer_url,
-                            "--initial-cluster-token=restored"], check=True, capture_output=True)
-        for member in self.members:
-            member.start(wait=False)
+        self.kill()
+        self.restore(backup, "--initial-cluster-token=restored").start(wait=False)
         self.wait_whole()
         self.check_writes()
 
@@ -154,10 +151,6 @@ class Hosts:
         down.stop()
         reason = f"{down.name} ({roles[down.name][0]}) does not respond to the leader"
         wait_until(lambda: f"\nfailure tolerance: 0; {reason}\n" in self.ctl(up, "top", "--once", "--interval=100ms")[1], reason)
-
-    def stop(self):
-        for member in self.members:
-            member.stop()
 
 
 @test

@@ -94,7 +94,6 @@ def members_that_lag_crash_or_join_during_a_migration_agree():
     cluster.members.append(added(last, Server(name="new"), ROOT).start())
     for member in cluster.members:
         equal(keys_of(member), ["missed", "replayed"], member.name)
-        assert "data inconsistency" not in member.logged()
     cluster.stop()
 
 
@@ -185,8 +184,7 @@ def a_member_that_has_missed_a_rollback_follows_it():
     time.sleep(0.5)  # in which it must not conclude that all members run etcd.c
     narrow_grant(cut_off)
     equal(role_at(third.start()), role_at(cut_off))
-    for member in cluster.members:
-        member.kill()
+    cluster.kill()
 
 
 @test
@@ -218,7 +216,7 @@ def the_last_member_to_migrate_agrees_with_those_of_0_2():
 @test
 def a_difference_is_reported_under_an_upstream_leader():
     """Upstream 3.4 splits itself: only the member that proposes a Txn checks the revisions that it reads."""
-    cluster = Cluster(binaries=[ETCD, which("etcd"), which("etcd")]).start()
+    cluster = Cluster(binaries=[ETCD, which("etcd"), which("etcd")]).expect_damage().start()
     ours, proposer, other = cluster.members
     ctl(cluster.leader(), "move-leader", f"{status(proposer)['id']:x}")
     proposer.wait_healthy()

@@ -28,8 +28,7 @@ def works_with(binary):
                 member.start()
         load.stop()
         same_state(cluster.members)
-        for member in cluster.members:
-            load.check(member)
+        cluster.converge()
         cluster.stop()
 
 
@@ -72,8 +71,7 @@ def migrates_member_by_member(go, reports_progress=True):
     load.stop()
     ctl(cluster.members[0], "put", "by", "all")
     same_state(cluster.members)
-    for member in cluster.members:
-        load.check(member)
+    cluster.converge()
     revision = json.loads(ctl(cluster.members[0], "get", "by", "-w", "json")[1])["header"]["revision"]
     watcher.finish(revision)
     log = read_log(cluster.members[0], revision, asks=reports_progress)

@@ -85,7 +85,7 @@ class Run:
         jwt = [f"--auth-token=jwt,sign-method=HS256,priv-key={key},ttl=1h"] if self.identity == "jwt" else []
         self.oracle.flags = [*FLAGS, *jwt, "--election-timeout=500"]
         self.oracle.start()
-        Cluster(members=self.members, flags=[*FLAGS, *jwt]).start()
+        self.cluster = Cluster(members=self.members, flags=[*FLAGS, *jwt]).start()
         for user, role in zip(("root", *USERS), ("root", *ROLES), strict=True):
             self.administer("Auth/UserAdd", message(f1=user, f2=PASSWORD))
             self.administer("Auth/RoleAdd", message(f1=role))
@@ -277,10 +277,7 @@ class Run:
         for member in self.members:
             member.stop()
             member.binary = binary
-        for member in self.members:
-            member.start(wait=False)
-        for member in self.members:
-            member.wait_healthy()
+        self.cluster.start()
         self.log_in_all()
         self.compare_states()
 
@@ -304,8 +301,7 @@ class Run:
                 self.compare_states()
             if number % (REQUESTS // 7) == 0:
                 events.get(number // (REQUESTS // 7), lambda: self.make_leader(self.rng.choice(self.members)))()
-        for member in self.ours():
-            assert "data inconsistency" not in member.logged(), f"{member.name} reports a difference"
+        self.cluster.check_logs()
         self.restart_all_as(ETCD)
         self.restart_all_as(self.oracle.binary)
 

@@ -2,19 +2,19 @@
 
 $ETCDC_3_8 can name a directory with a later build of 3.8."""
 import contextlib
-import itertools
 import json
 import os
 import re
+import shutil
 import signal
 import subprocess
-import threading
 from pathlib import Path
 
 from harness import (ETCD, IS_LONG, LONG_ONLY, ROOT, Server, Skip, contains, ctl, equal, official, run, scratch, test,
                      wait_until, which)
-from cluster import Cluster, added, status, wait_for_log
-from pbtiny import Client, message, parse, put_request, range_request
+from acked import Load, connect, new_keys
+from cluster import Cluster, added, must, status, wait_for_log
+from pbtiny import message, parse, put_request
 from previous_release import release_0_4
 from wal_entries import normal_entries
 
@@ -26,7 +26,7 @@ SNAPSHOT_COUNT = 3000
 FLAGS = ["--bcrypt-cost=4", "--strict-reconfig-check=false", f"--snapshot-count={SNAPSHOT_COUNT}"]
 PUBLISHED = "published local member"
 # Upstream 3.7.4 and later log "dropping" where earlier releases panic.
-HARM = re.compile(r'^panic|"level":"(panic|fatal)"|dropping legacy v2|dropped a proposal|data inconsistency', re.M)
+HARM = re.compile(r'^panic|"level":"(panic|fatal)"|dropping legacy v2|dropped a proposal', re.M)
 
 
 def release_of(binary):
@@ -46,77 +46,27 @@ def upstream(release):
     return binary
 
 
-def log_in(client, seconds=5):
-    """Returns the metadata for root's calls, or None."""
-    code, _, reply = client.call("/etcdserverpb.Auth/Authenticate", message(f1="root", f2="pw"), timeout=seconds)
-    return [("token", dict(parse(reply))[2].decode())] if code == "OK" else None
-
-
-def must(member, method, body=b""):
-    """Repeats the call until it succeeds, and returns the fields of the response."""
-    def attempt():
-        with contextlib.closing(Client(member)) as client:
-            outcome[:] = client.call(f"/etcdserverpb.{method}", body, log_in(client), timeout=10)
-        return outcome[0] == "OK"
-    outcome = []
-    wait_until(attempt, lambda: f"{method} at {member.name}: {outcome}\n{member.logged()[-2000:]}")
-    return parse(outcome[2])
-
-
-def id_of(member):
-    return dict(parse(dict(must(member, "Maintenance/Status"))[1]))[2]
-
-
 class Site(Cluster):
     """Three members, and a client that puts new keys at each of them in turn."""
 
     def __init__(self, binaries):
         super().__init__(flags=FLAGS, binaries=binaries)
-        self.everyone = list(self.members)
-        self.acknowledged = []
-        self.is_over = threading.Event()
-        self.writer = threading.Thread(target=self.write, daemon=True)
+        self.load = Load(self.members, 1, starts=False, workload=new_keys, pause=0.03, stay=3, timeout=1)
         for member in self.members:
             member.env = {"ETCD_SNAPSHOT_CATCHUP_BYTES": "0", "ETCD_SNAPSHOT_CATCHUP_ENTRIES": "10", "ETCD_LOGGER": "zap"}
 
-    def begin(self):
-        self.start()
-        must(self.members[0], "Auth/UserAdd", message(f1="root", f2="pw"))
-        must(self.members[0], "Auth/UserGrantRole", message(f1="root", f2="root"))
-        must(self.members[0], "Auth/AuthEnable")
-        for member in self.members:
-            member.ctl_flags = ["--user=root:pw"]
-        self.writer.start()
-
-    def write(self):
-        keys = (b"w/%d" % number for number in itertools.count())
-        for member in itertools.cycle(self.members):
-            with contextlib.closing(Client(member)) as client:
-                token = log_in(client, 1)
-                for key in itertools.islice(keys, 3):
-                    if self.is_over.wait(0.03):
-                        return
-                    if token and client.call("/etcdserverpb.KV/Put", put_request(key, key), token, timeout=1)[0] == "OK":
-                        self.acknowledged.append(key)
-
     def unharmed(self):
-        for member in self.everyone:
+        for member in self.members + self.outsiders:
             if found := HARM.search(log := member.logged()):
                 raise AssertionError(f"{member.name}: {log[found.start():][:1500]}")
         return True
 
-    def check(self):
+    def settle(self):
         """Writes continue, and every member has all acknowledged ones, and the same history."""
-        count = len(self.acknowledged) + 3
-        wait_until(lambda: self.unharmed() and len(self.acknowledged) >= count, "further writes")
-        revisions = []
-        for member in self.members:
-            reply = must(member, "KV/Range", range_request(b"w/", b"w0"))
-            values = {dict(parse(row))[5] for number, row in reply if number == 2}
-            equal(set(self.acknowledged[:count]) - values, set(), f"writes that {member.name} has lost")
-            revisions.append(dict(parse(dict(reply)[1]))[3])
-        hashes = {dict(must(member, "Maintenance/HashKV", message(f1=min(revisions))))[2] for member in self.members}
-        equal(len(hashes), 1, "different hashes")
+        self.unharmed()
+        self.load.wait_for_writes(3)
+        self.converge()
+        self.unharmed()
 
     def switch(self, member, binary=None, signum=signal.SIGTERM):
         member.stop(signum)
@@ -124,20 +74,11 @@ class Site(Cluster):
         starts = member.logged().count(PUBLISHED)
         member.start(wait=False)  # With authentication, /health fails in 3.5.0.
         wait_until(lambda: self.unharmed() and member.logged().count(PUBLISHED) > starts, lambda: member.logged()[-3000:])
-        self.check()
+        self.settle()
 
     def roll(self, binary):
         for member in self.members:
             self.switch(member, binary)
-
-    def lead(self, member):
-        def leads():
-            leader = dict(must(member, "Maintenance/Status")).get(4)
-            if leader != target and leader in by_id:
-                ctl(by_id[leader], "move-leader", f"{target:x}", check=False)
-            return leader == target
-        by_id, target = {id_of(one): one for one in self.members}, id_of(member)
-        wait_until(leads, f"{member.name} leads")
 
     def send_snapshot(self, sender, receiver):
         self.switch(sender)  # Upstream does not compact its log for 30 s after it has sent a snapshot.
@@ -146,10 +87,10 @@ class Site(Cluster):
         logged = len(receiver.logged())
         # A member keeps some entries before its snapshot, and releases before 3.6 have no flag for that.
         kept = 5000 if json.loads(sender.get("/version")[2])["etcdserver"] < "3.6" else 10
-        with contextlib.closing(Client(sender)) as client:
-            put, token = client.channel.unary_unary("/etcdserverpb.KV/Put"), log_in(client, 60)
+        with contextlib.closing(connect(sender)) as client:
+            put = client.channel.unary_unary("/etcdserverpb.KV/Put")
             for _ in range((kept + SNAPSHOT_COUNT) // 200 + 5):
-                for call in [put.future(put_request(b"filler"), timeout=60, metadata=token) for _ in range(200)]:
+                for call in [put.future(put_request(b"filler"), timeout=60, metadata=client.token) for _ in range(200)]:
                     call.exception()
         self.switch(receiver)
         contains(receiver.logged()[logged:], '"applied snapshot"')
@@ -157,10 +98,10 @@ class Site(Cluster):
     def try_learner(self, binary):
         """Returns the learner, after it has caught up and has been removed again."""
         first = self.members[0]
-        learner = added(first, Server(binary, name=f"learner{len(self.everyone)}", flags=FLAGS, env=first.env), "--learner")
-        self.everyone.append(learner.start(wait=False))
+        learner = added(first, Server(binary, name=f"learner{len(self.outsiders)}", flags=FLAGS, env=first.env), "--learner")
+        self.outsiders.append(learner.start(wait=False))
         wait_until(lambda: self.unharmed() and PUBLISHED in learner.logged(), learner.logged)
-        self.check()
+        self.settle()
         listed = re.search(rf"^(\w+), started, {learner.name}, \S+, {learner.url}, true", ctl(first, "member", "list")[1], re.M)
         learner.process.expect_exit(0)
         ctl(first, "member", "remove", listed[1])
@@ -176,12 +117,13 @@ class Site(Cluster):
 def site_of(binary):
     site = Site([binary] * 3)
     try:
-        site.begin()
-        yield site
-        site.check()
+        site.start().add_root()
+        must(site.members, "Auth/AuthEnable")
+        with site.load:
+            yield site
+            site.settle()
     finally:
-        site.is_over.set()
-        for member in site.everyone:
+        for member in site.members + site.outsiders:
             member.kill()
 
 
@@ -264,8 +206,7 @@ def every_release_applies_the_entries_that_were_proposed_before_it_started():
                 contains(ctl(late, "member", "list")[1], member.url, release)
             equal(HARM.search(late.logged()), None, release)
         finally:
-            for member in cluster.members:
-                member.kill()
+            cluster.kill()
 
 
 @test
@@ -283,6 +224,49 @@ def the_log_of_0_4_needs_an_upgrade_before_a_rollback():
         site.lead(site.members[1])
         site.try_learner(theirs)
         site.roll(theirs)
+
+
+def upgrades_and_rolls_back(site):
+    """Each member leads after each replacement, so each release follows the other."""
+    previous = site.members[0].binary
+    for binary in ETCD, previous, ETCD:
+        for member in site.members:
+            site.switch(member, binary)
+            for leader in site.members:
+                site.lead(leader)
+                site.settle()
+
+
+@test
+def a_restored_cluster_of_0_4_upgrades_and_rolls_back():
+    previous, snapshot = release_0_4(), scratch("snapshot") + "/db"
+    for token in "etcd-cluster", "another":
+        with site_of(previous) as site:
+            site.settle()
+            site.load.stop()
+            site.converge()
+            ctl(site.members[0], "snapshot", "save", snapshot)
+            site.kill()
+            site.restore(snapshot, f"--initial-cluster-token={token}", programs=os.path.dirname(previous)).start()
+            site.load.start()
+            upgrades_and_rolls_back(site)
+
+
+@test
+def a_forced_cluster_of_0_4_upgrades_and_rolls_back():
+    with site_of(release_0_4()) as site:
+        survivor, *lost = site.members
+        site.settle()
+        site.load.stop()
+        site.converge()
+        site.stop()
+        survivor.flags.append("--force-new-cluster")
+        survivor.start().flags.pop()
+        site.load.start()
+        for member in lost:
+            shutil.rmtree(member.data_dir)
+            added(survivor, member).start()
+        upgrades_and_rolls_back(site)
 
 
 def returns_as(release, first, while_down):
@@ -365,7 +349,7 @@ def a_cluster_of_ours_moves_to_3_8_and_returns_with_or_without_a_downgrade():
             return
         site.wait_for_version("3.8")
 
-        must(m1, "Maintenance/Downgrade", message(f1=1, f2="3.7"))
+        must([m1], "Maintenance/Downgrade", message(f1=1, f2="3.7"))
         for member in site.members:
             wait_until(lambda one=member: '"storage":"3.7.0"' in one.get("/version")[2], "storage version 3.7")
         site.switch(m1, ETCD)
@@ -373,7 +357,7 @@ def a_cluster_of_ours_moves_to_3_8_and_returns_with_or_without_a_downgrade():
         site.switch(m2, ETCD)
         assert "has been downgraded" not in m1.logged()
         site.switch(m3, ETCD)
-        wait_until(lambda: not dict(must(m1, "Maintenance/Status"))[13], "the end of the downgrade")
+        wait_until(lambda: not dict(parse(must([m1], "Maintenance/Status")))[13], "the end of the downgrade")
         site.try_learner(ETCD)
 
 
@@ -387,10 +371,8 @@ def an_upstream_member_joins_before_the_cluster_version_is_decided():
     for is_restored in False, True:
         cluster = Cluster(flags=FLAGS)
         m1, m2, _ = cluster.members
-        for member in (m1, m2) if is_restored else ():
-            subprocess.run([os.path.dirname(ETCD) + "/etcdutl", "snapshot", "restore", snapshot, "--name", member.name, "--data-dir",
-                            member.data_dir, "--initial-advertise-peer-urls", member.peer_url, *member.flags[:2]],
-                           capture_output=True, check=True)
+        if is_restored:
+            cluster.restore(snapshot, members=[m1, m2])
         m1.start(wait=False)
         m2.start()
         assert not is_restored or json.loads(m2.get("/version")[2])["etcdcluster"] != "not_decided"

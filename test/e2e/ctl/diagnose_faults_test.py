@@ -209,7 +209,7 @@ def certificates(binary):
 
 
 def inconsistency(binary):
-    cluster = sick_cluster(binary, ["--on-inconsistency=fence" if binary == ETCD else "--corrupt-check-time=1s"]).start()
+    cluster = sick_cluster(binary, ["--on-inconsistency=fence" if binary == ETCD else "--corrupt-check-time=1s"]).expect_damage().start()
     leader, victim, _ = roles(cluster)
     ctl(leader, "put", "sound", "1")
     same_state(cluster.members)
@@ -405,8 +405,7 @@ def a_slow_disk_of_upstream_etcd_is_found():
             cluster.start()
             expect(first, "slow-disk", victim, evidence="WAL fsyncs")
         finally:
-            for member in cluster.members:
-                member.kill()
+            cluster.kill()
 
 
 @both_ways()

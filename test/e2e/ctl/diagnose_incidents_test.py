@@ -35,8 +35,7 @@ def running(cluster: Cluster) -> Iterator[list[Server]]:
         leader = cluster.start().leader()
         yield [leader, *cluster.others(leader)]
     finally:
-        for member in cluster.members:
-            member.kill()
+        cluster.kill()
         network().heal()
 
 

@@ -1,40 +1,26 @@
 """etcdctl top, against every server that it is for: ours, Debian's etcd 3.4 and Go's etcd 3.7."""
 import fcntl
+import itertools
 import json
 import os
 import pty
 import struct
 import subprocess
 import termios
-import threading
 import time
 from collections.abc import Callable
 from typing import Any
 
 from harness import BUILD, ETCD, ETCDCTL, ROOT, Server, binaries, contains, ctl, equal, long_tier, run, test, wait_until
 from certificates import Authority, SecureServer
-from cluster import Cluster
+from cluster import Cluster, Load
+from pbtiny import op, put_request, txn_request
 
 
-class Writer:
-    """Changes the same keys in one transaction after the other, until the end of the block."""
-
-    def __init__(self, server: Server, *keys: str) -> None:
-        self.server = server
-        self.request = "\n" + "".join(f"put {json.dumps(key)} x\n" for key in keys) + "\n\n"
-        self.is_over = threading.Event()
-        self.thread = threading.Thread(target=self.write, daemon=True)
-
-    def write(self) -> None:
-        while not self.is_over.is_set():
-            ctl(self.server, "txn", stdin=self.request)
-
-    def __enter__(self) -> None:
-        self.thread.start()
-
-    def __exit__(self, *_: object) -> None:
-        self.is_over.set()
-        self.thread.join()
+def changing(server: Server, *keys: str) -> Load:
+    """Changes the same keys in one transaction after the other."""
+    request = txn_request(success=[op(put=put_request(key, "x")) for key in keys])
+    return Load([server], 1, workload=lambda _: itertools.repeat(("Txn", request, {})), pause=0.01)
 
 
 def top(server: Server, *args: str) -> Any:
@@ -48,11 +34,12 @@ def top_shows_members_and_what_changes_most() -> None:
         leader = cluster.leader()
         away, asked = cluster.others(leader)
         away.stop()
-        with Writer(asked, "hot/a/1", "hot/a/2", "hot/b/1", "cold/1", "bad\x1b[2J"):
+        with changing(asked, "hot/a/1", "hot/a/2", "hot/b/1", "cold/1", "bad\x1b[2J") as load:
             told = top(asked)
             deep = top(asked, "hot/", "--limit=1")
             named = top(asked, "--sort=name")
             text = ctl(asked, "top", "--once", "--interval=2s")[1]
+        equal(load.failures(), [])
         equal([member["name"] for member in told["members"]], ["m1", "m2", "m3"], binary)
         by_name = {member["name"]: member for member in told["members"]}
         equal([by_name[server.name]["role"] for server in (leader, asked, away)], ["leader", "follower", "down"], binary)
@@ -168,7 +155,7 @@ def top_on_a_terminal_is_drawn_again_and_fits_the_window() -> None:
     keys = [f"p{i:02}/x" for i in range(30)]
     for key in (b"q", b"\x03"):
         view = View(server, 20)
-        with Writer(server, "bad\x1b[2J", *keys, "z/" + 50 * "x"):
+        with changing(server, "bad\x1b[2J", *keys, "z/" + 50 * "x") as load:
             lines = view.frame(lambda lines: any("p01/" in line for line in lines))
             equal((len(lines), lines[0].split()[0], lines[1].split()[0]), (20, "MEMBER", server.name))
             contains(lines[-1], "(total)")
@@ -177,6 +164,7 @@ def top_on_a_terminal_is_drawn_again_and_fits_the_window() -> None:
             view.frame(lambda lines: len(lines) == 20 and "127.0.0.1" in below(lines, "REQS/S"))
             view.resize(10)
             contains(view.frame(lambda lines: len(lines) == 10)[-1], "(total)")
+        equal(load.failures(), [])
         view.end(key)
 
 

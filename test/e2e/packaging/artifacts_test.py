@@ -3,23 +3,19 @@ cluster, and a rolling upgrade from 0.3 and its rollback under load. Only with E
 import ctypes
 import functools
 import glob
-import itertools
 import json
 import os
 import re
 import shutil
 import subprocess
 import tarfile
-import threading
-import time
 from pathlib import Path
 
-from harness import ROOT, Server, contains, ctl, equal, run, scratch, test, wait_until, which
-from acked import everything
-from cluster import CALL_SECONDS, Cluster, same_state
+from harness import ROOT, Server, contains, ctl, equal, run, scratch, test, which
+from acked import Load, new_keys
+from cluster import Cluster, same_state
 from fresh_system import FreshSystem, pristine
 from machine import UNIT, Machine
-from pbtiny import Client, put_request
 
 VERSION = re.match(r"[\d.]+", subprocess.check_output([f"{ROOT}/tools/version"], text=True))[0]
 PREVIOUS = "8bfd7119"  # the last commit of 0.3
@@ -130,34 +126,6 @@ class ArchiveHost(Host):
         self.follow_readme(directory, "install .* /usr/local/bin")
 
 
-class Writer(threading.Thread):
-    """Writes each key once, so that a later write cannot hide a lost one. After a failure it uses the next member."""
-
-    def __init__(self, members: list[Host], number: int) -> None:
-        super().__init__(daemon=True)
-        self.members, self.number = members, number
-        self.acked: dict[bytes, bytes] = {}
-        self.is_over = False
-
-    def run(self) -> None:
-        clients = [Client(member) for member in self.members]
-        at = self.number
-        for step in itertools.takewhile(lambda _: not self.is_over, itertools.count()):
-            key, value = b"load/%d/%d" % (self.number, step), b"%d" % step * 20
-            if clients[at % len(clients)].call("/etcdserverpb.KV/Put", put_request(key, value), timeout=CALL_SECONDS)[0] == "OK":
-                self.acked[key] = value
-            else:
-                at += 1
-            time.sleep(0.005)
-        for client in clients:
-            client.close()
-
-
-def wait_for_writes(writers: list[Writer]) -> None:
-    goals = [len(writer.acked) + 200 for writer in writers]
-    wait_until(lambda: all(len(writer.acked) >= goal for writer, goal in zip(writers, goals)), "200 more writes of each client")
-
-
 def cluster_of(kind: type[Host], directory: Path, systems: list[str]) -> Cluster:
     # The machines' mounts vanish with this process.
     equal(ctypes.CDLL(None).unshare(CLONE_NEWNS), 0, "unshare")
@@ -182,32 +150,19 @@ def runs_a_cluster(kind: type[Host]) -> None:
 def upgrades_and_rolls_back(kind: type[Host], new: Path, debian: str) -> None:
     cluster = cluster_of(kind, previous_release(), [debian] * 3)
     equal([host.running_version() for host in cluster.members], ["0.3.0"] * 3)
-    writers = [Writer(cluster.members, number) for number in range(6)]
-    for writer in writers:
-        writer.start()
-    try:
-        wait_for_writes(writers)
+    with Load(cluster.members, workload=new_keys, pause=0.005) as load:
+        load.wait_for_writes(200)
         for directory, version in ((new, VERSION), (previous_release(), "0.3.0")):
             leader = cluster.leader()
             for host in [*cluster.others(leader), leader]:
                 host.upgrade(directory)
                 host.restart()
                 equal(host.running_version(), version)
-                wait_for_writes(writers)
-    finally:
-        for writer in writers:
-            writer.is_over = True
-        for writer in writers:
-            writer.join()
-    acked = {key: value for writer in writers for key, value in writer.acked.items()}
-    for host in cluster.members:
-        client = Client(host)
-        rows = everything(client)
-        client.close()
-        equal([key for key, value in acked.items() if key not in rows or rows[key][0] != value][:10], [], f"lost at {host.name}")
+                load.wait_for_writes(200)
+    cluster.converge()
     same_state(cluster.members)
     equal(cluster.members[0].installed_ctl("alarm", "list"), "")
-    print(f"# {len(acked)} acknowledged writes", flush=True)
+    print(f"# {load.count()} acknowledged writes", flush=True)
     cluster.stop()
 
 

@@ -7,6 +7,7 @@ import subprocess
 import time
 
 from harness import Server, contains, ctl, equal, free_port, run, scratch, test, wait_until, which
+from cluster import Cluster
 
 
 def lines_of(server, message):
@@ -381,25 +382,11 @@ def the_log_has_the_lines_that_tools_wait_for():
     equal(added[0]["added-peer-peer-urls"], ["http://localhost:2380"])
 
 
-def cluster(binary, count=3):
-    """Members of another etcd that know each other."""
-    servers = [Server(binary=binary, name=f"m{i}", flags=["--logger=zap", "--snapshot-count=20"]) for i in range(count)]
-    members = ",".join(f"{server.name}={server.peer_url}" for server in servers)
-    for server in servers:
-        command = server.command()
-        command[command.index("--initial-cluster") + 1] = members
-        server.command = lambda command=command: command
-        server.start(wait=False)
-    for server in servers:
-        server.wait_healthy()
-    return servers
-
-
 @test
 def a_member_of_three_becomes_a_cluster_of_its_own():
     """The directory of one member of a Go cluster, with the command line it had there."""
     stock = which("etcd")
-    servers = cluster(stock)
+    servers = Cluster(binaries=[stock] * 3, flags=["--logger=zap", "--snapshot-count=20"]).start().members
     first = servers[0]
     for i in range(30):  # beyond a snapshot, whose configuration has three voters
         ctl(first, "put", f"key{i}", str(i))
@@ -415,7 +402,7 @@ def a_member_of_three_becomes_a_cluster_of_its_own():
     wait_for(ours, "forcing restart member")
     equal(ctl(ours, "get", "key29", "--print-value-only")[1], "29\n")
     members = json.loads(ctl(ours, "member", "list", "-w=json")[1])["members"]
-    equal([member["name"] for member in members], ["m0"])
+    equal([member["name"] for member in members], ["m1"])
     equal(members[0]["peerURLs"], [first.peer_url])
     ctl(ours, "put", "after", "alone")
     ours.command = lambda: command  # the flag is for one start

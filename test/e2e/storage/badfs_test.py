@@ -10,7 +10,7 @@ import subprocess
 import time
 
 from harness import Server, contains, equal, run, test
-from acked import Load, hash_kv
+from acked import CrashLoad, hash_kv
 from badfs import shim
 from datadir import check_db, db_path, note
 from pbtiny import Client, put_request, range_request
@@ -23,7 +23,7 @@ FLAGS = ["--snapshot-count", "60", "--snapshot-catchup-entries", "20", "--backen
 def founded():
     """A member with some history, stopped."""
     server = Server(flags=FLAGS).start()
-    load = Load(server, writers=2).start()
+    load = CrashLoad(server, writers=2).start()
     time.sleep(0.2)
     load.stop()
     equal(server.stop(), -signal.SIGTERM)
@@ -35,7 +35,7 @@ def whole_again(server, load, what):
     server.start()
     client = Client(server)
     try:
-        load.check(client)
+        load.check(server)
     except AssertionError as why:
         raise AssertionError(f"{what}: {why}") from why
     before = hash_kv(client)
@@ -63,8 +63,7 @@ def ends(call, part, nth, error, words):
         status = server.process.wait(60)
     except subprocess.TimeoutExpired as late:
         raise AssertionError(f"{what}: it goes on: {server.logged()[-1000:]}") from late
-    if load.compactor.ident is not None:
-        load.stop()
+    load.stop()
     contains(server.logged(), "badfs: " + call, what)
     equal(status, 1, f"{what}: {server.logged()[-1500:]}")
     last = server.logged().strip().splitlines()[-1]
@@ -123,7 +122,6 @@ def an_allocation_that_is_refused_once_is_asked_for_again():
     server.start()
     load.start()
     time.sleep(1.5)
-    load.is_over = True
     load.stop()
     equal(server.process.poll(), None, server.logged()[-1000:])
     equal(server.stop(), -signal.SIGTERM)
@@ -178,12 +176,10 @@ def interrupted_calls_and_short_transfers_are_nothing():
     time.sleep(1)
     load.wait_for_writes()
     load.stop()
-    assert all(w.pending is None and w.acked > 0 for w in load.writers), "a writer was refused"
+    equal(load.failures(), [])
     server.kill()
     server.start()
-    client = Client(server)
-    load.check(client)
-    client.close()
+    load.check(server)
     equal(server.stop(), -signal.SIGTERM)
     whole_again(server, load, "short transfers")
 

@@ -7,13 +7,13 @@ import os
 import shutil
 import signal
 import subprocess
-import threading
 import time
 
 from harness import ETCD, Server, Unsupported, alarm_comes, contains, ctl, equal, free_port, long_tier, run, test, wait_until
-from datadir import check_db, files, first, hash_kv, must, note, serving
+from acked import Load, overwriting
+from datadir import check_db, files, hash_kv, must, note, serving
 from mounts import fill, mounted, unmount
-from pbtiny import Client, delete_request, put_request, range_request
+from pbtiny import Client, delete_request
 
 NOBODY = 65534
 MIB = 1024 * 1024
@@ -339,37 +339,9 @@ def no_space_for_a_new_member_is_refused_and_starts_once_there_is():
     unmount(point)
 
 
-class Load(threading.Thread):
-    """Writes until it is refused; keeps what was acknowledged."""
-
-    def __init__(self, server, number, size):
-        threading.Thread.__init__(self)
-        self.server, self.number, self.size = server, number, size
-        self.acked, self.said = {}, ""
-
-    def run(self):
-        client = Client(self.server)
-        serial = 0
-        while serial < 5000:
-            serial += 1
-            key = b"w%d/%d" % (self.number, serial % 40)
-            value = (b"%d." % serial) + os.urandom(self.size)
-            code, details, _ = client.kv("Put", put_request(key, value))
-            if code != "OK":
-                self.said, self.last = f"{code} {details}", (key, value)
-                break
-            self.acked[key] = value
-        client.close()
-
-
-def holds(server, loads):
+def holds(server, load):
     client = Client(server)
-    for load in loads:
-        for key, value in load.acked.items():
-            reply = must(client.kv("Range", range_request(key=key)))
-            held = first(first(reply, 2, b""), 5, b"")
-            if held != value and (key, held) != load.last:  # the one under way may have been done
-                raise AssertionError(f"{key}: {held[:20]}, acknowledged was {value[:20]}")
+    load.check(server)
     hashed = hash_kv(client)
     client.close()
     return hashed
@@ -382,38 +354,33 @@ def runs_full(leave, size, threads=3):
     server.start()
     ctl(server, "put", "first", "1")
     filler = fill(point, leave)
-    loads = [Load(server, i, size) for i in range(threads)]
-    for load in loads:
-        load.start()
-    for load in loads:
-        load.join()
-    acked = sum(len(load.acked) for load in loads)
+    with Load([server], threads, workload=overwriting(40, size), retries=False, timeout=60) as load:
+        load.wait_for_writes(5000, 600)
     # It goes on, says why, and does what frees space.
     equal(server.process.poll(), None, server.logged()[-2000:])
-    for load in loads:
-        contains(load.said, "RESOURCE_EXHAUSTED etcdserver: mvcc: database space exceeded")
+    equal(sum("RESOURCE_EXHAUSTED etcdserver: mvcc: database space exceeded" in one for one in load.failures()), threads, load.failures())
     alarm_comes(server)
     client = Client(server)
     must(client.kv("DeleteRange", delete_request(b"none")))
     client.close()
     server.kill()
     serving(server.start(wait=False))  # as full as before
-    holds(server, loads)
+    holds(server, load)
     server.kill()
     os.unlink(filler)
     server.start(wait=False)
     serving(server)
-    before = holds(server, loads)
+    before = holds(server, load)
     server.kill()
     serving(server.start(wait=False))
-    equal(holds(server, loads), before, "HashKV after one more kill")
+    equal(holds(server, load), before, "HashKV after one more kill")
     equal(ctl(server, "get", "first", "--print-value-only")[1], "1\n")
     ctl(server, "alarm", "disarm")
     equal(ctl(server, "put", "last", "1")[1], "OK\n")
     server.stop(signal.SIGTERM)
     check_db(os.path.join(server.data_dir, "member/snap/db"))
     unmount(point)
-    note(f"{leave // 1024} KiB left, values of {size}: {acked} keys acknowledged, then {loads[0].said[:100]}")
+    note(f"{leave // 1024} KiB left, values of {size}: {load.count()} writes acknowledged")
 
 
 @test

@@ -7,7 +7,7 @@ import threading
 import time
 
 from harness import ETCDCTL, Server, contains, ctl, equal, long_tier, run, test
-from acked import Load, hash_kv
+from acked import CrashLoad, hash_kv
 from datadir import long_form
 from cluster import Cluster, same_state
 from failpoints import (AT_FOUNDING, ETCD, IN_DEFRAG, IN_SNAPSHOT, ON_FOLLOWERS, POINTS, UNDER_LOAD, Failpoints,
@@ -75,16 +75,14 @@ def the_protocol_is_gofails():
 def a_sleeping_disk_only_makes_it_slow():
     points = Failpoints()
     server = server_with(points).start()
-    load = Load(server).start()
+    load = CrashLoad(server).start()
     equal(points.call("PUT", "/raftBeforeSave", "20%sleep(\"30ms\")")[0], 204)
     equal(points.call("PUT", "/beforeCommit", "50%sleep(\"50ms\")")[0], 204)
     time.sleep(1)
     load.wait_for_writes()
     load.stop()
-    assert all(w.pending is None and w.acked > 0 for w in load.writers), "a writer was refused"
-    client = Client(server)
-    load.check(client)
-    client.close()
+    equal(load.failures(), [])
+    load.check(server)
     server.stop()
 
 
@@ -140,7 +138,7 @@ def die_under_load(point):
         for turn in range(ROUNDS):
             points = Failpoints()
             server = server_with(points).start()
-            load = Load(server)
+            load = CrashLoad(server)
             for death in range(2):  # the second one on a directory that has died before
                 load.start()
                 time.sleep(0.15 + 0.1 * turn)
@@ -150,12 +148,10 @@ def die_under_load(point):
                 wait_for_death(server, point)
                 load.stop()
                 server.start()
-                client = Client(server)
-                load.check(client)
-                client.close()
+                load.check(server)
             same_after_a_clean_restart(server)
             server.stop()
-            acked += load.acked()
+            acked += load.count()
         print(f"# {point}: {2 * ROUNDS} deaths, {acked} acknowledged writes, none lost", flush=True)
     die.__name__ = f"every_acknowledged_write_survives_a_death_at_{point}"
     return die
@@ -168,13 +164,11 @@ def die_at_founding(point):
         wait_for_death(server, point)
         server.env["GOFAIL_FAILPOINTS"] = ""
         server.start()
-        load = Load(server).start()
+        load = CrashLoad(server).start()
         time.sleep(0.3)
         load.stop()
         server.restart()
-        client = Client(server)
-        load.check(client)
-        client.close()
+        load.check(server)
         server.stop()
     die.__name__ = f"a_member_that_died_at_its_founding_in_{point}_starts"
     return die

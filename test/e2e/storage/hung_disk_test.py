@@ -7,14 +7,6 @@ from badfs import shim
 from cluster import Cluster, Load, same_state
 
 
-def wait_for(what, is_so, seconds=60):
-    end = time.monotonic() + seconds
-    while not is_so():
-        if time.monotonic() > end:
-            raise AssertionError(f"{what} does not come")
-        time.sleep(0.05)
-
-
 def cluster_with_marks(part="/wal/"):
     """Three members. Their files with `part` in the path hang while their mark exists."""
     preload = shim()
@@ -38,7 +30,7 @@ def liveness_fails_when_a_wal_write_has_hung_for_a_minute_and_the_member_cannot_
     wait_until(lambda: ill.get("/livez")[0] == 503, "a failed probe")
     contains(ill.get("/livez")[2], "[-]log_disk failed: a WAL write has been stalled on the disk for 6")
     os.unlink(ill.mark)
-    wait_for("the all-clear", lambda: ill.get("/livez")[0] == 200)
+    wait_until(lambda: ill.get("/livez")[0] == 200, "the all-clear")
 
 
 @test
@@ -50,8 +42,8 @@ def a_leader_whose_log_hangs_hands_over_and_says_so():
     time.sleep(0.5)
     with open(ill.mark, "w", encoding="utf-8"):
         pass
-    wait_for("the complaint", lambda: ill.metric("etcdc_disk_wal_stalled_seconds") > 0)
-    wait_for("another leader", lambda: cluster.leader() is not ill)
+    wait_until(lambda: ill.metric("etcdc_disk_wal_stalled_seconds") > 0, "the complaint")
+    wait_until(lambda: cluster.leader() is not ill, "another leader")
     well = cluster.leader()
     before = load.count()
     time.sleep(3)  # some election timeouts, in which it does not disturb the others
@@ -59,7 +51,7 @@ def a_leader_whose_log_hangs_hands_over_and_says_so():
     equal(load.count() > before, True, "nobody can write")
     ctl(ill, "put", "during", "the stall")
     os.unlink(ill.mark)
-    wait_for("the all-clear", lambda: "WAL writes have resumed" in ill.logged())
+    wait_until(lambda: "WAL writes have resumed" in ill.logged(), "the all-clear")
     load.stop()
     equal(load.failures(), [])
     same_state(cluster.members)
@@ -77,7 +69,7 @@ def a_follower_serves_while_all_its_writes_and_stat_calls_hang():
     with open(ill.mark, "w", encoding="utf-8"):
         pass
     load = Load(cluster.members)
-    wait_for("the complaint", lambda: ill.metric("etcdc_disk_wal_stalled_seconds") > 2)
+    wait_until(lambda: ill.metric("etcdc_disk_wal_stalled_seconds") > 2, "the complaint")
     for command in ("put during stall", "get during", "lease grant 600", "compact 2", "endpoint status", "endpoint hashkv", "alarm list"):
         ctl(ill, *command.split())
     equal([ill.get(path)[0] for path in ("/livez", "/readyz", "/health")], [200] * 3)

@@ -2,6 +2,8 @@
 every restart all of it is there, what was under way is there whole or not at all, the revision has
 not gone back, and the database is sound. 12 kills under load; ETCDC_LONG=1 makes it 200. Where there is a
 build with failpoints, every third death is at one of them, each in its turn."""
+import collections
+import itertools
 import os
 import random
 import shutil
@@ -11,195 +13,62 @@ import threading
 import time
 
 from harness import USES_UPSTREAM, Server, equal, pick_seed, run, test
-from datadir import (Directory, check_db, everything, files, first, hash_kv, long_form, must, note, observe,
-                     revision, same, serving)
+from acked import Load, everything, put
+from datadir import Directory, check_db, files, hash_kv, long_form, note, observe, revision, same, serving
 from failpoints import ETCD, UNDER_LOAD, Failpoints
-from pbtiny import Client, compare, delete_request, message, op, put_request, range_request, txn_request
+from pbtiny import Client, compare, delete_request, message, op, put_request, txn_request
 
 KILLS = 200 if long_form() else 12
 SEED = pick_seed()
 WRITERS = 4
 SHARED = [b"shared/%d" % i for i in range(6)]  # always written together, with one value
-COUNTS = {"kills": 0, "deaths at failpoints": 0, "quiet kills": 0, "kills while starting": 0, "writes": 0, "compactions": 0, "lost at the kill": 0,
-          "done but not acknowledged": 0, "checks of the file": 0}
+COUNTS = collections.Counter()
+marks = set()  # the values that were sent for the shared keys
+is_bulky = threading.Event()
 
 
-class Writer(threading.Thread):
-    """One client with keys of its own: it knows what each must hold."""
+def workload(writer):
+    rng, serials = random.Random(f"{SEED}/{writer.number}"), itertools.count()
+    keys = sorted(writer.prefix + b"%d" % number for number in range(12))
 
-    def __init__(self, number):
-        self.number = number
-        self.state = {}  # key: (value, mod revision or None when it is not known)
-        self.acked = []  # (revision, {key: value or None}) of the latest writes
-        self.pending = None  # the write under way when the server went: {key: value or None}
-        self.shared = []  # values for the shared keys that were sent
-        self.newest = 0
-        self.compacted = 0
-        self.failure = None
-        self.serial = 0
-        self.bulky = False
+    def value():
+        size = 1000000 if is_bulky.is_set() and rng.randrange(3) == 0 else rng.choice([0, 10, 100, 1000, 20000])
+        return b"%d-" % next(serials) + b"x" * size
 
-    def begin(self, server, rng):
-        threading.Thread.__init__(self)
-        self.server, self.rng, self.pending = server, rng, None
-
-    def key(self):
-        return b"w%d/%d" % (self.number, self.rng.randrange(12))
-
-    def value(self):
-        self.serial += 1
-        size = self.rng.choice([0, 10, 100, 1000, 20000])
-        if self.bulky and self.rng.randrange(3) == 0:
-            size = 1000000
-        return b"%d-%d-" % (self.number, self.serial) + b"x" * size
-
-    def next(self):
-        """(method, request, changes): changes as in pending."""
-        kind = self.rng.randrange(20)
+    while True:
+        kind, key = rng.randrange(20), rng.choice(keys)
         if kind < 9:
-            key, value = self.key(), self.value()
-            return "Put", put_request(key, value), {key: value}
-        if kind < 12:
-            key = self.key()
-            return "DeleteRange", delete_request(key), {key: None}
-        if kind < 13:
-            low, high = sorted([self.key(), self.key()])
-            gone = {key: None for key in self.state if low <= key < high}
-            return "DeleteRange", delete_request(low, high if high > low else low + b"\0"), \
-                gone if high > low else {low: None}
-        if kind < 19:
-            changes = {self.key(): self.value() for _ in range(self.rng.randrange(1, 6))}
-            ops = [op(put=put_request(key, value)) for key, value in changes.items()]
-            gone = self.key()
-            if gone not in changes:
-                changes[gone] = None
-                ops.append(op(delete=delete_request(gone)))
+            yield put(key, value())
+        elif kind < 12:
+            yield "DeleteRange", delete_request(key), {key: None}
+        elif kind < 13:
+            low, high = sorted(rng.sample(range(len(keys)), 2))
+            yield "DeleteRange", delete_request(keys[low], keys[high]), dict.fromkeys(keys[low:high])
+        elif kind < 19:
+            change = {key: None, **{rng.choice(keys): value() for _ in range(rng.randrange(1, 6))}}
+            ops = [op(put=put_request(one, new)) if new else op(delete=delete_request(one)) for one, new in change.items()]
             if kind < 16:
-                mark = b"%d-%d" % (self.number, self.serial)
-                self.shared.append(mark)
-                ops += [op(put=put_request(key, mark)) for key in SHARED]
-            guard = compare(0, 0, b"never", 0)  # version 0: never written
-            return "Txn", txn_request([guard], ops, []), changes
-        return "Compact", None, {}
-
-    def compact(self, client):
-        at = self.newest - self.rng.randrange(5, 200)
-        if at <= self.compacted:
-            return True
-        code, details, _ = client.kv("Compact", message(f1=at, f2=self.rng.randrange(2)))
-        if code == "OK":
-            self.compacted = at
-            COUNTS["compactions"] += 1
-        elif code == "OUT_OF_RANGE" and "compacted" in details:
-            self.compacted = at
-        return code in ("OK", "OUT_OF_RANGE")
-
-    def done(self, changes, rev):
-        # What changes nothing has no revision of its own.
-        for key, value in changes.items():
-            if value is not None:
-                self.state[key] = (value, rev)
-            else:
-                self.state.pop(key, None)
-        self.acked.append((rev, changes))
-        del self.acked[:-40]
-
-    def run(self):
-        client = Client(self.server)
-        try:
-            while True:
-                method, request, changes = self.next()
-                if method == "Compact":
-                    if not self.compact(client):
-                        return
-                    continue
-                self.pending = changes
-                code, details, reply = client.kv(method, request)
-                if code != "OK":
-                    if code != "UNAVAILABLE":
-                        self.failure = f"{method}: {code} {details}"
-                    return
-                rev = first(first(reply, 1, b""), 3)
-                if rev < self.newest:
-                    self.failure = f"revision {rev} after {self.newest}"
-                self.newest, self.pending = rev, None
-                self.done(changes, rev)
-                COUNTS["writes"] += 1
-        except Exception as error:  # pylint: disable=broad-except
-            self.failure = repr(error)
-        finally:
-            client.close()
-
-    def check(self, held):
-        """`held`: what the server has of our keys, {key: (value, mod revision)}."""
-        if self.failure:
-            raise AssertionError(f"writer {self.number}: {self.failure}")
-        if differs(held, self.state) is None:
-            COUNTS["lost at the kill"] += self.pending is not None
-        else:
-            after = dict(self.state)
-            for key, value in (self.pending or {}).items():
-                after.pop(key, None)
-                if value is not None:
-                    after[key] = (value, None)
-            wrong = differs(held, after)
-            if self.pending is None or wrong is not None:
-                raise AssertionError(f"writer {self.number}: {differs(held, self.state)}; with the write under way: {wrong}")
-            COUNTS["done but not acknowledged"] += 1
-            revs = {held[key][1] for key, value in self.pending.items() if value is not None}
-            if len(revs) > 1:
-                raise AssertionError(f"writer {self.number}: one Txn at revisions {revs}")
-        self.state = held
+                marks.add(mark := b"%d-%d" % (writer.number, next(serials)))
+                ops += [op(put=put_request(one, mark)) for one in SHARED]
+            yield "Txn", txn_request([compare(0, 0, b"never", 0)], ops), change
+        elif (at := writer.revision() - rng.randrange(5, 200)) > 0:
+            COUNTS["compactions"] += writer.client.kv("Compact", message(f1=at, f2=rng.randrange(2)))[0] == "OK"
 
 
-def differs(held, wanted):
-    for key in sorted(set(held) | set(wanted)):
-        if key not in held:
-            return f"{key} is lost, it was written at {wanted[key][1]}"
-        if key not in wanted:
-            return f"{key} is there at {held[key][1]}, it was deleted"
-        if held[key][0] != wanted[key][0] or wanted[key][1] not in (None, held[key][1]):
-            return f"{key} is {held[key][0][:30]} at {held[key][1]}, not {wanted[key][0][:30]} at {wanted[key][1]}"
-    return None
-
-
-def check_shared(table, writers):
-    """The keys that are only written together: one value, at one revision, and one that was sent."""
-    held = {table.get(key) for key in SHARED}
-    if len(held) != 1:
-        raise AssertionError(f"a transaction half applied: {held}")
-    (only,) = held
-    if only is not None and not any(only[0] in w.shared for w in writers):
-        raise AssertionError(f"nobody has written {only}")
-
-
-def check_history(client, writers, rng, compact):
-    """Acknowledged writes, at their revisions."""
-    for writer in writers:
-        for rev, changes in rng.sample(writer.acked, min(5, len(writer.acked))):
-            if rev < compact or any(value is None for value in changes.values()):
-                continue
-            for key, value in changes.items():
-                reply = must(client.kv("Range", range_request(key=key, rev=rev)), f"{key} at {rev}")
-                equal(first(first(reply, 2, b""), 5, b""), value, f"{key} at revision {rev}")
-
-
-def check_all(server, writers, rng, floor):
-    """Everything that was acknowledged is there; returns the revision."""
+def check_all(server, load, rng, floor):
+    """Returns the revision, the hash and the compact revision."""
+    equal([failure.split()[0] for failure in load.failures()], ["UNAVAILABLE"] * WRITERS, load.failures())
+    load.check(server)
     client = Client(server)
-    kvs, _ = everything(client)
-    table = {}
-    for kv in kvs:
-        table[first(kv, 1, b"")] = (first(kv, 5, b""), first(kv, 3))
-    for writer in writers:
-        mine = b"w%d/" % writer.number
-        writer.check({key: held for key, held in table.items() if key.startswith(mine)})
-    check_shared(table, writers)
-    now = revision(client)
-    if now < max([floor] + [w.newest for w in writers]):
-        raise AssertionError(f"the revision went back: {now}, {floor}, {[w.newest for w in writers]}")
-    hashed, compact = hash_kv(client)
-    check_history(client, writers, rng, compact)
+    shared = everything(client, b"shared/", b"shared0")
+    equal(len({shared.get(key) for key in SHARED}), 1, f"a transaction is half applied: {shared}")
+    assert {row[0] for row in shared.values()} <= marks, f"nobody has written {shared}"
+    now, (hashed, compact) = revision(client), hash_kv(client)
+    assert now >= floor, f"the revision went back from {floor} to {now}"
+    for write in rng.sample(load.acknowledged(), min(20, len(load.acknowledged()))):
+        if write.revision >= compact and all(write.change.values()):
+            for key, value in write.change.items():
+                equal(everything(client, key, b"", write.revision)[key][0], value, f"{key} at revision {write.revision}")
     client.close()
     return now, hashed, compact
 
@@ -261,34 +130,25 @@ class Death:
         COUNTS["kills"] += 1
 
 
-def load_and_kill(server, writers, rng, death):
-    for writer in writers:
-        writer.begin(server, random.Random(rng.random()))
-    for writer in writers:
-        writer.start()
-    time.sleep(rng.choice([rng.uniform(0, 0.1), rng.uniform(0.1, 1.2)]))
-    death.come(server)
-    for writer in writers:
-        writer.join()
-
-
 @test
 def nothing_acknowledged_is_lost_by_kills_under_load():
     rng = random.Random(SEED)
     server = Server()
-    writers = [Writer(i) for i in range(WRITERS)]
+    load = Load([server], WRITERS, starts=False, workload=workload, retries=False, timeout=60)
     newest, most_segments = 0, 0
     death = Death()
     for turn in range(KILLS):
-        for writer in writers:
-            writer.bulky = turn % 6 == 5
+        (is_bulky.set if turn % 6 == 5 else is_bulky.clear)()
         server.flags = flags(rng)
         death.prepare(server)
         start(server, rng)
-        load_and_kill(server, writers, rng, death)
+        load.start()
+        time.sleep(rng.choice([rng.uniform(0, 0.1), rng.uniform(0.1, 1.2)]))
+        death.come(server)
+        load.join()
         COUNTS["checks of the file"] += check_db(os.path.join(server.data_dir, "member/snap/db"))
         start(server, rng)
-        newest, hashed, compact = check_all(server, writers, rng, newest)
+        newest, hashed, compact = check_all(server, load, rng, newest)
         most_segments = max(most_segments, len(files(server, "wal", ".wal")))
         # Nobody writes: another kill changes nothing.
         server.kill()
@@ -300,7 +160,7 @@ def nothing_acknowledged_is_lost_by_kills_under_load():
         equal(again, (newest, hashed, compact), "revision, HashKV and compact revision of a quiet store after a kill")
         server.stop(rng.choice([signal.SIGKILL, signal.SIGTERM]))
     check_db(os.path.join(server.data_dir, "member/snap/db"))
-    note(", ".join(f"{count} {name}" for name, count in COUNTS.items()))
+    note(f"{load.count()} writes, " + ", ".join(f"{count} {name}" for name, count in COUNTS.items()))
     if death.points:
         note(f"died at {len(death.died_at)} of {len(death.points)} failpoints")
         if KILLS >= 3 * len(death.points):

@@ -16,8 +16,8 @@ import subprocess
 import threading
 import time
 
-from harness import BUILD, WAIT_SECONDS, Server, contains, ctl, equal, run, scratch, test, wait_until
-from acked import Load, everything, header_revision
+from harness import BUILD, WAIT_SECONDS, Server, ctl, equal, run, scratch, test, wait_until
+from acked import CrashLoad, Load, everything, header_revision, new_keys
 from backups import Backup, read_status, restore_into
 from cluster import Cluster, same_state
 from pbtiny import Client, op, put_request, range_request, txn_request
@@ -89,28 +89,12 @@ def repeating(step, *servers):
             thread.join(WAIT_SECONDS)
 
 
-class Ledger:
-    """Writes each key once, so that no later write can hide a loss."""
-
-    def __init__(self):
-        self.numbers = itertools.count()
-        self.acked = []  # (server, key, revision)
-
-    def put(self, server, client):
-        key = b"%08d" % next(self.numbers)
-        code, _, reply = client.kv("Put", put_request(key, key * 40))
-        if code == "OK":
-            self.acked.append((server, key, header_revision(reply)))
-        return code == "OK"
-
-    def wait_for(self, count):
-        wanted = len(self.acked) + count
-        wait_until(lambda: len(self.acked) >= wanted, f"{count} writes")
-
-    def lost_at(self, server, up_to=math.inf):
-        rows = rows_of(server)
-        return [(at.name, key, revision) for at, key, revision in self.acked
-                if revision <= up_to and rows.get(key) != (key * 40, revision, revision, 1)][:10]
+def ledger_at(*servers):
+    """A writer for each argument, which runs only in `with` blocks and stays at its server."""
+    load = Load(servers, len(servers), starts=False, workload=new_keys, pause=0.003, timeout=WAIT_SECONDS)
+    for writer, server in zip(load.writers, servers):
+        writer.members = [server]
+    return load
 
 
 # ---- a single member -------------------------------------------------------------------------------
@@ -120,17 +104,19 @@ def the_control_without_fsync_loses_writes():
     for kind in KINDS:
         with VolatileDisk(kind) as disk:
             def loses_writes(attempt):
-                server, ledger = Server(data_dir=f"{disk.point}/{attempt}", flags=["--unsafe-no-fsync"]), Ledger()
+                server = Server(data_dir=f"{disk.point}/{attempt}", flags=["--unsafe-no-fsync"])
                 start(disk, server).wait_healthy()
                 subprocess.run(["sync", "-f", disk.point], check=True)
-                with repeating(ledger.put, server):
-                    ledger.wait_for(50)
+                with ledger_at(server) as ledger:
+                    ledger.wait_for_writes(50)
                     cut_power(disk)
                 try:
-                    return ledger.lost_at(start(disk, server))
+                    start(disk, server).wait_healthy()
+                    ledger.check(server)
                 except AssertionError as error:
-                    contains(str(error), "server ended with 1")
-                    return False
+                    assert re.match("lost write|server ended with 1", str(error)), error
+                    return str(error).startswith("lost write")
+                return False
             assert any(loses_writes(attempt) for attempt in range(5)), kind
 
 
@@ -151,7 +137,7 @@ def the_disk_tears_writes_that_it_has_not_flushed():
 def cut_member(disk, cuts, directory, targets, step=None):
     """Cuts a loaded member at each of the targets in turn, and sometimes again while it recovers."""
     server = Server(data_dir=f"{disk.point}/data", flags=FLAGS)
-    load = Load(server)
+    load = CrashLoad(server)
     start(disk, server).wait_healthy()
     with contextlib.closing(Client(server)) as client:  # enough for several slices of a defragmentation
         client.put_all((b"ballast/%d" % n, random.randbytes(20_000)) for n in range(100))
@@ -170,8 +156,7 @@ def cut_member(disk, cuts, directory, targets, step=None):
             disk.wait_for_hang()
             cut_power(disk)
         assert ballast.items() <= rows_of(start(disk, server)).items(), "old keys are lost"
-        with contextlib.closing(Client(server)) as client:
-            load.check(client)
+        load.check(server)
 
 
 @test
@@ -265,17 +250,17 @@ def restore_from_continues_after_a_cut(disk, cuts):
 @test
 @scenario
 def a_backup_keeps_what_it_has_reported_and_continues(disk, cuts):
-    server, ledger = Server().start(), Ledger()
+    ledger = ledger_at(server := Server().start())
     backup = Backup(server.url, folder=f"{disk.point}/backup")
     backup.log = f"{server.dir}/backup.log"
     for number in range(cuts):
         covered = 0
-        with repeating(ledger.put, server):
+        with ledger:
             if number % 4 == 0:  # in the first snapshot
                 empty(disk)
             disk.users.append(backup.start().process)
             if number % 4 != 0:
-                ledger.wait_for(20)
+                ledger.wait_for_writes(20)
                 covered = backup.wait_current()["covered"]["revision"]
             disk.hang(random.randint(1, 16))
             disk.wait_for_hang()
@@ -284,7 +269,7 @@ def a_backup_keeps_what_it_has_reported_and_continues(disk, cuts):
             restored = Server()
             done = restore_into(restored, backup.folder)
             equal(done.returncode, 0, done.stderr)
-            equal(ledger.lost_at(restored.start(), max(covered, read_status(backup.folder)["covered"]["revision"])), [])
+            ledger.check(restored.start(), up_to=max(covered, read_status(backup.folder)["covered"]["revision"]))
             restored.kill()
             shutil.rmtree(restored.data_dir)
     with backup:
@@ -295,37 +280,38 @@ def a_backup_keeps_what_it_has_reported_and_continues(disk, cuts):
 
 # ---- three members ---------------------------------------------------------------------------------
 
-def check_cluster(members, ledger):
-    for member in members:
-        equal(ledger.lost_at(member), [], f"acknowledged writes that {member.name} lacks")
-    same_state(members)
-    for member in members:  # An automatic repair would hide a difference.
+def check_cluster(cluster):
+    for member in cluster.members:
+        member.wait_healthy()
+    cluster.converge()
+    same_state(cluster.members)
+    for member in cluster.members:  # An automatic repair would hide a difference.
         equal([name for name in os.listdir(f"{member.data_dir}/member/snap") if "replaced" in name], [])
 
 
 @test
 @scenario
 def a_follower_survives_a_cut_while_it_installs_a_snapshot(disk, cuts):
-    cluster, ledger = Cluster(flags=FLAGS), Ledger()
+    cluster = Cluster(flags=FLAGS)
     follower, *others = cluster.members
     follower.data_dir = f"{disk.point}/data"
     cluster.start()
     disk.users.append(follower.process)
     targets = [(RENAMED_TO, rb"snap\.db", 16), (CREATED, rb"snap\.db", 4), (RENAMED_TO, rb"\0db\0", 6)]
     for target in itertools.islice(itertools.cycle(targets), cuts):
-        with repeating(ledger.put, *others, *others):
-            ledger.wait_for(250)  # The leader keeps its log until a later snapshot finds that the follower has caught up.
+        with ledger_at(*others, *others) as ledger:
+            ledger.wait_for_writes(63)  # The leader keeps its log until a later snapshot finds that the follower has caught up.
             follower.stop()
-            ledger.wait_for(400)
+            ledger.wait_for_writes(100)
             with aimed(disk, f"{follower.data_dir}/member/snap", *target):
                 start(disk, follower)
             cut_power(disk)
         start(disk, follower)
-        check_cluster(cluster.members, ledger)
+        check_cluster(cluster)
     cluster.stop()
 
 
-def cut_cluster(cluster, disks, ledger, slow):
+def cut_cluster(cluster, disks, slow):
     """Returns the number of writes that the member `slow` acknowledged while its disk hung."""
     shown = []
 
@@ -334,37 +320,37 @@ def cut_cluster(cluster, disks, ledger, slow):
         if code == "OK":
             shown.append(header_revision(reply))
         return code == "OK"
-    with repeating(ledger.put, slow, *cluster.members), repeating(read, slow):
-        ledger.wait_for(30)
+    with ledger_at(slow, *cluster.members) as ledger, repeating(read, slow):
+        ledger.wait_for_writes(8)
         disks[slow].hang(random.randint(1, 8))
         wait_until(disks[slow].is_hanging, "a flush")
-        first_key = b"%08d" % next(ledger.numbers)
+        hung_at = time.monotonic()
         time.sleep(random.choice([0.3, 1, 4]))  # The longest includes a change of leader.
         cut_power(*disks.values())
-    highest = max(shown + [revision for at, _, revision in ledger.acked if at is slow])
+    highest = max(shown + [write.revision for write in ledger.acknowledged() if write.member is slow])
     shown.clear()
     with repeating(read, slow):
         for member in slow, *cluster.others(slow):
             start(disks[member], member)
-        check_cluster(cluster.members, ledger)
+        check_cluster(cluster)
         wait_until(lambda: shown, "a read")
     assert min(shown) >= highest, f"{slow.name} showed revision {highest} before the cut, and {min(shown)} after it"
-    return sum(at is slow and key > first_key for at, key, _ in ledger.acked)
+    return sum(write.member is slow and write.sent > hung_at for write in ledger.acknowledged())
 
 
 @test
 @scenario
 def all_members_survive_a_cut_while_one_disk_hangs(disk, cuts):
-    cluster, ledger, counts = Cluster(flags=["--snapshot-count=100"]), Ledger(), []
+    cluster, counts = Cluster(flags=["--snapshot-count=100"]), []
     with VolatileDisk(disk.kind) as second, VolatileDisk(disk.kind) as third:
         disks = dict(zip(cluster.members, (disk, second, third)))
         for member, own in disks.items():
             member.data_dir = f"{own.point}/data"
             start(own, member)
-        check_cluster(cluster.members, ledger)
+        check_cluster(cluster)
         for number in range(cuts):
             leader = cluster.leader()
-            counts.append(cut_cluster(cluster, disks, ledger, leader if number % 2 else random.choice(cluster.others(leader))))
+            counts.append(cut_cluster(cluster, disks, leader if number % 2 else random.choice(cluster.others(leader))))
     print(f"# writes acknowledged by the member whose disk hung: {sum(counts[::2])} as a follower, {sum(counts[1::2])} as the leader")
 
 

@@ -20,10 +20,11 @@ import tempfile
 import time
 
 from harness import Server, Skip, Unsupported, equal, pick_seed, run, scratch, skipped_part, test, which
-from acked import Load, hash_kv
+from acked import CrashLoad, hash_kv, header_revision
+from cluster import must
 from datadir import long_form, note
 from mounts import own_mounts
-from pbtiny import Client
+from pbtiny import Client, range_request
 
 FS_IOC_GOINGDOWN = 0x8004587D
 NO_LOG_FLUSH = 2
@@ -79,15 +80,13 @@ class Disk:
             self.close()
             raise Unsupported(f"{kind} cannot be mounted here: {mounted.stderr.strip()}")
 
-    def cut(self, load=None):
-        """The power is gone: nothing that was not synced will be on the disk. Tells the load when."""
+    def cut(self):
+        """The power is gone: nothing that was not synced will be on the disk. Returns when that began and ended."""
         here = os.open(self.point, os.O_RDONLY)
         try:
-            if load is not None:
-                load.cut_began = time.monotonic()
+            began = time.monotonic()
             fcntl.ioctl(here, FS_IOC_GOINGDOWN, struct.pack("I", NO_LOG_FLUSH))
-            if load is not None:
-                load.cut_ended = time.monotonic()
+            return began, time.monotonic()
         finally:
             os.close(here)
 
@@ -129,12 +128,6 @@ own_mounts()
 atexit.register(close_all)  # runs before the harness removes the scratch directory
 
 
-def start_again(server):
-    """A client of the server, on the directory as the disk has it."""
-    server.start()
-    return Client(server)
-
-
 def unsynced_data_is_lost(disk):
     """The cut really takes what was not synced, else the test would prove nothing."""
     path = os.path.join(disk.point, "unsynced")
@@ -151,21 +144,14 @@ def unsynced_data_is_lost(disk):
     os.unlink(path)
 
 
-def never_sent_to_a_dead_disk(load):
-    """A request that was sent when the shutdown was over cannot have been answered."""
+def excuse_late_writes(load, server, began, ended):
+    """Forgets the writes that were acknowledged during the shutdown and are beyond the server's revision. Returns their number."""
+    equal([list(write.change) for write in load.acknowledged() if write.sent > ended], [], "acknowledged without a disk")
+    revision = header_revision(must([server], "KV/Range", range_request(b"x")))
+    lost = {write for write in load.acknowledged() if write.answered >= began and write.revision > revision}
     for writer in load.writers:
-        for late in writer.late:
-            if late.sent > load.cut_ended:
-                raise AssertionError(f"acknowledged {1e3 * (late.answered - load.cut_ended):.1f} ms after the disk was "
-                                     f"gone, sent {1e3 * (late.sent - load.cut_ended):.1f} ms after: {late.change}")
-
-
-def tell_lost(load, kind, number):
-    for late in load.late_lost:
-        note(f"{kind}, cut {number}: not there, though acknowledged {1e3 * (late.answered - load.cut_began):.2f} ms after "
-             f"the shutdown began, {1e3 * (late.answered - load.cut_ended):+.2f} ms from its end; "
-             f"sent {1e3 * (late.sent - load.cut_began):+.2f} ms from its begin")
-    return len(load.late_lost)
+        writer.writes = [write for write in writer.writes if write not in lost]
+    return len(lost)
 
 
 def cuts(kind):
@@ -177,36 +163,31 @@ def cuts(kind):
         unsynced_data_is_lost(disk)
         server = Server(data_dir=os.path.join(disk.point, "data"), flags=FLAGS)
         server.start()
-        load = Load(server)
+        load = CrashLoad(server)
         for number in range(CUTS):
             load.start()
             time.sleep(draw.uniform(0.05, 0.6))
             server.process.expect_exit(1)  # it may notice the cut before it is killed
-            disk.cut(load)
+            began, ended = disk.cut()
             # It may find out by itself and stop with a sentence, or be gone with the power.
             time.sleep(draw.choice([0, 0, 0.05]))
             server.kill()
             load.stop()
-            never_sent_to_a_dead_disk(load)
             disk.back()
-            client = start_again(server)
+            late_lost += excuse_late_writes(load, server.start(), began, ended)
             try:
-                load.check(client)
+                load.check(server)
             except AssertionError as why:
                 raise AssertionError(f"cut {number + 1} of {kind}, seed {SEED}, kept in {disk.keep()}: {why}") from why
-            finally:
-                client.close()
-            late_lost += tell_lost(load, kind, number + 1)
         client = Client(server)
         before = hash_kv(client)
         client.close()
         equal(server.stop(), -15)
-        client = start_again(server)
+        client = Client(server.start())
         equal(hash_kv(client)[0], before[0], "HashKV after a clean restart")
         client.close()
         server.stop()
-        note(f"{kind}: {CUTS} cuts, {load.acked()} writes acknowledged before them, 0 of these lost; "
-             f"{load.late} acknowledged while the filesystem was being shut down, {late_lost} of these lost")
+        note(f"{kind}: {CUTS} cuts, {load.count()} acknowledged writes; {late_lost} of those during a shutdown are lost")
     finally:
         if server is not None and server.process is not None and server.process.poll() is None:
             server.kill()
@@ -232,7 +213,7 @@ def the_cuts_find_a_server_that_does_not_sync():
         for _ in range(5):
             server = Server(data_dir=os.path.join(disk.point, "data"), flags=FLAGS + ["--unsafe-no-fsync"])
             server.start()
-            load = Load(server).start()
+            load = CrashLoad(server).start()
             time.sleep(0.4)
             server.process.expect_exit(1)  # it may notice the cut before it is killed
             disk.cut()
@@ -240,9 +221,7 @@ def the_cuts_find_a_server_that_does_not_sync():
             load.stop()
             disk.back()
             try:
-                client = start_again(server)
-                load.check(client)
-                client.close()
+                load.check(server.start())
             except AssertionError:
                 return
             server.kill()
@@ -275,12 +254,10 @@ def a_member_founded_just_before_a_cut_starts_again():
                 disk.cut()
                 server.kill()
                 disk.back()
-                client = start_again(server)
-                load = Load(server, writers=2).start()
+                load = CrashLoad(server.start(), writers=2).start()
                 time.sleep(0.1)
                 load.stop()
-                load.check(client)
-                client.close()
+                load.check(server)
                 server.kill()
                 shutil.rmtree(server.data_dir)
                 quiet("sync", "-f", disk.point)  # or the next cut brings this member back

@@ -2,10 +2,10 @@
 each of them; and with a low-water mark the NOSPACE alarm goes by itself, on one member and on three."""
 import os
 import re
-import threading
 import time
 
 from harness import Server, alarm_comes, contains, ctl, equal, long_tier, run, test
+from acked import Load, overwriting
 from cluster import Cluster
 from datadir import check_db, db_path, first, hash_kv, must, note, revision, serving
 from pbtiny import Client, delete_request, message, put_request, range_request
@@ -14,39 +14,6 @@ MIB = 1 << 20
 VALUE = 20000
 KEYS = 6000
 KEPT = 40  # of them one in so many
-
-
-class Load(threading.Thread):
-    """Overwrites a few keys all the time; knows what was acknowledged last, and how long a put took."""
-
-    def __init__(self, server):
-        super().__init__(daemon=True)
-        self.server = server
-        self.acked = {}
-        self.times = []
-        self.is_over = False
-
-    def run(self):
-        client = Client(self.server)
-        number = 0
-        while not self.is_over:
-            key, value = b"load/%d" % (number % 50), b"%d" % number
-            began = time.monotonic()
-            code, _, _ = client.kv("Put", put_request(key, value))
-            self.times.append(time.monotonic() - began)
-            if code == "OK":
-                self.acked[key] = value
-                number += 1
-            else:  # killed; asks the next one
-                client.close()
-                time.sleep(0.05)
-                client = Client(self.server)
-        client.close()
-
-    def end(self):
-        self.is_over = True
-        self.join()
-        return sorted(self.times)[len(self.times) * 99 // 100] * 1000
 
 
 def value_of(client, key):
@@ -75,8 +42,7 @@ def holds(server, load):
     equal(first(counted, 4), KEYS // KEPT)
     for number in range(0, KEYS, KEPT):
         equal(value_of(client, b"k/%05d" % number), b"%05d" % number * (VALUE // 5), f"key {number}")
-    for key, value in load.acked.items():
-        equal(int(value_of(client, key)) >= int(value), True, f"{key} is older than what was acknowledged")
+    load.check(server)
     hashed = hash_kv(client)
     client.close()
     return hashed
@@ -100,15 +66,14 @@ def the_file_shrinks_under_load_without_a_defragmentation():
     server = Server(flags=["--backend-shrink-delay=1s"]).start()
     fill(server)
     full = size_of(server)
-    load = Load(server)
-    load.start()
+    load = Load([server], 1, workload=overwriting(50))
     thin(server)
     began = time.monotonic()
     smaller(server, full // 2)
     smaller(server, 60 * MIB)  # what is left, the reserve, and room to grow
     took = time.monotonic() - began
-    slow = load.end()
-    note(f"{full} bytes became {size_of(server)} in {took:.1f} s; p99 of puts beside it {slow:.1f} ms")
+    load.stop()
+    note(f"{full} bytes became {size_of(server)} in {took:.1f} s; the slowest put took {load.writers[0].longest:.3f} s")
     before = holds(server, load)
     equal("defragment" in server.logged(), False)
     server.stop()
@@ -125,12 +90,10 @@ def a_kill_at_any_moment_of_it_loses_nothing_and_leaves_a_file_that_go_reads():
     thin(server)
     looks = 0
     for turn in range(5):
-        load = Load(server)
-        load.start()
+        load = Load([server], 1, workload=overwriting(50))
         time.sleep(0.4 + 0.33 * turn)
-        load.is_over = True
         server.kill()
-        load.join()
+        load.stop()
         looks += check_db(db_path(server))
         server.start()
         holds(server, load)

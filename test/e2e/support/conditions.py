@@ -19,8 +19,7 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from cluster import Cluster, status
-from harness import START_SECONDS, ctl
+from cluster import Cluster
 from netns import Detour, Host, Network
 from slowfs import Disk, slow_disk
 
@@ -141,13 +140,6 @@ class SlowCluster(Cluster):
         """The prefix of a command that is to run on this client host."""
         return self.network.inside(MEMBERS + number)
 
-    def make_first_lead(self) -> None:
-        first, end = self.members[0], time.monotonic() + START_SECONDS
-        said = ""
-        while (leader := self.leader(START_SECONDS)) is not first:
-            assert time.monotonic() < end, f"{first.name} does not become the leader: {said}"
-            said = ctl(leader, "move-leader", f"{status(first)['id']:x}", check=False)[2]
-
 
 @contextlib.contextmanager
 def cluster_under(profile: Profile, binary: str | None = None, flags: Sequence[str] = ()) -> Iterator[SlowCluster]:
@@ -157,5 +149,5 @@ def cluster_under(profile: Profile, binary: str | None = None, flags: Sequence[s
         cluster = SlowCluster(network, [stack.enter_context(slow_disk(disk)) for disk in profile.disks], binary, flags)
         for member in cluster.members:
             stack.callback(member.kill)
-        cluster.start().make_first_lead()
+        cluster.start().lead(cluster.members[0])
         yield cluster

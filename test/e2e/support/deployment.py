@@ -119,7 +119,3 @@ class Deployment(Cluster):
         if is_secure():
             enable_authentication(self.members[0])
         return self
-
-    def kill(self) -> None:
-        for member in self.members:
-            member.kill()

@@ -52,13 +52,15 @@ USES_UPSTREAM = _ONLY_UPSTREAM != "none"
 # For a test that works with either of the last two versions. `make test-full` runs it with 3.7, `make test-long` with 3.6.
 RECENT = _ONLY_UPSTREAM or "3.6"
 
+IS_TEST = sys.argv[0].endswith("_test.py")
 # Members in tests start the I/O threads of a typical server. Benchmarks, which import this module too, keep the real count.
-if sys.argv[0].endswith("_test.py"):
+if IS_TEST:
     os.environ.setdefault("ETCDC_CPUS", "8")
 
 _scratch = tempfile.mkdtemp(prefix="etcdc-e2e-", dir=os.environ.get("TMPDIR", "/var/tmp"))
 _servers = []
 _tests = []
+after_test = {}  # functions by their owners; each runs once when the current test ends, and can fail it
 _long_tier_names = set()
 _skipped_parts = set()
 _status = None  # of run(), once it has ended
@@ -533,6 +535,11 @@ def run():
             skip = " ".join(str(why).split())
         except Exception:  # pylint: disable=broad-except
             errors.append(traceback.format_exc())
+        while after_test:
+            try:
+                after_test.popitem()[1]()
+            except Exception:  # pylint: disable=broad-except
+                errors.append(traceback.format_exc())
         errors += _unnoticed_failures()
         if errors:
             failed += 1

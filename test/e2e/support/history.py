@@ -34,6 +34,7 @@ class Event:
     mod: int
     previous: bytes | None  # None: there was none
     has_previous: bool  # it was asked for
+    wire: tuple[bytes, bytes] | None = dataclasses.field(default=None, repr=False)  # its bytes, and those of its prev_kv field
 
 
 @dataclasses.dataclass(slots=True)
@@ -43,6 +44,9 @@ class Watched:
     end: bytes  # the first key behind its range
     start: int  # revision
     responses: list[tuple[int, list[Event]]] = dataclasses.field(default_factory=list)  # revision of the header
+    has_puts: bool = True
+    has_deletions: bool = True
+    is_cut: bool = False  # The stream ended between the fragments of the last response.
 
 
 class Wrong(AssertionError):
@@ -154,31 +158,33 @@ def check_operations(log: Log, operations: list[Operation], by_key: bool = False
         raise Wrong(f"nobody has written revision {revision}: {log.changes[revision]}")
 
 
-def check_watch(log: Log, watched: Watched) -> None:
-    """etcd's promises to a watcher: each event of its keys from its start on, once, in order, those of one
-    revision together; none of a revision that a header without events has declared complete."""
+def _check_event(log: Log, event: Event, expected: Event, compacted: int) -> None:
+    before = log.at(event.key, event.mod - 1)
+    needs_previous = event.has_previous and (event.previous is not None or event.mod > compacted)
+    if needs_previous and event.previous != (before[0] if before else None):
+        raise Wrong(f"{event} replaced {before}")
+    if event.value is not None and (event.create == event.mod) != (before is None):
+        raise Wrong(f"{event} does not say whether its key is new; before it was {before}")
+    if expected.wire and event.wire != (expected.wire[0], expected.wire[1] if needs_previous else b""):
+        raise Wrong(f"a watch was sent the bytes {event.wire} instead of {expected.wire}")
+
+
+def check_watch(log: Log, watched: Watched, compacted: int = 0) -> None:
+    """etcd's promises to a watcher: each event of its keys and kinds from its start on, once, in order, those of one
+    revision together; none of a revision that a header without events has declared complete. Up to the revision
+    `compacted`, an event may lack its previous value."""
     due = (event for event in log.events[bisect.bisect_left(log.revisions, watched.start):]
-           if watched.first <= event.key < watched.end)
-    last = watched.start - 1
-    told = last  # nothing up to here may follow
+           if watched.first <= event.key < watched.end and (watched.has_deletions if event.value is None else watched.has_puts))
+    expected = next(due, None)
+    told = watched.start - 1  # nothing up to here may follow
     for revision, events in watched.responses:
         for event in events:
-            expected = next(due, None)
             if expected is None or (event.key, event.value, event.mod) != (expected.key, expected.value, expected.mod):
                 raise Wrong(f"a watch from {watched.start} was told {event} instead of {expected}")
             if event.mod <= told:
                 raise Wrong(f"a watch was told of {event} after revision {told} had been complete")
-            before = log.at(event.key, event.mod - 1)
-            if event.has_previous and event.previous != (before[0] if before else None):
-                raise Wrong(f"{event} replaced {before}")
-            if event.value is not None and (event.create == event.mod) != (before is None):
-                raise Wrong(f"{event} does not say whether its key is new; before it was {before}")
-            last = event.mod
-        if events:
-            told = last
-        else:
-            told = max(told, revision)
-            missed = log.events[bisect.bisect_right(log.revisions, last):bisect.bisect_right(log.revisions, revision)]
-            lost = [event for event in missed if watched.first <= event.key < watched.end]
-            if lost:
-                raise Wrong(f"a watch was told that {revision} is complete, and had not heard of {lost[0]}")
+            _check_event(log, event, expected, compacted)
+            expected = next(due, None)
+        told = events[-1].mod if events else max(told, revision)
+    if expected and expected.mod <= told - watched.is_cut:
+        raise Wrong(f"a watch was told that {told} is complete, and had not heard of {expected}")

@@ -92,6 +92,7 @@ def open_channel(server, options=()):
 
 class Client:
     """Unary calls with raw bytes."""
+    token = ()  # metadata for every call
 
     def __init__(self, server):
         self.channel = open_channel(server)
@@ -100,7 +101,7 @@ class Client:
         """(code name, details, reply bytes or None)"""
         stub = self.channel.unary_unary(path)
         try:
-            return "OK", "", stub(request, timeout=timeout, metadata=metadata)
+            return "OK", "", stub(request, timeout=timeout, metadata=(*self.token, *(metadata or ())))
         except grpc.RpcError as error:
             return error.code().name, error.details(), None
 

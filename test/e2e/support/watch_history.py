@@ -4,29 +4,20 @@ Writers send transactions whose effect is known from their revision alone; watch
 record what they are told, lose their server to kill -9, are overtaken by compaction, stop reading for
 a while, and resume from the revision behind the last they saw. Afterwards the committed log is put
 together from the writers' answers (a transaction without one is looked up by its marker key) and every
-recording is held against it:
-
-  Filter        only events of the watcher's keys and kinds
-  Ordered       by revision, and inside of one as the transaction made them
-  Unique        none twice
-  Atomic        those of one revision in one response, or in fragments one after the other
-  Bookmarkable  after a progress note with revision R comes no event at or below R
-  Resumable     from any revision that is not compacted on
-  Reliable      none between two that were told is missing
-  PrevKV        is what the key held at the revision before
-  IsCreate      create revision and version say whether the key was there
+recording is checked against it, byte by byte (history.py).
 """
+import functools
 import os
 import queue
 import random
 import threading
 import time
-from bisect import bisect_left
 
 os.environ.setdefault("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
 
 import grpc  # noqa: E402
 
+from history import Event, Log, Watched, check_watch  # noqa: E402
 from pbtiny import Client, delete_request, field, message, op, parse, put_request, range_request, txn_request  # noqa: E402
 from watchlib import NODELETE, NOPUT, Response, create_request, progress_request  # noqa: E402
 
@@ -62,32 +53,30 @@ def kv_bytes(key, create, mod, version, value):
     return message(f1=key, f2=create, f3=mod, f4=version, f5=value)
 
 
-class Log:
-    """Every event of every revision, as bytes of an Event with and without prev_kv."""
+@functools.lru_cache(1 << 15)  # Many watchers receive the same bytes.
+def decode(raw, has_previous):
+    fields = dict(parse(raw))
+    kv, prev = dict(parse(fields[2])), field(3, fields[3]) if 3 in fields else b""
+    return Event(kv[1], None if fields.get(1) else kv.get(5, b""), kv.get(2, 0), kv[3],
+                 dict(parse(fields[3])).get(5, b"") if prev else None, has_previous, (raw.removesuffix(prev), prev))
 
-    def __init__(self, txns):
-        self.events = []  # (revision, key, is_delete, raw, raw with prev, has prev)
-        state = {}
-        for txn in sorted((t for t in txns if t.revision is not None), key=lambda t: t.revision):
-            for key, value in txn.puts:
-                old = state.get(key)
-                new = (old[0] if old else txn.revision, txn.revision, old[2] + 1 if old else 1, value)
-                self._add(txn.revision, key, False, kv_bytes(key, *new), old)
-                state[key] = new
-            for key, end in txn.deletes:
-                for one in sorted(k for k in state if (key <= k < end if end else k == key)):
-                    self._add(txn.revision, one, True, kv_bytes(one, 0, txn.revision, 0, b""), state.pop(one))
-        self.revision = self.events[-1][0]
 
-    def _add(self, revision, key, is_delete, kv, old):
-        raw = message(f1=int(is_delete), f2=kv)
-        prev = field(3, kv_bytes(key, *old)) if old else b""
-        self.events.append((revision, key, is_delete, raw, raw + prev, bool(old)))
+def log_of(txns):
+    events, state = [], {}
+    for txn in sorted((t for t in txns if t.revision is not None), key=lambda t: t.revision):
+        for key, value in txn.puts:
+            old = state.get(key)
+            state[key] = (old[0] if old else txn.revision, txn.revision, old[2] + 1 if old else 1, value)
+            events.append(message(f2=kv_bytes(key, *state[key]), f3=old and kv_bytes(key, *old)))
+        for key, end in txn.deletes:
+            for one in sorted(k for k in state if (key <= k < end if end else k == key)):
+                events.append(message(f1=1, f2=kv_bytes(one, 0, txn.revision, 0, b""), f3=kv_bytes(one, *state.pop(one))))
+    return Log([decode(raw, True) for raw in events])
 
 
 # ---- those who write ----------------------------------------------------------------------------
 
-class Writer:
+class Pipeline:
     """Keeps some transactions in flight; learns their revisions, now or after a crash."""
 
     DEPTH = 16
@@ -148,7 +137,7 @@ SMALL_WINDOW = [("grpc.http2.lookahead_bytes", 16384), ("grpc.http2.bdp_probe", 
 
 
 class Watcher(threading.Thread):
-    """Records sessions: (start revision, [raw responses]). Resumes for ever, until told to finish."""
+    """Records a Watched for each stream. Resumes for ever, until told to finish."""
 
     def __init__(self, server, key, end=b"", start=1, prev=False, filters=(), fragment=False, progress=False, slow=0.0):
         super().__init__(daemon=True)
@@ -185,13 +174,14 @@ class Watcher(threading.Thread):
         out = queue.Queue()
         out.put(create_request(self.key, self.end, start=self.next, prev=self.prev, filters=self.filters,
                                fragment=self.fragment, progress=self.progress))
-        record = []
-        self.sessions.append((self.next, record))
+        end = {b"": self.key + b"\0", b"\0": b"\xff"}.get(self.end, self.end)
+        record = Watched(self.key, end, self.next, has_puts=NOPUT not in self.filters, has_deletions=NODELETE not in self.filters)
+        self.sessions.append(record)
         try:
             self.call = channel.stream_stream("/etcdserverpb.Watch/Watch")(iter(out.get, None))
             asked = False
-            for raw in self.call:
-                if self._take(raw, record):
+            for index, raw in enumerate(self.call):
+                if self._take(raw, record, index == 0):
                     return
                 if self.slow:
                     time.sleep(self.slow if self.target is None else 0)
@@ -208,12 +198,12 @@ class Watcher(threading.Thread):
         if self.call is not None:
             self.call.cancel()
 
-    def _take(self, raw, record):
+    def _take(self, raw, record, is_first):
         """True: the session is over."""
         fields = parse(raw)
         one = dict(fields)
         header = dict(parse(one[1]))
-        events = [value for number, value in fields if number == 11]
+        events = [decode(value, self.prev) for number, value in fields if number == 11]
         is_fragment = bool(one.get(7))
         if one.get(4):
             compacted = one.get(5, 0)
@@ -222,10 +212,16 @@ class Watcher(threading.Thread):
             self.compactions.append((self.next, compacted))
             self.next = compacted
             return True
-        record.append((header.get(3, 0), bool(one.get(3)), is_fragment, events))
+        assert bool(one.get(3)) == is_first, f"created: {Response(raw)}"
+        assert not events or header[3] >= events[-1].mod, f"the header is behind its events: {Response(raw)}"
+        if events and record.is_cut:
+            record.responses[-1][1].extend(events)
+        elif events or not is_first:
+            record.responses.append((header.get(3, 0), events))
+        record.is_cut = is_fragment
         self.events += len(events)
         if events and not is_fragment:
-            self.next = dict(parse(dict(parse(events[-1]))[2]))[3] + 1
+            self.next = events[-1].mod + 1
         elif not events and not one.get(3):
             self.next = max(self.next, header.get(3, 0) + 1)
             if self.target is not None and header.get(3, 0) >= self.target:
@@ -233,59 +229,12 @@ class Watcher(threading.Thread):
                 return True
         return False
 
-    # -- the rules --
-
-    def wants(self, event):
-        _, key, is_delete, _, _, _ = event
-        inside = key == self.key if not self.end else (
-            key >= self.key if self.end == b"\x00" else self.key <= key < self.end)
-        return inside and (NODELETE if is_delete else NOPUT) not in self.filters
-
-    def check(self, log, compacted=0):
-        """`compacted`: the highest revision that was; what stood before may be missing below it."""
+    def check(self, log, compacted):
         if self.failure is not None:
             raise self.failure
-        self.compacted = compacted
-        wanted = [event for event in log.events if self.wants(event)]
-        revisions = [event[0] for event in wanted]
-        for number, (start, record) in enumerate(self.sessions):
-            self._check_session(number, start, record, wanted, revisions)
-        return sum(len(events) for _, record in self.sessions for *_, events in record)
-
-    def _check_session(self, number, start, record, wanted, revisions):
-        what = f"watcher {self.name_of()}, session {number} from {start}"
-        at = bisect_left(revisions, start)  # Resumable: the first event at or behind the start
-        bookmark = 0
-        open_fragment = False
-        last_revision = 0
-        for index, (revision, created, is_fragment, events) in enumerate(record):
-            where = f"{what}, response {index} @{revision}"
-            assert created == (index == 0), f"{where}: created"
-            told = []
-            for raw in events:
-                assert at < len(wanted), f"{where}: Filter, Unique: an event that the log does not have: {raw[:80]!r}"
-                want = wanted[at]
-                full = want[4] if self.prev else want[3]
-                if raw != full:
-                    # PrevKV may be absent only when compaction has passed the revision before.
-                    may_lack = self.prev and raw == want[3] and want[0] - 1 < self.compacted
-                    assert may_lack, (f"{where}: Filter, Ordered, Reliable, PrevKV, IsCreate: told\n  {raw[:120]!r}\n"
-                                      f"  and the log has\n  {full[:120]!r} (revision {want[0]})")
-                assert want[0] > bookmark, f"{where}: Bookmarkable: {want[0]} after a note of {bookmark}"
-                told.append(want[0])
-                at += 1
-            if told:
-                is_whole = told[0] > last_revision or open_fragment
-                assert is_whole, f"{where}: Atomic: revision {told[0]} in two responses"
-                last_revision = told[-1]
-                if not is_fragment:
-                    assert at == len(wanted) or wanted[at][0] > told[-1], f"{where}: Atomic: a part of revision {told[-1]}"
-                assert revision >= told[-1], f"{where}: header behind its events"
-            elif not created:  # a progress note
-                bookmark = max(bookmark, revision)
-                assert at == len(wanted) or wanted[at][0] > revision, (
-                    f"{where}: Reliable: a note of {revision}, and {wanted[at][0]} was never told")
-            open_fragment = is_fragment
+        for session in self.sessions:
+            check_watch(log, session, compacted)
+        return self.events
 
 
 FLAGS = ["--watch-progress-notify-interval=300ms", "--snapshot-count=2000"]
@@ -295,7 +244,7 @@ def history(events_wanted, kills, seed, server, fail):
     """One run: load, watchers, compactions, failures; then the check. Returns events checked.
 
     Clients talk to `server`, which may be a proxy; fail(n) lets something die and come back."""
-    writer = Writer(server, seed)
+    writer = Pipeline(server, seed)
     rng = random.Random(seed)
     everything = dict(key=b"\x00", end=b"\x00")
     kinds = [
@@ -341,28 +290,21 @@ def history(events_wanted, kills, seed, server, fail):
         writer.send()
     writer.settle()
     writer.look_up()
-    log = Log(writer.txns)
+    log = log_of(writer.txns)
     for watcher in watchers:
-        watcher.finish(log.revision)
+        watcher.finish(log.revisions[-1])
     end = time.monotonic() + (600 if LONG else 180)
     for watcher in watchers:
         watcher.join(max(0.1, end - time.monotonic()))
-        assert not watcher.is_alive(), f"{watcher.name_of()} does not catch up: next {watcher.next} of {log.revision}"
+        assert not watcher.is_alive(), f"{watcher.name_of()} does not catch up: next {watcher.next} of {log.revisions[-1]}"
     checked = sum(watcher.check(log, compacted) for watcher in watchers)
     resumed = sum(len(w.sessions) - 1 for w in watchers)
     overtaken = sum(len(w.compactions) for w in watchers)
-    print(f"# {len(log.events)} events in {log.revision} revisions, told {checked} times to {len(watchers)} watchers; "
+    print(f"# {len(log.events)} events in {log.revisions[-1]} revisions, told {checked} times to {len(watchers)} watchers; "
           f"{killed} kills, {resumed} resumptions, {overtaken} overtaken by compaction", flush=True)
     assert resumed >= killed * 5 and checked >= events_wanted
     writer.channel.close()
     return checked
-
-
-def metric(server, name):
-    for line in server.get("/metrics")[2].splitlines():
-        if line.startswith(name + " "):
-            return float(line.split()[1])
-    raise AssertionError(f"no {name}")
 
 
 def check_metrics(server):
@@ -370,7 +312,7 @@ def check_metrics(server):
     end = time.monotonic() + 60
     names = ["etcd_debugging_mvcc_watcher_total", "etcd_debugging_mvcc_watch_stream_total",
              "etcd_debugging_mvcc_slow_watcher_total", "etcd_debugging_mvcc_pending_events_total"]
-    while [metric(server, name) for name in names] != [0, 0, 0, 0]:
-        assert time.monotonic() < end, {name: metric(server, name) for name in names}
+    while [server.metric(name) for name in names] != [0, 0, 0, 0]:
+        assert time.monotonic() < end, {name: server.metric(name) for name in names}
         time.sleep(0.1)
-    assert metric(server, "etcd_debugging_mvcc_events_total") > 0
+    assert server.metric("etcd_debugging_mvcc_events_total") > 0
