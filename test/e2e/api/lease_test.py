@@ -10,7 +10,7 @@ import time
 
 os.environ.setdefault("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
 
-from harness import ETCD, ETCDCTL, LONG_ONLY, Server, Skip, contains, ctl, equal, long_tier, run, test, which  # noqa: E402
+from harness import ETCD, ETCDCTL, LONG_ONLY, Server, Skip, contains, ctl, equal, long_tier, run, test, wait_until, which  # noqa: E402
 
 try:
     import grpc
@@ -106,14 +106,6 @@ class KeepAlive:
 
 
 leases = Leases(server)
-
-
-def wait_for(condition, seconds, what):
-    end = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > end:
-            raise AssertionError(f"not within {seconds} s: {what}")
-        time.sleep(0.02)
 
 
 # ---- a real etcd and ours -----------------------------------------------------------------------
@@ -262,7 +254,7 @@ def an_unrenewed_lease_runs_out_with_all_its_keys_in_one_revision():
     equal(ttl, 2, "the least time")
     puts = [op(put=put_request(b"out/%d" % i, b"v", lease=ident)) for i in range(5)]
     equal(leases.client.kv("Txn", txn_request([], puts))[0], "OK")
-    wait_for(lambda: not leases.keys(b"out/", b"out0"), 60, "the lease runs out")
+    wait_until(lambda: not leases.keys(b"out/", b"out0"), "the lease runs out")
     if time.monotonic() - began < 1:
         raise AssertionError("it ran out too early")
     equal(leases.revision(), before + 1)
@@ -282,7 +274,7 @@ def renewals_keep_leases_alive_on_one_stream_in_order():
         equal([stream.answer()[:2] for _ in idents], [(ident, 2) for ident in idents])
         time.sleep(0.6)
     equal({leases.time(ident)[0] >= 0 for ident in idents}, {True})
-    wait_for(lambda: not set(idents) & set(leases.list()), 60, "all run out unrenewed")
+    wait_until(lambda: not set(idents) & set(leases.list()), "all run out unrenewed")
     equal(stream.renew(idents[0]), 0, "the TTL of a lease that is gone")
     equal(stream.close(), [])
     equal(stream.answers.code(), grpc.StatusCode.OK)
@@ -323,7 +315,7 @@ def a_client_that_reads_no_answers_is_held_back_and_others_are_not():
             yield message(f1=ident)
 
     answers = stub(flood())
-    wait_for(lambda: sent[0] > 1000, 60, "the flood begins")
+    wait_until(lambda: sent[0] > 1000, "the flood begins")
     time.sleep(1)
     equal(KeepAlive(leases).renew(ident), 100)
     answers.cancel()
@@ -345,7 +337,7 @@ def d5_a_renewal_that_was_sent_while_the_server_was_stopped_counts():
     time.sleep(2.5)
     one.process.send_signal(signal.SIGCONT)
     equal(stream.answer()[:2], (renewed, 2))
-    wait_for(lambda: there.keys() == [b"renewed"], 60, "only the other one runs out")
+    wait_until(lambda: there.keys() == [b"renewed"], "only the other one runs out")
     one.stop()
 
 
@@ -366,7 +358,7 @@ def d2_a_kill_gives_every_lease_its_time_again_and_shortens_none():
     if remaining < 4 - (time.monotonic() - killed):
         raise AssertionError(f"{remaining} s are left after the restart")
     equal(there.time(negative, keys=True)[1:], (60, [b"n"]))
-    wait_for(lambda: there.keys() == [b"n"], 60, "it runs out all the same")
+    wait_until(lambda: there.keys() == [b"n"], "it runs out all the same")
     one.stop()
 
 
@@ -459,7 +451,7 @@ def leases_and_what_is_left_of_them_change_hands_with_go():
     there.grant(600, ident=6)
     there.put(b"six", 6)
     there.put(b"more", 5)
-    wait_for(lambda: there.keys() == [b"five", b"more", b"six"], 60, "Go's lease runs out here")
+    wait_until(lambda: there.keys() == [b"five", b"more", b"six"], "Go's lease runs out here")
     there = hand_over(one, go, signal.SIGKILL)
     equal(there.time(5, keys=True)[1:], (500, [b"five", b"more"]))
     equal(there.time(6, keys=True)[1:], (600, [b"six"]))

@@ -11,7 +11,7 @@ import time
 import grpc
 import hpack
 
-from harness import Server, equal, long_tier, memory_within, run, test, which
+from harness import Server, equal, long_tier, memory_within, run, test, wait_until, which
 from h2raw import reset
 from pbtiny import (Client, delete_request, op, parse, put_request, range_request, txn_request,
                     without_identity)
@@ -42,14 +42,6 @@ def memory_mib():
 
 def gauge(name):
     return float(re.search(rf"^{name} (\S+)$", server.get("/metrics")[2], re.MULTILINE).group(1))
-
-
-def wait_for(what, true, seconds=60):
-    end = time.monotonic() + seconds
-    while not true():
-        if time.monotonic() > end:
-            raise AssertionError(f"{what}: not within {seconds} s")
-        time.sleep(0.02)
 
 
 # ---- raw HTTP/2, for clients that do not read ----
@@ -176,12 +168,12 @@ def readers_that_never_read_cost_a_window_each():
     client = Client(server)
     request = range_request(b"large", b"largf")
     equal(len(client.kv("Range", request)[2]) > 16 << 20, True)
-    wait_for("nothing open", lambda: gauge("etcd_mvcc_db_open_read_transactions") == 0)
+    wait_until(lambda: gauge("etcd_mvcc_db_open_read_transactions") == 0, "nothing open")
     before = memory_mib()
     socks = [connect() for _ in range(READERS)]
     for sock in socks:
         sock.sendall(PREFACE + WIDE + b"".join(ask(1 + 2 * i, request) for i in range(STREAMS)))
-    wait_for("all open", lambda: gauge("etcd_mvcc_db_open_read_transactions") == READERS * STREAMS)
+    wait_until(lambda: gauge("etcd_mvcc_db_open_read_transactions") == READERS * STREAMS, "all open")
     for i in range(20):
         equal(client.kv("Put", put_request(b"meanwhile", b"%d" % i))[0], "OK")
         equal(client.kv("Range", range_request(b"meanwhile"))[0], "OK")
@@ -190,7 +182,7 @@ def readers_that_never_read_cost_a_window_each():
     memory_within(growth, GROWTH_MAX_MIB, "MiB for responses that nobody reads")
     for sock in socks:
         sock.close()
-    wait_for("nothing open", lambda: gauge("etcd_mvcc_db_open_read_transactions") == 0)
+    wait_until(lambda: gauge("etcd_mvcc_db_open_read_transactions") == 0, "nothing open")
     client.close()
 
 
@@ -203,12 +195,12 @@ def a_reply_is_as_of_its_request_whatever_is_written_while_it_is_read():
     want = client.kv("Range", request)[2]
     sock = connect()
     sock.sendall(PREFACE + ask(1, request))  # the window of 64 KiB holds a small part
-    wait_for("open", lambda: gauge("etcd_mvcc_db_open_read_transactions") == 1)
+    wait_until(lambda: gauge("etcd_mvcc_db_open_read_transactions") == 1, "open")
     equal(client.kv("DeleteRange", delete_request(b"k", b"k001"))[0], "OK")
     equal(client.kv("Put", put_request(b"k003999", b"after"))[0], "OK")
     revision = dict(parse(dict(parse(client.kv("Put", put_request(b"z", b"z"))[2]))[1]))[3]
     equal(client.call("/etcdserverpb.KV/Compact", b"\x08" + bytes([revision & 127 | 128, revision >> 7]))[0], "OK")
-    wait_for("compacted", lambda: gauge("etcd_debugging_mvcc_db_compaction_keys_total") >= 1000)
+    wait_until(lambda: gauge("etcd_debugging_mvcc_db_compaction_keys_total") >= 1000, "compacted")
     sock.sendall(WIDE)
     got, fields, decoder = b"", {}, hpack.Decoder()
     for kind, flags, stream, payload in frames_of(sock):
@@ -269,9 +261,9 @@ def a_client_that_vanishes_ends_its_read():
     client = Client(server)
     sock = connect()
     sock.sendall(PREFACE + ask(1, range_request(b"large", b"largf")))
-    wait_for("open", lambda: gauge("etcd_mvcc_db_open_read_transactions") == 1)
+    wait_until(lambda: gauge("etcd_mvcc_db_open_read_transactions") == 1, "open")
     sock.close()
-    wait_for("closed", lambda: gauge("etcd_mvcc_db_open_read_transactions") == 0)
+    wait_until(lambda: gauge("etcd_mvcc_db_open_read_transactions") == 0, "closed")
     client.close()
 
 
@@ -280,10 +272,10 @@ def a_client_that_leaves_at_its_deadline_ends_a_reply_that_is_on_its_way():
     """The server's own timer ends when the reply begins, as Go's (deadline_test.py)."""
     sock = connect()
     sock.sendall(PREFACE + ask(1, range_request(b"large", b"largf"), HEAD + literal(b"grpc-timeout", b"300m")))
-    wait_for("open", lambda: gauge("etcd_mvcc_db_open_read_transactions") > 0)
+    wait_until(lambda: gauge("etcd_mvcc_db_open_read_transactions") > 0, "open")
     time.sleep(0.5)
     sock.sendall(reset(1))
-    wait_for("closed", lambda: gauge("etcd_mvcc_db_open_read_transactions") == 0)
+    wait_until(lambda: gauge("etcd_mvcc_db_open_read_transactions") == 0, "closed")
     sock.close()
 
 

@@ -56,10 +56,8 @@ def session(server, args, writes, lines, stdin=None):
             process.stdin.write(stdin)
             process.stdin.flush()
         client = Client(server)
-        end = time.monotonic() + 20
-        while server.metric("etcd_debugging_mvcc_watcher_total") < max(1, (stdin or b"").count(b"\n")):
-            assert time.monotonic() < end, f"no watcher: {args} {server.binary}"
-            time.sleep(0.02)
+        wait_until(lambda: server.metric("etcd_debugging_mvcc_watcher_total") >= max(1, (stdin or b"").count(b"\n")),
+                   f"no watcher: {args} {server.binary}", 20)
         for method, request in writes:
             client.kv(method, request)
         client.close()

@@ -5,7 +5,7 @@ import shutil
 import time
 
 from harness import STOP_SECONDS, Server, contains, ctl, equal, free_port, run, scratch, test
-from cluster import Cluster, same_state
+from cluster import Cluster, same_state, wait_for_log
 
 
 def versions(cluster):
@@ -88,11 +88,7 @@ def members_with_another_token_are_no_cluster():
         member.start(wait=False)
     for member in cluster.members[:2]:
         member.wait_healthy()
-    end = time.monotonic() + 60
-    while "cluster ID mismatch" not in stranger.logged():
-        if time.monotonic() > end:
-            raise AssertionError(stranger.logged()[-3000:])
-        time.sleep(0.05)
+    wait_for_log(stranger, "cluster ID mismatch")
     stranger.url = metrics  # clients wait until it has met a leader, probes do not
     equal(stranger.get("/health")[0], 503)
     cluster.stop()

@@ -4,7 +4,7 @@ import re
 import time
 import urllib.request
 
-from harness import ETCD, Server, contains, ctl, equal, in_this_tier, official, run, test, which
+from harness import ETCD, Server, contains, ctl, equal, in_this_tier, official, run, test, wait_until, which
 from cluster import Cluster, Load, same_state
 
 COMMANDS = [
@@ -26,10 +26,7 @@ def comes(what, wanted, seconds=60):
 
 
 def until_logged(server, line, times):
-    end = time.monotonic() + 60
-    while server.logged().count(line) < times:
-        assert time.monotonic() < end, f"{line!r} is not in its log {times} times:\n{server.logged()[-2000:]}"
-        time.sleep(0.05)
+    wait_until(lambda: server.logged().count(line) >= times, lambda: f"{line!r} is not in its log {times} times:\n{server.logged()[-2000:]}")
 
 
 def cluster_version(server):

@@ -11,7 +11,7 @@ from typing import Any
 from harness import (BUILD, ETCD, ETCDCTL, ROOT, Server, Skip, contains, ctl, equal, long_tier, official, run, scratch, test,
                      wait_until, which)
 from certificates import Authority
-from cluster import Load, added, same_state
+from cluster import Load, added, same_state, wait_for_log
 from docs_session import Shell, sessions
 from netns import Host, Network
 
@@ -346,10 +346,7 @@ def clusters_of_one_that_were_meant_as_one_are_noticed() -> None:
         equal("different clusters" in done.stdout, False)
     servers[0].flags = ["--initial-cluster", ",".join(f"{server.name}={server.peer_url}" for server in servers)]
     servers[0].restart()
-    end = time.monotonic() + 60
-    while "runs as a single-member" not in servers[0].logged():
-        assert time.monotonic() < end, servers[0].logged()
-        time.sleep(0.05)
+    wait_for_log(servers[0], "runs as a single-member")
     equal("runs as a single-member" in servers[1].logged(), False)
     stop(*servers)
 

@@ -10,7 +10,7 @@ import time
 
 from harness import ETCD, Server, contains, ctl, equal, if_official, long_tier, official, run, scratch, test
 from certificates import Authority
-from cluster import Cluster, added, same_state
+from cluster import Cluster, added, same_state, wait_for_log
 from nameserver import DOMAIN, POINTERS, enter, name_hosts
 
 enter()
@@ -77,10 +77,7 @@ def a_member_killed_while_it_joins_goes_on():
         member.process.send_signal(19)  # SIGSTOP: nothing comes
     cluster.members[0].process.send_signal(18)  # but the list of members
     joined.start(wait=False)
-    end = time.monotonic() + 60
-    while "starting local member" not in joined.logged():
-        assert time.monotonic() < end, joined.logged()[-3000:]
-        time.sleep(0.01)
+    wait_for_log(joined, "starting local member")
     joined.kill()
     for member in cluster.members:
         member.process.send_signal(18)
@@ -298,10 +295,7 @@ def a_certificate_for_any_name_of_an_address_is_good():
     cluster = secure((None, None))
     for member in cluster.members:
         member.start(wait=False)
-    end = time.monotonic() + 60
-    while "names in its certificate" not in cluster.members[0].logged():
-        assert time.monotonic() < end, cluster.members[0].logged()[-3000:]
-        time.sleep(0.05)
+    wait_for_log(cluster.members[0], "names in its certificate")
     cluster.stop()
 
 

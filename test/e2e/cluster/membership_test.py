@@ -75,10 +75,7 @@ def a_learner_is_promoted_through_a_follower():
           "etcdserver: too many learner members in cluster")
     learner.start(wait=False)
     ctl(leader, "put", "a", "1")
-    end = time.monotonic() + 60
-    while ctl(learner, "get", "a", "--consistency=s", check=False)[1] != "a\n1\n":
-        assert time.monotonic() < end, learner.logged()[-3000:]
-        time.sleep(0.05)
+    wait_until(lambda: ctl(learner, "get", "a", "--consistency=s", check=False)[1] == "a\n1\n", lambda: learner.logged()[-3000:])
     for args in (["get", "a"], ["put", "a", "2"], ["del", "a"], ["member", "list"]):
         equal(refused(learner, *args), "etcdserver: rpc not supported for learner", args)
     ctl(learner, "endpoint", "status")
@@ -269,10 +266,7 @@ def watches_and_leases_outlast_the_arrival_of_the_database():
     gate.cut(alone)
     write_much(leader)
     gate.join()
-    end = time.monotonic() + 60
-    while "applied snapshot" not in alone.logged():
-        assert time.monotonic() < end, f"no snapshot in:\n{alone.logged()[-3000:]}"
-        time.sleep(0.05)
+    wait_for_log(alone, "applied snapshot")
     ctl(alone, "put", "small", "last", "--lease", lease)
     equal([event.value for event in watch.events(47)], [b"first", *(b"%d" % i for i in range(45)), b"last"])
     ctl(alone, "lease", "revoke", lease)
@@ -293,10 +287,7 @@ def breaks_off(binary):
     write_much(leader)
     gate.breaks_at = 24 << 20
     gate.join()
-    end = time.monotonic() + 60
-    while '"msg":"applied snapshot"' not in alone.logged():
-        assert time.monotonic() < end, f"no snapshot in:\n{alone.logged()[-3000:]}"
-        time.sleep(0.05)
+    wait_for_log(alone, '"msg":"applied snapshot"')
     ctl(leader, "put", "after", "x")  # only this raises what Go's member says is applied
     same_state(cluster.members)
     equal(gate.breaks_at, 0)
@@ -388,10 +379,7 @@ def a_learner_that_is_left_alone_is_forced_to_be_a_cluster():
     first = Server(name="first").start()
     learner = added(first, Server(name="learner"), "--learner").start()
     ctl(first, "put", "a", "kept")
-    end = time.monotonic() + 60
-    while status(learner).get("applied") != status(first).get("applied"):
-        assert time.monotonic() < end, learner.logged()[-3000:]
-        time.sleep(0.05)
+    wait_until(lambda: status(learner).get("applied") == status(first).get("applied"), lambda: learner.logged()[-3000:])
     first.stop()
     learner.stop()
     learner.flags.append("--force-new-cluster")

@@ -5,7 +5,7 @@ import re
 import subprocess
 import time
 
-from harness import ETCD, ETCDCTL, RECENT, Server, Skip, contains, ctl, equal, free_port, long_tier, official, run, test
+from harness import ETCD, ETCDCTL, RECENT, Server, Skip, contains, ctl, equal, free_port, long_tier, official, run, test, wait_until
 from certificates import Authority, SecureServer
 from cluster import Cluster, added, status
 from grpc_proxy import Proxy
@@ -24,10 +24,7 @@ def metric(server: Server, name: str, path: str = "/metrics") -> float:
 
 
 def until(what, seconds: float = 60) -> None:
-    end = time.monotonic() + seconds
-    while not what():
-        assert time.monotonic() < end, "it does not come to pass"
-        time.sleep(0.02)
+    wait_until(what, "it does not come to pass", seconds)
 
 
 @test

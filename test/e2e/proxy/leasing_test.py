@@ -9,7 +9,7 @@ import socket
 import threading
 import time
 
-from harness import RECENT, Server, contains, ctl, equal, official, pick_seed, run, test
+from harness import RECENT, Server, contains, ctl, equal, official, pick_seed, run, test, wait_until
 from cluster import Cluster
 from grpc_proxy import Proxy
 from history import Log, Operation, check_operations
@@ -22,10 +22,7 @@ DELAY_SECONDS = 0.03
 
 
 def until(what, seconds: float = 60) -> None:
-    end = time.monotonic() + seconds
-    while not what():
-        assert time.monotonic() < end, "it does not come to pass"
-        time.sleep(0.02)
+    wait_until(what, "it does not come to pass", seconds)
 
 
 def hits(proxy: Server) -> int:

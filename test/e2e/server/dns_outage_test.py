@@ -4,9 +4,8 @@ import os
 import socket
 import ssl
 import subprocess
-import time
 
-from harness import ETCD, ETCDCTL, Server, contains, ctl, equal, free_port, if_official, run, test
+from harness import ETCD, ETCDCTL, Server, contains, ctl, equal, free_port, if_official, run, test, wait_until
 from certificates import Authority, SecureServer
 from cluster import wait_for_log
 from nameserver import DOMAIN, IGNORED, POINTERS, SILENT, enter
@@ -18,13 +17,6 @@ SERVERS = [ETCD, *if_official("3.7")]
 AUTHORITY = Authority()
 SHOWN = AUTHORITY.sign("server", "IP:127.0.0.1")
 SILENT.add(".silent.test")
-
-
-def until(condition, what):
-    end = time.monotonic() + 20
-    while not condition():
-        assert time.monotonic() < end, what
-        time.sleep(0.02)
 
 
 def queries(name):
@@ -62,7 +54,7 @@ def an_unresolvable_member_delays_no_client_and_no_exit():
         names = [f"m{number}-{i}.silent.test" for i in range(6)]
         secure = [*server.credentials(), "--dial-timeout", "20s", "--command-timeout", "20s"]
         ctl(server, *secure, "member", "add", "down", "--learner", "--peer-urls", ",".join(f"http://{name}:2380" for name in names))
-        until(lambda: any(queries(name) for name in names), "no look-up")
+        wait_until(lambda: any(queries(name) for name in names), "no look-up")
         if binary == ETCD:
             wait_for_log(server, "no response from DNS")
             equal(max(queries(name) for name in names), 1, "look-ups of one name")
@@ -81,7 +73,7 @@ def names_in_a_peer_certificate_delay_no_other_peer_and_no_exit():
             stuck = AUTHORITY.sign("stuck", f"DNS:{name}")
             server = peer_tls(Server(binary=binary)).start()
             waiting = [as_peer(server, stuck) for _ in range(8)]
-            until(lambda: queries(name), "no look-up")
+            wait_until(lambda: queries(name), "no look-up")
             assert is_served(server, SHOWN)
             if binary == ETCD:
                 assert is_served(server, AUTHORITY.sign("second", f"DNS:{name},DNS:good.{DOMAIN}"))

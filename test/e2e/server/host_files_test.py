@@ -11,20 +11,13 @@ import subprocess
 import threading
 import time
 
-from harness import ETCD, IS_SANITIZED, Server, contains, ctl, equal, free_port, if_official, run, scratch, test, which
+from harness import ETCD, IS_SANITIZED, Server, contains, ctl, equal, free_port, if_official, run, scratch, test, wait_until, which
 from certificates import Authority, SecureServer, openssl
 from cluster import wait_for_log
 
 SERVERS = [ETCD, *if_official("3.7")]
 AUTHORITY = Authority()
 SHOWN = AUTHORITY.sign("server", "IP:127.0.0.1")
-
-
-def until(condition, what):
-    end = time.monotonic() + 30
-    while not condition():
-        assert time.monotonic() < end, what
-        time.sleep(0.02)
 
 
 def read(path):
@@ -51,7 +44,7 @@ def read_until(reader, text):
         except BlockingIOError:
             pass
         return text in got and got.endswith(b"\n")
-    until(has_text, f"{text} is not logged")
+    wait_until(has_text, f"{text} is not logged")
     return got.decode()
 
 
@@ -77,7 +70,7 @@ def a_stalled_log_drops_and_counts_lines():
             server.log = fifo
             server.logged = lambda: ""
         server.start()
-        until(lambda: log_long_line(server) or dropped(server) > 0, "no line is dropped")
+        wait_until(lambda: log_long_line(server) or dropped(server) > 0, "no line is dropped")
         ctl(server, "put", "key", "value")
         count = dropped(server)
         lines = [json.loads(line) for line in read_until(reader, b"dropped-lines").splitlines()]
@@ -117,7 +110,7 @@ def a_proxy_serves_while_its_log_is_stalled():
         try:
             client = Server()
             client.url = address
-            until(lambda: ctl(client, "put", "key", command, check=False)[0] == 0, f"{command} does not serve")
+            wait_until(lambda: ctl(client, "put", "key", command, check=False)[0] == 0, f"{command} does not serve")
         finally:
             proxy.kill()
             proxy.wait()
@@ -140,7 +133,7 @@ def rotated_logs_are_compressed():
         def is_swept():
             names = sorted(glob.glob(f"{directory}/etcd-*"))
             return len(names) == 2 and names[0] == old[1] + ".gz" and names[1].endswith(".gz")
-        until(is_swept, f"{binary} does not compress")
+        wait_until(is_swept, f"{binary} does not compress")
         older, newer = (gzip.decompress(read(path)) for path in sorted(glob.glob(f"{directory}/etcd-*")))
         equal(older, b"earlier\n")
         assert newer.startswith(b"earlier\n" * 131000)

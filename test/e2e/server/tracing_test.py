@@ -6,7 +6,7 @@ import time
 
 import grpc
 
-from harness import ETCD, Server, ctl, equal, free_port, if_official, run, scratch, test
+from harness import ETCD, Server, ctl, equal, free_port, if_official, run, scratch, test, wait_until
 from cluster import Cluster
 from otlp_receiver import WAIT_SECONDS, Receiver
 from pbtiny import Client, compare, delete_request, message, op, parse, put_request, range_request, txn_request
@@ -46,10 +46,7 @@ def metric(server, series):
 
 
 def wait_for_metric(server, series, least):
-    end = time.monotonic() + WAIT_SECONDS
-    while metric(server, series) < least:
-        assert time.monotonic() < end, f"{series} stays below {least}"
-        time.sleep(0.05)
+    wait_until(lambda: metric(server, series) >= least, f"{series} stays below {least}")
     return metric(server, series)
 
 

@@ -6,7 +6,7 @@ import subprocess
 import threading
 import time
 
-from harness import ETCDCTL, Server, contains, ctl, equal, long_tier, run, test
+from harness import ETCDCTL, Server, contains, ctl, equal, long_tier, run, test, wait_until
 from acked import CrashLoad, hash_kv
 from datadir import long_form
 from cluster import Cluster, same_state
@@ -93,10 +93,7 @@ def points_are_set_while_the_member_sleeps_at_one():
     equal(points.call("PUT", "/raftBeforeLeaderSend", 'sleep("3s")')[0], 204)
     put = subprocess.Popen([ETCDCTL, "--endpoints", server.url, "--command-timeout=60s", "put", "a", "b"],
                            stdout=subprocess.DEVNULL)
-    end = time.monotonic() + 60
-    while points.call("GET", "/raftBeforeLeaderSend/count") == (200, "0"):
-        assert time.monotonic() < end, "nobody passed it"
-        time.sleep(0.01)
+    wait_until(lambda: points.call("GET", "/raftBeforeLeaderSend/count") != (200, "0"), "nobody passed it")
     began = time.monotonic()
     equal(points.call("DELETE", "/raftBeforeLeaderSend")[0], 204)
     assert time.monotonic() - began < 2, "answered only when the member was awake again"

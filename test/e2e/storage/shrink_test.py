@@ -4,7 +4,7 @@ import os
 import re
 import time
 
-from harness import Server, alarm_comes, contains, ctl, equal, long_tier, run, test
+from harness import Server, alarm_comes, contains, ctl, equal, long_tier, run, test, wait_until
 from acked import Load, overwriting
 from cluster import Cluster
 from datadir import check_db, db_path, first, hash_kv, must, note, revision, serving
@@ -53,11 +53,7 @@ def size_of(server):
 
 
 def smaller(server, size, seconds=60):
-    end = time.monotonic() + seconds
-    while size_of(server) > size:
-        if time.monotonic() > end:
-            raise AssertionError(f"the file has {size_of(server)} bytes after {seconds} s")
-        time.sleep(0.05)
+    wait_until(lambda: size_of(server) <= size, lambda: f"the file has {size_of(server)} bytes after {seconds} s", seconds)
 
 
 @test
@@ -129,11 +125,8 @@ def make_room(server):
 
 def takes_writes(server, seconds=30):
     client = Client(server)
-    end = time.monotonic() + seconds
-    while client.kv("Put", put_request(b"small", b"1"))[0] != "OK":
-        if time.monotonic() > end:
-            raise AssertionError(f"still refused after {seconds} s:\n{server.logged()[-3000:]}")
-        time.sleep(0.05)
+    wait_until(lambda: client.kv("Put", put_request(b"small", b"1"))[0] == "OK",
+               lambda: f"still refused after {seconds} s:\n{server.logged()[-3000:]}", seconds)
     client.close()
 
 

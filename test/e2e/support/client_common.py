@@ -4,9 +4,8 @@ import concurrent.futures
 import os
 import signal
 import subprocess
-import time
 
-from harness import BUILD, ETCDCTL, IS_SANITIZED, IS_STATIC, ROOT, Server, built, scratch, which
+from harness import BUILD, ETCDCTL, IS_SANITIZED, IS_STATIC, ROOT, Server, built, scratch, wait_until, which
 from harness import ctl as harness_ctl
 
 WAIT_SECONDS = 60
@@ -64,11 +63,7 @@ class Running:
         self.process.stdin.flush()
 
     def until(self, text, name="out"):
-        end = time.monotonic() + WAIT_SECONDS
-        while text not in self.read(name):
-            if time.monotonic() > end:
-                raise AssertionError(f"{text!r} does not come; {name}: {self.read(name)!r} err: {self.read('err')!r}")
-            time.sleep(0.01)
+        wait_until(lambda: text in self.read(name), lambda: f"{text!r} does not come; {name}: {self.read(name)!r} err: {self.read('err')!r}")
         return self
 
     def wait(self):
@@ -112,10 +107,7 @@ def sanitized(program):
 
 
 def await_no_lease(server):
-    end = time.monotonic() + WAIT_SECONDS
-    while ctl(server, "lease", "list")[1] != "found 0 leases\n":
-        assert time.monotonic() < end, "a lease is left behind"
-        time.sleep(0.05)
+    wait_until(lambda: ctl(server, "lease", "list")[1] == "found 0 leases\n", "a lease is left behind")
 
 
 def hang(server):

@@ -2,10 +2,9 @@
 import os
 import re
 import subprocess
-import time
 from pathlib import Path
 
-from harness import Server, contains, ctl, equal, run, scratch, test
+from harness import Server, contains, ctl, equal, run, scratch, test, wait_until
 from certificates import AllPorts, Authority, SecureServer, openssl
 from cluster import Cluster, wait_for_log
 
@@ -137,10 +136,8 @@ def a_member_does_not_connect_to_a_revoked_peer():
         member.flags += ["--peer-cert-file", own[0], "--peer-key-file", own[1], "--peer-trusted-ca-file", str(TRUSTED), "--peer-crl-file", path]
         member.start(wait=False)
     # The revoked member's listener receives an alert only from a member that dials it and checks the list.
-    end = time.monotonic() + 60
-    while not re.search("rejected connection on peer endpoint.*remote error: tls: bad certificate", members[2].logged()):
-        assert time.monotonic() < end, members[2].logged()[-3000:]
-        time.sleep(0.02)
+    wait_until(lambda: re.search("rejected connection on peer endpoint.*remote error: tls: bad certificate", members[2].logged()),
+               lambda: members[2].logged()[-3000:])
     wait_for_log(members[0], "certificate serial 11 revoked")
     members[0].wait_healthy()
     ctl(members[0], "put", "a", "1")

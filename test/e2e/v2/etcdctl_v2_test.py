@@ -6,7 +6,7 @@ import signal
 import subprocess
 import time
 
-from harness import ETCD, ETCDCTL, Server, contains, equal, free_port, long_tier, run, scratch, test, which
+from harness import ETCD, ETCDCTL, Server, contains, equal, free_port, long_tier, run, scratch, test, wait_until, which
 from certificates import Authority, SecureServer
 from cluster import Cluster
 
@@ -240,11 +240,7 @@ def a_password_is_asked_for_where_it_is_missing():
 
 
 def await_watchers(server, count):
-    end = time.monotonic() + 20
-    while f'"watchers":{count}' not in server.get("/v2/stats/store")[2]:
-        if time.monotonic() > end:
-            raise AssertionError(f"there are not {count} watches")
-        time.sleep(0.01)
+    wait_until(lambda: f'"watchers":{count}' in server.get("/v2/stats/store")[2], f"there are not {count} watches", 20)
 
 
 def watching(server, binary, words):
