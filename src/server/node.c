@@ -324,12 +324,13 @@ static void persist(struct node *node, struct slot *slot)
 
 /* ---- phases -------------------------------------------------------------------------------- */
 
-/* The order of the indexes. Only a late disk lets `usable` exceed `stable`, and a snapshot that replaces the log makes both 0. */
+/* The order of the indexes. `usable` equals `stable` unless the disk is late; it then ends only before a membership change
+ * that waits for the disk. A snapshot that replaces the log makes both 0. */
 static void node_check(const struct node *node)
 {
     struct raft_status raft;
     raft_status(node->raft, &raft);
-    SLOW_ASSERT(raft.stable <= raft.usable && raft.usable <= raft.last_index);
+    SLOW_ASSERT(raft.stable <= raft.last_index && raft.usable <= raft.last_index);
     SLOW_ASSERT(node->stored <= raft.stable || raft.stable == 0);
     SLOW_ASSERT(node->stored <= raft.hard_state.commit && node->handed <= raft.hard_state.commit);
     SLOW_ASSERT(raft.applied <= node->handed || raft.applied <= node->stored);
