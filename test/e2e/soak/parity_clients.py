@@ -5,7 +5,7 @@ A driver's last argument is the deadline of a call in seconds. It reads lines `I
     open   ENDPOINTS PASSWORD ATTEMPTS     "-" is no password, and 0 the default number of attempts
     put    KEY BYTES
     get    KEY linearizable|serializable   returns the key's version
-    lease  TTL                             returns the ID, and keeps the lease alive
+    lease  TTL                             returns the ID, and keeps the lease alive; clientv3 prints `ID abandoned LEASE` if it gives up
     watch  KEY REVISION plain|kubernetes   prints `ID created`, `ID event VERSION`, `ID empty` and `ID warning TEXT`
 
 A command ends with `ID ok NUMBER` or `ID error TEXT`."""
@@ -67,6 +67,7 @@ class Driver:
         with open(log, "wb") as errors:
             self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors, bufsize=0)
         self._numbers, self._replies, self._partial = itertools.count(), {}, b""
+        self.abandoned = set()  # leases
         asyncio.get_running_loop().add_reader(self.process.stdout, self._read)
 
     def _read(self):
@@ -76,6 +77,8 @@ class Driver:
         *lines, self._partial = (self._partial + data).split(b"\n")
         for line in lines:
             number, kind, text = (line.decode() + " ").split(" ", 2)
+            if kind == "abandoned":
+                self.abandoned.add(int(text))
             self._replies[int(number)].put_nowait((kind, text.strip()))
 
     def send(self, *words):

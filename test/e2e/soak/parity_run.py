@@ -220,7 +220,7 @@ class Run:
                 self.see(session, "lost write", key)
         alive = self.site.ctl("lease", "list")
         for session, granted in zip(self.plan.sessions, leases):
-            if any(f"{lease:016x}" not in alive for lease in granted):
+            if any(f"{lease:016x}" not in alive or lease in self.drivers[session.client].abandoned for lease in granted):
                 self.see(session, "lost lease")
 
     def check_metrics(self):

@@ -133,10 +133,16 @@ def restart_cut_off(site, member, choose):
 @contextlib.contextmanager
 def starve(site, member, choose):
     """The member runs every 0.4 s, for less than a round trip to its peers."""
-    site.network.detour.low_ms = site.network.detour.high_ms = 40
+    def let_run():
+        time.sleep(0.04)
+        for _ in range(100):  # On a busy machine, the member may still be waiting for a CPU.
+            if soak_faults.state_of(member.process) != "R":
+                break
+            time.sleep(0.005)
+    site.network.detour.low_ms = site.network.detour.high_ms = 90
     for other in site.members[1:]:
         site.network.delay(member.number, other.number)
-    with soak_faults.starve(site, member, choose, periods=[0.36], slice_seconds=0.04) as has_effect:
+    with soak_faults.starve(site, member, choose, periods=[0.36], let_run=let_run) as has_effect:
         yield has_effect
     site.network.heal()
 

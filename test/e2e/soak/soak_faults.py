@@ -19,8 +19,8 @@ MASKABLE = {"partition", "one_way_partition", "hang_disk"}
 DISABLING = MASKABLE | {"kill", "pause", "vanish"}
 
 
-def _is_stopped(process):
-    return Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()[0] == "T"
+def state_of(process):
+    return Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()[0]
 
 
 def _peers(site, member):
@@ -44,23 +44,24 @@ def kill(site, member, choose):
 def pause(site, member, choose):
     member.process.send_signal(signal.SIGSTOP)
     _expect(site, "EtcdMemberDown", member)
-    yield lambda: _is_stopped(member.process)
+    yield lambda: state_of(member.process) == "T"
     member.process.send_signal(signal.SIGCONT)
 
 
 @contextlib.contextmanager
-def starve(site, member, choose, periods=(0.1, 0.3), slice_seconds=0.002):
+def starve(site, member, choose, periods=(0.1, 0.3), let_run=lambda: time.sleep(0.002)):
     """Lets the process run in short slices, as a CPU quota does."""
     process, period = member.process, choose.choice(periods)
     is_over, was_stopped = threading.Event(), threading.Event()
 
     def throttle():
-        while not is_over.wait(slice_seconds) and process.poll() is None:
+        while not is_over.is_set() and process.poll() is None:
             process.send_signal(signal.SIGSTOP)
             time.sleep(period)
-            if _is_stopped(process):
+            if state_of(process) == "T":
                 was_stopped.set()
             process.send_signal(signal.SIGCONT)
+            let_run()
     thread = threading.Thread(target=throttle, daemon=True)
     thread.start()
     if period > 0.26 and member.release == "current":

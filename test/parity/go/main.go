@@ -91,6 +91,7 @@ func run(id, verb, name string, words []string) (int64, error) {
 	go func() {
 		for range renewals {
 		}
+		fmt.Println(id, "abandoned", int64(lease.ID))
 	}()
 	return int64(lease.ID), err
 }
