@@ -166,6 +166,18 @@ TEST(forks, a_lone_voter_yields_to_another_history_of_a_member_that_it_has_never
     stage_close();
 }
 
+TEST(forks, a_forced_lone_voter_keeps_serving_beside_a_member_that_it_has_never_heard_of)
+{
+    stage_open_leader(1, NULL);
+    stage_restart("--force-new-cluster");
+    stage_ticks(20);
+    raft_term term = stage_raft().hard_state.term;
+    assert_false(admits(EVE, RAFT_MSG_HEARTBEAT, term, NULL));
+    assert_false(admits(EVE, RAFT_MSG_HEARTBEAT, 9, HISTORY({term, 23, 0, 0})));
+    assert_int_equal(stage_state().phase, PHASE_ACTIVE);
+    stage_close();
+}
+
 TEST(forks, uncommitted_entries_conflict_only_with_a_committed_term_of_the_same_number)
 {
     open_with_history(NULL);

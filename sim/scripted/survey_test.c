@@ -106,7 +106,6 @@ TEST(survey, a_lone_member_yields_to_an_unknown_member_of_its_cluster_unless_it_
         stage_restart(is_forced ? "--force-new-cluster" : NULL);
         assert_int_equal(surveys(0, 20), 1);
         assert_false(exits_at(7, 1));
-        stage_ticks(100); /* The log is rate-limited. */
         assert_false(exits_at(fake.options.cluster_id, fake.of[SELF].id));
         assert_int_equal(exits_at(fake.options.cluster_id, 1), !is_forced);
         assert_int_equal(stage_logged("but is no member"), is_forced);

@@ -73,6 +73,16 @@ bool guard_is_alone_without(const struct server *server, member_id id)
 void guard_report_outgrown(struct server *server, member_id other)
 {
     struct errbuf detail;
+    if (server->standing->origin.was_recovered) {
+        if (may_log_error(server)) {
+            LOG_ERROR(&server->log,
+                      "a machine serves under the ID of this restored or forced cluster, but is no "
+                      "member",
+                      log_hex("remote-member-id", other),
+                      log_str("remedy", "stop the side that has the outdated data"));
+        }
+        return;
+    }
     errf(&detail, ERR_OK,
          "this member was started on an old copy of its data directory, from before the cluster "
          "added member %" PRIx64,

@@ -53,7 +53,7 @@ bool guard_intercepts(struct server *server, const struct raft_message *message)
 raft_index guard_lost_index(const struct server *server);
 /* Returns true if this member leads alone and has never heard of member `id`. */
 bool guard_is_alone_without(const struct server *server, member_id id);
-/* Reports that this member's disk predates member `other`. */
+/* Reports that this member's disk predates member `other`; after a recovery, only logs the conflict. */
 void guard_report_outgrown(struct server *server, member_id other);
 /* Returns true if `message` comes from another leader of this leader's own term. */
 bool guard_detects_rival(struct server *server, const struct raft_message *message);

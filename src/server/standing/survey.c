@@ -66,15 +66,8 @@ static void on_survey_response(void *ctx, const char *endpoint, uint64_t cluster
     }
     if (cluster_id != server->machine->cluster_id) {
         on_foreign_cluster(server, endpoint, cluster_id, id);
-    } else if (!guard_is_alone_without(server, id)) {
-        return;
-    } else if (!server->standing->origin.was_recovered) {
+    } else if (guard_is_alone_without(server, id)) {
         guard_report_outgrown(server, id);
-    } else if (standing__may_log(server, &server->standing->survey->next_log_at)) {
-        LOG_ERROR(&server->log,
-                  "an endpoint of --join serves under this cluster's ID, but is no member",
-                  log_str("endpoint", endpoint), log_hex("remote-member-id", id),
-                  log_str("remedy", "stop the side that has the outdated data"));
     }
 }
 
