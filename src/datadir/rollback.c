@@ -46,11 +46,11 @@ FALLIBLE rollback_mark(const struct config *config, struct disk *disk,
     ASSERT(mark->file == SIDE_FILE_DIVERGED || mark->file == SIDE_FILE_ROLLED_BACK);
     TRY(binds ? identify_wal(config, disk, &wal, why) : ERR_OK);
     buf_append_str(&text, mark->evidence);
+    if (binds && mark->lost_index != 0) {
+        buf_printf(&text, "\t" ENTRY_FORMAT, mark->lost_index, ~mark->lost_index);
+    }
     if (binds) {
         buf_printf(&text, "\n" BINDING_FORMAT, wal.crc, ~wal.crc);
-    }
-    if (binds && mark->lost_index != 0) {
-        buf_printf(&text, "\n" ENTRY_FORMAT, mark->lost_index, ~mark->lost_index);
     }
     enum err err =
         side_file_write(disk, config_member_dir(config), mark->file, buf_slice(&text), why);
@@ -93,11 +93,11 @@ static bool holds(const struct config *config, struct disk *disk, enum side_file
         ERR_OK) {
         struct slice line;
         raft_index index = 0;
-        struct slice rest = slice_split(slice_str(buf_cstr(&text)), '\n', &line);
+        struct slice binding = slice_split(slice_str(buf_cstr(&text)), '\n', &line);
+        struct slice entry = slice_split(line, '\t', &line);
         errf(evidence, ERR_OK, "%.*s", (int)line.len, (const char *)line.data);
-        rest = slice_split(rest, '\n', &line);
-        is_bound = parse_number(line, UINT32_MAX, &crc);
-        *lost_index_out = is_bound && parse_number(rest, UINT64_MAX, &index) ? index : 0;
+        is_bound = parse_number(binding, UINT32_MAX, &crc);
+        *lost_index_out = is_bound && parse_number(entry, UINT64_MAX, &index) ? index : 0;
     }
     buf_fini(&text);
     return identify_wal(config, disk, &wal, &why) != ERR_OK ||

@@ -5,8 +5,8 @@
  *   member/diverged      It has committed entries that the cluster has lost, and may have their only copy.
  *
  * A mark is one line of evidence. A second line binds it to the WAL that was judged, and the mark lapses when the WAL
- * ends with another entry. A mark without that line lapses only when the WAL is newly restored. A third line
- * may name the lost entry, for server/standing/guard.c.
+ * ends with another entry. A mark without that line lapses only when the WAL is newly restored. After a tab,
+ * the first line may name the lost entry, for server/standing/guard.c.
  *
  * Threads: any; the functions block and hold no state. */
 #ifndef DATADIR_ROLLBACK_H
