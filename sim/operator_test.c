@@ -48,7 +48,7 @@ static void run_open(struct run *run, uint64_t seed)
     unsigned kind = draw(run, 10);
     run->mistake = kind < 4 ? MISTAKE_RESTORE : kind < 9 ? MISTAKE_IMAGES : MISTAKE_MIGRATION;
     run->has_short_log = draw(run, 4) == 0;
-    run->only_fences = run->mistake == MISTAKE_RESTORE && draw(run, 3) == 0;
+    run->only_fences = run->mistake == MISTAKE_RESTORE && draw(run, 3) == 0 && !run->has_short_log;
     operator_bootstrap(run);
     if (run->mistake == MISTAKE_IMAGES && run->voters == 3 && draw(run, 3) == 0) {
         unsigned at = cluster_add_replica(&run->cluster, NULL);

@@ -135,14 +135,39 @@ TEST(resync, a_transfer_that_does_not_finish_is_abandoned_and_the_member_applies
     cluster_close(&c);
 }
 
+static const char *const short_log[] = {"--snapshot-count=5", "--snapshot-catchup-entries=1",
+                                        "--snapshot-catchup-bytes=1", NULL};
+
+TEST(resync, by_default_not_even_a_raft_snapshot_replaces_outvoted_data)
+{
+    struct cluster c;
+    cluster_open(&c, 1, 3, short_log);
+    unsigned at = c.followers[0];
+    make_inconsistent(&c, at);
+    assert_false(serves_reads(&c, at));
+    sim_kill(c.members[at].host, SIM_DEATH_KILL);
+    write_keys(&c, 30);
+    cluster_run(&c, 5 * NS_PER_SEC);
+    for (unsigned starts = 0; starts < 2; starts++) {
+        cluster_boot(&c, at);
+        cluster_run(&c, 10 * NS_PER_SEC);
+        assert_non_null(strstr(sim_host_fatal(c.members[at].host), resyncs[0]));
+        assert_int_equal(kept_files(&c, at), 0);
+    }
+    sim_member_flag(&c.members[at], "%s", resyncs[0]);
+    cluster_boot(&c, at);
+    cluster_run(&c, 10 * NS_PER_SEC);
+    assert_true(serves_reads(&c, at));
+    assert_int_equal(kept_files(&c, at), 1);
+    cluster_close(&c);
+}
+
 TEST(resync, an_ordinary_snapshot_keeps_no_database)
 {
-    static const char *const flags[] = {"--snapshot-count=5", "--snapshot-catchup-entries=1",
-                                        "--snapshot-catchup-bytes=1", NULL};
     for (unsigned compacts = 0; compacts < 2; compacts++) {
         struct cluster c;
         struct tally compaction = {0};
-        cluster_open(&c, 1, 3, flags);
+        cluster_open(&c, 1, 3, short_log);
         unsigned at = c.followers[0];
         write_keys(&c, 10);
         cluster_run(&c, NS_PER_SEC);

@@ -131,7 +131,7 @@ static void warn_of_verdicts(struct force *force)
     if (err != ERR_NOT_FOUND && (standing.len <= verdict_at || standing.data[verdict_at] != 0)) {
         buf_append_str(force->report,
                        "Warning: this member rejects clients, because its data differed "
-                       "from the others'. Prefer another member.\n");
+                       "from the others'. Continue only if its data is the right one.\n");
     }
     if (rollback_check(force->config, force->disk, NULL, &mark) != ERR_OK) {
         buf_printf(force->report, "Warning: %s.\n", mark.text);

@@ -222,6 +222,12 @@ void server__save_snapshot(void *ctx, const struct raft_snapshot *snapshot)
 {
     struct server *server = ctx;
     struct installer *installer = server->duties->installer;
+    if (standing_state(server).data == DATA_OUTVOTED &&
+        server->config->inconsistency_action == CONFIG_INCONSISTENCY_FENCE) {
+        fatal("this member differs from the majority, and has fallen so far behind that a snapshot "
+              "would replace its data. "
+              "If the majority is right, start it with --on-inconsistency=resync");
+    }
     LOG_INFO(&server->log, "applying snapshot",
              log_u64("current-snapshot-index", server->machine->applied),
              log_u64("incoming-leader-snapshot-index", snapshot->index),

@@ -28,7 +28,7 @@ def check_members(site):
         metrics = member.metrics()
         for name in filter(metrics.get, DEFENCES):
             raise Abort("defence", f"{member.name} ({member.release}) has set {name}")
-        # A fence can end, as with a Raft snapshot, which clears the metric and makes the hashes equal.
+        # A fence can end, which clears the metric.
         if alarm := re.search(r'"msg":"(data inconsistency detected[^"]*)', member.logged()):
             raise Abort("defence", f"{member.name} ({member.release}) has logged: {alarm[1]}")
     site.marker += 1
