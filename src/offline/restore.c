@@ -113,7 +113,7 @@ static FALLIBLE identify(struct restore *r, struct bolt_tx *tx)
                     "backup files");
     }
     id->state = state;
-    if (!options->repeats_id && r->map.count == 1) {
+    if (!options->repeats_id && (r->map.count == 1 || !options->has_own_token)) {
         id->generation = env_random_u64(options->env);
     }
     TRY(add_members(r, arena_printf(&r->arena, "%s/%" PRIx64 "/%" PRIx64,

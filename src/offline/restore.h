@@ -49,6 +49,7 @@ struct restore_options {
     const char *peer_urls; /* of this member, with commas between them */
     const char *initial_cluster;
     const char *initial_cluster_token;
+    bool has_own_token;     /* The operator has chosen it. */
     bool skip_hash_check;   /* the file has no digest behind it: copied, not saved */
     uint64_t revision_bump; /* added to the store's revision, so that no client sees it go back */
     int64_t bump_base;      /* used instead of the store's revision if it is higher */

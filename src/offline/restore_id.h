@@ -5,9 +5,8 @@
  *
  *   the state        a hash of the restored data. Members with different data get different cluster IDs, and refuse
  *                    each other.
- *   the generation   the newest timeline in the backup. Every cluster that the backup has recorded was restored
- *                    before its own timeline existed, so its members cannot join. A single member has nobody to
- *                    agree with, and draws a random number instead.
+ *   the generation   a random number. With several members and a token of the operator's, it is the newest timeline in the
+ *                    backup instead, so that one command works on each host, as in the runbook of release 0.1.
  *
  * A backup that is still being written gives other results later. So the ID also records every choice that the first
  * host made beyond the timeline and the revision, and --restore-id repeats them on the other hosts.

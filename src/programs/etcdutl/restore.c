@@ -104,6 +104,11 @@ static void show_arguments(struct ctl *ctl, const struct restore_options *option
 {
     char timeline[BACKUP_TIMELINE_LEN + 1];
     struct buf *out = &ctl->out;
+    if (options->has_own_token) {
+        buf_append_str(&ctl->err,
+                       "Warning: an earlier restore with this --initial-cluster-token may have the "
+                       "same IDs. Use each token once, or omit the flag for random IDs.\n");
+    }
     buf_printf(out,
                "Restore the other members with these arguments:\n"
                "--timeline=%s --to-revision=%" PRId64,
@@ -220,8 +225,6 @@ static FALLIBLE restore_moment(struct ctl *ctl, struct restore_point *moment,
                        moment->status.has_v2_keys ? "Warning: " BACKUP_V2_WARNING ".\n" : "");
         show_restored(ctl, moment, findings.written_ms);
         if (report.member_count > 1 && !options.repeats_id) {
-            buf_append_str(&ctl->err, "Warning: if you have done this restore before, both clusters may have the same "
-                           "IDs. In that case, restore with a new --initial-cluster-token.\n");
             show_arguments(ctl, &options);
         }
     }
@@ -394,6 +397,7 @@ int utl__restore(struct ctl *ctl, const struct command_call *call)
         .peer_urls = pflag_str(flags, "initial-advertise-peer-urls"),
         .initial_cluster = pflag_str(flags, "initial-cluster"),
         .initial_cluster_token = pflag_str(flags, "initial-cluster-token"),
+        .has_own_token = pflag_changed(flags, "initial-cluster-token"),
         .skip_hash_check = pflag_bool(flags, "skip-hash-check"),
         .revision_bump = pflag_u64(flags, "bump-revision"),
         .mark_compacted = pflag_bool(flags, "mark-compacted"),

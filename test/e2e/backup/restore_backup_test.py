@@ -160,20 +160,36 @@ def three_members_restore_the_same_folder_far_above():
                                member.peer_url, "--bump-revision", "1000", "--mark-compacted", *args],
                               capture_output=True, text=True, check=False)
     one, two, three = cluster.members
-    done = restore_member(one)
-    contains(done.stderr, "new --initial-cluster-token")
-    printed = done.stdout.splitlines()[-1].split()
+
+    def cluster_id(*args):
+        text = restore_member(one, *args).stdout
+        shutil.rmtree(one.data_dir)
+        return text.rpartition(".")[2]
+    equal(len({cluster_id(), cluster_id()}), 2)
+    equal(cluster_id("--initial-cluster-token=t"), cluster_id("--initial-cluster-token=t"))
+    printed = restore_member(one).stdout.splitlines()[-1].split()
     alone = f"--initial-cluster={two.name}={two.peer_url}"
     for wrong in (alone, "--initial-cluster-token=other"):
         done = restore_member(two, *printed, wrong)
         equal((done.returncode, "another cluster" in done.stderr, os.path.exists(two.data_dir)), (1, True, False), done.stderr)
-    equal((restore_member(two, alone, *printed).returncode, restore_member(three).returncode), (0, 0))
+    equal((restore_member(two, alone, *printed).returncode, restore_member(three, *printed).returncode), (0, 0))
     cluster.start()
     for member in cluster.members:
         reply = json.loads(ctl(member, "get", "", "--prefix", "-w", "json")[1])
         equal((reply["count"], reply["header"]["revision"]), (4, first + 1004))
         contains(ctl(member, "get", "", "--prefix", "--rev", str(first + 4), check=False)[2], "has been compacted")
     cluster.stop()
+
+
+@test
+def a_restore_of_a_file_warns_if_it_reuses_ids():
+    server = Server(name="default").start()
+    ctl(server, "snapshot", "save", snapshot := f"{server.dir}/saved.db")
+    server.stop()
+    for token in "etcd-cluster", "new":
+        done = subprocess.run([ETCDUTL, "snapshot", "restore", snapshot, f"--data-dir={server.dir}/{token}", f"--initial-cluster=default={server.peer_url}",
+                               f"--initial-advertise-peer-urls={server.peer_url}", f"--initial-cluster-token={token}"], capture_output=True, text=True, check=True)
+        equal("new --initial-cluster-token" in done.stderr, token != "new")
 
 
 @test
