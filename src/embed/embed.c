@@ -67,7 +67,7 @@ struct embed {
     struct hook repel_hook;
     mono_ns repelled_at; /* when client connections were last closed; 0: they are welcome */
     struct task release_task;
-    mono_ns release_by;
+    unsigned release_turns;
     uint64_t client_input; /* client_input() when release_task last ran */
     bool is_published;     /* a leader is known and has this member's names */
     bool is_stopping;
@@ -381,8 +381,9 @@ static void on_published(void *ctx)
 
 /* An operator's request has at least this time between its first and its last bytes. */
 #define REPEL_NS (100 * NS_PER_MS)
-/* Clients that keep arriving delay the first responses by at most this time. */
-#define BACKLOG_NS (100 * NS_PER_MS)
+/* Clients that keep arriving delay the first responses by at most this many iterations, which accept a backlog of 65,535
+ * connections. A time limit would pass unused while the member gets no CPU. */
+#define BACKLOG_TURNS 1100
 
 static bool is_for_operators(struct slice target)
 {
@@ -437,7 +438,6 @@ static void serve_clients_when_current(struct hook *hook)
         return;
     }
     loop_hook_remove(&member->serve_hook);
-    member->release_by = env_now_mono(member->options.env) + BACKLOG_NS;
     loop_task_add(member->options.loop, LOOP_INPUT, &member->release_task);
     if (member->is_published) {
         tell_ready(member);
@@ -485,11 +485,12 @@ static void release_clients(struct task *task)
 {
     struct embed *member = CONTAINER_OF(task, struct embed, release_task);
     uint64_t input = client_input(member);
-    if (input != member->client_input && loop_now(member->options.loop) < member->release_by) {
+    if (input != member->client_input && ++member->release_turns < BACKLOG_TURNS) {
         member->client_input = input;
         loop_task_add(member->options.loop, LOOP_INPUT, task);
         return;
     }
+    member->release_turns = 0;
     for (enum api_listener kind = 0; kind < KIND_COUNT; kind++) {
         if (member->http[kind] != NULL) {
             http_server_release(member->http[kind]);
