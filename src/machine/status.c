@@ -127,6 +127,9 @@ static const struct status_row rows[STATUS_COUNT] = {
     [STATUS_REAUTHENTICATE] = {GRPC_UNAVAILABLE,
                                "etcdserver: authentication has changed; open a new stream"},
     [STATUS_MEMORY_SHORT] = {GRPC_RESOURCE_EXHAUSTED, "etcdserver: memory is short"},
+    [STATUS_REPLY_DROPPED] =
+        {GRPC_INTERNAL,
+         "etcdserver: the transaction was applied, but memory is short for its response"},
     [STATUS_LIMIT_EXCEEDED] = {GRPC_RESOURCE_EXHAUSTED, "etcdserver: limit exceeded"},
     [STATUS_DELETES_RULES] = {GRPC_FAILED_PRECONDITION,
                               "etcdserver: the range includes limits or quotas; delete the keys "

@@ -83,6 +83,7 @@ enum status {
     STATUS_NOT_SERVING,    /* The request has had no effect, and the client repeats it elsewhere. */
     STATUS_REAUTHENTICATE, /* ends a stream whose user has to be checked from the start */
     STATUS_MEMORY_SHORT,   /* with the request's own text */
+    STATUS_REPLY_DROPPED,
     STATUS_LIMIT_EXCEEDED, /* a limit or a quota, which the request's own text names */
     STATUS_DELETES_RULES,
     STATUS_APPLIED_WITHOUT_READS,

@@ -321,6 +321,8 @@ static void rows_end(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *bu
     op->rows = rows;
     exec->rows = NULL;
     exec->kept++;
+    exec->kept_bytes +=
+        sizeof(*rows) + (rows->refs == NULL ? 0 : range_rows(rows) * sizeof(*rows->refs));
 }
 
 static bool do_range(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *budget)
@@ -721,6 +723,31 @@ static void rows_close(struct txn_exec *exec)
             exec->kept--;
         }
     }
+}
+
+uint64_t txn_exec_kept_bytes(const struct txn_exec *exec)
+{
+    return exec->kept_bytes;
+}
+
+void txn_exec_drop_reply(struct txn_exec *exec)
+{
+    ASSERT(exec->is_suspended);
+    if (exec->stage != TXN_EXEC_DO) {
+        return;
+    }
+    if (exec->is_ranging) {
+        range_close(exec->rows);
+        exec->is_ranging = false;
+    }
+    rows_close(exec);
+    exec->wants_reply = false;
+    exec->is_reply_dropped = true;
+}
+
+bool txn_exec_is_reply_dropped(const struct txn_exec *exec)
+{
+    return exec->is_reply_dropped;
 }
 
 enum status txn_exec_end(struct txn_exec *exec, struct slice *reply_out,

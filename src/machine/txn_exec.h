@@ -95,6 +95,7 @@ struct txn_exec {
     enum status status;
     bool wants_reply;
     bool is_trial;
+    bool is_reply_dropped;
     bool is_begun;     /* its transaction of the store is */
     bool is_suspended; /* between two steps */
     bool is_decided;   /* the compares of the transaction under way are */
@@ -116,10 +117,11 @@ struct txn_exec {
     struct txn_exec_op *lent; /* the apply's room for few of them */
     size_t count;
     size_t cap;
-    size_t at;      /* the one under way */
-    size_t compare; /* of its compares */
-    size_t kept;    /* operations with rows */
-    size_t copied;  /* bytes of the rows of the others */
+    size_t at;           /* the one under way */
+    size_t compare;      /* of its compares */
+    size_t kept;         /* operations with rows */
+    uint64_t kept_bytes; /* the memory of those */
+    size_t copied;       /* bytes of the rows of the others */
 
     struct buf out;     /* small answers */
     struct range *rows; /* of the operation under way; or to be used again */
@@ -143,6 +145,11 @@ enum status txn_exec_open_trial(struct txn_exec *exec, struct apply *apply,
                                 const Etcdserverpb__TxnRequest *request, struct arena *arena);
 /* For when memory is short: from now on, rows are left open whenever that takes less memory than a copy. */
 void txn_exec_avoid_copies(struct txn_exec *exec);
+/* Returns the memory that the Ranges hold which were left open. */
+uint64_t txn_exec_kept_bytes(const struct txn_exec *exec);
+/* Between two steps: frees it, and continues the writes without a reply. Does nothing once all operations are done. */
+void txn_exec_drop_reply(struct txn_exec *exec);
+bool txn_exec_is_reply_dropped(const struct txn_exec *exec);
 /* True when all is done but the end. */
 bool txn_exec_step(struct txn_exec *exec, uint64_t *budget);
 /* Between the last step and txn_exec_end(). The result is in the request's arena; NULL if the

@@ -184,9 +184,17 @@ void gateway__free(struct gateway *gateway)
 static bool admit_output(struct gateway *gateway, size_t len)
 {
     enum { JSON_COST = 4 }; /* three copies in base64 */
+    /* A watch cannot split or skip a revision, so one of any size passes while there is this much room. */
+    enum { REQUIRED_MAX = 4 << 20 };
+    uint64_t cost = (uint64_t)len * JSON_COST;
+    uint64_t required = cost < REQUIRED_MAX ? cost : REQUIRED_MAX;
     struct errbuf why;
-    if (!gateway->lacks_memory &&
-        !admission_may_take(gateway->host->admission, (uint64_t)len * JSON_COST, &why)) {
+    if (gateway->lacks_memory) {
+        return false;
+    }
+    if (admission_may_take(gateway->host->admission, required, &why)) {
+        admission_took(gateway->host->admission, cost - required);
+    } else {
         gateway->lacks_memory = true;
         buf_append_str(&gateway->error, why.text);
         loop_task_add(gateway->host->loop, LOOP_INPUT, &gateway->more);
@@ -214,7 +222,10 @@ static void on_message(void *ctx, struct slice message)
     buf_append_str(&gateway->line, is_stream ? "}\n" : "");
     arena_fini(&arena);
     if (is_stream) {
-        gateway->carrier->line(gateway, buf_slice(&gateway->line));
+        struct buf line = gateway->line; /* An idle stream keeps no buffer. */
+        gateway->line = (struct buf){0};
+        gateway->carrier->line(gateway, buf_slice(&line));
+        buf_fini(&line);
     }
 }
 

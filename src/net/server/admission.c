@@ -16,6 +16,8 @@
 #define TRIM_LEAST_NS (200 * NS_PER_MS)
 /* A response may always take this much at a time, so that renewals and small events continue. */
 #define TAKE_ALWAYS_MAX ((uint64_t)16 * 1024)
+/* Larger requests count as writes, so that many unfinished ones cannot exceed a limit. */
+#define VITAL_BYTES_MAX ((uint64_t)8 * 1024)
 /* Between two lines of the log. */
 #define SAY_NS (10 * NS_PER_SEC)
 /* A message that arrives at less than 4 kbit/s has stalled. */
@@ -162,6 +164,7 @@ bool admission_hold(struct admission *admission, enum admission_class class, uin
         return true;
     }
     ASSERT(admission->held >= old);
+    class = class == ADMISSION_VITAL && bytes > VITAL_BYTES_MAX ? ADMISSION_WRITE : class;
     class = bytes >= ADMISSION_REQUEST_BULK ? ADMISSION_BULK : class;
     uint64_t max = admission->options.requests_max;
     uint64_t held = admission->held - old + bytes;

@@ -17,6 +17,8 @@
 #define FIRST_UNITS ((uint64_t)256)
 /* A byte of payload takes about 4 ns, and a unit 100 ns. */
 #define COST_PER_UNIT 25
+/* The reply of a Txn may always hold this much memory. */
+#define REPLY_ALWAYS_BYTES ((uint64_t)1 << 20)
 
 /* What raft may be told to be applied: it does not know yet of what came with another's state. */
 static raft_index applied_of(const struct server *server, raft_index handed)
@@ -25,6 +27,23 @@ static raft_index applied_of(const struct server *server, raft_index handed)
 }
 
 /* ---- one entry ------------------------------------------------------------------------------- */
+
+/* A committed Txn cannot be refused, but its reply can: that of many sorted gets takes any amount of memory. */
+static bool step_entry(struct server *server, uint64_t *budget)
+{
+    struct txn_exec *exec = &server->machine->entry.exec;
+    uint64_t before = txn_exec_kept_bytes(exec);
+    bool is_done = machine_step(server->machine, budget);
+    uint64_t kept = txn_exec_kept_bytes(exec);
+    if (!is_done && kept > before) {
+        admission_took(server->options.admission, kept - before);
+        if (kept > REPLY_ALWAYS_BYTES &&
+            !admission_has_memory(server->options.admission, ADMISSION_READ, NULL)) {
+            txn_exec_drop_reply(exec);
+        }
+    }
+    return is_done;
+}
 
 /* Goes on with the large request under way: as much as the turn has units and time for, and at
  * least one step in each turn. True: it is applied. */
@@ -48,7 +67,7 @@ static bool continue_entry(struct server *server, bool is_first)
         }
         uint64_t left = units;
         struct server_meter meter = server__meter_begin(&server->left.apply);
-        is_done = machine_step(server->machine, &left);
+        is_done = step_entry(server, &left);
         ASSERT(left <= units);
         is_first = false;
         budget_spend(&server->left.apply, units - left);

@@ -199,6 +199,26 @@ def responses_that_hold_whole_values_fail_at_the_ceiling():
 
 
 @test
+def a_txn_whose_gets_exceed_the_ceiling_is_applied_without_its_response():
+    ceiling = (200 if IS_SANITIZED else 40) * MIB
+    server = Server(flags=["--max-memory-bytes", str(ceiling)]).start()
+    client = Client(server)
+    for first in range(0, 12800, 128):
+        client.kv("Txn", txn_request(success=[op(put=put_request(b"k%d" % (first + i))) for i in range(128)]))
+    gets = op(txn=txn_request(success=[op(range=range_request(b"k", b"l", order=2, target=3))] * 40))
+    peak = Peak(server)
+    peak.start()
+    code, text, _ = client.kv("Txn", txn_request(success=[gets] * 40 + [op(put=put_request(b"last", b"applied"))]))
+    peak.is_over = True
+    peak.join()
+    equal((code, "was applied" in text), ("INTERNAL", True), text)
+    memory_within(peak.most, ceiling + MARGIN, "the Txn")
+    equal(series(server, "etcd_mvcc_put_total"), 12801)
+    client.close()
+    equal(server.stop(), -15)
+
+
+@test
 def bytes_of_requests_are_counted_over_all_clients():
     server = Server(flags=["--max-request-bytes-in-flight", str(4 * MIB)]).start()
     client = Client(server)
