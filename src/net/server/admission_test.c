@@ -94,7 +94,10 @@ TEST(admission, each_class_may_use_up_its_part_of_the_bytes_in_flight)
     assert_false(admission_hold(world.admission, ADMISSION_WRITE, 0, ADMISSION_REQUEST_BULK, &why));
     assert_true(admission_hold(world.admission, ADMISSION_WRITE, 0, 60000, &why));
     assert_false(admission_hold(world.admission, ADMISSION_WRITE, 0, 60000, &why));
-    assert_true(admission_hold(world.admission, ADMISSION_VITAL, 0, 60000, &why));
+    assert_false(admission_hold(world.admission, ADMISSION_VITAL, 0, 60000, &why));
+    for (int i = 0; i < 10; i++) {
+        assert_true(admission_hold(world.admission, ADMISSION_VITAL, 0, 6000, &why));
+    }
     /* What holds less than before is never refused. */
     assert_true(admission_hold(world.admission, ADMISSION_READ, 60000, 59999, &why));
     admission_release(world.admission, held + 60000 + 59999);
