@@ -409,7 +409,8 @@ bool machine_step(struct machine *machine, uint64_t *budget)
         status = txn_exec_end(&entry->exec, &reply, &stream);
         if (status == STATUS_OK && entry->request.owner != NULL && reply.len == 0 &&
             stream == NULL) {
-            status = STATUS_APPLIED_WITHOUT_READS;
+            status = txn_exec_is_reply_dropped(&entry->exec) ? STATUS_REPLY_DROPPED
+                                                             : STATUS_APPLIED_WITHOUT_READS;
         }
     }
     entry->is_on = false;

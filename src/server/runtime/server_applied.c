@@ -75,11 +75,6 @@ static void answer(struct server *server, struct server_request *request,
         server__finish(server, request, server__answer_login(server, request));
         return;
     }
-    if (request->kind == REQUEST_TXN && done->status == STATUS_OK &&
-        txn_exec_is_reply_dropped(&server->machine->entry.exec)) {
-        server__finish(server, request, STATUS_REPLY_DROPPED);
-        return;
-    }
     if (done->stream != NULL) {
         server__answer_stream(server, request, done->stream);
         return;

@@ -200,7 +200,7 @@ def responses_that_hold_whole_values_fail_at_the_ceiling():
 
 @test
 def a_txn_whose_gets_exceed_the_ceiling_is_applied_without_its_response():
-    ceiling = (200 if IS_SANITIZED else 40) * MIB
+    ceiling = (200 if IS_SANITIZED else 64) * MIB
     server = Server(flags=["--max-memory-bytes", str(ceiling)]).start()
     client = Client(server)
     for first in range(0, 12800, 128):

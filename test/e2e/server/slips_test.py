@@ -143,7 +143,7 @@ def a_protection_that_the_file_overrides_stops_only_the_first_start():
     server = Server()
     file = as_file(server, {"scrub-interval": "1h"})
     protections = {"restore-from": EMPTY, "initial-root-password-file": EMPTY, "restore-to-revision": "5", "audit-log": "audit", "join": NOBODY,
-                   "sandbox": "strict", "on-inconsistency": "fence", "join-replace": "false", "read-replica": "true"}
+                   "sandbox": "strict", "on-inconsistency": "resync", "join-replace": "false", "read-replica": "true"}
     for name, value in protections.items():
         variable = "ETCD_" + name.upper().replace("-", "_")
         for mode in (["--check-config"], []):
