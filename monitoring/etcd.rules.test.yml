@@ -41,6 +41,67 @@ tests:
           - exp_labels: {severity: critical, job: etcd, instance: a, directory: WAL}
             exp_annotations: {summary: "a: the disk of the WAL directory is full"}
 
+  # The members' verdicts and alarms. Member b has only faults that other alerts report, and u runs upstream etcd.
+  - interval: 1m
+    input_series:
+      - {series: 'etcd_server_is_leader{job="etcd", instance="a"}', values: 1x7}
+      - {series: 'etcdc_server_progressing{job="etcd", instance="a"}', values: 0x7}
+      - {series: 'etcdc_server_serving{job="etcd", instance="a"}', values: 0x7}
+      - {series: 'etcdc_server_storing{job="etcd", instance="a"}', values: 0x7}
+      - {series: 'etcdc_server_version{job="etcd", instance="a"}', values: 1x7}
+      - {series: 'etcdc_disk_free_bytes{job="etcd", instance="a"}', values: 0x7}
+      - {series: 'etcd_debugging_server_alarms{job="etcd", instance="a", alarm_type="NOSPACE"}', values: 1x7}
+      - {series: 'etcdc_server_progressing{job="etcd-2", instance="b"}', values: 0x7}
+      - {series: 'etcdc_server_storing{job="etcd-2", instance="b"}', values: 0x7}
+      - {series: 'etcdc_disk_space_low{job="etcd-2", instance="b"}', values: 1x7}
+      - {series: 'etcdc_disk_free_bytes{job="etcd-2", instance="b"}', values: -1x7}
+      - {series: 'etcd_debugging_server_alarms{job="etcd-2", instance="u", alarm_type="NOSPACE"}', values: 1x7}
+    alert_rule_test:
+      - alertname: EtcdNoProgress
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: etcd}
+            exp_annotations: {summary: "etcd has a leader, but completes no writes"}
+      - alertname: EtcdAlarm
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: etcd, alarm_type: NOSPACE}
+            exp_annotations: {summary: "etcd: the NOSPACE alarm rejects writes until it is disarmed"}
+      - alertname: EtcdDatabaseStalled
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: etcd, instance: a}
+            exp_annotations: {summary: "a: a commit of the database hangs"}
+      - alertname: EtcdDiskAlmostFull
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: etcd, instance: a}
+            exp_annotations: {summary: "a: the disk has 0B free; only preallocated space is left"}
+      - alertname: EtcdMemberNotServing
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: etcd, instance: a}
+            exp_annotations: {summary: "a serves no clients; its /readyz names the reason"}
+
+  # Writes time out or are rejected: all of them, some of them, or a single one.
+  - interval: 15s
+    input_series:
+      - {series: 'etcd_server_proposals_failed_total{job="etcd-slow"}', values: 0+1x12}
+      - {series: 'grpc_server_handled_total{job="etcd-full", grpc_method="Txn", grpc_code="ResourceExhausted"}', values: 0+1x12}
+      - {series: 'etcd_server_proposals_failed_total{job="etcd-some"}', values: 0+1x12}
+      - {series: 'grpc_server_handled_total{job="etcd-some", grpc_method="Txn", grpc_code="ResourceExhausted"}', values: 0+1x12}
+      - {series: 'etcd_server_proposals_applied_total{job="etcd-some"}', values: 0+1x12}
+      - {series: 'etcd_mvcc_put_total{job="etcd-some"}', values: 0+1x12}
+      - {series: 'etcd_server_proposals_failed_total{job="etcd-once"}', values: 0x3 1x8}
+    alert_rule_test:
+      - alertname: EtcdWritesFail
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: etcd-slow}
+            exp_annotations: {summary: "etcd-slow: all writes fail"}
+          - exp_labels: {severity: critical, job: etcd-full}
+            exp_annotations: {summary: "etcd-full: all writes fail"}
+
   # Read replicas neither make up for lost voters, nor count as lost ones.
   - interval: 1m
     input_series:

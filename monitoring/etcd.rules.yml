@@ -23,6 +23,36 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has no leader and cannot accept writes"
+      - alert: EtcdNoProgress
+        expr: max by (job) (etcdc_server_progressing{job=~".*etcd.*"} and on (job, instance) etcd_server_is_leader == 1) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has a leader, but completes no writes"
+      - alert: EtcdWritesFail
+        # This covers any cause, and upstream members. A single failure leaves the range before the alert fires.
+        expr: |
+          sum by (job) (rate(etcd_server_proposals_failed_total{job=~".*etcd.*"}[1m])) > 0
+            unless sum by (job) (changes(etcd_server_proposals_applied_total[1m])) > 0
+          or sum by (job) (rate(grpc_server_handled_total{job=~".*etcd.*", grpc_method=~"Put|Txn", grpc_code=~"ResourceExhausted|Unavailable|DataLoss"}[1m])) > 0
+            unless sum by (job) (rate(etcd_mvcc_put_total[1m])) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: all writes fail"
+      - alert: EtcdAlarm
+        # Upstream's series can stay above 0 after a disarm.
+        expr: max by (job, alarm_type) (etcd_debugging_server_alarms{job=~".*etcd.*"} and on (job, instance) etcdc_server_version) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: the {{ $labels.alarm_type }} alarm rejects writes until it is disarmed"
+      - alert: EtcdMemberNotServing
+        expr: etcdc_server_serving{job=~".*etcd.*"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} serves no clients; its /readyz names the reason"
       - alert: EtcdMemberDown
         expr: up{job=~".*etcd.*"} == 0
         for: 5m
@@ -88,6 +118,13 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: the disk of the {{ $labels.directory }} directory is full"
+      - alert: EtcdDiskAlmostFull
+        # A negative value means unknown.
+        expr: 0 <= etcdc_disk_free_bytes{job=~".*etcd.*"} < 8e6 unless on (job, instance) etcdc_disk_full == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the disk has {{ $value | humanize }}B free; only preallocated space is left"
       - alert: EtcdQuotaNear
         expr: etcd_mvcc_db_total_size_in_bytes{job=~".*etcd.*"} > 0.9 * (etcd_server_quota_backend_bytes{job=~".*etcd.*"} > 0)
         for: 5m
@@ -116,6 +153,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: a WAL write has hung for {{ $value | humanizeDuration }}"
+      - alert: EtcdDatabaseStalled
+        expr: etcdc_server_storing{job=~".*etcd.*"} == 0 unless etcdc_disk_wal_stalled_seconds > 0 unless etcdc_disk_space_low == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: a commit of the database hangs"
       - alert: EtcdLogSlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~".*etcd.*"}[5m]))) > 0.1
         for: 10m

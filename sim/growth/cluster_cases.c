@@ -97,7 +97,7 @@ static void stay_idle(struct growth *g)
 GROWTH_CASE(idle_cluster, .prepare = fill_state, .run = stay_idle, .n = 200, .members = 3,
             .is_logarithmic = true,
             .duties = {&links_duty, &roster_duty, &priority_duty, &health_metrics_duty,
-                       &root_user_duty})
+                       &root_user_duty, &verdict_duty})
 
 /* Without upstream members, a cluster records its version only at its bootstrap. */
 static void record_version(struct growth *g)

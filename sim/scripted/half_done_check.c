@@ -7,7 +7,7 @@
 
 #include "base/digest.h"
 
-/* Without ETCDC_LONG, one in so many is taken. */
+/* The sampling interval of the cases, unless ETCDC_LONG is set. */
 #define SAMPLE_COMBINATIONS 40
 #define SAMPLE_CHANGES 40
 /* With the writes that restore their keys, these stay below SERVER_APPLY_GAP_MAX. */

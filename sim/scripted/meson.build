@@ -22,6 +22,7 @@ units += [['scripted', files(
   'refusals_test.c',
   'releases_test.c',
   'retries_test.c',
+  'verdict_test.c',
   'snapshots_test.c',
   'standing_test.c',
   'starved_test.c',

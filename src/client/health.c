@@ -311,7 +311,7 @@ static void conclude(struct evidence *evidence)
         failed_voters += is_voter && has_failed;
         if (health->state == HEALTH_HEALTHY &&
             (has_failed || row->state == HEALTH_MEMBER_NO_LEADER ||
-             health_inconsistency(row->status) != NULL)) {
+             health_inconsistency(row->status) != NULL || health_fault(row->status) != NULL)) {
             health->state = HEALTH_DEGRADED;
         }
         if (row->member->id == health->leader && row->status != NULL &&
@@ -352,14 +352,24 @@ struct health health_classify(struct arena *arena, const Etcdserverpb__MemberLis
     return *health;
 }
 
-const char *health_inconsistency(const Etcdserverpb__StatusResponse *status)
+static const char *find_error(const Etcdserverpb__StatusResponse *status, struct slice prefix)
 {
     for (size_t i = 0; status != NULL && i < status->n_errors; i++) {
-        if (slice_starts(slice_str(status->errors[i]), SLICE("data inconsistency detected"))) {
+        if (slice_starts(slice_str(status->errors[i]), prefix)) {
             return status->errors[i];
         }
     }
     return NULL;
+}
+
+const char *health_inconsistency(const Etcdserverpb__StatusResponse *status)
+{
+    return find_error(status, SLICE("data inconsistency detected"));
+}
+
+const char *health_fault(const Etcdserverpb__StatusResponse *status)
+{
+    return find_error(status, SLICE("this member"));
 }
 
 const char *health_state_name(enum health_state state)

@@ -106,6 +106,8 @@ struct health health_classify(struct arena *arena, const Etcdserverpb__MemberLis
 
 /* Returns the error in which the member reports a data inconsistency, or NULL. `status` may be NULL. */
 const char *health_inconsistency(const Etcdserverpb__StatusResponse *status);
+/* The same for the reason why an etcd.c member considers itself unhealthy. */
+const char *health_fault(const Etcdserverpb__StatusResponse *status);
 
 /* Reads the links from a complete response to GET /metrics. */
 void health_links_parse(struct slice metrics, struct health_links *out);

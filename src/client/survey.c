@@ -166,6 +166,17 @@ static void send_tests(struct probe *probe)
 }
 
 /* A failure needs no report, because the status of each member names its alarms too. */
+/* Listing the alarms costs a write if there are none. */
+static bool shows_alarm(const Etcdserverpb__StatusResponse *status)
+{
+    for (size_t i = 0; i < status->n_errors; i++) {
+        if (strstr(status->errors[i], "alarm:") != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void on_alarms(void *ctx, const struct client_result *result, void *reply)
 {
     struct survey *survey = ((struct probe *)ctx)->survey;
@@ -203,7 +214,7 @@ static void take_status(struct probe *probe, const struct client_result *result,
     seen->took_ns = seen->responded_at - probe->sent_at;
     endpoint_of(probe)->member_id = seen->member_id;
     if (survey->options.wants_alarms && survey->alarm_poll.done == NULL && status->leader != 0 &&
-        !status->islearner && is_own_cluster(probe, status->header)) {
+        !status->islearner && shows_alarm(status) && is_own_cluster(probe, status->header)) {
         send_poll(probe, &survey->alarm_poll, METHOD_ALARM, NULL, on_alarms);
     }
 }

@@ -32,7 +32,8 @@ struct http_call *surveyor_http_start(const struct surveyor *surveyor, const cha
 
 struct survey_result {
     struct health health;
-    const Etcdserverpb__AlarmResponse *alarms; /* It is NULL unless they were wanted and read. */
+    const Etcdserverpb__AlarmResponse
+        *alarms;                  /* It is NULL unless some are active, wanted and read. */
     const char *foreign_endpoint; /* A given endpoint that serves another cluster, or NULL. */
     bool may_reach_more;          /* The next survey has more connections to a load balancer. */
     /* These two are the cause of HEALTH_UNKNOWN. */

@@ -385,10 +385,10 @@ static void on_published(void *ctx)
  * connections. A time limit would pass unused while the member gets no CPU. */
 #define BACKLOG_TURNS 1100
 
+/* /version is held, because load balancers use it as their check. */
 static bool is_for_operators(struct slice target)
 {
-    static const char *const prefixes[] = {"/metrics", "/health",  "/livez",
-                                           "/readyz",  "/version", "/debug/"};
+    static const char *const prefixes[] = {"/metrics", "/health", "/livez", "/readyz", "/debug/"};
     for (size_t i = 0; i < ARRAY_LEN(prefixes); i++) {
         if (slice_starts(target, slice_str(prefixes[i]))) {
             return true;

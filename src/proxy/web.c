@@ -53,9 +53,16 @@ struct health {
     struct http_request *request;
 };
 
+static void ask_member(struct grpc_proxy *proxy, struct http_request *request, const char *path);
+
 static void on_read(void *ctx, const struct client_result *result, void *response)
 {
     const struct health *health = ctx;
+    /* This refusal precedes the read, so it shows nothing. */
+    if (strcmp(result->message, "etcdserver: user name is empty") == 0) {
+        ask_member(health->proxy, health->request, "/health");
+        return;
+    }
     /* A refusal for want of rights, or by a limit, shows that the cluster answers. */
     bool is_good = result->status == GRPC_OK ||
                    strcmp(result->message, "etcdserver: permission denied") == 0 ||

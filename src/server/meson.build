@@ -45,6 +45,7 @@ server_lib = static_library('server', files(
   'background/upstream_check.c',
   'background/v2.c',
   'background/v2_stats.c',
+  'background/verdict.c',
   'background/versions.c',
   'request/auth.c',
   'request/held.c',

@@ -94,6 +94,7 @@ struct server_request {
     bool is_automatic : 1; /* No operator has requested this change, so stricter rules apply. */
     bool
         has_old_leader : 1; /* The leader cannot judge an automatic removal, so this member does. */
+    bool is_probe : 1;      /* This linearizable read succeeds only at a healthy member. */
     bool is_prefetched : 1; /* The server sets it when it has looked for a read's rows. */
     bool
         is_in_raft : 1; /* The server sets it when Raft takes the entry, which may then be applied. */

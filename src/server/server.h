@@ -165,8 +165,8 @@ struct server_leadership {
 struct server_leadership server_leadership(const struct server *server);
 /* Returns true while this member rejects clients, because its data is inconsistent (src/server/background/resync.c). */
 bool server_is_fenced(const struct server *server);
-/* Has `notify` called when the member becomes fenced, periodically while it has a server_unavailable_reason(), and
- * when that ends. There is one listener, and `ctx` must stay valid until the server has stopped. */
+/* Has `notify` called when the member becomes fenced, periodically while it has a server_unavailable_reason(),
+ * when that ends, and when its health changes. There is one listener, and `ctx` must stay valid until the server has stopped. */
 void server_on_service(struct server *server, void (*notify)(void *ctx, bool is_newly_fenced),
                        void *ctx);
 /* Returns a static sentence while this member sends clients to other members, and otherwise NULL. */
@@ -186,8 +186,6 @@ uint64_t server_leaderless_ns(const struct server *server);
  * election timeout plus an allowance for its size; 0: the disk is well. Such a member does not
  * campaign, and hands leadership over if the disks of a majority are faster. */
 uint64_t server_log_hangs_ns(const struct server *server);
-/* Returns true while this member keeps up with its cluster without its disk. */
-bool server_is_applying_ahead(const struct server *server);
 /* What clients are told the cluster speaks: "3.6.0", or "" before it is decided. */
 const char *server_cluster_version(const struct server *server);
 /* "3.6.0": what the data directory is marked with. */

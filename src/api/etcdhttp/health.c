@@ -1,7 +1,8 @@
 /* /health, /livez and /readyz.
  *
  * A probe runs its checks in order; those that read go through the server as a client's Range
- * would, so a probe answers "true" only when the member really serves. The probe is embedded in the
+ * would, so a probe answers "true" only when the member really serves. The linearizable read
+ * also requires the facts of server/verdict.h; the serializable one, for liveness, does not. The probe is embedded in the
  * request's arena and waits there for the server. */
 #include "api/api_priv.h"
 
@@ -9,6 +10,7 @@
 #include "codec/json/json.h"
 #include "machine/alarm.h"
 #include "peer/peer_health.h"
+#include "server/verdict.h"
 
 #include "rpc.pb-c.h"
 
@@ -63,7 +65,8 @@ static void on_read(struct server_request *request)
     if (request->status == STATUS_NOT_SERVING && reason != NULL) {
         probe->failures[probe->next] = reason;
     } else if (request->status != STATUS_OK) {
-        probe->failures[probe->next] = status_row(request->status)->text;
+        probe->failures[probe->next] =
+            request->text != NULL ? request->text : status_row(request->status)->text;
     }
     probe->next++;
     run(probe);
@@ -86,6 +89,7 @@ static void read_one(struct probe *probe, bool is_serializable)
         .who = server_own_identity(api->server),
         .kind = REQUEST_RANGE,
         .is_serializable = is_serializable,
+        .is_probe = !is_serializable,
         .message = &probe->range,
         .arena = http_arena(probe->http),
         .started = loop_now(api->options.loop),
@@ -93,7 +97,13 @@ static void read_one(struct probe *probe, bool is_serializable)
         /* /health is also used for liveness, so it waits as long as upstream's. */
         .may_refuse = probe->type != NULL ? has_waited_enough : NULL,
     };
-    server_submit(api->server, &probe->request);
+    /* The read could wait for that disk without end. */
+    probe->request.text = is_serializable ? NULL : server_verdict(api->server).storage;
+    if (probe->request.text != NULL) {
+        server_reject(api->server, &probe->request, STATUS_UNHEALTHY);
+    } else {
+        server_submit(api->server, &probe->request);
+    }
 }
 
 static void run(struct probe *probe)
@@ -149,7 +159,7 @@ static const char *check_learner(struct probe *probe)
 /* A restart would take a member that still serves out of service until its disk returns. */
 static bool is_hung(const struct server *server)
 {
-    return server_log_hangs_ns(server) >= HUNG_WRITE_NS && !server_is_applying_ahead(server);
+    return server_log_hangs_ns(server) >= HUNG_WRITE_NS && server_verdict(server).service != NULL;
 }
 
 /* Ours. It is among the checks of /livez only while it fails, so that a healthy member answers as

@@ -1,15 +1,31 @@
 /* grpc.health.v1.Health: whether this server serves.
  *
  * Clients choose their endpoints by Watch, so it reports an unavailable member. Check is also a liveness probe, which
- * upstream passes without a quorum, so it reports that only for the service READINESS. */
+ * upstream passes without a quorum, so it always succeeds. The services "readyz" and "health" follow the HTTP probes
+ * of those names, without their read. */
 #include "api/v3rpc/rpc_priv.h"
+
+#include "machine/alarm.h"
+#include "server/verdict.h"
 
 #include "health.pb-c.h"
 
 #define HEALTH "grpc.health.v1.Health"
-#define READINESS "readyz"
 
-static bool health_decode(struct grpc_call *call, struct slice bytes, const char **service_out)
+enum service { OF_SERVER, OF_READYZ, OF_HEALTH, OF_UNKNOWN };
+
+static enum service service_named(const char *name)
+{
+    static const char *const names[] = {
+        [OF_SERVER] = "", [OF_READYZ] = "readyz", [OF_HEALTH] = "health"};
+    enum service service = OF_SERVER;
+    while (service < OF_UNKNOWN && strcmp(name, names[service]) != 0) {
+        service++;
+    }
+    return service;
+}
+
+static bool health_decode(struct grpc_call *call, struct slice bytes, enum service *service_out)
 {
     Grpc__Health__V1__HealthCheckRequest *request = NULL;
     rpc_counters_started(rpc__counters(call));
@@ -17,7 +33,7 @@ static bool health_decode(struct grpc_call *call, struct slice bytes, const char
                      &grpc__health__v1__health_check_request__descriptor, bytes, &request)) {
         return false;
     }
-    *service_out = request->service;
+    *service_out = service_named(request->service);
     return true;
 }
 
@@ -31,52 +47,62 @@ static struct slice response_of(uint8_t status)
     return slice_of(responses[status - SERVING], 2);
 }
 
-static uint8_t status_of(const struct api *api)
+static uint8_t status_of(const struct server *server, enum service service)
 {
-    return server_unavailable_reason(api->server) == NULL ? SERVING : NOT_SERVING;
+    if (service == OF_UNKNOWN) {
+        return SERVICE_UNKNOWN;
+    }
+    if (service == OF_SERVER) {
+        return server_unavailable_reason(server) == NULL ? SERVING : NOT_SERVING;
+    }
+    for (size_t i = 0; i < server_alarm_count(server); i++) {
+        uint64_t member;
+        if (service == OF_HEALTH || server_alarm_at(server, i, &member) == ALARM_CORRUPT) {
+            return NOT_SERVING;
+        }
+    }
+    bool is_excluded = service == OF_READYZ && server_is_learner(server);
+    return !is_excluded && server_fault(server) == NULL ? SERVING : NOT_SERVING;
 }
 
 /* It lives in the call's arena. */
 struct health_watch {
-    struct list link; /* api->health_watches, if the service is known */
+    struct list link; /* api->health_watches */
     struct grpc_call *call;
+    enum service service;
     uint8_t sent;
 };
 
-static bool is_known_service(const char *service)
-{
-    return service[0] == '\0' || strcmp(service, READINESS) == 0;
-}
-
-static struct health_watch *health_watch_new(struct grpc_call *call, bool is_known)
+static struct health_watch *health_watch_new(struct grpc_call *call, enum service service)
 {
     struct health_watch *watch = ARENA_NEW(grpc_call_arena(call), struct health_watch);
     watch->call = call;
     list_init(&watch->link);
-    if (is_known) {
-        list_add_tail(&rpc__api(call)->health_watches, &watch->link);
-    }
+    watch->service = service;
+    list_add_tail(&rpc__api(call)->health_watches, &watch->link);
     grpc_call_set_data(call, watch);
     return watch;
 }
 
 static void health_check(struct grpc_call *call, struct slice bytes)
 {
-    const char *service;
+    enum service service;
     if (!health_decode(call, bytes, &service)) {
         return;
     }
-    if (!is_known_service(service)) {
+    if (service == OF_UNKNOWN) {
         rpc__finish(call, GRPC_NOT_FOUND, "unknown service");
         return;
     }
-    rpc__reply(call, response_of(service[0] == '\0' ? SERVING : status_of(rpc__api(call))));
+    rpc__reply(
+        call,
+        response_of(service == OF_SERVER ? SERVING : status_of(rpc__api(call)->server, service)));
 }
 
 /* A client that does not read gets only the latest status. */
 static void send_status(struct health_watch *watch)
 {
-    uint8_t status = list_empty(&watch->link) ? SERVICE_UNKNOWN : status_of(rpc__api(watch->call));
+    uint8_t status = status_of(rpc__api(watch->call)->server, watch->service);
     if (status != watch->sent && grpc_call_writable(watch->call)) {
         watch->sent = status;
         rpc_counters_sent(rpc__counters(watch->call));
@@ -93,11 +119,11 @@ void rpc__health_notify(struct api *api)
 
 static void health_watch(struct grpc_call *call, struct slice bytes)
 {
-    const char *service;
+    enum service service;
     if (!health_decode(call, bytes, &service)) {
         return;
     }
-    send_status(health_watch_new(call, is_known_service(service)));
+    send_status(health_watch_new(call, service));
 }
 
 static void health_watch_writable(struct grpc_call *call)

@@ -66,7 +66,7 @@ static void check_key(const struct jwt_key *key, struct slice input)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    /* These are made once, and kept until the process exits. */
+    /* The keys are loaded once, and kept until the process exits. */
     static struct jwt_key *keys[ARRAY_LEN(methods)];
     struct jwt_key *secret = NULL;
     size_t row = size == 0 ? 0 : data[size - 1] % ARRAY_LEN(methods);

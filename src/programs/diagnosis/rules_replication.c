@@ -106,6 +106,14 @@ static void check_failed_writes(struct evaluation *e, const struct member_sample
 void rule_writes_stalled(struct evaluation *e, const struct member_sample *member,
                          const struct member_sample *before)
 {
+    /* The leader knows it also while no client is waiting. */
+    if (member_metric(member, "etcd_server_is_leader") == 1 &&
+        member_metric(member, "etcdc_server_progressing") == 0) {
+        const char *fault = health_fault(member->health->status);
+        rule_report_symptom(e, SEVERITY_CRITICAL, member, summarize_stall(member),
+                            fault != NULL ? fault : "the leader reports no progress", READ_LOG);
+        return;
+    }
     double lasted = sample_lasted(e, is_stuck, member);
     if (lasted < LAG_SECONDS) {
         if (e->now->is_thorough) {

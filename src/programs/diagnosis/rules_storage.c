@@ -246,6 +246,11 @@ void rule_disk_stalled(struct evaluation *e, const struct member_sample *member)
                     arena_printf(e->arena, "a WAL write has been in progress for %s",
                                  text_seconds(e, seconds)),
                     WATCH_DISK);
+    } else if (member_metric(member, "etcdc_server_storing") == 0 &&
+               member_metric(member, "etcdc_disk_space_low") == 0) {
+        rule_report(e, member_is_voter(member) ? SEVERITY_CRITICAL : SEVERITY_WARNING, member,
+                    "the disk does not respond", "a commit of the database does not complete",
+                    WATCH_DISK);
     }
 }
 

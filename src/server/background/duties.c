@@ -24,7 +24,7 @@ static const struct duty *const duties[] = {
     &preload_duty,    &priority_duty,       &replicas_duty,     &guard_duty,
     &survey_duty,     &divergence_duty,     &forks_duty,        &health_metrics_duty,
     &dialects_duty,   &upstream_check_duty, &progress_duty,     &electorate_duty,
-    &refusals_duty,   &root_user_duty,      &space_quorum_duty,
+    &refusals_duty,   &root_user_duty,      &space_quorum_duty, &verdict_duty,
 };
 
 #define DO_ALL(server, what)                                                                       \

@@ -37,7 +37,8 @@ struct duties {
     struct upstream_check *upstream_check;
     struct v2_expiry *v2_expiry;
     struct versions *versions;
-    bool has_new_members; /* the membership has changed in this turn */
+    struct vitals *vitals; /* verdict.c */
+    bool has_new_members;  /* the membership has changed in this turn */
     bool has_new_urls;
     mono_ns dns_fresh_at;   /* connections.c */
     struct list deliveries; /* of snapshots to other members */
@@ -74,6 +75,7 @@ extern const struct duty transfer_duty;       /* transfer.c */
 extern const struct duty upstream_check_duty; /* upstream_check.c */
 extern const struct duty v2_duty;             /* v2.c */
 extern const struct duty v2_stats_duty;       /* v2_stats.c */
+extern const struct duty verdict_duty;        /* verdict.c */
 extern const struct duty versions_duty;       /* versions.c */
 
 #endif

@@ -1,17 +1,19 @@
 /* The leader's view of the links between all members, and the failure tolerance that follows from it.
  *
  * The leader polls GET /members/links at the peer port of each etcd.c member except read replicas. The response
- * lists the members that it has dialed a stream to, and those whose stream it has accepted.
+ * lists the members that it has dialed a stream to, and those whose stream it has accepted, and says whether its disks accept writes.
  * Upstream members cannot report, so their links are known from the other end, and a link between two of them is
  * assumed to work.
  *
  * Two members are *linked* if either can dial the other, because Raft messages then flow both ways. A voter is
- * *healthy* if it responds to the leader and has recently had all committed entries. The cluster survives k more
- * failures if k + 1 healthy voters are each linked to enough healthy voters to win an election without any k of
- * them. That is exact for complete links and for three voters, and otherwise a lower bound. */
+ * *healthy* if it responds to the leader and has recently had all committed entries. It *counts* if its disks
+ * accept writes too. The cluster survives k more failures if k + 1 such voters are not fenced, and are each linked to enough
+ * others to win an election without any k of them.
+ * That is exact for complete links and for three voters, and otherwise a lower bound. */
 #include "server/background/duties.h"
 
 #include "codec/json/json.h"
+#include "server/verdict.h"
 
 #include <inttypes.h>
 
@@ -26,6 +28,7 @@
 struct link_report {
     struct raft_id_set dialed;
     struct raft_id_set accepted;
+    bool has_disk_fault;
 };
 
 /* What the leader knows of one member, itself included. */
@@ -65,6 +68,7 @@ static struct member_view *find_view(const struct links *links, member_id id)
 static void make_own_report(const struct server *server, struct link_report *out)
 {
     out->dialed.count = out->accepted.count = 0;
+    out->has_disk_fault = server_verdict(server).storage != NULL;
     for (size_t i = 0; i < server->connected.count; i++) {
         raft_id id = server->connected.ids[i];
         struct peer_streams streams = peers_streams(server->peers, id);
@@ -92,7 +96,7 @@ void server_write_links(const struct server *server, struct buf *out)
     write_ids(&report.dialed, out);
     buf_append_str(out, "],\"accepted\":[");
     write_ids(&report.accepted, out);
-    buf_append_str(out, "]}\n");
+    buf_append_str(out, report.has_disk_fault ? "],\"diskFault\":true}\n" : "]}\n");
 }
 
 static bool read_ids(const struct json *list, struct raft_id_set *out)
@@ -125,7 +129,9 @@ static void on_link_report(void *ctx, const struct peer_answer *answer)
                        json_to_u64(json_get(json, "id"), &id) == ERR_OK && id == view->id &&
                        read_ids(json_get(json, "dialed"), &view->report.dialed) &&
                        read_ids(json_get(json, "accepted"), &view->report.accepted);
-    if (!view->has_report) {
+    if (view->has_report) {
+        view->report.has_disk_fault = json_get(json, "diskFault") != NULL;
+    } else {
         LOG_DEBUG(&view->server->log, "a member has not reported which members it can reach",
                   log_hex("member-id", view->id), log_u64("status-code", answer->status),
                   log_error(answer->why));
@@ -178,6 +184,18 @@ static bool is_healthy(const struct member_view *view)
            lag_ns <= LAG_MAX_NS + server__election_ns(view->server);
 }
 
+static bool has_disk_fault(const struct member_view *view)
+{
+    return view->has_report && view->report.has_disk_fault;
+}
+
+static bool is_fenced(const struct member_view *view)
+{
+    const struct server *server = view->server;
+    return view->id == server->machine->member_id ? server_is_fenced(server)
+                                                  : comparison_is_member_fenced(server, view->id);
+}
+
 static const char *member_label(const struct server *server, member_id id, struct errbuf *text)
 {
     const struct member *member = member_set_find(server->machine->members, id);
@@ -209,18 +227,34 @@ static uint32_t tolerance_with(const struct server *server, member_id added)
     size_t quorum = quorum_size(server->machine->conf_state.voters.count + (added != 0));
     for (size_t i = 0; i < count; i++) {
         for (size_t k = 0; k < count; k++) {
-            votes[i] += i == k || are_linked(voters[i], voters[k]);
+            votes[i] += !has_disk_fault(voters[k]) && (i == k || are_linked(voters[i], voters[k]));
         }
     }
     for (uint32_t failures = 1;; failures++) {
         size_t electable = 0;
         for (size_t i = 0; i < count; i++) {
-            electable += votes[i] >= quorum + failures;
+            electable += votes[i] >= quorum + failures && !has_disk_fault(voters[i]) &&
+                         !is_fenced(voters[i]);
         }
         if (electable <= failures) {
             return failures - 1;
         }
     }
+}
+
+/* Returns NULL for a voter that is in order. */
+static const char *weakness_of(const struct member_view *view)
+{
+    if (view == NULL || !view->is_responsive) {
+        return "does not respond to the leader";
+    }
+    if (has_disk_fault(view)) {
+        return "has a stalled or full disk";
+    }
+    if (!is_healthy(view)) {
+        return "lags behind the leader";
+    }
+    return is_fenced(view) ? "has inconsistent data" : NULL;
 }
 
 /* Describes the first voter or link that is not in order; `why` stays empty if there is none. */
@@ -230,11 +264,9 @@ static void find_weakness(const struct server *server, struct errbuf *why)
     const struct member_view *voters[RAFT_MEMBERS_MAX];
     struct errbuf names[2];
     for (size_t i = 0; i < ids->count; i++) {
-        const struct member_view *view = find_view(server->duties->links, ids->ids[i]);
-        if (view == NULL || !is_healthy(view)) {
-            errf(why, ERR_OK, "%s %s", member_label(server, ids->ids[i], &names[0]),
-                 view != NULL && view->is_responsive ? "lags behind the leader"
-                                                     : "does not respond to the leader");
+        const char *weakness = weakness_of(find_view(server->duties->links, ids->ids[i]));
+        if (weakness != NULL) {
+            errf(why, ERR_OK, "%s %s", member_label(server, ids->ids[i], &names[0]), weakness);
             return;
         }
     }
@@ -258,13 +290,17 @@ bool server_failure_tolerance(const struct server *server, struct server_toleran
     }
     uint64_t voters = server->machine->conf_state.voters.count;
     uint64_t size = server->config->cluster_size > voters ? server->config->cluster_size : voters;
+    /* While nothing is committed, no voter lags. */
+    bool is_stuck = server_verdict(server).progress != NULL;
     *out = (struct server_tolerance){
-        .failures = tolerance_with(server, 0),
+        .failures = is_stuck ? 0 : tolerance_with(server, 0),
         .failures_max = (uint32_t)(size - quorum_size(size)),
     };
     if (out->failures < out->failures_max) {
         find_weakness(server, &out->reason);
-        if (out->reason.text[0] == 0 && voters < size) {
+        if (out->reason.text[0] == 0 && is_stuck) {
+            errf(&out->reason, ERR_OK, "the leader completes no writes");
+        } else if (out->reason.text[0] == 0 && voters < size) {
             errf(&out->reason, ERR_OK,
                  "the cluster has only %" PRIu64 " of the %" PRIu64 " voters of --cluster-size",
                  voters, size);

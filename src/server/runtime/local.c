@@ -4,6 +4,7 @@
 #include "codec/proto/pb.h"
 #include "codec/proto/pbwire.h"
 #include "server/background/replicas.h"
+#include "server/verdict.h"
 
 #include <stdio.h>
 
@@ -151,12 +152,15 @@ static void run_status(struct server *server, struct server_request *request)
         out->errors[out->n_errors++] =
             arena_printf(arena, "%s", status_row(STATUS_NO_LEADER)->text);
     }
+    /* A missing leader and the fence have their own errors. */
+    const char *fault = raft.lead == RAFT_NONE || server_is_fenced(server)
+                            ? server_verdict(server).storage
+                            : server_fault(server);
     if (server__runs_as_replica(server) && /* which raises no alarm */
         (server_space_is_low(server) || !server_space_fits_quota(server, 1))) {
         out->errors[out->n_errors++] = arena_printf(arena, "%s", status_row(STATUS_NO_SPACE)->text);
-    } else if (server_is_left_behind(server)) {
-        out->errors[out->n_errors++] =
-            arena_printf(arena, "this member is behind the cluster for lack of disk space");
+    } else if (fault != NULL) {
+        out->errors[out->n_errors++] = arena_printf(arena, "%s", fault);
     }
     if (comparison_error(server) != NULL) {
         out->errors[out->n_errors++] = arena_printf(arena, "%s", comparison_error(server));
@@ -253,10 +257,10 @@ void server__run_read(struct server *server, struct server_request *request)
     if (!request->is_forwarded) {
         status = permit_request(server->machine, &request->who, request->kind, request->message);
     }
-    if (status == STATUS_OK) {
-        reads[request->kind](server, request);
-    } else {
+    if (status != STATUS_OK) {
         server__finish(server, request, status);
+    } else if (verdict_admits_read(server, request)) {
+        reads[request->kind](server, request);
     }
 }
 

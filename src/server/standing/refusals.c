@@ -14,7 +14,6 @@ struct refusals {
     const char *reason; /* the latest; a static string */
     uint64_t
         indispensable_ticks; /* For this many ticks of normal service, the quorum has needed this member. */
-    struct metric *serving;
     struct metric *refused;
 };
 
@@ -156,7 +155,7 @@ static void on_sweep(struct timer *timer)
     struct server *server = CONTAINER_OF(timer, struct refusals, sweep)->server;
     refuse_queued(server);
     refusals_sweep(server);
-    server->standing->has_news = true;
+    standing_notify(server);
     schedule_sweep(server);
 }
 
@@ -168,8 +167,7 @@ void refusals_update(struct server *server)
     if ((reason != NULL) == timer_running(&refusals->sweep) || server->is_stopping) {
         return;
     }
-    metric_set(refusals->serving, reason == NULL);
-    server->standing->has_news = true;
+    standing_notify(server);
     if (reason != NULL) {
         LOG_WARN(&server->log, "sending clients to other members", log_str("reason", reason));
         schedule_sweep(server);
@@ -187,14 +185,9 @@ static void refusals_open(struct server *server)
     struct refusals *refusals = NEW(struct refusals);
     refusals->server = server;
     timer_init(&refusals->sweep, on_sweep);
-    refusals->serving = metrics_gauge(server->options.metrics, "etcdc_server_serving",
-                                      "0 while this member is cut off, stalled, behind or removed, "
-                                      "or has wrong data, otherwise 1.",
-                                      "");
     refusals->refused =
         metrics_counter(server->options.metrics, "etcdc_server_refusals_total",
                         "Calls and streams that this member has sent to other members.", "");
-    metric_set(refusals->serving, 1);
     server->standing->refusals = refusals;
 }
 

@@ -200,6 +200,11 @@ bool standing_report(struct server *server, enum evidence evidence, const char *
     return true;
 }
 
+void standing_notify(struct server *server)
+{
+    server->standing->has_news = true;
+}
+
 /* ---- messages -------------------------------------------------------------------------------- */
 
 bool standing_admits(struct server *server, const struct raft_message *message,

@@ -45,6 +45,8 @@ struct member_state standing_state(const struct server *server);
 /* Returns true if the state has changed. `detail` is one line for the operator; only evidence that ends the
  * process needs it. */
 bool standing_report(struct server *server, enum evidence evidence, const char *detail);
+/* Schedules a call of the listener of server_on_service(). */
+void standing_notify(struct server *server);
 
 /* Returns true from the start until this member has caught up with a leader, or has found none. */
 bool progress_is_catching_up(const struct server *server);

@@ -38,7 +38,7 @@ static const struct transition {
 
 #define SERVES (MAY_SHOW_DATA | MAY_PROPOSE | MAY_SERVE)
 
-/* Of a marked member's messages, guard.c passes none to Raft. A removed member still tells the others that its removal is
+/* A marked member is connected, but guard.c passes no message to Raft. A removed member still tells the others that its removal is
  * committed. */
 static const unsigned phase_permits[PHASE_COUNT] = {
     [PHASE_REPLAYING] = MAY_RUN | SERVES,

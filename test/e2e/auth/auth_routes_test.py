@@ -144,7 +144,7 @@ HTTP = {
     ],
     "grpc-proxy": [
         *((f"GET {path}", ANYONE, 200) for path in ("/metrics", "/version", "/proxy/metrics")),
-        *((f"GET {path}", ANYONE, 503) for path in ("/health", "/proxy/health")),  # it reads a key without a user
+        *((f"GET {path}", ANYONE, 200) for path in ("/health", "/proxy/health")),
         ("GET /debug/pprof/cmdline", ANYONE, 501),
     ],
     "v2-proxy": [("GET /metrics", ANYONE, 200), ("GET /v2/config/local/proxy", ANYONE, 200)],

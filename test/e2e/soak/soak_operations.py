@@ -63,7 +63,7 @@ def exceed_space(run, site, choose):
             break
     eventually("fault", lambda: None if "NOSPACE" in site.ctl("alarm", "list") else "there is no NOSPACE alarm")
     if run.alerts:
-        run.alerts.check_fault([{(name, member.instance) for name in ("EtcdQuotaNear", "EtcdRequestsFail") for member in site.members}])
+        run.alerts.check_fault([{("EtcdAlarm", ""), ("EtcdWritesFail", "")}])
     site.ctl("del", "filler/", "--prefix")
     _reclaim_space(site)
 

@@ -70,9 +70,10 @@ def a_follower_serves_while_all_its_writes_and_stat_calls_hang():
         pass
     load = Load(cluster.members)
     wait_until(lambda: ill.metric("etcdc_disk_wal_stalled_seconds") > 2, "the complaint")
-    for command in ("put during stall", "get during", "lease grant 600", "compact 2", "endpoint status", "endpoint hashkv", "alarm list"):
+    for command in ("put during stall", "get during", "lease grant 600", "compact 2", "endpoint status", "endpoint hashkv"):
         ctl(ill, *command.split())
-    equal([ill.get(path)[0] for path in ("/livez", "/readyz", "/health")], [200] * 3)
+    equal([ill.get(path)[0] for path in ("/livez", "/health?serializable=true")], [200] * 2)
+    contains(ctl(ill, "endpoint", "health", "--command-timeout=300ms", check=False)[2], "is unhealthy")
     equal(ill.metric("etcdc_disk_wal_backlog_bytes") > 0, True)
     equal(cluster.leader() is leader, True)
     os.unlink(ill.mark)

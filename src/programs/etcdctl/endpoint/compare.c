@@ -3,7 +3,7 @@
  * Equal hashes are sufficient. Learners have none, and hashes depend on the compaction, so otherwise the keys
  * themselves are compared. Each response must come from the member that was asked: an advertised URL may lead to
  * another one. */
-#include "programs/etcdctl/endpoint_compare.h"
+#include "programs/etcdctl/endpoint/compare.h"
 
 #include "base/text/gotext.h"
 #include "codec/proto/pb.h"

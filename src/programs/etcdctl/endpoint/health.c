@@ -1,0 +1,336 @@
+/* Checks all endpoints at once, each with a client of its own, and lists them in the order of their responses.
+ *
+ * An endpoint passes only on evidence: an empty alarm list, which a member returns after a write, or else its /health. */
+#include "programs/etcdctl/endpoint/health.h"
+
+#include "client/client_rpc.h"
+#include "client/health.h"
+#include "codec/json/json.h"
+#include "codec/proto/pb.h"
+#include "programs/diagnosis/fetch.h"
+
+/* The status only explains a failure, so it must add little to the command's timeout. */
+#define EXPLANATION_NS (500 * NS_PER_MS)
+#define TOLERANCE_POLL_NS (100 * NS_PER_MS)
+
+void ctl__warn_of_clusters(struct ctl *ctl, const struct endpoint_seen *list, size_t count)
+{
+    uint64_t first = 0;
+    bool is_one = true;
+    for (size_t i = 0; i < count; i++) {
+        first = first == 0 ? list[i].cluster_id : first;
+        is_one = is_one && (list[i].cluster_id == 0 || list[i].cluster_id == first);
+    }
+    if (is_one) {
+        return;
+    }
+    buf_append_str(&ctl->err, "Warning: these endpoints belong to different clusters, which share "
+                              "no data:");
+    for (size_t i = 0; i < count; i++) {
+        if (list[i].cluster_id != 0) {
+            buf_printf(&ctl->err, " %s (cluster %llx)", list[i].endpoint,
+                       (unsigned long long)list[i].cluster_id);
+        }
+    }
+    buf_append_byte(&ctl->err, '\n');
+}
+
+/* ---- one endpoint ---------------------------------------------------------------------- */
+
+struct health_check;
+
+/* One endpoint on its way through login, a read and the list of alarms. */
+struct probe {
+    struct health_check *check;
+    const char *endpoint;
+    struct client *client;
+    mono_ns started;
+    mono_ns deadline;
+    uint64_t took_ns;
+    uint64_t cluster_id; /* 0: it did not say */
+    /* These are used only if the user may not list the alarms. */
+    struct surveyor *surveyor;
+    struct fetch fetch;
+    struct client_call call;
+};
+
+struct health_check {
+    struct ctl *ctl;
+    struct probe *probes;
+    struct print_health *list; /* in the order of the answers */
+    size_t count;
+    size_t answered;
+    bool is_over;
+    struct client *leader; /* that of its probe, or NULL */
+};
+
+static struct client_options options_of(const struct probe *probe)
+{
+    struct client_options options = probe->check->ctl->options;
+    options.endpoints = &probe->endpoint;
+    options.endpoint_count = 1;
+    options.is_inspector = true;
+    return options;
+}
+
+static void probe_end(struct probe *probe, const char *error)
+{
+    struct health_check *check = probe->check;
+    ASSERT(check->answered < check->count);
+    check->list[check->answered++] = (struct print_health){
+        .endpoint = probe->endpoint,
+        .is_healthy = error[0] == 0,
+        .took_ns = probe->took_ns,
+        .error = arena_printf(&check->ctl->arena, "%s", error),
+    };
+    check->is_over = check->answered == check->count;
+}
+
+static bool is_refusal(const struct client_result *result)
+{
+    return strcmp(result->message, "etcdserver: permission denied") == 0 ||
+           strcmp(result->message, "etcdserver: user name is empty") == 0;
+}
+
+static void on_health_service(struct client_call *call, const struct client_result *result,
+                              struct slice reply)
+{
+    struct probe *probe = call->ctx;
+    if (result->status != GRPC_OK) {
+        probe_end(probe,
+                  arena_printf(&probe->check->ctl->arena,
+                               "the alarm list needs a login (--user), and /health has failed: %s",
+                               probe->fetch.why.text));
+    } else {
+        /* HealthCheckResponse{status: SERVING} */
+        probe_end(probe, slice_eq(reply, SLICE("\010\001"))
+                             ? ""
+                             : "the member reports a fault or an alarm; log in (--user) to see it");
+    }
+}
+
+/* Returns "" if there is no such string. */
+static const char *text_field(const struct json *object, const char *name)
+{
+    const struct json *field = json_get(object, name);
+    return field == NULL || field->kind != JSON_STRING ? "" : (const char *)field->string.data;
+}
+
+static void on_health_page(struct fetch *fetch)
+{
+    struct probe *probe = fetch->ctx;
+    struct ctl *ctl = probe->check->ctl;
+    struct json *json = NULL;
+    probe->took_ns = env_now_mono(ctl->env) - probe->started;
+    if (fetch->why.text[0] != 0) {
+        /* With --listen-client-http-urls, this port serves only gRPC. */
+        probe->call = (struct client_call){.path = "/grpc.health.v1.Health/Check",
+                                           .request = SLICE("\012\006health"), /* the service */
+                                           .deadline = probe->deadline,
+                                           .done = on_health_service,
+                                           .ctx = probe};
+        client_call_start(probe->client, &probe->call);
+    } else if (json_parse(&ctl->arena, buf_slice(&fetch->body), &json, NULL) != ERR_OK) {
+        probe_end(probe, "/health has returned no JSON");
+    } else if (strcmp(text_field(json, "health"), "true") == 0) {
+        probe_end(probe, "");
+    } else {
+        const char *reason = text_field(json, "reason");
+        probe_end(probe, reason[0] != 0 ? reason : "/health has failed");
+    }
+}
+
+static void ask_health_page(struct probe *probe)
+{
+    struct ctl *ctl = probe->check->ctl;
+    struct client_options options = options_of(probe);
+    struct errbuf why = {{0}};
+    mono_ns now = env_now_mono(ctl->env);
+    if (surveyor_new(ctl->env, ctl->loop, &options, &probe->surveyor, &why) != ERR_OK) {
+        probe_end(probe, why.text);
+        return;
+    }
+    probe->fetch =
+        (struct fetch){.done = on_health_page, .ctx = probe, .accepts_unavailable = true};
+    fetch_start(&probe->fetch, ctl->env, probe->surveyor, probe->endpoint, "/health",
+                probe->deadline > now ? probe->deadline - now : 0);
+}
+
+/* Members that differ without a majority serve reads and raise no alarm. The alarm list is evidence enough if the
+ * status is unavailable, as without the permission for it. */
+static void probe_status(void *ctx, const struct client_result *result, void *reply)
+{
+    struct probe *probe = ctx;
+    const Etcdserverpb__StatusResponse *status = result->status == GRPC_OK ? reply : NULL;
+    const char *error = health_inconsistency(status);
+    if (status != NULL && status->header != NULL && status->leader == status->header->member_id) {
+        probe->check->leader = probe->client;
+    }
+    probe_end(probe, error != NULL ? error : "");
+}
+
+static void explain_missing_alarms(void *ctx, const struct client_result *result, void *reply)
+{
+    struct probe *probe = ctx;
+    const char *fault = result->status == GRPC_OK ? health_fault(reply) : NULL;
+    probe_end(probe, arena_printf(&probe->check->ctl->arena, "Unable to fetch the alarm list%s%s",
+                                  fault != NULL ? ": " : "", fault != NULL ? fault : ""));
+}
+
+static void ask_status(struct probe *probe, mono_ns deadline, client_rpc_fn *done)
+{
+    Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    client_rpc_start(probe->client, METHOD_STATUS, &request, deadline, done, probe);
+}
+
+static void probe_alarms(void *ctx, const struct client_result *result, void *reply)
+{
+    struct probe *probe = ctx;
+    if (is_refusal(result)) {
+        ask_health_page(probe);
+        return;
+    }
+    if (result->status != GRPC_OK) {
+        ask_status(probe, env_now_mono(probe->check->ctl->env) + EXPLANATION_NS,
+                   explain_missing_alarms);
+        return;
+    }
+    const Etcdserverpb__AlarmResponse *alarms = reply;
+    probe->cluster_id = alarms->header == NULL ? 0 : alarms->header->cluster_id;
+    if (alarms->n_alarms == 0) {
+        ask_status(probe, probe->deadline, probe_status);
+        return;
+    }
+    struct buf error = {0};
+    buf_append_str(&error, "Active Alarm(s): ");
+    for (size_t i = 0; i < alarms->n_alarms; i++) {
+        Etcdserverpb__AlarmType type = alarms->alarms[i]->alarm;
+        buf_append_str(&error, type == ETCDSERVERPB__ALARM_TYPE__NOSPACE   ? "NOSPACE "
+                               : type == ETCDSERVERPB__ALARM_TYPE__CORRUPT ? "CORRUPT "
+                                                                           : "UNKNOWN ");
+    }
+    probe_end(probe, buf_cstr(&error));
+    buf_fini(&error);
+}
+
+static void probe_read(void *ctx, const struct client_result *result, void *reply)
+{
+    struct probe *probe = ctx;
+    (void)reply;
+    probe->took_ns = env_now_mono(probe->check->ctl->env) - probe->started;
+    if (result->status != GRPC_OK && !is_refusal(result)) {
+        probe_end(probe, result->error);
+        return;
+    }
+    Etcdserverpb__AlarmRequest request = ETCDSERVERPB__ALARM_REQUEST__INIT;
+    client_rpc_start(probe->client, METHOD_ALARM, &request, probe->deadline, probe_alarms, probe);
+}
+
+static void probe_login(struct client *client, const struct client_result *result, void *ctx)
+{
+    struct probe *probe = ctx;
+    (void)client;
+    if (result->status != GRPC_OK) {
+        probe_end(probe, result->error);
+        return;
+    }
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    request.key = pb_binary(SLICE("health"));
+    probe->started = env_now_mono(probe->check->ctl->env);
+    probe->deadline = ctl__deadline(probe->check->ctl);
+    client_rpc_start(probe->client, METHOD_RANGE, &request, probe->deadline, probe_read, probe);
+}
+
+static void probe_start(struct probe *probe)
+{
+    struct ctl *ctl = probe->check->ctl;
+    struct client_options options = options_of(probe);
+    struct errbuf why = {{0}};
+    if (client_new(ctl->env, ctl->loop, &options, &probe->client, &why) != ERR_OK) {
+        probe_end(probe, why.text);
+    } else {
+        client_login(probe->client, probe_login, probe);
+    }
+}
+
+/* ---- the cluster ----------------------------------------------------------------------------- */
+
+static size_t count_voters(const Etcdcpb__ReportResponse *report)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < report->n_members; i++) {
+        count += !report->members[i]->islearner;
+    }
+    return count;
+}
+
+/* Healthy endpoints show neither a broken link between followers nor a voter that has never started. Returns why the
+ * cluster cannot lose a member, or NULL. Upstream's leader does not tell. Ours learns of a restored link within
+ * seconds, so a failure counts only at the command's timeout. */
+static const char *find_weakness(const struct health_check *check)
+{
+    struct ctl *ctl = check->ctl;
+    Etcdcpb__ReportRequest request = ETCDCPB__REPORT_REQUEST__INIT;
+    mono_ns deadline = ctl__deadline(ctl);
+    request.omits_activity = true;
+    for (;;) {
+        struct ctl_rpc rpc = {
+            .method = METHOD_REPORT, .request = &request, .deadline = ctl__deadline(ctl)};
+        if (!ctl__call(ctl, check->leader, &rpc)) {
+            return rpc.status == GRPC_UNIMPLEMENTED ? NULL : rpc.error;
+        }
+        const Etcdcpb__ReportResponse *report = rpc.reply;
+        const Etcdcpb__FailureTolerance *tolerance = report->failure_tolerance;
+        if (tolerance == NULL || tolerance->failures > 0 || count_voters(report) < 3) {
+            return NULL;
+        }
+        if (env_now_mono(ctl->env) >= deadline) {
+            return tolerance->reason;
+        }
+        ctl__sleep(ctl, TOLERANCE_POLL_NS);
+    }
+}
+
+int ctl__endpoint_health(const struct command_call *call)
+{
+    struct ctl *ctl = ctl_of(call);
+    const char *const *endpoints = NULL;
+    struct health_check check = {.ctl = ctl};
+    int code = ctl__endpoints(ctl, call, &endpoints, &check.count);
+    if (code != CTL_OK) {
+        return code;
+    }
+    check.probes = arena_zalloc(&ctl->arena, (check.count + 1) * sizeof(*check.probes));
+    check.list = arena_zalloc(&ctl->arena, (check.count + 1) * sizeof(*check.list));
+    check.is_over = check.count == 0;
+    for (size_t i = 0; i < check.count; i++) {
+        check.probes[i].check = &check;
+        check.probes[i].endpoint = endpoints[i];
+        probe_start(&check.probes[i]);
+    }
+    ctl__wait(ctl, &check.is_over);
+    bool is_healthy = true;
+    struct endpoint_seen *seen = arena_alloc(&ctl->arena, (check.count + 1) * sizeof(*seen));
+    for (size_t i = 0; i < check.count; i++) {
+        seen[i] = (struct endpoint_seen){check.probes[i].endpoint, check.probes[i].cluster_id};
+        is_healthy = is_healthy && check.list[i].is_healthy;
+    }
+    ctl__warn_of_clusters(ctl, seen, check.count);
+    code = ctl__shown(ctl, print_health(&ctl->printer, check.list, check.count));
+    const char *weakness = is_healthy && check.leader != NULL && pflag_bool(call->flags, "cluster")
+                               ? find_weakness(&check)
+                               : NULL;
+    for (size_t i = 0; i < check.count; i++) {
+        fetch_fini(&check.probes[i].fetch);
+        surveyor_free(&check.probes[i].surveyor);
+        client_free(&check.probes[i].client);
+    }
+    if (code == CTL_OK && weakness != NULL) {
+        code =
+            ctl__fail(ctl, CTL_ERROR,
+                      "unhealthy cluster: stopping a member could stop all writes: %s", weakness);
+    } else if (code == CTL_OK && !is_healthy) {
+        code = ctl__fail(ctl, CTL_ERROR, "unhealthy cluster");
+    }
+    return code;
+}

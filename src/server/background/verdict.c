@@ -1,0 +1,242 @@
+/* Computes the facts of server/verdict.h, and makes health checks wait for evidence.
+ *
+ * Upstream's reads wait for the member's disk, and its alarm list is a write, so those requests serve as health checks.
+ * Our reads need no disk. The read of a probe and an empty alarm list therefore wait here for the same evidence.
+ *
+ * A wait is a fault only if nothing completes during it, so disks that are merely slow fail no check. */
+#include "server/verdict.h"
+
+#include "server/background/duties.h"
+
+/* The default request timeout. It leaves the leader time for a poll (links.c) within 10 s of a fault. */
+#define FAULT_NS (7 * NS_PER_SEC)
+
+/* An index that follows another. */
+struct pursuit {
+    raft_index index;
+    bool is_behind;
+    mono_ns since; /* It last advanced then, or was not behind. */
+};
+
+struct vitals {
+    struct pursuit stored;
+    struct pursuit committed;
+    struct pursuit applied;
+    struct pursuit contact;    /* It has no index. */
+    raft_index proposed_after; /* the commit index when the last test entry was proposed */
+    mono_ns proposed_at;
+    /* What health watches depend on, as of the last tick. */
+    bool was_healthy;
+    bool was_learner;
+    size_t alarm_count;
+    struct metric *progressing;
+    struct metric *serving;
+    struct metric *storing;
+};
+
+static void pursue(struct pursuit *pursuit, raft_index index, bool is_behind, mono_ns now)
+{
+    if (!is_behind || !pursuit->is_behind || index != pursuit->index) {
+        *pursuit = (struct pursuit){.index = index, .is_behind = is_behind, .since = now};
+    }
+}
+
+static void observe(struct server *server)
+{
+    struct vitals *vitals = server->duties->vitals;
+    mono_ns now = loop_now(server->loop);
+    struct raft_status raft;
+    raft_status(node_raft(server->node), &raft);
+    raft_index commit = raft.hard_state.commit;
+    pursue(&vitals->stored, raft.stable, raft.stable < raft.last_index, now);
+    pursue(&vitals->committed, commit, commit < raft.last_index, now);
+    pursue(&vitals->applied, server->machine->applied, server->machine->applied < commit, now);
+    pursue(&vitals->contact, 0, !server_has_contact(server), now);
+}
+
+static bool is_stuck(const struct server *server, const struct pursuit *pursuit)
+{
+    return pursuit->is_behind && loop_now(server->loop) - pursuit->since >= FAULT_NS;
+}
+
+/* ---- the facts ------------------------------------------------------------------------------- */
+
+static const char *progress_fault(const struct server *server)
+{
+    const struct vitals *vitals = server->duties->vitals;
+    if (server_lacks_leader(server) || is_stuck(server, &vitals->contact)) {
+        return "this member has no contact with a leader and its quorum";
+    }
+    if (space_of_quorum(server) != SPACE_OK) {
+        return "this member's cluster has no quorum with disk space";
+    }
+    if (is_stuck(server, &vitals->committed)) {
+        return "this member's cluster commits no entries";
+    }
+    return is_stuck(server, &vitals->applied) ? "this member applies no entries" : NULL;
+}
+
+/* With --client-failover=false, a member that cannot serve has no server_unavailable_reason(). */
+static const char *service_fault(const struct server *server)
+{
+    const char *refusal = server_unavailable_reason(server);
+    if (refusal != NULL) {
+        return refusal;
+    }
+    if (server_is_fenced(server)) {
+        return "this member's data is inconsistent";
+    }
+    if (server_is_left_behind(server) || is_stuck(server, &server->duties->vitals->applied)) {
+        return "this member is behind the cluster";
+    }
+    return server->has_published ? NULL : "this member has not joined its cluster since its start";
+}
+
+static const char *storage_fault(const struct server *server)
+{
+    if (server_space_level(server) != SPACE_OK || space_lacks_for_snapshot(server)) {
+        return server_is_left_behind(server)
+                   ? "this member is behind the cluster for lack of disk space"
+                   : "this member's disk is full";
+    }
+    if (server_log_hangs_ns(server) >= FAULT_NS) {
+        return "this member's WAL disk is stalled";
+    }
+    return server__commit_is_overdue(server, FAULT_NS) ? "this member's database disk is stalled"
+                                                       : NULL;
+}
+
+struct verdict server_verdict(const struct server *server)
+{
+    return (struct verdict){.progress = progress_fault(server),
+                            .service = service_fault(server),
+                            .storage = storage_fault(server)};
+}
+
+const char *server_fault(const struct server *server)
+{
+    struct verdict verdict = server_verdict(server);
+    if (verdict.storage != NULL) {
+        return verdict.storage;
+    }
+    return verdict.service != NULL ? verdict.service : verdict.progress;
+}
+
+/* ---- health checks --------------------------------------------------------------------------- */
+
+/* This is the entry of upstream's alarm list, which has no effect in any release. Concurrent checks share it. */
+static void propose_test_entry(struct server *server)
+{
+    struct vitals *vitals = server->duties->vitals;
+    mono_ns now = loop_now(server->loop);
+    if (vitals->proposed_after == vitals->committed.index &&
+        now - vitals->proposed_at < server__election_ns(server)) {
+        return;
+    }
+    Etcdserverpb__AlarmRequest list = ETCDSERVERPB__ALARM_REQUEST__INIT;
+    struct raft_payload *payload = server__encode_own(server, REQUEST_ALARM, &list);
+    vitals->proposed_after = vitals->committed.index;
+    vitals->proposed_at = now;
+    node_propose(server->node, payload, false);
+    raft_payload_unref(&payload);
+    server__kick(server);
+}
+
+/* Returns true once an entry after the request's read index is committed, and durable on this member. */
+static bool await_new_entry(struct server *server, const struct server_request *request)
+{
+    const struct vitals *vitals = server->duties->vitals;
+    ASSERT(request->state == REQUEST_CONFIRMED);
+    if (vitals->committed.index > request->read_index) {
+        return vitals->stored.index > request->read_index;
+    }
+    if (!vitals->committed.is_behind) {
+        propose_test_entry(server);
+    }
+    return false;
+}
+
+/* Probes need no login, so they must cause no write. They wait for the one in progress, if any. */
+static bool has_advanced_since(const struct vitals *vitals, mono_ns then)
+{
+    return vitals->stored.since >= then && vitals->committed.since >= then;
+}
+
+bool verdict_admits_read(struct server *server, struct server_request *request)
+{
+    /* Alarms and the fence fail `endpoint health` anyway, and their repair begins with this list. */
+    bool is_empty_list = request->kind == REQUEST_ALARM_LIST && server_alarm_count(server) == 0 &&
+                         !server_is_fenced(server);
+    if (!request->is_probe && !is_empty_list) {
+        return true;
+    }
+    observe(server);
+    const char *fault = server_fault(server);
+    if (fault == NULL &&
+        (is_empty_list ? await_new_entry(server, request)
+                       : has_advanced_since(server->duties->vitals, request->started))) {
+        return true;
+    }
+    /* A fault may be about to end, as after a start, or to become an alarm. */
+    uint64_t limit_ns = fault != NULL ? server__election_ns(server)
+                                      : (uint64_t)config_request_timeout_ns(server->config);
+    if (loop_now(server->loop) - request->began_at >= limit_ns) {
+        request->text = fault;
+        server__finish(server, request, fault != NULL ? STATUS_UNHEALTHY : STATUS_TIMEOUT);
+    }
+    return false;
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+static void verdict_tick(struct server *server)
+{
+    struct vitals *vitals = server->duties->vitals;
+    observe(server);
+    bool is_healthy = server_fault(server) == NULL;
+    if (is_healthy != vitals->was_healthy || server_is_learner(server) != vitals->was_learner ||
+        server_alarm_count(server) != vitals->alarm_count) {
+        vitals->was_learner = server_is_learner(server);
+        vitals->alarm_count = server_alarm_count(server);
+        vitals->was_healthy = is_healthy;
+        standing_notify(server);
+    }
+}
+
+static void verdict_collect(void *ctx)
+{
+    const struct server *server = ctx;
+    const struct vitals *vitals = server->duties->vitals;
+    struct verdict verdict = server_verdict(server);
+    metric_set(vitals->progressing, verdict.progress == NULL);
+    metric_set(vitals->serving, verdict.service == NULL);
+    metric_set(vitals->storing, verdict.storage == NULL);
+}
+
+static void verdict_load(struct server *server)
+{
+    struct metrics *metrics = server->options.metrics;
+    struct vitals *vitals = NEW(struct vitals);
+    server->duties->vitals = vitals;
+    vitals->progressing = metrics_gauge(metrics, "etcdc_server_progressing",
+                                        "0 while this member has no leader, or entries are not "
+                                        "committed or not applied, otherwise 1.",
+                                        "");
+    vitals->serving = metrics_gauge(metrics, "etcdc_server_serving",
+                                    "0 while this member is starting, cut off, behind or removed, "
+                                    "or has wrong data, otherwise 1.",
+                                    "");
+    vitals->storing = metrics_gauge(metrics, "etcdc_server_storing",
+                                    "0 while a disk of this member is stalled or full, so that it "
+                                    "does not count toward the quorum, otherwise 1.",
+                                    "");
+    metrics_on_collect(metrics, verdict_collect, server);
+}
+
+static void verdict_free(struct server *server)
+{
+    mem_free(server->duties->vitals);
+    server->duties->vitals = NULL;
+}
+
+const struct duty verdict_duty = {.load = verdict_load, .tick = verdict_tick, .free = verdict_free};
