@@ -74,6 +74,15 @@ static void call_end(struct client_call *call, uint32_t status, const char *mess
     buf_fini(&error);
 }
 
+/* Callers expect upstream servers to lack our extensions. */
+static bool lacks_extension(const struct client_call *call, uint32_t status)
+{
+    return (status == GRPC_UNIMPLEMENTED &&
+            slice_starts(slice_str(call->path), SLICE("/etcdcpb."))) ||
+           (status == GRPC_NOT_FOUND &&
+            slice_starts(slice_str(call->path), SLICE("/grpc.health.")));
+}
+
 /* The line of clientv3's interceptor. */
 static void log_failure(const struct client_call *call, uint32_t status, const char *message)
 {
@@ -208,7 +217,7 @@ static void call_failed(struct client_call *call, const struct grpc_result *resu
     call->has_stray_attempt |= is_stray && strcmp(result->message, CLIENT_LEARNER_ERROR) != 0;
     call->timeouts += result->status == GRPC_DEADLINE_EXCEEDED;
     bool is_aborted = call->deadline == 0;
-    if (!call->is_moving && !is_aborted) {
+    if (!call->is_moving && !is_aborted && !lacks_extension(call, result->status)) {
         log_failure(call, result->status, result->message);
     }
     if (is_past || !call_continues(call, failure, result->status, result->message)) {

@@ -165,7 +165,6 @@ static void send_tests(struct probe *probe)
     send_test(probe, HEALTH_TEST_LEASE, METHOD_LEASE_TIME_TO_LIVE, &lease);
 }
 
-/* A failure needs no report, because the status of each member names its alarms too. */
 /* Listing the alarms costs a write if there are none. */
 static bool shows_alarm(const Etcdserverpb__StatusResponse *status)
 {
@@ -177,6 +176,7 @@ static bool shows_alarm(const Etcdserverpb__StatusResponse *status)
     return false;
 }
 
+/* A failure needs no report, because the status of each member names its alarms too. */
 static void on_alarms(void *ctx, const struct client_result *result, void *reply)
 {
     struct survey *survey = ((struct probe *)ctx)->survey;

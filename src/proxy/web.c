@@ -3,6 +3,7 @@
 #include "proxy/grpc_proxy.h"
 
 #include "client/client_rpc.h"
+#include "client/health.h"
 #include "codec/json/json.h"
 #include "net/client/http_fetch.h"
 #include "rpc.pb-c.h"
@@ -48,33 +49,27 @@ static void reply(struct http_request *request, unsigned status, const char *typ
 /* ---- /health --------------------------------------------------------------------------------- */
 
 /* Lives in the request's arena. */
-struct health {
+struct probe {
     struct grpc_proxy *proxy;
     struct http_request *request;
+    bool has_read; /* Otherwise, the read was refused before it began. */
+    struct client_call check;
+    size_t checks;
 };
 
 static void ask_member(struct grpc_proxy *proxy, struct http_request *request, const char *path);
+static void check_member(struct probe *health);
 
-static void on_read(void *ctx, const struct client_result *result, void *response)
+/* `error` is NULL for success. */
+static void end_health(const struct probe *health, const char *error)
 {
-    const struct health *health = ctx;
-    /* This refusal precedes the read, so it shows nothing. */
-    if (strcmp(result->message, "etcdserver: user name is empty") == 0) {
-        ask_member(health->proxy, health->request, "/health");
-        return;
-    }
-    /* A refusal for want of rights, or by a limit, shows that the cluster answers. */
-    bool is_good = result->status == GRPC_OK ||
-                   strcmp(result->message, "etcdserver: permission denied") == 0 ||
-                   slice_starts(slice_str(result->message), SLICE("etcdserver: limit exceeded"));
     struct buf body = {0};
-    UNUSED(response);
-    buf_printf(&body, "{\"health\":\"%s\",\"reason\":", is_good ? "true" : "false");
-    json_append_string(&body, slice_str(is_good ? ""
-                                                : arena_printf(http_arena(health->request),
-                                                               "GET ERROR:%s", result->error)));
+    buf_printf(&body, "{\"health\":\"%s\",\"reason\":", error == NULL ? "true" : "false");
+    json_append_string(&body, slice_str(error == NULL ? ""
+                                                      : arena_printf(http_arena(health->request),
+                                                                     "GET ERROR:%s", error)));
     buf_append_str(&body, "}");
-    if (is_good) {
+    if (error == NULL) {
         reply(health->request, 200, "text/plain; charset=utf-8", buf_slice(&body));
     } else {
         LOG_WARN(health->proxy->log, "/health error", log_str("output", buf_cstr(&body)),
@@ -84,11 +79,58 @@ static void on_read(void *ctx, const struct client_result *result, void *respons
     buf_fini(&body);
 }
 
+static void on_check(struct client_call *call, const struct client_result *result,
+                     struct slice response)
+{
+    struct probe *health = call->ctx;
+    bool is_upstream = result->status == GRPC_NOT_FOUND || result->status == GRPC_UNIMPLEMENTED;
+    if (slice_eq(response, HEALTH_CHECK_SERVING) || (is_upstream && health->has_read)) {
+        end_health(health, NULL);
+    } else if (is_upstream) {
+        ask_member(health->proxy, health->request, "/health");
+    } else if (health->checks <= client_endpoint_count(health->proxy->client)) {
+        check_member(health);
+    } else {
+        end_health(health, "no member is healthy");
+    }
+}
+
+/* An etcd.c member also reads while nothing is committed. This asks any connected member for its verdict, and then each. */
+static void check_member(struct probe *health)
+{
+    struct client *client = health->proxy->client;
+    struct slice endpoint = slice_str(client_endpoint_text(client, health->checks));
+    health->check = (struct client_call){
+        .path = HEALTH_CHECK_PATH,
+        .request = health->has_read ? HEALTH_CHECK_READYZ : HEALTH_CHECK_HEALTH,
+        .remote = health->checks == 0 ? NULL : client_endpoint(client, endpoint),
+        .deadline = loop_now(health->proxy->loop) + HEALTH_NS,
+        .done = on_check,
+        .ctx = health};
+    health->checks++;
+    client_call_start(client, &health->check);
+}
+
+static void on_read(void *ctx, const struct client_result *result, void *response)
+{
+    struct probe *health = ctx;
+    UNUSED(response);
+    /* Members check permissions after the read index. */
+    health->has_read =
+        result->status == GRPC_OK || strcmp(result->message, "etcdserver: permission denied") == 0;
+    if (health->has_read || strcmp(result->message, "etcdserver: user name is empty") == 0 ||
+        slice_starts(slice_str(result->message), SLICE("etcdserver: limit exceeded"))) {
+        check_member(health);
+    } else {
+        end_health(health, result->error);
+    }
+}
+
 static void serve_health(struct grpc_proxy *proxy, struct http_request *request)
 {
     Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    struct health *health = ARENA_NEW(http_arena(request), struct health);
-    *health = (struct health){proxy, request};
+    struct probe *health = ARENA_NEW(http_arena(request), struct probe);
+    *health = (struct probe){.proxy = proxy, .request = request};
     range.key = pb_binary(SLICE("a")); /* as etcd's proxy: any key does */
     client_rpc_start(proxy->client, METHOD_RANGE, &range, loop_now(proxy->loop) + HEALTH_NS,
                      on_read, health);

@@ -351,6 +351,9 @@ FALLIBLE links_check_promotion(const struct server *server, member_id id, struct
     if (learner == NULL || !is_healthy(learner)) {
         return errf(why, ERR_AGAIN, "the learner has not caught up with the leader");
     }
+    if (has_disk_fault(learner)) {
+        return errf(why, ERR_AGAIN, "the learner has a stalled or full disk");
+    }
     size_t count = healthy_voters(server, 0, voters);
     for (size_t i = 0; i < count; i++) {
         /* A learner is polled more often than a voter, so its own report counts for both directions. */

@@ -8,9 +8,6 @@
 
 #include "server/background/duties.h"
 
-/* The default request timeout. It leaves the leader time for a poll (links.c) within 10 s of a fault. */
-#define FAULT_NS (7 * NS_PER_SEC)
-
 /* An index that follows another. */
 struct pursuit {
     raft_index index;
@@ -34,6 +31,12 @@ struct vitals {
     struct metric *storing;
 };
 
+/* The default of 7 s leaves the leader time for a poll (links.c) within 10 s of a fault. */
+static uint64_t fault_ns(const struct server *server)
+{
+    return (uint64_t)config_request_timeout_ns(server->config);
+}
+
 static void pursue(struct pursuit *pursuit, raft_index index, bool is_behind, mono_ns now)
 {
     if (!is_behind || !pursuit->is_behind || index != pursuit->index) {
@@ -56,7 +59,7 @@ static void observe(struct server *server)
 
 static bool is_stuck(const struct server *server, const struct pursuit *pursuit)
 {
-    return pursuit->is_behind && loop_now(server->loop) - pursuit->since >= FAULT_NS;
+    return pursuit->is_behind && loop_now(server->loop) - pursuit->since >= fault_ns(server);
 }
 
 /* ---- the facts ------------------------------------------------------------------------------- */
@@ -99,11 +102,10 @@ static const char *storage_fault(const struct server *server)
                    ? "this member is behind the cluster for lack of disk space"
                    : "this member's disk is full";
     }
-    if (server_log_hangs_ns(server) >= FAULT_NS) {
+    if (server_log_hangs_ns(server) >= fault_ns(server)) {
         return "this member's WAL disk is stalled";
     }
-    return server__commit_is_overdue(server, FAULT_NS) ? "this member's database disk is stalled"
-                                                       : NULL;
+    return server__commit_is_overdue(server) ? "this member's database disk is stalled" : NULL;
 }
 
 struct verdict server_verdict(const struct server *server)
@@ -178,8 +180,7 @@ bool verdict_admits_read(struct server *server, struct server_request *request)
         return true;
     }
     /* A fault may be about to end, as after a start, or to become an alarm. */
-    uint64_t limit_ns = fault != NULL ? server__election_ns(server)
-                                      : (uint64_t)config_request_timeout_ns(server->config);
+    uint64_t limit_ns = fault != NULL ? server__election_ns(server) : fault_ns(server);
     if (loop_now(server->loop) - request->began_at >= limit_ns) {
         request->text = fault;
         server__finish(server, request, fault != NULL ? STATUS_UNHEALTHY : STATUS_TIMEOUT);

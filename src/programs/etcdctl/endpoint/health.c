@@ -48,6 +48,7 @@ struct probe {
     mono_ns deadline;
     uint64_t took_ns;
     uint64_t cluster_id; /* 0: it did not say */
+    bool has_status;
     /* These are used only if the user may not list the alarms. */
     struct surveyor *surveyor;
     struct fetch fetch;
@@ -61,7 +62,6 @@ struct health_check {
     size_t count;
     size_t answered;
     bool is_over;
-    struct client *leader; /* that of its probe, or NULL */
 };
 
 static struct client_options options_of(const struct probe *probe)
@@ -102,8 +102,7 @@ static void on_health_service(struct client_call *call, const struct client_resu
                                "the alarm list needs a login (--user), and /health has failed: %s",
                                probe->fetch.why.text));
     } else {
-        /* HealthCheckResponse{status: SERVING} */
-        probe_end(probe, slice_eq(reply, SLICE("\010\001"))
+        probe_end(probe, slice_eq(reply, HEALTH_CHECK_SERVING)
                              ? ""
                              : "the member reports a fault or an alarm; log in (--user) to see it");
     }
@@ -124,8 +123,8 @@ static void on_health_page(struct fetch *fetch)
     probe->took_ns = env_now_mono(ctl->env) - probe->started;
     if (fetch->why.text[0] != 0) {
         /* With --listen-client-http-urls, this port serves only gRPC. */
-        probe->call = (struct client_call){.path = "/grpc.health.v1.Health/Check",
-                                           .request = SLICE("\012\006health"), /* the service */
+        probe->call = (struct client_call){.path = HEALTH_CHECK_PATH,
+                                           .request = HEALTH_CHECK_HEALTH,
                                            .deadline = probe->deadline,
                                            .done = on_health_service,
                                            .ctx = probe};
@@ -161,11 +160,8 @@ static void ask_health_page(struct probe *probe)
 static void probe_status(void *ctx, const struct client_result *result, void *reply)
 {
     struct probe *probe = ctx;
-    const Etcdserverpb__StatusResponse *status = result->status == GRPC_OK ? reply : NULL;
-    const char *error = health_inconsistency(status);
-    if (status != NULL && status->header != NULL && status->leader == status->header->member_id) {
-        probe->check->leader = probe->client;
-    }
+    probe->has_status = result->status == GRPC_OK;
+    const char *error = probe->has_status ? health_inconsistency(reply) : NULL;
     probe_end(probe, error != NULL ? error : "");
 }
 
@@ -255,40 +251,72 @@ static void probe_start(struct probe *probe)
 
 /* ---- the cluster ----------------------------------------------------------------------------- */
 
-static size_t count_voters(const Etcdcpb__ReportResponse *report)
+static bool has_lost(const Etcdcpb__ReportResponse *report, uint64_t id)
 {
-    size_t count = 0;
-    for (size_t i = 0; i < report->n_members; i++) {
-        count += !report->members[i]->islearner;
+    for (size_t i = 0; i < report->n_disconnected; i++) {
+        if (report->disconnected[i] == id) {
+            return true;
+        }
     }
-    return count;
+    return false;
 }
 
-/* Healthy endpoints show neither a broken link between followers nor a voter that has never started. Returns why the
- * cluster cannot lose a member, or NULL. Upstream's leader does not tell. Ours learns of a restored link within
- * seconds, so a failure counts only at the command's timeout. */
+/* Returns why this member doubts that three or more voters can lose one, or NULL. A follower knows only its own links. */
+static const char *weakness_in(const Etcdcpb__ReportResponse *report)
+{
+    const Etcdcpb__FailureTolerance *tolerance = report->failure_tolerance;
+    size_t voters = 0;
+    size_t reached = 0;
+    for (size_t i = 0; i < report->n_members; i++) {
+        const Etcdserverpb__Member *member = report->members[i];
+        voters += !member->islearner;
+        reached += !member->islearner && !has_lost(report, member->id);
+    }
+    if (voters < 3 || report->status == NULL || report->status->islearner) {
+        return NULL;
+    }
+    if (tolerance != NULL) {
+        return tolerance->failures == 0 ? tolerance->reason : NULL;
+    }
+    return 2 * reached <= voters + 2 ? "a follower reaches too few of the other voters" : NULL;
+}
+
+/* The leader decides, unless it runs upstream etcd or is behind a shared URL. */
 static const char *find_weakness(const struct health_check *check)
 {
-    struct ctl *ctl = check->ctl;
     Etcdcpb__ReportRequest request = ETCDCPB__REPORT_REQUEST__INIT;
-    mono_ns deadline = ctl__deadline(ctl);
+    const char *weakness = NULL;
     request.omits_activity = true;
-    for (;;) {
+    for (size_t i = 0; i < check->count; i++) {
         struct ctl_rpc rpc = {
-            .method = METHOD_REPORT, .request = &request, .deadline = ctl__deadline(ctl)};
-        if (!ctl__call(ctl, check->leader, &rpc)) {
-            return rpc.status == GRPC_UNIMPLEMENTED ? NULL : rpc.error;
+            .method = METHOD_REPORT, .request = &request, .deadline = ctl__deadline(check->ctl)};
+        if (!check->probes[i].has_status) {
+            continue; /* The report needs the same permission. */
+        }
+        if (!ctl__call(check->ctl, check->probes[i].client, &rpc)) {
+            weakness = rpc.status == GRPC_UNIMPLEMENTED ? weakness : rpc.error;
+            continue;
         }
         const Etcdcpb__ReportResponse *report = rpc.reply;
-        const Etcdcpb__FailureTolerance *tolerance = report->failure_tolerance;
-        if (tolerance == NULL || tolerance->failures > 0 || count_voters(report) < 3) {
-            return NULL;
+        if (report->failure_tolerance != NULL) {
+            return weakness_in(report);
         }
-        if (env_now_mono(ctl->env) >= deadline) {
-            return tolerance->reason;
-        }
-        ctl__sleep(ctl, TOLERANCE_POLL_NS);
+        weakness = weakness != NULL ? weakness : weakness_in(report);
     }
+    return weakness;
+}
+
+/* Healthy endpoints show neither a broken link between followers nor a voter that has never started. The leader learns
+ * of a restored link only within seconds, so a weakness counts if it outlasts the command's timeout. */
+static const char *find_lasting_weakness(const struct health_check *check)
+{
+    mono_ns deadline = ctl__deadline(check->ctl);
+    const char *weakness = find_weakness(check);
+    while (weakness != NULL && env_now_mono(check->ctl->env) < deadline) {
+        ctl__sleep(check->ctl, TOLERANCE_POLL_NS);
+        weakness = find_weakness(check);
+    }
+    return weakness;
 }
 
 int ctl__endpoint_health(const struct command_call *call)
@@ -317,9 +345,8 @@ int ctl__endpoint_health(const struct command_call *call)
     }
     ctl__warn_of_clusters(ctl, seen, check.count);
     code = ctl__shown(ctl, print_health(&ctl->printer, check.list, check.count));
-    const char *weakness = is_healthy && check.leader != NULL && pflag_bool(call->flags, "cluster")
-                               ? find_weakness(&check)
-                               : NULL;
+    const char *weakness =
+        is_healthy && pflag_bool(call->flags, "cluster") ? find_lasting_weakness(&check) : NULL;
     for (size_t i = 0; i < check.count; i++) {
         fetch_fini(&check.probes[i].fetch);
         surveyor_free(&check.probes[i].surveyor);
