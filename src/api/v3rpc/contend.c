@@ -171,6 +171,13 @@ Etcdserverpb__RangeRequest *errand_first_create(struct arena *arena, struct slic
     return range;
 }
 
+/* A waiter keeps its replies, and memory limits cannot refuse those of a Txn. */
+static Etcdserverpb__RangeRequest *without_values(Etcdserverpb__RangeRequest *range)
+{
+    range->keys_only = true;
+    return range;
+}
+
 /* The youngest that is older than `rev`. */
 static Etcdserverpb__RangeRequest *predecessor(struct arena *arena, struct slice prefix,
                                                int64_t rev)
@@ -178,8 +185,7 @@ static Etcdserverpb__RangeRequest *predecessor(struct arena *arena, struct slice
     Etcdserverpb__RangeRequest *range = errand_first_create(arena, prefix);
     range->sort_order = ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__DESCEND;
     range->max_create_revision = rev - 1;
-    range->keys_only = true;
-    return range;
+    return without_values(range);
 }
 
 static Etcdserverpb__RangeRequest *range_key(struct arena *arena, struct slice key)
@@ -423,7 +429,7 @@ static void looked(struct errand *errand, enum status status)
         wait_for(c, pb_bytes(reply->kvs[0]->key), reply->header->revision);
         return;
     }
-    errand_range(errand, range_key(arena_of(c), c->key), checked);
+    errand_range(errand, without_values(range_key(arena_of(c), c->key)), checked);
 }
 
 static void look(struct contender *c)
@@ -449,18 +455,33 @@ static void proclaimed(struct errand *errand, enum status status)
     look(c);
 }
 
-/* The key was there: this lease contends already, perhaps with another value. */
-static void came_back(struct contender *c, const Mvccpb__KeyValue *kv)
+static void on_old_value(struct errand *errand, enum status status)
 {
+    struct contender *c = contender_of(errand);
     struct arena *arena = arena_of(c);
-    c->rev = kv->create_revision;
-    if (c->is_election && !slice_eq(pb_bytes(kv->value), c->value)) {
+    if (!goes_on(c, status)) {
+        return;
+    }
+    const Etcdserverpb__RangeResponse *reply =
+        errand_reply(errand, &etcdserverpb__range_response__descriptor);
+    if (reply->n_kvs == 0 || !slice_eq(pb_bytes(reply->kvs[0]->value), c->value)) {
         Etcdserverpb__TxnRequest *txn = errand_guarded(arena, c->key, c->rev);
         errand_add_put(arena, txn, c->key, c->value, c->lease);
         errand_txn(&c->errand, txn, proclaimed);
         return;
     }
     look(c);
+}
+
+/* The key was there: this lease contends already, perhaps with another value. */
+static void came_back(struct contender *c, const Mvccpb__KeyValue *kv)
+{
+    c->rev = kv->create_revision;
+    if (c->is_election) {
+        errand_range(&c->errand, range_key(arena_of(c), c->key), on_old_value);
+    } else {
+        look(c);
+    }
 }
 
 static void entered(struct errand *errand, enum status status)
@@ -514,10 +535,11 @@ static void enter(struct contender *c)
     c->key = key_of(arena, c->prefix, c->lease);
     Etcdserverpb__TxnRequest *txn = errand_guarded(arena, c->key, 0);
     errand_add_put(arena, txn, c->key, c->value, c->lease);
-    add_range(arena, txn->failure, &txn->n_failure, range_key(arena, c->key));
+    add_range(arena, txn->failure, &txn->n_failure, without_values(range_key(arena, c->key)));
     if (!c->is_election) {
-        add_range(arena, txn->success, &txn->n_success, errand_first_create(arena, c->prefix));
-        add_range(arena, txn->failure, &txn->n_failure, errand_first_create(arena, c->prefix));
+        Etcdserverpb__RangeRequest *holder = without_values(errand_first_create(arena, c->prefix));
+        add_range(arena, txn->success, &txn->n_success, holder);
+        add_range(arena, txn->failure, &txn->n_failure, holder);
     }
     errand_txn(&c->errand, txn, entered);
 }

@@ -260,10 +260,12 @@ static void on_status(struct errand *errand, enum status status)
     }
     reply.failure_tolerance = write_tolerance(api, grpc_call_arena(errand->call));
     write_members(api, grpc_call_arena(errand->call), &reply);
+    struct arena scratch; /* The call's arena lasts until the client has read the response. */
+    arena_init(&scratch);
     if (report->wants_evidence) {
         report->evidence.is_admin =
             server_permits_admin(api->server, &errand->request.who) == STATUS_OK;
-        evidence_write(api, report->evidence, grpc_call_arena(errand->call), &reply);
+        evidence_write(api, report->evidence, &scratch, &reply);
     }
     reply.status = errand_reply(errand, &etcdserverpb__status_response__descriptor);
     struct server_leadership state = server_leadership(api->server);
@@ -276,6 +278,7 @@ static void on_status(struct errand *errand, enum status status)
     server_join_settings(api->server, &join);
     reply.join = &join;
     rpc__reply(errand->call, pb_encode_arena(&reply, grpc_call_arena(errand->call)));
+    arena_fini(&scratch);
 }
 
 static void on_report(struct grpc_call *call, struct slice bytes)

@@ -274,6 +274,18 @@ static bool send_small(struct watch_call *w, const struct reply_header *header, 
     return true;
 }
 
+/* Live events are shared, and their writes were admitted. History takes new memory for each lagging stream. Returns false
+ * if the call has ended; Unavailable makes its client resume. */
+static bool admit_history(struct watch_call *w, size_t len)
+{
+    struct errbuf why;
+    if (admission_may_keep(w->watch->api->options.admission, len, &why)) {
+        return true;
+    }
+    end(w, GRPC_UNAVAILABLE, why.text);
+    return false;
+}
+
 static void send_events(struct watch_call *w, const struct watch_batch *batch)
 {
     struct rpc_watch *watch = w->watch;
@@ -282,6 +294,9 @@ static void send_events(struct watch_call *w, const struct watch_batch *batch)
     if (batch->body->len > UINT32_MAX - COPY_MAX && !batch->may_fragment) {
         end(w, GRPC_RESOURCE_EXHAUSTED, "grpc: trying to send message larger than max");
         return; /* no message can be so long */
+    }
+    if (batch->is_from_history && !admit_history(w, batch->body->len)) {
+        return;
     }
     if (grpc_call_queued(w->call) == 0) {
         w->unsent = 0;

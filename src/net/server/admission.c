@@ -157,6 +157,14 @@ bool admission_may_take(struct admission *admission, uint64_t bytes, struct errb
     return true;
 }
 
+bool admission_may_keep(struct admission *admission, uint64_t bytes, struct errbuf *why)
+{
+    admission_took(admission, bytes);
+    return bytes <= TAKE_ALWAYS_MAX || admission == NULL || !has_ceiling(admission) ||
+           memory_now(admission) < admission->options.memory_max + bytes ||
+           has_memory_for(admission, ADMISSION_WRITE, 0, why);
+}
+
 bool admission_hold(struct admission *admission, enum admission_class class, uint64_t old,
                     uint64_t bytes, struct errbuf *why)
 {

@@ -62,6 +62,8 @@ void admission_took(struct admission *admission, uint64_t bytes);
 /* The same for a response that grows after its request was admitted. False: `bytes` would exceed the memory limit, and
  * the call has to fail. */
 bool admission_may_take(struct admission *admission, uint64_t bytes, struct errbuf *why);
+/* The same for bytes that are already allocated and cannot be split: any size passes if the limit held without them. */
+bool admission_may_keep(struct admission *admission, uint64_t bytes, struct errbuf *why);
 
 /* Bounds the time for which an unfinished message keeps other requests out. stalled() is called if the message has not
  * grown by 16 KiB in 30 s while half of a limit is in use. Otherwise it may take any time, as with upstream etcd. */

@@ -108,6 +108,7 @@ struct watch_batch {
     watch_id id;
     int64_t revision;
     bool may_fragment;       /* WATCH_FRAGMENT was asked for */
+    bool is_from_history;    /* The body was just read from the store. */
     struct watch_body *body; /* borrowed: watch_body_ref() to keep it */
 };
 

@@ -88,6 +88,7 @@ static void deliver(struct watcher *watcher, struct watch_body *body, int64_t la
         .id = watcher->id,
         .revision = PLANTED(watch_header_ahead) ? hub->revision : last,
         .may_fragment = (watcher->flags & WATCH_FRAGMENT) != 0,
+        .is_from_history = watcher->state == WATCHER_IN_WINDOW,
         .body = body,
     };
     watcher->next = last + 1;

@@ -199,6 +199,34 @@ def responses_that_hold_whole_values_fail_at_the_ceiling():
 
 
 @test
+def lock_waiters_and_lagging_watchers_of_large_values_stay_within_the_ceiling():
+    ceiling = (200 if IS_SANITIZED else 64) * MIB
+    calls = {b"/v3lockpb.Lock/Lock": lambda i: field(1, b"k"),
+             b"/v3electionpb.Election/Campaign": lambda i: field(1, b"k") + field(2, 1),
+             b"/etcdserverpb.Watch/Watch": lambda i: field(1, field(1, b"k") + field(2, b"l%d" % i) + field(3, 2 + i % 4))}
+    for path, request in calls.items():
+        server = Server(flags=["--max-memory-bytes", str(ceiling)]).start()
+        client = Client(server)
+        client.call("/etcdserverpb.Lease/LeaseGrant", field(1, 600) + field(2, 1))
+        for i in range(6):
+            equal(client.kv("Put", put_request(b"k/%d" % i, bytes(MIB)))[0], "OK")
+        wait_until(lambda: series(server, "etcdc_backend_pending_bytes") == 0, "the commit")
+        peak = Peak(server)
+        peak.start()
+        peer = Peer(server.port)
+        peer.send(b"".join(call_frames(i, path, request(i)) for i in range(200)))
+        served = "etcd_debugging_mvcc_events_total" if b"Watch" in path else "etcd_debugging_mvcc_watcher_total"
+        wait_until(lambda: series(server, served) + series(server, 'etcdc_server_refused_total{limit="memory"}') >= 200, "the calls")
+        peak.is_over = True
+        peak.join()
+        print(f"# {path.decode()}: peak {peak.most // MIB} MiB")
+        memory_within(peak.most, ceiling + MARGIN, path)
+        peer.close()
+        client.close()
+        equal(server.stop(), -15)
+
+
+@test
 def a_txn_whose_gets_exceed_the_ceiling_is_applied_without_its_response():
     ceiling = (200 if IS_SANITIZED else 64) * MIB
     server = Server(flags=["--max-memory-bytes", str(ceiling)]).start()
