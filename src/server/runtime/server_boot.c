@@ -288,6 +288,14 @@ static FALLIBLE open_database(struct boot *boot, const struct backend_options *o
     return ERR_OK;
 }
 
+/* Small requests can fill the pending set, as puts with ignore_value do, so it must fit a small memory limit. */
+static uint64_t pending_bytes_max(const struct server *server)
+{
+    uint64_t ceiling = server->config->max_memory_bytes;
+    return ceiling != 0 && ceiling < (uint64_t)256 << 20 ? ceiling / 8
+                                                         : server->options.pending_bytes_max;
+}
+
 static FALLIBLE open_backend(struct boot *boot)
 {
     struct server *server = boot->server;
@@ -317,7 +325,7 @@ static FALLIBLE open_backend(struct boot *boot)
         .batch_interval_ms =
             (uint32_t)(config_batch_interval_ns(boot->config) / (int64_t)NS_PER_MS),
         .batch_limit = (uint32_t)config_batch_limit(boot->config),
-        .pending_bytes_max = server->options.pending_bytes_max,
+        .pending_bytes_max = pending_bytes_max(server),
         .no_sync = boot->config->unsafe_no_fsync,
         .lock_memory = boot->config->memory_mlock,
         .scrub_interval_ns = scrub_interval(boot->config),
