@@ -247,6 +247,9 @@ struct call *case_call(struct request_case *which)
 bool case_changes_member(const struct request_case *which)
 {
     uint64_t kinds = KIND(DEFRAGMENT) | KIND(MOVE_LEADER) | KIND(DOWNGRADE);
+    if (which->kind == REQUEST_ALARM_LIST) {
+        return true; /* It appends an entry. */
+    }
     return strcmp(which->user, "root") == 0 &&
            (request_changes_members(which->kind) || (kinds >> which->kind & 1) != 0);
 }

@@ -190,7 +190,7 @@ TEST(refusals, streams_hear_of_an_outage_while_it_lasts_and_of_a_fence_once)
     seen.all = 0;
     assert_true(standing_report(stage.server, EVIDENCE_LIKE_MAJORITY, NULL));
     stage_ticks(10);
-    assert_int_equal(seen.all, 1);
+    assert_int_equal(seen.all, 2); /* the end of the refusals, and the next verdict */
 
     stage_restart("--client-failover=false");
     server_on_service(stage.server, on_service, &seen);
