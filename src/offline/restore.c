@@ -312,7 +312,7 @@ static FALLIBLE put_meta(const struct restore *r, struct bolt_bucket *meta)
 }
 
 /* Upstream etcd takes these rows for revisions of the empty key, and compacts all but the newest. The server keeps
- * them, so with two of them its HashKV would differ from that of an upstream member. */
+ * them, and with two of them, the HashKV of 0.4 differs from upstream's. */
 static FALLIBLE delete_earlier_bumps(struct bolt_bucket *keys)
 {
     struct bolt_cursor cursor;

@@ -6,12 +6,14 @@
  * `rev` would keep. We find the same set in the rows themselves, on the thread that hashes: the
  * newest row of each key at or below `rev`, unless that is a tombstone.
  *
- * Two peculiarities that equality needs:
+ * Three peculiarities that equality needs:
  *   - etcd leaves nothing out when that set is empty; what it then finds is what compaction has
  *     left. We leave out what compaction at the compact revision removes, so that the answer does
  *     not depend on how far the removal is.
  *   - a tombstone exactly at the compact revision is never hashed: versions up to 3.5.15 delete it,
  *     later ones keep it.
+ *   - the rows of --bump-revision are revisions of the empty key to etcd, which compacts all but the
+ *     newest. We keep them, and leave the same ones out.
  *
  * The hash that a compaction leaves is of the same kind, over the rows as they were before it. The
  * compaction before that one is over, so an old row is left out only if its key has a newer one:
@@ -47,6 +49,8 @@ struct mvcc_hash {
     int64_t revision;
     int64_t compact;
     struct newest_map map;
+    int64_t newest_bump; /* of those that were scanned */
+    size_t bumps;
     struct mvcc_hash_result result;
     uint32_t crc;
     enum err err;
@@ -219,11 +223,25 @@ static bool hash_row(void *ctx, struct slice key, struct slice value)
     if (!row_open(hash, key, value, &rev, &is_tombstone, &row) || rev.main > hash->revision) {
         return false;
     }
-    if (mvcc__is_bump(value, is_tombstone) || is_hashed(hash, rev, is_tombstone, row.key)) {
+    bool is_bump = mvcc__is_bump(value, is_tombstone);
+    if (is_bump && rev.main > hash->newest_bump) {
+        hash->newest_bump = rev.main;
+        hash->bumps++;
+    }
+    if (is_bump ? rev.main > hash->compact || rev.main == hash->newest_bump
+                : is_hashed(hash, rev, is_tombstone, row.key)) {
         hash->crc = crc32c(hash->crc, key.data, key.len);
         hash->crc = crc32c(hash->crc, value.data, value.len);
     }
     return true;
+}
+
+static FALLIBLE hash_rows(struct mvcc_hash *hash)
+{
+    hash->crc = crc32c(0, "key", 3);
+    TRY(backend_view_scan(hash->view, BUCKET_KEY, SLICE_EMPTY, SLICE_EMPTY, hash_row, hash,
+                          &hash->why));
+    return hash->err;
 }
 
 static FALLIBLE hash_kv(struct mvcc_hash *hash)
@@ -240,10 +258,9 @@ static FALLIBLE hash_kv(struct mvcc_hash *hash)
             newest_grow(&hash->map);
         }
     }
-    hash->crc = crc32c(0, "key", 3);
-    TRY(backend_view_scan(hash->view, BUCKET_KEY, SLICE_EMPTY, SLICE_EMPTY, hash_row, hash,
-                          &hash->why));
-    return hash->err;
+    TRY(hash_rows(hash));
+    /* Only a second scan knows which bump is the newest. */
+    return hash->bumps > 1 ? hash_rows(hash) : ERR_OK;
 }
 
 void mvcc_hash_run(struct mvcc_hash *hash)

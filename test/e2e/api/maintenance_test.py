@@ -451,16 +451,16 @@ def etcdutl_counts_keys_and_tells_what_it_does_as_the_official_one():
 
 
 @test
-def after_two_bumped_restores_the_hash_is_upstreams():
+def after_several_bumped_restores_the_hash_is_upstreams():
     server = Server().start()
-    for number in range(2):
+    for number, program in enumerate((ETCDUTL, ETCDUTL, os.path.join(official(RECENT), "etcdutl"))):
         ctl(server, "put", "k", str(number))
         path = os.path.join(scratch("twice"), "s.db")
         ctl(server, "snapshot", "save", path)
         server.stop()
         server, theirs = Server(), Server(binary=os.path.join(official(RECENT), "etcd"))
         for member in (server, theirs):
-            tool(ETCDUTL, "snapshot", "restore", path, "--data-dir", member.data_dir, "--bump-revision", "1000", "--mark-compacted",
+            tool(program, "snapshot", "restore", path, "--data-dir", member.data_dir, "--bump-revision", "1000", "--mark-compacted",
                  "--initial-cluster", f"default={member.peer_url}", "--initial-advertise-peer-urls", member.peer_url)
         server.start()
     hashes = []
