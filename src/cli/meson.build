@@ -7,6 +7,7 @@ cli_lib = static_library('cli', files(
   'manual.c',
   'pflag.c',
   'srv_endpoints.c',
+  'staged_file.c',
   'urfave.c',
 ), include_directories: inc)
 

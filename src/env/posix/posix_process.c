@@ -6,7 +6,9 @@
 #include <ctype.h>
 #include <dlfcn.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/epoll.h>
@@ -154,6 +156,40 @@ bool posix_remove_after_exit(const char *directory)
     /* The child may not have run yet, and SIGKILL to this group must miss it. This fails only after its setsid(). */
     (void)setpgid(child, child);
     return true;
+}
+
+/* This is a copy, because the handler may run on another thread while the caller frees the path. */
+static char unlink_path[PATH_MAX];
+static atomic_bool has_unlink_path;
+
+static void unlink_and_die(int signum)
+{
+    if (atomic_load(&has_unlink_path)) {
+        (void)unlink(unlink_path);
+    }
+    (void)signal(signum, SIG_DFL);
+    (void)raise(signum);
+    _exit(128 + signum); /* Process 1 of a container survives the signal. */
+}
+
+void posix_unlink_on_signal(const char *path)
+{
+    static const int signals[] = {SIGHUP,  SIGINT,  SIGQUIT, SIGTERM, SIGPIPE,
+                                  SIGALRM, SIGUSR1, SIGUSR2, SIGXCPU, SIGXFSZ};
+    const struct sigaction action = {.sa_handler = unlink_and_die, .sa_flags = SA_NODEFER};
+    atomic_store(&has_unlink_path, false);
+    if (path == NULL || strlen(path) >= sizeof(unlink_path)) {
+        return;
+    }
+    memcpy(unlink_path, path, strlen(path) + 1);
+    atomic_store(&has_unlink_path, true);
+    for (size_t i = 0; i < ARRAY_LEN(signals); i++) {
+        struct sigaction now;
+        /* A signal that is handled, or ignored as under nohup, does not end the process. */
+        if (sigaction(signals[i], NULL, &now) == 0 && now.sa_handler == SIG_DFL) {
+            (void)sigaction(signals[i], &action, NULL);
+        }
+    }
 }
 
 void posix_stop_group(int group, bool is_forced)

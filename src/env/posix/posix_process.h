@@ -33,6 +33,9 @@ void posix_stop_group(int group, bool is_forced);
 /* Forks a process that waits for the end of this one, even by SIGKILL, and then deletes the directory
  * with its contents. Returns false if it cannot be started. */
 bool posix_remove_after_exit(const char *directory);
+/* Makes the common signals that would end the process delete this file first, even while the loop is blocked. It
+ * replaces the previous path; NULL: none. */
+void posix_unlink_on_signal(const char *path);
 
 /* What Go says of a program that failed: "exit status 3", "signal: killed". */
 void posix_exit_text(int status, int signum, char *out, size_t cap);

@@ -4,6 +4,7 @@
  *         "_artifacts", and a name with the command and the time. */
 #include "base/text/gotime.h"
 #include "cli/environment.h"
+#include "cli/staged_file.h"
 #include "codec/json/json.h"
 #include "programs/benchmark/bench_priv.h"
 
@@ -56,7 +57,7 @@ void bench__write_perfdash(struct bench *bench, const struct bench_report *repor
                                     operation, buf_cstr(&time));
     append_report(bench_report_stats(report), operation, &text);
     if (disk_mkdir_all(disk, folder, 0755, &why) != ERR_OK ||
-        disk_write_file(disk, path, buf_slice(&text), &why) != ERR_OK) {
+        staged_file_write(bench->env, path, buf_slice(&text), STAGED_REPLACE, &why) != ERR_OK) {
         bench__fail(bench, "cannot write the perfdash report: %s", why.text);
     } else {
         buf_printf(&said, "Successfully created a JSON perf report at %s\n", path);

@@ -1,6 +1,7 @@
 /* The command `etcdutl defrag`. */
 #include "programs/etcdutl/utl_priv.h"
 
+#include "env/posix/posix_process.h"
 #include "programs/common/output/progress.h"
 #include "storage/bolt/bolt_sync.h"
 
@@ -10,6 +11,22 @@ static const struct pflag_spec defrag_flags[] = {
     {"data-dir", 0, PFLAG_STRING, "", "data directory of a stopped member (required)", NULL},
 };
 
+struct copying {
+    struct progress bar;
+    const char *temporary; /* NULL once a signal would delete it */
+};
+
+/* Only now is the database locked. Before, a copy could have been another process's. */
+static void on_copied(void *ctx, uint64_t done, uint64_t total)
+{
+    struct copying *copying = ctx;
+    if (copying->temporary != NULL) {
+        posix_unlink_on_signal(copying->temporary);
+        copying->temporary = NULL;
+    }
+    utl__show_progress(&copying->bar, done, total);
+}
+
 static int defrag(struct ctl *ctl, const struct command_call *call)
 {
     const char *data_dir = pflag_str(call->flags, "data-dir");
@@ -18,14 +35,16 @@ static int defrag(struct ctl *ctl, const struct command_call *call)
     uint64_t after = 0;
     mono_ns began = env_now_mono(ctl->env);
     const char *path = arena_printf(&ctl->arena, "%s/member/snap/db", data_dir);
-    struct progress bar = {.ctl = ctl};
-    const struct bolt_progress progress = {.show = utl__show_progress, .ctx = &bar};
+    struct copying copying = {.bar = {.ctl = ctl},
+                              .temporary = arena_printf(&ctl->arena, "%s.tmp.defrag", path)};
+    const struct bolt_progress progress = {.show = on_copied, .ctx = &copying};
     struct utl_lock lock = utl__lock(ctl, call, path);
     enum err err = ERR_OK;
     do {
         err = bolt_sync_defrag(ctl->env->disk, path, &progress, &before, &after, &why);
     } while (utl__lock_is_awaited(&lock, err, &why));
-    progress_end(&bar);
+    posix_unlink_on_signal(NULL);
+    progress_end(&copying.bar);
     if (err == ERR_LOCKED) {
         errf(&why, err, "%s is in use; stop the server, or defragment it with etcdctl", path);
     }

@@ -1,6 +1,7 @@
 /* The command `etcdutl reset-root-password`. */
 #include "programs/etcdutl/utl_priv.h"
 
+#include "cli/staged_file.h"
 #include "codec/proto/pb.h"
 #include "env/posix/posix_process.h"
 #include "storage/bolt/bolt.h"
@@ -59,15 +60,16 @@ static FALLIBLE request_reset(struct ctl *ctl, const struct pflag_set *flags, st
     }
     TRY(password_file_hash(ctl->env, pflag_str(flags, "password-file"), BCRYPT_COST, &ctl->arena,
                            &hash, why));
+    char *path = side_file_path(dir, SIDE_FILE_ROOT_PASSWORD);
     struct buf request = {0};
     buf_append(&request, hash, strlen(hash) + 1);
     err = read_present_hash(ctl, dir, &request, why);
     err = err == ERR_OK
-              ? side_file_write(ctl->env->disk, dir, SIDE_FILE_ROOT_PASSWORD, buf_slice(&request),
-                                why)
+              ? staged_file_write(ctl->env, path, buf_slice(&request), STAGED_REPLACE, why)
               : err_wrap(why, err,
                          "cannot read root's present password; stop the member and try again");
     buf_fini(&request);
+    mem_free(path);
     return err;
 }
 

@@ -1,6 +1,7 @@
 #include "programs/etcdctl/diagnose/bundle.h"
 
 #include "base/text/redact.h"
+#include "cli/staged_file.h"
 #include "codec/gzip.h"
 #include "codec/json/json.h"
 #include "codec/json/pbjson.h"
@@ -354,21 +355,6 @@ void bundle_begin(struct bundle *bundle, const struct surveyor *surveyor,
                   seconds < PROFILE_SECONDS_MAX ? seconds : PROFILE_SECONDS_MAX);
 }
 
-/* Never replaces a file, and leaves none behind after a failure. */
-static FALLIBLE create_file(struct disk *disk, const char *path, struct slice content,
-                            struct errbuf *why)
-{
-    struct file *file = NULL;
-    TRY(disk_open(disk, path, FILE_WRITE | FILE_CREATE | FILE_EXCLUSIVE, &file, why));
-    enum err err = content.len == 0 ? ERR_OK : file_pwrite(file, content.data, content.len, 0, why);
-    err = err == ERR_OK && content.len > 0 ? file_sync(file, why) : err;
-    file_close(&file);
-    if (err != ERR_OK) {
-        (void)!disk_unlink(disk, path, NULL);
-    }
-    return err;
-}
-
 int bundle_finish(struct bundle *bundle, const struct checkup_result *result)
 {
     struct ctl *ctl = bundle->ctl;
@@ -391,7 +377,8 @@ int bundle_finish(struct bundle *bundle, const struct checkup_result *result)
     add_text(bundle, "", "missing.txt", &bundle->missing);
     memset(buf_extend(&bundle->tar, (size_t)2 * TAR_BLOCK), 0, (size_t)2 * TAR_BLOCK);
     gzip_encode(buf_slice(&bundle->tar), &packed);
-    enum err err = create_file(ctl->env->disk, bundle->path, buf_slice(&packed), &why);
+    enum err err =
+        staged_file_write(ctl->env, bundle->path, buf_slice(&packed), STAGED_EXCLUSIVE, &why);
     buf_fini(&packed);
     if (err != ERR_OK) {
         return ctl__fail(ctl, CTL_IO, "cannot write the bundle: %s", why.text);
@@ -408,9 +395,12 @@ int bundle_finish(struct bundle *bundle, const struct checkup_result *result)
 int bundle_new(struct ctl *ctl, const char *path, struct bundle **out)
 {
     struct errbuf why = {{0}};
-    /* The file is removed again, so that an interrupt leaves no empty one. */
-    if (create_file(ctl->env->disk, path, SLICE_EMPTY, &why) != ERR_OK ||
-        disk_unlink(ctl->env->disk, path, &why) != ERR_OK) {
+    struct file *probe = NULL;
+    /* A bad path is reported before the measurement, and an interrupt of that leaves no empty file. */
+    enum err err =
+        disk_open(ctl->env->disk, path, FILE_WRITE | FILE_CREATE | FILE_EXCLUSIVE, &probe, &why);
+    file_close(&probe);
+    if (err != ERR_OK || disk_unlink(ctl->env->disk, path, &why) != ERR_OK) {
         return ctl__fail(ctl, CTL_IO, "cannot write the bundle: %s", why.text);
     }
     *out = NEW(struct bundle);
