@@ -249,6 +249,11 @@ static FALLIBLE run(struct backup *b)
                  b->why));
     empty_entries(b);
     TRY(incomplete_mark(b->disk, b->options->backup_dir, b->why));
+    enum err err = check_target(b); /* An overlapping run may have finished meanwhile. */
+    if (err != ERR_OK) {
+        (void)!incomplete_clear(b->disk, b->options->backup_dir, NULL);
+        return err;
+    }
     TRY(wal_create_dir(b->disk, b->target_snap_dir, b->why));
     if (b->snap.index > 0) {
         TRY(snap_save(b->disk, b->target_snap_dir, &b->snap, b->why));

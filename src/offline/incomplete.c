@@ -17,8 +17,15 @@ FALLIBLE incomplete_mark(struct disk *disk, const char *data_dir, struct errbuf 
 {
     TRY(disk_mkdir_all(disk, data_dir, 0700, why));
     char *path = mem_printf(MARK_PATH, data_dir);
+    struct file *file = NULL;
+    enum err err = disk_open(disk, path, FILE_WRITE | FILE_CREATE | FILE_EXCLUSIVE, &file, why);
+    err = err == ERR_OK ? file_sync(file, why) : err;
+    file_close(&file);
     /* Anything else of that name stops a member too, and is not ours to replace. */
-    enum err err = disk_exists(disk, path) ? ERR_OK : disk_write_file(disk, path, SLICE_EMPTY, why);
+    if (err == ERR_EXISTS && incomplete_refuse(disk, data_dir, why) == ERR_OK &&
+        disk_exists(disk, path)) {
+        err = ERR_OK;
+    }
     mem_free(path);
     return err == ERR_OK ? disk_sync_dir(disk, data_dir, why) : err;
 }

@@ -10,7 +10,8 @@
 
 #include "env/env.h"
 
-/* Creates the directory if necessary. Call it before writing anything else there. */
+/* Creates the directory if necessary. Call it before writing anything else there.
+ * ERR_EXISTS: another run has marked it. One may also have finished since the caller found the directory empty. */
 FALLIBLE incomplete_mark(struct disk *disk, const char *data_dir, struct errbuf *why);
 /* Removes the mark durably, if there is one. What is below the directory's own entries must be durable. */
 FALLIBLE incomplete_clear(struct disk *disk, const char *data_dir, struct errbuf *why);

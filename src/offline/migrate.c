@@ -224,8 +224,8 @@ static FALLIBLE read_rows(struct migration *m, struct slice text)
 
 static FALLIBLE transform(struct migration *m, const struct keys2_node *tree)
 {
-    const char *from = arena_printf(&m->arena, "%s/tmp.migrate.nodes", m->snap_dir);
-    const char *to = arena_printf(&m->arena, "%s/tmp.migrate.keys", m->snap_dir);
+    const char *from = arena_printf(&m->arena, "%s.nodes", m->scratch);
+    const char *to = arena_printf(&m->arena, "%s.keys", m->scratch);
     struct buf nodes = {0};
     struct buf keys = {0};
     write_nodes(m, tree, &nodes);
@@ -377,7 +377,8 @@ static FALLIBLE run(struct migration *m)
     const struct keys2_node *tree = NULL;
     TRY(make_config(m));
     m->snap_dir = config_snap_dir(m->config);
-    m->scratch = arena_printf(&m->arena, "%s/tmp.migrate", m->snap_dir);
+    m->scratch = arena_printf(&m->arena, "%s/tmp.migrate.%" PRIx64, m->snap_dir,
+                              env_random_u64(m->options->env));
     TRY(read_files(m));
     TRY(rebuild_store(m));
     TRY(read_tree(m, &tree));

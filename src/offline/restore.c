@@ -549,7 +549,6 @@ static FALLIBLE make_log(struct restore *r)
 
 static FALLIBLE make_directory(struct restore *r)
 {
-    TRY(incomplete_mark(r->disk, r->options->data_dir, r->why));
     TRY(wal_create_dir(r->disk, r->snap_dir, r->why));
     if (r->options->wal_dir != NULL) { /* Another restore must find it taken. */
         TRY(wal_create_dir(r->disk, r->wal_dir, r->why));
@@ -573,16 +572,27 @@ static FALLIBLE run(struct restore *r)
 {
     TRY(found_cluster(r));
     TRY(check_folders(r));
-    enum err err = make_directory(r);
+    const char *data_dir = r->options->data_dir;
+    const char *member_dir = arena_printf(&r->arena, "%s/member", data_dir);
+    /* An overlapping restore may have passed the same check. Its files must not be removed. */
+    enum err err = incomplete_mark(r->disk, data_dir, r->why);
+    if (err == ERR_EXISTS) {
+        return err;
+    }
+    if (disk_exists(r->disk, member_dir)) {
+        TRY(err);
+        TRY(incomplete_clear(r->disk, data_dir, r->why));
+        return errf(r->why, ERR_INVALID, "data-dir \"%s\" not empty", data_dir);
+    }
+    err = err == ERR_OK ? make_directory(r) : err;
     if (err != ERR_OK) {
-        const char *member_dir = arena_printf(&r->arena, "%s/member", r->options->data_dir);
         disk_remove_tree(r->disk, r->wal_dir);
         disk_remove_tree(r->disk, member_dir);
         if (!disk_exists(r->disk, member_dir)) {
-            (void)!incomplete_clear(r->disk, r->options->data_dir, NULL);
+            (void)!incomplete_clear(r->disk, data_dir, NULL);
         }
         if (!r->had_data_dir) {
-            (void)!disk_rmdir(r->disk, r->options->data_dir, NULL);
+            (void)!disk_rmdir(r->disk, data_dir, NULL);
         }
     }
     return err;
