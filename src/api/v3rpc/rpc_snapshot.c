@@ -1,6 +1,6 @@
 /* Maintenance.Snapshot: the database file as a stream.
  *
- *   message   pin the newest state, everything applied before included
+ *   message   pin the newest state, everything applied before included; fail if the disk cannot commit it
  *   piece     on the pool: SNAPSHOT_PIECE bytes of the file, as encoded messages, into the digest
  *   …         back on the loop they are queued as they are; the next piece is read when the call is
  *             writable, so a stream has one piece in the making and what the call may queue,
@@ -17,6 +17,8 @@
 
 #include "base/digest.h"
 #include "codec/proto/pbwire.h"
+#include "machine/machine.h"
+#include "storage/backend/backend.h"
 #include "storage/bolt/bolt.h"
 
 #include "rpc.pb-c.h"
@@ -24,6 +26,8 @@
 #define SNAPSHOT_BLOB ((size_t)32 << 10)
 #define SNAPSHOT_PIECE (8 * SNAPSHOT_BLOB)
 #define SNAPSHOT_PIECE_MIN ((size_t)512)
+#define DISK_CHECK_NS NS_PER_SEC
+#define SLOWEST_DISK_NS_PER_BYTE 1000 /* 1 MB/s */
 #define FIELD_REMAINING 2
 #define FIELD_BLOB 3
 #define FIELD_VERSION 4
@@ -53,7 +57,8 @@ struct snapshot_stream {
     struct api *api;
     struct server_pin *pin;
     struct timer stall;
-    struct identity who; /* in the call's arena */
+    struct timer disk_check; /* while the pin waits for a commit */
+    struct identity who;     /* in the call's arena */
     struct rpc_guard guard;
     struct limit_waiter waiter; /* for the request, and then for each piece */
     mono_ns began;
@@ -135,6 +140,7 @@ static void stream_end(struct snapshot_stream *stream, enum grpc_status status, 
     ASSERT(stream->api->snapshot_streams > 0);
     stream->api->snapshot_streams--;
     timer_stop(stream->api->options.loop, &stream->stall);
+    timer_stop(stream->api->options.loop, &stream->disk_check);
     rpc__guard_end(&stream->guard);
     limit_waiter_cancel(&stream->waiter);
     server_pin_end(&stream->pin);
@@ -216,6 +222,46 @@ static void send_digest(struct snapshot_stream *stream)
     stream_end(stream, GRPC_OK, NULL);
 }
 
+/* Returns why the database cannot be committed, or NULL. A disk that is only slow delays the snapshot. */
+static const char *disk_obstacle(const struct api *api)
+{
+    const struct backend *backend = server_machine(api->server)->backend;
+    uint64_t limit_ns = (uint64_t)config_request_timeout_ns(api->config);
+    uint64_t bytes = 0;
+    mono_ns began = backend_commit_began(backend, &bytes);
+    if (backend_space(backend) == BACKEND_SPACE_OUT ||
+        (began == 0 && server_is_left_behind(api->server))) {
+        return "its disk is full";
+    }
+    /* Without a commit in flight, the rows may be waiting for the WAL. */
+    bool is_stalled = began == 0 ? server_log_hangs_ns(api->server) > limit_ns
+                                 : loop_now(api->options.loop) >
+                                       began + limit_ns + bytes * SLOWEST_DISK_NS_PER_BYTE;
+    return is_stalled ? "its disk is stalled" : NULL;
+}
+
+static void plan_disk_check(struct snapshot_stream *stream)
+{
+    struct loop *loop = stream->api->options.loop;
+    timer_start(loop, &stream->disk_check, loop_now(loop) + DISK_CHECK_NS);
+}
+
+static void on_disk_check(struct timer *timer)
+{
+    struct snapshot_stream *stream = CONTAINER_OF(timer, struct snapshot_stream, disk_check);
+    const char *obstacle = disk_obstacle(stream->api);
+    if (obstacle == NULL) {
+        plan_disk_check(stream);
+        return;
+    }
+    /* After Unavailable, clientv3 would ask the same member a hundred times. */
+    stream_end(stream, GRPC_FAILED_PRECONDITION,
+               arena_printf(grpc_call_arena(stream->call),
+                            "etcd.c: member %s cannot make a snapshot because %s; repair that, or "
+                            "use another member",
+                            stream->api->config->name, obstacle));
+}
+
 static void on_pinned(void *ctx, struct bolt_tx *tx);
 
 static void snapshot_on_due(struct limit_waiter *waiter, const struct errbuf *rejection)
@@ -226,6 +272,7 @@ static void snapshot_on_due(struct limit_waiter *waiter, const struct errbuf *re
                    arena_printf(grpc_call_arena(stream->call), "%s", rejection->text));
     } else if (stream->tx == NULL) {
         stream->pin = server_pin_begin(stream->api->server, on_pinned, stream);
+        plan_disk_check(stream);
     } else {
         read_next(stream);
     }
@@ -300,6 +347,7 @@ static void on_stall(struct timer *timer)
 static void on_pinned(void *ctx, struct bolt_tx *tx)
 {
     struct snapshot_stream *stream = ctx;
+    timer_stop(stream->api->options.loop, &stream->disk_check);
     stream->tx = tx;
     stream->size = bolt_tx_size(tx);
     stream->download.size = stream->size;
@@ -343,6 +391,7 @@ static void on_message(struct grpc_call *call, struct slice bytes)
     stream->sha = sha256_new();
     stream->began = loop_now(api->options.loop);
     timer_init(&stream->stall, on_stall);
+    timer_init(&stream->disk_check, on_disk_check);
     api->snapshot_streams++;
     grpc_call_set_data(call, stream);
     stream->who = who;
