@@ -29,10 +29,40 @@ static void end_progress(struct download *download)
 static void finish(struct download *download)
 {
     client_stream_cancel(&download->stream);
+    timer_stop(download->loop, &download->silence);
     download->is_ending = true;
     if (!download->is_writing) {
         loop_task_add(download->loop, LOOP_STEP, &download->end);
     }
+}
+
+static uint64_t silence_limit_ns(const struct download *download)
+{
+    return download->digest.size > 0 && download->silence_ns < DOWNLOAD_SILENCE_NS
+               ? DOWNLOAD_SILENCE_NS
+               : download->silence_ns;
+}
+
+static void await_bytes(struct download *download)
+{
+    if (download->silence_ns != 0) {
+        timer_start(download->loop, &download->silence,
+                    loop_now(download->loop) + silence_limit_ns(download));
+    }
+}
+
+static void on_silence(struct timer *timer)
+{
+    struct download *download = CONTAINER_OF(timer, struct download, silence);
+    struct errbuf why;
+    if (download->is_writing) {
+        return; /* Our own disk may have paused the stream. The end of each write restarts the timer. */
+    }
+    errf(&why, ERR_IO, "%s has sent no snapshot data for %llu s; check that member's disk",
+         client_endpoint_text(download->client, download->next_endpoint - 1),
+         (unsigned long long)(silence_limit_ns(download) / NS_PER_SEC));
+    fail(download, why.text);
+    finish(download);
 }
 
 static void submit_batch(struct download *download)
@@ -69,6 +99,7 @@ static void on_batch_written(struct job *job)
     if (download->has_failed || download->is_ending) {
         finish(download);
     } else {
+        await_bytes(download);
         client_stream_pause(&download->stream, false);
     }
 }
@@ -129,6 +160,7 @@ static void on_end(struct client_stream *stream, const struct client_result *res
     struct download *download = CONTAINER_OF(stream, struct download, stream);
     if (result->status == GRPC_UNAVAILABLE && download->digest.size == 0 && download->retries > 0) {
         download->retries--;
+        timer_stop(download->loop, &download->silence);
         LOG_WARN(download->log, "retrying the snapshot request", log_error(result->error));
         timer_start(download->loop, &download->retry, loop_now(download->loop) + RETRY_NS);
         return;
@@ -145,8 +177,10 @@ static void on_end(struct client_stream *stream, const struct client_result *res
 
 static void on_opened(struct client_stream *stream)
 {
-    LOG_INFO(CONTAINER_OF(stream, struct download, stream)->log,
-             "opened snapshot stream; downloading");
+    struct download *download = CONTAINER_OF(stream, struct download, stream);
+    download->next_endpoint = stream->rotation.next;
+    await_bytes(download);
+    LOG_INFO(download->log, "opened snapshot stream; downloading");
 }
 
 static const struct client_stream_handler download_handler = {
@@ -183,9 +217,11 @@ void download_start(struct download *download)
     download->job = (struct job){.run = write_batch, .done = on_batch_written};
     task_init(&download->end, on_finished);
     timer_init(&download->retry, open_stream);
+    timer_init(&download->silence, on_silence);
     download->stream = (struct client_stream){.path = method_path(METHOD_SNAPSHOT),
                                               .handler = &download_handler,
-                                              .deadline = download->deadline};
+                                              .deadline = download->deadline,
+                                              .rotation = {.next = download->next_endpoint}};
     open_stream(&download->retry);
 }
 
@@ -195,6 +231,7 @@ void download_cancel(struct download *download)
         client_stream_cancel(&download->stream);
         loop_task_remove(&download->end);
         timer_stop(download->loop, &download->retry);
+        timer_stop(download->loop, &download->silence);
         release(download);
     }
 }

@@ -8,6 +8,9 @@
 #include "client/client_stream.h"
 #include "client/snapshot_digest.h"
 
+/* A member that sends nothing for this long has a hung disk. A rate limit delays it for less. */
+#define DOWNLOAD_SILENCE_NS (120 * NS_PER_SEC)
+
 struct download {
     struct env *env;
     struct loop *loop;
@@ -15,6 +18,11 @@ struct download {
     const struct log *log;
     struct file *file; /* empty, open for reading and writing */
     mono_ns deadline;
+    /* The download fails if a connected member sends nothing for this long. After the first byte, the member has at
+     * least DOWNLOAD_SILENCE_NS. 0: there is no limit. */
+    uint64_t silence_ns;
+    size_t
+        next_endpoint; /* 0, or the value that the last download has left here, to try another member */
     unsigned retries; /* of an Unavailable before the first byte, such as a load balancer's */
     /* Both may be NULL. progress_end() is called before the end is logged, and may be repeated. */
     void (*progress)(struct download *download, uint64_t done, uint64_t total);
@@ -30,6 +38,7 @@ struct download {
     struct client_stream stream;
     struct task end;
     struct timer retry;
+    struct timer silence;
     struct executor *writer;
     struct buf received; /* for the next job */
     bool is_writing;

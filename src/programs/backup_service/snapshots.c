@@ -12,6 +12,9 @@
 /* Between tries, each pause twice the one before: a snapshot that does not fit fills the disk each time. */
 #define AGAIN_MIN_POLLS 2
 #define AGAIN_MAX_NS (600 * NS_PER_SEC)
+/* The next member is tried if one sends no first byte for this long. The growing pause is added, so that a cluster
+ * whose members are all slow still gets its snapshot. */
+#define FIRST_BYTE_NS (10 * NS_PER_SEC)
 
 enum snapshot_state {
     SNAPSHOT_IDLE,
@@ -293,11 +296,14 @@ static void on_due(struct timer *timer)
     }
     snapshots->state = SNAPSHOT_DOWNLOADING;
     snapshots->limit = INT64_MAX;
+    size_t next_endpoint = snapshots->download.next_endpoint;
     snapshots->download = (struct download){.env = backup->env,
                                             .loop = backup->loop,
                                             .client = backup->client,
                                             .log = backup->log,
                                             .deadline = UINT64_MAX,
+                                            .silence_ns = FIRST_BYTE_NS + snapshots->again_ns,
+                                            .next_endpoint = next_endpoint,
                                             .progress = on_progress,
                                             .done = on_downloaded};
     if (disk_open(backup->env->disk, snapshots->part,
