@@ -24,11 +24,15 @@ static const struct pflag_spec import_flags[] = {
 static const char import_long[] =
     "Reads JSON or YAML as export writes it, or Consul's export format, from a file or from "
     "standard\n"
-    "input (no file, or -). Records may be in any order. Invalid or truncated input changes "
-    "nothing.\n"
+    "input (no file, or -). Records may be in any order. Invalid input changes nothing.\n"
     "Keys are written first and deleted last, in transactions of up to 128 keys. If one fails, "
     "import\n"
-    "reports what it applied and can be run again. Existing keys keep their leases.";
+    "reports what it applied and can be run again. Existing keys keep their leases.\n"
+    "\n"
+    "Truncation is detected, and changes nothing, in a JSON array (which export and Consul\n"
+    "write) and in YAML that begins with export's comment. A sequence of JSON objects that is\n"
+    "cut between two records looks complete. So does other YAML, even if it is cut within a\n"
+    "value. --prune then deletes the missing keys: limit that with --max-deletes.";
 
 /* The sorter and each half of the plan move to a temporary file beyond this size. */
 #define SPOOL_MEMORY_MAX ((size_t)4 * 1024 * 1024)
