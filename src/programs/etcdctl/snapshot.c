@@ -1,14 +1,117 @@
 /* The command `etcdctl snapshot`. */
 #include "programs/etcdctl/commands.h"
 
-#include "backup/store.h"
+#include "backup/snapshot.h"
 #include "cli/humanize.h"
+#include "cli/staged_file.h"
+#include "client/client_rpc.h"
 #include "client/download.h"
 #include "programs/common/output/progress.h"
 #include "programs/etcdutl/utl_priv.h"
 #include "storage/bolt/bolt.h"
 
 #include <inttypes.h>
+
+/* ---- is the snapshot current? ---------------------------------------------------------------- */
+
+/* Without a quorum, the save continues after this time, or after a quarter of what remains of --command-timeout. */
+#define BARRIER_NS (3 * NS_PER_SEC)
+
+/* A linearizable read before the download. It makes the member catch up, and gives the revision that a current
+ * snapshot has. It is a stream because a call would be retried, and its time limit would include connecting. */
+struct barrier {
+    struct ctl *ctl;
+    struct client_stream stream;
+    struct timer limit;
+    int64_t revision; /* 0: the read failed with `error` */
+    const char *error;
+    bool is_over;
+};
+
+static void barrier_on_opened(struct client_stream *stream)
+{
+    struct barrier *barrier = CONTAINER_OF(stream, struct barrier, stream);
+    mono_ns now = loop_now(barrier->ctl->loop);
+    uint64_t share_ns = stream->deadline > now ? (stream->deadline - now) / 4 : 0;
+    timer_start(barrier->ctl->loop, &barrier->limit,
+                now + (share_ns < BARRIER_NS ? share_ns : BARRIER_NS));
+}
+
+static void barrier_on_message(struct client_stream *stream, struct slice bytes)
+{
+    struct barrier *barrier = CONTAINER_OF(stream, struct barrier, stream);
+    struct errbuf why;
+    void *reply = NULL;
+    if (client_rpc_decode(&barrier->ctl->arena, METHOD_RANGE, bytes, &reply, &why) == ERR_OK) {
+        const Etcdserverpb__RangeResponse *range = reply;
+        barrier->revision = range->header == NULL ? 0 : range->header->revision;
+    }
+}
+
+static void barrier_on_end(struct client_stream *stream, const struct client_result *result)
+{
+    struct barrier *barrier = CONTAINER_OF(stream, struct barrier, stream);
+    if (result->status != GRPC_OK) {
+        barrier->error = arena_printf(&barrier->ctl->arena, "%s", result->error);
+    }
+    barrier->is_over = true;
+}
+
+static void barrier_on_limit(struct timer *timer)
+{
+    CONTAINER_OF(timer, struct barrier, limit)->is_over = true;
+}
+
+static void barrier_run(struct barrier *barrier, struct ctl *ctl, mono_ns deadline)
+{
+    static const struct client_stream_handler handler = {
+        .opened = barrier_on_opened, .message = barrier_on_message, .end = barrier_on_end};
+    uint8_t key = 0;
+    struct buf message = {0};
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    request.key = (ProtobufCBinaryData){.len = 1, .data = &key};
+    request.count_only = true;
+    pb_encode(&request, &message);
+    *barrier = (struct barrier){.ctl = ctl,
+                                .stream = {.path = method_path(METHOD_RANGE),
+                                           .handler = &handler,
+                                           .deadline = deadline,
+                                           .requires_leader = true},
+                                .error = "no response"};
+    timer_init(&barrier->limit, barrier_on_limit);
+    client_stream_open(ctl->client, &barrier->stream);
+    client_stream_send(&barrier->stream, buf_slice(&message));
+    client_stream_close_send(&barrier->stream);
+    buf_fini(&message);
+    ctl__wait(ctl, &barrier->is_over);
+    client_stream_cancel(&barrier->stream);
+    timer_stop(ctl->loop, &barrier->limit);
+}
+
+/* This is no error, because an outdated snapshot may be all that is left of a cluster. */
+static void warn_unless_current(struct ctl *ctl, const struct barrier *barrier, const char *path)
+{
+    struct backup_snapshot_info info;
+    struct errbuf why;
+    if (backup_snapshot_read_info(ctl->env->disk, path, &info, &why) != ERR_OK) {
+        buf_printf(&ctl->err, "Warning: cannot confirm that the snapshot is current: %s\n",
+                   why.text);
+    } else if (barrier->revision == 0) {
+        buf_printf(&ctl->err,
+                   "Warning: cannot confirm that the snapshot is current, because a linearizable "
+                   "read failed (%s). It lacks any writes after revision %" PRId64
+                   ". If possible, save one from a healthy voter.\n",
+                   barrier->error, info.revision);
+    } else if (info.revision < barrier->revision) { /* A proxy has used two members. */
+        buf_printf(&ctl->err,
+                   "Warning: the snapshot is not current: it has revision %" PRId64
+                   ", but the cluster had reached %" PRId64
+                   ". Save one directly from a healthy voter.\n",
+                   info.revision, barrier->revision);
+    }
+}
+
+/* ---- snapshot save --------------------------------------------------------------------------- */
 
 struct save {
     struct download download;
@@ -31,9 +134,8 @@ static void on_saved(struct download *download)
     CONTAINER_OF(download, struct save, download)->is_over = true;
 }
 
-static int save_failed(struct ctl *ctl, const char *part, const struct errbuf *why)
+static int save_failed(struct ctl *ctl, const struct errbuf *why)
 {
-    (void)!disk_unlink(ctl->env->disk, part, NULL);
     return ctl__fail_text(ctl, CTL_INTERRUPTED, slice_str(why->text));
 }
 
@@ -51,7 +153,7 @@ static int not_one_endpoint(struct ctl *ctl)
     return code;
 }
 
-static int save(struct ctl *ctl, const char *path, mono_ns deadline)
+static int save(struct ctl *ctl, struct staged_file *staged, const char *path, mono_ns deadline)
 {
     struct disk *disk = ctl->env->disk;
     struct errbuf why = {{0}};
@@ -60,27 +162,29 @@ static int save(struct ctl *ctl, const char *path, mono_ns deadline)
                                      .loop = ctl->loop,
                                      .client = ctl->client,
                                      .log = &ctl->log,
+                                     .file = staged->file,
                                      .deadline = deadline,
+                                     .silence_ns = deadline == UINT64_MAX ? DOWNLOAD_SILENCE_NS : 0,
                                      .retries = 100, /* as clientv3 */
                                      .progress = on_save_progress,
                                      .progress_end = on_save_progress_end,
                                      .done = on_saved},
                         .progress = {.ctl = ctl}};
     struct download *download = &save.download;
-    const char *part = arena_printf(&ctl->arena, "%s" BACKUP_PART, path);
+    const char *part = staged->temporary;
     const char *endpoint = ctl->options.endpoints[0];
     mono_ns began = env_now_mono(ctl->env);
-    if (disk_open(disk, part, FILE_READ | FILE_WRITE | FILE_CREATE | FILE_TRUNCATE, &download->file,
-                  &why) != ERR_OK) {
-        return ctl__fail(ctl, CTL_INTERRUPTED, "could not open %s (%s)", part, why.text);
-    }
+    struct barrier barrier;
     LOG_INFO(&ctl->log, "created temporary db file", log_str("path", part));
     LOG_INFO(&ctl->log, "fetching snapshot", log_str("endpoint", endpoint));
+    barrier_run(&barrier, ctl, deadline);
     download_start(download);
     ctl__wait(ctl, &save.is_over);
-    file_close(&download->file);
     if (download->has_failed) {
-        return save_failed(ctl, part, &download->why);
+        return save_failed(ctl, &download->why);
+    }
+    if (staged_file_seal(staged, &why) != ERR_OK) {
+        return save_failed(ctl, &why);
     }
     /* The digest only covers the transfer, and not every server verifies the pages that it sends. */
     struct errbuf problem;
@@ -89,7 +193,7 @@ static int save(struct ctl *ctl, const char *path, mono_ns deadline)
         errf(&why, ERR_CORRUPT,
              "the snapshot from %s failed verification: %s; save a snapshot from another member",
              endpoint, problem.text);
-        return save_failed(ctl, part, &why);
+        return save_failed(ctl, &why);
     }
     if (err != ERR_OK) { /* Some network file systems cannot lock or map a file. */
         LOG_WARN(&ctl->log, "cannot verify the pages of the snapshot; only its digest was verified",
@@ -101,8 +205,9 @@ static int save(struct ctl *ctl, const char *path, mono_ns deadline)
              log_duration("took", (int64_t)(env_now_mono(ctl->env) - began)),
              log_str("etcd-version", download->version));
     buf_fini(&size);
-    if (backup_store_part(disk, part, path, &why) != ERR_OK) {
-        return save_failed(ctl, part, &why);
+    warn_unless_current(ctl, &barrier, part);
+    if (staged_file_publish(staged, STAGED_REPLACE, &why) != ERR_OK) {
+        return save_failed(ctl, &why);
     }
     LOG_INFO(&ctl->log, "saved", log_str("path", path));
     buf_printf(&ctl->out, "Snapshot saved at %s\n", path);
@@ -122,7 +227,7 @@ static void on_connection(void *ctx, const char *endpoint, bool is_connected, co
     }
 }
 
-/* Compatibility: no time limit unless --command-timeout is given. */
+/* Compatibility: no limit on the total time unless --command-timeout is given. */
 static int snapshot_save_run(const struct command_call *call)
 {
     struct ctl *ctl = ctl_of(call);
@@ -148,7 +253,14 @@ static int snapshot_save_run(const struct command_call *call)
                          error); /* upstream's status for any failed save */
     }
     bool is_limited = pflag_changed(call->flags, "command-timeout");
-    return save(ctl, pflag_arg(call->flags, 0), is_limited ? ctl__deadline(ctl) : UINT64_MAX);
+    const char *path = pflag_arg(call->flags, 0);
+    struct staged_file staged;
+    struct errbuf why;
+    code = staged_file_open(&staged, ctl->env, path, &why) == ERR_OK
+               ? save(ctl, &staged, path, is_limited ? ctl__deadline(ctl) : UINT64_MAX)
+               : ctl__fail(ctl, CTL_INTERRUPTED, "could not open %s (%s)", path, why.text);
+    staged_file_close(&staged);
+    return code;
 }
 
 static void deprecated(struct ctl *ctl, const char *command)
@@ -187,6 +299,11 @@ static const struct command snapshot_commands[] = {
      .use = "save <filename>",
      .summary = "Saves a snapshot of one member's database to a file",
      .example = "etcdctl snapshot save backup.db",
+     .long_text =
+         "The file is replaced only by a complete, verified snapshot. If the member cannot "
+         "confirm\n"
+         "that it is current, as without a quorum, the command saves it with a warning. Without\n"
+         "--command-timeout, it waits for a connection forever, and for data for two minutes.",
      .run = snapshot_save_run},
     {.name = "status",
      .use = "status <filename>",

@@ -386,7 +386,8 @@ def both_tools_save_show_and_restore_what_either_server_sends():
             for line in ["created temporary db file", "fetching snapshot", "fetched snapshot", "saved"]:
                 contains(err, f'"msg":"{line}"')
             equal(os.stat(path).st_mode & 0o777, 0o600)
-            equal(os.path.exists(path + ".part"), False)
+            equal([entry for entry in os.listdir(where) if entry.endswith(".part")], [])
+            assert "Warning" not in err, err
             equal(os.stat(path).st_size % 512, 32)
         contents = [open(path, "rb").read() for path in files.values()]
         if who == "ours":  # Go's two copies may differ by what it frees in between
@@ -560,7 +561,7 @@ def a_save_that_fails_leaves_no_file():
     equal((status, err), (128, "Error: snapshot save expects one argument\n"))
     status, _, err = tool(ETCDCTL, "--endpoints", server.url, "snapshot", "save", "/proc/none/s.db", check=False)
     equal(status, 5)
-    contains(err, "could not open /proc/none/s.db.part")
+    contains(err, "could not open /proc/none/s.db")
     status, _, err = tool(ETCDCTL, "--endpoints", "127.0.0.1:1", "--command-timeout=300ms", "snapshot", "save", path,
                           check=False)
     equal(status, 5)

@@ -1,0 +1,253 @@
+"""A saved snapshot is whole, and is current unless the command warns."""
+import concurrent.futures
+import contextlib
+import os
+import pathlib
+import signal
+import subprocess
+import threading
+
+import grpc
+
+from harness import (BUILD, ETCDCTL, WAIT_SECONDS, Server, contains, ctl, equal, long_tier, run, scratch, test, wait_until)
+from backups import Backup
+from badfs import shim
+from cluster import Cluster, added
+from grpc_proxy import Proxy
+from mounts import fill, mounted, unmount
+from pbtiny import message
+
+ETCDUTL = os.path.join(BUILD, "etcdutl")
+
+
+class Replay:
+    """Serves a copy of a server's snapshot, whose second half waits for `gate`. Reads report `revision`."""
+
+    def __init__(self, server, revision=1):
+        ctl(server, "snapshot", "save", f"{server.dir}/copy")
+        self.data = pathlib.Path(server.dir, "copy").read_bytes()
+        self.gate = threading.Event()
+        read = grpc.unary_unary_rpc_method_handler(lambda *_: message(f1=message(f3=revision)))
+        self.server = grpc.server(concurrent.futures.ThreadPoolExecutor(16), [
+            grpc.method_handlers_generic_handler("etcdserverpb.KV", {"Range": read}),
+            grpc.method_handlers_generic_handler("etcdserverpb.Maintenance",
+                                                 {"Snapshot": grpc.unary_stream_rpc_method_handler(self.send)})])
+        self.url = f"http://127.0.0.1:{self.server.add_insecure_port('127.0.0.1:0')}"
+
+    def __enter__(self):
+        self.server.start()
+        return self
+
+    def __exit__(self, *_):
+        self.gate.set()
+        self.server.stop(None)
+
+    def send(self, *_):
+        yield message(f3=self.data[:len(self.data) // 2])
+        self.gate.wait()
+        yield message(f3=self.data[len(self.data) // 2:])
+
+    def half_saved(self, path, signals="--default-signal"):
+        """Returns a running save and its temporary file."""
+        before = set(path.parent.iterdir())
+        process = subprocess.Popen(["env", signals, ETCDCTL, "--endpoints", self.url, "snapshot", "save", path],
+                                   stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+
+        def written():
+            return [file for file in set(path.parent.iterdir()) - before if file.stat().st_size > 0]
+        wait_until(written, "half a snapshot")
+        return process, written()[0]
+
+
+def new_path():
+    return pathlib.Path(scratch("saved"), "s.db")
+
+
+def warning(server, *flags):
+    path = new_path()
+    _, out, err = ctl(server, *flags, "snapshot", "save", str(path))
+    equal(out.splitlines()[0], f"Snapshot saved at {path}")
+    return "".join(line for line in err.splitlines() if line.startswith("Warning:"))
+
+
+def failure(server):
+    path = new_path()
+    status, out, err = ctl(server, "snapshot", "save", str(path), check=False)
+    equal((status, out, os.listdir(path.parent)), (5, "", []), err)
+    return err
+
+
+def hang(server, part):
+    """Returns a file. While it exists, the server's files with `part` in their paths hang."""
+    mark = pathlib.Path(server.dir, "hang")
+    server.env = {"LD_PRELOAD": shim(), "BADFS_HANG": f"{part}:{mark}"}
+    return mark
+
+
+@test
+def overlapping_saves_both_give_whole_files():
+    server, path = Server().start(), new_path()
+    with Replay(server) as replay:
+        slow, _ = replay.half_saved(path)
+        ctl(server, "put", "k", "v")
+        ctl(server, "snapshot", "save", str(path))
+        subprocess.run([ETCDUTL, "snapshot", "status", path], check=True, capture_output=True)
+        replay.gate.set()
+        equal(slow.wait(WAIT_SECONDS), 0)
+        equal((path.read_bytes() == replay.data, os.listdir(path.parent)), (True, ["s.db"]))
+
+
+@test
+def a_signal_leaves_only_the_previous_file_unless_it_is_ignored():
+    path = new_path()
+    path.write_text("previous")
+    with Replay(Server().start()) as replay:
+        for signum in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+            process, _ = replay.half_saved(path)
+            process.expect_exit(-signum)
+            process.send_signal(signum)
+            equal((process.wait(WAIT_SECONDS), os.listdir(path.parent), path.read_text()), (-signum, ["s.db"], "previous"))
+        process, _ = replay.half_saved(path, "--ignore-signal=HUP")
+        process.send_signal(signal.SIGHUP)
+        replay.gate.set()
+        equal(process.wait(WAIT_SECONDS), 0)
+
+
+@test
+def a_later_save_deletes_only_what_a_killed_one_has_left():
+    server, path = Server().start(), new_path()
+    with Replay(server) as replay:
+        killed, abandoned = replay.half_saved(path.with_name("monday.db"))
+        killed.kill()
+        killed.wait()
+        running, in_use = replay.half_saved(path.with_name("tuesday.db"))
+        foreign, recent = path.with_name(".etcd-notes.part"), path.with_name(f".etcd-{16 * 'a'}.part")
+        foreign.touch()
+        recent.touch()
+        for file in (abandoned, in_use, foreign):
+            os.utime(file, (1, 1))
+        ctl(server, "snapshot", "save", str(path))
+        equal(set(path.parent.iterdir()), {path, in_use, foreign, recent})
+        replay.gate.set()
+        equal(running.wait(WAIT_SECONDS), 0)
+
+
+@test
+def a_restore_that_another_has_overtaken_leaves_its_files_alone():
+    server, path = Server().start(), new_path()
+    ctl(server, "snapshot", "save", str(path))
+    mark = hang(server, "/proxy")
+    for is_finished in (True, False):
+        target = path.with_name(f"data-{is_finished}")
+        command = [ETCDUTL, "snapshot", "restore", path, "--data-dir", target]
+        mark.touch()
+        late = subprocess.Popen(command, env=os.environ | server.env, stderr=subprocess.DEVNULL)
+        try:
+            wait_until(target.exists, "a restore that has found no data")
+            subprocess.run(command, check=True, capture_output=True)
+            if not is_finished:
+                (target / "proxy").touch()
+            files = set(target.rglob("*"))
+        finally:
+            mark.unlink()
+        equal((late.wait(WAIT_SECONDS), set(target.rglob("*"))), (1, files))
+
+
+@test
+def a_snapshot_that_lacks_an_acknowledged_revision_gets_a_warning():
+    with Replay(Server().start(), revision=2) as replay:
+        replay.gate.set()
+        contains(warning(replay), "has revision 1, but the cluster had reached 2")
+
+
+@test
+def a_learner_and_a_member_without_a_quorum_save_with_a_warning():
+    cluster = Cluster(2).start()
+    leader = cluster.leader()
+    follower, = cluster.others(leader)
+    ctl(leader, "put", "k", "v")
+    equal(warning(follower), "")
+    leader.kill()
+    contains(warning(follower), "after revision 2.")
+    learner = added(Server().start(), Server(name="learner"), "--learner").start(wait=False)
+    contains(warning(learner), "cannot confirm")
+
+
+@test
+def a_proxy_and_authentication_cause_no_warning():
+    server = Server(flags=["--bcrypt-cost=4"]).start()
+    proxy = Proxy([server], "--namespace=tenant/").start()
+    for words in ("put k v", "del k", "compaction --physical 3", "user add root:pw", "auth enable"):
+        ctl(server, *words.split())
+    equal([warning(endpoint, "--user=root:pw") for endpoint in (server, proxy)], ["", ""])
+
+
+@test
+def a_member_whose_database_does_not_fit_fails_the_save():
+    point = mounted(100 << 20, "tmpfs")
+    cluster = Cluster()
+    full, healthy, _ = cluster.members
+    full.data_dir = f"{point}/data"
+    full.flags += ["--wal-dir", f"{full.dir}/wal"]
+    cluster.start().lead(healthy)
+    fill(point, 0)
+    for _ in range(40):
+        ctl(healthy, "put", "k", stdin=1_000_000 * "x")
+    contains(failure(full), "its disk is full")
+    cluster.kill()
+    unmount(point)
+
+
+@test
+def a_hung_disk_fails_the_save_and_the_backup_service_moves_on():
+    cluster = Cluster()
+    ill, healthy, _ = cluster.members
+    mark = hang(ill, "/wal/")
+    cluster.start().lead(healthy)
+    mark.touch()
+    ctl(healthy, "put", "k", "v")
+    ctl(ill, "get", "k")
+    contains(failure(ill), "its disk is stalled")
+    urls = [member.url for member in cluster.members]
+    with contextlib.ExitStack() as stack:
+        for backup in [stack.enter_context(Backup(",".join(urls[i:] + urls[:i]))) for i in range(3)]:
+            wait_until(backup.snapshots, "a snapshot")
+    mark.unlink()
+
+
+@test
+@long_tier
+def a_hung_commit_fails_the_save_until_it_ends():
+    server = Server()
+    mark = hang(server, "/snap/db")
+    server.start()
+    mark.touch()
+    ctl(server, "put", "k", "v")
+    contains(failure(server), "its disk is stalled")
+    mark.unlink()
+    equal(warning(server), "")
+
+
+@test
+@long_tier
+def the_backup_service_gives_up_a_member_that_sends_nothing():
+    server = Server(flags=["--election-timeout=50000"])  # The member itself would wait for 105 s.
+    mark = hang(server, "/snap/db")
+    server.start()
+    mark.touch()
+    ctl(server, "put", "k", "v")
+    with Backup(server.url) as backup:
+        wait_until(lambda: "has sent no snapshot data" in backup.said(), "the time limit")
+        mark.unlink()
+        wait_until(backup.snapshots, "a snapshot")
+
+
+@test
+@long_tier
+def a_download_that_stops_halfway_fails():
+    path = new_path()
+    with Replay(Server().start()) as replay:
+        equal((replay.half_saved(path)[0].wait(120 + WAIT_SECONDS), os.listdir(path.parent)), (5, []))
+
+
+run()
