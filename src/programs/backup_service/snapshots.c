@@ -33,6 +33,7 @@ struct snapshots {
     atomic_bool is_canceled; /* by the shutdown, which cannot wait for a compression */
     enum snapshot_state state;
     int64_t limit;   /* a snapshot of a higher revision may be of an abandoned history */
+    int64_t covered; /* when the download began; a member with less is cut off or lags */
     bool is_overdue; /* the next download waits for the proof */
     struct client_rpc *hash_call; /* NULL: none is in flight */
     int64_t hashed;               /* the revision whose hash was asked for */
@@ -251,6 +252,9 @@ void snapshots_resume(struct snapshots *snapshots)
     snapshots->gap_after = backup->gap_after;
     snapshots->lowest =
         backup->needed > status->snapshot.revision ? backup->needed : status->snapshot.revision;
+    if (snapshots->lowest < snapshots->covered) {
+        snapshots->lowest = snapshots->covered;
+    }
     snapshots->highest = snapshots->limit;
     snapshots->state = SNAPSHOT_STORING;
     executor_submit(backup->receiver, &snapshots->store);
@@ -296,6 +300,7 @@ static void on_due(struct timer *timer)
     }
     snapshots->state = SNAPSHOT_DOWNLOADING;
     snapshots->limit = INT64_MAX;
+    snapshots->covered = backup->status.covered.revision;
     size_t next_endpoint = snapshots->download.next_endpoint;
     snapshots->download = (struct download){.env = backup->env,
                                             .loop = backup->loop,
