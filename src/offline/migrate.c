@@ -228,6 +228,8 @@ static FALLIBLE transform(struct migration *m, const struct keys2_node *tree)
     const char *to = arena_printf(&m->arena, "%s.keys", m->scratch);
     struct buf nodes = {0};
     struct buf keys = {0};
+    m->options->on_temporary(from);
+    m->options->on_temporary(to);
     write_nodes(m, tree, &nodes);
     enum err err = disk_write_file(m->disk, from, buf_slice(&nodes), m->why);
     buf_fini(&nodes);
@@ -379,6 +381,7 @@ static FALLIBLE run(struct migration *m)
     m->snap_dir = config_snap_dir(m->config);
     m->scratch = arena_printf(&m->arena, "%s/tmp.migrate.%" PRIx64, m->snap_dir,
                               env_random_u64(m->options->env));
+    m->options->on_temporary(m->scratch);
     TRY(read_files(m));
     TRY(rebuild_store(m));
     TRY(read_tree(m, &tree));
@@ -406,6 +409,7 @@ FALLIBLE migrate_run(const struct migrate_options *options, size_t *count_out, s
         struct errbuf ignored;
         (void)!disk_unlink(m.disk, m.scratch, &ignored);
     }
+    options->on_temporary(NULL);
     mem_free(m.rows);
     wal_contents_fini(&m.log);
     snap_fini(&m.snap);

@@ -22,6 +22,8 @@ struct migrate_options {
      * messages with the length of each before it (8 bytes, little endian). NULL: as said above. */
     enum err (*transform)(void *ctx, const char *from, const char *to, struct errbuf *why);
     void *ctx;
+    /* Gets each temporary file that an interrupt should delete, and NULL at the end. */
+    void (*on_temporary)(const char *path);
 };
 
 /* *count_out: keys that were written.

@@ -567,6 +567,13 @@ static FALLIBLE make_directory(struct restore *r)
     return incomplete_clear(r->disk, r->options->data_dir, r->why);
 }
 
+static void report_temporary(const struct restore *r, const char *path)
+{
+    if (r->options->on_temporary != NULL) {
+        r->options->on_temporary(path);
+    }
+}
+
 /* After an error nothing is left: the next try would find a directory that is not empty. */
 static FALLIBLE run(struct restore *r)
 {
@@ -584,7 +591,9 @@ static FALLIBLE run(struct restore *r)
         TRY(incomplete_clear(r->disk, data_dir, r->why));
         return errf(r->why, ERR_INVALID, "data-dir \"%s\" not empty", data_dir);
     }
+    report_temporary(r, r->temporary);
     err = err == ERR_OK ? make_directory(r) : err;
+    report_temporary(r, NULL);
     if (err != ERR_OK) {
         disk_remove_tree(r->disk, r->wal_dir);
         disk_remove_tree(r->disk, member_dir);

@@ -60,6 +60,8 @@ struct restore_options {
     /* Bytes of the files that have been read, now and then. NULL: nobody asks. */
     void (*progress)(void *ctx, uint64_t done, uint64_t total);
     void *ctx;
+    /* Gets each temporary file that an interrupt should delete, and NULL at the end. */
+    void (*on_temporary)(const char *path); /* may be NULL */
 };
 
 /* ERR_INVALID: options that contradict each other or the directory. ERR_CORRUPT: the file's digest,

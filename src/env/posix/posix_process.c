@@ -158,14 +158,14 @@ bool posix_remove_after_exit(const char *directory)
     return true;
 }
 
-/* This is a copy, because the handler may run on another thread while the caller frees the path. */
-static char unlink_path[PATH_MAX];
-static atomic_bool has_unlink_path;
+/* These are copies, because the handler may run on another thread while the caller frees a path. */
+static char unlink_paths[3][PATH_MAX];
+static atomic_size_t unlink_count;
 
 static void unlink_and_die(int signum)
 {
-    if (atomic_load(&has_unlink_path)) {
-        (void)unlink(unlink_path);
+    for (size_t i = 0; i < atomic_load(&unlink_count); i++) {
+        (void)unlink(unlink_paths[i]);
     }
     (void)signal(signum, SIG_DFL);
     (void)raise(signum);
@@ -177,12 +177,17 @@ void posix_unlink_on_signal(const char *path)
     static const int signals[] = {SIGHUP,  SIGINT,  SIGQUIT, SIGTERM, SIGPIPE,
                                   SIGALRM, SIGUSR1, SIGUSR2, SIGXCPU, SIGXFSZ};
     const struct sigaction action = {.sa_handler = unlink_and_die, .sa_flags = SA_NODEFER};
-    atomic_store(&has_unlink_path, false);
-    if (path == NULL || strlen(path) >= sizeof(unlink_path)) {
+    size_t count = atomic_load(&unlink_count);
+    if (path == NULL) {
+        atomic_store(&unlink_count, 0);
         return;
     }
-    memcpy(unlink_path, path, strlen(path) + 1);
-    atomic_store(&has_unlink_path, true);
+    if (strlen(path) >= PATH_MAX) {
+        return; /* No such file can be created. */
+    }
+    ASSERT(count < ARRAY_LEN(unlink_paths));
+    memcpy(unlink_paths[count], path, strlen(path) + 1);
+    atomic_store(&unlink_count, count + 1);
     for (size_t i = 0; i < ARRAY_LEN(signals); i++) {
         struct sigaction now;
         /* A signal that is handled, or ignored as under nohup, does not end the process. */

@@ -34,7 +34,7 @@ void posix_stop_group(int group, bool is_forced);
  * with its contents. Returns false if it cannot be started. */
 bool posix_remove_after_exit(const char *directory);
 /* Makes the common signals that would end the process delete this file first, even while the loop is blocked. It
- * replaces the previous path; NULL: none. */
+ * holds up to three paths, and NULL forgets them all. */
 void posix_unlink_on_signal(const char *path);
 
 /* What Go says of a program that failed: "exit status 3", "signal: killed". */

@@ -1,6 +1,7 @@
 /* migrate: works on files, without a server. */
 #include "programs/etcdctl/commands.h"
 
+#include "env/posix/posix_process.h"
 #include "offline/migrate.h"
 
 static const char migrate_long[] = "Stop all members, run this command on each data directory, and "
@@ -69,6 +70,7 @@ static int migrate_command_run(const struct command_call *call)
         .skips_ttl = pflag_bool(call->flags, "no-ttl"),
         .transform = is_default ? NULL : run_transformer,
         .ctx = &transformer,
+        .on_temporary = posix_unlink_on_signal,
     };
     size_t count = 0;
     struct errbuf why = {{0}};

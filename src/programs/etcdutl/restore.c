@@ -2,6 +2,7 @@
 #include "programs/etcdutl/utl_priv.h"
 
 #include "backup/split.h"
+#include "env/posix/posix_process.h"
 #include "offline/restore.h"
 #include "programs/common/input/time_text.h"
 #include "programs/common/output/progress.h"
@@ -387,6 +388,7 @@ int utl__restore(struct ctl *ctl, const struct command_call *call)
     struct restore_options options = {
         .id = repeats_id ? &id : NULL,
         .repeats_id = repeats_id,
+        .on_temporary = posix_unlink_on_signal,
         .env = ctl->env,
         .log = &ctl->log,
         .data_dir = data_dir[0] != '\0'

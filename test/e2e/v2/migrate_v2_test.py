@@ -3,6 +3,7 @@ directory, and both stores have to be equal."""
 import json
 import os
 import shutil
+import signal
 import stat
 import subprocess
 
@@ -123,6 +124,10 @@ def a_program_of_the_users_may_change_the_keys():
     code, out, errors = migrate(ETCDCTL, source.data_dir, "--transformer", "false")
     equal((code, out), (1, "failed to transform keys\n"))
     contains(errors, "exit status 1")
+    with open(program, "w", encoding="utf-8") as file:
+        file.write("#!/bin/sh\nkill $PPID\n")
+    equal(migrate(ETCDCTL, source.data_dir, "--transformer", program)[0], -signal.SIGTERM)
+    equal([name for name in os.listdir(f"{source.data_dir}/member/snap") if name.startswith("tmp")], [])
 
 
 @test
