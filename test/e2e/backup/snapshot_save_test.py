@@ -15,23 +15,20 @@ from badfs import shim
 from cluster import Cluster, added
 from grpc_proxy import Proxy
 from mounts import fill, mounted, unmount
-from pbtiny import message
+from pbtiny import Client, message, put_request
 
 ETCDUTL = os.path.join(BUILD, "etcdutl")
 
 
-class Replay:
-    """Serves a copy of a server's snapshot, whose second half waits for `gate`. Reads report `revision`."""
+class Replay(grpc.GenericRpcHandler):
+    """Serves a copy of a server's snapshot, whose second half waits for `gate`. Other calls go to that server."""
 
-    def __init__(self, server, revision=1):
+    def __init__(self, server):
         ctl(server, "snapshot", "save", f"{server.dir}/copy")
         self.data = pathlib.Path(server.dir, "copy").read_bytes()
         self.gate = threading.Event()
-        read = grpc.unary_unary_rpc_method_handler(lambda *_: message(f1=message(f3=revision)))
-        self.server = grpc.server(concurrent.futures.ThreadPoolExecutor(16), [
-            grpc.method_handlers_generic_handler("etcdserverpb.KV", {"Range": read}),
-            grpc.method_handlers_generic_handler("etcdserverpb.Maintenance",
-                                                 {"Snapshot": grpc.unary_stream_rpc_method_handler(self.send)})])
+        self.channel = grpc.insecure_channel(f"127.0.0.1:{server.port}", options=[("grpc.enable_http_proxy", 0)])
+        self.server = grpc.server(concurrent.futures.ThreadPoolExecutor(16), [self], options=[("grpc.http2.max_ping_strikes", 0)])
         self.url = f"http://127.0.0.1:{self.server.add_insecure_port('127.0.0.1:0')}"
 
     def __enter__(self):
@@ -41,6 +38,12 @@ class Replay:
     def __exit__(self, *_):
         self.gate.set()
         self.server.stop(None)
+        self.channel.close()
+
+    def service(self, call):
+        if call.method.endswith("/Snapshot"):
+            return grpc.unary_stream_rpc_method_handler(self.send)
+        return grpc.stream_stream_rpc_method_handler(lambda requests, _: self.channel.stream_stream(call.method)(requests))
 
     def send(self, *_):
         yield message(f3=self.data[:len(self.data) // 2])
@@ -72,8 +75,8 @@ def warning(server, *flags):
 
 def failure(server):
     path = new_path()
-    status, out, err = ctl(server, "snapshot", "save", str(path), check=False)
-    equal((status, out, os.listdir(path.parent)), (5, "", []), err)
+    code, out, err = ctl(server, "snapshot", "save", str(path), check=False)
+    equal((code, out, os.listdir(path.parent)), (5, "", []), err)
     return err
 
 
@@ -154,8 +157,24 @@ def a_restore_that_another_has_overtaken_leaves_its_files_alone():
 
 
 @test
+@long_tier
+def a_signal_deletes_the_copy_of_a_restore_or_a_defragmentation():
+    server, path = Server().start(), new_path()
+    for _ in range(12):
+        ctl(server, "put", "k", stdin=1_000_000 * "x")
+    ctl(server, "snapshot", "save", str(path))
+    server.stop()
+    for words, target in ((["snapshot", "restore", path], path.with_name("data")), (["defrag"], pathlib.Path(server.data_dir))):
+        done = subprocess.run(["prlimit", "--fsize=11000000", "--core=0", ETCDUTL, *words, "--data-dir", target],
+                              capture_output=True, check=False)
+        equal((done.returncode, list(target.rglob("db.tmp*"))), (-signal.SIGXFSZ, []), done.stderr)
+
+
+@test
 def a_snapshot_that_lacks_an_acknowledged_revision_gets_a_warning():
-    with Replay(Server().start(), revision=2) as replay:
+    server = Server().start()
+    with Replay(server) as replay:
+        ctl(server, "put", "k", "v")
         replay.gate.set()
         contains(warning(replay), "has revision 1, but the cluster had reached 2")
 
@@ -191,8 +210,8 @@ def a_member_whose_database_does_not_fit_fails_the_save():
     full.flags += ["--wal-dir", f"{full.dir}/wal"]
     cluster.start().lead(healthy)
     fill(point, 0)
-    for _ in range(40):
-        ctl(healthy, "put", "k", stdin=1_000_000 * "x")
+    with contextlib.closing(Client(healthy)) as client:
+        equal({client.kv("Put", put_request(b"k", 1_000_000 * b"x"))[0] for _ in range(24)}, {"OK"})
     contains(failure(full), "its disk is full")
     cluster.kill()
     unmount(point)
@@ -208,11 +227,22 @@ def a_hung_disk_fails_the_save_and_the_backup_service_moves_on():
     ctl(healthy, "put", "k", "v")
     ctl(ill, "get", "k")
     contains(failure(ill), "its disk is stalled")
+    ctl(ill, "endpoint", "hashkv")  # The service needs hashes too, which must not wait for the disk.
     urls = [member.url for member in cluster.members]
     with contextlib.ExitStack() as stack:
         for backup in [stack.enter_context(Backup(",".join(urls[i:] + urls[:i]))) for i in range(3)]:
             wait_until(backup.snapshots, "a snapshot")
     mark.unlink()
+
+
+@test
+def the_backup_service_discards_a_snapshot_that_is_older_than_its_changes():
+    server = Server().start()
+    with Replay(server) as replay, Backup(replay.url, "--snapshot-interval=1s") as backup:
+        replay.gate.set()
+        wait_until(backup.snapshots, "the first snapshot")
+        ctl(server, "put", "k", "v")
+        wait_until(lambda: "it may be outdated" in backup.said(), "a discarded snapshot")
 
 
 @test
