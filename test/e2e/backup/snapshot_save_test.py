@@ -202,6 +202,7 @@ def a_proxy_and_authentication_cause_no_warning():
 
 
 @test
+@long_tier
 def a_member_whose_database_does_not_fit_fails_the_save():
     point = mounted(100 << 20, "tmpfs")
     cluster = Cluster()
