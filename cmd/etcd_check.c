@@ -34,6 +34,7 @@ struct check {
     bool is_proxy;
     bool is_faulty;
     bool has_expiry_warning;
+    const char *missing_usage;
 };
 
 static void judge(struct check *check, const char *title, enum err err, const struct errbuf *why)
@@ -186,6 +187,7 @@ static void check_certificates(struct check *check)
             check->is_faulty = true;
         }
     }
+    check->missing_usage = tls_expiry_missing_usage(expiry);
     tls_expiry_free(&expiry);
     for (size_t i = 0; i < ARRAY_LEN(uses); i++) {
         tls_destroy(&loaded[i]);
@@ -327,6 +329,11 @@ int etcd_check(struct env *env, struct loop *loop, struct config *config)
     if (check.has_expiry_warning) {
         printf("Warning: a certificate has expired, or expires within %d days.\n",
                TLS_EXPIRY_WARNING_DAYS);
+    }
+    if (check.missing_usage != NULL) {
+        printf("Warning: a certificate lacks the extended key usage %s, so handshakes that verify "
+               "it fail.\n",
+               check.missing_usage);
     }
     return 0;
 }

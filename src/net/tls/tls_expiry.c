@@ -3,12 +3,14 @@
 #include "base/metrics.h"
 #include "net/tls/tls_priv.h"
 
+#include <openssl/x509v3.h>
 #include <stdio.h>
 #include <time.h>
 
 #define METRIC_NAME "etcdc_tls_certificate_expiry_timestamp_seconds"
 #define START_METRIC_NAME "etcdc_tls_certificate_start_timestamp_seconds"
 #define GENERATED_METRIC_NAME "etcdc_tls_generated_certificate_expiry_timestamp_seconds"
+#define USAGE_METRIC_NAME "etcdc_tls_certificate_usage_missing"
 #define DAY_SECONDS ((int64_t)86400)
 #define SOURCES_MAX 4
 
@@ -98,6 +100,40 @@ static const struct certificate *certificates_of(const struct buf *list, size_t 
     return (const struct certificate *)(const void *)list->data;
 }
 
+/* Other members are assumed to have our settings: they verify a certificate if we would verify theirs. */
+static bool is_verified(const struct tls_expiry *expiry, const struct source *source)
+{
+    bool is_server = source->tls->options.is_server;
+    for (size_t i = 0; i < expiry->count; i++) {
+        const struct tls_options *other = &expiry->sources[i].tls->options;
+        if (strcmp(expiry->sources[i].use, source->use) == 0 && other->is_server != is_server) {
+            return is_server ? !other->trusts_any : other->wants_cert;
+        }
+    }
+    return is_server;
+}
+
+/* Returns the extended key usage that our certificate or an issuer in its file needs and lacks, or NULL. */
+static const char *missing_usage(const struct tls_expiry *expiry, const struct source *source)
+{
+    bool is_client = !source->tls->options.is_server;
+    X509 *cert = SSL_CTX_get0_certificate(source->tls->context);
+    STACK_OF(X509) *chain = NULL;
+    if (cert == NULL || !is_verified(expiry, source)) {
+        return NULL;
+    }
+    SSL_CTX_get0_chain_certs(source->tls->context, &chain);
+    for (int i = 0; tls__allows_purpose(cert, is_client); i++) {
+        if (i >= sk_X509_num(chain)) {
+            return NULL;
+        }
+        if (X509_check_issued(sk_X509_value(chain, i), cert) == X509_V_OK) {
+            cert = sk_X509_value(chain, i);
+        }
+    }
+    return is_client ? "clientAuth" : "serverAuth";
+}
+
 /* ---- the log --------------------------------------------------------------------------------- */
 
 static void warn(const struct tls_expiry *expiry, const struct certificate *cert, int64_t now)
@@ -163,6 +199,14 @@ static enum tls_expiry_state check_source(const struct tls_expiry *expiry,
 {
     enum tls_expiry_state own = check_file(expiry, source, TLS_FILE_CERT);
     enum tls_expiry_state trusted = check_file(expiry, source, TLS_FILE_CA);
+    const char *usage = missing_usage(expiry, source);
+    if (usage != NULL) {
+        LOG_WARN(expiry->log,
+                 "a configured certificate lacks an extended key usage; reissue it, or handshakes "
+                 "that verify it fail",
+                 log_str("use", source->use), log_str("path", source->tls->options.cert_file),
+                 log_str("usage", usage));
+    }
     return own > trusted ? own : trusted;
 }
 
@@ -232,12 +276,32 @@ static void export_certificate(struct metrics *metrics, const struct certificate
     buf_fini(&labels);
 }
 
+static void export_usage(const struct tls_expiry *expiry, const struct source *source)
+{
+    const char *usage = missing_usage(expiry, source);
+    struct buf labels = {0};
+    if (usage == NULL) {
+        return;
+    }
+    buf_printf(&labels, "path=\"");
+    metrics_escape(slice_str(source->tls->options.cert_file), &labels);
+    buf_printf(&labels, "\",usage=\"%s\",use=\"%s\"", usage, source->use);
+    metric_set(metrics_gauge(
+                   expiry->metrics, USAGE_METRIC_NAME,
+                   "1 for each extended key usage that a configured certificate needs and lacks.",
+                   buf_cstr(&labels)),
+               1);
+    buf_fini(&labels);
+}
+
 static void expiry_collect(void *ctx)
 {
     struct tls_expiry *expiry = ctx;
     struct buf list = {0};
     size_t count = 0;
+    metrics_remove(expiry->metrics, USAGE_METRIC_NAME);
     for (size_t i = 0; i < expiry->count; i++) {
+        export_usage(expiry, &expiry->sources[i]);
         list_file(&expiry->sources[i], TLS_FILE_CERT, &list);
         list_file(&expiry->sources[i], TLS_FILE_CA, &list);
         tls_refresh(expiry->sources[i].tls);
@@ -296,4 +360,13 @@ enum tls_expiry_state tls_expiry_add(struct tls_expiry *expiry, const char *use,
     tls->on_reload_ctx = expiry;
     start_day(expiry);
     return check_source(expiry, source);
+}
+
+const char *tls_expiry_missing_usage(const struct tls_expiry *expiry)
+{
+    const char *usage = NULL;
+    for (size_t i = 0; i < expiry->count && usage == NULL; i++) {
+        usage = missing_usage(expiry, &expiry->sources[i]);
+    }
+    return usage;
 }

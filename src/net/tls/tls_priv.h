@@ -109,6 +109,8 @@ bool tls__find_chain(X509_STORE_CTX *handshake, bool is_server, struct tls_valid
 
 /* tls_rules.c: returns X509_V_OK, or the reason why Go rejects a chain that OpenSSL has verified. */
 int tls__check_rules(const STACK_OF(X509) * chain, bool is_client);
+/* Returns false if the certificate has an extended key usage without clientAuth, or without serverAuth. */
+bool tls__allows_purpose(X509 *cert, bool is_client);
 /* Returns X509_V_OK, or the reason why Go cannot parse the certificate. It parses all that a peer sends. */
 int tls__check_syntax(X509 *cert);
 /* Reads the extension as Go does: in strict DER, and only its nine defined bits. */

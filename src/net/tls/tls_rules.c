@@ -118,7 +118,7 @@ static bool is_supported_signature(X509 *cert)
            (flags & X509_SIG_INFO_TLS) != 0;
 }
 
-static bool allows_purpose(X509 *cert, bool is_client)
+bool tls__allows_purpose(X509 *cert, bool is_client)
 {
     uint32_t wanted = is_client ? XKU_SSL_CLIENT : XKU_SSL_SERVER;
     return (X509_get_extended_key_usage(cert) & (wanted | XKU_ANYEKU)) !=
@@ -313,7 +313,7 @@ static int check_certificate(const STACK_OF(X509) * chain, int depth, bool is_cl
 {
     X509 *cert = sk_X509_value(chain, depth);
     bool is_anchor = depth == sk_X509_num(chain) - 1;
-    if (!allows_purpose(cert, is_client)) {
+    if (!tls__allows_purpose(cert, is_client)) {
         return X509_V_ERR_INVALID_PURPOSE;
     }
     if (depth > 0 && !may_sign(cert)) {

@@ -98,6 +98,8 @@ static const struct {
                                         {1, EXPIRY "{kind=\"ca\",path=\"b\"} 1900000000"}}},
     {"warning certificate-expiry m1", {{1, EXPIRY "{kind=\"ca\",path=\"a\",serial=\"1\"} 1700000000"},
                                        {1, EXPIRY "{kind=\"ca\",path=\"a\",serial=\"2\"} 1900000000"}}},
+    {"warning certificate-usage m2", {{2, "etcdc_tls_certificate_usage_missing{use=\"peer\"} 1"}}},
+    {"info certificate-usage m2", {{2, "etcdc_tls_certificate_usage_missing{use=\"client\"} 1"}}},
     {"warning versions-differ m1", {{1, "etcdc_server_version"}}},
     {"warning version-untested m2", {{2, "etcd_server_version"}, {2, "etcd_server_version{server_version=\"3.4.22\"} 1"}}},
     {"warning version-untested m2", {{2, "etcd_server_version"}, {2, "etcd_server_version{server_version=\"3.3.27\"} 1"}}},

@@ -139,6 +139,23 @@ void rule_certificate(struct evaluation *e)
     }
 }
 
+/* Only peers are known to verify the certificate. If this program does, its connection fails and says so. */
+void rule_certificate_usage(struct evaluation *e, const struct member_sample *member)
+{
+    bool has_peers = e->now->count > 1 || member_metric(member, "etcd_network_known_peers") > 1;
+    EXPOSITION_FOR_EACH (member->metrics, "etcdc_tls_certificate_usage_missing", series) {
+        const char *use = text_of(e, series_label(series, "use"));
+        const char *path = text_of(e, series_label(series, "path"));
+        rule_report(
+            e, has_peers && strcmp(use, "peer") == 0 ? SEVERITY_WARNING : SEVERITY_INFO, member,
+            arena_printf(e->arena, "the %s certificate lacks the extended key usage %s", use,
+                         text_of(e, series_label(series, "usage"))),
+            arena_printf(e->arena, "new connections that verify %s fail, as after a restart", path),
+            arena_printf(e->arena, "openssl storeutl -noout -text -certs %s",
+                         text_for_shell(path, "FILE")));
+    }
+}
+
 static bool is_peer_ca(const struct series *series)
 {
     return slice_eq_str(series_label(series, "kind"), "ca") &&

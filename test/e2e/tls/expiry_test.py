@@ -1,4 +1,4 @@
-"""Certificates that expire: the metric, the warnings and --check-config."""
+"""Certificates that expire or lack a usage: the metric, the warnings and --check-config."""
 import datetime
 import os
 import re
@@ -6,9 +6,11 @@ import shutil
 import subprocess
 import time
 
-from harness import contains, equal, free_port, run, test, wait_until
+from harness import Server, contains, equal, free_port, run, test, wait_until
 from certificates import Authority, SecureServer, openssl
 from auth_clients import request
+from cluster import Cluster
+from diagnosis import diagnose, first_finding
 
 DAY = 86400
 METRIC = re.compile(r'^etcdc_tls_certificate_expiry_timestamp_seconds\{kind="(\w+)",.*subject="/CN=(.*)",use="(\w+)"\} (\S+)$', re.M)
@@ -90,6 +92,63 @@ def check_config_fails_if_handshakes_would():
         equal((code, "The configuration is valid." in output, "certificate has expired" in output or "expires soon" in output),
               (status, status == 0, text is not None), output)
         contains(output, text or "")
+
+
+def with_peer_tls(name):
+    server = Server(name=name)
+    server.peer_url = server.peer_url.replace("http:", "https:")
+    return server
+
+
+def files(prefix, pair):
+    return [f"--{prefix}cert-file={pair[0]}", f"--{prefix}key-file={pair[1]}"]
+
+
+@test
+def check_config_names_a_missing_usage_only_if_it_is_needed():
+    authority, limited = Authority(days=365), Authority(days=365)
+    openssl(limited.dir, "req", "-x509", "-key", "ca.key", "-subj", "/CN=limited", "-days", "365", "-out", "ca.pem", "-addext", "extendedKeyUsage=serverAuth")
+    server, client, both = (authority.sign(use, use=use) for use in ("serverAuth", "clientAuth", "anyExtendedKeyUsage"))
+    issued = limited.sign("issued")
+    append(issued[0], limited.ca)
+    append(both[0], limited.ca)  # not its issuer
+    verifies = [f"--peer-trusted-ca-file={authority.ca}"]
+    for flags, missing in ((files("peer-", server) + verifies, ["clientAuth"]),
+                           (files("peer-", server), []),
+                           (files("peer-", client) + verifies, ["serverAuth"]),
+                           (files("peer-", server) + files("peer-client-", client) + verifies, []),
+                           (files("peer-", both) + files("peer-client-", server) + verifies, ["clientAuth"]),
+                           (files("peer-", issued) + verifies, ["clientAuth"]),
+                           (files("peer-", both) + verifies, []),
+                           (["--peer-auto-tls", "--client-cert-auth"], []),
+                           (["--peer-auto-tls", *files("", client)], ["serverAuth"])):
+        member = with_peer_tls("m1")
+        member.url, member.flags = member.url.replace("http:", "https:"), files("", server) + flags
+        code, output = check(member)
+        equal((code, re.findall(r"Warning: .* usage (\w+)", output), re.findall(r'"usage":"(\w+)"', output)), (0, missing, missing), f"{flags}: {output}")
+
+
+@test
+def diagnose_names_a_missing_usage_before_and_after_a_restart():
+    authority = Authority(days=365)
+    flags = [*files("peer-", authority.sign("peer", "IP:127.0.0.1")), f"--peer-trusted-ca-file={authority.ca}"]
+    cluster = Cluster(flags=flags, members=[with_peer_tls(f"m{i}") for i in (1, 2, 3)]).start()
+    leader = cluster.leader()
+    restarted = cluster.others(leader)[0]
+    authority.sign("peer", "IP:127.0.0.1", use="serverAuth")
+    contains(first_finding(leader, "certificate-usage", None)["summary"], "clientAuth")
+    restarted.stop()
+    restarted.start(wait=False)
+    wait_until(lambda: "incompatible key usage" in leader.logged(), "a rejected handshake")
+    equal(restarted.metric("etcd_server_has_leader"), 0)
+    first_finding(leader, "certificate-usage", None)
+
+    alone = Cluster(flags=flags, members=[with_peer_tls("alone")]).start().members[0]
+    equal([one["severity"] for one in diagnose(alone)["findings"] if one["rule"] == "certificate-usage"], ["info"])
+
+    authority.sign("peer", "IP:127.0.0.1")
+    restarted.wait_healthy()
+    wait_until(lambda: "usage_missing{" not in leader.get("/metrics")[2], "the end of the report")
 
 
 run()
