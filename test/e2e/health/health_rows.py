@@ -6,9 +6,9 @@ import signal
 import subprocess
 from typing import NamedTuple
 
-from harness import BUILD, ROOT, Server, built, free_port, wait_until
+from harness import BUILD, ROOT, WAIT_SECONDS, Server, built, free_port, wait_until
 from cluster import Cluster, added, id_of, must
-from health_signals import PASSWORD, get, log_in, post, put
+from health_signals import PASSWORD, get, log_in, post, put, within
 from hung_device import HungDevice
 from mounts import fill, mounted
 from netns import Host, Network
@@ -42,6 +42,17 @@ class Row(NamedTuple):
     @property
     def voters(self):
         return ["m1"] if self.place == "single" else ["m1", "m2", "m3"]
+
+    @property
+    def spared(self):
+        """The voters that must stay healthy: they lack the fault, and form a quorum."""
+        names = set(self.voters) - set(self.victims)
+        return names if 2 * len(names) > len(self.voters) and self.fault not in ALARMS else set()
+
+    @property
+    def is_comparable(self):
+        """Upstream fences no member, and has no reserve for a disk without a free byte."""
+        return self.fault not in ("fenced", "no_free_byte")
 
 
 def _rows():
@@ -80,6 +91,8 @@ class Site(contextlib.ExitStack):
         for member in self.members:
             member.metrics_url = f"{member.url.rpartition(':')[0]}:{free_port()}"
             member.flags += [f"--listen-metrics-urls={member.metrics_url}", "--bcrypt-cost=4", "--auth-token-ttl=3600", "--strict-reconfig-check=false"]
+            if member not in self.victims:
+                member.flags.append("--unsafe-no-fsync")  # The host's busy disk must not add a fault.
 
     def start(self):
         self.cluster.start()
@@ -95,11 +108,14 @@ class Site(contextlib.ExitStack):
         wait_until(lambda: "not_decided" not in get(self.voters[0].url, "/version")[1], "a cluster version")
 
     def settle(self):
+        """Makes m1 the leader, and logs in."""
+        def is_tolerant():
+            self.cluster.lead(self.voters[0])
+            return self.voters[0].metric("etcdc_server_failure_tolerance") == len(self.voters) // 2
+
         self.cluster.lead(self.voters[0])
         log_in(self)
-        if self.is_ours:
-            wait_until(lambda: self.cluster.lead(self.voters[0]) or self.voters[0].metric("etcdc_server_failure_tolerance") == len(self.voters) // 2,
-                       "the full failure tolerance")
+        assert not self.is_ours or within(WAIT_SECONDS, is_tolerant), "the failure tolerance stays reduced"
 
     def disarm(self):
         for alarm in post(self, self.voters[0], "maintenance/alarm").get("alarms", ()):
@@ -157,16 +173,11 @@ def stalled(site):
 
 def full(site):
     """With "no_free_byte", the members still have their preallocated space. With "full", large puts use it up."""
-    def resize(point, size):
-        subprocess.run(["mount", "-o", f"remount,size={size}", point], check=True)
-
-    points = [mounted(16 << 30, "tmpfs") for _ in site.victims]
+    points = [mounted((100 if site.is_ours else 140) << 20, "tmpfs") for _ in site.victims]  # Upstream preallocates 128 MB.
     for member, point in zip(site.victims, points):
         member.data_dir = f"{point}/data"
     yield site.start()
     for point in points:
-        space = os.statvfs(point)
-        resize(point, (space.f_blocks - space.f_bfree) * space.f_frsize + (8 << 20))
         fill(point, 0)
     failures = 0
     for _ in range(100 if site.row.fault == "full" else 0):
@@ -175,7 +186,7 @@ def full(site):
             break
     yield
     for point in points:
-        resize(point, 16 << 30)
+        subprocess.run(["mount", "-o", "remount,size=1g", point], check=True)
 
 
 def fenced(site):

@@ -12,12 +12,13 @@ import collections
 import re
 
 from health_rows import ALARMS, DISABLING, FSYNC_MS
-from health_signals import GATE, LIVENESS, STOCK, Cell
+from health_signals import GATE, LIVENESS, READ, STOCK, Cell
 
 SUMMARIES = ("diagnose", "top")  # They may warn of a busy machine, and of faults in the last 15 minutes.
+PRESENCE = ("/version", "gRPC default")  # They claim only that a member serves some requests.
 IGNORING_NOSPACE = ("/readyz", "gRPC readyz", "/health?exclude=NOSPACE")
-READINESS = (*IGNORING_NOSPACE, "/health", "endpoint health", STOCK)
-UPSTREAM_NAMES = {"gRPC readyz": "/readyz", STOCK: "endpoint health"}
+READINESS = (*IGNORING_NOSPACE, "/health", "gRPC health", "endpoint health", STOCK)
+UPSTREAM_NAMES = {"gRPC readyz": "/readyz", "gRPC health": "/health", STOCK: "endpoint health"}
 
 
 def cells(look):
@@ -31,9 +32,9 @@ def upstream_verdicts(look, cell, *other_ways):
 
 
 def claims(row, looks):
-    """The cells that say that a member may stop. The tolerance cannot know of a hung disk before a write."""
+    """The cells that say that a member may stop. The tolerance cannot know of a hung disk before a write, and is not about alarms."""
     return [(when, cell) for when, look in looks.items() for cell in cells(look) if cell.passes and len(row.voters) >= 3 and
-            (cell.signal == GATE or (cell.signal == "failure tolerance" and when != "idle"))]
+            (cell.signal == GATE or (cell.signal == "failure tolerance" and when != "idle" and row.fault not in ALARMS))]
 
 
 def unhealthy(row, look):
@@ -45,6 +46,8 @@ def unhealthy(row, look):
             is_wrong = cell.text.startswith("critical")
         elif cell.signal in ("Status", "failure tolerance") and row.variant != "idle" and cell.way != "root":
             is_wrong = False  # They need a permission.
+        elif cell.signal == GATE and row.variant != "idle" and not cell.way:
+            is_wrong = False  # The member list needs a login, as with upstream.
         elif cell.signal == "failure tolerance":
             is_wrong = cell.passes != (len(row.voters) == 3)
         elif row.variant == "learner" and (cell.member == "m4" or cell.signal == GATE):
@@ -57,22 +60,25 @@ def unhealthy(row, look):
 
 def truth(row, look):
     """The row has reached its state, and a fault of a minority leaves the others alone."""
-    healthy = set(row.voters) - set(row.victims)
-    has_quorum = 2 * len(healthy) > len(row.voters)
-    if row.fault in ALARMS or (row.fault in DISABLING and not has_quorum):
+    if row.fault in ALARMS or (row.fault in DISABLING and not row.spared):
         if look["writers"]:
             yield f"puts succeed at {look['writers']}", None
-    elif has_quorum or row.fault in FSYNC_MS:
-        if failing := (set(row.voters) if row.fault in ("stalled", *FSYNC_MS) else healthy) - set(look["writers"]):
+    elif row.spared or row.fault in FSYNC_MS:
+        if failing := (set(row.voters) if row.fault in ("stalled", *FSYNC_MS) else row.spared) - set(look["writers"]):
             yield f"puts fail at {sorted(failing)}", None
-        yield from (("fails at a healthy member", cell) for cell in cells(look) if cell.member in healthy and cell.signal in READINESS and not cell.passes)
+        yield from (("fails at a healthy member", cell) for cell in cells(look) if cell.member in row.spared and cell.signal in READINESS and not cell.passes)
 
 
 def rule_1(row, look, theirs):
+    readers = {cell.member for cell in cells(look) if cell.signal == READ and cell.passes}
     for cell in cells(look):
         if cell.signal in LIVENESS:
             if not cell.passes and cell.member in look.get("writers", ()):
                 yield "fails at a member that serves", cell
+        elif cell.signal in PRESENCE and cell.member in readers:
+            continue
+        elif cell.member in row.spared:
+            continue  # Upstream fails there only if it loses the check's own request with its leader.
         elif cell.passes and theirs and row.fault not in ("healthy", *FSYNC_MS):
             # If root passes, upstream has only refused this user.
             if (verdicts := upstream_verdicts(theirs, cell, "root")) and not any(verdicts):
@@ -125,7 +131,7 @@ def _judge(row, ours, upstream):
     yield "rule 4", rule_4(row, list(ours["looks"].values())[-1], ours["alerts"])
     if "recovered" in ours:
         yield "recovery", unhealthy(row, ours["recovered"])
-        yield "recovery", [(f"{alert} still fires after 5 minutes", None) for alert in ours["later alerts"] if alert.startswith("critical")]
+        yield "recovery", [(f"{alert} still fires after two minutes", None) for alert in ours["later alerts"] if alert.startswith("critical")]
 
 
 def violations(row, ours, upstream):

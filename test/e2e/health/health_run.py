@@ -14,22 +14,15 @@ from pathlib import Path
 from harness import IS_LONG, WAIT_SECONDS, run, test
 from health_rows import FAULTS, ROWS, Site
 from health_rules import claims, unhealthy
-from health_signals import SCRAPE_SECONDS, alerts, concurrently, get, log_in, put, read_signals, scrape
+from health_signals import SCRAPE_SECONDS, alerts, concurrently, get, log_in, put, read_signals, scrape, within
 
 NOTICE_SECONDS = 10  # rule 1
 OUTAGE_SCRAPES = 120 // SCRAPE_SECONDS  # rule 4
-RECOVERY_SCRAPES = 300 // SCRAPE_SECONDS
+RECOVERY_SCRAPES = 120 // SCRAPE_SECONDS
 QUIET_SECONDS = 5  # A new cluster has then written its versions, and committed its databases.
 ELECTION_SECONDS = 30
 
 NAME, PROGRAMS, UPSTREAM, FILE = (sys.argv.pop(1) for _ in range(4))
-
-
-def within(seconds, condition):
-    end = time.monotonic() + seconds
-    while not (holds := condition()) and time.monotonic() < end:
-        time.sleep(1)
-    return holds
 
 
 def repeat(function, seconds, stop):
@@ -46,8 +39,8 @@ def writers(site):
     return [member.name for member, works in zip(site.voters, concurrently([partial(put, site, member) for member in site.voters])) if works]
 
 
-def look(site):
-    cells, names = concurrently([partial(read_signals, site, UPSTREAM), partial(writers, site)])
+def look(site, diagnosers):
+    cells, names = concurrently([partial(read_signals, site, UPSTREAM, diagnosers), partial(writers, site)])
     return {"cells": cells, "writers": names}
 
 
@@ -65,15 +58,15 @@ def recover(site, seen):
         return all(get(member.url, "/health")[0] == 200 for member in site.members)
 
     def has_recovered():
-        seen["recovered"] = look(site)
+        seen["recovered"] = look(site, site.users[-1:])
         return not list(unhealthy(site.row, seen["recovered"]))
 
     for member in set(site.members) - set(site.cluster.running()):
         member.start(wait=False)
     log_in(site)
     within(WAIT_SECONDS, is_ready)
-    log_in(site)  # A member that has installed a snapshot lacks the earlier tokens.
-    within(WAIT_SECONDS, lambda: has_recovered() or time.sleep(4))
+    site.settle()  # It logs in again. A member that has installed a snapshot lacks the earlier tokens.
+    within(WAIT_SECONDS, has_recovered, NOTICE_SECONDS)
     site.cluster.check()
 
 
@@ -95,7 +88,7 @@ def observe(site, seen):
     if site.is_ours:
         repeat(lambda: scrapes.append(scrape(site)), SCRAPE_SECONDS, stop)
     time.sleep(NOTICE_SECONDS)
-    looks["10 s"] = look(site)
+    looks["10 s"] = look(site, site.users)
     seen["exited"] = [member.name for member in site.members if member not in site.cluster.running()]
     if not site.is_ours:
         return
@@ -104,7 +97,7 @@ def observe(site, seen):
     lasts = IS_LONG and not looks["10 s"]["writers"]
     assert within(300, lambda: len(scrapes) > (OUTAGE_SCRAPES if lasts else 1))
     if lasts:
-        looks["2 min"] = look(site)
+        looks["2 min"] = look(site, site.users)
     stop.set()
     count = 1 + OUTAGE_SCRAPES * (10 if row.fault == "no_free_byte" else 1)
     history = (scrapes + scrapes[-1:] * count)[:count]

@@ -5,6 +5,7 @@ import http.client
 import json
 import re
 import subprocess
+import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
@@ -20,6 +21,7 @@ RULES = Path(ROOT, "monitoring/etcd.rules.yml")
 LIVENESS = ("/livez", "/health?serializable=true")
 PROBES = (*LIVENESS, "/readyz", "/health", "/health?exclude=NOSPACE")
 GATE = "endpoint health --cluster"  # the documented check between restarts
+READ = "serializable read"  # no signal, but the truth of whether a member serves anyone
 STOCK = "upstream's endpoint health"
 
 
@@ -29,6 +31,14 @@ class Cell(NamedTuple):
     way: str  # the user, or "metrics port"; "" is the client port without a login
     passes: bool
     text: str
+
+
+def within(seconds, condition, pause=1):
+    """Unlike wait_until(), it polls rarely, and returns the last result."""
+    end = time.monotonic() + seconds
+    while not (holds := condition()) and time.monotonic() < end:
+        time.sleep(pause)
+    return holds
 
 
 def concurrently(functions):
@@ -70,12 +80,17 @@ def _probe(member, path, way=""):
 def _grpc_health(member, service):
     with contextlib.closing(Client(member)) as client:
         code, _, reply = client.call("/grpc.health.v1.Health/Check", message(f1=service), timeout=TIMEOUT_SECONDS)
-    return [Cell(f"gRPC {service or 'health'}", member.name, "", reply == message(f1=1), f"{code} {reply}")]
+    return [Cell(f"gRPC {service or 'default'}", member.name, "", reply == message(f1=1), f"{code} {reply}")]
 
 
 def _status(site, member, user):
     errors = post(site, member, "maintenance/status", user).get("errors")
     return [Cell("Status", member.name, user, not errors, str(errors or "no errors"))]
+
+
+def _local_read(site, member):
+    errors = post(site, member, "kv/range", key="bm9uZQ==", serializable=True).get("errors")
+    return [Cell(READ, member.name, "", not errors, str(errors))]
 
 
 def _tolerance(member):
@@ -84,8 +99,10 @@ def _tolerance(member):
 
 
 def _etcdctl(programs, members, user, command):
-    endpoints = [f"--endpoints={member.url}" for member in members[1:]]
-    return ctl(members[0], *endpoints, *[f"--user={user}:{PASSWORD}"] * bool(user), *command.split(), binary=f"{programs}/etcdctl", check=False)
+    flags = [f"--endpoints={member.url}" for member in members[1:]]
+    if user:
+        flags += [f"--user={user}:{PASSWORD}", f"--dial-timeout={2 * TIMEOUT_SECONDS}s"]  # A login on a busy machine can exceed the default.
+    return ctl(members[0], *flags, *command.split(), binary=f"{programs}/etcdctl", check=False)
 
 
 def _endpoint_health(site, programs, user, signal="endpoint health"):
@@ -115,12 +132,12 @@ def _diagnose(site, user):
 
 def _top(site, user):
     """The web UI shows the same state."""
-    status, output, error = _etcdctl(site.programs, site.voters, user, "top --interval=100ms -w json")
+    status, output, error = _etcdctl(site.programs, site.voters, user, "top --once -w json")
     state = json.loads(output)["state"] if status == 0 else error
     return [Cell("top", "", user, state == "healthy", state)]
 
 
-def read_signals(site, upstream, is_idle=False):
+def read_signals(site, upstream, diagnosers=(), is_idle=False):
     """Returns all cells. In an idle cluster, probes come first, because a command may write and so reveal a hung disk."""
     probes, commands = [], []
     for member in site.members:
@@ -129,11 +146,15 @@ def read_signals(site, upstream, is_idle=False):
         probes += [partial(_status, site, member, user) for user in site.users]
         probes.append(partial(_grpc_health, member, ""))
         if site.is_ours:
-            probes += [partial(_grpc_health, member, "readyz"), partial(_tolerance, member)]
+            probes += [partial(_grpc_health, member, "readyz"), partial(_grpc_health, member, "health"), partial(_tolerance, member),
+                       partial(_local_read, site, member)]
     for user in site.users:
         commands += [partial(_gate, site, user), partial(_endpoint_health, site, site.programs, user)]
         if site.is_ours:
-            commands += [partial(command, site, user) for command in (_listed_tolerance, _diagnose, _top)]
+            commands.append(partial(_listed_tolerance, site, user))
+    # These two cost more CPU time than all others, so the caller chooses their users.
+    if site.is_ours and diagnosers:
+        commands += [partial(_diagnose, site, user) for user in diagnosers] + [partial(_top, site, diagnosers[-1])]
     if site.is_ours and upstream:
         commands.append(partial(_endpoint_health, site, upstream, site.users[-1], STOCK))
     found = concurrently(probes) + concurrently(commands) if is_idle else concurrently(probes + commands)
@@ -146,7 +167,8 @@ def scrape(site):
     found = {}
     for member, (status, text) in zip(site.members, concurrently([partial(get, member.url, "/metrics") for member in site.members])):
         for name, labels, value in re.findall(r"^(\w+)(?:\{(.*)\})? (\S+)$", f"{text}\nup {int(status == 200)}", re.M):
-            if name in names and not (name.startswith("grpc_") and value == "0"):  # There are hundreds of those.
+            # Histograms and unused gRPC counters are hundreds of series, and raise no critical alert.
+            if name in names and not name.endswith("_bucket") and not (name.startswith("grpc_") and value == "0"):
                 found[f'{name}{{job="etcd",instance="{member.name}",{labels}}}'] = f"{float(value):f}"
     return found
 

@@ -42,8 +42,7 @@ def observe(row, programs, upstream):
 def fails(row, upstream):
     shutil.rmtree(Path(ROOT, "build/health", row.name), ignore_errors=True)
     ours, lines = observe(row, BUILD, upstream)
-    # Upstream fences no member: it serves the wrong data, and passes every check.
-    theirs, errors = observe(row, upstream, upstream) if upstream and row.fault != "fenced" else ({"looks": {}}, [])
+    theirs, errors = observe(row, upstream, upstream) if upstream and row.is_comparable else ({"looks": {}}, [])
     lines += errors + violations(row, ours, theirs)
     print("".join(f"# {row.name}: {line}\n" for line in lines or ["passed" if ours["looks"] else "skipped"]), end="", flush=True)
     return bool(lines)
