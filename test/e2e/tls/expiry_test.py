@@ -6,7 +6,7 @@ import shutil
 import subprocess
 import time
 
-from harness import Server, contains, equal, free_port, run, test, wait_until
+from harness import Server, contains, equal, free_port, long_tier, run, test, wait_until
 from certificates import Authority, SecureServer, openssl
 from auth_clients import request
 from cluster import Cluster
@@ -129,6 +129,14 @@ def check_config_names_a_missing_usage_only_if_it_is_needed():
 
 
 @test
+def a_single_member_works_without_the_usage_for_dialing():
+    authority, member = Authority(days=365), with_peer_tls("m1")
+    member.flags = [*files("peer-", authority.sign("peer", use="serverAuth")), f"--peer-trusted-ca-file={authority.ca}"]
+    equal([one["severity"] for one in diagnose(member.start())["findings"] if one["rule"] == "certificate-usage"], ["info"])
+
+
+@test
+@long_tier
 def diagnose_names_a_missing_usage_before_and_after_a_restart():
     authority = Authority(days=365)
     flags = [*files("peer-", authority.sign("peer", "IP:127.0.0.1")), f"--peer-trusted-ca-file={authority.ca}"]
@@ -139,12 +147,9 @@ def diagnose_names_a_missing_usage_before_and_after_a_restart():
     contains(first_finding(leader, "certificate-usage", None)["summary"], "clientAuth")
     restarted.stop()
     restarted.start(wait=False)
-    wait_until(lambda: "incompatible key usage" in leader.logged(), "a rejected handshake")
+    wait_until(lambda: "clients wait until" in restarted.logged(), "the failure to rejoin")
     equal(restarted.metric("etcd_server_has_leader"), 0)
     first_finding(leader, "certificate-usage", None)
-
-    alone = Cluster(flags=flags, members=[with_peer_tls("alone")]).start().members[0]
-    equal([one["severity"] for one in diagnose(alone)["findings"] if one["rule"] == "certificate-usage"], ["info"])
 
     authority.sign("peer", "IP:127.0.0.1")
     restarted.wait_healthy()
