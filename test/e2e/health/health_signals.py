@@ -99,9 +99,8 @@ def _tolerance(member):
 
 
 def _etcdctl(programs, members, user, command):
-    flags = [f"--endpoints={member.url}" for member in members[1:]]
-    if user:
-        flags += [f"--user={user}:{PASSWORD}", f"--dial-timeout={2 * TIMEOUT_SECONDS}s"]  # A login on a busy machine can exceed the default.
+    flags = [f"--endpoints={member.url}" for member in members[1:]] + [f"--user={user}:{PASSWORD}"] * bool(user)
+    flags.append(f"--dial-timeout={TIMEOUT_SECONDS}s")  # A login on a busy machine can exceed the default.
     return ctl(members[0], *flags, *command.split(), binary=f"{programs}/etcdctl", check=False)
 
 
@@ -152,12 +151,12 @@ def read_signals(site, upstream, diagnosers=(), is_idle=False):
         commands += [partial(_gate, site, user), partial(_endpoint_health, site, site.programs, user)]
         if site.is_ours:
             commands.append(partial(_listed_tolerance, site, user))
-    # These two cost more CPU time than all others, so the caller chooses their users.
-    if site.is_ours and diagnosers:
-        commands += [partial(_diagnose, site, user) for user in diagnosers] + [partial(_top, site, diagnosers[-1])]
     if site.is_ours and upstream:
         commands.append(partial(_endpoint_health, site, upstream, site.users[-1], STOCK))
     found = concurrently(probes) + concurrently(commands) if is_idle else concurrently(probes + commands)
+    # These two cost more CPU time than all others, so they run afterwards, and the caller chooses their users.
+    if site.is_ours and diagnosers:
+        found += concurrently([partial(_diagnose, site, user) for user in diagnosers] + [partial(_top, site, diagnosers[-1])])
     return [cell for cells in found for cell in cells]
 
 
