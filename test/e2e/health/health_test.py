@@ -19,9 +19,9 @@ from harness import BUILD, E2E, IS_LONG, IS_SHORT, ROOT, equal, official, run, s
 from health_rows import ROWS
 from health_rules import violations
 
-SAMPLE = "dead-followers-busy stalled-followers-idle stalled-follower-idle"
+SAMPLE = "stalled-followers-busy" + ("" if IS_SHORT else " dead-followers-busy stalled-follower-idle")
 PATTERNS = (os.environ.get("HEALTH_ROWS") or ("*" if IS_LONG else SAMPLE)).split()
-JOBS = int(os.environ.get("HEALTH_JOBS") or 20)
+JOBS = int(os.environ.get("HEALTH_JOBS") or 16)
 _starting = threading.Lock()
 
 
