@@ -169,6 +169,21 @@ static struct tls *load_certificates(struct check *check, tls_reader *read)
     return tls;
 }
 
+/* Returns false for a single member, which dials no peer. Its cluster may have grown since. */
+static bool expects_peers(const struct config *config)
+{
+    struct slice rest = slice_str(config->initial_cluster);
+    bool expects = rest.len == 0 || config->join.count > 0; /* Discovery leaves the list empty. */
+    while (rest.len > 0) {
+        struct slice member;
+        struct slice name;
+        rest = slice_split(rest, ',', &member);
+        slice_split(member, '=', &name);
+        expects = expects || !slice_eq_str(name, config->name);
+    }
+    return expects;
+}
+
 static void check_certificates(struct check *check)
 {
     static const char *const uses[] = {"peer", "peer", "client", "client"};
@@ -186,8 +201,16 @@ static void check_certificates(struct check *check)
                       log_str("use", uses[i]));
             check->is_faulty = true;
         }
+        check->missing_usage = tls_expiry_missing_usage(expiry);
+        if (check->missing_usage != NULL && strcmp(uses[i], "peer") == 0 && !check->is_proxy &&
+            expects_peers(check->config)) {
+            LOG_ERROR(&check->log,
+                      "the member could not join its cluster, because the peer certificate lacks "
+                      "an extended key usage",
+                      log_str("usage", check->missing_usage));
+            check->is_faulty = true;
+        }
     }
-    check->missing_usage = tls_expiry_missing_usage(expiry);
     tls_expiry_free(&expiry);
     for (size_t i = 0; i < ARRAY_LEN(uses); i++) {
         tls_destroy(&loaded[i]);

@@ -129,10 +129,15 @@ def check_config_names_a_missing_usage_only_if_it_is_needed():
 
 
 @test
-def a_single_member_works_without_the_usage_for_dialing():
+def only_a_single_member_works_without_the_usage_for_dialing():
     authority, member = Authority(days=365), with_peer_tls("m1")
     member.flags = [*files("peer-", authority.sign("peer", use="serverAuth")), f"--peer-trusted-ca-file={authority.ca}"]
     equal([one["severity"] for one in diagnose(member.start())["findings"] if one["rule"] == "certificate-usage"], ["info"])
+    member.stop()
+    equal(check(member)[0], 0)
+    member.flags.append(f"--initial-cluster=m1={member.peer_url},m2=https://127.0.0.1:1")
+    code, output = check(member)
+    equal((code, "could not join" in output), (1, True), output)
 
 
 @test
