@@ -34,7 +34,8 @@ groups:
         expr: |
           sum by (job) (rate(etcd_server_proposals_failed_total{job=~".*etcd.*"}[1m])) > 0
             unless sum by (job) (changes(etcd_server_proposals_applied_total[1m])) > 0
-          or sum by (job) (rate(grpc_server_handled_total{job=~".*etcd.*", grpc_method=~"Put|Txn", grpc_code=~"ResourceExhausted|Unavailable|DataLoss"}[1m])) > 0
+          or sum by (job) (rate(grpc_server_handled_total{job=~".*etcd.*", grpc_method=~"Put|Txn", grpc_code=~"ResourceExhausted|Unavailable|DataLoss"}[1m])
+                           unless on (job, instance) etcdc_server_is_read_replica == 1) > 0
             unless sum by (job) (rate(etcd_mvcc_put_total[1m])) > 0
         for: 1m
         labels: {severity: critical}

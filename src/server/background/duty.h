@@ -223,8 +223,6 @@ void server__publish_after_snapshot(struct server *server);
 void server__move_leader(struct server *server, struct server_request *request);
 /* Makes a leader hand over to another member, because its own state is not fit to lead. */
 void server__yield(struct server *server);
-/* Returns true if the database commit in flight has outlasted the request timeout, and its size does not explain that. */
-bool server__commit_is_overdue(const struct server *server);
 /* Starts a leadership transfer to the voter `target`. */
 void server__transfer(struct server *server, raft_id target);
 /* Returns true once server_hand_over() has been called, which precedes a stop. */

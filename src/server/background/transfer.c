@@ -88,15 +88,6 @@ uint64_t server_log_hangs_ns(const struct server *server)
     return node_stalled_ns(server->node);
 }
 
-bool server__commit_is_overdue(const struct server *server)
-{
-    uint64_t bytes;
-    mono_ns began = backend_commit_began(server->machine->backend, &bytes);
-    mono_ns now = loop_now(server->loop);
-    return began != 0 && now > began + (uint64_t)config_request_timeout_ns(server->config) &&
-           now > began + bytes * COMMIT_NS_PER_BYTE;
-}
-
 /* Raft gives a transfer up after an election timeout, and then the next is asked. */
 void server__yield(struct server *server)
 {
@@ -147,7 +138,10 @@ static bool track_database(struct server *server)
     struct transfers *transfers = server->duties->transfers;
     uint64_t bytes;
     mono_ns began = backend_commit_began(server->machine->backend, &bytes);
-    bool is_stalled = server__commit_is_overdue(server) && !transfers->was_hanging;
+    uint64_t allowed_ns =
+        (uint64_t)config_request_timeout_ns(server->config) + bytes * COMMIT_NS_PER_BYTE;
+    bool is_stalled =
+        began != 0 && loop_now(server->loop) > began + allowed_ns && !transfers->was_hanging;
     if (is_stalled && !transfers->was_database_stalled) {
         LOG_WARN(&server->log,
                  "the disk is stalled: a commit of the database has taken longer than the request "

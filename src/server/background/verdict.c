@@ -8,6 +8,9 @@
 
 #include "server/background/duties.h"
 
+/* At this rate of 4 MB/s, the largest commit takes less than 10 s. */
+#define COMMIT_NS_PER_BYTE 250
+
 /* An index that follows another. */
 struct pursuit {
     raft_index index;
@@ -95,6 +98,14 @@ static const char *service_fault(const struct server *server)
     return server->has_published ? NULL : "this member has not joined its cluster since its start";
 }
 
+static bool is_commit_stalled(const struct server *server)
+{
+    uint64_t bytes = 0;
+    mono_ns began = backend_commit_began(server->machine->backend, &bytes);
+    mono_ns now = loop_now(server->loop);
+    return began != 0 && now > began + fault_ns(server) && now > began + bytes * COMMIT_NS_PER_BYTE;
+}
+
 static const char *storage_fault(const struct server *server)
 {
     if (server_space_level(server) != SPACE_OK || space_lacks_for_snapshot(server)) {
@@ -105,7 +116,7 @@ static const char *storage_fault(const struct server *server)
     if (server_log_hangs_ns(server) >= fault_ns(server)) {
         return "this member's WAL disk is stalled";
     }
-    return server__commit_is_overdue(server) ? "this member's database disk is stalled" : NULL;
+    return is_commit_stalled(server) ? "this member's database disk is stalled" : NULL;
 }
 
 struct verdict server_verdict(const struct server *server)

@@ -11,6 +11,8 @@
 
 /* The status only explains a failure, so it must add little to the command's timeout. */
 #define EXPLANATION_NS (500 * NS_PER_MS)
+/* A gRPC proxy passes each request to another member, and so soon to the leader. */
+#define PROXY_ATTEMPTS 20
 #define TOLERANCE_POLL_NS (100 * NS_PER_MS)
 
 void ctl__warn_of_clusters(struct ctl *ctl, const struct endpoint_seen *list, size_t count)
@@ -48,6 +50,7 @@ struct probe {
     mono_ns deadline;
     uint64_t took_ns;
     uint64_t cluster_id; /* 0: it did not say */
+    uint64_t member_id;  /* likewise */
     bool has_status;
     /* These are used only if the user may not list the alarms. */
     struct surveyor *surveyor;
@@ -62,6 +65,7 @@ struct health_check {
     size_t count;
     size_t answered;
     bool is_over;
+    bool is_partial; /* Neither the leader nor all voters have been asked. */
 };
 
 static struct client_options options_of(const struct probe *probe)
@@ -193,6 +197,7 @@ static void probe_alarms(void *ctx, const struct client_result *result, void *re
     }
     const Etcdserverpb__AlarmResponse *alarms = reply;
     probe->cluster_id = alarms->header == NULL ? 0 : alarms->header->cluster_id;
+    probe->member_id = alarms->header == NULL ? 0 : alarms->header->member_id;
     if (alarms->n_alarms == 0) {
         ask_status(probe, probe->deadline, probe_status);
         return;
@@ -281,23 +286,42 @@ static const char *weakness_in(const Etcdcpb__ReportResponse *report)
     return 2 * reached <= voters + 2 ? "a follower reaches too few of the other voters" : NULL;
 }
 
+/* Returns true if every voter has passed at some endpoint. */
+static bool covers_voters(const struct health_check *check, const Etcdcpb__ReportResponse *report)
+{
+    for (size_t i = 0; i < report->n_members; i++) {
+        bool is_covered = report->members[i]->islearner;
+        for (size_t k = 0; k < check->count; k++) {
+            is_covered = is_covered || check->probes[k].member_id == report->members[i]->id;
+        }
+        if (!is_covered) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* The leader decides, unless it runs upstream etcd or is behind a shared URL. */
-static const char *find_weakness(const struct health_check *check)
+static const char *find_weakness(struct health_check *check)
 {
     Etcdcpb__ReportRequest request = ETCDCPB__REPORT_REQUEST__INIT;
     const char *weakness = NULL;
     request.omits_activity = true;
-    for (size_t i = 0; i < check->count; i++) {
+    for (size_t i = 0; i < check->count * (check->is_partial ? PROXY_ATTEMPTS : 1); i++) {
+        const struct probe *probe = &check->probes[i % check->count];
         struct ctl_rpc rpc = {
             .method = METHOD_REPORT, .request = &request, .deadline = ctl__deadline(check->ctl)};
-        if (!check->probes[i].has_status) {
+        if (!probe->has_status) {
             continue; /* The report needs the same permission. */
         }
-        if (!ctl__call(check->ctl, check->probes[i].client, &rpc)) {
-            weakness = rpc.status == GRPC_UNIMPLEMENTED ? weakness : rpc.error;
+        if (!ctl__call(check->ctl, probe->client, &rpc)) {
+            if (rpc.status != GRPC_UNIMPLEMENTED) {
+                return rpc.error;
+            }
             continue;
         }
         const Etcdcpb__ReportResponse *report = rpc.reply;
+        check->is_partial = report->failure_tolerance == NULL && !covers_voters(check, report);
         if (report->failure_tolerance != NULL) {
             return weakness_in(report);
         }
@@ -308,13 +332,17 @@ static const char *find_weakness(const struct health_check *check)
 
 /* Healthy endpoints show neither a broken link between followers nor a voter that has never started. The leader learns
  * of a restored link only within seconds, so a weakness counts if it outlasts the command's timeout. */
-static const char *find_lasting_weakness(const struct health_check *check)
+static const char *find_lasting_weakness(struct health_check *check)
 {
     mono_ns deadline = ctl__deadline(check->ctl);
     const char *weakness = find_weakness(check);
     while (weakness != NULL && env_now_mono(check->ctl->env) < deadline) {
         ctl__sleep(check->ctl, TOLERANCE_POLL_NS);
         weakness = find_weakness(check);
+    }
+    if (check->is_partial) {
+        buf_append_str(&check->ctl->err, "Warning: these endpoints do not reach every voter, so it "
+                                         "is unknown whether one may be stopped\n");
     }
     return weakness;
 }
