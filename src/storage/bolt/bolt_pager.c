@@ -9,6 +9,7 @@
  * the mapped size there, and remapping is rare. An old map lives until no view refers to it. */
 #include "storage/bolt/bolt_priv.h"
 
+#include "env/file_nowait.h"
 #include "storage/bolt/bolt_observer.h"
 
 #include <inttypes.h>
@@ -264,6 +265,40 @@ FALLIBLE bolt__page_get(struct bolt_tx *tx, uint64_t pgno, enum bolt_extent exte
     return is_moved ? ERR_OK : bolt__verify_page(tx, pgno, out, extent);
 }
 
+/* Unlike bolt__is_cached(), it remembers nothing, so any thread may call it. */
+static bool is_resident(const struct bolt_tx *tx, uint64_t offset, size_t len)
+{
+    struct slice map = slice_of(tx->view->map->base, tx->view->map->len);
+    uint64_t first = offset / FILE_CACHE_UNIT;
+    uint64_t cached = 0;
+    for (uint64_t unit = first; unit * FILE_CACHE_UNIT < offset + len; unit++) {
+        if (unit == first || unit % 64 == 0) {
+            cached = file_cached(tx->db->file, map, unit / 64 * 64 * FILE_CACHE_UNIT);
+        }
+        if ((cached >> (unit % 64) & 1) == 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Cached bytes stay readable while the disk hangs. */
+static FALLIBLE read_at(const struct bolt_tx *tx, uint8_t *to, size_t len, uint64_t offset,
+                        struct errbuf *why)
+{
+    if (tx->view->map != NULL) {
+        enum err err = file_try_pread(tx->db->file, to, len, offset, why);
+        if (err != ERR_AGAIN) {
+            return err;
+        }
+        if (tx->is_no_wait || is_resident(tx, offset, len)) {
+            memcpy(to, tx->view->map->base + offset, len);
+            return ERR_OK;
+        }
+    }
+    return file_pread_all(tx->db->file, to, len, offset, why);
+}
+
 /* `len` more bytes of the page, behind the `had` first ones. */
 static FALLIBLE copy_bytes(struct bolt_tx *tx, uint64_t pgno, uint8_t **buffer, size_t *cap,
                            size_t had, size_t len)
@@ -274,8 +309,7 @@ static FALLIBLE copy_bytes(struct bolt_tx *tx, uint64_t pgno, uint8_t **buffer, 
         *buffer = mem_realloc(*buffer, had + len);
         *cap = had + len;
     }
-    enum err err =
-        file_pread_all(tx->db->file, *buffer + had, len, (pgno << tx->db->page_shift) + had, &why);
+    enum err err = read_at(tx, *buffer + had, len, (pgno << tx->db->page_shift) + had, &why);
     return err == ERR_OK ? ERR_OK : bolt__tx_error(tx, err, "%s", why.text);
 }
 

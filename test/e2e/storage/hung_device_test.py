@@ -1,0 +1,68 @@
+"""Cached data stays readable while the block device hangs. bench/bench-availability tests whole clusters on such a device."""
+import os
+import subprocess
+from pathlib import Path
+
+from harness import Server, ctl, equal, run, test, wait_until, which
+from hung_device import HungDevice
+
+KEYS = 600  # A shorter list, or one in a database below 16 MiB, is read through the map.
+NOBODY = 65534
+
+
+def load(server):
+    for number in range(18):
+        ctl(server, "put", f"filler{number}", stdin="x" * 1_000_000)
+    for prefix, size in ("small", 500), ("large", 2000):  # The loop reads the first, and the reader threads the second.
+        ctl(server, "txn", stdin="\n" + "".join(f"put {prefix}{number} {'v' * size}\n" for number in range(KEYS)) + "\n\n")
+
+
+def lists_beside_a_hung_writer(kind, is_owner):
+    with HungDevice(kind) as device:
+        server = Server(data_dir=f"{device.path}/data", flags=[f"--max-txn-ops={KEYS}"]).start()
+        database = Path(server.data_dir, "member/snap/db")
+        if not is_owner:
+            server.stop()
+            os.chown(database, NOBODY, NOBODY)
+            command = [which("setpriv"), "--bounding-set=-fowner", "--inh-caps=-fowner", *server.command()]
+            server.command = lambda: command
+            server.start()
+        load(server)
+        wait_until(lambda: server.metric("etcdc_backend_pending_bytes") == 0, "the commit")
+        database.read_bytes()
+        os.utime(database, (1, 2))
+        # As in a commit that grows or shrinks the file, a call waits for the device with the inode's lock. The last
+        # block is reserve.
+        last = database.stat().st_size - 4096
+        with open(database, "r+b") as file:
+            os.pwrite(file.fileno(), bytes(4096), last)
+        device.hang()
+        writer = subprocess.Popen([which("fallocate"), "--punch-hole", f"--offset={last}", "--length=4096", database])
+        wait_until(lambda: "State:\tD" in Path(f"/proc/{writer.pid}/status").read_text(), "a hung writer")
+        for prefix, size in ("small", 500), ("large", 2000):
+            values = ctl(server, "get", "--prefix", prefix, "--print-value-only")[1].split()
+            equal(values == ["v" * size] * KEYS, True, prefix)
+        equal(server.get("/metrics")[0], 200)
+        equal(writer.poll(), None, "the writer's status")
+        device.resume()
+        equal(writer.wait(), 0)
+        equal(database.stat().st_atime, 1, "the access time")  # Whether its update waits depends on the journal's state.
+        server.stop()
+
+
+@test
+def lists_on_ext4():
+    lists_beside_a_hung_writer("ext4", True)
+
+
+@test
+def lists_on_xfs():
+    lists_beside_a_hung_writer("xfs", True)
+
+
+@test
+def lists_of_a_database_that_another_user_owns():
+    lists_beside_a_hung_writer("ext4", False)
+
+
+run()
