@@ -2,6 +2,7 @@
 
 #include "base/digest.h"
 #include "base/mem.h"
+#include "env/posix/posix_thread.h"
 
 #define HEAD_BYTES 16
 #define BINDING_BYTES 32
@@ -18,6 +19,10 @@ struct state_file {
     bool was_unreadable;
     bool outlived_binding;
 
+    /* Held during a write. The loop takes it only in state_file_store_now(), which blocks anyway. */
+    struct posix_monitor *lock;
+    bool is_overtaken; /* The file has newer contents than `writing`. */
+
     /* The thread pool owns these while `is_writing`. */
     bool is_writing;
     struct job job;
@@ -33,11 +38,20 @@ static void report(const struct state_file *file, const char *message, const cha
              log_str("file", side_file_name(file->options.which)), log_error(cause));
 }
 
+static void write_locked(struct state_file *file, const struct buf *bytes)
+{
+    file->err = side_file_write(file->options.env->disk, file->options.dir, file->options.which,
+                                buf_slice(bytes), &file->why);
+}
+
 static void write_run(struct job *job)
 {
     struct state_file *file = CONTAINER_OF(job, struct state_file, job);
-    file->err = side_file_write(file->options.env->disk, file->options.dir, file->options.which,
-                                buf_slice(&file->writing), &file->why);
+    posix_monitor_enter(file->lock);
+    if (!file->is_overtaken) {
+        write_locked(file, &file->writing);
+    }
+    posix_monitor_leave(file->lock);
 }
 
 static void write_done(struct job *job);
@@ -49,6 +63,7 @@ static bool begin_write(struct state_file *file)
     }
     timer_stop(file->options.loop, &file->retry);
     file->is_writing = true;
+    file->is_overtaken = false;
     file->writing = file->due;
     file->due = (struct buf){0};
     file->job = (struct job){.run = write_run, .done = write_done};
@@ -132,7 +147,13 @@ void state_file_store_now(struct state_file *file, struct slice contents)
     if (begin_write(file)) {
         write_run(&file->job);
         write_done(&file->job);
+        return;
     }
+    /* The bytes stay due, so the end of the job in flight reports a failure and writes them again. */
+    posix_monitor_enter(file->lock);
+    file->is_overtaken = true;
+    write_locked(file, &file->due);
+    posix_monitor_leave(file->lock);
 }
 
 static FALLIBLE check_binding(struct state_file *file, struct wal_point point, struct errbuf *why)
@@ -175,6 +196,7 @@ struct state_file *state_file_open(const struct state_file_options *options, str
     struct errbuf why;
     char *label = mem_printf("file=\"%s\"", side_file_name(options->which));
     file->options = *options;
+    file->lock = posix_monitor_new();
     file->errors_total = metrics_counter(
         options->metrics, "etcdc_server_metadata_file_errors_total",
         "Failed reads and writes of metadata files in the member directory.", label);
@@ -222,6 +244,7 @@ void state_file_close(struct state_file **file)
     ASSERT(!(*file)->is_writing);
     timer_stop((*file)->options.loop, &(*file)->retry);
     buf_fini(&(*file)->due);
+    posix_monitor_free(&(*file)->lock);
     mem_free(*file);
     *file = NULL;
 }

@@ -44,7 +44,7 @@ bool state_file_was_unreadable(const struct state_file *file);
 bool state_file_outlived_binding(const struct state_file *file);
 /* Copies `contents` and stores them on the thread pool. Of several calls in a row, only the last may reach the disk. */
 void state_file_store(struct state_file *file, struct slice contents);
-/* Blocks until they are durable, unless the write fails or an earlier one is still being retried. */
+/* Blocks until they are durable, unless the write fails. A member that serves clients must not call it. */
 void state_file_store_now(struct state_file *file, struct slice contents);
 /* Gives up retries. A write that is due is still tried once. */
 void state_file_stop(struct state_file *file);

@@ -1,6 +1,7 @@
 #include "datadir/state_file.h"
 
 #include "env/sim/sim.h"
+#include "storage/wal/wal_release.h"
 #include "unit.h"
 
 #define SEGMENT_BYTES 1024
@@ -202,10 +203,32 @@ TEST(state_file, a_purge_keeps_the_contents_but_ends_the_binding)
     append(&f, (struct wal_write){.snapshot = &snapshot}, 1);
     f.start = (struct wal_position){snapshot.index, snapshot.term};
     wal_release_to(f.wal, snapshot.index);
+    while (wal_is_releasing(f.wal)) {
+        loop_turn(f.loop, true);
+    }
     assert_int_equal(wal_purge(f.disk, "/wal", 1, &removed, NULL), ERR_OK);
     stop(&f);
     start(&f, 2);
     assert_string_equal(buf_cstr(&f.contents), "one");
     assert_true(state_file_outlived_binding(f.file));
     teardown(&f);
+}
+
+TEST(state_file, a_blocking_store_overtakes_one_in_flight)
+{
+    for (int has_job_run = 0; has_job_run <= 1; has_job_run++) {
+        struct fixture f;
+        setup(&f, "one");
+        state_file_store(f.file, SLICE("two"));
+        state_file_store_now(f.file, SLICE("three"));
+        if (has_job_run) {
+            loop_turn(f.loop, false);
+        }
+        struct fixture crashed = {.disk = sim_disk_clone(f.disk)};
+        sim_disk_crash(crashed.disk, SIM_CRASH_LOSE, 0);
+        start(&crashed, 2);
+        assert_string_equal(buf_cstr(&crashed.contents), "three");
+        teardown(&crashed);
+        teardown(&f);
+    }
 }

@@ -16,6 +16,7 @@
 #include "machine/machine_priv.h"
 
 #include "base/planted.h"
+#include "storage/backend/backend_retire.h"
 
 /* Some 1 ms. */
 #define ROWS_PER_TURN 1000
@@ -31,28 +32,44 @@ struct replaced_state {
     struct v2store *v2;
 };
 
-bool machine_tidy(struct machine *machine)
+/* Frees a slice of everything but the backend. Returns true at the end. */
+static bool free_stores(struct replaced_state *old)
+{
+    if (!lessor_drain(old->lessor, ROWS_PER_TURN) || !mvcc_drain(old->mvcc, ROWS_PER_TURN) ||
+        !auth_drain(old->auth, ROWS_PER_TURN) || !v2store_drain(old->v2, ROWS_PER_TURN)) {
+        return false;
+    }
+    auth_close(&old->auth);
+    v2store_free(&old->v2);
+    apply_free(&old->apply);
+    alarms_close(&old->alarms);
+    mvcc_close(&old->mvcc);
+    lessor_close(&old->lessor);
+    return true;
+}
+
+bool machine__tidy(struct machine *machine, bool may_block)
 {
     LIST_FOR_EACH (&machine->replaced, link) {
         struct replaced_state *old = CONTAINER_OF(link, struct replaced_state, link);
-        if (mvcc_is_in_use(old->mvcc) || backend_is_in_use(old->backend)) {
+        if (old->mvcc != NULL && (mvcc_is_in_use(old->mvcc) || backend_is_in_use(old->backend))) {
             continue;
         }
-        if (!lessor_drain(old->lessor, ROWS_PER_TURN) || !mvcc_drain(old->mvcc, ROWS_PER_TURN) ||
-            !auth_drain(old->auth, ROWS_PER_TURN) || !v2store_drain(old->v2, ROWS_PER_TURN)) {
+        if (old->mvcc != NULL && !free_stores(old)) {
             return true;
         }
-        list_del(link);
-        auth_close(&old->auth);
-        v2store_free(&old->v2);
-        apply_free(&old->apply);
-        alarms_close(&old->alarms);
-        mvcc_close(&old->mvcc);
-        lessor_close(&old->lessor);
-        backend_close(&old->backend);
-        mem_free(old);
+        if (may_block || backend_retire(old->backend)) {
+            list_del(link);
+            backend_close(&old->backend);
+            mem_free(old);
+        }
     }
     return false;
+}
+
+bool machine_tidy(struct machine *machine)
+{
+    return machine__tidy(machine, false);
 }
 
 /* Its file has lost its name already, and goes when it is closed. */

@@ -57,7 +57,7 @@ void machine_free(struct machine **machine)
     if (m == NULL) {
         return;
     }
-    while (machine_tidy(m)) {
+    while (machine__tidy(m, true)) {
     }
     ASSERT(!machine_is_replaced(m));
     auth_close(&m->coming.auth);

@@ -105,4 +105,7 @@ void machine__repair_member_rows(struct machine *machine);
 bool machine__continue_role_delete(struct machine *machine, uint64_t *budget, struct arena *arena,
                                    struct slice *reply_out);
 
+/* install.c: machine_tidy(), which with `may_block` closes the databases on this thread. */
+bool machine__tidy(struct machine *machine, bool may_block);
+
 #endif

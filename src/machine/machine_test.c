@@ -211,7 +211,11 @@ TEST(machine, a_snapshot_takes_its_place_under_readers_watchers_and_a_defragment
     mvcc_hash_run(old_hash);
     mvcc_hash_end(&old_hash, &result);
     assert_int_equal(result.hash, want);
-    while (machine_tidy(follower.machine)) {
+    for (unsigned turn = 0; turn < 10; turn++) {
+        uint64_t operations = sim_disk_op_count(disk);
+        (void)machine_tidy(follower.machine);
+        assert_int_equal(sim_disk_op_count(disk), operations);
+        manual_settle(&follower.manual);
     }
     assert_false(machine_is_replaced(follower.machine));
 

@@ -64,15 +64,37 @@ static char *temporary_path(const struct peer_arrival *arrival)
     return mem_printf("%s/tmp%u.snap.db", arrival->peers->options.snapshot_dir, arrival->number);
 }
 
-static void remove_file(struct peer_arrival *arrival)
+/* An unfinished file that the pool deletes. It may outlive the peers. */
+struct discarded_file {
+    struct job job;
+    struct disk *disk;
+    struct file *file; /* may be NULL */
+    char *path;
+};
+
+static void discard_run(struct job *job)
 {
-    struct disk *disk = arrival->peers->options.env->disk;
-    char *path = temporary_path(arrival);
-    if (disk_exists(disk, path)) {
-        enum err ignored = disk_unlink(disk, path, NULL); /* else the next start removes it */
-        UNUSED(ignored);
-    }
-    mem_free(path);
+    struct discarded_file *discarded = CONTAINER_OF(job, struct discarded_file, job);
+    file_close(&discarded->file);
+    (void)!disk_unlink(discarded->disk, discarded->path, NULL); /* else the next start removes it */
+}
+
+static void discard_done(struct job *job)
+{
+    struct discarded_file *discarded = CONTAINER_OF(job, struct discarded_file, job);
+    mem_free(discarded->path);
+    mem_free(discarded);
+}
+
+static void remove_file(const struct peer_arrival *arrival)
+{
+    struct env *env = arrival->peers->options.env;
+    struct discarded_file *discarded = NEW(struct discarded_file);
+    discarded->job = (struct job){.run = discard_run, .done = discard_done};
+    discarded->disk = env->disk;
+    discarded->file = arrival->file;
+    discarded->path = temporary_path(arrival);
+    executor_submit(env->pool, &discarded->job);
 }
 
 /* Frees an arrival. Not to be called while the pool works for it. */
@@ -80,7 +102,7 @@ static void arrival_free(struct peer_arrival *arrival)
 {
     ASSERT(!arrival->is_writing);
     timer_stop(arrival->peers->options.loop, &arrival->keep_timer);
-    file_close(&arrival->file);
+    ASSERT(arrival->has_file || arrival->file == NULL);
     if (arrival->has_file) {
         remove_file(arrival);
     }

@@ -16,10 +16,10 @@ struct preload {
     struct server *server;
     struct executor *thread;
     struct job job;
-    struct file *file;
     uint64_t size;
     bool is_canceled;
     /* The job owns the following while it runs. */
+    struct file *file;
     uint8_t *buffer;
     uint64_t offset;
     enum err err;
@@ -33,6 +33,9 @@ static void read_step(struct job *job)
     preload->err = file_pread(preload->file, preload->buffer, STEP_BYTES, preload->offset, &count,
                               &preload->why);
     preload->offset = count < STEP_BYTES ? preload->size : preload->offset + count;
+    if (preload->err != ERR_OK || preload->offset >= preload->size) {
+        file_close(&preload->file); /* After a defragmentation, this frees the file's blocks. */
+    }
 }
 
 static void end_preload(struct server *server)
@@ -61,7 +64,7 @@ static void on_step(struct job *job)
             "failed to preload the database into the page cache; the first reads may be slower",
             log_error(preload->why.text));
     }
-    if (preload->err != ERR_OK || preload->offset >= preload->size) {
+    if (preload->file == NULL) {
         end_preload(preload->server);
     } else {
         executor_submit(preload->thread, job);

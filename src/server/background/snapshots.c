@@ -21,6 +21,7 @@
 #include "base/knob.h"
 #include "base/planted.h"
 #include "server/background/replicas.h"
+#include "storage/wal/wal_release.h"
 
 #include <inttypes.h>
 
@@ -67,6 +68,7 @@ struct snapshotter {
     struct timer purge_timer;
     struct job purge_job;
     bool is_purging;
+    bool is_purge_due;      /* once the WAL has unlocked the released segments */
     size_t keep_wals;       /* segments; 0: all */
     size_t purged;          /* segments */
     raft_index purge_index; /* applied when it began */
@@ -315,7 +317,7 @@ static void recorded(void *ctx)
     versions_saved(server->duties->versions, s->last_index);
     if (server->duties->space->wal != WAL_SPACE_OK ||
         wal_is_on_small_system(node_wal(server->node))) {
-        purge(s, 1);
+        s->is_purge_due = true;
     }
     if (s->is_forced ||
         server->machine->exempt_index >
@@ -446,6 +448,16 @@ bool snapshotter_drop_through(struct server *server, raft_index index)
     return is_new;
 }
 
+static void snapshots_turn(struct server *server)
+{
+    struct snapshotter *s = server->duties->snapshotter;
+    compact_step(server);
+    if (s->is_purge_due && !s->is_purging && !wal_is_releasing(node_wal(server->node))) {
+        s->is_purge_due = false;
+        purge(s, 1);
+    }
+}
+
 static void snapshots_tick(struct server *server)
 {
     struct snapshotter *s = server->duties->snapshotter;
@@ -548,6 +560,6 @@ static void free_snapshotter(struct server *server)
 }
 
 const struct duty snapshot_duty = {.tick = snapshots_tick,
-                                   .turn = compact_step,
+                                   .turn = snapshots_turn,
                                    .is_stopped = is_stopped,
                                    .free = free_snapshotter};

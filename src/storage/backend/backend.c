@@ -2,6 +2,7 @@
 #include "storage/backend/backend_priv.h"
 
 #include "base/failpoint.h"
+#include "storage/backend/backend_retire.h"
 
 #include <stdio.h>
 
@@ -427,6 +428,53 @@ void backend_fingerprint(const struct backend *backend, uint8_t out[BACKEND_FING
     }
 }
 
+/* The executor is serial, so this job ends after any commit or scrub that still uses the file. */
+static void retire_drain(struct job *job)
+{
+    UNUSED(job);
+}
+
+static void retire_close(struct job *job)
+{
+    struct backend *backend = CONTAINER_OF(job, struct backend, retire_job);
+    backend__defrag_close(backend);
+    bolt_close(&backend->db);
+}
+
+static void retire_done(struct job *job)
+{
+    CONTAINER_OF(job, struct backend, retire_job)->is_retire_busy = false;
+}
+
+static void retire_submit(struct backend *backend, job_fn *run)
+{
+    backend->is_retire_busy = true;
+    backend->retire_job = (struct job){.run = run, .done = retire_done};
+    executor_submit(backend->executor, &backend->retire_job);
+}
+
+bool backend_retire(struct backend *backend)
+{
+    if (backend->is_retire_busy) {
+        return false;
+    }
+    if (backend->db == NULL) {
+        return true;
+    }
+    backend->options.on_space = NULL; /* Nobody would report the end of a shortage. */
+    if (backend->is_closing) {
+        bolt_walk_free(&backend->walk);
+        bolt_read_end(&backend->tree);
+        retire_submit(backend, retire_close);
+    } else if (backend__has_committed(backend, backend__newest_batch(backend))) {
+        backend__begin_stop(backend);
+        retire_submit(backend, retire_drain);
+    } else if (!backend->is_committing) {
+        backend_retry(backend); /* The file may be kept under another name. */
+    }
+    return false;
+}
+
 void backend_close(struct backend **out)
 {
     struct backend *backend = *out;
@@ -436,6 +484,7 @@ void backend_close(struct backend **out)
     if (!backend->is_closing) {
         backend__commit_rest(backend);
     }
+    executor_close(&backend->executor); /* backend_retire() leaves it open. */
     if (backend->exit_err != ERR_OK) {
         exit_now(&backend->exit_timer);
     }

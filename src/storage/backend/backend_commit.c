@@ -435,7 +435,7 @@ void backend_forget_waiters(struct backend *backend)
     }
 }
 
-void backend__stop(struct backend *backend)
+void backend__begin_stop(struct backend *backend)
 {
     ASSERT(!backend->is_applying);
     ASSERT(backend->view_count == 0);
@@ -446,6 +446,11 @@ void backend__stop(struct backend *backend)
     backend__readers_close(backend);
     backend__scrub_stop(backend);
     backend__shrink_stop(backend);
+}
+
+void backend__stop(struct backend *backend)
+{
+    backend__begin_stop(backend);
     executor_close(&backend->executor);
     ASSERT(!backend->is_committing);
 }

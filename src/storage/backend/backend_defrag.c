@@ -51,6 +51,7 @@ enum defrag_state {
     DEFRAG_COPYING,    /* a job is in flight */
     DEFRAG_READY,      /* waits for the commit in flight */
     DEFRAG_SWAPPING,   /* a job is in flight */
+    DEFRAG_DROPPING,   /* a job is in flight, which deletes the new file */
 };
 
 struct defrag_waiter {
@@ -112,6 +113,11 @@ static void drop_all(struct defrag *defrag)
     bolt_close(&defrag->target);
     struct errbuf ignored;
     (void)!disk_unlink(defrag->backend->options.env->disk, defrag->path, &ignored);
+}
+
+static void drop_run(struct job *job)
+{
+    drop_all(CONTAINER_OF(job, struct defrag, job));
 }
 
 static FALLIBLE open_target(struct defrag *defrag)
@@ -316,12 +322,24 @@ static void finish(struct defrag *defrag, enum err err)
     answer(&refused, refused_with, refusal.text);
 }
 
+static void drop_done(struct job *job)
+{
+    struct defrag *defrag = CONTAINER_OF(job, struct defrag, job);
+    defrag->why = defrag->given_up_why;
+    finish(defrag, defrag->given_up_err);
+}
+
 /* Between two jobs, so everything is the loop's. */
 static void abandon(struct defrag *defrag)
 {
-    drop_all(defrag);
-    defrag->why = defrag->given_up_why;
-    finish(defrag, defrag->given_up_err);
+    if (defrag->state == DEFRAG_COMMITTING) {
+        drop_done(&defrag->job); /* There is no file yet. */
+    } else if (defrag->backend->is_closing) {
+        drop_all(defrag);
+        drop_done(&defrag->job);
+    } else {
+        submit(defrag, DEFRAG_DROPPING, drop_run, drop_done);
+    }
 }
 
 /* Called when a commit has ended, too. True when commits have to wait. */

@@ -133,7 +133,9 @@ struct backend {
     struct revision last_row; /* the highest put */
 
     bool is_applying;
-    bool is_closing;       /* the executor takes no more jobs */
+    bool is_closing;     /* the executor takes no more jobs, except the next one */
+    bool is_retire_busy; /* `retire_job` is in flight. */
+    struct job retire_job;
     uint64_t written_ns;   /* the file's last change, as opened or finished */
     bool is_index_dirty;   /* index or term differ from what the last seal carried */
     uint64_t commit_limit; /* backend_limit_commits() */
@@ -218,6 +220,8 @@ void backend__commit_init(struct backend *backend);
 /* Commits all that is pending, on this thread, and ends the backend's jobs. Nothing is written
  * afterwards. */
 void backend__commit_rest(struct backend *backend);
+/* Stops the timers and the reader threads. Jobs in flight start no others. */
+void backend__begin_stop(struct backend *backend);
 /* Stops all timers and threads. Nothing is committed in the background afterwards. */
 void backend__stop(struct backend *backend);
 /* A transaction of the file without any rows. */

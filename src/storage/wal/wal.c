@@ -23,6 +23,7 @@
 #include "storage/wal/wal_log.h"
 
 #include "base/mem.h"
+#include "storage/wal/wal_release.h"
 
 /* ---- the next segment -------------------------------------------------------------------- */
 
@@ -365,6 +366,29 @@ void wal_defer_state(struct wal *wal, const struct raft_hard_state *state)
     wal->deferred = *state;
 }
 
+struct released_segment {
+    struct job job;
+    struct wal *wal;
+    struct file *file;
+};
+
+static void release_run(struct job *job)
+{
+    file_close(&CONTAINER_OF(job, struct released_segment, job)->file);
+}
+
+static void release_done(struct job *job)
+{
+    struct released_segment *segment = CONTAINER_OF(job, struct released_segment, job);
+    segment->wal->closing_count--;
+    mem_free(segment);
+}
+
+bool wal_is_releasing(const struct wal *wal)
+{
+    return wal->closing_count > 0;
+}
+
 void wal_release_to(struct wal *wal, raft_index index)
 {
     /* Searches backwards, as wal__select() does: the first indexes are not sorted. */
@@ -373,8 +397,13 @@ void wal_release_to(struct wal *wal, raft_index index)
         released--;
     }
     for (size_t i = 0; i < released; i++) {
-        file_close(&wal->segments[i].file);
+        struct released_segment *segment = NEW(struct released_segment);
+        segment->job = (struct job){.run = release_run, .done = release_done};
+        segment->wal = wal;
+        segment->file = wal->segments[i].file;
+        executor_submit(wal->executor, &segment->job);
     }
+    wal->closing_count += released;
     wal->segment_count -= released;
     memmove(wal->segments, wal->segments + released, wal->segment_count * sizeof(wal->segments[0]));
 }

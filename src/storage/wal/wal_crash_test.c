@@ -16,6 +16,7 @@
 #include "env/loop.h"
 #include "env/sim/sim.h"
 #include "storage/wal/wal_priv.h"
+#include "storage/wal/wal_release.h"
 #include "unit.h"
 
 #define SEGMENT_BYTES ((uint64_t)16 * 1024)
@@ -358,6 +359,9 @@ static void take_snapshot(struct world *w)
     submit(w, step);
     drain(w);
     wal_release_to(w->wal, snap.index);
+    while (wal_is_releasing(w->wal)) {
+        env_poll(w->env, UINT64_MAX);
+    }
     must(wal_purge(w->disk, "/member/wal", 2, &removed, &why), &why);
     must(snap_purge(w->disk, "/member/snap", 2, &removed, &why), &why);
 }

@@ -96,6 +96,7 @@ struct wal {
     struct wal__open_segment *segments; /* locked ones; the last is the tail */
     size_t segment_count;
     size_t segment_cap;
+    size_t closing_count; /* of released segments */
     struct file *spare;
     struct wal__spare *preparing;
     bool is_short; /* of space: the last try to make the next segment met a full disk */

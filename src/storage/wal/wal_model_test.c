@@ -4,6 +4,7 @@
 
 #include "env/sim/sim.h"
 #include "storage/wal/wal_log.h"
+#include "storage/wal/wal_release.h"
 
 #define SEGMENT_BYTES 1024
 #define STEPS 80
@@ -65,6 +66,9 @@ static void record_snapshot(struct model *m, struct wal_position at)
     struct wal__segments left;
     save(m, &(struct wal_snapshot){.index = at.index, .term = at.term}, 0, 0);
     wal_release_to(m->world.wal, at.index);
+    while (wal_is_releasing(m->world.wal)) {
+        loop_turn(m->world.loop, true);
+    }
     purge(m);
     m->snapshot = at.index > m->snapshot.index ? at : m->snapshot;
     assert_int_equal(wal__list(m->world.env->disk, m->world.dir, &left, NULL), ERR_OK);

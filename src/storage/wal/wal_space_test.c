@@ -6,6 +6,7 @@
 #include "env/loop.h"
 #include "env/sim/sim.h"
 #include "storage/wal/wal_priv.h"
+#include "storage/wal/wal_release.h"
 
 #define SEGMENT_BYTES ((uint64_t)65536)
 #define ENTRY_BYTES 4000
@@ -315,6 +316,9 @@ TEST(wal_space, a_log_without_room_for_its_next_segment_says_so_before_it_matter
     assert_int_equal(tmp_files(&w), 0);
     recovers(&w, SIM_CRASH_LOSE);
     wal_release_to(w.wal, w.last);
+    while (wal_is_releasing(w.wal)) {
+        turn(&w);
+    }
     size_t removed;
     assert_int_equal(wal_purge(w.disk, "/wal", 1, &removed, NULL), ERR_OK);
     assert_int_equal(removed, 1);

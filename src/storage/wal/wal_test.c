@@ -2,6 +2,7 @@
 
 #include "base/digest.h"
 #include "storage/wal/wal_priv.h"
+#include "storage/wal/wal_release.h"
 
 static bool is_there(struct wal_world *w)
 {
@@ -452,6 +453,9 @@ TEST(wal, released_segments_are_purged_and_held_ones_are_not)
     assert_int_equal(removed, 0);
     wal_world_save_snapshot(&w, 60, 1);
     wal_release_to(w.wal, 60); /* 0, 18, 35, 52, 69, 86: 52 holds 60 */
+    while (wal_is_releasing(w.wal)) {
+        loop_turn(w.loop, true);
+    }
     assert_int_equal(wal_segment_count(w.wal), 3);
     wal_check(w.wal);
     assert_int_equal(wal_purge(w.env->disk, w.dir, 5, &removed, NULL), ERR_OK);
