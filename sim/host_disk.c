@@ -2,6 +2,10 @@
 
 #include "base/mem.h"
 #include "base/mem_scope.h"
+#include "env/sim/sim_thread.h"
+
+#include <stdio.h>
+#include <stdlib.h>
 
 struct host_file {
     struct file file;
@@ -19,9 +23,23 @@ static struct host_file *file_of(struct file *file)
     return CONTAINER_OF(file, struct host_file, file);
 }
 
-static struct disk *begin(struct disk *base)
+/* Even close() and stat() can wait for a hung disk. fatal() would only end the simulated process. */
+static void check_thread(const struct host_disk *disk, const char *path)
+{
+    if (disk->serving_env != NULL && !sim_env_is_off_loop(disk->serving_env) &&
+        (strstr(path, "/member") != NULL || strstr(path, "/wal") != NULL) &&
+        disk->is_serving(disk->serving_ctx)) {
+        fprintf(stderr, "the event loop of a serving member uses %s; move that call into a job\n",
+                path);
+        abort();
+    }
+}
+
+/* `path` is "" for an operation that the loop may perform. */
+static struct disk *begin(struct disk *base, const char *path)
 {
     struct host_disk *disk = disk_of(base);
+    check_thread(disk, path);
     disk->scope = mem_scope_enter(NULL);
     return disk->real;
 }
@@ -34,13 +52,13 @@ static enum err end(struct disk *base, enum err err)
 
 /* Begins an operation that changes something: the program may die before or after it, and never
  * learns its result then. */
-static struct disk *begin_change(struct disk *base)
+static struct disk *begin_change(struct disk *base, const char *path)
 {
     struct host_disk *disk = disk_of(base);
     if (disk->die_in == 1 && disk->dies_before) {
         disk->die(disk->ctx);
     }
-    return begin(base);
+    return begin(base, path);
 }
 
 static enum err end_change(struct disk *base, enum err err)
@@ -55,13 +73,13 @@ static enum err end_change(struct disk *base, enum err err)
 
 static struct file *begin_file(struct file *file)
 {
-    begin(file->disk);
+    begin(file->disk, file->path);
     return file_of(file)->real;
 }
 
 static struct file *begin_file_change(struct file *file)
 {
-    begin_change(file->disk);
+    begin_change(file->disk, file->path);
     return file_of(file)->real;
 }
 
@@ -76,7 +94,7 @@ static enum err host_open(struct disk *disk, const char *path, unsigned flags, s
                           struct errbuf *why)
 {
     struct file *real = NULL;
-    enum err err = disk_open(begin_change(disk), path, flags, &real, why);
+    enum err err = disk_open(begin_change(disk, path), path, flags, &real, why);
     if (err == ERR_OK) {
         struct host_file *file = NEW(struct host_file);
         file->file.disk = disk;
@@ -90,33 +108,33 @@ static enum err host_open(struct disk *disk, const char *path, unsigned flags, s
 
 static enum err host_rename(struct disk *disk, const char *from, const char *to, struct errbuf *why)
 {
-    return end_change(disk, disk_rename(begin_change(disk), from, to, why));
+    return end_change(disk, disk_rename(begin_change(disk, from), from, to, why));
 }
 
 static enum err host_link(struct disk *disk, const char *from, const char *to, struct errbuf *why)
 {
-    return end_change(disk, disk_link(begin_change(disk), from, to, why));
+    return end_change(disk, disk_link(begin_change(disk, from), from, to, why));
 }
 
 static enum err host_unlink(struct disk *disk, const char *path, struct errbuf *why)
 {
-    return end_change(disk, disk_unlink(begin_change(disk), path, why));
+    return end_change(disk, disk_unlink(begin_change(disk, path), path, why));
 }
 
 static enum err host_mkdir(struct disk *disk, const char *path, uint32_t mode, struct errbuf *why)
 {
-    return end_change(disk, disk_mkdir(begin_change(disk), path, mode, why));
+    return end_change(disk, disk_mkdir(begin_change(disk, path), path, mode, why));
 }
 
 static enum err host_rmdir(struct disk *disk, const char *path, struct errbuf *why)
 {
-    return end_change(disk, disk_rmdir(begin_change(disk), path, why));
+    return end_change(disk, disk_rmdir(begin_change(disk, path), path, why));
 }
 
 static enum err host_sync_dir(struct disk *disk, const char *path, struct errbuf *why)
 {
     usage_of(disk, path)->syncs++;
-    return end_change(disk, disk_sync_dir(begin_change(disk), path, why));
+    return end_change(disk, disk_sync_dir(begin_change(disk, path), path, why));
 }
 
 struct listing {
@@ -138,18 +156,18 @@ static enum err host_list(struct disk *disk, const char *path,
                           void (*each)(const char *name, void *ctx), void *ctx, struct errbuf *why)
 {
     struct listing listing = {.disk = disk_of(disk), .each = each, .ctx = ctx};
-    return end(disk, disk_list(begin(disk), path, list_one, &listing, why));
+    return end(disk, disk_list(begin(disk, path), path, list_one, &listing, why));
 }
 
 static enum err host_stat(struct disk *disk, const char *path, struct file_info *out,
                           struct errbuf *why)
 {
-    return end(disk, disk_stat(begin(disk), path, out, why));
+    return end(disk, disk_stat(begin(disk, path), path, out, why));
 }
 
 static enum err host_chmod(struct disk *disk, const char *path, uint32_t mode, struct errbuf *why)
 {
-    return end(disk, disk_chmod(begin(disk), path, mode, why));
+    return end(disk, disk_chmod(begin(disk, path), path, mode, why));
 }
 
 /* ---- files ----------------------------------------------------------------------------------- */
@@ -158,7 +176,9 @@ static enum err host_pread(struct file *file, void *data, size_t len, uint64_t o
                            size_t *n_out, struct errbuf *why)
 {
     usage_of(file->disk, file->path)->read_bytes += len;
-    return end(file->disk, file_pread(begin_file(file), data, len, offset, n_out, why));
+    /* A real member reads these pages from the page cache. */
+    begin(file->disk, strstr(file->path, "/snap/db") != NULL ? "" : file->path);
+    return end(file->disk, file_pread(file_of(file)->real, data, len, offset, n_out, why));
 }
 
 static enum err host_pwrite(struct file *file, const void *data, size_t len, uint64_t offset,
@@ -250,7 +270,7 @@ static void file_free(struct host_file *file)
 static void host_close(struct file *file)
 {
     struct disk *disk = file->disk;
-    begin(disk);
+    begin(disk, file->path);
     file_free(file_of(file));
     end(disk, ERR_OK);
 }

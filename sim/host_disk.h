@@ -1,7 +1,9 @@
 /* The disk as the program on a host sees it: passes everything to the host's simulated disk.
  *
  * What the disk itself remembers belongs to no program's memory; files that a program has left open
- * are closed when it is gone; and the program can be ended in the middle of an operation. */
+ * are closed when it is gone; and the program can be ended in the middle of an operation.
+ *
+ * It aborts if the event loop of a serving member uses its data directory, except to read the database. */
 #ifndef SIM_HOST_DISK_H
 #define SIM_HOST_DISK_H
 
@@ -28,6 +30,10 @@ struct host_disk {
     struct host_disk_usage usage[HOST_DEVICE_COUNT]; /* the owner resets it */
     bool is_cold;                                    /* the owner sets it */
     struct sim_rng cache_rng;
+    bool (*is_serving)(void *ctx); /* The program sets it; NULL: it is no member. */
+    void *serving_ctx;
+    /* The owner sets it for an iteration of the loop at whose start the member serves. */
+    const struct env *serving_env;
 };
 
 void host_disk_init(struct host_disk *disk, struct disk *real, void (*die)(void *ctx), void *ctx);

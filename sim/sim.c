@@ -241,6 +241,7 @@ static bool run(struct sim_host *host, sim_main_fn *part, void *ctx)
         goes_on = part(host, ctx);
     }
     host->exit = NULL;
+    host->view.serving_env = NULL;
     sim_leave(host);
     return goes_on;
 }
@@ -254,6 +255,7 @@ void sim_boot(struct sim_host *host, sim_main_fn *main, void *ctx)
 {
     ASSERT(!sim_is_up(host));
     host->fatal[0] = '\0';
+    host->view.is_serving = NULL;
     host->scope = mem_scope_new();
     sim_enter(host);
     host->env = sim_env_new(sim_rng_u64(&host->boot_rng), &host->view.disk);
@@ -366,6 +368,9 @@ static mono_ns due_of(const struct sim_host *host)
 static bool turn(struct sim_host *host, void *ctx)
 {
     UNUSED(ctx);
+    if (host->view.is_serving != NULL && host->view.is_serving(host->view.serving_ctx)) {
+        host->view.serving_env = host->env;
+    }
     loop_turn(host->loop, false);
     return true;
 }

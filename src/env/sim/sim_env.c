@@ -2,6 +2,7 @@
 
 #include "base/mem.h"
 #include "env/sim/sim_net.h"
+#include "env/sim/sim_thread.h"
 
 #define MONO_START NS_PER_SEC
 #define WALL_START ((wall_ns)1600000000 * (wall_ns)NS_PER_SEC)
@@ -89,6 +90,7 @@ struct sim_env {
     size_t executor_count;
     bool is_woken;
     bool is_interrupted;
+    bool is_off_loop;
 };
 
 struct sim_executor {
@@ -146,7 +148,9 @@ static void run_entry(struct sim_env *env, struct sim_entry *entry)
     executor->run_depth++;
     if (!has_run) {
         uint64_t mark = work_done();
+        env->is_off_loop = !executor->is_closed;
         job->run(job);
+        env->is_off_loop = false;
         env->job_steps += work_take_since(mark);
     }
     job->done(job);
@@ -168,7 +172,9 @@ static void start_entry(struct sim_env *env, struct sim_entry *entry)
     heap_remove(&env->queue, &entry->node);
     if (*free_at <= entry->due) {
         uint64_t mark = work_done();
+        env->is_off_loop = true;
         *free_at = env->run_job(env->run_job_ctx, entry->job);
+        env->is_off_loop = false;
         env->job_steps += work_take_since(mark);
         entry->has_run = true;
     }
@@ -298,6 +304,11 @@ static void run_due(struct sim_env *env)
             run_entry(env, entry);
         }
     }
+}
+
+bool sim_env_is_off_loop(const struct env *env)
+{
+    return CONTAINER_OF_CONST(env, struct sim_env, env)->is_off_loop;
 }
 
 uint64_t sim_env_job_steps(const struct env *base)
