@@ -60,6 +60,7 @@ type probeReport struct {
 
 type probe struct {
 	*settings
+	periodic       []periodicCall
 	mu             sync.Mutex // guards the rest
 	report         probeReport
 	acked          map[string]time.Time
@@ -167,6 +168,13 @@ func (p *probe) measure(put, get probeCall) {
 				}
 			})
 		})
+		for _, each := range p.periodic {
+			if period := int(each.interval / probeInterval); i%period == 0 {
+				p.locked(func() { p.report.Sent++ })
+				call := func(ctx context.Context, _ string) (int64, error) { return 0, each.call(ctx, i/period) }
+				pending.Go(func() { p.request(each.name, call, "", func(int64) {}) })
+			}
+		}
 	}
 	pending.Wait()
 }
@@ -178,7 +186,7 @@ func (p *probe) watch(ctx context.Context, client *clientv3.Client, revision int
 		p.locked(func() { p.arrivals = append(p.arrivals, arrivals) })
 	}
 	for ; ; time.Sleep(100 * time.Millisecond) {
-		responses := client.Watch(ctx, probePrefix, clientv3.WithPrefix(), clientv3.WithRev(revision+1))
+		responses := client.Watch(ctx, probePrefix, clientv3.WithPrefix(), clientv3.WithRev(revision+1), clientv3.WithPrevKV())
 		started()
 		for response := range responses {
 			p.locked(func() {
@@ -265,9 +273,12 @@ func runAvailability(s *settings) error {
 	p, homes := newProbe(s), strings.Split(*streamEndpoints, ",")
 	observer := p.client(homes...)
 	list := func(ctx context.Context) (*clientv3.GetResponse, error) {
-		return observer.Get(ctx, probePrefix, clientv3.WithPrefix())
+		return observer.Get(ctx, probePrefix, clientv3.WithRange(objectPrefix))
 	}
 	writeBacklog(observer)
+	if *storeBytes > 0 {
+		p.loadStore()
+	}
 	revision := insist(list).Header.Revision
 	leases := make([]clientv3.LeaseID, len(homes))
 	together(len(homes), func(i int) { leases[i] = p.startStreams(homes[i], revision) })
