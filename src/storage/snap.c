@@ -3,6 +3,7 @@
 #include "base/digest.h"
 #include "base/mem.h"
 #include "storage/raftconv.h"
+#include "storage/snap_unfinished.h"
 
 #include <stdio.h>
 
@@ -335,12 +336,31 @@ FALLIBLE snap_db_clean(struct disk *disk, const char *dir, raft_index index, str
     return err;
 }
 
+static bool is_unfinished(const char *name, void *ctx)
+{
+    UNUSED(ctx);
+    return strncmp(name, "tmp", 3) == 0 || strncmp(name, "db.tmp", 6) == 0;
+}
+
+FALLIBLE snap_remove_unfinished(struct disk *disk, const char *dir, struct errbuf *why)
+{
+    struct names names;
+    size_t removed = 0;
+    enum err err = names_list(disk, dir, is_unfinished, NULL, &names, why);
+    if (err == ERR_OK) {
+        err = names_remove(disk, dir, &names, names.count, &removed, why);
+    }
+    names_fini(&names);
+    /* A file system may not reuse their space before the sync. */
+    return err == ERR_OK && removed > 0 ? disk_sync_dir(disk, dir, why) : err;
+}
+
 static bool is_leftover(const char *name, void *ctx)
 {
     raft_index index = *(raft_index *)ctx;
     struct wal_position at;
     raft_index db_index;
-    if (strncmp(name, "tmp", 3) == 0 || strncmp(name, "db.tmp", 6) == 0) {
+    if (is_unfinished(name, NULL)) {
         return true;
     }
     if (parse_snap_name(name, &at)) {

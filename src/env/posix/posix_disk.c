@@ -483,6 +483,14 @@ static enum err allocate_in_steps(struct file *file, uint64_t from, uint64_t end
     return ERR_OK;
 }
 
+/* SEEK_HOLE cannot tell, because it also finds space that is allocated but not written. */
+static bool is_allocated(struct file *file)
+{
+    struct stat info;
+    return TEMP_FAILURE_RETRY(fstat(file_of(file)->fd, &info)) == 0 &&
+           info.st_blocks * 512 >= info.st_size;
+}
+
 /* XFS wants as much free space as the whole range, including the part that is allocated already. So
  * after ENOSPC, this asks for the new part alone, and then for the holes in small steps.
  *
@@ -505,6 +513,9 @@ static enum err preallocate_file(struct file *file, uint64_t len, struct errbuf 
     }
     if (size < len && allocate_range(file, size, len) != 0) {
         return fail_file(why, "fallocate", file);
+    }
+    if (is_allocated(file)) {
+        return ERR_OK;
     }
     return fill_holes(file, size < len ? size : len, allocate_in_steps, why);
 }

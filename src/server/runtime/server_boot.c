@@ -26,6 +26,7 @@
 #include "datadir/recover.h"
 #include "datadir/rollback.h"
 #include "storage/bolt/bolt_sync.h"
+#include "storage/snap_unfinished.h"
 
 #include <inttypes.h>
 
@@ -726,6 +727,7 @@ static FALLIBLE open_storage(struct boot *boot)
     }
     if (boot->has_log) {
         TRY(check_pairing(boot));
+        TRY(snap_remove_unfinished(boot->disk, config_snap_dir(boot->config), boot->why));
     } else {
         TRY(check_log_reaches_database(boot, 0));
         TRY(identity_from_flags(boot));

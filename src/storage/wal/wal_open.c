@@ -200,6 +200,15 @@ static FALLIBLE settle(struct wal *wal, struct errbuf *why)
         tail->room = tail->offset + wal->segment_bytes;
     }
     TRY(rest_is_zero(tail, size, &is_clean, why));
+    /* A copy of the directory can have a hole where the original had allocated space. */
+    enum err err =
+        is_clean && size <= tail->room ? file_preallocate(tail->file, size, why) : ERR_OK;
+    if (err == ERR_NOSPACE) {
+        size = tail->offset;
+        is_clean = false;
+    } else {
+        TRY(err);
+    }
     if (!is_clean || size != tail->room) {
         TRY(allocate_rest(wal, is_clean && size < tail->room ? size : tail->offset, size, why));
     }
@@ -230,6 +239,7 @@ static FALLIBLE read_repairing(struct wal *wal, const struct wal__segments *segm
     }
     char *copy = NULL;
     wal_contents_fini(contents);
+    TRY(remove_spares(wal, why)); /* The copy may need their space. */
     TRY(repair(wal, read->offset, &copy, why));
     enum err err = wal__read_all(wal->env->disk, wal->dir, segments, start_at, contents, read, why);
     if (err != ERR_OK) {
