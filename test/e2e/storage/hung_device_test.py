@@ -1,10 +1,12 @@
 """Cached data stays readable while the block device hangs. bench/bench-availability tests whole clusters on such a device."""
+import contextlib
 import os
 import subprocess
 from pathlib import Path
 
 from harness import Server, ctl, equal, run, test, wait_until, which
 from hung_device import HungDevice
+from page_cache import kept_in_cache
 
 KEYS = 600  # A shorter list, or one in a database below 16 MiB, is read through the map.
 NOBODY = 65534
@@ -18,7 +20,7 @@ def load(server):
 
 
 def lists_beside_a_hung_writer(kind, is_owner):
-    with HungDevice(kind) as device:
+    with contextlib.ExitStack() as stack, HungDevice(kind) as device:
         server = Server(data_dir=f"{device.path}/data", flags=[f"--max-txn-ops={KEYS}"]).start()
         database = Path(server.data_dir, "member/snap/db")
         if not is_owner:
@@ -29,7 +31,7 @@ def lists_beside_a_hung_writer(kind, is_owner):
             server.start()
         load(server)
         wait_until(lambda: server.metric("etcdc_backend_pending_bytes") == 0, "the commit")
-        database.read_bytes()
+        stack.enter_context(kept_in_cache(database))
         os.utime(database, (1, 2))
         # As in a commit that grows or shrinks the file, a call waits for the device with the inode's lock. The last
         # block is reserve.

@@ -1,9 +1,11 @@
-"""Evicts a file from the page cache while a server that this process started has it mapped. Needs root."""
+"""Evicts a file from the page cache while a server that this process started has it mapped, or keeps it there. Needs root."""
+import contextlib
 import ctypes
 import mmap
 import os
+from collections.abc import Iterator
 
-from harness import wait_until
+from harness import Unsupported, wait_until
 
 SYS_PROCESS_MADVISE, MADV_PAGEOUT = 440, 21  # The numbers are the same on all architectures that we build for.
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -50,3 +52,18 @@ def evict(pid: int, path: str) -> None:
         drop(path, pid)
         return cached_share(path) < 0.02
     wait_until(is_evicted, f"{path} leaves the page cache")
+
+
+@contextlib.contextmanager
+def kept_in_cache(path: str) -> Iterator[None]:
+    """Some hosts evict pages although memory is free."""
+    size = ctypes.c_size_t(os.path.getsize(path))
+    _libc.mmap.restype = ctypes.c_void_p
+    with open(path, "rb") as file:
+        address = ctypes.c_void_p(_libc.mmap(None, size, mmap.PROT_READ, mmap.MAP_SHARED, file.fileno(), ctypes.c_long(0)))
+    try:
+        if _libc.mlock(address, size) != 0:
+            raise Unsupported(f"mlock: {os.strerror(ctypes.get_errno())}")
+        yield
+    finally:
+        _libc.munmap(address, size)
