@@ -37,7 +37,7 @@ def tear(segment):
 
 @test
 def unfinished_files_make_room_for_the_repair_of_the_wal():
-    server, point, segment = stopped_member("ext4")
+    server, point, segment = stopped_member("xfs")  # On ext4, root could use the reserved blocks.
     for name in "snap/tmp1.snap.db", "snap/db.tmp.defrag", "wal/0.tmp":
         tear(segment)
         os.rename(fill(point, MIB), f"{server.data_dir}/member/{name}")

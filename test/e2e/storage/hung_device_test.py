@@ -33,13 +33,12 @@ def lists_beside_a_hung_writer(kind, is_owner):
         wait_until(lambda: server.metric("etcdc_backend_pending_bytes") == 0, "the commit")
         stack.enter_context(kept_in_cache(database))
         os.utime(database, (1, 2))
-        # As in a commit that grows or shrinks the file, a call waits for the device with the inode's lock. The last
-        # block is reserve.
+        # On ext4 a journal commit hangs, and on XFS a write that holds the inode's lock. The last block is unused.
         last = database.stat().st_size - 4096
-        with open(database, "r+b") as file:
-            os.pwrite(file.fileno(), bytes(4096), last)
         device.hang()
-        writer = subprocess.Popen([which("fallocate"), "--punch-hole", f"--offset={last}", "--length=4096", database])
+        writer = subprocess.Popen(["fallocate", "--punch-hole", f"--offset={last}", "--length=4096", database] if kind == "ext4" else
+                                  ["dd", "if=/dev/zero", f"of={database}", f"seek={last // 512}", "count=1", "oflag=direct",
+                                   "conv=notrunc", "status=none"])
         wait_until(lambda: "State:\tD" in Path(f"/proc/{writer.pid}/status").read_text(), "a hung writer")
         for prefix, size in ("small", 500), ("large", 2000):
             values = ctl(server, "get", "--prefix", prefix, "--print-value-only")[1].split()
