@@ -356,6 +356,26 @@ tests:
             exp_annotations: {summary: "a: the backup volume will be full in 3d 0h 0m 0s; enlarge it, shorten the retention, or set --max-size and --compress"}
       - {alertname: EtcdBackupVolumeFilling, eval_time: 21m}
 
+  # Service a announces two daily snapshots, stalls for an hour, and gets more space. Service b has none to announce.
+  - interval: 1m
+    input_series:
+      - {series: 'etcdc_backup_announced_points{job="backup", instance="a"}', values: '2x20 stale _x59 0'}
+      - {series: 'etcdc_backup_announced_points{job="backup", instance="b"}', values: '0x20'}
+      - {series: 'etcdc_backup_full_in_seconds{job="backup", instance="a"}', values: '0x20'}
+      - {series: 'etcdc_backup_full_in_seconds{job="backup", instance="b"}', values: '0x20'}
+    alert_rule_test:
+      - alertname: EtcdBackupVolumeFilling
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: backup, instance: b}
+            exp_annotations: {summary: "b: the backup is short of space; raise --max-size, enlarge the volume, or shorten the retention"}
+      - alertname: EtcdBackupDeletionAnnounced
+        eval_time: 80m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: backup, instance: a}
+            exp_annotations: {summary: "a: 2 daily snapshots will be deleted for lack of space; see etcdctl backup list, and raise --max-size or enlarge the volume"}
+      - {alertname: EtcdBackupDeletionAnnounced, eval_time: 82m}
+
   # Member c is down, d was removed, and e was never a member. Instance b runs etcd 3.5.
   - interval: 1m
     input_series:

@@ -251,11 +251,17 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the backup is not current: {{ if $value }}its timestamp differs from the present by {{ $value | humanizeDuration }}{{ else }}the service is down{{ end }}"
       - alert: EtcdBackupVolumeFilling
-        expr: etcdc_backup_full_in_seconds < 7 * 86400
+        expr: etcdc_backup_full_in_seconds < 7 * 86400 unless etcdc_backup_announced_points > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: the backup volume will be full in {{ $value | humanizeDuration }}; enlarge it, shorten the retention, or set --max-size and --compress"
+          summary: "{{ $labels.instance }}: {{ if $value }}the backup volume will be full in {{ $value | humanizeDuration }}; enlarge it, shorten the retention, or set --max-size and --compress{{ else }}the backup is short of space; raise --max-size, enlarge the volume, or shorten the retention{{ end }}"
+      # The service counts a stall of up to 90 minutes toward the three days, so the alert must outlast one.
+      - alert: EtcdBackupDeletionAnnounced
+        expr: last_over_time(etcdc_backup_announced_points[90m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value }} daily snapshots will be deleted for lack of space; see etcdctl backup list, and raise --max-size or enlarge the volume"
       # The series exists only with --exec. EtcdBackupOld covers a service that is down.
       - alert: EtcdBackupUploadOld
         expr: abs(time() - last_over_time(etcdc_backup_uploaded_time_seconds[5m])) > 300

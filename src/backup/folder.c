@@ -1,5 +1,6 @@
 #include "backup/folder.h"
 
+#include "backup/ledger.h"
 #include "backup/snapshot.h"
 
 #include <inttypes.h>
@@ -439,11 +440,21 @@ static bool has_recorded_gap(struct backup_folder *folder, struct backup_span sp
     return true;
 }
 
+static bool may_have_expired(const struct backup_folder *folder, const struct backup_span *span)
+{
+    struct ledger ledger;
+    bool may = !ledger_read(folder, &ledger) ||
+               ledger_is_before_horizon(&ledger, folder->timeline, span->last);
+    ledger_fini(&ledger);
+    return may;
+}
+
 bool backup_gap_behind(struct backup_folder *folder, const struct backup_span *span,
                        int64_t *first_out, int64_t *last_out)
 {
     const struct backup_file *next = snapshot_behind(folder, span->last);
-    if (next != NULL && is_of_older_times(folder, span) && !has_recorded_gap(folder, *span)) {
+    if (next != NULL && is_of_older_times(folder, span) && may_have_expired(folder, span) &&
+        !has_recorded_gap(folder, *span)) {
         return false;
     }
     /* Releases without timelines continued in the same directory after a revision bump. */

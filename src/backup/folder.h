@@ -138,7 +138,7 @@ struct backup_span {
 /* The first one that begins behind this revision; false: there is none. Begin with -1, go on with `last`. */
 bool backup_span_behind(struct backup_folder *folder, int64_t revision, struct backup_span *out);
 /* Returns true if revisions are missing after a span: the cluster compacted them before they were recorded, or a
- * file was lost. Retention leaves old snapshots without any change files; that is a gap only if the label of a later
+ * file was lost. Retention leaves old snapshots without any change files; that is a gap only if the ledger or the label of a later
  * snapshot says so. A revision bump is no gap. */
 bool backup_gap_behind(struct backup_folder *folder, const struct backup_span *span,
                        int64_t *first_out, int64_t *last_out);

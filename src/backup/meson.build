@@ -6,9 +6,9 @@ backup_lib = static_library('backup', files(
   'extract.c',
   'finish.c',
   'folder.c',
-  'forecast.c',
   'joining.c',
   'latest.c',
+  'ledger.c',
   'lineage.c',
   'lookup.c',
   'names.c',
@@ -31,6 +31,7 @@ backup_dep = declare_dependency(link_with: backup_lib, dependencies: [storage_de
 units += [
   ['changefile', files('changefile_test.c'), backup_dep],
   ['backup_folder', files('folder_test.c'), backup_dep],
+  ['backup_ledger', files('ledger_test.c'), backup_dep],
   ['backup_lookup', files('lookup_test.c'), backup_dep],
   ['backup_replay', files('replay_test.c'), backup_dep],
   ['backup_compressed', files('gzip/compressed_test.c'), backup_dep],

@@ -64,8 +64,10 @@ void retention_keep_last_states(const struct backup_file *files, size_t count, b
     }
 }
 
-void retention_choose(const struct retention *retention, const struct backup_file *files,
-                      size_t count, size_t protected, struct retention_clock clock, bool *drops_out)
+const struct backup_file *retention_choose(const struct retention *retention,
+                                           const struct backup_file *files, size_t count,
+                                           size_t protected, struct retention_clock clock,
+                                           bool *drops_out)
 {
     int64_t *ages = mem_array(count + 1, sizeof(ages[0]));
     const struct backup_file *first = NULL; /* the snapshot that the oldest wanted revision needs */
@@ -95,4 +97,5 @@ void retention_choose(const struct retention *retention, const struct backup_fil
     }
     retention_keep_last_states(files, count, drops_out);
     mem_free(ages);
+    return first;
 }

@@ -36,10 +36,12 @@ struct retention_clock {
 };
 
 /* Sets drops_out[i] where files[i] has expired. `files` are all files of a directory. The files from position
- * `protected` on are never dropped, nor is what a restore needs to use them. */
-void retention_choose(const struct retention *retention, const struct backup_file *files,
-                      size_t count, size_t protected, struct retention_clock clock,
-                      bool *drops_out);
+ * `protected` on are never dropped, nor is what a restore needs to use them. Returns the snapshot before which the
+ * changes have expired, or NULL. */
+const struct backup_file *retention_choose(const struct retention *retention,
+                                           const struct backup_file *files, size_t count,
+                                           size_t protected, struct retention_clock clock,
+                                           bool *drops_out);
 /* Sets ages[i], in milliseconds, where files[i] is a snapshot. */
 void retention_find_ages(const struct retention *retention, const struct backup_file *files,
                          size_t count, struct retention_clock clock, int64_t *ages);

@@ -44,7 +44,6 @@ void backup_space_write(const struct backup_space *space, struct buf *out)
     buf_printf(out,
                ",\"space\":{\"max_size\":%" PRIu64 ",\"size\":%" PRIu64 ",\"capacity\":%" PRIu64,
                space->max_size, space->size, space->capacity);
-    buf_printf(out, ",\"peak\":%" PRIu64, space->peak);
     if (space->size != 0 && space->needed != UINT64_MAX) {
         buf_printf(out, ",\"needed\":%" PRIu64, space->needed);
     }
@@ -149,7 +148,6 @@ static struct backup_space read_space(const struct json *json)
 {
     uint64_t seconds = number_or(json, "full_in_seconds", UINT64_MAX);
     return (struct backup_space){.max_size = number_or(json, "max_size", 0),
-                                 .peak = number_or(json, "peak", 0),
                                  .size = number_or(json, "size", 0),
                                  .capacity = number_or(json, "capacity", 0),
                                  .needed = number_or(json, "needed", UINT64_MAX),

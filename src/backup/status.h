@@ -14,7 +14,6 @@
 /* Sizes are in bytes. */
 struct backup_space {
     uint64_t max_size; /* the size budget; 0: there is none */
-    uint64_t peak;     /* the largest size under this budget */
     uint64_t size;     /* of the files; 0: this and the following are not known */
     uint64_t capacity; /* what the budget and the volume allow */
     uint64_t

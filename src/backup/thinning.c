@@ -7,8 +7,10 @@
 #include "base/digest.h"
 
 #define DAY_MS INT64_C(86400000)
-/* A snapshot and the changes that depend on it can only be deleted together, and a restore replays those changes. So they
- * should take at most this fraction of the space, and this multiple of the snapshot's size. */
+/* Today and the seven days before it, so a point from before an incident lasts for a week. */
+#define SAFE_DAYS 8
+/* The changes between two snapshots can only be deleted together, and a restore replays them. So they should take at most
+ * this fraction of the space, and this multiple of the snapshot's size. */
 #define CHAIN_FRACTION 8
 #define CHAIN_SNAPSHOTS 4
 
@@ -58,11 +60,9 @@ static FALLIBLE check_survivor(struct backup_folder *folder, const struct backup
     backup_folder_select(folder, file->timeline);
     for (const struct backup_file *other = file + 1; other < folder->files + folder->count;
          other++) {
-        later += other->is_snapshot;
+        later += other->is_snapshot && other->last >= file->last;
     }
-    return file->is_snapshot && later == 1
-               ? check_snapshot(folder, backup_folder_newest_snapshot(folder), why)
-               : ERR_OK;
+    return later == 1 ? check_snapshot(folder, backup_folder_newest_snapshot(folder), why) : ERR_OK;
 }
 
 struct candidate {
@@ -100,29 +100,21 @@ static FALLIBLE prove(struct backup_folder *folder, struct candidate candidate, 
 
 /* ---- choosing -------------------------------------------------------------------------------- */
 
-/* Which redundant snapshots may go. */
-enum scope {
-    SCOPE_HOURLY, /* those that leave a short chain, except the daily ones, which will outlive the changes */
-    SCOPE_DAILY, /* those that leave a short chain */
-    SCOPE_ALL,
-};
-
-static bool is_eligible(const struct thinning *thinning, struct candidate candidate,
-                        enum scope scope)
+static bool is_eligible(const struct thinning *thinning, struct candidate candidate)
 {
     const struct backup_file *snapshot = candidate.snapshot;
     bool is_short = candidate.chain_bytes <= thinning->target / CHAIN_FRACTION &&
                     candidate.chain_bytes / CHAIN_SNAPSHOTS <= snapshot->size;
     /* The changes of timeline 0 may belong to another history than its snapshots. */
-    return snapshot->timeline != 0 && (is_short || scope == SCOPE_ALL) &&
-           (scope != SCOPE_HOURLY || !is_first_of_day(snapshot, candidate.base)) &&
+    return snapshot->timeline != 0 && (is_short || !thinning->may_lose_points) &&
+           !is_first_of_day(snapshot, candidate.base) &&
            !backup_file_is_same(snapshot, &thinning->uploading) &&
            !uploads_has(&thinning->essential, snapshot);
 }
 
 /* Judges by names. It prefers the shortest chain, which keeps the remaining snapshots evenly spaced. */
 static void search_timeline(const struct thinning *thinning, const struct backup_folder *folder,
-                            enum scope scope, struct candidate *best)
+                            struct candidate *best)
 {
     struct candidate open = {
         0}; /* It is complete at the next snapshot, so the newest one never qualifies. */
@@ -140,7 +132,7 @@ static void search_timeline(const struct thinning *thinning, const struct backup
         }
         open.chain_bytes += bytes;
         if (open.snapshot != NULL && open.chain_bytes < best->chain_bytes &&
-            is_eligible(thinning, open, scope)) {
+            is_eligible(thinning, open)) {
             *best = open;
         }
         bool is_reached = previous != NULL && reached >= file->last;
@@ -153,88 +145,93 @@ static void search_timeline(const struct thinning *thinning, const struct backup
 }
 
 static struct candidate find_redundant(const struct thinning *thinning,
-                                       struct backup_folder *folder, enum scope scope)
+                                       struct backup_folder *folder)
 {
     struct candidate best = {.chain_bytes = UINT64_MAX};
     for (bool has = backup_folder_select_first(folder); has;
          has = backup_folder_select_next(folder)) {
-        search_timeline(thinning, folder, scope, &best);
+        search_timeline(thinning, folder, &best);
     }
     return best;
 }
 
-/* What the deletion of a file costs, from least to most. */
-enum loss { LOSS_NOTHING, LOSS_HOURLY, LOSS_DAILY, LOSS_REVISIONS, LOSS_FORBIDDEN };
-
-/* Sets the loss of each file of the selected timeline. Revisions go only from its start, so no gap appears. */
-static void rate_timeline(const struct backup_folder *folder, enum loss *losses)
+/* Returns the loss of each file in folder->all. The caller frees the array. */
+static enum thinning_loss *rate_files(const struct backup_folder *folder)
 {
-    const struct backup_file *oldest = NULL;
-    const struct backup_file *previous = NULL;
-    int64_t changes_after = INT64_MAX;
-    bool is_newest = folder->files + folder->count == folder->all + folder->all_count;
-    for (size_t i = folder->count; i-- > 0;) {
-        oldest = folder->files[i].is_snapshot ? &folder->files[i] : oldest;
-        changes_after = folder->files[i].is_snapshot ? changes_after : folder->files[i].after;
-    }
-    for (size_t i = 0; i < folder->count; i++) {
-        const struct backup_file *file = &folder->files[i];
-        if (!file->is_snapshot) {
-            /* The first snapshot of the newest timeline may still come. */
-            bool is_useless = oldest == NULL ? !is_newest : file->last <= oldest->last;
-            losses[i] = is_useless ? LOSS_NOTHING : LOSS_FORBIDDEN;
-            continue;
+    const struct backup_file *files = folder->all;
+    size_t count = folder->all_count;
+    enum thinning_loss *losses = mem_array(count + 1, sizeof(losses[0]));
+    bool *may_go = memset(mem_alloc(count + 1), true, count);
+    const struct backup_file *newest = NULL;
+    retention_keep_last_states(files, count, may_go);
+    for (size_t i = 0; i < count; i++) {
+        losses[i] = LOSS_REVISIONS;
+        if (files[i].is_snapshot) {
+            losses[i] = is_first_of_day(&files[i], newest) ? LOSS_DAILY : LOSS_HOURLY;
+            newest = &files[i];
         }
-        if (file->last < changes_after) {
-            losses[i] = is_first_of_day(file, previous) ? LOSS_DAILY : LOSS_HOURLY;
-        } else {
-            losses[i] = file == oldest ? LOSS_REVISIONS : LOSS_FORBIDDEN;
-        }
-        previous = file;
     }
+    unsigned days = 0;
+    int64_t earliest = INT64_MAX;
+    for (size_t i = count; i-- > 0;) {
+        bool is_safe = losses[i] == LOSS_DAILY && days < SAFE_DAYS;
+        /* A clock that jumps back and forth makes a daily point each time. Those must not displace the real days. */
+        if (is_safe && files[i].ms / DAY_MS < earliest) {
+            earliest = files[i].ms / DAY_MS;
+            days++;
+        }
+        bool awaits_snapshot = files[i].timeline == files[count - 1].timeline &&
+                               (newest == NULL || newest->timeline != files[i].timeline);
+        losses[i] = is_safe || awaits_snapshot || !may_go[i] ? LOSS_FORBIDDEN : losses[i];
+    }
+    mem_free(may_go);
+    return losses;
 }
 
-/* Returns the oldest file of those with the least loss, or NULL. */
-static const struct backup_file *find_cheapest(struct backup_folder *folder, enum loss *loss_out)
+const struct backup_file *thinning_next(const struct backup_folder *folder,
+                                        enum thinning_loss *loss_out)
 {
-    enum loss *losses = mem_array(folder->all_count, sizeof(losses[0]));
-    bool *may_go = memset(mem_alloc(folder->all_count), true, folder->all_count);
+    enum thinning_loss *losses = rate_files(folder);
     const struct backup_file *cheapest = NULL;
-    retention_keep_last_states(folder->all, folder->all_count, may_go);
-    for (bool has = backup_folder_select_first(folder); has;
-         has = backup_folder_select_next(folder)) {
-        rate_timeline(folder, losses + (folder->files - folder->all));
-    }
     *loss_out = LOSS_FORBIDDEN;
     for (size_t i = 0; i < folder->all_count; i++) {
-        if (may_go[i] && losses[i] < *loss_out) {
+        if (losses[i] < *loss_out) {
             *loss_out = losses[i];
             cheapest = &folder->all[i];
         }
     }
-    mem_free(may_go);
     mem_free(losses);
     return cheapest;
 }
 
-/* Returns the next file to delete, or NULL. It needs a proof if it is candidate_out->snapshot. */
-static const struct backup_file *choose(const struct thinning *thinning,
-                                        struct backup_folder *folder,
-                                        struct candidate *candidate_out, enum loss *loss_out)
+/* Each point has its own notice. With one for all, an incident would delete every point immediately if the alert had
+ * already been firing for a single one. */
+uint64_t thinning_announce(struct ledger *ledger, const struct backup_folder *folder,
+                           uint64_t limit)
 {
-    enum loss loss = LOSS_FORBIDDEN;
-    const struct backup_file *cheapest =
-        thinning->may_lose_points ? find_cheapest(folder, &loss) : NULL;
-    *candidate_out = (struct candidate){0};
-    if (loss != LOSS_NOTHING) {
-        *candidate_out = find_redundant(thinning, folder, SCOPE_HOURLY);
+    enum thinning_loss *losses = rate_files(folder);
+    struct ledger_notice *notices = NULL;
+    size_t count = 0;
+    uint64_t lasting = 0;
+    for (size_t i = 0; i < folder->all_count; i++) {
+        lasting += losses[i] >= LOSS_DAILY ? backup_file_bytes(&folder->all[i]) : 0;
     }
-    if (candidate_out->snapshot == NULL && loss >= LOSS_REVISIONS) {
-        *candidate_out =
-            find_redundant(thinning, folder, cheapest == NULL ? SCOPE_ALL : SCOPE_DAILY);
+    uint64_t rest = lasting;
+    for (size_t i = 0; i < folder->all_count && rest > limit; i++) {
+        if (losses[i] == LOSS_DAILY) {
+            const struct ledger_notice *known = ledger_find(ledger, &folder->all[i]);
+            struct ledger_notice notice = {.snapshot = folder->all[i], .left_ms = LEDGER_NOTICE_MS};
+            notice.snapshot.name = NULL;
+            notices = notices != NULL ? notices : mem_array(folder->all_count, sizeof(notice));
+            notices[count++] = known != NULL ? *known : notice;
+            rest -= backup_file_bytes(&folder->all[i]);
+        }
     }
-    *loss_out = loss;
-    return candidate_out->snapshot != NULL ? candidate_out->snapshot : cheapest;
+    mem_free(ledger->notices);
+    ledger->notices = notices;
+    ledger->count = count;
+    mem_free(losses);
+    return lasting;
 }
 
 /* ---- deleting -------------------------------------------------------------------------------- */
@@ -250,32 +247,89 @@ static FALLIBLE delete_file(struct backup_folder *folder, const struct backup_fi
     return ERR_OK;
 }
 
-FALLIBLE thinning_run(struct thinning *thinning, struct backup_folder *folder, struct errbuf *why)
+static FALLIBLE delete_redundant(struct thinning *thinning, struct backup_folder *folder,
+                                 struct candidate candidate, struct errbuf *why)
+{
+    enum err err = prove(folder, candidate, why);
+    if (err != ERR_OK) {
+        /* An unreadable file is reported once, and the next run continues with another snapshot. */
+        uploads_add(&thinning->essential, candidate.snapshot);
+        return err == ERR_INVALID ? ERR_OK : err;
+    }
+    TRY(delete_file(folder, candidate.snapshot, why));
+    thinning->counts.redundant++;
+    return ERR_OK;
+}
+
+static bool is_unsent(const struct thinning *thinning, const struct backup_file *file)
+{
+    return thinning->uploads != NULL && !uploads_has(thinning->uploads, file);
+}
+
+static bool may_lose(const struct thinning *thinning, const struct backup_file *file,
+                     enum thinning_loss loss)
+{
+    if (file == NULL || !thinning->may_lose_points ||
+        (thinning->awaits_uploads && is_unsent(thinning, file))) {
+        return false;
+    }
+    const struct ledger_notice *notice = ledger_find(&thinning->ledger, file);
+    return loss != LOSS_DAILY || (notice != NULL && notice->left_ms == 0);
+}
+
+/* Returns the revision of the first snapshot that a change file leads to, or INT64_MAX. */
+static int64_t end_of_chain(const struct backup_folder *folder, const struct backup_file *changes)
+{
+    for (const struct backup_file *file = changes; file < folder->all + folder->all_count; file++) {
+        if (file->is_snapshot && file->timeline == changes->timeline &&
+            file->last >= changes->last) {
+            return file->last;
+        }
+    }
+    return INT64_MAX;
+}
+
+/* Without its first file, the rest of a chain restores nothing, so that goes too. */
+static FALLIBLE delete_point(struct thinning *thinning, struct backup_folder *folder,
+                             const struct backup_file *file, enum thinning_loss loss,
+                             struct errbuf *why)
 {
     struct thinning_counts *counts = &thinning->counts;
+    uint64_t timeline = file->timeline;
+    int64_t end = file->is_snapshot ? -1 : end_of_chain(folder, file);
+    ASSERT(loss != LOSS_FORBIDDEN);
+    TRY(check_survivor(folder, file, why));
+    if (!file->is_snapshot) {
+        TRY(ledger_move_horizon(&thinning->ledger, folder, timeline, end, why));
+    }
+    do {
+        bool was_unsent = is_unsent(thinning, file);
+        TRY(delete_file(folder, file, why));
+        counts->lost++;
+        counts->changes += loss == LOSS_REVISIONS;
+        counts->daily += loss == LOSS_DAILY;
+        counts->unsent += was_unsent;
+        file = thinning_next(folder, &loss);
+    } while (may_lose(thinning, file, loss) && !file->is_snapshot && file->timeline == timeline &&
+             file->last <= end);
+    return ERR_OK;
+}
+
+FALLIBLE thinning_run(struct thinning *thinning, struct backup_folder *folder, struct errbuf *why)
+{
     uploads_prune(&thinning->essential, folder);
     while (backup_folder_bytes(folder) > thinning->target) {
-        struct candidate candidate;
-        enum loss loss;
-        const struct backup_file *file = choose(thinning, folder, &candidate, &loss);
-        if (file == NULL) {
-            break;
-        }
-        bool is_redundant = file == candidate.snapshot;
-        enum err err = is_redundant ? prove(folder, candidate, why) : ERR_OK;
-        if (err != ERR_OK) {
-            /* An unreadable file is reported once, and the next run continues with another snapshot. */
-            uploads_add(&thinning->essential, file);
-            TRY(err == ERR_INVALID ? ERR_OK : err);
+        struct candidate candidate = find_redundant(thinning, folder);
+        if (candidate.snapshot != NULL) {
+            TRY(delete_redundant(thinning, folder, candidate, why));
             continue;
         }
-        bool is_unsent = thinning->uploads != NULL && !uploads_has(thinning->uploads, file);
-        TRY(is_redundant ? ERR_OK : check_survivor(folder, file, why));
-        TRY(delete_file(folder, file, why));
-        counts->redundant += is_redundant;
-        counts->lost += !is_redundant;
-        counts->bases += !is_redundant && loss == LOSS_REVISIONS;
-        counts->unsent += !is_redundant && is_unsent;
+        enum thinning_loss loss;
+        const struct backup_file *file = thinning_next(folder, &loss);
+        if (!may_lose(thinning, file, loss)) {
+            break;
+        }
+        TRY(delete_point(thinning, folder, file, loss, why));
     }
     return ERR_OK;
 }

@@ -1,35 +1,50 @@
 /* Thinning: deletes files before they expire, to make room for new ones.
  *
- * Redundant snapshots go first. A snapshot is redundant if the one before it has the same users and roles, and that one
- * and the change files in between have just been read without an error. Every revision then remains restorable.
+ * Lack of space costs resolution first, and never costs the past quickly. Redundant snapshots go first, then single
+ * revisions, then hourly points. A daily point, the first snapshot of a day, goes only when its notice in the ledger has
+ * run out. Those of the newest eight days stay, and so does the last state of a timeline, as in backup/retention.h.
  *
- * Restore points go only with `may_lose_points`: hourly snapshots, then daily ones, then the oldest revisions. The last
- * state of a timeline stays, as in backup/retention.h.
+ * A snapshot is redundant if the one before it has the same users and roles, and that one and the change files in between
+ * have just been read without an error. A daily point is never redundant, because it must outlive those changes.
  *
  * Threads: one at a time; blocks. */
 #ifndef BACKUP_THINNING_H
 #define BACKUP_THINNING_H
 
+#include "backup/ledger.h"
 #include "backup/uploads.h"
 
+/* What the deletion of a file costs, from least to most. */
+enum thinning_loss { LOSS_REVISIONS, LOSS_HOURLY, LOSS_DAILY, LOSS_FORBIDDEN };
+
 struct thinning {
-    uint64_t target; /* Files are deleted until backup_folder_bytes() is at most this. */
-    bool may_lose_points;
+    uint64_t target;      /* Files are deleted until backup_folder_bytes() is at most this. */
+    bool may_lose_points; /* Otherwise only redundant snapshots go. */
+    bool awaits_uploads;  /* The run ends at a restore point that is not uploaded yet. */
     struct backup_file uploading; /* This one is not treated as redundant. */
-    /* The set of snapshots whose proof has failed. The caller keeps it between runs, and frees it. */
-    struct uploads essential;
+    /* The caller keeps these two between runs, and frees them. */
+    struct uploads essential; /* the snapshots whose proof has failed */
+    struct ledger ledger;
     const struct uploads *uploads; /* NULL: nothing is uploaded */
     /* Each run adds to these numbers of deleted files. */
     struct thinning_counts {
         uint64_t redundant;
-        uint64_t lost;  /* all others, including the following */
-        uint64_t bases; /* snapshots that change files depended on */
+        uint64_t lost; /* all others, including the following */
+        uint64_t changes;
+        uint64_t daily;
         uint64_t unsent;
     } counts;
 };
 
+/* Returns the file that goes next once no snapshot is redundant, or NULL if all must stay. */
+const struct backup_file *thinning_next(const struct backup_folder *folder,
+                                        enum thinning_loss *loss_out);
+/* Announces the oldest daily points, until the other ones and the last states fit in `limit`. A notice that is still
+ * needed keeps its time, and the others are withdrawn. Returns the bytes of all daily points and last states. */
+uint64_t thinning_announce(struct ledger *ledger, const struct backup_folder *folder,
+                           uint64_t limit);
 /* It is no error if the target cannot be reached. Deleted files leave the folder, whose selection changes.
- * ERR_CORRUPT sets folder->unreadable if a snapshot is corrupt that was to replace another. */
+ * ERR_CORRUPT sets folder->unreadable if a snapshot is corrupt that was to replace another file. */
 FALLIBLE thinning_run(struct thinning *thinning, struct backup_folder *folder, struct errbuf *why);
 
 #endif

@@ -66,12 +66,14 @@ backup:
   enabled: false
   # Stores snapshots as *.db.gz.
   compress: true
-  # Old restore points are thinned out to stay within this size, such as 40Gi; "" sets no budget. "auto" is the size of the
+  # The size budget, such as 40Gi, beyond which restore points are thinned out; "" sets none. "auto" is the size of the
   # volume, unless that already holds a backup without a budget.
   maxSize: auto
   # More flags, such as --keep=7d. The image has no shell, so --exec does not work.
   extraArgs: []
   persistence:
+    # This holds the default retention of a 600 MB database that compresses fivefold. For a larger one, raise it in
+    # proportion, or add --keep-hourly=2d and --keep-daily=30d to extraArgs, which need under half as much.
     size: 50Gi
     storageClass: ""
   # The jobs that set up the cluster get these too.

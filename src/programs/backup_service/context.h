@@ -130,6 +130,8 @@ struct backup {
     char *troubles[TROUBLE_COUNT]; /* an error message, or NULL */
     uint64_t hook_failures;
     uint64_t files_deleted;   /* by retention, thinning and --delete-sent */
+    size_t points_announced;  /* for deletion */
+    uint64_t inherited_bytes; /* The previous run kept this much under the same size budget. */
     uint64_t database_bytes;  /* in the latest snapshot or download; 0: not known */
     int64_t compact_revision; /* a lower bound of the cluster's */
     int64_t filed_compaction; /* The files record a compaction at this revision. */

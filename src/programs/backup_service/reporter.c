@@ -28,6 +28,7 @@ struct reporter {
     struct metric *capacity;
     struct metric *needed;
     struct metric *full_in;
+    struct metric *announced;
     struct metric *timeline;    /* This is NULL until the directory has a timeline. */
     struct metric *uploaded;    /* NULL without --exec */
     struct http_server *server; /* for --listen-metrics; else NULL */
@@ -130,6 +131,7 @@ static void collect_space(struct reporter *reporter, const struct backup_space *
     metric_set(reporter->size, (double)space->size);
     metric_set(reporter->capacity, (double)space->capacity);
     metric_set(reporter->needed, space->needed == UINT64_MAX ? HUGE_VAL : (double)space->needed);
+    metric_set(reporter->announced, (double)reporter->backup->points_announced);
     metric_set(reporter->full_in, is_filling ? (double)space->full_in_ms / 1000 : HUGE_VAL);
 }
 
@@ -141,6 +143,9 @@ static void make_space_metrics(struct reporter *reporter, struct metrics *metric
                                        "Size that the volume and --max-size allow the backup.", "");
     reporter->needed = metrics_gauge(metrics, "etcdc_backup_needed_bytes",
                                      "Estimated size that the retention needs.", "");
+    reporter->announced = metrics_gauge(
+        metrics, "etcdc_backup_announced_points",
+        "Number of daily snapshots that are announced for deletion for lack of space.", "");
     reporter->full_in = metrics_gauge(
         metrics, "etcdc_backup_full_in_seconds",
         "Estimated time until the next snapshot has no room; +Inf if that is not expected.", "");

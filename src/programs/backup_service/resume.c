@@ -54,8 +54,8 @@ static void adopt_budget(struct backup *backup, const struct backup_folder *fold
                               "size budget; use --max-size to set one");
         max_size = 0;
     }
-    *space = (struct backup_space){.max_size = max_size,
-                                   .peak = max_size == space->max_size ? space->peak : 0};
+    backup->inherited_bytes = max_size == space->max_size ? space->size : 0;
+    *space = (struct backup_space){.max_size = max_size};
 }
 
 static const struct backup_file *newest_changes(const struct backup_folder *folder)

@@ -74,9 +74,16 @@ static FALLIBLE delete_some(struct upkeep *upkeep, struct backup_folder *folder,
     size_t protected =
         upkeep->has_hook ? first_unsent(folder, &upkeep->uploads) : folder->all_count;
     enum err result = ERR_OK;
+    struct ledger *ledger = volume_ledger(&upkeep->volume, folder);
+    const struct backup_file *horizon = NULL;
     if (upkeep->may_expire) {
-        retention_choose(&upkeep->backup->options.retention, folder->all, folder->all_count,
-                         protected, upkeep->clock, drops);
+        horizon = retention_choose(&upkeep->backup->options.retention, folder->all,
+                                   folder->all_count, protected, upkeep->clock, drops);
+    }
+    if (upkeep->deletes_sent) {
+        TRY(ledger_move_horizon(ledger, folder, folder->timeline, INT64_MAX, why));
+    } else if (horizon != NULL) {
+        TRY(ledger_move_horizon(ledger, folder, horizon->timeline, horizon->last, why));
     }
     for (bool has = backup_folder_select_first(folder); has;
          has = backup_folder_select_next(folder)) {

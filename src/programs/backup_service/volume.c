@@ -1,15 +1,23 @@
 #include "programs/backup_service/volume.h"
 
-#include "backup/forecast.h"
 #include "backup/joining.h"
 #include "backup/store.h"
 #include "cli/humanize.h"
+#include "programs/backup_service/forecast.h"
 
 #define UNLIMITED ((uint64_t)INT64_MAX)
 /* Some file systems report the space of a deleted file as free only later. */
 #define SETTLE_POLLS 30
 #define DAY_NS (86400 * NS_PER_SEC)
 #define WARNING_MS (90 * INT64_C(86400000))
+/* A longer time between two jobs does not count toward a notice, because the process was probably suspended. The alert
+ * EtcdBackupDeletionAnnounced keeps firing for this long without a sample. */
+#define SUSPENDED_NS (5400 * NS_PER_SEC)
+/* This many daily points can arrive while a notice runs. */
+#define NOTICE_POINTS 4
+/* The changes after the newest snapshot can neither expire nor be thinned out. If they filled the volume, no snapshot
+ * could ever replace them. So one is taken when they exceed this fraction of the capacity. */
+#define TAIL_FRACTION 8
 
 static uint64_t smaller(uint64_t a, uint64_t b)
 {
@@ -21,22 +29,45 @@ static uint64_t larger(uint64_t a, uint64_t b)
     return a > b ? a : b;
 }
 
+static uint64_t minus(uint64_t a, uint64_t b)
+{
+    return a - smaller(a, b);
+}
+
 void volume_fini(struct volume *volume)
 {
     uploads_fini(&volume->thinning.essential);
+    ledger_fini(&volume->thinning.ledger);
 }
 
 void volume_prepare(struct volume *volume, const struct backup *backup)
 {
+    mono_ns now = env_now_mono(backup->env);
+    /* A notice runs only while the metrics show it, and by the monotonic clock. */
+    if (volume->is_measured && now - volume->prepared <= SUSPENDED_NS) {
+        ledger_pass_time(&volume->thinning.ledger,
+                         (int64_t)(now / NS_PER_MS - volume->prepared / NS_PER_MS));
+    }
+    volume->prepared = now;
+    volume->is_hook_failing = backup->troubles[TROUBLE_HOOK] != NULL;
     volume->space = backup->status.space;
     volume->database_bytes = backup->database_bytes;
-    volume->may_shrink = env_now_mono(backup->env) >= volume->room_is_due;
+    volume->may_shrink = now >= volume->room_is_due;
     volume->snapshot_ms = backup->status.snapshot.ms;
     volume->is_measured = volume->wants_snapshot = false;
     volume->thinning.counts = (struct thinning_counts){0};
 }
 
 /* ---- the job --------------------------------------------------------------------------------- */
+
+struct ledger *volume_ledger(struct volume *volume, const struct backup_folder *folder)
+{
+    if (!volume->has_ledger) {
+        volume->has_ledger = true;
+        volume->is_ledger_new = !ledger_read(folder, &volume->thinning.ledger);
+    }
+    return &volume->thinning.ledger;
+}
 
 static uint64_t part_bytes(struct backup_folder *folder, const char *name)
 {
@@ -63,56 +94,73 @@ static FALLIBLE measure(const struct backup_service_options *options, struct bac
     return ERR_OK;
 }
 
-/* The download, its compressed copy and a merged file can exist together. A quarter is added for growth. */
-static uint64_t find_reserve(const struct volume *volume, const struct backup *backup,
-                             const struct backup_folder *folder)
+/* In bytes. */
+struct demand {
+    uint64_t tail;    /* the changes after the newest snapshot */
+    uint64_t reserve; /* must be free now */
+    uint64_t coming;  /* must be free to keep recording until a notice has run out */
+};
+
+static struct demand find_demand(const struct volume *volume, const struct backup *backup,
+                                 const struct backup_folder *folder)
 {
     uint64_t compressed = backup->options.compresses ? volume->database_bytes / 2 : 0;
     uint64_t changes = 0;
+    uint64_t tail = 0;
     for (size_t i = 0; i < folder->all_count; i++) {
         const struct backup_file *file = &folder->all[i];
         compressed = file->is_compressed && backup->options.compresses ? file->size : compressed;
         changes += file->is_snapshot ? 0 : backup_file_bytes(file);
+        tail = file->is_snapshot ? 0 : tail + file->size;
     }
-    return (volume->database_bytes + compressed) / 4 * 5 + smaller(changes, volume->merge_bytes);
+    /* The download, its compressed copy and a merged file can exist together. A quarter is added for growth. */
+    uint64_t download = (volume->database_bytes + compressed) / 4 * 5;
+    uint64_t snapshot = backup->options.compresses ? compressed : volume->database_bytes;
+    /* `coming` assumes the largest tail and merge. With their present sizes, each snapshot would withdraw notices. */
+    return (struct demand){.tail = tail,
+                           .reserve = download + smaller(changes, volume->merge_bytes),
+                           .coming = download + volume->merge_bytes + NOTICE_POINTS * snapshot +
+                                     minus(volume->space.capacity / TAIL_FRACTION, tail)};
 }
 
-/* A smaller budget is probably a typing error, and no deletion could satisfy it. */
-static bool has_valid_budget(const struct volume *volume)
-{
-    return volume->database_bytes > 0 && volume->space.max_size > volume->database_bytes;
-}
-
+/* `lasting` is the size of the daily points and the last states. */
 static void predict(struct volume *volume, const struct backup *backup,
                     const struct backup_folder *folder, struct retention_clock clock,
-                    uint64_t reserve)
+                    uint64_t reserve, uint64_t lasting)
 {
+    const struct thinning *thinning = &volume->thinning;
     struct backup_space *space = &volume->space;
-    uint64_t target = space->capacity - smaller(reserve, space->capacity);
-    struct forecast forecast = forecast_make(&backup->options.retention, folder, clock, target);
+    bool makes_way = space->max_size != 0 || backup->options.deletes_sent;
+    struct forecast forecast =
+        forecast_make(&backup->options.retention, folder, clock, makes_way ? 0 : thinning->target);
     volume->is_measured = forecast.minimum > 0; /* There is a snapshot. */
     space->size = backup_folder_bytes(folder);
     if (backup->options.deletes_sent) {
         forecast.needed = space->size;
     }
-    if (volume->thinning.may_lose_points || backup->options.deletes_sent) {
-        /* Old files make way, so only those that cannot be deleted matter. The margin gives time to react. */
-        uint64_t kept = volume->thinning.may_lose_points ? forecast.minimum : space->size;
-        forecast.full_in_ms = kept + space->capacity / 8 > target ? 0 : INT64_MAX;
+    if (makes_way) {
+        /* Only the files that cannot be deleted now matter. The margin gives time to react. */
+        uint64_t kept = thinning->may_lose_points ? lasting : space->size;
+        bool is_short = thinning->ledger.count > 0 || space->size > thinning->target ||
+                        kept + space->capacity / TAIL_FRACTION > thinning->target;
+        forecast.full_in_ms = is_short ? 0 : INT64_MAX;
     }
     space->needed = forecast.needed == UINT64_MAX ? UINT64_MAX : forecast.needed + reserve;
     space->full_in_ms = forecast.full_in_ms;
 }
 
-/* The changes after the newest snapshot can neither expire nor be thinned out. If they filled the volume, no snapshot
- * could ever replace them. */
-static bool wants_snapshot(const struct volume *volume, const struct backup_folder *folder)
+/* Release 0.4 has no ledger, and did not enforce every budget. An upgrade must not delete what it kept without notice.
+ * The tolerance is for a backup at its target, which varies with the free space. */
+static void update_grace(struct volume *volume, const struct backup *backup, uint64_t size)
 {
-    uint64_t changes = 0;
-    for (size_t i = folder->all_count; i > 0 && !folder->all[i - 1].is_snapshot; i--) {
-        changes += folder->all[i - 1].size;
+    struct thinning *thinning = &volume->thinning;
+    if (size <= thinning->target || volume->space.max_size == 0) {
+        thinning->ledger.grace_ms = 0;
+    } else if (volume->is_ledger_new &&
+               backup->inherited_bytes > thinning->target + thinning->target / 64) {
+        thinning->ledger.grace_ms = LEDGER_NOTICE_MS;
     }
-    return changes > volume->space.capacity / 8;
+    volume->is_ledger_new = false;
 }
 
 FALLIBLE volume_make_room(struct volume *volume, const struct backup *backup,
@@ -120,26 +168,30 @@ FALLIBLE volume_make_room(struct volume *volume, const struct backup *backup,
                           struct errbuf *why)
 {
     struct thinning *thinning = &volume->thinning;
-    uint64_t budget = has_valid_budget(volume) ? volume->space.max_size : UNLIMITED;
-    uint64_t room = 0;
+    struct ledger *ledger = volume_ledger(volume, folder);
+    bool has_budget = volume->space.max_size != 0;
     bool has_deleted = thinning->counts.redundant + thinning->counts.lost > 0;
+    uint64_t size = backup_folder_bytes(folder);
+    uint64_t room = 0;
     TRY(measure(&backup->options, folder, &room, why));
     volume->room = volume->may_shrink && !has_deleted ? room : larger(room, volume->room);
-    uint64_t capacity = volume->space.capacity = smaller(volume->room, budget);
-    volume->merge_bytes = smaller(JOINING_BYTES_MAX, capacity / 16);
-    uint64_t reserve = find_reserve(volume, backup, folder);
-    thinning->target = capacity - smaller(reserve, capacity);
-    /* Half of the backup always remains. Otherwise a program that takes whatever is freed, or a sudden growth of the
-     * database, would delete every restore point from before that incident. */
-    volume->space.peak = larger(volume->space.peak, backup_folder_bytes(folder));
-    uint64_t half = larger(capacity, smaller(budget, volume->space.peak)) / 2;
-    thinning->may_lose_points =
-        has_valid_budget(volume) && (half <= thinning->target || half < capacity / 4 * 3);
-    thinning->target =
-        thinning->may_lose_points ? larger(thinning->target, half) : thinning->target;
+    uint64_t capacity = smaller(volume->room, has_budget ? volume->space.max_size : UNLIMITED);
+    volume->space.capacity = capacity;
+    /* A backup that exceeds its budget must not stop merging, or take a snapshot after every write. */
+    uint64_t scale = larger(capacity, size);
+    volume->merge_bytes = smaller(JOINING_BYTES_MAX, scale / 16);
+    struct demand demand = find_demand(volume, backup, folder);
+    volume->wants_snapshot = demand.tail > scale / TAIL_FRACTION;
+    thinning->target = minus(capacity, demand.reserve);
+    update_grace(volume, backup, size);
+    thinning->may_lose_points = has_budget && ledger->grace_ms == 0;
+    thinning->awaits_uploads = !volume->is_hook_failing && size + demand.reserve <= volume->room;
     enum err err = thinning_run(thinning, folder, why);
-    volume->wants_snapshot = wants_snapshot(volume, folder);
-    predict(volume, backup, folder, clock, reserve);
+    uint64_t lasting =
+        thinning_announce(ledger, folder, has_budget ? minus(capacity, demand.coming) : UNLIMITED);
+    predict(volume, backup, folder, clock, demand.reserve, lasting);
+    /* The next job tries again, and a restart before that only prolongs the notices. */
+    (void)!ledger_write(ledger, folder, NULL);
     return err;
 }
 
@@ -191,16 +243,6 @@ static void log_forecast(struct volume *volume, const struct backup *backup, mon
                  log_str("estimate", buf_cstr(&text)));
     }
     buf_fini(&text);
-    if (space->max_size != 0 && space->max_size <= volume->database_bytes) {
-        LOG_ERROR(backup->log, "ignoring --max-size, because it is smaller than the database",
-                  log_u64("max-size", space->max_size),
-                  log_u64("database-size", volume->database_bytes));
-    } else if (has_valid_budget(volume) && !volume->thinning.may_lose_points) {
-        LOG_ERROR(backup->log,
-                  "other files have taken the backup's space, so no more restore points are "
-                  "deleted; free that space, or lower --max-size to the capacity",
-                  log_u64("capacity", space->capacity));
-    }
 }
 
 static void log_deletions(const struct volume *volume, const struct backup *backup)
@@ -216,7 +258,11 @@ static void log_deletions(const struct volume *volume, const struct backup *back
         LOG_INFO(backup->log, "deleted old restore points to stay within --max-size and the volume",
                  log_u64("files", counts->lost), log_u64("capacity", volume->space.capacity));
     }
-    if (counts->bases > 0) {
+    if (counts->daily > 0) {
+        LOG_WARN(backup->log, "deleted daily snapshots for lack of space, as announced",
+                 log_u64("files", counts->daily));
+    }
+    if (counts->changes > 0) {
         LOG_WARN(backup->log, "for lack of space, the backup covers less time than --keep");
     }
     if (counts->unsent > 0) {
@@ -227,16 +273,29 @@ static void log_deletions(const struct volume *volume, const struct backup *back
     }
 }
 
+static void report_notices(const struct ledger *ledger, struct backup *backup)
+{
+    if (ledger->count > backup->points_announced) {
+        LOG_WARN(
+            backup->log,
+            "the oldest daily snapshots will be deleted for lack of space, three days after their "
+            "announcement; see `etcdctl backup list`, and raise --max-size or enlarge the volume",
+            log_u64("snapshots", ledger->count));
+    }
+    backup->points_announced = ledger->count;
+}
+
 void volume_report(struct volume *volume, struct backup *backup)
 {
     const struct thinning_counts *counts = &volume->thinning.counts;
     mono_ns now = env_now_mono(backup->env);
     uint64_t deleted = counts->redundant + counts->lost;
-    volume->short_until = counts->bases > 0 ? now + DAY_NS : volume->short_until;
+    volume->short_until = counts->changes > 0 ? now + DAY_NS : volume->short_until;
     volume->space.full_in_ms = now < volume->short_until ? 0 : volume->space.full_in_ms;
     if (volume->is_measured) {
         backup->status.space = volume->space;
         log_forecast(volume, backup, now);
+        report_notices(&volume->thinning.ledger, backup);
     }
     log_deletions(volume, backup);
     /* One request suffices, because a failed snapshot is retried with a backoff. */

@@ -16,6 +16,10 @@ struct volume {
     uint64_t database_bytes;
     uint64_t room;       /* for the backup's files on the volume, including the existing ones */
     mono_ns room_is_due; /* It does not shrink before this time. */
+    mono_ns prepared;    /* when the last job began */
+    bool has_ledger;
+    bool is_ledger_new; /* The directory had none, and no job has measured it yet. */
+    bool is_hook_failing;
     bool may_shrink;
     bool is_measured;
     bool wants_snapshot;
@@ -28,6 +32,8 @@ struct volume {
 void volume_fini(struct volume *volume);
 /* On the loop, before the job. */
 void volume_prepare(struct volume *volume, const struct backup *backup);
+/* In the job. The first call reads the ledger. */
+struct ledger *volume_ledger(struct volume *volume, const struct backup_folder *folder);
 /* In the job. Deleted files leave the folder, whose selection changes. */
 FALLIBLE volume_make_room(struct volume *volume, const struct backup *backup,
                           struct backup_folder *folder, struct retention_clock clock,

@@ -1,6 +1,7 @@
 /* The backup service with the default retention, on a volume that is too small for it. */
 #include "programs/backup_service/service_fixture.h"
 
+#include "backup/ledger.h"
 #include "programs/backup_service/snapshots.h"
 
 #include "unit.h"
@@ -192,44 +193,123 @@ TEST(backup_volume, the_forecast_names_the_size_and_the_day)
 
 /* ---- with a budget --------------------------------------------------------------------------- */
 
-TEST(backup_volume, neither_a_mistyped_budget_nor_another_program_deletes_the_backup)
+static void pass_days(struct rig *rig, int days)
+{
+    for (int i = 0; i < days; i++) {
+        rig_skip(rig, 23 * HOUR_NS);
+        pass_hours(rig, 1);
+    }
+}
+
+TEST(backup_volume, a_mistyped_budget_costs_old_daily_points_only_after_three_days_of_alerts)
 {
     struct rig rig;
-    begin(&rig, 4, 30);
-    int64_t points = count_points(&rig, false);
-    uint64_t database = database_of(&rig);
-    struct file *other = NULL;
+    begin(&rig, 4, 0);
+    pass_days(&rig, 10);
+    const char *oldest = path_of(&rig, true, 0);
     rig.options.max_size = 50;
     restart(&rig);
-    assert_non_null(strstr(buf_cstr(&rig.log_text), "ignoring --max-size"));
-    assert_int_equal(count_points(&rig, false), points);
-    rig.options.max_size = 40 * database;
-    rig_set_volume(&rig, 50 * database);
+    assert_int_equal(rig.service->backup.points_announced, 3);
+    pass_hours(&rig, 36);
+    rig_stop(&rig);
+    rig_skip(&rig, 100 * HOUR_NS);
+    restart(&rig);
+    pass_hours(&rig, 36);
+    assert_true(disk_exists(rig_disk(&rig), oldest));
+    pass_hours(&rig, 2);
+    assert_false(disk_exists(rig_disk(&rig), oldest));
+    assert_in_range(count_points(&rig, true), 11, 14);
+    rig.options.max_size = 100 * database_of(&rig);
+    restart(&rig);
+    assert_int_equal(rig.service->backup.points_announced, 0);
+    rig_fini(&rig);
+}
+
+TEST(backup_volume, a_volume_that_another_program_fills_pauses_the_recording_and_keeps_the_days)
+{
+    struct rig rig;
+    struct file *other = NULL;
+    begin(&rig, 9, 0);
+    pass_days(&rig, 3);
+    rig.options.max_size = 40 * database_of(&rig);
+    rig_set_volume(&rig, rig.options.max_size);
     restart(&rig);
     assert_int_equal(disk_open(rig_disk(&rig), "/other", FILE_WRITE | FILE_CREATE, &other, NULL),
                      ERR_OK);
-    for (uint64_t size = 0, i = 0; i < 40; i++) {
+    for (uint64_t size = 0, i = 0; i < 4; i++) {
         size += rig.volume_bytes - sim_disk_used(rig_disk(&rig));
         assert_int_equal(file_preallocate(other, size, NULL), ERR_OK);
         rig_run(&rig, 10 * NS_PER_SEC);
     }
+    put_value(&rig, 0);
+    rig_run(&rig, 2 * NS_PER_SEC);
+    int64_t covered_ms = rig.service->backup.status.covered.ms;
+    rig_skip(&rig, HOUR_NS);
+    rig_run(&rig, 2 * NS_PER_SEC);
+    assert_int_equal(rig.service->backup.status.covered.ms, covered_ms); /* EtcdBackupOld fires. */
+    assert_int_equal(count_points(&rig, true), 4);
+    assert_int_equal(file_truncate(other, 0, NULL), ERR_OK);
     file_close(&other);
-    assert_int_equal(count_points(&rig, false), points);
-    assert_int_equal(space_of(&rig)->full_in_ms, 0);
+    pass_hours(&rig, 1);
+    rig_check_restore(&rig, rig_disk(&rig), rig.revision);
     rig_fini(&rig);
+}
+
+TEST(backup_volume, an_upgrade_enforces_an_ignored_budget_only_after_three_days)
+{
+    struct rig rig;
+    begin(&rig, 10, 3);
+    rig.options.retention.all_ms = 0;
+    struct backup_status status = rig.service->backup.status;
+    struct buf text = {0};
+    rig_stop(&rig);
+    rig.options.max_size = status.space.max_size = 50;
+    backup_status_write(&status, &text);
+    assert_int_equal(
+        disk_write_file(rig_disk(&rig), RIG_PATH "/" BACKUP_STATUS_NAME, buf_slice(&text), NULL),
+        ERR_OK);
+    buf_fini(&text);
+    assert_int_equal(disk_unlink(rig_disk(&rig), RIG_PATH "/" LEDGER_NAME, NULL), ERR_OK);
+    for (int i = 0; i < 2; i++) {
+        restart(&rig);
+        assert_int_equal(count_points(&rig, false), 4);
+        assert_int_equal(space_of(&rig)->full_in_ms, 0);
+    }
+    if (test_is_long()) {
+        pass_hours(&rig, 72);
+        assert_int_equal(count_points(&rig, false), 76);
+        pass_hours(&rig, 2);
+        assert_int_equal(count_points(&rig, true), 5);
+    }
+    rig_fini(&rig);
+}
+
+TEST(backup_volume, a_small_budget_waits_for_an_upload_unless_that_fails)
+{
+    for (int status = 0; status <= 1; status++) {
+        struct rig rig;
+        begin(&rig, 11, 2);
+        rig.options.max_size = 50;
+        rig.options.hook = "upload {}";
+        rig.exit_status = status;
+        restart(&rig);
+        assert_int_equal(count_points(&rig, false), 2);
+        assert_int_equal(strstr(buf_cstr(&rig.log_text), "before their upload") != NULL, status);
+        rig_fini(&rig);
+    }
 }
 
 TEST(backup_volume, the_smallest_budget_keeps_the_last_state_of_an_ended_timeline)
 {
     struct rig rig;
     begin(&rig, 5, 2);
-    const char *first = path_of(&rig, true, 0);
+    const char *hourly = path_of(&rig, true, 1);
     const char *last = path_of(&rig, true, 2);
     rig.options.max_size = database_of(&rig) * 11 / 10;
     rig_rebuild_cluster(&rig, "other");
     restart(&rig);
     pass_hours(&rig, 3);
-    assert_false(disk_exists(rig_disk(&rig), first));
+    assert_false(disk_exists(rig_disk(&rig), hourly));
     assert_true(disk_exists(rig_disk(&rig), last));
     assert_int_equal(space_of(&rig)->full_in_ms, 0);
     rig_check_restore(&rig, rig_disk(&rig), rig.revision);
@@ -239,9 +319,9 @@ TEST(backup_volume, the_smallest_budget_keeps_the_last_state_of_an_ended_timelin
 TEST(backup_volume, the_last_fallback_stays_if_the_last_state_is_corrupt)
 {
     struct rig rig;
-    begin(&rig, 6, 1);
-    const char *fallback = path_of(&rig, true, 0);
-    flip_last_byte(&rig, path_of(&rig, true, 1));
+    begin(&rig, 6, 2);
+    const char *fallback = path_of(&rig, true, 1);
+    flip_last_byte(&rig, path_of(&rig, true, 2));
     rig.options.max_size = database_of(&rig) * 11 / 10;
     rig_stop(&rig);
     rig_rebuild_cluster(&rig, "other");
@@ -268,25 +348,8 @@ TEST(backup_volume,
     }
     rig_catch_up(&rig);
     assert_int_equal(space_of(&rig)->full_in_ms, 0);
-    assert_int_equal(rig_list(rig_disk(&rig)).spans, 1);
+    assert_null(strstr(buf_cstr(&rig.log_text), "has a gap"));
     rig_check_restore(&rig, rig_disk(&rig), rig.revision);
-    rig_fini(&rig);
-}
-
-TEST(backup_volume, a_database_that_jumps_to_the_size_of_the_budget_costs_no_earlier_point)
-{
-    static const uint8_t junk[1 << 20];
-    struct rig rig;
-    begin(&rig, 8, 1);
-    int64_t points = count_points(&rig, false);
-    rig.options.compresses = true;
-    restart(&rig);
-    rig_put(&rig, "junk", slice_of(junk, sizeof(junk)), 0);
-    pass_hours(&rig, 1);
-    rig.options.max_size = database_of(&rig) * 11 / 10;
-    restart(&rig);
-    assert_int_equal(count_points(&rig, false), points + 2);
-    assert_int_equal(space_of(&rig)->full_in_ms, 0);
     rig_fini(&rig);
 }
 
@@ -305,36 +368,29 @@ static int interrupt(struct rig *rig, uint64_t keys)
 static void run_unattended(int days, bool compresses, bool is_budget_too_large)
 {
     struct rig rig;
-    int uninterrupted = 0;
     prepare(&rig, (uint64_t)days + compresses);
     rig.options.compresses = compresses;
     rig.options.max_size = (uint64_t)1 << 40;
     rig.options.is_max_size_initial = true;
     restart(&rig);
     uint64_t initial = database_of(&rig);
-    rig_set_volume(&rig, 20 * initial);
-    rig.options.max_size = is_budget_too_large ? rig.options.max_size : 18 * initial;
+    rig_set_volume(&rig, 36 * initial);
+    rig.options.max_size = is_budget_too_large ? rig.options.max_size : 32 * initial;
     restart(&rig);
     for (int hour = 0; hour < 24 * days; hour++) {
         uint64_t keys = KEYS + (uint64_t)(2 * KEYS * hour / (24 * days));
         if (sim_rng_below(&rig.rng, 150) == 0) {
             hour += interrupt(&rig, keys);
-            uninterrupted = 0;
         }
         buf_reset(&rig.log_text);
         pass_hour(&rig, keys);
-        uninterrupted++;
-        struct rig_listing listing = rig_list(rig_disk(&rig));
-        if (strstr(buf_cstr(&rig.log_text), "\"error\"") != NULL ||
-            space_of(&rig)->full_in_ms != INT64_MAX) {
-            rig_fail(&rig, "an operation has failed, or the alert fires");
+        if (strstr(buf_cstr(&rig.log_text), "\"error\"") != NULL) {
+            rig_fail(&rig, "an operation has failed");
         }
-        assert_in_range(listing.last - listing.first, uninterrupted < 24 ? uninterrupted : 24,
-                        24 * 7);
         assert_true(sim_disk_used(rig_disk(&rig)) <= rig.options.max_size);
         count_points(&rig, hour % 500 == 499);
     }
-    assert_true(database_of(&rig) > initial * 3 / 2);
+    assert_true(20 * database_of(&rig) >= rig.volume_bytes);
     assert_true(sim_disk_used(rig_disk(&rig)) > 10 * initial);
     count_points(&rig, true);
     rig_fini(&rig);

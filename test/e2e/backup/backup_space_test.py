@@ -1,4 +1,4 @@
-"""Compressed snapshots with every reader, and the size budget on a real volume. volume_test.c has the rules."""
+"""Compressed snapshots with every reader, and the size budget on a real volume. years_test.c has the rules."""
 import glob
 import gzip
 import json
@@ -86,6 +86,30 @@ def with_a_budget_the_backup_records_more_than_its_volume_holds():
     space = json.loads(backup_ctl("list", backup.folder, "-w", "json")[1])["space"]
     assert 10e6 < space["size"] < space["capacity"] < 50e6 < space["needed"], space
     ctl(server, "backup", "verify", "--cluster", backup.folder)
+    server.stop()
+
+
+@test
+def list_and_status_announce_the_daily_points_that_will_go():
+    server = Server().start()
+    with Backup(server.url) as backup:
+        backup.wait_current()
+        equal(backup.stop(), 0)
+    snapshot, = map(Path, backup.snapshots())
+    revision, _, timeline = snapshot.name.split("_")
+    days = [f"{revision}_2020-01-0{day}T000000Z_{timeline}" for day in range(1, 10)]
+    for name in days:
+        os.link(snapshot, snapshot.with_name(name))
+    with Backup(server.url, "--max-size=1kB", folder=backup.folder) as backup:
+        backup.wait(lambda: "will be deleted for lack of space" in backup.said())
+        equal(backup.stop(), 0)
+    listed = json.loads(backup_ctl("list", backup.folder, "-w", "json")[1])
+    equal(listed["announced"], [{"snapshot": name, "seconds_left": 73 * 3600} for name in days[:2]])
+    equal(listed["next_to_go"], days[0])
+    contains(backup_ctl("list", backup.folder)[2], f"in 73 h at the earliest: {days[1]}")
+    status, _, error = backup_ctl("status", backup.folder, check=False)
+    equal(status, 1)
+    contains(error, "2 of its daily snapshots will be deleted")
     server.stop()
 
 

@@ -1,4 +1,5 @@
 """`etcdctl backup verify`: a good backup passes, and each thing that is wrong is named."""
+import glob
 import json
 import os
 import random
@@ -6,6 +7,7 @@ import subprocess
 
 from harness import ETCDCTL, Server, binaries, contains, ctl, equal, pick_seed, run, scratch, test
 import backup_files
+from backups import Backup, read_status, spans
 from pbtiny import Client
 
 
@@ -73,6 +75,31 @@ def changes_that_the_service_has_yet_to_store_are_not_missing():
 
 
 @test
+def lost_oldest_changes_are_told_from_expired_ones():
+    server = Server().start()
+    for flag in "--keep=1ms", "--max-size=1kB":
+        with Backup(server.url) as backup:
+            first = backup.wait_current()["covered"]["revision"]
+            for value in "abc":
+                ctl(server, "put", "k", value)
+            backup.wait_current()
+            ctl(server, "role", "add", f"role{first}")  # This causes a snapshot.
+            backup.wait(lambda: read_status(backup.folder)["snapshot"]["revision"], first + 3)
+            equal(backup.stop(), 0)
+        changes = glob.glob(f"{backup.folder}/*.changes.gz")
+        for path in changes:
+            os.rename(path, path + ".bak")
+        equal(verify(backup.folder), (1, f"revisions {first + 1} to {first + 2} are missing\n"))
+        for path in changes:
+            os.rename(path + ".bak", path)
+        with Backup(server.url, flag, folder=backup.folder) as backup:
+            backup.wait(lambda: glob.glob(f"{backup.folder}/*.changes.gz"), [])
+            equal(len(spans(backup.folder)), 2)
+            equal(verify(backup.folder)[0], 0)
+    server.stop()
+
+
+@test
 def what_is_wrong_is_named():
     server = Server().start()
     folder, last = filled(server, parts=3)
@@ -88,7 +115,7 @@ def what_is_wrong_is_named():
     os.unlink(wrong)
 
     os.rename(os.path.join(folder, names[0]), os.path.join(folder, "aside"))
-    equal(verify(folder)[0], 0)  # as if the older changes had been given up
+    equal(verify(folder)[0], 0)  # Without a ledger, they count as expired.
     os.rename(os.path.join(folder, "aside"), os.path.join(folder, names[0]))
     middle = os.path.join(folder, names[1])
     os.rename(middle, os.path.join(folder, "aside"))

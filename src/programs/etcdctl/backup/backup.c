@@ -32,7 +32,8 @@ static const struct pflag_spec backup_run_flags[] = {
     {"listen-metrics", 0, PFLAG_STRING, "",
      "listen address for Prometheus metrics, such as 127.0.0.1:2390", NULL},
     {"max-size", 0, PFLAG_SIZE, "0",
-     "size budget, such as 50GB; old restore points are thinned out to stay within it (0: none)",
+     "size budget, such as 50GB; it costs revisions and hourly snapshots first, and daily ones "
+     "only after three days' notice (0: none)",
      NULL},
     {"snapshot-interval", 0, PFLAG_INTERVAL, "1h", "interval between snapshots", NULL},
     {"to", 0, PFLAG_STRING, "", "local backup directory; it is created if necessary", NULL},

@@ -2,6 +2,7 @@
 #include "backup/folder.h"
 #include "backup/latest.h"
 #include "backup/status.h"
+#include "backup/thinning.h"
 #include "cli/humanize.h"
 #include "programs/backup_service/backup_service.h"
 #include "programs/common/ctl_priv.h"
@@ -13,11 +14,13 @@
 #include <inttypes.h>
 
 #define MS_PER_SEC 1000
+#define HOUR_MS 3600000
 
 /* A backup as it was found. */
 struct found {
     struct backup_folder folder;
     struct backup_status status;
+    struct ledger ledger;
     enum err status_err;
     struct errbuf status_why;
 };
@@ -34,8 +37,10 @@ static FALLIBLE found_open(struct ctl *ctl, const char *path, struct found *out,
     enum err err = backup_folder_open(disk, path, &out->folder, why);
     if (err != ERR_OK) {
         backup_status_fini(&out->status);
+        return err;
     }
-    return err;
+    ledger_read(&out->folder, &out->ledger);
+    return ERR_OK;
 }
 
 static int look(struct ctl *ctl, const struct command_call *call, struct found *out)
@@ -60,6 +65,7 @@ static void found_fini(struct found *found)
 {
     backup_folder_fini(&found->folder);
     backup_status_fini(&found->status);
+    ledger_fini(&found->ledger);
 }
 
 /* Only status.json can show that the newest files are lost. */
@@ -166,6 +172,56 @@ static void list_timeline(struct ctl *ctl, struct found *found, const char **sep
     }
 }
 
+static void show_next(const struct found *found, bool is_json, struct buf *out)
+{
+    static const char *const kinds[] = {[LOSS_REVISIONS] = "single revisions",
+                                        [LOSS_HOURLY] = "hourly points",
+                                        [LOSS_DAILY] = "daily points"};
+    enum thinning_loss loss;
+    const struct backup_file *next = thinning_next(&found->folder, &loss);
+    if (next == NULL || found->status.space.max_size == 0) {
+        return;
+    }
+    if (is_json) {
+        buf_printf(out, ",\"next_to_go\":\"%s\"", next->name);
+    } else {
+        buf_printf(out,
+                   "Next to go if space is short, after any reproducible snapshots: %s, starting "
+                   "with %s\n",
+                   kinds[loss], next->name);
+    }
+}
+
+static void show_notices(const struct found *found, bool is_json, struct buf *out)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < found->folder.all_count; i++) {
+        const struct backup_file *file = &found->folder.all[i];
+        const struct ledger_notice *notice = ledger_find(&found->ledger, file);
+        if (notice != NULL && is_json) {
+            buf_printf(out, "%s{\"snapshot\":\"%s\",\"seconds_left\":%" PRId64 "}",
+                       count++ == 0 ? ",\"announced\":[" : ",", file->name,
+                       notice->left_ms / MS_PER_SEC);
+        } else if (notice != NULL) {
+            buf_printf(out, "Announced for deletion, in %" PRId64 " h at the earliest: %s\n",
+                       notice->left_ms / HOUR_MS, file->name);
+        }
+    }
+    buf_append_str(out, count > 0 ? "]" : "");
+}
+
+static void show_space(const struct found *found, bool is_json, struct buf *out)
+{
+    if (is_json) {
+        backup_space_write(&found->status.space, out);
+    } else if (found->status.space.size != 0) {
+        backup_space_describe(&found->status.space, out);
+        buf_append_byte(out, '\n');
+    }
+    show_next(found, is_json, out);
+    show_notices(found, is_json, out);
+}
+
 int ctl__backup_list_run(const struct command_call *call)
 {
     struct ctl *ctl = ctl_of(call);
@@ -188,12 +244,11 @@ int ctl__backup_list_run(const struct command_call *call)
     }
     if (is_json) {
         buf_append_byte(&ctl->out, ']');
-        backup_space_write(&found.status.space, &ctl->out);
+        show_space(&found, true, &ctl->out);
         buf_append_str(&ctl->out, "}\n");
-    } else if (found.status.space.size != 0) {
+    } else {
         ctl__flush(ctl); /* Scripts read the table, so this follows on standard error. */
-        backup_space_describe(&found.status.space, &ctl->err);
-        buf_append_byte(&ctl->err, '\n');
+        show_space(&found, false, &ctl->err);
     }
     backup_select_latest(&found.folder, found.status.timeline,
                          env_now_wall(ctl->env) / (int64_t)NS_PER_MS);
@@ -362,6 +417,13 @@ int ctl__backup_status_run(const struct command_call *call)
         }
         if (judge(&found, now_ms, limit_ms, &why) != ERR_OK) {
             code = ctl__fail(ctl, CTL_ERROR, "%s", why.text);
+        } else if (found.ledger.count > 0) {
+            /* Without Prometheus, this check is the alert. */
+            code = ctl__fail(
+                ctl, CTL_ERROR,
+                "the backup is current, but %zu of its daily snapshots will be deleted for lack of "
+                "space; see `etcdctl backup list`, and raise --max-size or enlarge the volume",
+                found.ledger.count);
         }
     }
     found_fini(&found);

@@ -1,8 +1,8 @@
 /* Estimates how a backup directory will grow, if snapshots keep the size of the newest one and changes their recent rate.
  *
  * Threads: pure functions. */
-#ifndef BACKUP_FORECAST_H
-#define BACKUP_FORECAST_H
+#ifndef BACKUP_SERVICE_FORECAST_H
+#define BACKUP_SERVICE_FORECAST_H
 
 #include "backup/retention.h"
 

@@ -1,4 +1,4 @@
-#include "backup/forecast.h"
+#include "programs/backup_service/forecast.h"
 
 #define HOUR_MS INT64_C(3600000)
 #define DAY_MS (24 * HOUR_MS)
