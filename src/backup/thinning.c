@@ -65,6 +65,21 @@ static FALLIBLE check_survivor(struct backup_folder *folder, const struct backup
     return later == 1 ? check_snapshot(folder, backup_folder_newest_snapshot(folder), why) : ERR_OK;
 }
 
+/* Likewise, the last hourly point of a day goes only if the daily one is intact. */
+static FALLIBLE check_daily(struct backup_folder *folder, const struct backup_file *hourly,
+                            struct errbuf *why)
+{
+    const struct backup_file *daily = NULL;
+    size_t count = 0;
+    for (const struct backup_file *file = folder->all; file < folder->all + folder->all_count;
+         file++) {
+        if (file->is_snapshot && file->ms / DAY_MS == hourly->ms / DAY_MS && count++ == 0) {
+            daily = file;
+        }
+    }
+    return count == 2 ? check_snapshot(folder, daily, why) : ERR_OK;
+}
+
 struct candidate {
     const struct backup_file *snapshot; /* NULL: there is none */
     const struct backup_file *base;     /* the snapshot before it */
@@ -155,6 +170,16 @@ static struct candidate find_redundant(const struct thinning *thinning,
     return best;
 }
 
+static bool has_day(const int64_t *days, size_t count, int64_t day)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (days[i] == day) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Returns the loss of each file in folder->all. The caller frees the array. */
 static enum thinning_loss *rate_files(const struct backup_folder *folder)
 {
@@ -171,14 +196,13 @@ static enum thinning_loss *rate_files(const struct backup_folder *folder)
             newest = &files[i];
         }
     }
-    unsigned days = 0;
-    int64_t earliest = INT64_MAX;
+    int64_t days[SAFE_DAYS];
+    size_t day_count = 0;
     for (size_t i = count; i-- > 0;) {
-        bool is_safe = losses[i] == LOSS_DAILY && days < SAFE_DAYS;
+        bool is_safe = losses[i] == LOSS_DAILY && day_count < SAFE_DAYS;
         /* A clock that jumps back and forth makes a daily point each time. Those must not displace the real days. */
-        if (is_safe && files[i].ms / DAY_MS < earliest) {
-            earliest = files[i].ms / DAY_MS;
-            days++;
+        if (is_safe && !has_day(days, day_count, files[i].ms / DAY_MS)) {
+            days[day_count++] = files[i].ms / DAY_MS;
         }
         bool awaits_snapshot = files[i].timeline == files[count - 1].timeline &&
                                (newest == NULL || newest->timeline != files[i].timeline);
@@ -299,6 +323,7 @@ static FALLIBLE delete_point(struct thinning *thinning, struct backup_folder *fo
     int64_t end = file->is_snapshot ? -1 : end_of_chain(folder, file);
     ASSERT(loss != LOSS_FORBIDDEN);
     TRY(check_survivor(folder, file, why));
+    TRY(loss == LOSS_HOURLY ? check_daily(folder, file, why) : ERR_OK);
     if (!file->is_snapshot) {
         TRY(ledger_move_horizon(&thinning->ledger, folder, timeline, end, why));
     }

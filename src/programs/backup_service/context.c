@@ -43,6 +43,7 @@ void backup__trouble(struct backup *backup, enum backup_trouble kind, const char
         [TROUBLE_AUTH] = "checks for changes of users and roles have resumed",
         [TROUBLE_STATUS] = "writing the status file has resumed",
         [TROUBLE_CHANGES] = "writing changes has resumed",
+        [TROUBLE_VOLUME] = "the volume has space again",
         [TROUBLE_SNAPSHOT] = "taking snapshots has resumed",
         [TROUBLE_FOLDER] = "maintenance of the backup directory has resumed",
         [TROUBLE_HOOK] = "the --exec command is succeeding again",

@@ -30,6 +30,7 @@ enum backup_trouble {
     TROUBLE_WATCH,
     TROUBLE_PROOF,
     TROUBLE_CHANGES,
+    TROUBLE_VOLUME, /* It pauses the watch. */
     TROUBLE_SNAPSHOT,
     TROUBLE_AUTH,
     TROUBLE_FOLDER,
@@ -71,9 +72,10 @@ enum backup_event_kind {
     EVENT_OVERSIZED,    /* A restore from the files would be far larger than the cluster. */
     /* From the upkeep or the hook. */
     EVENT_UPKEEP_DUE,
-    EVENT_SNAPSHOT_DUE, /* The changes after the newest snapshot take too much space. */
-    EVENT_FILES_LOST,   /* why, revision: a snapshot of at least that revision repairs the chain */
-    EVENT_UPLOAD_DUE,   /* file */
+    EVENT_SPACE_CHANGED, /* TROUBLE_VOLUME has begun or ended. */
+    EVENT_SNAPSHOT_DUE,  /* The changes after the newest snapshot take too much space. */
+    EVENT_FILES_LOST,    /* why, revision: a snapshot of at least that revision repairs the chain */
+    EVENT_UPLOAD_DUE,    /* file */
     EVENT_UPLOADED,
     EVENT_UPLOAD_FAILED,
     EVENT_KIND_COUNT,

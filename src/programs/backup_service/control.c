@@ -142,6 +142,11 @@ static void on_upkeep_due(struct backup_service *service, const struct backup_ev
     begin_upkeep(service);
 }
 
+static void on_space_changed(struct backup_service *service, const struct backup_event *event)
+{
+    recorder_note_space(service->recorder);
+}
+
 static void on_upload_due(struct backup_service *service, const struct backup_event *event)
 {
     hook_offer(service->hook_runner, event->file);
@@ -569,6 +574,7 @@ static const struct {
     [EVENT_AUTH_CHANGED] = {ANY_STATE, on_auth_changed},
     [EVENT_OVERSIZED] = {ANY_STATE, on_oversized},
     [EVENT_UPKEEP_DUE] = {ANY_STATE, on_upkeep_due},
+    [EVENT_SPACE_CHANGED] = {ANY_STATE, on_space_changed},
     [EVENT_SNAPSHOT_DUE] = {ANY_STATE, on_snapshot_due},
     [EVENT_FILES_LOST] = {ANY_STATE, on_files_lost},
     [EVENT_UPLOAD_DUE] = {ANY_STATE, on_upload_due},

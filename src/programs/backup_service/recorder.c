@@ -97,7 +97,9 @@ static void update_pause(struct recorder *recorder)
     /* Only a proof frees held files, and it cannot start before the server's response to a new watch is read. */
     bool is_full = recorder->waiting_bytes > WAITING_BYTES_MAX &&
                    (state == BACKUP_RECORDING || has_storable(recorder));
-    client_watcher_pause(recorder->watcher, state == BACKUP_PROVING || is_full);
+    bool lacks_space =
+        state == BACKUP_RECORDING && recorder->backup->troubles[TROUBLE_VOLUME] != NULL;
+    client_watcher_pause(recorder->watcher, state == BACKUP_PROVING || is_full || lacks_space);
 }
 
 static void run_store(struct job *job)
@@ -562,6 +564,11 @@ void recorder_release(struct recorder *recorder)
         CONTAINER_OF(node, struct waiting_file, link)->is_held = false;
     }
     store_next(recorder);
+    update_pause(recorder);
+}
+
+void recorder_note_space(struct recorder *recorder)
+{
     update_pause(recorder);
 }
 

@@ -18,6 +18,8 @@ void recorder_stop(struct recorder *recorder);
 /* Everything that has arrived is proven, so held files are written. The watch resumes, and its buffered responses
  * are processed before this returns. */
 void recorder_release(struct recorder *recorder);
+/* Pauses or resumes the watch after a change of TROUBLE_VOLUME. */
+void recorder_note_space(struct recorder *recorder);
 /* The cluster returned this revision to a request that was sent `latency_ms` ago. */
 void recorder_compare(struct recorder *recorder, int64_t revision, int64_t latency_ms);
 /* The next file will record this hash. */

@@ -49,7 +49,6 @@ void volume_prepare(struct volume *volume, const struct backup *backup)
                          (int64_t)(now / NS_PER_MS - volume->prepared / NS_PER_MS));
     }
     volume->prepared = now;
-    volume->is_hook_failing = backup->troubles[TROUBLE_HOOK] != NULL;
     volume->space = backup->status.space;
     volume->database_bytes = backup->database_bytes;
     volume->may_shrink = now >= volume->room_is_due;
@@ -185,11 +184,15 @@ FALLIBLE volume_make_room(struct volume *volume, const struct backup *backup,
     thinning->target = minus(capacity, demand.reserve);
     update_grace(volume, backup, size);
     thinning->may_lose_points = has_budget && ledger->grace_ms == 0;
-    thinning->awaits_uploads = !volume->is_hook_failing && size + demand.reserve <= volume->room;
+    thinning->awaits_uploads = size + demand.reserve <= volume->room;
     enum err err = thinning_run(thinning, folder, why);
     uint64_t lasting =
         thinning_announce(ledger, folder, has_budget ? minus(capacity, demand.coming) : UNLIMITED);
     predict(volume, backup, folder, clock, demand.reserve, lasting);
+    /* While no snapshot fits, changes must not take the last of the volume. They could never be deleted, so there would
+     * be no room for a snapshot even after a flooded database has shrunk again. */
+    volume->is_full = has_budget && minus(volume->room, volume->space.size) <
+                                        smaller(volume->database_bytes, scale / TAIL_FRACTION);
     /* The next job tries again, and a restart before that only prolongs the notices. */
     (void)!ledger_write(ledger, folder, NULL);
     return err;
@@ -298,6 +301,13 @@ void volume_report(struct volume *volume, struct backup *backup)
         report_notices(&volume->thinning.ledger, backup);
     }
     log_deletions(volume, backup);
+    if (volume->is_full != (backup->troubles[TROUBLE_VOLUME] != NULL)) {
+        backup__trouble(backup, TROUBLE_VOLUME,
+                        volume->is_full
+                            ? "recording is paused, because the volume has no space for a snapshot"
+                            : NULL);
+        backup__signal(backup, EVENT_SPACE_CHANGED);
+    }
     /* One request suffices, because a failed snapshot is retried with a backoff. */
     if (volume->wants_snapshot && volume->snapshot_ms == backup->status.snapshot.ms &&
         volume->hurried_ms != volume->snapshot_ms && backup->state == BACKUP_RECORDING) {

@@ -19,7 +19,7 @@ struct volume {
     mono_ns prepared;    /* when the last job began */
     bool has_ledger;
     bool is_ledger_new; /* The directory had none, and no job has measured it yet. */
-    bool is_hook_failing;
+    bool is_full;
     bool may_shrink;
     bool is_measured;
     bool wants_snapshot;

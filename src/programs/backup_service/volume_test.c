@@ -284,19 +284,57 @@ TEST(backup_volume, an_upgrade_enforces_an_ignored_budget_only_after_three_days)
     rig_fini(&rig);
 }
 
-TEST(backup_volume, a_small_budget_waits_for_an_upload_unless_that_fails)
+TEST(backup_volume, only_a_full_volume_deletes_files_before_their_upload)
 {
-    for (int status = 0; status <= 1; status++) {
-        struct rig rig;
-        begin(&rig, 11, 2);
-        rig.options.max_size = 50;
-        rig.options.hook = "upload {}";
-        rig.exit_status = status;
-        restart(&rig);
-        assert_int_equal(count_points(&rig, false), 2);
-        assert_int_equal(strstr(buf_cstr(&rig.log_text), "before their upload") != NULL, status);
-        rig_fini(&rig);
+    struct rig rig;
+    begin(&rig, 11, 2);
+    rig.options.max_size = 50;
+    rig.options.hook = "upload {}";
+    rig.exit_status = 1;
+    restart(&rig);
+    assert_int_equal(count_points(&rig, false), 3);
+    fill_volume(&rig);
+    assert_int_equal(count_points(&rig, false), 2);
+    assert_non_null(strstr(buf_cstr(&rig.log_text), "before their upload"));
+    rig_fini(&rig);
+}
+
+TEST(backup_volume, after_a_flood_that_outgrew_the_volume_the_recording_resumes)
+{
+    struct rig rig;
+    begin(&rig, 12, 0);
+    rig.options.max_size = 12 * database_of(&rig);
+    rig_set_volume(&rig, rig.options.max_size);
+    restart(&rig);
+    rig_put(&rig, "a", slice_of(arena_zalloc(&rig.arena, 1 << 20), 1 << 20), 0);
+    rig_put(&rig, "a", slice_of(arena_zalloc(&rig.arena, 1 << 20), 1 << 20), 0);
+    rig_put(&rig, "a", SLICE_EMPTY, 0);
+    for (uint64_t i = 0; i < 2 * rig.volume_bytes / VALUE_LEN; i++) {
+        put_value(&rig, i % KEYS);
+        rig_run(&rig, 50 * NS_PER_MS);
     }
+    assert_non_null(rig.service->backup.troubles[TROUBLE_VOLUME]);
+    assert_true(rig_covered(rig_disk(&rig)) < rig.revision);
+    rig_compact(&rig);
+    Etcdserverpb__DefragmentRequest request = ETCDSERVERPB__DEFRAGMENT_REQUEST__INIT;
+    rig_call(&rig, RIG_CLUSTER, METHOD_DEFRAGMENT, &request);
+    rig_restart_cluster(&rig);
+    pass_hours(&rig, 2);
+    rig_check_restore(&rig, rig_disk(&rig), rig.revision);
+    rig_fini(&rig);
+}
+
+TEST(backup_volume, an_hourly_point_replaces_a_corrupt_daily_one)
+{
+    struct rig rig;
+    begin(&rig, 13, 1);
+    pass_days(&rig, 2);
+    const char *hourly = path_of(&rig, true, 1);
+    flip_last_byte(&rig, path_of(&rig, true, 0));
+    rig.options.max_size = 50;
+    restart(&rig);
+    assert_string_equal(path_of(&rig, true, 0), hourly);
+    rig_fini(&rig);
 }
 
 TEST(backup_volume, the_smallest_budget_keeps_the_last_state_of_an_ended_timeline)

@@ -72,7 +72,7 @@ static struct world {
     int until[EVENTS];
     bool is_promised
         [HOURS_MAX]; /* An event began in this hour, and the backup had a recent point. */
-    int paused;      /* files that had no room */
+    int paused;      /* how often there was no room */
     int alerted;     /* hours */
     int daily_lost;
     struct buf violations;
@@ -392,6 +392,7 @@ static void stop(void)
     if (world.upkeep != NULL) {
         executor_close(&world.backup.keeper);
         upkeep_free(&world.upkeep);
+        backup__trouble(&world.backup, TROUBLE_VOLUME, NULL);
     }
 }
 
@@ -432,7 +433,7 @@ static void record(void)
     if (world.upkeep == NULL) {
         start();
     }
-    if (world.recorded == world.revision - 1) {
+    if (world.recorded == world.revision - 1 && world.backup.troubles[TROUBLE_VOLUME] == NULL) {
         store(false,
               is_during(STORM) ? world.budget / 20
                                : between(world.changes / 2, world.changes / 2 * 3),
@@ -441,6 +442,7 @@ static void record(void)
     world.backup.database_bytes = database;
     store(true, database / world.ratio, world.options.compresses ? database : 0);
     run_upkeep();
+    world.paused += world.backup.troubles[TROUBLE_VOLUME] != NULL;
     check_announcements();
     if (is_during(RESTARTS)) {
         stop();

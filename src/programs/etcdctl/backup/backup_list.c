@@ -219,6 +219,11 @@ static void show_space(const struct found *found, bool is_json, struct buf *out)
         buf_append_byte(out, '\n');
     }
     show_next(found, is_json, out);
+    if (!is_json && found->ledger.grace_ms > 0) {
+        buf_printf(
+            out, "The previous release did not enforce this budget. It applies in %" PRId64 " h.\n",
+            found->ledger.grace_ms / HOUR_MS);
+    }
     show_notices(found, is_json, out);
 }
 
