@@ -240,9 +240,9 @@ static void check_announcements(void)
         bool is_announced =
             truth->is_daily && is_alerting && ledger_find(&ledger, &world.files[i]) != NULL;
         truth->announced = is_announced ? truth->announced + 1 : 0;
-        if (is_short && truth->is_daily && !is_last_state(i) && dailies_after(i, true) >= 8) {
+        if (is_short && truth->is_daily && !is_last_state(i)) {
             /* Each outage costs the hour before it. */
-            expect(is_announced && truth->announced < 80,
+            expect((is_announced && truth->announced < 80) || dailies_after(i, true) < 8,
                    "the oldest daily point makes way after its notice");
             is_short = false;
         }
