@@ -9,6 +9,8 @@
 #define DAY_MS INT64_C(86400000)
 /* Today and the seven days before it, so a point from before an incident lasts for a week. */
 #define SAFE_DAYS 8
+/* A clock jump ends a day early. So a day that is not followed by the next date does not count, up to this many times. */
+#define ODD_DAYS 4
 /* The changes between two snapshots can only be deleted together, and a restore replays them. So they should take at most
  * this fraction of the space, and this multiple of the snapshot's size. */
 #define CHAIN_FRACTION 8
@@ -196,12 +198,15 @@ static enum thinning_loss *rate_files(const struct backup_folder *folder)
             newest = &files[i];
         }
     }
-    int64_t days[SAFE_DAYS];
+    int64_t days[SAFE_DAYS + ODD_DAYS];
+    size_t odd_count = 0;
     size_t day_count = 0;
     for (size_t i = count; i-- > 0;) {
-        bool is_safe = losses[i] == LOSS_DAILY && day_count < SAFE_DAYS;
+        bool is_safe = losses[i] == LOSS_DAILY && day_count < SAFE_DAYS + odd_count;
         /* A clock that jumps back and forth makes a daily point each time. Those must not displace the real days. */
         if (is_safe && !has_day(days, day_count, files[i].ms / DAY_MS)) {
+            odd_count += odd_count < ODD_DAYS && day_count > 0 &&
+                         days[day_count - 1] != files[i].ms / DAY_MS + 1;
             days[day_count++] = files[i].ms / DAY_MS;
         }
         bool awaits_snapshot = files[i].timeline == files[count - 1].timeline &&

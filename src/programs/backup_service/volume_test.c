@@ -312,6 +312,8 @@ TEST(backup_volume, after_a_flood_that_outgrew_the_volume_the_recording_resumes)
     for (uint64_t i = 0; i < 2 * rig.volume_bytes / VALUE_LEN; i++) {
         put_value(&rig, i % KEYS);
         rig_run(&rig, 50 * NS_PER_MS);
+        /* The simulated disk frees a failed download only now. */
+        assert_int_equal(disk_sync_dir(rig_disk(&rig), RIG_PATH, NULL), ERR_OK);
     }
     assert_non_null(rig.service->backup.troubles[TROUBLE_VOLUME]);
     assert_true(rig_covered(rig_disk(&rig)) < rig.revision);
@@ -319,6 +321,7 @@ TEST(backup_volume, after_a_flood_that_outgrew_the_volume_the_recording_resumes)
     Etcdserverpb__DefragmentRequest request = ETCDSERVERPB__DEFRAGMENT_REQUEST__INIT;
     rig_call(&rig, RIG_CLUSTER, METHOD_DEFRAGMENT, &request);
     rig_restart_cluster(&rig);
+    assert_int_equal(disk_sync_dir(rig_disk(&rig), RIG_PATH, NULL), ERR_OK);
     pass_hours(&rig, 2);
     rig_check_restore(&rig, rig_disk(&rig), rig.revision);
     rig_fini(&rig);

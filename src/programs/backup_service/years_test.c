@@ -151,7 +151,7 @@ static bool is_cheap(size_t at)
         replayed += world.files[i].size;
     }
     return replayed < world.files[at].size &&
-           10 * replayed + 3 * world.backup.database_bytes < capacity();
+           10 * replayed + JOINING_BYTES_MAX + 3 * world.backup.database_bytes < capacity();
 }
 
 static bool any_from(size_t first, bool (*is)(size_t at))
@@ -164,15 +164,15 @@ static bool any_from(size_t first, bool (*is)(size_t at))
     return false;
 }
 
-/* With `in_order`, it returns 0 if the clock was set back between them. */
+/* With `in_order`, it counts only the newest ones that have consecutive days. */
 static int dailies_after(size_t at, bool in_order)
 {
     int count = 0;
     int64_t day = 0;
     for (size_t i = at + 1; i < world.count; i++) {
         if (world.truths[i].is_daily) {
-            if (in_order && world.files[i].ms / DAY_MS <= day) {
-                return 0;
+            if (in_order && world.files[i].ms / DAY_MS != day + 1) {
+                count = 0;
             }
             day = world.files[i].ms / DAY_MS;
             count++;
@@ -302,6 +302,12 @@ enum err expire_file(struct disk *disk, const char *path, struct errbuf *why)
     world.count--;
     memmove(&world.files[at], &world.files[at + 1], (world.count - at) * sizeof(world.files[0]));
     memmove(&world.truths[at], &world.truths[at + 1], (world.count - at) * sizeof(world.truths[0]));
+    /* After the clock was set back, a day can have two daily points. Once they are adjacent, the first stands for it. */
+    int64_t day = 0;
+    for (size_t i = 0; i < world.count; i++) {
+        world.truths[i].is_daily &= world.files[i].ms / DAY_MS != day;
+        day = world.files[i].is_snapshot ? world.files[i].ms / DAY_MS : day;
+    }
     return ERR_OK;
 }
 

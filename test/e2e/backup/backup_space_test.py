@@ -97,7 +97,7 @@ def list_and_status_announce_the_daily_points_that_will_go():
         equal(backup.stop(), 0)
     snapshot, = map(Path, backup.snapshots())
     revision, _, timeline = snapshot.name.split("_")
-    days = [f"{revision}_2020-01-0{day}T000000Z_{timeline}" for day in range(1, 10)]
+    days = [f"{revision}_2020-01-{day:02}T000000Z_{timeline}" for day in range(1, 11)]
     for name in days:
         os.link(snapshot, snapshot.with_name(name))
     with Backup(server.url, "--max-size=1kB", folder=backup.folder) as backup:
