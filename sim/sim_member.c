@@ -1,6 +1,9 @@
 #include "sim_member.h"
 
 #include "env/resolver.h"
+#include "host_disk.h"
+#include "server/background/duty.h"
+#include "server/standing/standing.h"
 #include "state/membership/member.h"
 
 #include <stdio.h>
@@ -97,6 +100,15 @@ static void on_removed(void *ctx)
     embed_stop(member->embed, on_stopped, member);
 }
 
+/* A member that starts, stops, is fenced or replaces its database may wait for its disk. */
+static bool is_serving(void *ctx)
+{
+    const struct server *server = ctx;
+    return server->has_published && !server->is_stopping && !root_user_holds_clients(server) &&
+           !server_is_fenced(server) && !server__is_installing(server) &&
+           !resync_pauses_apply(server);
+}
+
 static bool start(struct sim_member *member)
 {
     struct embed_options options = {
@@ -115,6 +127,9 @@ static bool start(struct sim_member *member)
         member->why = why;
         return false;
     }
+    struct host_disk *disk = CONTAINER_OF(options.env->disk, struct host_disk, disk);
+    disk->is_serving = is_serving;
+    disk->serving_ctx = embed_server(member->embed);
     return true;
 }
 

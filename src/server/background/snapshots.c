@@ -452,7 +452,8 @@ static void snapshots_turn(struct server *server)
 {
     struct snapshotter *s = server->duties->snapshotter;
     compact_step(server);
-    if (s->is_purge_due && !s->is_purging && !wal_is_releasing(node_wal(server->node))) {
+    if (s->is_purge_due && !s->is_purging && !server->is_stopping &&
+        !wal_is_releasing(node_wal(server->node))) {
         s->is_purge_due = false;
         purge(s, 1);
     }

@@ -1,7 +1,7 @@
 /* Keeps the member's state, makes it durable, and acts on its changes.
  *
- * Safety state is written on the event loop, before anything else can happen. That is rare, and the member has no
- * clients to delay in most cases, because it is fenced before or after. */
+ * Safety state is written on the event loop, before anything else can happen, unless the member serves clients both
+ * before and after the change. A crash may then forget a confirmation or a mere report, which the next comparison repeats. */
 #include "server/standing/standing_priv.h"
 
 #include "base/planted.h"
@@ -42,11 +42,12 @@ void server_on_service(struct server *server, void (*notify)(void *ctx, bool is_
 /* ---- the verdict on the data ----------------------------------------------------------------- */
 
 /* The corrupt file of an unverified member stays, and has the same effect at the next start. */
-static void store_verdict(const struct standing *standing)
+static void store_verdict(const struct standing *standing, bool may_block)
 {
     const uint8_t bytes[] = {(uint8_t)standing->state.data, standing->is_copy};
     if (standing->state.data != DATA_UNVERIFIED && !PLANTED(fence_not_stored)) {
-        state_file_store_now(standing->file, slice_of(bytes, sizeof(bytes)));
+        (may_block ? state_file_store_now : state_file_store)(standing->file,
+                                                              slice_of(bytes, sizeof(bytes)));
     }
 }
 
@@ -84,7 +85,7 @@ void standing_on_copy(struct server *server)
 {
     if (!server->standing->is_copy && !PLANTED(copy_votes)) {
         server->standing->is_copy = true;
-        store_verdict(server->standing);
+        store_verdict(server->standing, true);
     }
 }
 
@@ -177,10 +178,11 @@ bool standing_report(struct server *server, enum evidence evidence, const char *
         !confirms_copy) {
         return false;
     }
+    bool was_fenced = server_is_fenced(server);
     unsigned lost = enter(server, to);
     if (to.data != from.data || confirms_copy) {
         standing->is_copy = standing->is_copy && !confirms_copy;
-        store_verdict(standing);
+        store_verdict(standing, was_fenced || server_is_fenced(server));
     }
     if (to.data != from.data) {
         log_verdict(server);
