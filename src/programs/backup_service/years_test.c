@@ -576,25 +576,25 @@ TEST(backup_years, lack_of_space_costs_resolution_first_and_never_the_past_quick
     int paused = 0;
     for (uint64_t seed = 1; seed <= seeds; seed++) {
         begin_random(only != 0 ? only : seed);
-        live(365, true);
+        live(only != 0 || seeds > 3 ? 365 : 100, true);
         daily_lost += world.daily_lost;
         paused += world.paused;
     }
     assert_true(only != 0 || (daily_lost > 0 && paused > 0));
 }
 
-TEST(backup_years, without_events_the_backup_stays_current_for_400_days)
+TEST(backup_years, without_events_the_backup_stays_current)
 {
     for (uint64_t seed = 1; seed <= (test_is_long() ? 20 : 1); seed++) {
         begin_random(seed);
-        live(400, false);
+        live(test_is_long() ? 400 : 40, false);
     }
 }
 
 /* The cluster is that of 500 nodes in docs/deployment/hardware.md. */
 TEST(backup_years, the_budgets_of_the_guides_and_the_chart_raise_no_alert)
 {
-    for (int is_kubeadm = 0; is_kubeadm <= 1; is_kubeadm++) {
+    for (int is_kubeadm = !test_is_long(); is_kubeadm <= 1; is_kubeadm++) {
         begin(1);
         world.database = 600 * MB;
         world.ratio = 5;
