@@ -326,6 +326,7 @@ static FALLIBLE delete_point(struct thinning *thinning, struct backup_folder *fo
     struct thinning_counts *counts = &thinning->counts;
     uint64_t timeline = file->timeline;
     int64_t end = file->is_snapshot ? -1 : end_of_chain(folder, file);
+    bool takes_unsent = is_unsent(thinning, file);
     ASSERT(loss != LOSS_FORBIDDEN);
     TRY(check_survivor(folder, file, why));
     TRY(loss == LOSS_HOURLY ? check_daily(folder, file, why) : ERR_OK);
@@ -341,8 +342,22 @@ static FALLIBLE delete_point(struct thinning *thinning, struct backup_folder *fo
         counts->unsent += was_unsent;
         file = thinning_next(folder, &loss);
     } while (may_lose(thinning, file, loss) && !file->is_snapshot && file->timeline == timeline &&
-             file->last <= end);
+             file->last <= end && (takes_unsent || !is_unsent(thinning, file)));
     return ERR_OK;
+}
+
+/* Returns the oldest hourly point that has an off-site copy, or NULL. */
+static const struct backup_file *find_uploaded_hourly(const struct thinning *thinning,
+                                                      const struct backup_folder *folder)
+{
+    enum thinning_loss *losses = rate_files(folder);
+    const struct backup_file *found = NULL;
+    for (size_t i = 0; i < folder->all_count && found == NULL; i++) {
+        found = losses[i] == LOSS_HOURLY && !is_unsent(thinning, &folder->all[i]) ? &folder->all[i]
+                                                                                  : NULL;
+    }
+    mem_free(losses);
+    return found;
 }
 
 FALLIBLE thinning_run(struct thinning *thinning, struct backup_folder *folder, struct errbuf *why)
@@ -356,6 +371,14 @@ FALLIBLE thinning_run(struct thinning *thinning, struct backup_folder *folder, s
         }
         enum thinning_loss loss;
         const struct backup_file *file = thinning_next(folder, &loss);
+        /* An unsent file is the only copy, so a file that has another goes first. */
+        const struct backup_file *uploaded = file != NULL && is_unsent(thinning, file)
+                                                 ? find_uploaded_hourly(thinning, folder)
+                                                 : NULL;
+        if (uploaded != NULL) {
+            file = uploaded;
+            loss = LOSS_HOURLY;
+        }
         if (!may_lose(thinning, file, loss)) {
             break;
         }

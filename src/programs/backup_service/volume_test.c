@@ -299,6 +299,24 @@ TEST(backup_volume, only_a_full_volume_deletes_files_before_their_upload)
     rig_fini(&rig);
 }
 
+TEST(backup_volume, uploaded_hourly_points_go_before_unsent_files)
+{
+    struct rig rig;
+    begin(&rig, 14, 0);
+    rig.options.hook = "upload {}";
+    rig.options.retention.all_ms = 3600000;
+    restart(&rig);
+    pass_hours(&rig, 10);
+    rig.options.max_size = sim_disk_used(rig_disk(&rig)) + 2 * database_of(&rig);
+    rig_set_volume(&rig, rig.options.max_size);
+    rig.exit_status = 1;
+    restart(&rig);
+    pass_days(&rig, 3); /* A daily point never goes as reproducible. */
+    assert_non_null(strstr(buf_cstr(&rig.log_text), "deleted old restore points"));
+    assert_null(strstr(buf_cstr(&rig.log_text), "before their upload"));
+    rig_fini(&rig);
+}
+
 TEST(backup_volume, after_a_flood_that_outgrew_the_volume_the_recording_resumes)
 {
     struct rig rig;
