@@ -158,7 +158,7 @@ bool posix_remove_after_exit(const char *directory)
     return true;
 }
 
-/* These are copies, because the handler may run on another thread while the caller frees a path. */
+/* The paths are copied, because the handler may run on another thread while the caller frees a path. */
 static char unlink_paths[3][PATH_MAX];
 static atomic_size_t unlink_count;
 

@@ -9,7 +9,7 @@
  * *healthy* if it responds to the leader and has recently had all committed entries. It *counts* if its disks
  * accept writes too. The cluster survives k more failures if k + 1 such voters are not fenced, and are each linked to enough
  * others to win an election without any k of them.
- * That is exact for complete links and for three voters, and otherwise a lower bound. */
+ * The result is exact for complete links and for three voters, and otherwise a lower bound. */
 #include "server/background/duties.h"
 
 #include "codec/json/json.h"

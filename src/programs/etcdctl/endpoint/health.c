@@ -52,7 +52,7 @@ struct probe {
     uint64_t cluster_id; /* 0: it did not say */
     uint64_t member_id;  /* likewise */
     bool has_status;
-    /* These are used only if the user may not list the alarms. */
+    /* The request for /health, if the user may not list the alarms. */
     struct surveyor *surveyor;
     struct fetch fetch;
     struct client_call call;
