@@ -13,7 +13,8 @@
 static const enum side_file marks[] = {SIDE_FILE_DIVERGED, SIDE_FILE_ROLLED_BACK};
 
 struct wal_identity {
-    uint32_t crc;
+    bool exists;
+    uint32_t crc; /* of the last entry; 0 without one */
     bool is_newly_restored;
 };
 
@@ -29,6 +30,7 @@ static FALLIBLE identify_wal(const struct config *config, struct disk *disk,
         err = wal_scan(disk, config_wal_dir(config), wal_summary_add, &summary, &snapshots, &count,
                        why);
     }
+    out->exists = exists;
     out->crc = summary.last_entry_crc;
     out->is_newly_restored = summary.restored_at != 0 &&
                              summary.last_entry == summary.restored_at &&
@@ -101,7 +103,7 @@ static bool holds(const struct config *config, struct disk *disk, enum side_file
     }
     buf_fini(&text);
     return identify_wal(config, disk, &wal, &why) != ERR_OK ||
-           (is_bound ? wal.crc == crc : !wal.is_newly_restored);
+           (is_bound ? wal.exists && wal.crc == crc : !wal.is_newly_restored);
 }
 
 /* The evidence comes last, because a long path can push the end out of `why`. */

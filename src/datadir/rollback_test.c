@@ -1,6 +1,7 @@
 #include "datadir/rollback.h"
 
 #include "env/sim/sim.h"
+#include "storage/wal/wal.h"
 #include "unit.h"
 
 static void collect(void *ctx, enum log_level level, struct slice line)
@@ -41,6 +42,7 @@ TEST(rollback, no_flipped_bit_lifts_a_mark_or_changes_its_lost_entry)
     struct errbuf why;
     raft_index lost = 0;
     assert_int_equal(disk_mkdir_all(disk, "/data/member", 0700, &why), ERR_OK);
+    assert_int_equal(wal_create(disk, "/data/member/wal", SLICE("id"), 4096, &why), ERR_OK);
     assert_int_equal(rollback_mark(config, disk, &mark, true, &why), ERR_OK);
     assert_int_equal(rollback_check(config, disk, &lost, &why), ERR_OK);
     assert_int_equal(lost, 77);
@@ -52,6 +54,8 @@ TEST(rollback, no_flipped_bit_lifts_a_mark_or_changes_its_lost_entry)
         assert_true(rollback_check(config, disk, &lost, &why) == ERR_CORRUPT || lost == 77);
         assert_true(sim_disk_flip(disk, "/data/member/rolled-back", bit / 8, bit % 8));
     }
+    disk_remove_tree(disk, "/data/member/wal"); /* No WAL is not the same as one without entries. */
+    assert_int_equal(rollback_check(config, disk, NULL, &why), ERR_OK);
     config_free(&config);
     buf_fini(&log);
     sim_disk_free(&disk);
@@ -64,6 +68,7 @@ TEST(rollback, a_diverged_member_is_told_what_forcing_a_new_cluster_discards)
     struct config *config = load_config(disk, &log);
     struct errbuf why;
     assert_int_equal(disk_mkdir_all(disk, "/data/member", 0700, &why), ERR_OK);
+    assert_int_equal(wal_create(disk, "/data/member/wal", SLICE("id"), 4096, &why), ERR_OK);
     const struct rollback_mark mark = {SIDE_FILE_DIVERGED, "evidence", 77};
     raft_index lost = 0;
     assert_int_equal(rollback_mark(config, disk, &mark, true, &why), ERR_OK);
