@@ -72,7 +72,7 @@ if cmocka_dep.found()
     ['reconfig', files('reconfig_test.c'), cluster_dep],
     ['replay', files('replay_test.c'), cluster_dep],
     ['replica', files('replica_test.c'), cluster_dep],
-    ['resync', files('resync_test.c'), cluster_dep],
+    ['resync', files('resync_test.c', 'restore_fixture.c'), [cluster_dep, offline_dep]],
     ['scenarios', files('scenarios_test.c'), cluster_dep],
     ['forks', files('forks_test.c'), cluster_dep],
     ['slow_database', files('slow_database_test.c'), cluster_dep],

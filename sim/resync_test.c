@@ -1,5 +1,6 @@
 /* Single stories of a member whose database is replaced. operator_test.c has the seeded ones. */
 #include "cluster_fixture.h"
+#include "restore_fixture.h"
 
 #include "datadir/replaced_database.h"
 #include "state/mvcc/mvcc.h"
@@ -10,14 +11,16 @@
 #include <stdio.h>
 
 #define SNAP_DIR "/data/member/snap"
+#define THREE_MEMBERS "m1=http://10.0.0.1:2380,m2=http://10.0.0.2:2380,m3=http://10.0.0.3:2380"
 
 static const char *const resyncs[] = {"--on-inconsistency=resync", NULL};
 
 static void count_kept_file(const char *name, void *ctx)
 {
-    *(unsigned *)ctx += strncmp(name, "db.replaced-", 12) == 0;
+    *(unsigned *)ctx += strncmp(name, "db.replaced-", 12) == 0 || strstr(name, ".snap.db") != NULL;
 }
 
+/* Received databases count too. */
 static unsigned kept_files(struct cluster *cluster, unsigned at)
 {
     unsigned count = 0;
@@ -138,28 +141,107 @@ TEST(resync, a_transfer_that_does_not_finish_is_abandoned_and_the_member_applies
 static const char *const short_log[] = {"--snapshot-count=5", "--snapshot-catchup-entries=1",
                                         "--snapshot-catchup-bytes=1", NULL};
 
-TEST(resync, by_default_not_even_a_raft_snapshot_replaces_outvoted_data)
+static void assert_keeps_data_until_resync(struct cluster *c, unsigned at)
+{
+    for (unsigned starts = 0; starts < 2; starts++) {
+        write_keys(c, 30);
+        cluster_run(c, 5 * NS_PER_SEC);
+        cluster_boot(c, at);
+        cluster_run(c, 10 * NS_PER_SEC);
+        assert_non_null(strstr(sim_host_fatal(c->members[at].host), resyncs[0]));
+        assert_int_equal(kept_files(c, at), 0);
+    }
+    sim_member_flag(&c->members[at], "%s", resyncs[0]);
+    cluster_boot(c, at);
+    cluster_run(c, 10 * NS_PER_SEC);
+    assert_true(serves_reads(c, at));
+    assert_int_equal(kept_files(c, at), 1);
+}
+
+TEST(resync, by_default_not_even_a_raft_snapshot_replaces_outvoted_or_disputed_data)
+{
+    for (unsigned has_majority = 0; has_majority < 2; has_majority++) {
+        struct cluster c;
+        cluster_open(&c, 1, 3, short_log);
+        unsigned at = c.followers[0];
+        unsigned third = c.followers[1];
+        if (!has_majority) {
+            sim_kill(c.members[third].host, SIM_DEATH_KILL);
+        }
+        make_inconsistent(&c, at);
+        assert_false(serves_reads(&c, at));
+        sim_kill(c.members[at].host, SIM_DEATH_KILL);
+        if (!has_majority) {
+            cluster_boot(&c, third);
+            cluster_run(&c, 10 * NS_PER_SEC);
+            cluster_wait_leader(&c);
+        }
+        assert_keeps_data_until_resync(&c, at);
+        cluster_close(&c);
+    }
+}
+
+/* Member 0 is stopped and has a key. The others have started with empty disks, and the same IDs. */
+static void open_with_early_starters(struct cluster *c, bool is_restored)
+{
+    struct tally writes = {0};
+    cluster_create(c, 1, 3);
+    for (unsigned i = 0; i < 3; i++) {
+        struct sim_member *member = &c->members[i];
+        member->flag_count = 5; /* the name, the directory, and the listeners */
+        sim_member_flag(member, "--initial-advertise-peer-urls=http://10.0.0.%u:2380", i + 1);
+        sim_member_flag(member, "--initial-cluster=" THREE_MEMBERS);
+        for (const char *const *flag = short_log; *flag != NULL; flag++) {
+            sim_member_flag(member, "%s", *flag);
+        }
+        cluster_boot(c, i);
+    }
+    cluster_wait_leader(c);
+    cluster_put(c, c->leader, "precious", 8, 0, &writes);
+    cluster_wait_ok(c, &writes);
+    cluster_run(c, 15 * NS_PER_SEC);
+    c->unchecked = "a second history";
+    for (unsigned i = 0; i < 3; i++) {
+        sim_kill(c->members[i].host, SIM_DEATH_KILL);
+    }
+    if (is_restored) {
+        struct disk *image = restore_take_image(c->members[0].host);
+        restore_from_image(c->members[0].host, image, THREE_MEMBERS, "etcd-cluster", NULL);
+        sim_disk_free(&image);
+    } else { /* as after a migration */
+        assert_int_equal(disk_unlink(sim_host_disk(c->members[0].host), "/data/member/terms", NULL),
+                         ERR_OK);
+    }
+    for (unsigned i = 1; i < 3; i++) {
+        sim_host_wipe(c->members[i].host);
+        cluster_boot(c, i);
+    }
+    cluster_wait_leader(c);
+}
+
+TEST(resync, by_default_a_raft_snapshot_does_not_undo_a_restore)
 {
     struct cluster c;
-    cluster_open(&c, 1, 3, short_log);
-    unsigned at = c.followers[0];
-    make_inconsistent(&c, at);
-    assert_false(serves_reads(&c, at));
-    sim_kill(c.members[at].host, SIM_DEATH_KILL);
-    write_keys(&c, 30);
-    cluster_run(&c, 5 * NS_PER_SEC);
-    for (unsigned starts = 0; starts < 2; starts++) {
-        cluster_boot(&c, at);
-        cluster_run(&c, 10 * NS_PER_SEC);
-        assert_non_null(strstr(sim_host_fatal(c.members[at].host), resyncs[0]));
-        assert_int_equal(kept_files(&c, at), 0);
-    }
-    sim_member_flag(&c.members[at], "%s", resyncs[0]);
-    cluster_boot(&c, at);
-    cluster_run(&c, 10 * NS_PER_SEC);
-    assert_true(serves_reads(&c, at));
-    assert_int_equal(kept_files(&c, at), 1);
+    open_with_early_starters(&c, true);
+    assert_keeps_data_until_resync(&c, 0);
     cluster_close(&c);
+}
+
+TEST(resync, restored_or_migrated_data_is_kept_if_compaction_prevents_a_comparison)
+{
+    for (unsigned is_restored = 0; is_restored < 2; is_restored++) {
+        struct cluster c;
+        struct tally compaction = {0};
+        open_with_early_starters(&c, is_restored);
+        write_keys(&c, 30);
+        cluster_compact(&c, c.leader, &compaction);
+        cluster_run(&c, 5 * NS_PER_SEC);
+        cluster_boot(&c, 0);
+        cluster_run(&c, 10 * NS_PER_SEC);
+        assert_true(serves_reads(&c, 0));
+        assert_int_equal(kept_files(&c, 0), 1);
+        cluster_close(&c);
+    }
 }
 
 TEST(resync, an_ordinary_snapshot_keeps_no_database)

@@ -28,34 +28,36 @@ static FALLIBLE row_set_open(struct bolt_tx *tx, struct row_set *out)
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-/* Returns true if `set` has this row of the other database, or may have compacted it. */
-static bool row_set_admits(const struct row_set *set, const struct bolt_item *row)
+/* Returns true if `set` has this row of the other database, which it counts, or may have compacted it. */
+static bool row_set_admits(const struct row_set *set, const struct bolt_item *row, size_t *common)
 {
     struct slice value;
     enum err err = bolt_get(set->rows, row->key, &value);
     if (err == ERR_NOT_FOUND) {
         return row->key.len >= 8 && (int64_t)get_be64(row->key.data) <= set->compacted;
     }
+    ++*common;
     return err == ERR_OK && slice_eq(value, row->value);
 }
 
-bool replaced_database_has_diverged(struct bolt_tx *own, struct bolt_tx *received)
+enum database_relation replaced_database_compare(struct bolt_tx *own, struct bolt_tx *received)
 {
     struct row_set ours = {0};
     struct row_set theirs = {0};
     struct bolt_cursor cursor;
     struct bolt_item newest;
     struct bolt_item row;
+    size_t common = 0;
     if (row_set_open(own, &ours) != ERR_OK || row_set_open(received, &theirs) != ERR_OK) {
-        return true;
+        return DATABASE_DIVERGED;
     }
     bolt_cursor_init(&cursor, ours.rows);
     enum err err = bolt_cursor_last(&cursor, &newest);
     if (err != ERR_OK) {
-        return err != ERR_NOT_FOUND;
+        return err == ERR_NOT_FOUND ? DATABASE_CONTINUED : DATABASE_DIVERGED;
     }
-    if (!row_set_admits(&theirs, &newest)) {
-        return true;
+    if (!row_set_admits(&theirs, &newest, &common)) {
+        return DATABASE_DIVERGED;
     }
     bolt_cursor_init(&cursor, theirs.rows);
     err = bolt_cursor_seek(&cursor, newest.key, &row);
@@ -65,12 +67,15 @@ bool replaced_database_has_diverged(struct bolt_tx *own, struct bolt_tx *receive
         err = bolt_cursor_last(&cursor, &row);
     }
     for (size_t i = 0; i < ROWS_COMPARED && err == ERR_OK; i++) {
-        if (!row_set_admits(&ours, &row)) {
-            return true;
+        if (!row_set_admits(&ours, &row, &common)) {
+            return DATABASE_DIVERGED;
         }
         err = bolt_cursor_prev(&cursor, &row);
     }
-    return err != ERR_OK && err != ERR_NOT_FOUND;
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        return DATABASE_DIVERGED;
+    }
+    return common > 0 ? DATABASE_CONTINUED : DATABASE_UNKNOWN;
 }
 
 /* ---- keeping --------------------------------------------------------------------------------- */

@@ -15,9 +15,14 @@
 
 struct bolt_tx;
 
-/* Returns true if `received` is not a later state of `own`, judging by the newest revisions that both should have,
- * or if one of them cannot be read. Revisions that `received` has compacted cannot be compared. */
-bool replaced_database_has_diverged(struct bolt_tx *own, struct bolt_tx *received);
+enum database_relation {
+    DATABASE_CONTINUED, /* `received` is a later state of `own`. */
+    DATABASE_UNKNOWN,   /* Compaction has left them no revision in common. */
+    DATABASE_DIVERGED,  /* Also if one of them cannot be read. */
+};
+
+/* Judges by the newest revisions that both should have. */
+enum database_relation replaced_database_compare(struct bolt_tx *own, struct bolt_tx *received);
 
 /* ERR_EXISTS   the limit is reached; `why` tells the operator what to do
  * others       from the disk */

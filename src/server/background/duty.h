@@ -74,7 +74,10 @@ struct takeover {
     struct backend
         *own_backend; /* The database that will be replaced is pinned while it is compared. */
     struct bolt_tx *own;
-    bool is_doubted;     /* The comparison of members has found a difference. */
+    bool is_doubted;  /* The comparison of members has found a difference. */
+    bool needs_proof; /* Only common rows can show that the received database continues this one. */
+    bool is_protected;   /* A diverged database must stay in place. */
+    bool is_refused;     /* It is protected, and has diverged. */
     bool is_unconfirmed; /* The received database has no digest: no majority has confirmed it. */
     int64_t unix_time;
     char *kept_path; /* The replaced database has this second name; NULL: it is not kept. */

@@ -56,6 +56,9 @@ void takeover_begin(struct takeover *takeover, struct server *server,
         .own_backend = server->machine->backend,
         .own = backend_snapshot_begin(server->machine->backend),
         .is_doubted = comparison_has_doubt(server) || forks_has_crossed(server),
+        .needs_proof = forks_data_origin(server) != ORIGIN_CLUSTER,
+        .is_protected = forks_data_origin(server) == ORIGIN_RESTORE &&
+                        server->config->inconsistency_action == CONFIG_INCONSISTENCY_FENCE,
         .unix_time = env_now_wall(server->options.env) / (int64_t)NS_PER_SEC,
     };
 }
@@ -78,11 +81,16 @@ static FALLIBLE record_if_ahead(const struct machine_snapshot *state, const stru
 static FALLIBLE keep_if_diverged(struct takeover *takeover, const struct server *server)
 {
     struct bolt_tx *received = bolt_read_begin(takeover->state.file);
-    bool has_diverged =
-        takeover->is_doubted || replaced_database_has_diverged(takeover->own, received);
+    enum database_relation relation = replaced_database_compare(takeover->own, received);
     takeover->is_unconfirmed = !backend_snapshot_has_digest(received);
     bolt_read_end(&received);
-    if (!has_diverged || PLANTED(replaced_not_kept)) {
+    if (relation == DATABASE_DIVERGED && takeover->is_protected) {
+        takeover->is_refused = true;
+        return errf(&takeover->why, ERR_EXISTS, "the restored data differs from the leader's");
+    }
+    bool may_have_diverged = takeover->is_doubted || relation == DATABASE_DIVERGED ||
+                             (relation == DATABASE_UNKNOWN && takeover->needs_proof);
+    if (!may_have_diverged || PLANTED(replaced_not_kept)) {
         return ERR_OK;
     }
     return replaced_database_keep(server->options.env->disk, server->config, takeover->unix_time,
@@ -113,10 +121,10 @@ void takeover_read(struct takeover *takeover, const struct server *server)
                                               document_of(takeover), state, &takeover->why);
     }
     if (takeover->err == ERR_OK) {
-        takeover->err = record_if_ahead(state, server, &takeover->why);
+        takeover->err = keep_if_diverged(takeover, server);
     }
     if (takeover->err == ERR_OK) {
-        takeover->err = keep_if_diverged(takeover, server);
+        takeover->err = record_if_ahead(state, server, &takeover->why);
     }
 }
 
@@ -126,7 +134,7 @@ void takeover_end_read(struct takeover *takeover, const struct server *server)
     if (takeover->kept_path != NULL) {
         LOG_WARN(
             &server->log,
-            "keeping this member's database, which differs from the leader's that replaces it; "
+            "keeping this member's database, which may differ from the leader's that replaces it; "
             "it may hold the only copy of acknowledged writes",
             log_str("path", takeover->kept_path));
     }
@@ -198,6 +206,27 @@ __attribute__((noreturn)) static void cannot_take_over(const struct installer *i
           installer->takeover.why.text);
 }
 
+/* Call it before an exit that repeats at each start, which would otherwise fill the disk with received databases. */
+static void discard_received(const struct server *server, raft_index index)
+{
+    struct arena arena;
+    struct errbuf why;
+    arena_init(&arena);
+    const char *path = server__received_database(server->config, index, &arena);
+    if (disk_unlink(server->options.env->disk, path, &why) != ERR_OK) {
+        LOG_WARN(&server->log, "cannot remove a received database", log_error(why.text));
+    }
+    arena_fini(&arena);
+}
+
+__attribute__((noreturn)) static void refuse_snapshot(void)
+{
+    fatal(
+        "this member's data differs from the leader's, and is so far behind that a snapshot "
+        "would replace it. If the other members are right, start it with "
+        "--on-inconsistency=resync; otherwise stop them, and rebuild the cluster from this member");
+}
+
 static void save_done(struct job *job)
 {
     struct installer *installer = CONTAINER_OF(job, struct installer, save_job);
@@ -209,6 +238,10 @@ static void save_done(struct job *job)
                                               : "free disk space or repair the disk");
     }
     if (installer->takeover.err != ERR_OK) {
+        discard_received(installer->server, installer->snap.index);
+        if (installer->takeover.is_refused) {
+            refuse_snapshot();
+        }
         cannot_take_over(installer);
     }
     if (installer->takeover.kept_path != NULL || installer->takeover.is_unconfirmed) {
@@ -222,11 +255,10 @@ void server__save_snapshot(void *ctx, const struct raft_snapshot *snapshot)
 {
     struct server *server = ctx;
     struct installer *installer = server->duties->installer;
-    if (standing_state(server).data == DATA_OUTVOTED &&
+    if (standing_state(server).data != DATA_SOUND &&
         server->config->inconsistency_action == CONFIG_INCONSISTENCY_FENCE) {
-        fatal("this member differs from the majority, and has fallen so far behind that a snapshot "
-              "would replace its data. "
-              "If the majority is right, start it with --on-inconsistency=resync");
+        discard_received(server, snapshot->index);
+        refuse_snapshot();
     }
     LOG_INFO(&server->log, "applying snapshot",
              log_u64("current-snapshot-index", server->machine->applied),

@@ -24,6 +24,8 @@ struct forks {
     uint64_t bound_segment;
     bool is_bound_after_publishing;
     bool has_crossed;
+    bool began_without_history;
+    raft_index began_at;         /* the last entry at the start */
     raft_index observed;         /* The history covers the committed log up to this entry. */
     struct leadership committer; /* This leader has last advanced the commit index. */
     struct leadership compared;  /* This leader's history agrees with the own one. */
@@ -157,6 +159,18 @@ static void adopt(struct server *server, const struct raft_message *heartbeat,
 bool forks_has_crossed(const struct server *server)
 {
     return server->standing->forks->has_crossed;
+}
+
+enum data_origin forks_data_origin(const struct server *server)
+{
+    const struct forks *forks = server->standing->forks;
+    if (server->machine->applied > forks->began_at) {
+        return ORIGIN_CLUSTER;
+    }
+    if (server->standing->origin.is_restored) {
+        return ORIGIN_RESTORE;
+    }
+    return forks->began_without_history ? ORIGIN_UNKNOWN : ORIGIN_CLUSTER;
 }
 
 void forks_on_install(struct server *server)
@@ -389,6 +403,8 @@ static void forks_load(struct server *server)
         forget(forks);
     }
     raft_status(node_raft(server->node), &status);
+    forks->began_without_history = forks->history.count == 0;
+    forks->began_at = status.last_index;
     term_history_truncate(&forks->history, status.hard_state.term, status.last_index);
     observe(server);
 }

@@ -89,6 +89,9 @@ const char *comparison_error(const struct server *server);
 bool comparison_has_doubt(const struct server *server);
 /* Returns true if this member has followed a leader of a conflicting history. */
 bool forks_has_crossed(const struct server *server);
+/* No history of terms vouches for restored or migrated data, until the member has applied an entry of a leader. */
+enum data_origin { ORIGIN_CLUSTER, ORIGIN_RESTORE, ORIGIN_UNKNOWN };
+enum data_origin forks_data_origin(const struct server *server);
 /* Returns true, on the leader, if that member has last reported that it is fenced. */
 bool comparison_is_member_fenced(const struct server *server, member_id id);
 
