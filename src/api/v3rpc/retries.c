@@ -20,6 +20,8 @@
 #define REFUSALS_MAX 65536
 /* A stream then stays, because the connections in a proxy's pool can all look as if their streams stayed away. */
 #define STREAM_REFUSALS_MAX 8
+/* A stream that returns after RETURN_NS looks new. So a host's streams are refused for this long, and then stay for as long. */
+#define STREAM_PERIOD_NS (10 * NS_PER_SEC)
 
 /* With two endpoints, every second call can return. So a departure outweighs several returns. */
 #define SCORE_DEPARTURE 4
@@ -35,6 +37,8 @@ struct connection {
     uint64_t
         timeout_ns; /* The longest of its refused calls. A later attempt shows only what is left. */
     int score;      /* Above 0, the client has another endpoint. */
+    bool has_period;
+    mono_ns period_began; /* Of a host: the first refusal of a stream in its last period. */
 };
 
 /* The refusals of calls that cannot be told apart. */
@@ -195,6 +199,13 @@ static bool is_nearly_over(const struct retries *retries, uint64_t timeout_ns, u
     return elapsed_ns >= timeout_ns - budget_least(RESERVE_NS, timeout_ns / 2);
 }
 
+/* Returns 0 in the period of refusals, 1 in the pause after it, and more if a new one may begin. */
+static uint64_t periods_passed(const struct connection *host, mono_ns now)
+{
+    return host == NULL || !host->has_period ? UINT64_MAX
+                                             : (now - host->period_began) / STREAM_PERIOD_NS;
+}
+
 bool retries_may_refuse(const struct retries *retries, const struct retry_attempt *attempt,
                         mono_ns now)
 {
@@ -202,7 +213,9 @@ bool retries_may_refuse(const struct retries *retries, const struct retry_attemp
     int score = connection == NULL ? 0 : connection->score;
     bool is_mobile = score > 0;
     bool has_paused = now - attempt->started >= PAUSE_NS;
-    if (score <= SCORE_IMMOBILE) {
+    if (score <= SCORE_IMMOBILE ||
+        (attempt->is_stream &&
+         periods_passed(find_connection(retries, from_host(*attempt).connection), now) == 1)) {
         return false;
     }
     if (attempt->refusals == 0) {
@@ -268,6 +281,11 @@ void retries_note_refusal(struct retries *retries, const struct retry_attempt *a
     if (attempt->is_stream || now - attempt->started >= PAUSE_NS) {
         const struct retry_attempt of_host = from_host(*attempt);
         note_absence(retries, &of_host, now);
+        struct connection *host = find_connection(retries, of_host.connection);
+        if (attempt->is_stream && periods_passed(host, now) > 1) {
+            host->has_period = true;
+            host->period_began = now;
+        }
     }
 }
 

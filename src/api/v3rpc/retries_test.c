@@ -157,6 +157,19 @@ TEST(retries, refusals_end_for_a_call_that_returns_on_other_connections)
     }
 }
 
+TEST(retries, refusals_end_for_a_stream_with_a_long_backoff)
+{
+    for (unsigned i = 0; i < 6; i++) {
+        struct model seen = run((struct model){.endpoints = 1,
+                                               .calls = 1,
+                                               .outage_ms = 19900,
+                                               .backoff_ms = 1000 + i / 2 * 2000,
+                                               .pool = i % 2 * 1000,
+                                               .are_streams = true});
+        assert_in_range(seen.refusals, 2, 10 / (1 + i / 2 * 2) + 1);
+    }
+}
+
 TEST(retries, streams_leave_once_others_have_stayed_away)
 {
     struct model seen = run((struct model){
