@@ -330,3 +330,37 @@ TEST(auth, a_follower_discloses_no_key_of_a_lease_that_only_the_leader_knows)
     }
     stage_close();
 }
+
+TEST(auth, a_renewal_waits_neither_for_its_users_txn_nor_for_being_forwarded)
+{
+    open_with_users();
+    stage_elect(SELF);
+    stage_ticks(5);
+    change(CALL(GRANT_PERMISSION, auth_role_grant_permission,
+                "{'name':'r','perm':{'permType':'READWRITE','key':'keyA','range_end':'keyz'}}"));
+    change(CALL(LEASE_GRANT, lease_grant, "{'ID':1,'TTL':60}"));
+    struct buf json = {0};
+    buf_append_str(&json, "{'success':[");
+    for (int letter = 'A'; letter <= 'Z'; letter++) {
+        buf_printf(&json, "{'request_put':{'key':'key%c','lease':1}}%s", letter,
+                   letter == 'Z' ? "]}" : ",");
+    }
+    stage.server->per_turn.apply = 0;
+    const struct call *txn = as("u", CALL(TXN, txn, buf_cstr(&json)));
+    buf_fini(&json);
+    stage.server->per_turn.apply = 50;
+    while (!lessor_first_key(stage.server->machine->lessor, 1, &(struct slice){0})) {
+        assert_waits(txn);
+        loop_turn(stage.world.loop, false);
+    }
+    stage.server->per_turn.apply = stage.server->left.apply = 0;
+    struct call *own = CALL(LEASE_RENEW, lease_keep_alive, "{'ID':1}");
+    struct call *forwarded = CALL(LEASE_RENEW, lease_keep_alive, "{'ID':1}");
+    own->request.is_serializable = forwarded->request.is_serializable = true;
+    forwarded->request.is_forwarded = true;
+    assert_ends(as("u", own), STATUS_OK);
+    assert_ends(stage_submit(forwarded), STATUS_OK);
+    assert_waits(txn);
+    stage_finish_apply();
+    stage_close();
+}

@@ -83,6 +83,8 @@ const char *server_count_refusal(struct server *server);
  * of the request, at the latest when what it started has ended. A write that raft has seen may
  * still happen. */
 void server_cancel(struct server *server, struct server_request *request, enum status why);
+/* Returns true if a submitted request is certain to have had no effect so far. */
+bool server_request_is_revocable(const struct server_request *request);
 
 /* ---- the database as a file ----------------------------------------------------------------- */
 

@@ -84,7 +84,8 @@ static void begin(struct server *server, struct server_request *request)
     case REQUEST_AT_ONCE:
         break;
     }
-    if (request->is_forwarded) {
+    /* A lease could expire while its renewal waits. leases.c waits only for entries that decide the response. */
+    if (request->is_forwarded && request->kind != REQUEST_LEASE_RENEW) {
         /* What the other member knows to be committed is to be applied here, too. */
         request->read_index = server_commit_index(server);
         server__move(server, request, REQUEST_CONFIRMED);
@@ -145,6 +146,11 @@ void server_submit(struct server *server, struct server_request *request)
         server__finish(server, request, status);
     }
     server__kick(server); /* it may come after this turn's step */
+}
+
+bool server_request_is_revocable(const struct server_request *request)
+{
+    return request_may_end_with(request, STATUS_NO_LEADER);
 }
 
 void server_cancel(struct server *server, struct server_request *request, enum status why)
