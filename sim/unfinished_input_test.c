@@ -202,3 +202,51 @@ TEST(unfinished_input, an_http_2_body_that_is_not_grpc_is_counted_and_is_dropped
     assert_int_equal(served, 1);
     testbed_free(&bed);
 }
+
+static uint64_t in_flight_after(struct testbed *bed, uint64_t seconds)
+{
+    testbed_run(bed, seconds * NS_PER_SEC, NULL);
+    return in_flight(bed);
+}
+
+TEST(unfinished_input, a_unary_http_body_that_trickles_is_dropped_under_pressure)
+{
+    struct testbed *bed = testbed_new();
+    testbed_flag(bed, "max-request-bytes=600000+max-request-bytes-in-flight=1200000");
+    testbed_start(bed, 0);
+    struct sock *sock = open_connection(bed);
+    send_bytes(bed, sock,
+               SLICE("POST /v3/kv/put HTTP/1.1\r\nHost: a\r\nContent-Length: 900000\r\n\r\n"));
+    send_frames(bed, sock, 0, 4 * MESSAGE_LEN); /* as mere bytes of the body */
+    for (int i = 0; i < 4; i++) {
+        send_bytes(bed, sock, SLICE(" "));
+        assert_int_equal(in_flight_after(bed, 9), i < 3 ? 4 : 0);
+    }
+    testbed_free(&bed);
+}
+
+TEST(unfinished_input, requests_behind_unread_responses_are_dropped_under_pressure)
+{
+    static const char create[] = "\0\0\0\0\5\x0a\3\x0a\1k";
+    struct testbed *bed = testbed_new();
+    struct buf frame = {0};
+    testbed_flag(bed, "max-request-bytes=300000+max-request-bytes-in-flight=600000");
+    testbed_start(bed, 0);
+    buf_append_slice(&frame, SLICE("\0\x3e\x80\0\0\0\0\0\1"));
+    for (size_t len = 0; len < FRAME_LEN; len += sizeof(create) - 1) {
+        buf_append(&frame, create, sizeof(create) - 1);
+    }
+    /* The client acknowledges the server's settings, and closes the stream's window. */
+    for (int streams = 0; in_flight(bed) < 2; streams++) {
+        assert_true(streams < 20);
+        struct sock *sock = open_connection(bed);
+        send_bytes(bed, sock, SLICE(GRPC_WATCH "\0\0\0\4\1\0\0\0\0\0\0\6\4\0\0\0\0\0\0\4\0\0\0\0"));
+        for (int i = 0; i < 8; i++) {
+            send_bytes(bed, sock, buf_slice(&frame));
+        }
+    }
+    assert_int_equal(in_flight_after(bed, 20), 2);
+    assert_int_equal(in_flight_after(bed, 15), 1);
+    buf_fini(&frame);
+    testbed_free(&bed);
+}

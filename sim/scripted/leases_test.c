@@ -56,6 +56,16 @@ TEST(leases, a_follower_asks_again_until_the_leader_responds_about_that_lease)
     stage_close();
 }
 
+TEST(leases, a_list_of_keys_for_which_the_leader_lacks_memory_is_not_requested_again)
+{
+    stage_open_follower(3, NULL);
+    const struct call *call = ask_time();
+    fake_answer(fake_call(ANN, TIME), &(struct peer_answer){.status = 429});
+    stage_settle();
+    assert_ends(call, STATUS_MEMORY_SHORT);
+    stage_close();
+}
+
 TEST(leases, the_leaders_response_may_have_more_keys_than_a_request_has_elements)
 {
     struct buf time = {0};

@@ -26,6 +26,8 @@ static void refuse(struct lease_call *call)
         web__reply_error(call->web, call->http, 404, "lease not found");
     } else if (status == STATUS_NOT_LEADER) {
         web__reply_error(call->web, call->http, is_renewal ? 400 : 500, "not a primary lessor");
+    } else if (status == STATUS_MEMORY_SHORT) {
+        web__reply_error(call->web, call->http, 429, "memory is short");
     } else {
         web__reply_error(call->web, call->http, 408,
                          "waiting for node to catch up its applied index has timed out");

@@ -323,11 +323,17 @@ bool rpc__decode(struct grpc_call *call, struct arena *arena,
                  const ProtobufCMessageDescriptor *type, struct slice bytes, void *message_out)
 {
     struct errbuf why;
+    size_t before = arena->used;
     rpc_counters_received(rpc__counters(call));
     if (pb_decode(arena, type, bytes, message_out, &why) != ERR_OK) {
         rpc__finish(
             call, GRPC_INTERNAL,
             arena_printf(grpc_call_arena(call), "grpc: error unmarshalling request: %s", why.text));
+        return false;
+    }
+    /* Many small operations take twenty times the size by which they were admitted. */
+    if (!admission_may_keep(rpc__api(call)->options.admission, arena->used - before, &why)) {
+        rpc__finish(call, GRPC_RESOURCE_EXHAUSTED, why.text);
         return false;
     }
     return true;

@@ -410,6 +410,11 @@ bool http1_is_idle(const struct http1 *parser)
     return !parser->has_bytes;
 }
 
+size_t http1_head_len(const struct http1 *parser)
+{
+    return parser->fields.text.len;
+}
+
 bool http1_has_head(const struct http1 *parser)
 {
     return parser->has_head;

@@ -68,6 +68,8 @@ bool http1_is_idle(const struct http1 *parser);
 
 /* Method, target and fields are complete. */
 bool http1_has_head(const struct http1 *parser);
+/* The bytes of target and fields that the parser holds. */
+size_t http1_head_len(const struct http1 *parser);
 
 /* The whole answer to a refused request. Static storage or the parser's. */
 struct slice http1_refusal(const struct http1 *parser);

@@ -122,6 +122,12 @@ bool admission_is_short(struct admission *admission)
            memory_now(admission) >= share(admission->options.memory_max, ADMISSION_READ);
 }
 
+uint64_t admission_cache_max(const struct admission *admission)
+{
+    return admission != NULL && has_ceiling(admission) ? admission->options.memory_max / 16
+                                                       : UINT64_MAX;
+}
+
 static bool has_memory_for(struct admission *admission, enum admission_class class, uint64_t bytes,
                            struct errbuf *why)
 {
@@ -192,6 +198,16 @@ bool admission_hold(struct admission *admission, enum admission_class class, uin
     return true;
 }
 
+bool admission_admits_head(struct admission *admission, uint64_t len, uint64_t added,
+                           struct errbuf *why)
+{
+    if (len <= VITAL_BYTES_MAX) {
+        return true;
+    }
+    admission_took(admission, added);
+    return admission_has_memory(admission, ADMISSION_BULK, why);
+}
+
 void admission_release(struct admission *admission, uint64_t bytes)
 {
     if (admission != NULL) {
@@ -227,6 +243,13 @@ void stall_guard_init(struct stall_guard *guard, struct admission *admission,
 {
     *guard = (struct stall_guard){.admission = admission, .stalled = stalled};
     timer_init(&guard->timer, stall_guard_on_timer);
+}
+
+void stall_guard_expect(struct stall_guard *guard)
+{
+    if (guard->admission != NULL && has_ceiling(guard->admission)) {
+        stall_guard_update(guard, 1);
+    }
 }
 
 void stall_guard_update(struct stall_guard *guard, uint64_t len)

@@ -49,6 +49,10 @@ void admission_free(struct admission **admission); /* nothing is taken; safe on 
 bool admission_hold(struct admission *admission, enum admission_class class, uint64_t old,
                     uint64_t bytes, struct errbuf *why);
 
+/* A request's header fields have grown by `added` to `len` bytes. A stream keeps them for life, so large ones are BULK. */
+bool admission_admits_head(struct admission *admission, uint64_t len, uint64_t added,
+                           struct errbuf *why);
+
 /* The request is over. */
 void admission_release(struct admission *admission, uint64_t bytes);
 
@@ -57,6 +61,8 @@ bool admission_has_memory(struct admission *admission, enum admission_class clas
                           struct errbuf *why);
 /* Memory is short for READ: nothing is refused by asking. */
 bool admission_is_short(struct admission *admission);
+/* Returns how many bytes a cache of free objects may keep. */
+uint64_t admission_cache_max(const struct admission *admission);
 /* Notes that a request took `bytes` of memory: they count until memory is next measured. */
 void admission_took(struct admission *admission, uint64_t bytes);
 /* The same for a response that grows after its request was admitted. False: `bytes` would exceed the memory limit, and
@@ -76,6 +82,8 @@ struct stall_guard {
 #define STALL_GUARD_TEXT "etcdserver: too many requests: an unfinished message has stalled"
 void stall_guard_init(struct stall_guard *guard, struct admission *admission,
                       void (*stalled)(struct stall_guard *guard));
+/* A call that waits for its only message holds memory before the first byte arrives. */
+void stall_guard_expect(struct stall_guard *guard);
 /* Reports how much of the message has arrived. Report 0 after each message, and before freeing the guard. */
 void stall_guard_update(struct stall_guard *guard, uint64_t len);
 

@@ -12,6 +12,8 @@
 #define SEND_HIGH_WHEN_SHORT ((size_t)4096)
 /* Memory that a spare call may keep. */
 #define KEEP_MAX ((size_t)16 * 1024)
+/* About the most that it holds with its arena. */
+#define SPARE_BYTES (4 * KEEP_MAX)
 /* A write that has timed out ends this long after its deadline. A client's own timer fires first, so it reports
  * its usual deadline error. Only a client without such a timer, or with a slower clock, sees the status. */
 #define WRITE_GRACE_NS NS_PER_SEC
@@ -48,7 +50,8 @@ static void call_recycle(struct outq_owner *owner)
         call->server->group.slabs.secret_count--;
         mem_secret_end();
     }
-    if (server->spare_count > CALLS_SPARE_MAX) {
+    if (server->spare_count > CALLS_SPARE_MAX ||
+        server->spare_count * SPARE_BYTES > admission_cache_max(server->options.admission)) {
         server->spare_count--;
         list_del(&call->link);
         arena_fini(&call->arena);
@@ -767,6 +770,11 @@ const void *grpc_call_trace(const struct grpc_call *call)
 uint64_t grpc_call_queued(const struct grpc_call *call)
 {
     return call->body.len + call->source_left;
+}
+
+bool grpc_call_compresses(const struct grpc_call *call)
+{
+    return call->is_gzip;
 }
 
 bool grpc_call_writable(struct grpc_call *call)

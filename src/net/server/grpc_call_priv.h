@@ -65,7 +65,9 @@ struct grpc_call {
     size_t field_count;
     size_t field_cap;
     bool is_grpc;
-    const char *head_error; /* a bad timeout or metadata, or NULL */
+    const char *head_error;   /* a bad timeout or metadata, or NULL */
+    const char *head_refusal; /* Memory is short for its fields. */
+    size_t head_len;
     mono_ns deadline;
     mono_ns started;
     struct timer timer;

@@ -8,6 +8,9 @@
 
 #include <stdio.h>
 
+/* A slow reader may have a few requests waiting, such as those for progress. */
+#define STALLED_INPUT_MIN 4096
+
 /* ---- fields ----------------------------------------------------------------------------- */
 
 static struct slice keep(struct grpc_call *call, struct slice text)
@@ -96,11 +99,27 @@ static void on_content_type(struct grpc_call *call, struct slice value)
     }
 }
 
+/* A refused call lives until its status has left, so it must not keep the field. */
+static bool admit_field(struct grpc_call *call, size_t len)
+{
+    struct errbuf why;
+    call->head_len += len;
+    if (call->head_refusal == NULL &&
+        !admission_admits_head(call->server->options.admission, call->head_len, len, &why)) {
+        call->head_refusal = arena_printf(&call->arena, "%s", why.text);
+    }
+    return call->head_refusal == NULL;
+}
+
 static void on_field(void *stream, struct slice name, struct slice value)
 {
     struct grpc_call *call = stream;
     if (call->stage != CALL_HEADERS) {
         return; /* trailers: nothing in them matters */
+    }
+    if (!admit_field(call, name.len + value.len)) {
+        call->is_grpc |= slice_eq_str(name, "content-type") && grpc_content_type(value, &value);
+        return;
     }
     if (name.data[0] == ':') {
         if (slice_eq_str(name, ":path")) {
@@ -232,6 +251,8 @@ void grpc_call__begin(struct grpc_call *call)
         if (call->method->handler->start != NULL) {
             call->method->handler->start(call);
         }
+    } else if (call->conn != NULL) {
+        stall_guard_expect(&call->stall);
     }
 }
 
@@ -240,6 +261,10 @@ static void on_headers(void *stream, bool is_trailers)
 {
     struct grpc_call *call = stream;
     if (is_trailers || call->stage != CALL_HEADERS) {
+        return;
+    }
+    if (call->head_refusal != NULL) {
+        refuse(call, call->is_grpc ? 200 : 429, GRPC_RESOURCE_EXHAUSTED, "%s", call->head_refusal);
         return;
     }
     if (http__web_is_here(call->conn) && (!call->is_grpc || call->server->options.grpc_off)) {
@@ -488,7 +513,7 @@ static void held_update(struct grpc_call *call)
     size_t partial = call->deframer.delivered ? 0 : call->deframer.partial.len;
     uint64_t held = takes_input(call) ? partial + call->paused.len : 0;
     grpc_call__hold(call, held);
-    stall_guard_update(&call->stall, partial);
+    stall_guard_update(&call->stall, takes_input(call) && !is_streaming_in(call) ? held + 1 : held);
     bool is_too_much =
         call->conn == NULL ? held > CONN_HELD_FREE : grpc_call__holds_too_much(call->conn);
     if (is_too_much && takes_input(call)) {
@@ -508,8 +533,17 @@ void grpc_call__on_stall(struct stall_guard *guard)
     struct grpc_call *call = CONTAINER_OF(guard, struct grpc_call, stall);
     if (call->is_web) {
         http__web_stalled(call);
-    } else if (call->conn != NULL && !call->conn->stream.is_dead && takes_input(call) &&
-               !call->is_paused) {
+    } else if (call->conn == NULL || call->conn->stream.is_dead || !takes_input(call)) {
+        return;
+    } else if (call->is_paused) {
+        /* Only unread output is the client's fault. A status would queue behind it, and clientv3 resumes after this code. */
+        if (grpc_call_queued(call) > 0 && call->paused.len >= STALLED_INPUT_MIN) {
+            grpc_call__note_failure(call, GRPC_INTERNAL, STALL_GUARD_TEXT);
+            grpc_call__reset(call, H2_INTERNAL_ERROR, GRPC_INTERNAL);
+        } else {
+            held_update(call);
+        }
+    } else {
         grpc_call__hold(call, 0);
         grpc_deframer_reset(&call->deframer, 0);
         (void)admit(call, 0);
@@ -620,8 +654,10 @@ static void *on_open(void *ctx, int32_t id)
         conn->call_count >= CALLS_PER_CONN_MAX) {
         return NULL;
     }
-    if (conn->call_count >= CALLS_PER_CONN_FREE &&
-        !admission_has_memory(conn->server->options.admission, ADMISSION_WRITE, NULL)) {
+    bool is_free = conn->call_count < CALLS_PER_CONN_FREE &&
+                   (conn->call_count < CALLS_PER_CONN_FREE_MIN ||
+                    conn->call_count * conn->server->group.count < CALLS_FREE);
+    if (!is_free && !admission_has_memory(conn->server->options.admission, ADMISSION_WRITE, NULL)) {
         return NULL;
     }
     return grpc_call__open(conn, id);

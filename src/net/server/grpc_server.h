@@ -171,6 +171,8 @@ void grpc_call_reply(struct grpc_call *call, struct slice message);
 
 /* Bytes sent by the handler that have not left the stream yet, sources included. */
 uint64_t grpc_call_queued(const struct grpc_call *call);
+/* Returns true if its messages are compressed, so that it cannot share their bytes with other calls. */
+bool grpc_call_compresses(const struct grpc_call *call);
 /* When false: writable() will be called. Sending nevertheless is allowed, and costs memory. */
 bool grpc_call_writable(struct grpc_call *call);
 /* RFC 9218: 0 goes first, 7 last, 3 is the default. For watches and keep-alives, whose small

@@ -70,6 +70,7 @@ static void serve(struct http_conn *conn, struct http_request *request)
         mem_secret_begin();
     }
     http__h1_guard(conn, false);
+    stall_guard_update(&conn->stall, 0);
     usage_count_request(usage_meter_latest(&conn->origin->meter));
     options->on_request(request, options->ctx);
 }
@@ -147,24 +148,51 @@ char *http__h1_refusal(const char *json)
                       strlen(json), json);
 }
 
-/* Counts what has come of the body. False: it is refused, as the gateway words a gRPC status. */
-static bool admit_body(struct http_conn *conn)
+/* Responds as the gateway words a gRPC status. */
+static void refuse_busy(struct http_conn *conn, const char *text)
 {
-    struct admission *admission = conn->server->options.admission;
-    struct errbuf why;
-    uint64_t bytes = http1_has_head(conn->http1) ? http1_body(conn->http1).len : 0;
-    if (admission_hold(admission, ADMISSION_VITAL, conn->admitted, bytes, &why)) {
-        conn->admitted = bytes;
-        return true;
-    }
     struct buf json = {0};
-    http__busy_text(&json, why.text);
+    http__busy_text(&json, text);
     char *answer = http__h1_refusal(buf_cstr(&json));
     outq_append(&conn->stream.out, answer, strlen(answer));
     http__conn_finish(conn);
     mem_free(answer);
     buf_fini(&json);
-    return false;
+}
+
+static void on_stall(struct stall_guard *guard)
+{
+    struct http_conn *conn = CONTAINER_OF(guard, struct http_conn, stall);
+    if (!is_over(conn)) {
+        refuse_busy(conn, STALL_GUARD_TEXT);
+    }
+}
+
+/* Counts what has come of the body. False: it is refused. */
+static bool admit_body(struct http_conn *conn)
+{
+    struct errbuf why;
+    uint64_t bytes = http1_has_head(conn->http1) ? http1_body(conn->http1).len : 0;
+    if (!admission_hold(conn->server->options.admission, ADMISSION_VITAL, conn->admitted, bytes,
+                        &why)) {
+        refuse_busy(conn, why.text);
+        return false;
+    }
+    conn->admitted = bytes;
+    return true;
+}
+
+/* The head had `before` bytes at the last call. False: it is refused. */
+static bool admit_head(struct http_conn *conn, size_t before)
+{
+    struct errbuf why;
+    size_t len = http1_head_len(conn->http1);
+    if (len > before &&
+        !admission_admits_head(conn->server->options.admission, len, len - before, &why)) {
+        refuse_busy(conn, why.text);
+        return false;
+    }
+    return true;
 }
 
 /* What it is will be seen later: no copy stays behind. */
@@ -294,7 +322,11 @@ static void parse(struct http_conn *conn, struct slice in)
            conn->stream.out.len < HTTP_OUT_HIGH) {
         bool was_idle = http1_is_idle(conn->http1);
         http__h1_guard(conn, true);
+        size_t head_len = http1_head_len(conn->http1);
         enum err err = http1_feed(conn->http1, &in);
+        if (err != ERR_INVALID && !admit_head(conn, head_len)) {
+            return;
+        }
         if (err == ERR_AGAIN) {
             update_timer(conn, was_idle);
             if (http1_wants_continue(conn->http1)) {
@@ -302,8 +334,8 @@ static void parse(struct http_conn *conn, struct slice in)
                 stream_touch(&conn->stream);
             }
             start_early(conn);
-            if (conn->request == NULL && !is_over(conn)) {
-                admit_body(conn);
+            if (conn->request == NULL && !is_over(conn) && admit_body(conn)) {
+                stall_guard_update(&conn->stall, conn->admitted);
             }
             return;
         }
@@ -333,6 +365,7 @@ void http__h1_start(struct http_conn *conn)
         .ctx = conn,
     };
     conn->http1 = http1_new(&limits);
+    stall_guard_init(&conn->stall, conn->server->options.admission, on_stall);
 }
 
 void http__h1_input(struct http_conn *conn, struct slice bytes)
@@ -398,6 +431,7 @@ void http__h1_lost(struct http_conn *conn)
     if (conn->request == NULL && conn->pending.len == 0) {
         http__conn_finish(conn);
     } else if (conn->request != NULL && !conn->request->is_finite) {
+        conn->request->keep_alive = false; /* What is pipelined behind it must not begin. */
         http__request_gone(conn->request);
     }
 }
@@ -406,6 +440,7 @@ void http__h1_gone(struct http_conn *conn)
 {
     struct http_request *request = conn->request;
     conn->request = NULL;
+    stall_guard_update(&conn->stall, 0);
     if (request != NULL) {
         request_detach(request);
         http__request_gone(request);

@@ -25,6 +25,9 @@
  * Fewer are how an operator and renewals come in. */
 #define CONNS_FREE 1000
 #define CALLS_PER_CONN_FREE 100
+/* Many connections share this number of such streams, but each has the minimum. */
+#define CALLS_FREE 2000
+#define CALLS_PER_CONN_FREE_MIN 8
 /* Limits for the incomplete messages of one connection; a stream that exceeds them is rejected with
  * RESOURCE_EXHAUSTED. Flow control cannot replace them: clients interleave the frames of concurrent
  * requests, so none would complete while the connection's window is closed.
@@ -106,6 +109,7 @@ struct http_conn {
     bool is_parsing;              /* what was pending is looked at: it is not the last */
     bool is_closing;              /* no further request */
     uint64_t admitted;            /* bytes of its body that options.admission counts */
+    struct stall_guard stall;     /* of a body that no handler has yet */
 };
 
 struct http_server {

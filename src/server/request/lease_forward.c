@@ -14,6 +14,7 @@
 #include "base/knob.h"
 #include "base/planted.h"
 #include "codec/proto/pb.h"
+#include "net/server/admission.h"
 
 #include "lease.pb-c.h"
 
@@ -90,6 +91,11 @@ static void on_time(struct lease_question *question, struct slice body)
     struct server_request *request = question->request;
     const Etcdserverpb__LeaseTimeToLiveRequest *asked = request->message;
     void *decoded = NULL;
+    admission_took(question->server->options.admission, body.len);
+    if (asked->keys && server__lacks_memory(question->server, request, body.len)) {
+        server__finish(question->server, request, STATUS_MEMORY_SHORT);
+        return;
+    }
     if (pb_decode_limits(request->arena, &leasepb__lease_internal_response__descriptor, body,
                          PB_LIMITS_NONE, &decoded, NULL) != ERR_OK) {
         return;
@@ -129,6 +135,9 @@ static void on_answer(void *ctx, const struct peer_answer *answer)
     server->requests->lease_window.in_flight--;
     if (answer->status == 404) {
         server__reply_no_lease(server, request);
+    } else if (answer->status == 429 && request->kind == REQUEST_LEASE_TIME_TO_LIVE) {
+        server__finish(server, request,
+                       STATUS_MEMORY_SHORT); /* A repetition would add to the load. */
     } else if (answer->status != 200) {
         LOG_DEBUG(&server->log, "the leader did not respond to a forwarded lease request",
                   log_hex("leader-member-id", question->leader), log_u64("status", answer->status),

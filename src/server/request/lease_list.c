@@ -5,6 +5,8 @@
  * with keys. */
 #include "server/request/requests_priv.h"
 
+#include "net/server/admission.h"
+
 #include <stdlib.h>
 
 /* A shorter list is sorted on the loop. */
@@ -188,12 +190,17 @@ static bool step_keys(struct server *server, struct server_request *request, uin
 {
     struct lease_keys *keys = CONTAINER_OF(request->read, struct lease_keys, read);
     const Etcdserverpb__LeaseTimeToLiveRequest *message = request->message;
-    if (server->machine->entry.is_on) { /* some of them are gone, and nobody is to see it yet */
+    const struct machine *machine = server->machine;
+    /* Nobody is to see half of a change of its keys, or of the permissions. */
+    if (machine->entry.is_on && (machine->entry.deleted_role != NULL ||
+                                 lessor_keys_are_changing(machine->lessor, message->id))) {
         *budget = 0;
         return false;
     }
     keys->budget = budget;
+    size_t before = keys->body.len;
     lessor_keys(server->machine->lessor, message->id, buf_slice(&keys->last), add_key, keys);
+    admission_took(server->options.admission, keys->body.len - before);
     return *budget > 0;
 }
 
@@ -233,6 +240,7 @@ static void answer_keys(struct server *server, struct server_request *request,
     if (body_len > 0) {
         memcpy(reply + head.len, keys->body.data, body_len);
         work_count_bytes(body_len);
+        admission_took(server->options.admission, body_len);
     }
     request->reply = slice_of(reply, head.len + body_len);
     buf_fini(&head);

@@ -14,7 +14,6 @@ struct range_read {
 struct txn_read {
     struct server_read read;
     struct txn_exec exec;
-    bool is_refused;
 };
 
 /* Returns true if the read has to wait for its rows (machine/prefetch.h). */
@@ -35,27 +34,10 @@ static bool prefetch_read(struct server *server, struct server_request *request)
     return true;
 }
 
-/* Many requests are admitted before the first of them is answered: each asks again for the memory that
- * its reply takes. Members' own questions, as those of /health, are answered. Sets the text of the refusal. */
-static bool lacks_memory(struct server *server, struct server_request *request, uint64_t reply_len)
-{
-    struct admission *admission = server->options.admission;
-    struct errbuf why;
-    enum admission_class class =
-        request->who.is_member
-            ? ADMISSION_VITAL
-            : (reply_len >= ADMISSION_REPLY_BULK ? ADMISSION_BULK : ADMISSION_READ);
-    if (admission_has_memory(admission, class, &why)) {
-        return false;
-    }
-    request->text = arena_strndup(request->arena, why.text, strlen(why.text));
-    return true;
-}
-
 static void answer_with_stream(struct server *server, struct server_request *request,
                                struct reply_stream *stream)
 {
-    if (lacks_memory(server, request, reply_stream_len(stream))) {
+    if (server__lacks_memory(server, request, reply_stream_len(stream))) {
         reply_stream_close(stream);
         server__finish(server, request, STATUS_MEMORY_SHORT);
         return;
@@ -94,7 +76,7 @@ static void drop_range(struct server_read *read)
 
 void server__run_range(struct server *server, struct server_request *request)
 {
-    if (lacks_memory(server, request, 0)) {
+    if (server__lacks_memory(server, request, 0)) {
         server__finish(server, request, STATUS_MEMORY_SHORT);
         return;
     }
@@ -123,13 +105,11 @@ static struct txn_exec *exec_of(struct server_read *read)
     return &CONTAINER_OF(read, struct txn_read, read)->exec;
 }
 
-/* Txns take turns, so all of them grow before the first one ends. */
 static bool step_txn(struct server *server, struct server_request *request, uint64_t *budget)
 {
     struct txn_read *own = CONTAINER_OF(request->read, struct txn_read, read);
     size_t before = request->arena->used + own->exec.out.len;
-    own->is_refused = lacks_memory(server, request, 0);
-    bool is_done = own->is_refused || txn_exec_step(&own->exec, budget);
+    bool is_done = txn_exec_step(&own->exec, budget);
     admission_took(server->options.admission, request->arena->used + own->exec.out.len - before);
     return is_done;
 }
@@ -137,11 +117,6 @@ static bool step_txn(struct server *server, struct server_request *request, uint
 static void answer_txn(struct server *server, struct server_request *request,
                        struct server_read *read)
 {
-    if (CONTAINER_OF(read, struct txn_read, read)->is_refused) {
-        txn_exec_close(exec_of(read));
-        server__finish(server, request, STATUS_MEMORY_SHORT);
-        return;
-    }
     struct reply_stream *stream = NULL;
     enum status status = txn_exec_end(exec_of(read), &request->reply, &stream);
     budget_spend(&server->left.reads, request->reply.len / RANGE_UNIT_BYTES);
@@ -159,6 +134,10 @@ static void drop_txn(struct server_read *read)
 
 void server__run_txn(struct server *server, struct server_request *request)
 {
+    if (server__lacks_memory(server, request, 0)) {
+        server__finish(server, request, STATUS_MEMORY_SHORT);
+        return;
+    }
     if (prefetch_read(server, request)) {
         return;
     }

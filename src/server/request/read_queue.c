@@ -8,6 +8,8 @@
  * Linearizable reads, local reads and the lanes each have a share of the budget, so none starves. */
 #include "server/request/requests_priv.h"
 
+#include "net/server/admission.h"
+
 #include "rpc.pb-c.h"
 
 /* Between two looks at the clock. */
@@ -16,6 +18,20 @@
 _Static_assert(READ_LANES == 64, "busy_lanes has a bit for each");
 
 /* ---- reads in steps -------------------------------------------------------------------------- */
+
+bool server__lacks_memory(struct server *server, struct server_request *request, uint64_t reply_len)
+{
+    struct errbuf why;
+    enum admission_class class =
+        request->who.is_member
+            ? ADMISSION_VITAL
+            : (reply_len >= ADMISSION_REPLY_BULK ? ADMISSION_BULK : ADMISSION_READ);
+    if (admission_has_memory(server->options.admission, class, &why)) {
+        return false;
+    }
+    request->text = arena_strndup(request->arena, why.text, strlen(why.text));
+    return true;
+}
 
 void server__enter_lane(struct server *server, struct server_request *request)
 {
@@ -44,6 +60,9 @@ static void take_step(struct server *server, struct server_request *request)
     if (is_done) {
         request->read = NULL;
         read->answer(server, request, read);
+    } else if (!request_is_write(request->kind) && server__lacks_memory(server, request, 0)) {
+        /* Reads take turns, so all of them grow before the first one ends. */
+        server__finish(server, request, STATUS_MEMORY_SHORT);
     } else {
         server__move(server, request, REQUEST_RANGING);
     }

@@ -23,6 +23,10 @@ struct server_read {
 };
 
 /* read_queue.c */
+/* Many reads are admitted before the first one ends, so each asks again as it grows. A member's own requests, such as those
+ * of /health, always pass. Sets the text of the refusal. */
+bool server__lacks_memory(struct server *server, struct server_request *request,
+                          uint64_t reply_len);
 #define READ_LANES 64
 /* Queues `read` for its first step. */
 void server__queue_read(struct server *server, struct server_request *request,

@@ -1,4 +1,5 @@
 """What all clients together may use: --max-memory-bytes and --max-request-bytes-in-flight."""
+import contextlib
 import json
 import signal
 import socket
@@ -224,6 +225,53 @@ def lock_waiters_and_lagging_watchers_of_large_values_stay_within_the_ceiling():
         peer.close()
         client.close()
         equal(server.stop(), -15)
+
+
+def send_until_refused(server: Server, what: str, ceiling: int, payloads: list[bytes], is_http_2: bool = True) -> None:
+    """Sends each payload on a connection of its own, and reads nothing."""
+    refused = series(server, 'etcdc_server_refused_total{limit="memory"}')
+    peak = Peak(server)
+    peak.start()
+    with contextlib.ExitStack() as connections:
+        for payload in payloads:
+            connection = connections.enter_context(socket.create_connection(("127.0.0.1", server.port)))
+            with contextlib.suppress(ConnectionError):
+                connection.sendall((PREFACE + settings() if is_http_2 else b"") + payload)
+        wait_until(lambda: peak.most > ceiling + MARGIN or series(server, 'etcdc_server_refused_total{limit="memory"}') > refused, what)
+        time.sleep(1)  # What was admitted may still grow.
+        peak.is_over = True
+        peak.join()
+    print(f"# {what}: peak {peak.most // MIB} MiB")
+    memory_within(peak.most, ceiling + MARGIN, what)
+    wait_until(lambda: series(server, "etcdc_server_request_bytes_in_flight") == 0, "the calls end")
+    client = Client(server)
+    wait_until(lambda: client.kv("Put", put_request(b"large", bytes(MIB)))[0] == "OK", "the recovery")
+    client.close()
+
+
+@test
+def requests_that_grow_after_their_admission_stay_within_the_ceiling():
+    if IS_SANITIZED:
+        raise Unsupported("a sanitizer's own memory exceeds the limit")
+    ceiling = 64 * MIB
+    server = Server(flags=["--max-memory-bytes", str(ceiling)]).start()
+    client = Client(server)
+    client.call("/etcdserverpb.Lease/LeaseGrant", field(1, 600) + field(2, 1))
+    for first in range(0, 25600, 128):
+        equal(client.kv("Txn", txn_request(success=[op(put=put_request(b"k%040d" % (first + i), lease=1)) for i in range(128)]))[0], "OK")
+    nested = op(txn=txn_request(success=[op(txn=txn_request(success=[op(range=field(1, b"k"))] * 40))] * 40))
+    for what, path, request in (("sorted ranges", b"KV/Range", range_request(b"k", b"l", order=2, target=3)),
+                                ("keys of a lease", b"Lease/LeaseTimeToLive", field(1, 1) + field(2, 1)),
+                                ("nested Txns", b"KV/Txn", txn_request(success=[nested]))):
+        count = 600 if path == b"KV/Txn" else 200
+        send_until_refused(server, what, ceiling, [b"".join(call_frames(i, b"/etcdserverpb." + path, request) for i in range(5))] * (count // 5))
+    metadata = b"".join(frame(1, 4, 2 * i + 1, HEAD + literal(b"x-pad", b"a" * 15000)) for i in range(100))
+    send_until_refused(server, "large metadata", ceiling, [metadata] * 80)
+    upgrade = (b"GET /v3/watch HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
+               b"Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\nX-Pad: " + b"a" * 1000000 + b"\r\n\r\n")
+    send_until_refused(server, "large headers", ceiling, [upgrade] * 120, is_http_2=False)
+    client.close()
+    equal(server.stop(), -15)
 
 
 @test
