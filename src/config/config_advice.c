@@ -40,7 +40,7 @@ static const char *renamed_flag(const char *name)
 
 static void advise_flag(const char *name, struct buf *out)
 {
-    /* These have no row, because they are not settings. */
+    /* These flags have no row in the table, because they are not settings. */
     static const char *const actions[] = {"config-file", "check-config", "version", "help"};
     static const char experimental[] = "experimental-";
     const char *meant = renamed_flag(name);
