@@ -718,8 +718,8 @@ void client_watcher_use_token(struct client_watcher *watcher, struct slice token
     watcher->shown = (struct grpc_metadata){SLICE("token"), buf_slice(&watcher->token)};
     watcher->stream.metadata = &watcher->shown;
     watcher->stream.metadata_count = token.len > 0;
-    /* An open watch outlasts its token, but could not resume with it, and this client cannot get another. */
-    watcher->stream.declines_failover = token.len > 0;
+    /* A move can end a watch whose owner has not asked for one. */
+    watcher->stream.declines_failover = true;
 }
 
 void client_watcher_free(struct client_watcher **out)

@@ -62,8 +62,8 @@ struct client_watcher *client_watcher_new_strict(struct client *client);
 /* For an owner that cannot recover from an ended watch. The stream then stays at a stalled member if another one
  * would reject its revisions or its token. */
 void client_watcher_move_with_care(struct client_watcher *watcher);
-/* Its streams carry this token ("": none) instead of the client's, which then has no credentials. Before the
- * first watch; copied. */
+/* For a proxy. Its streams carry this token ("": none) instead of the client's, which then has no credentials, and
+ * ask for no refusals. Before the first watch; copied. */
 void client_watcher_use_token(struct client_watcher *watcher, struct slice token);
 /* Ends every watch without calling back; they must still be freed, before or after. Before the
  * client is freed. NULLs; safe on NULL. Not from inside a callback of its own. */

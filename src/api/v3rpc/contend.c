@@ -557,14 +557,16 @@ static void granted(struct errand *errand, enum status status)
     enter(c);
 }
 
-/* A request that the server has runs to its end, because its response may name a key to delete. */
+/* A write that may take effect runs to its end, because its response may name a key to delete. So does that deletion. */
 static void contender_abandon(struct contender *c, enum status why)
 {
+    struct errand *errand = &c->errand;
     c->canceled = why;
-    if (c->errand.is_out) {
-        (void)limits_cancel(&c->errand.request, why);
-    } else {
+    if (!errand->is_out) {
         give_up(c);
+    } else if (!limits_cancel(&errand->request, why) && errand->next != taken_away &&
+               server_request_is_revocable(&errand->request)) {
+        server_cancel(errand->api->server, &errand->request, why);
     }
 }
 

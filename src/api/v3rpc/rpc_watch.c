@@ -92,7 +92,8 @@ struct watch_call {
     bool was_current;   /* The credentials were, when that request arrived. */
     uint64_t unsent;    /* events sent since the stream's output was empty */
     mono_ns move_announced_at;
-    int64_t highest_start; /* The highest start revision; 0 once its watcher is canceled. */
+    int64_t resume_revision; /* The client would resume no watcher before it. */
+    int64_t highest_start;   /* The highest start revision; 0 once its watcher is canceled. */
     watch_id highest_start_id;
 };
 
@@ -274,9 +275,9 @@ static bool send_small(struct watch_call *w, const struct reply_header *header, 
     return true;
 }
 
-/* Live events are shared, and their writes were admitted. History takes new memory for each lagging stream. Returns false
+/* Live events are shared, and their writes were admitted. History and compression take new memory for each stream. Returns false
  * if the call has ended; Unavailable makes its client resume. */
-static bool admit_history(struct watch_call *w, size_t len)
+static bool admit_copy(struct watch_call *w, size_t len)
 {
     struct errbuf why;
     if (admission_may_keep(w->watch->api->options.admission, len, &why)) {
@@ -295,11 +296,15 @@ static void send_events(struct watch_call *w, const struct watch_batch *batch)
         end(w, GRPC_RESOURCE_EXHAUSTED, "grpc: trying to send message larger than max");
         return; /* no message can be so long */
     }
-    if (batch->is_from_history && !admit_history(w, batch->body->len)) {
+    if ((batch->is_from_history || grpc_call_compresses(w->call)) &&
+        !admit_copy(w, batch->body->len)) {
         return;
     }
     if (grpc_call_queued(w->call) == 0) {
         w->unsent = 0;
+    }
+    if (watch_stream_watchers(w->stream) == 1) {
+        w->resume_revision = batch->revision;
     }
     w->unsent += batch->body->event_count;
     limit_stream_charge(&w->limit, batch->body->len);
@@ -355,6 +360,9 @@ static void sink_progress(void *ctx, watch_id id, int64_t revision)
     struct watch_call *w = ctx;
     struct watch_reply reply = {.header = header_at(w->watch, revision), .id = id};
     if (!must_reauthenticate(w)) { /* it would cover events that were withheld */
+        if (id == WATCH_ID_NONE || watch_stream_watchers(w->stream) == 1) {
+            w->resume_revision = revision;
+        }
         send_timed(w, &reply, w->watch->times.progress);
     }
 }
@@ -491,6 +499,10 @@ static void create(struct watch_call *w, const Etcdserverpb__WatchCreateRequest 
         err = why != NULL ? ERR_AGAIN : watch_create(w->stream, &request, &reply.id, &why);
     }
     if (err == ERR_OK) {
+        int64_t from = request.start_revision > 0 ? request.start_revision : reply.header.revision;
+        if (from < w->resume_revision || watch_stream_watchers(w->stream) == 1) {
+            w->resume_revision = from;
+        }
         limit_stream_add_watcher(&w->limit);
         if (request.start_revision > w->highest_start) {
             w->highest_start = request.start_revision;
@@ -648,8 +660,13 @@ static bool watch_may_move(struct rpc_lasting *lasting)
     if (now - since >= MOVE_WITHIN_NS || !rpc__may_refuse(w->call)) {
         return false;
     }
-    if (!rpc__asks_for_failover(w->call) || watch_stream_watchers(w->stream) == 0) {
+    if (watch_stream_watchers(w->stream) == 0) {
         return true;
+    }
+    if (!rpc__asks_for_failover(
+            w->call)) { /* It could not resume, but can outlast a short outage here. */
+        return w->resume_revision >=
+               mvcc_compact_revision(server_machine(lasting->api->server)->mvcc);
     }
     /* An idle watcher would otherwise resume at a revision that was compacted long ago. The notification leaves
      * before the next sweep. WithRequireLeader gets none: clientv3 before 3.6 could repeat an event after it. */

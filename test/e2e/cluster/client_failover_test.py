@@ -194,6 +194,52 @@ def a_watch_moves_only_if_its_client_has_asked_for_it():
 
 
 @test
+def a_watch_stays_if_it_could_not_resume_and_so_does_one_through_the_proxy():
+    member, *others = Cluster().start().members
+    proxy = Proxy([member, Server()]).start()  # Its second endpoint is down.
+    needs_leader = [*CLIENTV3, ("hasleader", "true")]
+    staying = [watch(member, needs_leader), watch(proxy, [])]
+    for _ in range(3):
+        ctl(member, "put", "other", "v")
+    ctl(member, "compact", "4")
+    moving = watch(member, needs_leader)
+    for other in others:
+        other.pause()
+    expect_refusal(moving)
+    expect_refusal(begin(member, "/etcdserverpb.Auth/Authenticate", b"", CLIENTV3))  # after some sweeps
+    equal(member.metric("etcdc_server_refusals_total"), 2)
+    for other in others:
+        other.process.send_signal(signal.SIGCONT)
+    member.wait_healthy()
+    ctl(member, "put", "k", "after the outage")
+    assert staying[0].until(lambda _: b"after the outage" in staying[0].body(1) or "grpc-status" in staying[0].fields(1))
+    assert staying[0].fields(1).get("grpc-message") in (None, "etcdserver: no leader")  # as upstream, after 3 s
+    expect_event(staying[1], b"after the outage")
+    for one in (proxy, member, *others):
+        one.kill()
+
+
+@test
+def abandoned_locks_and_pipelined_writes_never_begin():
+    member, other = Cluster(2).start().members
+    other.pause()
+    wait_until(lambda: member.metric("etcd_server_has_leader") == 0, "the loss of the leader")
+    lock = begin(member, "/v3lockpb.Lock/Lock", LOCK)
+    with socket.create_connection(("127.0.0.1", member.port)) as pipeline:
+        pipeline.sendall(b'POST /v3/kv/put HTTP/1.1\r\nHost: a\r\nContent-Length: 14\r\n\r\n{"key":"aw=="}' * 3)
+        wait_until(lambda: member.metric("etcd_server_proposals_pending") == 2, "the writes wait")
+    lock.close()
+    for _ in range(2):  # The member has then read the end of both connections.
+        member.get("/livez")
+    other.process.send_signal(signal.SIGCONT)
+    member.wait_healthy()
+    equal(json.loads(ctl(member, "put", "last", "v", "-w", "json")[1])["header"]["revision"], 2)
+    contains(ctl(member, "lease", "list")[1], "found 0 leases")
+    for one in (member, other):
+        one.kill()
+
+
+@test
 def a_restarted_member_serves_only_operators_until_it_has_rejoined():
     member, other = Cluster(2).start().members
     ctl(member, "put", "k", "v")
