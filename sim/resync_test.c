@@ -181,6 +181,27 @@ TEST(resync, by_default_not_even_a_raft_snapshot_replaces_outvoted_or_disputed_d
     }
 }
 
+TEST(resync, a_member_that_has_only_lost_its_verdict_installs_a_snapshot)
+{
+    struct cluster c;
+    cluster_open(&c, 1, 3, short_log);
+    unsigned at = c.followers[0];
+    write_keys(&c, 10);
+    sim_kill(c.members[at].host, SIM_DEATH_KILL);
+    assert_int_equal(disk_write_file(sim_host_disk(c.members[at].host), "/data/member/standing",
+                                     SLICE("corrupt"), NULL),
+                     ERR_OK);
+    c.unchecked = "a corrupt verdict";
+    write_keys(&c, 30);
+    cluster_run(&c, 5 * NS_PER_SEC);
+    c.snapshots = 0;
+    cluster_boot(&c, at);
+    cluster_run(&c, 10 * NS_PER_SEC);
+    assert_int_equal(c.snapshots, 1);
+    assert_true(serves_reads(&c, at));
+    cluster_close(&c);
+}
+
 /* Member 0 is stopped and has a key. The others have started with empty disks, and the same IDs. */
 static void open_with_early_starters(struct cluster *c, bool is_restored)
 {

@@ -20,7 +20,7 @@
 #define REFUSALS_MAX 65536
 /* A stream then stays, because the connections in a proxy's pool can all look as if their streams stayed away. */
 #define STREAM_REFUSALS_MAX 8
-/* A stream that returns after RETURN_NS looks new. So a host's streams are refused for this long, and then stay for as long. */
+/* A stream that returns after RETURN_NS looks new. So if a host's streams keep coming for this long, they stay for as long. */
 #define STREAM_PERIOD_NS (10 * NS_PER_SEC)
 
 /* With two endpoints, every second call can return. So a departure outweighs several returns. */
@@ -38,6 +38,7 @@ struct connection {
         timeout_ns; /* The longest of its refused calls. A later attempt shows only what is left. */
     int score;      /* Above 0, the client has another endpoint. */
     bool has_period;
+    bool keeps_coming;    /* A stream was refused in the second half of that period. */
     mono_ns period_began; /* Of a host: the first refusal of a stream in its last period. */
 };
 
@@ -199,11 +200,11 @@ static bool is_nearly_over(const struct retries *retries, uint64_t timeout_ns, u
     return elapsed_ns >= timeout_ns - budget_least(RESERVE_NS, timeout_ns / 2);
 }
 
-/* Returns 0 in the period of refusals, 1 in the pause after it, and more if a new one may begin. */
-static uint64_t periods_passed(const struct connection *host, mono_ns now)
+static bool lets_streams_stay(const struct retries *retries, const struct retry_attempt *attempt,
+                              mono_ns now)
 {
-    return host == NULL || !host->has_period ? UINT64_MAX
-                                             : (now - host->period_began) / STREAM_PERIOD_NS;
+    const struct connection *host = find_connection(retries, from_host(*attempt).connection);
+    return host != NULL && host->keeps_coming && (now - host->period_began) / STREAM_PERIOD_NS == 1;
 }
 
 bool retries_may_refuse(const struct retries *retries, const struct retry_attempt *attempt,
@@ -214,8 +215,7 @@ bool retries_may_refuse(const struct retries *retries, const struct retry_attemp
     bool is_mobile = score > 0;
     bool has_paused = now - attempt->started >= PAUSE_NS;
     if (score <= SCORE_IMMOBILE ||
-        (attempt->is_stream &&
-         periods_passed(find_connection(retries, from_host(*attempt).connection), now) == 1)) {
+        (attempt->is_stream && lets_streams_stay(retries, attempt, now))) {
         return false;
     }
     if (attempt->refusals == 0) {
@@ -274,6 +274,15 @@ static void note_absence(struct retries *retries, const struct retry_attempt *at
     list_add_tail(&retries->recent, &refusal->link);
 }
 
+static void note_stream(struct connection *host, mono_ns now)
+{
+    if (!host->has_period || now - host->period_began >= STREAM_PERIOD_NS) {
+        host->has_period = true;
+        host->period_began = now;
+    }
+    host->keeps_coming = now - host->period_began >= STREAM_PERIOD_NS / 2;
+}
+
 void retries_note_refusal(struct retries *retries, const struct retry_attempt *attempt, mono_ns now)
 {
     note_absence(retries, attempt, now);
@@ -281,10 +290,8 @@ void retries_note_refusal(struct retries *retries, const struct retry_attempt *a
     if (attempt->is_stream || now - attempt->started >= PAUSE_NS) {
         const struct retry_attempt of_host = from_host(*attempt);
         note_absence(retries, &of_host, now);
-        struct connection *host = find_connection(retries, of_host.connection);
-        if (attempt->is_stream && periods_passed(host, now) > 1) {
-            host->has_period = true;
-            host->period_began = now;
+        if (attempt->is_stream) {
+            note_stream(find_connection(retries, of_host.connection), now);
         }
     }
 }

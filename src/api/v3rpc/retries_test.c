@@ -170,6 +170,17 @@ TEST(retries, refusals_end_for_a_stream_with_a_long_backoff)
     }
 }
 
+TEST(retries, an_occasional_stream_of_a_host_is_refused_however_long_the_outage)
+{
+    struct model seen = run((struct model){.endpoints = 1000,
+                                           .calls = 5,
+                                           .interval_ms = 11000,
+                                           .outage_ms = 60000,
+                                           .pool = 1000,
+                                           .are_streams = true});
+    assert_int_equal(seen.refusals, 5);
+}
+
 TEST(retries, streams_leave_once_others_have_stayed_away)
 {
     struct model seen = run((struct model){

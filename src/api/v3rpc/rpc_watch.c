@@ -303,7 +303,8 @@ static void send_events(struct watch_call *w, const struct watch_batch *batch)
     if (grpc_call_queued(w->call) == 0) {
         w->unsent = 0;
     }
-    if (watch_stream_watchers(w->stream) == 1) {
+    /* The client resumes after the last event, which in history can be long before the batch's revision. */
+    if (watch_stream_watchers(w->stream) == 1 && !batch->is_from_history) {
         w->resume_revision = batch->revision;
     }
     w->unsent += batch->body->event_count;

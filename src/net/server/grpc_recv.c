@@ -537,7 +537,7 @@ void grpc_call__on_stall(struct stall_guard *guard)
         return;
     } else if (call->is_paused) {
         /* Only unread output is the client's fault. A status would queue behind it, and clientv3 resumes after this code. */
-        if (grpc_call_queued(call) > 0 && call->paused.len >= STALLED_INPUT_MIN) {
+        if (grpc_call_queued(call) > 0 && call->paused.len - call->paused_at >= STALLED_INPUT_MIN) {
             grpc_call__note_failure(call, GRPC_INTERNAL, STALL_GUARD_TEXT);
             grpc_call__reset(call, H2_INTERNAL_ERROR, GRPC_INTERNAL);
         } else {

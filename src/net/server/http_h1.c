@@ -431,7 +431,8 @@ void http__h1_lost(struct http_conn *conn)
     if (conn->request == NULL && conn->pending.len == 0) {
         http__conn_finish(conn);
     } else if (conn->request != NULL && !conn->request->is_finite) {
-        conn->request->keep_alive = false; /* What is pipelined behind it must not begin. */
+        /* If this cancels the request, what is pipelined behind it must not begin either. */
+        conn->request->keep_alive &= conn->request->on_event == NULL;
         http__request_gone(conn->request);
     }
 }

@@ -57,7 +57,8 @@ void takeover_begin(struct takeover *takeover, struct server *server,
         .own = backend_snapshot_begin(server->machine->backend),
         .is_doubted = comparison_has_doubt(server) || forks_has_crossed(server),
         .needs_proof = forks_data_origin(server) != ORIGIN_CLUSTER,
-        .is_protected = forks_data_origin(server) == ORIGIN_RESTORE &&
+        .is_protected = (forks_data_origin(server) == ORIGIN_RESTORE ||
+                         standing_state(server).data == DATA_UNVERIFIED) &&
                         server->config->inconsistency_action == CONFIG_INCONSISTENCY_FENCE,
         .unix_time = env_now_wall(server->options.env) / (int64_t)NS_PER_SEC,
     };
@@ -86,7 +87,7 @@ static FALLIBLE keep_if_diverged(struct takeover *takeover, const struct server 
     bolt_read_end(&received);
     if (relation == DATABASE_DIVERGED && takeover->is_protected) {
         takeover->is_refused = true;
-        return errf(&takeover->why, ERR_EXISTS, "the restored data differs from the leader's");
+        return errf(&takeover->why, ERR_EXISTS, "the data differs from the leader's");
     }
     bool may_have_diverged = takeover->is_doubted || relation == DATABASE_DIVERGED ||
                              (relation == DATABASE_UNKNOWN && takeover->needs_proof);
@@ -255,7 +256,8 @@ void server__save_snapshot(void *ctx, const struct raft_snapshot *snapshot)
 {
     struct server *server = ctx;
     struct installer *installer = server->duties->installer;
-    if (standing_state(server).data != DATA_SOUND &&
+    enum data_verdict data = standing_state(server).data;
+    if ((data == DATA_OUTVOTED || data == DATA_DISSENTING) &&
         server->config->inconsistency_action == CONFIG_INCONSISTENCY_FENCE) {
         discard_received(server, snapshot->index);
         refuse_snapshot();
