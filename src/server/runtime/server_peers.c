@@ -95,7 +95,10 @@ bool server__may_forward(void *ctx, raft_id leader)
 {
     const struct server *server = ctx;
     server__note_recipient(ctx, leader);
-    return server__reaches(ctx, leader) && peers_has_room(server->peers, leader);
+    /* Each failed dial makes the leader inactive, but proposals leave on the stream that the leader has opened. */
+    bool has_stream =
+        peers_streams(server->peers, leader).is_accepted && server_has_contact(server);
+    return (server__reaches(ctx, leader) || has_stream) && peers_has_room(server->peers, leader);
 }
 
 /* Followers that wait for long hold an election. Each heartbeat goes to all of them in one turn. */
