@@ -460,3 +460,17 @@ tests:
     alert_rule_test:
       - {alertname: EtcdRequestsFail, eval_time: 16m}
       - {alertname: EtcdRequestsFail, eval_time: 21m}
+
+  - name: new clients wait below 80 % of a small descriptor limit
+    interval: 15s
+    input_series:
+      - {series: 'process_open_fds{job="etcd", instance="a"}', values: 362x10}
+      - {series: 'process_max_fds{job="etcd", instance="a"}', values: 512x10}
+      - {series: 'process_open_fds{job="etcd", instance="b"}', values: 340x10}
+      - {series: 'process_max_fds{job="etcd", instance="b"}', values: 512x10}
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: EtcdDescriptorsExhausted
+        exp_alerts:
+          - exp_labels: {severity: critical, job: etcd, instance: a}
+            exp_annotations: {summary: a accepts no new clients for lack of file descriptors}

@@ -214,6 +214,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of the file descriptors are in use; at the limit, new connections wait"
+      - alert: EtcdDescriptorsExhausted
+        # Clients leave 32 descriptors to files, and up to 118 to peers. A few more come and go.
+        expr: process_open_fds{job=~".*etcd.*"} >= process_max_fds - 36 - clamp_max((process_max_fds - 32) / 4, 118)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} accepts no new clients for lack of file descriptors"
 
       # ---- certificates and CAs; upstream etcd does not export their expiry
       - alert: EtcdCertificateExpiring

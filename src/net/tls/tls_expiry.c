@@ -113,7 +113,22 @@ static bool is_verified(const struct tls_expiry *expiry, const struct source *so
     return is_server;
 }
 
-/* Returns the extended key usage that our certificate or an issuer in its file needs and lacks, or NULL. */
+/* Other members are assumed to trust the CAs that we trust. */
+static bool trusted_issuer_allows(SSL_CTX *context, X509 *cert, bool is_client)
+{
+    X509_STORE_CTX *lookup = X509_STORE_CTX_new();
+    X509 *issuer = NULL;
+    bool allows = lookup == NULL ||
+                  X509_STORE_CTX_init(lookup, SSL_CTX_get_cert_store(context), cert, NULL) != 1 ||
+                  X509_STORE_CTX_get1_issuer(&issuer, lookup, cert) != 1 ||
+                  tls__allows_purpose(issuer, is_client);
+    X509_free(issuer);
+    X509_STORE_CTX_free(lookup);
+    tls_host_clear_errors();
+    return allows;
+}
+
+/* Returns the extended key usage that our certificate or an issuer needs and lacks, or NULL. */
 static const char *missing_usage(const struct tls_expiry *expiry, const struct source *source)
 {
     bool is_client = !source->tls->options.is_server;
@@ -125,7 +140,10 @@ static const char *missing_usage(const struct tls_expiry *expiry, const struct s
     SSL_CTX_get0_chain_certs(source->tls->context, &chain);
     for (int i = 0; tls__allows_purpose(cert, is_client); i++) {
         if (i >= sk_X509_num(chain)) {
-            return NULL;
+            if (trusted_issuer_allows(source->tls->context, cert, is_client)) {
+                return NULL;
+            }
+            break;
         }
         if (X509_check_issued(sk_X509_value(chain, i), cert) == X509_V_OK) {
             cert = sk_X509_value(chain, i);

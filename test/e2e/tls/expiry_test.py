@@ -6,7 +6,7 @@ import shutil
 import subprocess
 import time
 
-from harness import Server, contains, equal, free_port, long_tier, run, test, wait_until
+from harness import Server, contains, ctl, equal, free_port, long_tier, run, test, wait_until
 from certificates import Authority, SecureServer, openssl
 from auth_clients import request
 from cluster import Cluster
@@ -109,7 +109,7 @@ def check_config_names_a_missing_usage_only_if_it_is_needed():
     authority, limited = Authority(days=365), Authority(days=365)
     openssl(limited.dir, "req", "-x509", "-key", "ca.key", "-subj", "/CN=limited", "-days", "365", "-out", "ca.pem", "-addext", "extendedKeyUsage=serverAuth")
     server, client, both = (authority.sign(use, use=use) for use in ("serverAuth", "clientAuth", "anyExtendedKeyUsage"))
-    issued = limited.sign("issued")
+    issued, alone = limited.sign("issued"), limited.sign("alone")
     append(issued[0], limited.ca)
     append(both[0], limited.ca)  # not its issuer
     verifies = [f"--peer-trusted-ca-file={authority.ca}"]
@@ -119,6 +119,7 @@ def check_config_names_a_missing_usage_only_if_it_is_needed():
                            (files("peer-", server) + files("peer-client-", client) + verifies, []),
                            (files("peer-", both) + files("peer-client-", server) + verifies, ["clientAuth"]),
                            (files("peer-", issued) + verifies, ["clientAuth"]),
+                           (files("peer-", alone) + [f"--peer-trusted-ca-file={limited.ca}"], ["clientAuth"]),
                            (files("peer-", both) + verifies, []),
                            (["--peer-auto-tls", "--client-cert-auth"], []),
                            (["--peer-auto-tls", *files("", client)], ["serverAuth"])):
@@ -138,6 +139,21 @@ def only_a_single_member_works_without_the_usage_for_dialing():
     member.flags.append(f"--initial-cluster=m1={member.peer_url},m2=https://127.0.0.1:1")
     code, output = check(member)
     equal((code, "could not join" in output), (1, True), output)
+
+
+@test
+def a_follower_that_cannot_dial_forwards_writes_on_the_leaders_stream():
+    authority = Authority(days=365)
+    flags = [*files("peer-", authority.sign("peer", "IP:127.0.0.1")), f"--peer-trusted-ca-file={authority.ca}"]
+    cluster = Cluster(flags=flags, members=[with_peer_tls(f"m{i}") for i in (1, 2, 3)]).start()
+    follower = cluster.others(cluster.leader())[0]
+    follower.stop()
+    follower.flags = [*follower.flags, *files("peer-", authority.sign("mute", "IP:127.0.0.1", use="serverAuth"))]
+    follower.start()
+    wait_until(lambda: "peer became inactive" in follower.logged(), "a failed dial")
+    for _ in range(5):
+        time.sleep(0.2)  # for further dials
+        ctl(follower, "put", "k", "v")
 
 
 @test
