@@ -115,6 +115,7 @@ static void on_head(struct http_call *call, unsigned status, void *ctx)
         http_call_field(call, PEER_UPSTREAM_FIELD, &upstream);
         peer__identify(peer, PEER_UNIDENTIFIED, version, upstream);
     }
+    in->has_failed_dial = false;
     peer__activate(peer);
     if (in->kind == PEER_STREAM_MESSAGE) {
         peer_health__connected(peer);
@@ -154,6 +155,7 @@ static void on_end(struct http_call *call, enum err err, const char *why, void *
     } else if (in->status != 0 && err == ERR_OK) {
         refused(in);
     } else {
+        in->has_failed_dial = true;
         peer__url_failed(in->peer, in->url);
         peer_health__outbound_failed(in->peer, why);
         peer__deactivate(in->peer, "dial", peers__stream_name(in->kind), why);

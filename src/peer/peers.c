@@ -418,6 +418,7 @@ struct peer_streams peers_streams(const struct peers *peers, raft_id id)
     }
     const struct peer_in *in = &peer->in[PEER_STREAM_MESSAGE];
     return (struct peer_streams){.is_dialed = in->call != NULL && in->status == 200,
+                                 .cannot_dial = in->has_failed_dial,
                                  .is_accepted = peer->out[PEER_STREAM_MESSAGE].request != NULL};
 }
 

@@ -144,6 +144,7 @@ bool peers_active_since(const struct peers *peers, raft_id id, mono_ns *since_ou
 struct peer_streams {
     bool is_dialed;   /* This member has connected to the peer. */
     bool is_accepted; /* The peer has connected to this member. */
+    bool cannot_dial; /* The last attempt to connect to the peer has failed. */
 };
 struct peer_streams peers_streams(const struct peers *peers, raft_id id);
 

@@ -75,7 +75,8 @@ struct peer_in {
     struct peer_decoder decoder;
     struct timer redial;
     mono_ns dialed_at;
-    size_t url; /* that was dialed */
+    bool has_failed_dial; /* since the stream was last open */
+    size_t url;           /* that was dialed */
     unsigned status;
     struct buf refusal;       /* the body of another status than 200 */
     uint64_t refuser_cluster; /* and its cluster */

@@ -96,8 +96,8 @@ bool server__may_forward(void *ctx, raft_id leader)
     const struct server *server = ctx;
     server__note_recipient(ctx, leader);
     /* Each failed dial makes the leader inactive, but proposals leave on the stream that the leader has opened. */
-    bool has_stream =
-        peers_streams(server->peers, leader).is_accepted && server_has_contact(server);
+    struct peer_streams streams = peers_streams(server->peers, leader);
+    bool has_stream = streams.cannot_dial && streams.is_accepted && server_has_contact(server);
     return (server__reaches(ctx, leader) || has_stream) && peers_has_room(server->peers, leader);
 }
 
