@@ -51,13 +51,29 @@ void mem_clear(void *ptr, size_t len)
     }
 }
 
+/* Writing to a page that the owner never touched would make it resident, so that freeing buffers could exceed the memory
+ * limit. Reading it does not. */
+static void clear_used_pages(uint8_t *at, size_t len)
+{
+    enum { PAGE_BYTES_MIN = 4096 };
+    while (len > 0) {
+        size_t part = PAGE_BYTES_MIN - (uintptr_t)at % PAGE_BYTES_MIN;
+        part = part < len ? part : len;
+        if (at[0] != 0 || memcmp(at, at + 1, part - 1) != 0) {
+            mem_clear(at, part);
+        }
+        at += part;
+        len -= part;
+    }
+}
+
 /* Not inline: where the compiler knows how much was asked for, it takes the rest of the block for
  * other memory. */
 __attribute__((noinline)) static void free_secret(void *ptr)
 {
     size_t len = malloc_usable_size(ptr);
     UNPOISON(ptr, len);
-    mem_clear(ptr, len <= SECRET_BLOCK_MAX ? len : 0);
+    clear_used_pages(ptr, len <= SECRET_BLOCK_MAX ? len : 0);
     free(ptr);
 }
 

@@ -3,6 +3,8 @@
 
 #include "unit.h"
 
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 TEST(mem, an_arena_hands_out_aligned_bytes_and_keeps_one_small_block)
@@ -120,4 +122,32 @@ TEST(mem, blocks_keep_what_is_in_them_while_there_is_a_secret)
     assert_int_equal(copy[0], 0);
     assert_string_equal(copy + 7, secret + 7);
     mem_clear(NULL, 0);
+}
+
+static unsigned long anonymous_kib(void)
+{
+    char text[4096] = {0};
+    FILE *status = fopen("/proc/self/status", "r");
+    assert_non_null(status);
+    assert_true(fread(text, 1, sizeof(text) - 1, status) > 0);
+    fclose(status);
+    const char *line = strstr(text, "RssAnon:");
+    return line == NULL ? 0 : strtoul(line + strlen("RssAnon:"), NULL, 10);
+}
+
+TEST(mem, clearing_freed_blocks_makes_no_untouched_page_resident)
+{
+    enum { BLOCK_KIB = 100, COUNT = 200 };
+    void *blocks[COUNT];
+    for (size_t i = 0; i < COUNT; i++) {
+        blocks[i] = mem_alloc((size_t)BLOCK_KIB << 10);
+    }
+    unsigned long before = anonymous_kib();
+    mem_secret_begin();
+    for (size_t i = 0; i < COUNT - 1; i++) { /* The last one keeps the heap from shrinking. */
+        mem_free(blocks[i]);
+    }
+    mem_secret_end();
+    assert_in_range(anonymous_kib(), 1, before + BLOCK_KIB * COUNT / 2);
+    mem_free(blocks[COUNT - 1]);
 }
