@@ -275,8 +275,25 @@ static bool send_small(struct watch_call *w, const struct reply_header *header, 
     return true;
 }
 
-/* Live events are shared, and their writes were admitted. History and compression take new memory for each stream. Returns false
- * if the call has ended; Unavailable makes its client resume. */
+/* History and compression take new memory for each stream. Live events are shared, and their writes were admitted, but a
+ * delete or a small put can have a much larger prev_kv. */
+static size_t unadmitted_len(const struct watch_call *w, const struct watch_batch *batch)
+{
+    const struct watch_body *body = batch->body;
+    if (batch->is_from_history || grpc_call_compresses(w->call)) {
+        return body->len;
+    }
+    size_t written = body->len - body->prev_len;
+    return body->prev_len > written ? body->prev_len - written : 0;
+}
+
+static bool may_take(void *ctx, uint64_t bytes)
+{
+    const struct watch_call *w = ctx;
+    return admission_may_take(w->watch->api->options.admission, bytes, NULL);
+}
+
+/* Returns false if the call has ended; Unavailable makes its client resume. */
 static bool admit_copy(struct watch_call *w, size_t len)
 {
     struct errbuf why;
@@ -296,8 +313,7 @@ static void send_events(struct watch_call *w, const struct watch_batch *batch)
         end(w, GRPC_RESOURCE_EXHAUSTED, "grpc: trying to send message larger than max");
         return; /* no message can be so long */
     }
-    if ((batch->is_from_history || grpc_call_compresses(w->call)) &&
-        !admit_copy(w, batch->body->len)) {
+    if (!admit_copy(w, unadmitted_len(w, batch))) {
         return;
     }
     if (grpc_call_queued(w->call) == 0) {
@@ -708,6 +724,9 @@ static void on_start(struct grpc_call *call)
     w->call = call;
     w->started = loop_now(watch->api->options.loop);
     w->stream = watch_stream_open(server_watch_hub(watch->api->server), &watch_sink, w);
+    if (watch->api->config->max_memory_bytes > 0) {
+        watch_stream_limit(w->stream, may_take);
+    }
     rpc__lasting_begin(call, &w->lasting, on_stop);
     /* A move can end a watch, so the client must have asked for it. One that needs a leader expects such an end. */
     if (rpc__asks_for_failover(call) || (w->lasting.needs_leader && rpc__is_clientv3(call))) {

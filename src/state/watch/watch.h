@@ -64,6 +64,7 @@ struct watch_body {
     uint32_t refs;
     uint32_t event_count;
     size_t len;
+    size_t prev_len; /* the part of `len` that is prev_kvs */
     size_t piece_count;
     struct watch_piece *pieces;
     struct buf bytes;     /* what is not in chunks */
@@ -118,7 +119,7 @@ struct watch_sink {
     bool (*writable)(void *ctx);
     void (*events)(void *ctx, const struct watch_batch *batch);
     /* The watcher is gone: the revisions it still wanted are compacted up to `compact_revision`
-     * (then `reason` is NULL), or it may not watch any more (compact_revision 0). */
+     * (then `reason` is NULL), or it lacks permission or memory (compact_revision 0). */
     void (*canceled)(void *ctx, watch_id id, int64_t compact_revision, const char *reason);
     /* All events up to `revision` have been delivered: to watcher `id`, or to all of the stream
      * (WATCH_ID_NONE). Needed only by those who ask for it. */
@@ -178,6 +179,10 @@ void watch_hub_restored(struct watch_hub *hub, struct mvcc *store);
 /* Watchers that share a sink and a space of ids. `sink` is borrowed for good. */
 struct watch_stream *watch_stream_open(struct watch_hub *hub, const struct watch_sink *sink,
                                        void *ctx);
+/* Bounds the prev_kvs of a batch, which small deletes can make arbitrarily large. After 4 MiB of them, a batch ends with
+ * its revision. If one revision has more, may_take() gets the sink's context and must allow each further step, or the
+ * watcher is canceled. */
+void watch_stream_limit(struct watch_stream *stream, bool (*may_take)(void *ctx, uint64_t bytes));
 /* No callback comes any more; its watchers go in steps. *stream becomes NULL; safe on NULL. */
 void watch_stream_close(struct watch_stream **stream);
 

@@ -14,6 +14,8 @@ enum { RESPONSE_EVENTS = 11, EVENT_TYPE = 1, EVENT_KV = 2, EVENT_PREV = 3 };
  * whole, and fragmenting it skips most events. Ordinary bodies are smaller and are not copied again. */
 #define FIRST_BLOCK_BYTES (2 * WINDOW_BYTES)
 #define BLOCK_BYTES ((size_t)64 * 1024)
+/* See watch_stream_limit(). A step, and a flush of live events, copy about this much at most. */
+#define PREV_BYTES_MAX ((size_t)4 << 20)
 
 /* ---- life ----------------------------------------------------------------------------------- */
 
@@ -155,6 +157,7 @@ static size_t add_event(struct watch_hub *hub, struct watch_body *body,
     body->bytes.len += (size_t)(at - start);
     add_copied(body, (size_t)(at - start));
     body->event_count++;
+    body->prev_len += prev.len;
     work_count(WORK_NODE_STEPS);
     work_count_bytes(copied + prev.len);
     if (body->bytes.len < (body->sealed_pieces == 0 ? FIRST_BLOCK_BYTES : BLOCK_BYTES)) {
@@ -206,6 +209,7 @@ static void cache_begin(struct body_cache *cache, const struct watch_window *win
         .serial = window->serial,
         .first = hit,
         .next = hit,
+        .last = window->last,
         .body = NEW(struct watch_body),
     };
     cache->body->refs = 1;
@@ -228,12 +232,25 @@ static void cache_reserve(struct body_cache *cache, const struct watch_window *w
 
 /* Goes on encoding, for `limit` units at most and one event at least. */
 static void cache_fill(struct watch_hub *hub, struct body_cache *cache,
-                       const struct watch_window *window, bool wants_prev, int64_t limit)
+                       const struct watch_window *window, const struct watcher *watcher,
+                       int64_t limit)
 {
+    bool wants_prev = (watcher->flags & WATCH_PREV_KV) != 0;
+    bool may_end_early = window->slot == WINDOW_HISTORY && watcher->stream->may_take != NULL;
     int64_t spent = 0;
     while (cache->next != NO_HIT && (spent == 0 || spent < limit)) {
         const struct window_hit *hit = &window->hits[cache->next];
-        size_t copied = add_event(hub, cache->body, &window->events[hit->event], wants_prev);
+        const struct window_event *event = &window->events[hit->event];
+        if (event->rev.main != cache->revision) {
+            if (may_end_early && cache->body->prev_len >= PREV_BYTES_MAX) {
+                cache->last = event->rev.main - 1;
+                cache->next = NO_HIT;
+                break;
+            }
+            cache->revision = event->rev.main;
+            cache->prev_len_before = cache->body->prev_len;
+        }
+        size_t copied = add_event(hub, cache->body, event, wants_prev);
         spent += (wants_prev ? ROW_COST : ENCODE_COST) + (int64_t)(copied / COPY_BYTES_PER_COST);
         cache->next = hit->next;
     }
@@ -256,7 +273,7 @@ static void keep_recent(struct watch_hub *hub, const struct watch_window *window
         .wants_prev = (watcher->flags & WATCH_PREV_KV) != 0,
         .first = watcher->next > window->first ? watcher->next : window->first,
         .first_event = window->events[window->hits[cache->first].event].rev.main,
-        .last = window->slot == WINDOW_TURN ? hub->revision : window->last,
+        .last = window->slot == WINDOW_TURN ? hub->revision : cache->last,
         .body = cache->body,
     };
     watch__recent_add(hub, &recent);
@@ -279,7 +296,7 @@ bool watch__body_get(struct watch_hub *hub, const struct watch_window *window,
         }
     }
     if (cache->next != NO_HIT) {
-        cache_fill(hub, cache, window, wants_prev, limit);
+        cache_fill(hub, cache, window, watcher, limit);
         if (cache->next != NO_HIT) {
             return false;
         }
@@ -287,6 +304,34 @@ bool watch__body_get(struct watch_hub *hub, const struct watch_window *window,
     }
     *out = watch_body_ref(cache->body);
     return true;
+}
+
+void watch_stream_limit(struct watch_stream *stream, bool (*may_take)(void *ctx, uint64_t bytes))
+{
+    stream->may_take = may_take;
+}
+
+static const struct body_cache *history_cache(const struct watch_hub *hub,
+                                              const struct watcher *watcher)
+{
+    const struct body_cache *cache =
+        &hub->cache[WINDOW_HISTORY][(watcher->flags & WATCH_PREV_KV) != 0];
+    ASSERT(cache->group == watcher->group);
+    return cache;
+}
+
+int64_t watch__body_last(const struct watch_hub *hub, const struct watcher *watcher)
+{
+    return history_cache(hub, watcher)->last;
+}
+
+bool watch__body_may_grow(const struct watch_hub *hub, const struct watcher *watcher)
+{
+    const struct body_cache *cache = history_cache(hub, watcher);
+    const struct watch_stream *stream = watcher->stream;
+    return stream->may_take == NULL ||
+           cache->body->prev_len - cache->prev_len_before <= PREV_BYTES_MAX ||
+           stream->may_take(stream->ctx, PREV_BYTES_MAX);
 }
 
 /* ---- reading -------------------------------------------------------------------------------- */

@@ -169,6 +169,7 @@ struct watcher {
 _Static_assert(sizeof(struct watcher) == 64, "a million watchers are held");
 
 struct watch_stream {
+    bool (*may_take)(void *ctx, uint64_t bytes); /* see watch_stream_limit(); may be NULL */
     struct watch_hub *hub;
     const struct watch_sink *sink;
     void *ctx;
@@ -229,6 +230,9 @@ struct body_cache {
     uint64_t serial;                 /* of the window */
     uint32_t first;                  /* hit that it begins with */
     uint32_t next;                   /* hit to be encoded next; NO_HIT: it is whole */
+    int64_t last;                    /* revision up to which the whole body has all events */
+    int64_t revision;                /* of the last encoded event */
+    size_t prev_len_before;          /* body->prev_len before that revision */
     struct watch_body *body;
 };
 
@@ -363,6 +367,10 @@ size_t watch__backlog_seek(const struct watch_backlog *backlog, struct revision 
  * NULL when nothing hits it. Shared with the one before when that wanted the same. */
 bool watch__body_get(struct watch_hub *hub, const struct watch_window *window,
                      const struct watcher *watcher, int64_t limit, struct watch_body **out);
+/* These two refer to the last watch__body_get() of history for that watcher. The first returns the revision at which
+ * its body ends. The second returns false if its unfinished body cannot get more memory. */
+int64_t watch__body_last(const struct watch_hub *hub, const struct watcher *watcher);
+bool watch__body_may_grow(const struct watch_hub *hub, const struct watcher *watcher);
 void watch__cache_drop(struct watch_hub *hub, unsigned slot);
 
 /* watch_recent.c */

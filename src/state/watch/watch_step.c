@@ -464,7 +464,12 @@ static bool serve_member(struct watch_hub *hub, struct watcher *watcher)
     if (watcher->stream->is_closed || !is_writable(watcher->stream)) {
         watch__set_state(watcher, WATCHER_BEHIND);
     } else if (watch__body_get(hub, &hub->history, watcher, hub->cost_left, &body)) {
-        deliver(watcher, body, hub->history.last);
+        deliver(watcher, body, body == NULL ? hub->history.last : watch__body_last(hub, watcher));
+    } else if (!watch__body_may_grow(hub, watcher)) {
+        watch__cache_drop(hub, WINDOW_HISTORY);
+        cancel(watcher, 0,
+               "etcdserver: memory is short for the prev_kv values of one revision "
+               "(--max-memory-bytes)");
     } else {
         return false;
     }

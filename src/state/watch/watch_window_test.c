@@ -71,3 +71,72 @@ TEST(watch_window, a_search_for_groups_ends_when_its_visitor_has_enough)
     }
     watch_world_fini(&w);
 }
+
+/* ---- watch_stream_limit() -------------------------------------------------------------------- */
+
+static bool always(void *ctx, uint64_t bytes)
+{
+    return ctx != NULL && bytes > 0;
+}
+
+static bool never(void *ctx, uint64_t bytes)
+{
+    return !always(ctx, bytes);
+}
+
+/* Puts 1 MiB under each of the keys a to j, in revisions 2 to 11. Stream 1 lacks memory, 2 has some, and 3 has no limit. */
+static void init_with_large_values(struct watch_world *w)
+{
+    static char value[(1 << 20) + 1];
+    memset(value, 'v', sizeof(value) - 1);
+    watch_world_init(w, NULL);
+    for (char key[] = "a"; key[0] <= 'j'; key[0]++) {
+        watch_world_put(w, key, value);
+    }
+    watch_world_open(w, 1);
+    watch_world_open(w, 2);
+    watch_stream_limit(w->streams[1].stream, never);
+    watch_stream_limit(w->streams[2].stream, always);
+}
+
+static const char *history_of(struct watch_world *w, unsigned stream)
+{
+    watch_world_watch(w, stream, "a", "z", 12, WATCH_PREV_KV);
+    watch_world_settle(w);
+    return watch_world_told(w);
+}
+
+TEST(watch_window, a_limit_splits_large_prev_kvs_between_revisions)
+{
+    struct watch_world w;
+    init_with_large_values(&w);
+    watch_world_delete(&w, "a", "d");
+    watch_world_delete(&w, "d", "g");
+    watch_world_delete(&w, "g", "h");
+    watch_world_delete(&w, "h", "i");
+    assert_string_equal(
+        history_of(&w, 1),
+        "1: 0 @13 DELETE a(12) was vvv(2) DELETE b(12) was vvv(3) DELETE c(12) was vvv(4) "
+        "DELETE d(13) was vvv(5) DELETE e(13) was vvv(6) DELETE f(13) was vvv(7)\n"
+        "1: 0 @15 DELETE g(14) was vvv(8) DELETE h(15) was vvv(9)\n");
+    assert_non_null(strstr(history_of(&w, 3), "3: 0 @15 DELETE a(12)"));
+    watch_world_fini(&w);
+}
+
+TEST(watch_window, one_revision_of_large_prev_kvs_cancels_only_a_watcher_without_memory)
+{
+    struct watch_world w;
+    struct watch_stats stats;
+    init_with_large_values(&w);
+    for (unsigned stream = 1; stream <= 3; stream++) {
+        watch_world_watch(&w, stream, "a", "z", 0, WATCH_PREV_KV);
+    }
+    watch_world_watch(&w, 1, "a", "z", 0, 0);
+    watch_world_delete(&w, "a", "z");
+    watch_world_settle(&w);
+    assert_non_null(strstr(watch_world_told(&w), "1: 0 canceled etcdserver: memory is short"));
+    watch_hub_stats(w.hub, &stats);
+    assert_int_equal(stats.watchers, 3);
+    assert_int_equal(stats.events, 3 * 10);
+    watch_world_fini(&w);
+}
