@@ -288,6 +288,11 @@ static FALLIBLE bind_urls(struct embed *member, enum api_listener kind, const st
     return ERR_OK;
 }
 
+static bool has_handshake_memory(void *admission, uint64_t bytes)
+{
+    return admission_may_take(admission, bytes, NULL);
+}
+
 static FALLIBLE read_certificates(struct embed *member, struct errbuf *why)
 {
     struct env *env = member->options.env;
@@ -297,6 +302,7 @@ static FALLIBLE read_certificates(struct embed *member, struct errbuf *why)
     TRY(tls_for_peers(env, loop, config, log, &member->tls_for_peers, why));
     TRY(tls_to_peers(env, loop, config, log, &member->tls_to_peers, why));
     TRY(tls_for_clients(env, loop, config, log, &member->tls_for_clients, why));
+    tls_limit_handshakes(member->tls_for_clients, has_handshake_memory, member->admission);
     /* Compatibility: a member starts with an expired certificate, as upstream etcd does. */
     member->expiry = tls_expiry_new(env, loop, log, member->metrics);
     const struct config_tls *peer = &config->peer_tls;

@@ -71,6 +71,11 @@ void tls_destroy(struct tls **tls);
 /* Reads the files now, so that the log tells of unusable ones before a peer comes. Safe on NULL. */
 void tls_refresh(struct tls *tls);
 
+/* For a server. While unfinished handshakes may take over 8 MiB, and has_memory() denies that many bytes, the oldest
+ * are closed. `ctx` must outlive the listeners. Safe on NULL. */
+typedef bool tls_memory_fn(void *ctx, uint64_t bytes);
+void tls_limit_handshakes(struct tls *tls, tls_memory_fn *has_memory, void *ctx);
+
 /* Takes over a listener that was made without a handler; accept() gets TLS sockets. */
 struct listener *tls_listener(struct tls *tls, struct listener *listener);
 

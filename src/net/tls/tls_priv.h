@@ -50,6 +50,9 @@ struct tls {
     /* Unfinished handshakes, the oldest first. */
     struct list unfinished;
     size_t unfinished_count;
+    uint64_t unfinished_bytes; /* an estimate of their memory */
+    tls_memory_fn *has_memory; /* may be NULL */
+    void *has_memory_ctx;
 };
 
 void tls__unref(struct tls *tls);

@@ -25,8 +25,11 @@
 
 /* As Go's http.Transport gives it. */
 #define HANDSHAKE_NS (10 * NS_PER_SEC)
-/* Half-open connections cost some 20 KB each once they have sent something. */
 #define UNFINISHED_MAX 4096
+/* A handshake that has begun takes about this much memory, plus twice its input. */
+#define HANDSHAKE_BYTES ((uint64_t)32 * 1024)
+/* Handshakes may always take this much, so that renewals and operators get through. */
+#define UNFINISHED_ALWAYS_BYTES ((uint64_t)8 << 20)
 /* Most bytes of a handshake that OpenSSL has not read yet. It refuses longer certificates itself. */
 #define HANDSHAKE_IN_MAX ((size_t)256 * 1024)
 #define RECORD_LEN ((size_t)16384)
@@ -84,6 +87,7 @@ static void leave_handshake(struct tls_sock *sock)
     if (!list_empty(&sock->link)) {
         list_del(&sock->link);
         sock->tls->unfinished_count--;
+        sock->tls->unfinished_bytes -= sock->handshake_bytes;
     }
     list_del(&sock->wait);
     posix_name_check_cancel(&sock->name_check);
@@ -299,6 +303,33 @@ static void start_when_current(struct tls_sock *sock)
     }
 }
 
+void tls_limit_handshakes(struct tls *tls, tls_memory_fn *has_memory, void *ctx)
+{
+    if (tls != NULL) {
+        ASSERT(tls->options.is_server);
+        tls->has_memory = has_memory;
+        tls->has_memory_ctx = ctx;
+    }
+}
+
+/* Counts `len` bytes of input. The pool allocates later, so the whole estimate has to fit beside the measured memory.
+ * Returns false if the socket has been closed. */
+static bool admit_input(struct tls_sock *sock, size_t len)
+{
+    struct tls *tls = sock->tls;
+    uint64_t bytes = 2 * len + (sock->handshake_bytes == 0 ? HANDSHAKE_BYTES : 0);
+    sock->handshake_bytes += bytes;
+    tls->unfinished_bytes += bytes;
+    bool is_open = true;
+    while (is_open && tls->has_memory != NULL && tls->unfinished_bytes > UNFINISHED_ALWAYS_BYTES &&
+           !tls->has_memory(tls->has_memory_ctx, tls->unfinished_bytes)) {
+        struct tls_sock *oldest = CONTAINER_OF(tls->unfinished.next, struct tls_sock, link);
+        is_open = oldest != sock;
+        handshake_failed(oldest, "memory is short; closing the oldest unfinished TLS handshake");
+    }
+    return is_open;
+}
+
 static void on_shaking_readable(struct tls_sock *sock)
 {
     UNINITIALIZED uint8_t bytes[READ_LEN];
@@ -311,6 +342,9 @@ static void on_shaking_readable(struct tls_sock *sock)
         handshake_failed(sock, err == ERR_EOF  ? CLOSED
                                : err == ERR_OK ? "tls: handshake message is too long"
                                                : "connection reset by peer");
+        return;
+    }
+    if (!admit_input(sock, len)) {
         return;
     }
     buf_append(&sock->in, bytes, len);

@@ -32,16 +32,17 @@ struct tls_sock {
     SSL *ssl;
     enum stage stage;
     struct tls_peer peer;
-    struct buf in;        /* from the peer, not yet read by OpenSSL */
-    struct buf out;       /* for the peer, not yet taken by the socket */
-    struct slice feed;    /* during an operation: what OpenSSL reads */
-    struct batch *batch;  /* During a write, OpenSSL's output goes here before `out`. */
-    size_t owed;          /* plain bytes whose encrypted form is in `out` */
-    struct list link;     /* tls->unfinished */
-    struct list wait;     /* tls->waiting */
-    struct timer timer;   /* HANDSHAKE_NS */
-    struct job job;       /* a step of the handshake */
-    enum outcome outcome; /* the job's */
+    struct buf in;            /* from the peer, not yet read by OpenSSL */
+    struct buf out;           /* for the peer, not yet taken by the socket */
+    struct slice feed;        /* during an operation: what OpenSSL reads */
+    struct batch *batch;      /* During a write, OpenSSL's output goes here before `out`. */
+    size_t owed;              /* plain bytes whose encrypted form is in `out` */
+    struct list link;         /* tls->unfinished */
+    uint64_t handshake_bytes; /* its share of tls->unfinished_bytes */
+    struct list wait;         /* tls->waiting */
+    struct timer timer;       /* HANDSHAKE_NS */
+    struct job job;           /* a step of the handshake */
+    enum outcome outcome;     /* the job's */
     struct errbuf why;
     bool is_working;               /* the job runs */
     struct name_check *name_check; /* of peer.unverified_names; NULL: none is in flight */
