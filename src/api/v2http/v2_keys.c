@@ -238,13 +238,20 @@ static void on_done(struct server_request *request)
                             ? slice_str(arena_printf(arena, "{\"action\":\"%s\"}\n",
                                                      v2_action_name(answer->action)))
                             : answer->text;
-    const struct caller caller = v2_access_caller(&call->access);
-    limits_charge_read(&call->web->api->limits, &caller, text.len);
-    web__reply_fields(call->web, call->http,
-                      !is_good          ? v2_error_status(answer->error)
-                      : answer->creates ? 201
-                                        : 200,
-                      fields, is_good ? 5 : 3, text);
+    struct errbuf why;
+    unsigned status = !is_good ? v2_error_status(answer->error) : answer->creates ? 201 : 200;
+    if (admission_may_take(call->web->api->options.admission, text.len, &why)) {
+        const struct caller caller = v2_access_caller(&call->access);
+        limits_charge_read(&call->web->api->limits, &caller, text.len);
+        web__reply_fields(call->web, call->http, status, fields, is_good ? 5 : 3, text);
+    } else if (is_good && request->kind == REQUEST_V2 &&
+               strcmp(call->message.method, "QGET") != 0) {
+        /* The write is applied, so it must not look refused. */
+        web__reply_begin(call->web, call->http, status, fields, ARRAY_LEN(fields), NULL, NULL);
+        http_reply_abort(call->http);
+    } else {
+        v2__reply_error(call->web, call->http, V2_RAFT_INTERNAL, why.text, 0);
+    }
 }
 
 static void submit(struct keys_call *call)

@@ -32,7 +32,9 @@ static void piece_run(struct job *job)
 static void make_piece(struct listing *listing)
 {
     listing->is_working = true;
-    listing->is_dropped = listing->is_gone;
+    listing->is_dropped =
+        listing->is_gone ||
+        !admission_may_take(listing->access->web->api->options.admission, 2 * PIECE_BYTES, NULL);
     executor_submit(env_pool(listing->env, POOL_CODEC), &listing->job);
 }
 
@@ -41,6 +43,11 @@ static void piece_done(struct job *job)
     struct listing *listing = CONTAINER_OF(job, struct listing, job);
     const struct caller caller = v2_access_caller(listing->access);
     listing->is_working = false;
+    if (listing->is_dropped) {
+        buf_fini(&listing->text);
+        http_reply_abort(listing->http); /* frees the listing */
+        return;
+    }
     limits_charge_read(&listing->access->web->api->limits, &caller, listing->text.len);
     http_reply_write(listing->http, buf_slice(&listing->text));
     if (listing->image == NULL) {
@@ -75,6 +82,13 @@ void v2__reply_listing(const struct v2_access *access, const struct http_field *
 {
     const struct web *web = access->web;
     struct http_request *request = access->http;
+    struct errbuf why;
+    admission_took(web->api->options.admission, 2 * PIECE_BYTES);
+    if (!admission_has_memory(web->api->options.admission, ADMISSION_READ, &why)) {
+        v2_image_free(&image);
+        v2__reply_error(web, request, V2_RAFT_INTERNAL, why.text, 0);
+        return;
+    }
     struct listing *listing = ARENA_NEW(http_arena(request), struct listing);
     listing->env = web->api->options.env;
     listing->access = access;

@@ -4,7 +4,7 @@
  * A client that does not take its events is let go of when EVENTS_MAX of them wait in front of a full
  * socket. Compatibility: etcd's channel has as many.
  *
- * The v2 store keeps too little history to slow a stream, so one that exceeds a limit on bytes read ends too.
+ * The v2 store keeps too little history to slow a stream, so one that exceeds a limit on bytes read or on memory ends too.
  *
  * The permission is checked again before each event; without it the response ends. */
 #include "api/v2http/v2_priv.h"
@@ -27,11 +27,16 @@ struct watch_call {
     unsigned waiting; /* events since there was room last */
 };
 
-static void end(struct watch_call *call)
+static void unwatch(struct watch_call *call)
 {
     v2store_unwatch(server_v2store(call->web->api->server), &call->watcher);
     rpc__lasting_end(&call->lasting);
     limit_stream_end(&call->limit);
+}
+
+static void end(struct watch_call *call)
+{
+    unwatch(call);
     http_reply_end(call->http); /* frees the call */
 }
 
@@ -46,6 +51,12 @@ static void on_event(struct v2_watcher *watcher, const struct v2_event *event)
     }
     v2_event_write(event, SLICE(V2_KEYS), &text);
     buf_append_byte(&text, '\n');
+    if (!admission_may_take(call->web->api->options.admission, text.len, NULL)) {
+        buf_fini(&text);
+        unwatch(call);
+        http_reply_abort(call->http); /* Clients take a clean end for a poll without events. */
+        return;
+    }
     http_reply_write(call->http, buf_slice(&text));
     limit_stream_charge(&call->limit, text.len);
     buf_fini(&text);
