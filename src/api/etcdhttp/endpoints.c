@@ -253,13 +253,18 @@ static void metrics(const struct web *web, struct http_request *request)
         {SLICE("Content-Type"), SLICE("text/plain; version=0.0.4; charset=utf-8")},
         {SLICE("Content-Encoding"), SLICE("gzip")},
     };
-    if (accepts_gzip(request)) {
+    bool is_packed = accepts_gzip(request);
+    if (is_packed) {
         gzip_encode(buf_slice(&text), &packed);
-        web__reply_fields(web, request, 200, fields, 2, buf_slice(&packed));
-    } else {
-        web__reply_fields(web, request, 200, fields, 1, buf_slice(&text));
     }
-    metric_add(web->api->scrapes, 1);
+    struct slice body = buf_slice(is_packed ? &packed : &text);
+    struct errbuf why;
+    if (http_admit_report(request, body.len, &why)) {
+        web__reply_fields(web, request, 200, fields, is_packed ? 2 : 1, body);
+        metric_add(web->api->scrapes, 1);
+    } else {
+        web__reply_error(web, request, 429, why.text);
+    }
     buf_fini(&packed);
     buf_fini(&text);
 }

@@ -267,6 +267,12 @@ void rpc__finish_request(const struct server_request *request, struct grpc_call 
 
 void rpc__reply(struct grpc_call *call, struct slice message)
 {
+    struct errbuf why;
+    if (!grpc_call_method(call)->is_write && rpc__method(call)->spec.admission == ADMISSION_VITAL &&
+        !grpc_call_admit_report(call, message.len, &why)) {
+        rpc__finish(call, GRPC_RESOURCE_EXHAUSTED, why.text);
+        return;
+    }
     rpc_counters_sent(rpc__counters(call));
     count_handled(call, GRPC_OK, NULL);
     grpc_call_reply(call, message);

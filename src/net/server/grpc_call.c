@@ -30,6 +30,7 @@ static void call_recycle(struct outq_owner *owner)
     ASSERT(list_empty(&call->run_link) && list_empty(&call->wait_link));
     ASSERT(!timer_running(&call->timer));
     server->calls_live--;
+    server->report_bytes -= call->report_bytes;
     stall_guard_update(&call->stall, 0);
     admission_release(server->options.admission, call->admitted);
     if (call->field_cap > CALL_FIELDS_INLINE) {
@@ -174,6 +175,7 @@ void grpc_call__source_close(struct grpc_call *call)
         call->has_source = false;
         call->source_left = 0;
         call->source.close(call->source.ctx);
+        call->server->packer_count -= call->packer != NULL;
         gzip_writer_free(&call->packer);
         buf_fini(&call->packed);
         grpc_call__queued_update(call);

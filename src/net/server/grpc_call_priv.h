@@ -107,6 +107,7 @@ struct grpc_call {
     bool has_source;
     struct gzip_writer *packer; /* of a source that is sent compressed */
     struct buf packed;
+    uint64_t report_bytes; /* its share of server->report_bytes */
     bool headers_sent;
     bool is_finished;
     bool is_asleep; /* the session has been told that there is nothing to send */

@@ -483,6 +483,9 @@ static struct slice deliver(struct grpc_call *call, struct slice in)
             break;
         }
         on_message(call, frame);
+        if (frame.compressed && !call->has_message) {
+            buf_fini(&call->inflated); /* It was refused or consumed, and nothing counts it. */
+        }
     }
     return takes_input(call) ? in : SLICE_EMPTY;
 }
@@ -552,13 +555,10 @@ void grpc_call__on_stall(struct stall_guard *guard)
 }
 
 /* An idle stream must not keep the memory of its largest message. */
-static void free_large_buffers(struct grpc_call *call)
+static void free_large_buffer(struct grpc_call *call)
 {
     if (call->deframer.partial.len == 0 && call->deframer.partial.cap > ADMISSION_REQUEST_BULK) {
         buf_fini(&call->deframer.partial);
-    }
-    if (call->inflated.cap > ADMISSION_REQUEST_BULK) {
-        buf_fini(&call->inflated);
     }
 }
 
@@ -575,7 +575,7 @@ static bool on_data(void *stream, struct slice bytes)
     struct slice rest = deliver(call, bytes);
     buf_append_slice(&call->paused, rest);
     if (is_streaming_in(call)) {
-        free_large_buffers(call);
+        free_large_buffer(call);
     }
     held_update(call);
     if (was_paused && takes_input(call)) {

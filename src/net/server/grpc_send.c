@@ -13,6 +13,9 @@
 #define LOCAL_TURN_BYTES ((uint64_t)64 * 1024)
 /* Bytes compressed in one turn of the loop: some 0.5 ms. */
 #define SOURCE_GZIP_STEP ((size_t)16 * 1024)
+/* While memory is short, larger reports share a reserve. Connections with unread output get only a quarter of it. */
+#define REPORT_ALWAYS_BYTES ((uint64_t)2048)
+#define REPORT_RESERVE_BYTES ((uint64_t)4 << 20)
 
 /* ---- messages --------------------------------------------------------------------------- */
 
@@ -24,10 +27,36 @@ static void count_queued(struct grpc_call *call, uint64_t len)
     }
 }
 
+/* Compression takes three more copies of a message. gRPC lets any message be plain. */
+static bool compresses(const struct grpc_call *call, uint64_t len)
+{
+    return call->is_gzip && len <= admission_cache_max(call->server->options.admission) / 4;
+}
+
 static void count_sent(struct grpc_call *call, uint64_t len)
 {
     call->server->message_bytes_out += len;
     count_queued(call, len);
+}
+
+bool grpc_call_admit_report(struct grpc_call *call, uint64_t len, struct errbuf *why)
+{
+    struct http_server *server = call->server;
+    if (len <= REPORT_ALWAYS_BYTES) {
+        return true;
+    }
+    admission_took(server->options.admission, len);
+    if (!admission_is_short(server->options.admission)) {
+        return true;
+    }
+    bool has_unread = call->conn != NULL && call->conn->queued > 0;
+    if (server->report_bytes >= REPORT_RESERVE_BYTES / (has_unread ? 4 : 1) &&
+        !admission_has_memory(server->options.admission, ADMISSION_READ, why)) {
+        return false;
+    }
+    call->report_bytes += len;
+    server->report_bytes += len;
+    return true;
 }
 
 /* A message on its way out: owner of its pieces, with the prefix inside. */
@@ -155,7 +184,7 @@ void grpc_call_send_copy(struct grpc_call *call, struct slice message)
     ASSERT(message.len <= UINT32_MAX);
     share_fairly(call, message.len);
     count_sent(call, message.len);
-    if (call->is_gzip) {
+    if (compresses(call, message.len)) {
         send_gzip(call, message);
         return;
     }
@@ -190,7 +219,7 @@ void grpc_call_send_chunks(struct grpc_call *call, const struct grpc_chunk *chun
     ASSERT(total <= UINT32_MAX);
     share_fairly(call, total);
     count_sent(call, total);
-    if (call->is_gzip) {
+    if (compresses(call, total)) {
         struct buf plain = {0};
         for (size_t i = 0; i < count; i++) {
             buf_append_slice(&plain, chunks[i].bytes);
@@ -365,7 +394,11 @@ void grpc_call_send_source(struct grpc_call *call, const struct grpc_source *sou
     call->source = *source;
     call->source_left = source->len;
     call->has_source = true;
-    if (call->is_gzip && source->len <= SOURCE_GZIP_MAX) {
+    /* Sources take turns, so all compressed copies grow before the first is sent. */
+    if (call->is_gzip && source->len <= SOURCE_GZIP_MAX &&
+        call->server->packer_count <
+            admission_cache_max(call->server->options.admission) / SOURCE_GZIP_MAX) {
+        call->server->packer_count++;
         call->packer = gzip_writer_new(GZIP_SMALL);
         grpc_call__queued_update(call);
         return; /* the prefix comes with the compressed length */

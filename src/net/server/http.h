@@ -159,6 +159,8 @@ void http_reply(struct http_request *request, unsigned status, const struct http
 /* Go's http.Error: text/plain, nosniff, the text and a newline. */
 void http_reply_error(struct http_request *request, unsigned status, const char *text);
 
+/* grpc_call_admit_report() for an HTTP request. HTTP/1 always passes: the connection's bound on unread output holds it. */
+bool http_admit_report(struct http_request *request, uint64_t len, struct errbuf *why);
 /* A body in pieces (chunked, or until close for HTTP/1.0). on_event: with `gone` the client left
  * (and the handler must still call http_reply_end()), else there is room again after
  * http_reply_writable() was false. */

@@ -125,6 +125,8 @@ struct http_server {
     size_t service_count;
     struct map paths; /* of struct http_path */
     uint64_t path_seed;
+    size_t packer_count;   /* calls that are compressing a source */
+    uint64_t report_bytes; /* see grpc_call_admit_report() */
     /* Calls whose sources wait for their turn, in this order: grpc_call__serve_sources(). */
     struct list sources;
     struct task sources_task;

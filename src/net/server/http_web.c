@@ -132,6 +132,11 @@ static const struct http_wire wire = {
     .resume = wire_resume,
 };
 
+bool http_admit_report(struct http_request *request, uint64_t len, struct errbuf *why)
+{
+    return request->wire != &wire || grpc_call_admit_report(request->call, len, why);
+}
+
 /* ---- requests ---------------------------------------------------------------------------- */
 
 /* The request is the handler's from here on. */
