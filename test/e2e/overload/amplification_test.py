@@ -1,0 +1,235 @@
+"""Small requests that make a member allocate much more than their size stay within --max-memory-bytes."""
+import contextlib
+import gzip
+import os
+import resource
+import socket
+import ssl
+import threading
+import time
+from pathlib import Path
+
+from harness import IS_SANITIZED, Server, Unsupported, equal, free_port, long_tier, memory_within, run, test, wait_until
+from h2raw import DATA, END_HEADERS, END_STREAM, HEADERS, PREFACE, RST_STREAM, Peer, frame, literal, settings, u32
+from pbtiny import Client, delete_request, field, put_request, range_request
+
+MIB = 1 << 20
+LIMIT = 64 * MIB
+OVERSHOOT = 20 * MIB  # docs/reference/limits.md
+CLOSED_WINDOWS = PREFACE + settings((4, 0))
+WATCH = "etcdserverpb.Watch/Watch"
+TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+TLS.check_hostname, TLS.verify_mode = False, ssl.CERT_NONE
+TLS.set_alpn_protocols(["h2"])
+
+
+def head(method, path, *fields):
+    return b"".join(literal(name.encode(), value.encode())
+                    for name, value in ((":method", method), (":scheme", "http"), (":path", path), (":authority", "localhost"), *fields))
+
+
+def calls(method, requests, is_gzip=False):
+    """The frames of one call per request. The streams stay open."""
+    block = head("POST", f"/{method}", ("content-type", "application/grpc"), *[("grpc-encoding", "gzip")] * is_gzip)
+    bodies = {request: gzip.compress(request) if is_gzip else request for request in set(requests)}
+    return b"".join(frame(HEADERS, END_HEADERS, 2 * i + 1, block) + frame(DATA, 0, 2 * i + 1, bytes([is_gzip]) + u32(len(body)) + body)
+                    for i, body in enumerate(map(bodies.get, requests)))
+
+
+def http_calls(path, count, method="GET"):
+    return b"".join(frame(HEADERS, END_HEADERS | END_STREAM, 2 * i + 1, head(method, path)) for i in range(count))
+
+
+def watch_with_prev_kv(key, end=b"", start=0):
+    return field(1, field(1, key) + field(2, end) + field(3, start) + field(6, 1))
+
+
+class Member(contextlib.ExitStack):
+    """A server whose peak memory is checked at the end of the block. It must recover when its clients have left."""
+
+    def __init__(self):
+        if IS_SANITIZED:
+            raise Unsupported("a sanitizer's own memory exceeds the limit")
+        super().__init__()
+        self.server, self.tls_port = Server(flags=[f"--max-memory-bytes={LIMIT}", "--enable-v2", "--auto-tls"]), free_port()
+        self.server.flags += [f"--listen-client-urls={self.server.url},https://127.0.0.1:{self.tls_port}"]
+        self.client = Client(self.server.start())
+        self.peak, self.is_over = 0, threading.Event()
+        self.sampler = threading.Thread(target=self.sample, daemon=True)
+        self.sampler.start()
+
+    def sample(self):
+        while not self.is_over.wait(0.002):
+            status = Path(f"/proc/{self.server.process.pid}/status").read_text()
+            self.peak = max(self.peak, int(status.split("RssAnon:")[1].split()[0]) * 1024)
+
+    def __exit__(self, kind, *rest):
+        try:
+            if kind is None:
+                before = 0
+                while self.peak > before + MIB:  # What was admitted may still grow.
+                    before = self.peak
+                    time.sleep(0.3)
+        finally:
+            self.is_over.set()
+            self.sampler.join()
+            super().__exit__(kind, *rest)
+        if kind is None:
+            print(f"# peak {self.peak // MIB} MiB")
+            memory_within(self.peak, LIMIT + OVERSHOOT, "the peak")
+            self.put(b"recovered", bytes(MIB))
+            self.client.close()
+            equal(self.server.stop(), -15)
+
+    def send(self, frames, start=CLOSED_WINDOWS):
+        peer = Peer(self.tls_port, start + frames, TLS)
+        self.callback(peer.close)
+        return peer
+
+    def put(self, key, value):
+        wait_until(lambda: self.client.kv("Put", put_request(key, value))[0] == "OK", "a put")
+
+    def put_v2(self, key, size):
+        equal(self.server.get(f"/v2/keys/{key}", "PUT", data=b"value=" + b"v" * size)[0], 201)
+
+    def await_watchers(self, count):
+        wait_until(lambda: self.server.metric("etcd_debugging_mvcc_watcher_total") == count, "the watchers")
+
+    def await_refusal(self):
+        wait_until(lambda: self.peak > LIMIT + OVERSHOOT or "memory usage is near" in self.server.logged(), "a refusal")
+
+
+@test
+def refused_gzip_requests():
+    with Member() as member:
+        member.send(calls("etcdserverpb.KV/Put", [put_request(b"k", bytes(MIB))] * 200, is_gzip=True))
+        member.await_refusal()
+
+
+@test
+@long_tier
+def gzip_ranges_all_succeed():
+    with Member() as member:
+        value = os.urandom(700_000)
+        member.put(b"k", value)
+        peer = member.send(calls("etcdserverpb.KV/Range", [range_request(b"k")] * 130, is_gzip=True),
+                           PREFACE + settings((4, MIB)) + frame(8, 0, 0, u32(1 << 30)))
+        for _ in range(10):
+            member.send(calls("etcdserverpb.KV/Range", [range_request(b"k")] * 20, is_gzip=True), PREFACE + settings((4, 1)))
+        for stream in 1, 259:
+            peer.ended(stream)
+            body = peer.body(stream)
+            assert value in (gzip.decompress(body[5:]) if body[0] else body)
+
+
+@test
+@long_tier
+def gzip_watches():
+    with Member() as member:
+        member.send(calls(WATCH, [field(1, field(1, b"k"))] * 150, is_gzip=True))
+        member.await_watchers(150)
+        member.put(b"k", os.urandom(700_000))
+        member.await_refusal()
+    with Member() as member:
+        for i in range(30):
+            member.put(b"k%d" % i, os.urandom(MIB))
+        member.send(calls(WATCH, [watch_with_prev_kv(b"k", b"l")], is_gzip=True))
+        member.await_watchers(1)
+        member.client.kv("DeleteRange", delete_request(b"k", b"l"))
+        wait_until(lambda: member.server.metric("etcd_debugging_mvcc_events_total") == 30, "the events")
+
+
+@test
+@long_tier
+def lists_of_leases():
+    with Member() as member:
+        grant = member.client.channel.unary_unary("/etcdserverpb.Lease/LeaseGrant")
+        for _ in range(40):
+            for response in [grant.future(field(1, 600)) for _ in range(500)]:
+                response.result()
+        for _ in range(50):
+            member.send(calls("etcdserverpb.Lease/LeaseLeases", [b""] * 20))
+        member.await_refusal()
+
+
+@test
+def lists_of_roles():
+    with Member() as member:
+        for i in range(20):
+            equal(member.client.call("/etcdserverpb.Auth/RoleAdd", field(1, b"%025000d" % i))[0], "OK")
+        for _ in range(4):
+            member.send(calls("etcdserverpb.Auth/RoleList", [b""] * 100))
+        member.await_refusal()
+        equal(member.client.maintenance("Status")[0], "OK")
+
+
+@test
+@long_tier
+def scrapes_over_http_2():
+    with Member() as member:
+        for _ in range(10):
+            member.send(http_calls("/metrics", 100)).until(lambda received: received[0] == HEADERS and received[2] == 1)
+        member.await_refusal()
+        scraper = member.send(http_calls("/metrics", 1), PREFACE + settings())
+        scraper.until(lambda received: received[0] == DATA)
+        assert scraper.body(1).startswith(b"# HELP")
+
+
+@test
+@long_tier
+def v2_responses_and_events():
+    for path in "dir/0", "dir/0?quorum=true", "dir", "new?wait=true", "dir/0?prevValue=x":
+        with Member() as member:
+            member.put_v2("dir/0", 100_000 if path == "dir" else 1_000_000)
+            for i in range(1, 8):
+                member.put_v2(f"dir/{i}", 100_000)
+            peers = [member.send(http_calls(f"/v2/keys/{path}", 30, "PUT" if "prev" in path else "GET")) for _ in range(10)]
+            if "wait" in path:
+                for peer in peers:
+                    peer.until(lambda received: received[0] == HEADERS and received[2] == 59)
+                member.put_v2("new?noValueOnSuccess=true", 1_000_000)
+                equal(peers[5].until(lambda received: received[0] in (DATA, RST_STREAM))[0], RST_STREAM)
+            member.await_refusal()
+
+
+@test
+def unfinished_tls_handshakes():
+    hello = b"\1" + (130_000).to_bytes(3, "big") + b"\3\3" + bytes(7 * 16384 - 6)
+    records = b"".join(b"\x16\3\1\x40\0" + hello[at:at + 16384] for at in range(0, len(hello), 16384))
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    with Member() as member:
+        for _ in range(700):
+            connection = member.enter_context(socket.create_connection(("127.0.0.1", member.tls_port)))
+            with contextlib.suppress(ConnectionError):
+                connection.sendall(records)
+        member.await_refusal()
+
+
+@test
+@long_tier
+def prev_kvs_of_deletes():
+    keys = [b"k%d" % i for i in range(120)]
+    for case in "one revision", "history", "a stream per key":
+        with Member() as member:
+            for key in keys:
+                member.put(key, bytes(MIB))
+            watch = member.client.channel.stream_stream(f"/{WATCH}")
+            if case == "one revision":
+                responses = watch(iter([watch_with_prev_kv(b"k", b"l")]), timeout=60)
+                next(responses)
+                equal(member.client.kv("DeleteRange", delete_request(b"k", b"l"))[0], "OK")
+                assert b"memory is short for the prev_kv" in next(responses)
+                continue
+            if case == "a stream per key":
+                member.send(calls(WATCH, [watch_with_prev_kv(key) for key in keys]))
+                member.await_watchers(len(keys))
+            for key in keys:
+                equal(member.client.kv("DeleteRange", delete_request(key))[0], "OK")
+            if case == "history":
+                responses, received = watch(iter([watch_with_prev_kv(b"k", b"l", len(keys) + 2)]), timeout=60), 0
+                while received < len(keys) * MIB:
+                    received += len(next(responses))
+                equal(received // MIB, len(keys))
+
+
+run()
