@@ -187,3 +187,51 @@ TEST(leases, a_long_list_cannot_be_canceled_while_a_thread_sorts_it)
     assert_int_equal(reply->n_leases, ARRAY_LEN(grants));
     stage_close();
 }
+
+/* Attaches 26 keys that begin with three letters of base64. */
+static struct call *attach_keys(const char *prefix, int lease)
+{
+    struct buf json = {0};
+    buf_append_str(&json, "{'success':[");
+    for (int letter = 'A'; letter <= 'Z'; letter++) {
+        buf_printf(&json, "{'request_put':{'key':'%s%c','lease':%d}}%s", prefix, letter, lease,
+                   letter == 'Z' ? "]}" : ",");
+    }
+    struct call *call = CALL(TXN, txn, buf_cstr(&json));
+    buf_fini(&json);
+    return call;
+}
+
+TEST(leases, a_list_of_keys_waits_for_a_later_txn_only_if_that_changes_them)
+{
+    for (int changed = 6; changed <= 7; changed++) {
+        stage_open_leader(3, NULL);
+        stage_ticks(5);
+        assert_ends(stage_submit(CALL(LEASE_GRANT, lease_grant, "{'ID':6,'TTL':60}")), STATUS_OK);
+        assert_ends(stage_submit(CALL(LEASE_GRANT, lease_grant, "{'ID':7,'TTL':60}")), STATUS_OK);
+        stage_half_apply(attach_keys("aaa", 7));
+        struct call *list = CALL(LEASE_TIME_TO_LIVE, lease_time_to_live, "{'ID':7,'keys':true}");
+        list->request.is_serializable = true;
+        assert_waits(stage_submit(list));
+        const struct call *later = stage_submit(attach_keys("bbb", changed));
+        struct server *server = stage.server;
+        uint64_t last = server_commit_index(server);
+        server->per_turn.apply = 50;
+        server->per_turn.reads = 1; /* one key in each iteration */
+        while (server->machine->applied < last - 1 ||
+               !lessor_keys_are_changing(server->machine->lessor, changed)) {
+            assert_waits(later);
+            loop_turn(stage.world.loop, false);
+        }
+        assert_waits(list);
+        server->per_turn.apply = server->left.apply = 0;
+        server->per_turn.reads = SERVER_READ_UNITS;
+        stage_settle();
+        assert_int_equal(list->done, changed != 7);
+        stage_finish_apply();
+        const Etcdserverpb__LeaseTimeToLiveResponse *reply =
+            call_reply(list, &etcdserverpb__lease_time_to_live_response__descriptor);
+        assert_int_equal(reply->n_keys, changed == 7 ? 52 : 26);
+        stage_close();
+    }
+}
