@@ -265,14 +265,19 @@ void rpc__finish_request(const struct server_request *request, struct grpc_call 
     rpc__finish(call, row->code, request->text != NULL ? request->text : row->text);
 }
 
-void rpc__reply(struct grpc_call *call, struct slice message)
+bool rpc__admit_report(struct grpc_call *call, uint64_t len)
 {
     struct errbuf why;
-    if (!grpc_call_method(call)->is_write && rpc__method(call)->spec.admission == ADMISSION_VITAL &&
-        !grpc_call_admit_report(call, message.len, &why)) {
-        rpc__finish(call, GRPC_RESOURCE_EXHAUSTED, why.text);
-        return;
+    if (grpc_call_method(call)->is_write || rpc__method(call)->spec.admission != ADMISSION_VITAL ||
+        grpc_call_admit_report(call, len, &why)) {
+        return true;
     }
+    rpc__finish(call, GRPC_RESOURCE_EXHAUSTED, why.text);
+    return false;
+}
+
+void rpc__reply(struct grpc_call *call, struct slice message)
+{
     rpc_counters_sent(rpc__counters(call));
     count_handled(call, GRPC_OK, NULL);
     grpc_call_reply(call, message);
@@ -455,7 +460,7 @@ static void on_done(struct server_request *request)
         rpc__finish_request(request, rpc->call);
     } else if (request->reply.len > REPLY_MAX) {
         finish_too_large(rpc->call, request->reply.len);
-    } else {
+    } else if (rpc__admit_report(rpc->call, request->reply.len)) {
         rpc__reply(rpc->call, request->reply);
     }
 }

@@ -189,10 +189,10 @@ struct report {
     struct evidence_options evidence;
 };
 
-static void write_activity(const struct report *report, Etcdcpb__ReportResponse *out)
+static void write_activity(const struct report *report, struct arena *arena,
+                           Etcdcpb__ReportResponse *out)
 {
     struct api *api = report->errand.api;
-    struct arena *arena = grpc_call_arena(report->errand.call);
     out->hides_clients =
         server_permits_admin(api->server, &report->errand.request.who) != STATUS_OK;
     out->connections = usage_book_settle(&api->usage);
@@ -255,13 +255,13 @@ static void on_status(struct errand *errand, enum status status)
         return;
     }
     usage_charge(api->options.loop, NULL); /* An observer must not rank as a heavy client. */
-    if (report->wants_usage || !report->omits_activity) {
-        write_activity(report, &reply);
-    }
-    reply.failure_tolerance = write_tolerance(api, grpc_call_arena(errand->call));
-    write_members(api, grpc_call_arena(errand->call), &reply);
     struct arena scratch; /* The call's arena lasts until the client has read the response. */
     arena_init(&scratch);
+    if (report->wants_usage || !report->omits_activity) {
+        write_activity(report, &scratch, &reply);
+    }
+    reply.failure_tolerance = write_tolerance(api, &scratch);
+    write_members(api, &scratch, &reply);
     if (report->wants_evidence) {
         report->evidence.is_admin =
             server_permits_admin(api->server, &errand->request.who) == STATUS_OK;
@@ -277,7 +277,11 @@ static void on_status(struct errand *errand, enum status status)
     Etcdcpb__JoinSettings join;
     server_join_settings(api->server, &join);
     reply.join = &join;
-    rpc__reply(errand->call, pb_encode_arena(&reply, grpc_call_arena(errand->call)));
+    struct slice bytes = pb_encode_arena(&reply, &scratch);
+    if (rpc__admit_report(errand->call, bytes.len)) {
+        bytes.data = arena_dup(grpc_call_arena(errand->call), bytes.data, bytes.len);
+        rpc__reply(errand->call, bytes);
+    }
     arena_fini(&scratch);
 }
 

@@ -42,6 +42,9 @@ void rpc__finish_status(struct grpc_call *call, enum status status);
 void rpc__finish_request(const struct server_request *request, struct grpc_call *call);
 /* Counts and sends the only message of a call, and ends it with GRPC_OK. */
 void rpc__reply(struct grpc_call *call, struct slice message);
+/* Applies grpc_call_admit_report() if the method is a read that is admitted at any memory usage. Returns false if it has
+ * failed the call. A failed call keeps its arena until the client reads, so build a large response elsewhere. */
+bool rpc__admit_report(struct grpc_call *call, uint64_t len);
 
 /* request_log.c: a unary request with its answer, and the end of any other call; `text` may be NULL. */
 void rpc__log_request(const struct grpc_call *call, const struct server_request *request,

@@ -14,10 +14,11 @@ static void rules_on_caught_up(struct errand *errand, enum status status)
         return;
     }
     limits_write_rules(&errand->api->limits, &reply);
-    struct slice kept =
-        slice_of(arena_dup(grpc_call_arena(errand->call), reply.data, reply.len), reply.len);
+    if (rpc__admit_report(errand->call, reply.len)) {
+        const void *kept = arena_dup(grpc_call_arena(errand->call), reply.data, reply.len);
+        rpc__reply(errand->call, slice_of(kept, reply.len));
+    }
     buf_fini(&reply);
-    rpc__reply(errand->call, kept);
 }
 
 static void rules_on_message(struct grpc_call *call, struct slice bytes)

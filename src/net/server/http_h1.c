@@ -175,6 +175,10 @@ static bool admit_body(struct http_conn *conn)
     uint64_t bytes = http1_has_head(conn->http1) ? http1_body(conn->http1).len : 0;
     if (!admission_hold(conn->server->options.admission, ADMISSION_VITAL, conn->admitted, bytes,
                         &why)) {
+        /* The connection lingers until the client has read the response. */
+        http1_body_drop(conn->http1);
+        admission_release(conn->server->options.admission, conn->admitted);
+        conn->admitted = 0;
         refuse_busy(conn, why.text);
         return false;
     }

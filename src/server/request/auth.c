@@ -5,6 +5,7 @@
 #include "codec/proto/pb.h"
 #include "codec/proto/pb_text.h"
 #include "machine/reply.h"
+#include "net/server/admission.h"
 #include "server/request/signed_tokens.h"
 #include "server/request/tokens.h"
 
@@ -299,16 +300,35 @@ static enum status get_role(struct server *server, const Etcdserverpb__AuthRoleG
     return STATUS_OK;
 }
 
-enum status server__run_auth_read(struct server *server, struct server_request *request)
+static enum status read_auth(struct server *server, const struct server_request *request,
+                             struct arena *arena, struct slice *out)
 {
     if (request->kind == REQUEST_USER_GET) {
-        return get_user(server, request->message, request->arena, &request->reply);
+        return get_user(server, request->message, arena, out);
     }
     if (request->kind == REQUEST_ROLE_GET) {
-        return get_role(server, request->message, request->arena, &request->reply);
+        return get_role(server, request->message, arena, out);
     }
-    request->reply = request->kind == REQUEST_AUTH_STATUS ? tell_status(server, request->arena)
-                     : request->kind == REQUEST_USER_LIST ? list_users(server, request->arena)
-                                                          : list_roles(server, request->arena);
+    *out = request->kind == REQUEST_AUTH_STATUS ? tell_status(server, arena)
+           : request->kind == REQUEST_USER_LIST ? list_users(server, arena)
+                                                : list_roles(server, arena);
     return STATUS_OK;
+}
+
+enum status server__run_auth_read(struct server *server, struct server_request *request)
+{
+    struct arena
+        scratch; /* The request's arena lasts until the client reads, even after an error. */
+    struct slice reply = SLICE_EMPTY;
+    struct errbuf why;
+    arena_init(&scratch);
+    enum status status = read_auth(server, request, &scratch, &reply);
+    if (admission_may_take(server->options.admission, reply.len, &why)) {
+        request->reply = slice_of(arena_dup(request->arena, reply.data, reply.len), reply.len);
+    } else {
+        request->text = arena_strndup(request->arena, why.text, strlen(why.text));
+        status = STATUS_MEMORY_SHORT;
+    }
+    arena_fini(&scratch);
+    return status;
 }

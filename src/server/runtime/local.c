@@ -197,11 +197,7 @@ static void run_auth_read(struct server *server, struct server_request *request)
         (request->kind == REQUEST_USER_GET || request->kind == REQUEST_AUTH_STATUS)) {
         return; /* it stays in its list: the role is gone, but these would not show it yet */
     }
-    size_t before = request->arena->used;
-    enum status status = server__run_auth_read(server, request);
-    /* This bounds the responses that exist before the first of them is admitted. */
-    budget_spend(&server->left.reads, (request->arena->used - before) / RANGE_UNIT_BYTES);
-    server__finish(server, request, status);
+    server__finish(server, request, server__run_auth_read(server, request));
 }
 
 static void run_lease(struct server *server, struct server_request *request)
