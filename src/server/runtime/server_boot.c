@@ -290,11 +290,12 @@ static FALLIBLE open_database(struct boot *boot, const struct backend_options *o
     return ERR_OK;
 }
 
-/* Small requests can fill the pending set, as puts with ignore_value do, so it must fit a small memory limit. */
+/* Small requests can fill the pending set, as puts with ignore_value do, and its commit takes as much again. Both must
+ * fit a small memory limit. */
 static uint64_t pending_bytes_max(const struct server *server)
 {
     uint64_t ceiling = server->config->max_memory_bytes;
-    return ceiling != 0 && ceiling < (uint64_t)256 << 20 ? ceiling / 8
+    return ceiling != 0 && ceiling < (uint64_t)512 << 20 ? ceiling / 16
                                                          : server->options.pending_bytes_max;
 }
 
@@ -355,6 +356,7 @@ static FALLIBLE open_backend(struct boot *boot)
         .quota_bytes = (uint64_t)config_quota(boot->config),
         .batch_limit = (uint32_t)config_batch_limit(boot->config),
         .pending_bytes_max = pending_bytes_max(server),
+        .saves_memory = server->config->max_memory_bytes > 0,
         .no_sync = boot->config->unsafe_no_fsync,
         .lock_memory = boot->config->memory_mlock,
         .scrub_interval_ns = scrub_interval(boot->config),

@@ -76,8 +76,9 @@ struct backend_options {
     uint64_t quota_bytes; /* Nothing is deferred close to this size. */
     uint32_t batch_limit; /* ops in a batch; 0: 10000 */
     uint64_t pending_bytes_max; /* for backend_is_congested(); 0: 32 MiB */
-    bool no_sync;               /* --unsafe-no-fsync */
-    bool lock_memory;           /* --memory-mlock */
+    bool saves_memory; /* A defragmentation uses small transactions, at the cost of more fsyncs. */
+    bool no_sync;      /* --unsafe-no-fsync */
+    bool lock_memory;  /* --memory-mlock */
     uint64_t scrub_interval_ns; /* from one reading of the whole file to the next; 0: never */
     const char *scrub_dir;      /* keeps the scrub's progress across restarts; NULL: none does */
     uint64_t reserve_bytes;     /* allocated in the file ahead of need; 0: none */

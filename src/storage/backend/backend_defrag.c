@@ -40,6 +40,7 @@
  * rounds then add up to a third of the data, and so does what the old file retains for the copy. */
 #define PACE_FACTOR 4
 #define SLICE_BYTES_MAX ((uint64_t)32 << 20) /* a slice is one transaction, and in memory */
+#define SMALL_TX_BYTES ((uint64_t)2 << 20)   /* with saves_memory, a slice is several of these */
 #define SMALL_ROUND ((uint64_t)1 << 20)      /* bytes that the swap may find once more */
 #define ROUNDS_MAX 16                        /* then the disk is too slow to ever catch up: swap */
 
@@ -149,8 +150,13 @@ static FALLIBLE copy_slice(struct defrag *defrag, bool *is_over_out)
         defrag->to = bolt_read_begin(defrag->backend->db);
         defrag->sync = bolt_sync_new(defrag->from, defrag->to, BACKEND_FILL_ASCENDING);
     }
-    TRY(bolt_sync_step(defrag->sync, defrag->target, defrag->slice_bytes, is_over_out,
-                       &defrag->why));
+    uint64_t left = defrag->slice_bytes;
+    do {
+        uint64_t bytes =
+            defrag->backend->options.saves_memory && left > SMALL_TX_BYTES ? SMALL_TX_BYTES : left;
+        TRY(bolt_sync_step(defrag->sync, defrag->target, bytes, is_over_out, &defrag->why));
+        left -= bytes;
+    } while (left > 0 && !*is_over_out);
     if (*is_over_out) {
         defrag->rounds++;
         uint64_t bytes = bolt_sync_bytes(defrag->sync);
