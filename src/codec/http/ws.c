@@ -182,8 +182,12 @@ void ws_send_close(struct ws *ws, uint16_t status)
 void ws_output(struct ws *ws, struct buf *out)
 {
     pump(ws);
+    if (out->cap == 0) {
+        *out = ws->out;
+        ws->out = (struct buf){0};
+    }
     buf_append_slice(out, buf_slice(&ws->out));
-    buf_reset(&ws->out);
+    buf_fini(&ws->out); /* An idle connection must not keep the memory of its largest message. */
 }
 
 FALLIBLE ws_accept(struct slice key, struct buf *out)

@@ -18,6 +18,7 @@
 #define METADATA_MAX 64
 /* A longer one is read on the pool: 5 ns a byte, at the worst. */
 #define INLINE_MAX ((size_t)32 * 1024)
+#define IDLE_INPUT_MAX ((size_t)4096)
 /* A client may well say "{}{}{}…". */
 #define VALUES_PER_TURN 256
 
@@ -183,18 +184,12 @@ void gateway__free(struct gateway *gateway)
  * iteration, because its handler is still running. */
 static bool admit_output(struct gateway *gateway, size_t len)
 {
-    enum { JSON_COST = 4 }; /* three copies in base64 */
-    /* A watch cannot split or skip a revision, so one of any size passes while there is this much room. */
-    enum { REQUIRED_MAX = 4 << 20 };
-    uint64_t cost = (uint64_t)len * JSON_COST;
-    uint64_t required = cost < REQUIRED_MAX ? cost : REQUIRED_MAX;
+    enum { JSON_COST = 6 }; /* two plain copies, and three in base64 */
     struct errbuf why;
     if (gateway->lacks_memory) {
         return false;
     }
-    if (admission_may_take(gateway->host->admission, required, &why)) {
-        admission_took(gateway->host->admission, cost - required);
-    } else {
+    if (!admission_may_take(gateway->host->admission, (uint64_t)len * JSON_COST, &why)) {
         gateway->lacks_memory = true;
         buf_append_str(&gateway->error, why.text);
         loop_task_add(gateway->host->loop, LOOP_INPUT, &gateway->more);
@@ -419,8 +414,7 @@ struct decode {
     struct job job;
     struct gateway *gateway;
     struct buf text;
-    struct arena arena;
-    struct slice message; /* in the arena */
+    struct buf message;
     struct errbuf why;
     enum err err;
 };
@@ -430,8 +424,13 @@ static bool pump(struct gateway *gateway);
 static void decode_run(struct job *job)
 {
     struct decode *decode = CONTAINER_OF(job, struct decode, job);
-    decode->err = translate(decode->gateway->row, buf_slice(&decode->text), &decode->arena,
-                            &decode->message, &decode->why);
+    struct slice message = SLICE_EMPTY;
+    struct arena arena; /* Many results can wait for the loop, so they keep nothing else. */
+    arena_init(&arena);
+    decode->err =
+        translate(decode->gateway->row, buf_slice(&decode->text), &arena, &message, &decode->why);
+    buf_append_slice(&decode->message, message);
+    arena_fini(&arena);
 }
 
 static void decode_done(struct job *job)
@@ -440,10 +439,10 @@ static void decode_done(struct job *job)
     struct gateway *gateway = decode->gateway;
     gateway->decode = NULL;
     gateway->is_busy = true;
-    translated(gateway, decode->err, decode->message, &decode->why);
+    translated(gateway, decode->err, buf_slice(&decode->message), &decode->why);
     gateway->is_busy = false;
     buf_fini(&decode->text);
-    arena_fini(&decode->arena);
+    buf_fini(&decode->message);
     mem_free(decode);
     pump(gateway);
 }
@@ -457,7 +456,6 @@ static void send_text(struct gateway *gateway, struct buf *text)
     decode->gateway = gateway;
     decode->text = *text;
     *text = (struct buf){0};
-    arena_init(&decode->arena);
     gateway->decode = decode;
     executor_submit(pool, &decode->job);
 }
@@ -468,9 +466,12 @@ static void send_value(struct gateway *gateway, struct slice value)
     struct slice message = SLICE_EMPTY;
     struct errbuf why = {{0}};
     if (value.len > INLINE_MAX) {
-        struct buf text = {0};
-        buf_append_slice(&text, value);
-        send_text(gateway, &text);
+        gateway__admit(gateway);
+        if (gateway->call != NULL) {
+            struct buf text = {0};
+            buf_append_slice(&text, value);
+            send_text(gateway, &text);
+        }
         return;
     }
     arena_init(&arena);
@@ -550,7 +551,7 @@ static bool pump(struct gateway *gateway)
     } else {
         buf_consume(&gateway->input, gateway->input_at);
     }
-    if (gateway->input_at > 0 && gateway->input.cap > 2 * (gateway->input.len + INLINE_MAX)) {
+    if (gateway->input_at > 0 && gateway->input.cap > 2 * gateway->input.len + IDLE_INPUT_MAX) {
         struct buf rest = {0}; /* An idle stream must not keep the memory of its largest value. */
         buf_append_slice(&rest, buf_slice(&gateway->input));
         buf_fini(&gateway->input);

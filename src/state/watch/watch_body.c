@@ -16,6 +16,7 @@ enum { RESPONSE_EVENTS = 11, EVENT_TYPE = 1, EVENT_KV = 2, EVENT_PREV = 3 };
 #define BLOCK_BYTES ((size_t)64 * 1024)
 /* See watch_stream_limit(). A step, and a flush of live events, copy about this much at most. */
 #define PREV_BYTES_MAX ((size_t)4 << 20)
+#define PREV_BATCH_BYTES ((size_t)1 << 20)
 
 /* ---- life ----------------------------------------------------------------------------------- */
 
@@ -242,7 +243,7 @@ static void cache_fill(struct watch_hub *hub, struct body_cache *cache,
         const struct window_hit *hit = &window->hits[cache->next];
         const struct window_event *event = &window->events[hit->event];
         if (event->rev.main != cache->revision) {
-            if (may_end_early && cache->body->prev_len >= PREV_BYTES_MAX) {
+            if (may_end_early && cache->body->prev_len >= PREV_BATCH_BYTES) {
                 cache->last = event->rev.main - 1;
                 cache->next = NO_HIT;
                 break;

@@ -116,9 +116,9 @@ TEST(watch_window, a_limit_splits_large_prev_kvs_between_revisions)
     watch_world_delete(&w, "h", "i");
     assert_string_equal(
         history_of(&w, 1),
-        "1: 0 @13 DELETE a(12) was vvv(2) DELETE b(12) was vvv(3) DELETE c(12) was vvv(4) "
-        "DELETE d(13) was vvv(5) DELETE e(13) was vvv(6) DELETE f(13) was vvv(7)\n"
-        "1: 0 @15 DELETE g(14) was vvv(8) DELETE h(15) was vvv(9)\n");
+        "1: 0 @12 DELETE a(12) was vvv(2) DELETE b(12) was vvv(3) DELETE c(12) was vvv(4)\n"
+        "1: 0 @13 DELETE d(13) was vvv(5) DELETE e(13) was vvv(6) DELETE f(13) was vvv(7)\n"
+        "1: 0 @14 DELETE g(14) was vvv(8)\n1: 0 @15 DELETE h(15) was vvv(9)\n");
     assert_non_null(strstr(history_of(&w, 3), "3: 0 @15 DELETE a(12)"));
     watch_world_fini(&w);
 }
