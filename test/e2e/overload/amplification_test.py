@@ -164,6 +164,43 @@ def lists_of_roles():
 
 
 @test
+def reports_on_a_connection_that_takes_no_more_output():
+    with Member() as member:
+        open_windows = PREFACE + settings((4, MIB)) + frame(8, 0, 0, u32(1 << 30))
+        member.send(calls("etcdcpb.Activity/Report", [field(3, 1) + field(4, 1)] * 1000), open_windows)
+        member.await_refusal()
+
+
+@test
+@long_tier
+def a_defragmentation_that_keeps_pace_with_large_puts():
+    with Member() as member:
+        for i in range(200):
+            member.put(b"k%d" % i, bytes(MIB))
+        put = member.client.channel.unary_unary("/etcdserverpb.KV/Put")
+        defragmentation = member.client.channel.unary_unary("/etcdserverpb.Maintenance/Defragment").future(b"", timeout=120)
+        while not defragmentation.done():
+            for response in [put.future(put_request(b"k0", ignore_value=True)) for _ in range(20)]:
+                response.exception()
+        defragmentation.result()
+        memory_within(member.peak, LIMIT, "the peak without other load")
+
+
+@test
+def a_json_watch_of_a_revision_that_fits_only_as_protobuf():
+    with Member() as member:
+        for i in range(22):
+            member.put(b"k%d" % i, bytes(MIB))
+        request = b'{"create_request":{"key":"aw==","range_end":"bA==","prev_kv":true}}'
+        peer = member.send(frame(HEADERS, END_HEADERS, 1, head("POST", "/v3/watch")) + frame(DATA, 0, 1, request), PREFACE + settings())
+        member.await_watchers(1)
+        member.client.kv("DeleteRange", delete_request(b"k", b"l"))
+        member.await_refusal()
+        peer.until(lambda _: b"memory is short" in peer.body(1) or b"events" in peer.body(1))
+        assert b"memory is short" in peer.body(1)
+
+
+@test
 @long_tier
 def scrapes_over_http_2():
     with Member() as member:

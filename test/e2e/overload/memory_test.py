@@ -179,8 +179,10 @@ def responses_that_hold_whole_values_fail_at_the_ceiling():
         peak.start()
         if isinstance(request, dict):
             body = json.dumps(request).encode()
-            peers = [socket.create_connection(("127.0.0.1", server.port)) for _ in range(200)]
+            peers = [socket.socket() for _ in range(200)]
             for peer in peers:
+                peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 1400)  # With loopback's own, the kernel buffers megabytes.
+                peer.connect(("127.0.0.1", server.port))
                 peer.sendall(b"POST %s HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: %d\r\n\r\n%s" % (path, len(body), body))
         else:
             peers = [Peer(server.port)]
