@@ -76,13 +76,8 @@ static void drop_range(struct server_read *read)
 
 void server__run_range(struct server *server, struct server_request *request)
 {
-    if (server__lacks_memory(server, request, 0)) {
-        server__finish(server, request, STATUS_MEMORY_SHORT);
-        return;
-    }
     if (apply_range_one(server->machine->apply, request->message, request->arena,
                         &request->reply)) {
-        admission_took(server->options.admission, request->reply.len);
         budget_spend(&server->left.reads, RANGE_ROW_UNITS);
         server__finish(server, request, STATUS_OK);
         return;

@@ -100,6 +100,21 @@ static void await_entry(struct server *server, struct server_request *request)
     }
 }
 
+/* Any number of reads can be admitted before the first one runs, so each is admitted again. */
+static void admit_and_run(struct server *server, struct server_request *request)
+{
+    enum method_id method = request_type(request->kind)->method;
+    if (method != METHOD_NONE && method_get(method)->spec.admission == ADMISSION_READ &&
+        !request->is_forwarded && server__lacks_memory(server, request, 0)) {
+        server__finish(server, request, STATUS_MEMORY_SHORT);
+        return;
+    }
+    server->requests->hooks.run_read(server, request);
+    if (request->state == REQUEST_DONE) {
+        admission_took(server->options.admission, request->arena->used);
+    }
+}
+
 static void run_metered(struct server *server, struct server_request *request)
 {
     struct server_meter meter = server__meter_begin(&server->left.reads);
@@ -110,7 +125,7 @@ static void run_metered(struct server *server, struct server_request *request)
     } else if (request->read == NULL && request_is_write(request->kind)) {
         server__check_held(server, request);
     } else if (request->read == NULL) {
-        server->requests->hooks.run_read(server, request);
+        admit_and_run(server, request);
     } else {
         take_step(server, request);
     }

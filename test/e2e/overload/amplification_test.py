@@ -153,6 +153,14 @@ def lists_of_leases():
 
 
 @test
+def reads_that_are_all_admitted_before_the_first_one_runs():
+    with Member() as member:
+        member.client.put_all((b"k%0250d/x" % i, b"") for i in range(1000))
+        member.send(calls("etcdcpb.Space/Prefixes", [field(1, b"k") + field(2, b"l") + field(4, 1)] * 400))
+        member.await_refusal()
+
+
+@test
 def lists_of_roles():
     with Member() as member:
         for i in range(20):
