@@ -20,6 +20,7 @@
 #include "base/failpoint.h"
 #include "base/knob.h"
 #include "base/planted.h"
+#include "net/server/admission.h"
 #include "server/background/replicas.h"
 #include "storage/wal/wal_release.h"
 
@@ -120,6 +121,14 @@ static uint64_t entry_bytes_max(const struct server *server)
     return ceiling == 0 ? UINT64_MAX : ceiling / MEMORY_PARTS;
 }
 
+/* Other members keep accepting writes, so rejecting this one's clients would not stop the log's growth. */
+static uint64_t delivered_bytes_max(const struct server *server)
+{
+    return admission_is_short(server->options.admission)
+               ? budget_least(KEPT_DELIVERED_MAX, entry_bytes_max(server))
+               : KEPT_DELIVERED_MAX;
+}
+
 /* The last entry to be forgotten, from `to` on, so that those up to `last` fit in `max` bytes. */
 static raft_index forget_to(const struct server *server, raft_index to, raft_index last,
                             uint64_t max)
@@ -196,7 +205,7 @@ static void compact_log(struct snapshotter *s)
         uint64_t replica_max = budget_least(KEPT_REPLICA_MAX, entry_bytes_max(server));
         raft_index delivered = server__delivered_from(server, to, s->kept_bytes <= replica_max);
         to = kept_max > 0 && held_bytes <= kept_max && held < to ? held : to;
-        to = s->kept_bytes <= KEPT_DELIVERED_MAX && delivered < to ? delivered : to;
+        to = s->kept_bytes <= delivered_bytes_max(server) && delivered < to ? delivered : to;
     }
     if (to == 0 && server->machine->exempt_index != 0) {
         to = 1; /* without the first entry, a new member gets a snapshot and replays nothing */

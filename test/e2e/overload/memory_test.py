@@ -10,6 +10,7 @@ import time
 from grpc import RpcError, StatusCode
 
 from harness import ETCD, IS_SANITIZED, Server, Unsupported, contains, equal, long_tier, memory_within, run, test, wait_until
+from cluster import Cluster
 from h2raw import ACK, PREFACE, SETTINGS, Peer, frame, literal, settings
 from hostile import HEAD, PUT_HEAD
 from pbtiny import Client, field, op, parse, put_request, range_request, txn_request
@@ -294,6 +295,30 @@ def a_txn_whose_gets_exceed_the_ceiling_is_applied_without_its_response():
     equal(series(server, "etcd_mvcc_put_total"), 12801)
     client.close()
     equal(server.stop(), -15)
+
+
+@test
+@long_tier
+def the_raft_log_for_a_lost_receiver_of_a_snapshot_stays_within_the_ceiling():
+    if IS_SANITIZED:
+        raise Unsupported("a sanitizer's own memory exceeds the limit")
+    ceiling = 64 * MIB
+    cluster = Cluster(flags=["--max-memory-bytes", str(ceiling)]).start()
+    leader = cluster.leader()
+    follower, receiver = (member for member in cluster.members if member is not leader)
+    client, peak = Client(follower), Peak(leader)
+    peak.start()
+    for count in 20, 120:
+        receiver.stop(signal.SIGKILL)
+        for _ in range(count):
+            wait_until(lambda: client.kv("Put", put_request(b"k", bytes(MIB)))[0] == "OK", "a put")
+        receiver.start()
+        wait_until(lambda: "sent database snapshot" in leader.logged(), "a snapshot")
+    peak.is_over = True
+    peak.join()
+    print(f"# peak {peak.most // MIB} MiB")
+    memory_within(peak.most, ceiling + MARGIN, "the leader")
+    client.close()
 
 
 @test
