@@ -138,5 +138,35 @@ TEST(watch_window, one_revision_of_large_prev_kvs_cancels_only_a_watcher_without
     watch_hub_stats(w.hub, &stats);
     assert_int_equal(stats.watchers, 3);
     assert_int_equal(stats.events, 3 * 10);
+    assert_non_null(strstr(history_of(&w, 3), "DELETE j(12)"));
+    watch_world_fini(&w);
+}
+
+TEST(watch_window, only_the_prev_kvs_of_one_revision_count_for_a_cancellation)
+{
+    static char value[700 << 10];
+    struct watch_world w;
+    memset(value, 'v', sizeof(value) - 1);
+    init_with_large_values(&w);
+    watch_world_put(&w, "a", value);
+    watch_world_put(&w, "b", value);
+    watch_world_put(&w, "f", "v");
+    watch_world_delete(&w, "a", "");
+    watch_world_delete(&w, "b", "g"); /* 3.7 MiB */
+    w.hub->options.step_cost = 100;
+    assert_non_null(strstr(history_of(&w, 1), "DELETE f(16)"));
+    watch_world_fini(&w);
+}
+
+TEST(watch_window, a_limit_does_not_cut_the_events_of_a_flush)
+{
+    struct watch_world w;
+    init_with_large_values(&w);
+    assert_string_equal(history_of(&w, 1), "");
+    watch_world_delete(&w, "a", "");
+    watch_world_delete(&w, "b", "");
+    watch_hub_flush(w.hub);
+    assert_string_equal(watch_world_told(&w),
+                        "1: 0 @13 DELETE a(12) was vvv(2) DELETE b(13) was vvv(3)\n");
     watch_world_fini(&w);
 }

@@ -236,6 +236,8 @@ def run_round(seed, seconds, program, plan):
         stop(servers.pop())
         for member in members:
             expect_idle(member, ports, baselines[member])
+            # Freed memory counts until the member returns it to the system, and reads are rejected before writes.
+            settle(lambda member=member: "header" in post(member, "kv/range", key="eA=="), f"{member.name} serves reads")
         same_state(members, SETTLE_SECONDS)
         for member in members:
             stop(member)
