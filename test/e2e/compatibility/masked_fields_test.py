@@ -90,6 +90,8 @@ class Site:
         self.channel = self.subject.channel
         for member in self.cluster.members:
             wait_until(lambda: json.loads(member.get("/version")[2])["etcdcluster"][:3] == self.version[:3], "the cluster version")
+            # Upstream can record it seconds later. Releases before 3.6 have none.
+            wait_until(lambda: self.version[:3] < "3.6" or member.status().storageVersion, "the storage version")
         self.settle()
 
     def leading_term(self):
