@@ -367,9 +367,9 @@ size_t watch__backlog_seek(const struct watch_backlog *backlog, struct revision 
  * NULL when nothing hits it. Shared with the one before when that wanted the same. */
 bool watch__body_get(struct watch_hub *hub, const struct watch_window *window,
                      const struct watcher *watcher, int64_t limit, struct watch_body **out);
-/* These two refer to the last watch__body_get() of history for that watcher. The first returns the revision at which
- * its body ends. The second returns false if its unfinished body cannot get more memory. */
+/* Returns the last revision of the body that watch__body_get() has most recently read from history for this watcher. */
 int64_t watch__body_last(const struct watch_hub *hub, const struct watcher *watcher);
+/* Returns false if that body is unfinished and cannot get more memory. */
 bool watch__body_may_grow(const struct watch_hub *hub, const struct watcher *watcher);
 void watch__cache_drop(struct watch_hub *hub, unsigned slot);
 
