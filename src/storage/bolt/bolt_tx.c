@@ -260,6 +260,8 @@ static FALLIBLE commit_spill(struct bolt_tx *tx)
 {
     struct bolt_bucket *root = tx->root;
     TRY(tx->err);
+    buf_fini(
+        &tx->loading); /* A page of large values has megabytes, and the spill needs as much again. */
     TRY(bolt__bucket_spill(root));
     if (root->node != NULL) {
         TRY(bolt__spill_tree(root, &tx->meta.root));
