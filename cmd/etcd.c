@@ -505,6 +505,9 @@ int main(int argc, char **argv)
     if (!p.config->is_check) {
         confine(&p);
     }
+    if (p.config->max_memory_bytes > 0 && p.config->max_memory_bytes < CONFIG_MEMORY_AMPLE) {
+        posix_trim_large_blocks();
+    }
     posix_steps_start(); /* A stop does not wait for the steps, which would delay a restart. */
     p.env = posix_env_new();
     p.loop = loop_new(p.env);

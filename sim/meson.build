@@ -60,6 +60,7 @@ if cmocka_dep.found()
     ['library', files('library_test.c', 'library_fixture.c'), [cluster_dep, offline_dep]],
     ['limits', files('limits_test.c'), cluster_dep],
     ['limit_delays', files('limit_delays_test.c'), cluster_dep],
+    ['memory_limit', files('memory_limit_test.c'), cluster_dep],
     ['operator', files('operator_test.c') + operator_fixture, [cluster_dep, offline_dep]],
     ['operator_scenarios', files('operator_scenarios_test.c') + operator_fixture, [cluster_dep, offline_dep]],
     ['recovery', files('recovery_test.c', 'restore_fixture.c'), [cluster_dep, offline_dep]],

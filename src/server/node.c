@@ -1,5 +1,6 @@
 #include "server/node.h"
 
+#include "base/budget.h"
 #include "base/failpoint.h"
 #include "base/knob.h"
 #include "base/mem.h"
@@ -11,7 +12,6 @@
 #define WRITE_NS_PER_BYTE KNOB(wal_ns_per_byte, 250)
 /* A write is late after this time, which is twice what etcd recommends for 99% of them. */
 #define LATE_NS KNOB(wal_late_ns, 20 * NS_PER_MS)
-#define BACKLOG_BYTES_MAX KNOB(wal_backlog_bytes, (uint64_t)64 << 20)
 /* Memory of a waiting entry besides its data: in the log, in its slot, and the payload's header. */
 #define ENTRY_BYTES 100
 /* A member whose last response is this many ticks older than another's may be down, and is not chosen
@@ -114,7 +114,10 @@ raft_index node_storable(const struct node *node)
 /* The backlog is written at once, so it must not fill a small file system. */
 uint64_t node_backlog_bytes_max(const struct node *node)
 {
-    return wal_is_on_small_system(node->wal) ? wal_segment_bytes(node->wal) / 2 : BACKLOG_BYTES_MAX;
+    uint64_t max = node->options.backlog_bytes_max;
+    max = max == 0 ? NODE_BACKLOG_BYTES_MAX : max;
+    return wal_is_on_small_system(node->wal) ? budget_least(max, wal_segment_bytes(node->wal) / 2)
+                                             : KNOB(wal_backlog_bytes, max);
 }
 
 uint64_t node_backlog_bytes(const struct node *node)

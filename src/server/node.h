@@ -91,6 +91,8 @@ struct node_hooks {
     void (*send)(void *ctx, const struct raft_message *messages, size_t count);
 };
 
+#define NODE_BACKLOG_BYTES_MAX ((uint64_t)64 << 20)
+
 struct node_options {
     struct loop *loop;
     struct raft *raft;
@@ -100,6 +102,9 @@ struct node_options {
     /* A leader appends no further proposals while this much payload is unapplied, or more than it
      * has recently applied within `stall_ns`; 0: no limit. */
     uint64_t unapplied_bytes_max;
+    uint64_t window_cost_max; /* of the write window; 0: WINDOW_COST_MAX */
+    uint64_t
+        backlog_bytes_max; /* of entries that wait for a late disk; 0: NODE_BACKLOG_BYTES_MAX */
     /* How long a proposal of another member may wait here: until its client has been told of a
      * timeout. 0: no limit. */
     uint64_t forwarded_ns;

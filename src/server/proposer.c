@@ -522,6 +522,7 @@ struct proposer *proposer_new(const struct node_options *options, raft_id id)
     proposer->raft = options->raft;
     proposer->id = id;
     proposer->forward_sequence = options->forward_sequence;
+    proposer->window.cost_max = options->window_cost_max;
     proposal_queue_init(&proposer->queue, return_to_origin, proposer);
     return proposer;
 }

@@ -183,5 +183,6 @@ void write_window_tick(struct write_window *window, bool has_light_flow, mono_ns
 
 void write_window_reset(struct write_window *window)
 {
-    *window = (struct write_window){.sent = window->sent, .done = window->sent};
+    *window = (struct write_window){
+        .cost_max = window->cost_max, .sent = window->sent, .done = window->sent};
 }

@@ -31,6 +31,7 @@
 
 /* Zero is a long window without measurements. */
 struct write_window {
+    uint64_t cost_max; /* replaces WINDOW_COST_MAX unless it is 0 */
     uint64_t sent;
     uint64_t done;
     mono_ns progressed_at; /* when `done` last advanced, or the flight began */
@@ -71,7 +72,8 @@ static inline uint64_t write_window_in_flight(const struct write_window *window)
 
 static inline uint64_t write_window_limit(const struct write_window *window)
 {
-    return window->limit == 0 ? WINDOW_COST_MAX : window->limit;
+    uint64_t max = window->cost_max == 0 ? WINDOW_COST_MAX : window->cost_max;
+    return window->limit == 0 || window->limit > max ? max : window->limit;
 }
 
 /* Returns the cost that may be sent now. The last proposal may exceed it. */

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "env/posix/posix.h"
 
+#include <malloc.h>
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <unistd.h>
@@ -22,6 +23,9 @@
 #define LARGE_BLOCK_BYTES ((size_t)120 << 10)
 #define SMALL_BLOCK_BYTES ((size_t)16 << 10)
 #define SLICE_BLOCKS 32
+/* For posix_trim_large_blocks(): the smallest block that gets its own mapping, and the free space at the end of a heap. */
+#define MAPPED_BYTES_MIN (256 << 10)
+#define HEAP_SLACK_BYTES (1 << 20)
 
 /* From malloc() itself: while a secret is held, mem_free() would clear the block and so fault its pages in again. */
 struct block {
@@ -118,6 +122,14 @@ static void trimmer_on_timer(struct timer *timer)
     }
     uint64_t pause_ns = trimmer->heap_end != 0 ? SLICE_PAUSE_NS : SWEEP_EVERY_NS;
     timer_start(trimmer->loop, timer, loop_now(trimmer->loop) + pause_ns);
+}
+
+void posix_trim_large_blocks(void)
+{
+#ifdef __GLIBC__ /* musl always does; a sanitizer's allocator ignores the calls */
+    (void)mallopt(M_MMAP_THRESHOLD, MAPPED_BYTES_MIN);
+    (void)mallopt(M_TRIM_THRESHOLD, HEAP_SLACK_BYTES);
+#endif
 }
 
 struct posix_trimmer *posix_trimmer_new(struct loop *loop)

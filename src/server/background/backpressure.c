@@ -7,11 +7,14 @@
  *      until it has applied them, so the leader stops when its window of entries in flight is full.
  *      To Raft that is a delayed message. The cluster continues if the others make a quorum.
  *
+ * A member that is short of memory pauses earlier, because it cannot reject what others have accepted.
+ *
  * Heartbeats, votes, read indexes and serializable reads are not affected. A linearizable read waits
  * for the entries before it, as always. */
 #include "server/background/duties.h"
 
 #include "base/planted.h"
+#include "net/server/admission.h"
 
 struct backpressure {
     bool is_withholding;
@@ -19,6 +22,7 @@ struct backpressure {
     struct raft_message ack; /* the one that says most; it borrows nothing */
     bool is_paused;          /* as of the last iteration of the loop */
     mono_ns turned_at;       /* when that was */
+    raft_index applied;      /* then */
     struct metric *paused_seconds;
     struct metric *withheld;
 };
@@ -100,6 +104,12 @@ static void turn(struct server *server)
         metric_add(state->paused_seconds, (double)(now - state->turned_at) / (double)NS_PER_SEC);
     }
     state->turned_at = now;
+    if (state->applied !=
+        server->machine->applied) { /* An idle member need not measure its memory. */
+        state->applied = server->machine->applied;
+        backend_note_memory(server->machine->backend,
+                            admission_is_short(server->options.admission));
+    }
     state->is_paused = server->backlog.count > 0 && backpressure_pauses_apply(server);
     if (!state->is_paused && !state->is_withholding) {
         return;

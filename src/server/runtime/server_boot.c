@@ -26,6 +26,7 @@
 #include "datadir/recover.h"
 #include "datadir/rollback.h"
 #include "env/device.h"
+#include "server/write_window.h"
 #include "storage/bolt/bolt_sync.h"
 #include "storage/snap_unfinished.h"
 
@@ -290,13 +291,18 @@ static FALLIBLE open_database(struct boot *boot, const struct backend_options *o
     return ERR_OK;
 }
 
-/* Small requests can fill the pending set, as puts with ignore_value do, and its commit takes as much again. Both must
- * fit a small memory limit. */
+/* Returns the bound of a queue of the write path. Writes through other members fill these queues, and rejecting this
+ * member's clients does not stop them. So a small memory limit lowers all bounds in proportion. */
+static uint64_t queue_bytes_max(const struct server *server, uint64_t usual)
+{
+    uint64_t limit = server->config->max_memory_bytes;
+    return limit == 0 || limit >= CONFIG_MEMORY_AMPLE ? usual : usual * limit / CONFIG_MEMORY_AMPLE;
+}
+
 static uint64_t pending_bytes_max(const struct server *server)
 {
-    uint64_t ceiling = server->config->max_memory_bytes;
-    return ceiling != 0 && ceiling < (uint64_t)512 << 20 ? ceiling / 16
-                                                         : server->options.pending_bytes_max;
+    uint64_t for_tests = server->options.pending_bytes_max;
+    return for_tests != 0 ? for_tests : queue_bytes_max(server, BACKEND_PENDING_BYTES_MAX);
 }
 
 /* If the WAL is on another disk, only a commit reveals that the database's disk hangs (server/verdict.h). */
@@ -595,7 +601,8 @@ static FALLIBLE make_raft(struct boot *boot, struct raft **out)
     config.election_ticks = (uint32_t)boot->config->election_ticks;
     config.pre_vote = boot->config->pre_vote;
     config.message_bytes_max = KNOB(message_bytes, config.message_bytes_max);
-    config.inflight_bytes_max = PLANTED(unbounded_inflight) ? 0 : SERVER_INFLIGHT_BYTES_MAX;
+    config.inflight_bytes_max =
+        PLANTED(unbounded_inflight) ? 0 : queue_bytes_max(server, SERVER_INFLIGHT_BYTES_MAX);
     config.repeats_probes_empty = !PLANTED(probe_resent);
     config.persists_max = (uint32_t)KNOB(wal_writes, 256);
     config.saves_messages = true;
@@ -819,7 +826,9 @@ static FALLIBLE boot_member(struct boot *boot)
         .wal = boot->wal,
         .tick_ms = boot->config->heartbeat_ms,
         .stall_ns = server__election_ns(boot->server),
-        .unapplied_bytes_max = 2 * SERVER_INFLIGHT_BYTES_MAX,
+        .unapplied_bytes_max = queue_bytes_max(boot->server, 2 * SERVER_INFLIGHT_BYTES_MAX),
+        .window_cost_max = queue_bytes_max(boot->server, WINDOW_COST_MAX),
+        .backlog_bytes_max = queue_bytes_max(boot->server, NODE_BACKLOG_BYTES_MAX),
         .forwarded_ns = (uint64_t)config_request_timeout_ns(boot->config),
         .forward_sequence = (uint64_t)env_now_wall(boot->server->options.env),
         .is_held = boot->server->runtime->founders != NULL &&

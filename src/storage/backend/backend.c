@@ -11,9 +11,6 @@
 /* Rows of this many bytes are a batch, too: what waits in memory stays small beside the log, and a
  * nearly full disk takes it in parts. */
 #define BATCH_BYTES ((uint64_t)4 << 20)
-/* When it is reached, writes wait for the commit in flight: up to 0.25 s at 125 MB/s, 1.6 s at 20 MB/s.
- * Commits are then some 16 MB each, so that two syncs of 25 ms take little of the throughput. */
-#define PENDING_BYTES_MAX ((uint64_t)32 << 20)
 /* Time for an error response to reach the socket. Reads stay verified meanwhile. */
 #define EXIT_DELAY_NS (100 * NS_PER_MS)
 #define FREE_SLICE 16384 /* rows let go of at once: a full batch, some 0.2 ms */
@@ -361,7 +358,7 @@ FALLIBLE backend_open(const struct backend_options *options, struct backend **ou
     }
     backend->commit_limit = UINT64_MAX;
     if (backend->options.pending_bytes_max == 0) {
-        backend->options.pending_bytes_max = PENDING_BYTES_MAX;
+        backend->options.pending_bytes_max = BACKEND_PENDING_BYTES_MAX;
     }
     list_init(&backend->batches);
     list_init(&backend->waiters);
@@ -523,7 +520,7 @@ void backend_end(struct backend *backend, uint64_t index, uint64_t term)
 
 static uint64_t pending_max(const struct backend *backend)
 {
-    return backend->options.pending_bytes_max *
+    return backend->options.pending_bytes_max / (backend->is_memory_short ? 4 : 1) *
            (backend->was_ahead || backend->index > backend->commit_limit ? 2 : 1);
 }
 

@@ -65,6 +65,10 @@ enum backend_space {
     BACKEND_SPACE_OUT, /* the last commit did not fit: rows gather in memory */
 };
 
+/* At this size of the pending set, writes wait for the commit in flight: up to 0.25 s at 125 MB/s, 1.6 s at 20 MB/s.
+ * Commits are then some 16 MB each, so that two syncs of 25 ms take little of the throughput. */
+#define BACKEND_PENDING_BYTES_MAX ((uint64_t)32 << 20)
+
 struct bolt;
 struct backend_options {
     struct env *env;
@@ -75,7 +79,7 @@ struct backend_options {
     uint32_t deferral_ms; /* A trickle of keys and leases may wait this long instead; 0: never. */
     uint64_t quota_bytes; /* Nothing is deferred close to this size. */
     uint32_t batch_limit; /* ops in a batch; 0: 10000 */
-    uint64_t pending_bytes_max; /* for backend_is_congested(); 0: 32 MiB */
+    uint64_t pending_bytes_max; /* for backend_is_congested(); 0: BACKEND_PENDING_BYTES_MAX */
     bool saves_memory; /* A defragmentation uses small transactions, at the cost of more fsyncs. */
     bool no_sync;      /* --unsafe-no-fsync */
     bool lock_memory;  /* --memory-mlock */
@@ -227,6 +231,8 @@ void backend_force_commit(struct backend *backend, backend_done_fn *done, void *
 /* Keeps the changes of entries after `index` out of the file, because the WAL lacks them. Until they are committed, the
  * pending set may be twice as large. Lift the limit with UINT64_MAX, which is the default, before closing. */
 void backend_limit_commits(struct backend *backend, uint64_t index);
+/* While memory is short, the pending set has a quarter of its limit, and so has the memory of a commit. */
+void backend_note_memory(struct backend *backend, bool is_short);
 /* Forgets whom backend_force_commit() would call: for a stop that cannot wait for space. */
 void backend_forget_waiters(struct backend *backend);
 /* Commits what is pending, as far as there is room; on_space tells of a change. */

@@ -393,6 +393,14 @@ void backend_limit_commits(struct backend *backend, uint64_t index)
     backend__commit_maybe(backend);
 }
 
+void backend_note_memory(struct backend *backend, bool is_short)
+{
+    if (is_short != backend->is_memory_short) {
+        backend->is_memory_short = is_short;
+        backend__commit_maybe(backend); /* It may be congested now. */
+    }
+}
+
 mono_ns backend_commit_began(const struct backend *backend, uint64_t *bytes_out)
 {
     if (!backend->is_committing) {

@@ -145,6 +145,7 @@ struct backend {
     bool is_index_dirty;   /* index or term differ from what the last seal carried */
     uint64_t commit_limit; /* backend_limit_commits() */
     bool was_ahead;        /* of that limit, and the pending set has not shrunk since */
+    bool is_memory_short;  /* backend_note_memory() */
     uint64_t index;
     uint64_t term;
     struct backend_digest digest; /* as of now; the row has it as of `index` */
