@@ -126,7 +126,7 @@ TEST(memory_limit, a_leader_with_a_hung_database_appends_little)
     cluster_discard(&c);
 }
 
-/* These puts write no rows, so the pending set does not stop the backlog. */
+/* Puts with an absent lease write no rows, so the pending set does not stop the backlog. */
 TEST(memory_limit, a_follower_with_a_hung_wal_has_a_small_backlog)
 {
     struct cluster c;

@@ -22,7 +22,7 @@ struct backpressure {
     struct raft_message ack; /* the one that says most; it borrows nothing */
     bool is_paused;          /* as of the last iteration of the loop */
     mono_ns turned_at;       /* when that was */
-    raft_index applied;      /* then */
+    raft_index applied;      /* when memory was last checked */
     struct metric *paused_seconds;
     struct metric *withheld;
 };
