@@ -82,8 +82,9 @@ def post(member, path, token="", **body):
 
 
 def is_healthy(member):
+    """The client can raise an alarm of an undefined type over gRPC, which it cannot clear over JSON."""
     try:
-        return member.get("/health")[0] == 200
+        return member.get("/health?exclude=UNKNOWN")[0] == 200
     except OSError:
         return False
 
