@@ -1,18 +1,32 @@
 #include "api/v3rpc/contend.h"
 
 #include "api/v3rpc/check.h"
+#include "net/server/admission.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
 /* Compatibility: of a lease that is made for a caller without one. */
 #define SESSION_TTL_S 60
+/* A contender holds about 24 copies of its name, because its first Txn has seven. Admission reserves memory for twice
+ * the size of a request. */
+#define NAME_COST 12
 
 /* ---- errands -------------------------------------------------------------------------------- */
 
 void errand_init(struct errand *errand, struct grpc_call *call)
 {
     *errand = (struct errand){.call = call, .api = rpc__api(call)};
+}
+
+bool errand_admit(struct grpc_call *call, uint64_t bytes)
+{
+    struct errbuf why;
+    if (grpc_call_admit_more(call, bytes, &why)) {
+        return true;
+    }
+    rpc__finish(call, GRPC_RESOURCE_EXHAUSTED, why.text);
+    return false;
 }
 
 static void on_done(struct server_request *request)
@@ -58,6 +72,7 @@ static void submit(struct errand *errand, enum request_kind kind, const void *me
         /* The status must not wait for a leader, because it is how clients learn that there is none. */
         .is_serializable = request_type(kind)->way == REQUEST_AT_ONCE,
     };
+    admission_took(errand->api->options.admission, arena->used + errand->request.encoded.len);
     struct caller caller = rpc__caller(errand->call, &who);
     caller.is_prepaid = errand->is_prepaid;
     caller.is_counted = errand->has_granted;
@@ -115,10 +130,15 @@ void *errand_reply(struct errand *errand, const ProtobufCMessageDescriptor *type
     return reply;
 }
 
+static bool is_rejection(enum status status)
+{
+    return status == STATUS_LIMIT_EXCEEDED || status == STATUS_MEMORY_SHORT;
+}
+
 void errand_fail(struct errand *errand, enum status status)
 {
     struct grpc_call *call = errand->call;
-    if (status == STATUS_LIMIT_EXCEEDED) {
+    if (is_rejection(status)) {
         rpc__finish_request(&errand->request, call);
     } else if (status == STATUS_CANCELED || status == STATUS_DEADLINE_EXCEEDED ||
                status == STATUS_STOPPED || status == STATUS_NOT_SERVING) {
@@ -318,7 +338,7 @@ static bool goes_on(struct contender *c, enum status status)
     if (c->canceled == STATUS_OK && (status == STATUS_STOPPED || status == STATUS_NOT_SERVING)) {
         c->canceled = status;
     }
-    c->is_limited = status == STATUS_LIMIT_EXCEEDED;
+    c->is_limited = is_rejection(status);
     c->failure = c->is_limited ? c->errand.request.text : status_row(status)->text;
     give_up(c);
     return false;
@@ -499,18 +519,9 @@ static void entered(struct errand *errand, enum status status)
     }
     const Etcdserverpb__TxnResponse *reply =
         errand_reply(errand, &etcdserverpb__txn_response__descriptor);
-    if (!c->is_election) {
-        /* The uncontended way takes one request: the second answer is the holder. */
-        const Etcdserverpb__RangeResponse *owner = reply->responses[1]->response_range;
-        int64_t rev =
-            c->is_ours ? c->rev : reply->responses[0]->response_range->kvs[0]->create_revision;
-        if (owner->n_kvs == 0 || owner->kvs[0]->create_revision == rev) {
-            c->rev = rev;
-            win(c);
-            return;
-        }
-    }
-    if (c->is_ours) {
+    if (!c->is_election && reply->responses[1]->response_range->count == 1) {
+        win(c); /* An uncontended lock takes one request. */
+    } else if (c->is_ours) {
         look(c);
     } else {
         came_back(c, reply->responses[0]->response_range->kvs[0]);
@@ -537,9 +548,11 @@ static void enter(struct contender *c)
     errand_add_put(arena, txn, c->key, c->value, c->lease);
     add_range(arena, txn->failure, &txn->n_failure, without_values(range_key(arena, c->key)));
     if (!c->is_election) {
-        Etcdserverpb__RangeRequest *holder = without_values(errand_first_create(arena, c->prefix));
-        add_range(arena, txn->success, &txn->n_success, holder);
-        add_range(arena, txn->failure, &txn->n_failure, holder);
+        /* Another key under the prefix can have any length, and a write's reply cannot be refused. */
+        Etcdserverpb__RangeRequest *contenders = range_of(arena, c->prefix);
+        contenders->count_only = true;
+        add_range(arena, txn->success, &txn->n_success, contenders);
+        add_range(arena, txn->failure, &txn->n_failure, contenders);
     }
     errand_txn(&c->errand, txn, entered);
 }
@@ -578,6 +591,9 @@ static void on_stop(struct rpc_lasting *lasting, enum status why)
 void contend(struct contender *c, struct grpc_call *call, struct slice name, int64_t lease)
 {
     struct arena *arena = grpc_call_arena(call);
+    if (!errand_admit(call, NAME_COST * (uint64_t)name.len)) {
+        return;
+    }
     errand_init(&c->errand, call);
     grpc_call_set_data(call, c);
     c->prefix = errand_prefix(arena, name);

@@ -48,6 +48,9 @@ struct errand {
 };
 
 void errand_init(struct errand *errand, struct grpc_call *call);
+/* A call was admitted by the size of its own request, but its errands repeat parts of that, and those that clean up
+ * cannot be rejected. This admits `bytes` more before the first errand. Returns false if the call has been finished. */
+bool errand_admit(struct grpc_call *call, uint64_t bytes);
 /* The message is a generated struct in the call's arena. */
 typedef void errand_next_fn(struct errand *errand, enum status status);
 void errand_range(struct errand *errand, const Etcdserverpb__RangeRequest *range,
@@ -60,7 +63,7 @@ void errand_catch_up(struct errand *errand, errand_next_fn *next);
 /* Decodes the reply into the call's arena. */
 void *errand_reply(struct errand *errand, const ProtobufCMessageDescriptor *type);
 /* Ends the call as etcd's own client inside the server does: its error is a bare text, and gRPC
- * calls that Unknown. A rejection by a limit keeps its code. */
+ * calls that Unknown. A rejection by a limit or for lack of memory keeps its code. */
 void errand_fail(struct errand *errand, enum status status);
 #define ERRAND_NOT_LEADER "election: not leader"
 #define ERRAND_NO_LEADER "election: no leader"

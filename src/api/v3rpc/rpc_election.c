@@ -49,8 +49,8 @@ static void on_campaign(struct grpc_call *call, struct slice bytes)
 /* ---- Proclaim, Resign ------------------------------------------------------------------------ */
 
 /* False: refused, and the call is finished. */
-static bool has_leader(struct grpc_call *call, const V3electionpb__LeaderKey *leader,
-                       enum status status)
+static bool admit_leader(struct grpc_call *call, const V3electionpb__LeaderKey *leader,
+                         enum status status)
 {
     if (status != STATUS_OK) {
         rpc__finish_status(call, status);
@@ -60,7 +60,7 @@ static bool has_leader(struct grpc_call *call, const V3electionpb__LeaderKey *le
         rpc__finish(call, GRPC_UNKNOWN, ERRAND_NO_LEADER_FIELD);
         return false;
     }
-    return true;
+    return errand_admit(call, leader->key.len); /* The Txn has the key twice. */
 }
 
 static struct errand *errand_new(struct grpc_call *call)
@@ -94,7 +94,7 @@ static void on_proclaim(struct grpc_call *call, struct slice bytes)
     V3electionpb__ProclaimRequest *request = NULL;
     enum status status = rpc__start(call);
     if (!rpc__decode(call, arena, &v3electionpb__proclaim_request__descriptor, bytes, &request) ||
-        !has_leader(call, request->leader, status)) {
+        !admit_leader(call, request->leader, status)) {
         return;
     }
     struct slice key = pb_bytes(request->leader->key);
@@ -123,7 +123,7 @@ static void on_resign(struct grpc_call *call, struct slice bytes)
     V3electionpb__ResignRequest *request = NULL;
     enum status status = rpc__start(call);
     if (!rpc__decode(call, arena, &v3electionpb__resign_request__descriptor, bytes, &request) ||
-        !has_leader(call, request->leader, status)) {
+        !admit_leader(call, request->leader, status)) {
         return;
     }
     struct slice key = pb_bytes(request->leader->key);

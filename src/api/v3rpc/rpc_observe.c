@@ -221,7 +221,7 @@ static void on_answer(struct server_request *answered)
         free_when_idle(o);
         return;
     }
-    if (answered->status == STATUS_STOPPED) {
+    if (answered->status == STATUS_STOPPED || answered->status == STATUS_MEMORY_SHORT) {
         const struct status_row *row = status_row(answered->status);
         end(o, row->code, row->text);
         return;
@@ -331,6 +331,10 @@ static void on_message(struct grpc_call *call, struct slice bytes)
     }
     if (status != STATUS_OK) {
         rpc__finish_status(call, status);
+        return;
+    }
+    /* The range, the guard and the watcher each copy the name. */
+    if (!errand_admit(call, 2 * (uint64_t)request->name.len)) {
         return;
     }
     struct observer *o = NEW(struct observer);

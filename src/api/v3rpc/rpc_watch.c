@@ -521,6 +521,7 @@ static void create(struct watch_call *w, const Etcdserverpb__WatchCreateRequest 
             w->resume_revision = from;
         }
         limit_stream_add_watcher(&w->limit);
+        admission_took(w->watch->api->options.admission, request.key.len + request.range_end.len);
         if (request.start_revision > w->highest_start) {
             w->highest_start = request.start_revision;
             w->highest_start_id = reply.id;

@@ -326,15 +326,29 @@ static bool inflate_message(struct grpc_call *call, struct grpc_frame *frame)
     return true;
 }
 
-/* Counts `bytes` for the call's requests. False: refused. */
-static bool admit(struct grpc_call *call, uint64_t bytes)
+static bool try_admit(struct grpc_call *call, uint64_t bytes, struct errbuf *why)
 {
     const struct http_options *options = &call->server->options;
     enum admission_class class =
         options->admission_of == NULL ? ADMISSION_VITAL : options->admission_of(call->method);
+    if (!admission_hold(options->admission, class, call->admitted, bytes, why)) {
+        return false;
+    }
+    call->admitted = bytes;
+    return true;
+}
+
+bool grpc_call_admit_more(struct grpc_call *call, uint64_t bytes, struct errbuf *why)
+{
+    ASSERT(call->has_message && !is_streaming_in(call));
+    return try_admit(call, call->admitted + bytes, why);
+}
+
+/* Counts `bytes` for the call's requests. False: refused. */
+static bool admit(struct grpc_call *call, uint64_t bytes)
+{
     struct errbuf why;
-    if (admission_hold(options->admission, class, call->admitted, bytes, &why)) {
-        call->admitted = bytes;
+    if (try_admit(call, bytes, &why)) {
         return true;
     }
     refuse(call, 0, GRPC_RESOURCE_EXHAUSTED, "%s", why.text);

@@ -105,6 +105,7 @@ def lock_session(at):
     c.wait_keys(2, b"a/", b"a0")
     third = c.start("Lock/Lock", lock(b"a", 9))
     c.wait_keys(3, b"a/", b"a0")
+    say(c.call("Lock/Lock", lock(b"a", 7)))  # held already, and others wait
     say(c.keys())
     say(c.call("Lock/Unlock", message(f1=b"a/7")))
     say(c.result(second))

@@ -3,6 +3,7 @@ import contextlib
 import gzip
 import os
 import resource
+import signal
 import socket
 import ssl
 import threading
@@ -17,6 +18,8 @@ MIB = 1 << 20
 LIMIT = 64 * MIB
 OVERSHOOT = 20 * MIB  # docs/reference/limits.md
 CLOSED_WINDOWS = PREFACE + settings((4, 0))
+LOCK = "v3lockpb.Lock/Lock"
+ELECTION = "v3electionpb.Election"
 WATCH = "etcdserverpb.Watch/Watch"
 TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 TLS.check_hostname, TLS.verify_mode = False, ssl.CERT_NONE
@@ -158,6 +161,54 @@ def reads_that_are_all_admitted_before_the_first_one_runs():
         member.client.put_all((b"k%0250d/x" % i, b"") for i in range(1000))
         member.send(calls("etcdcpb.Space/Prefixes", [field(1, b"k") + field(2, b"l") + field(4, 1)] * 400))
         member.await_refusal()
+
+
+def flood_with_long_names(method, request):
+    """A paused member reads many requests in one iteration, as a busy one does. Each connection sends what its socket takes."""
+    with Member() as member:
+        equal(member.client.call("/etcdserverpb.Lease/LeaseGrant", field(1, 600) + field(2, 1))[0], "OK")
+        member.server.process.send_signal(signal.SIGSTOP)
+        try:
+            for number in range(40):
+                connection = member.enter_context(socket.create_connection(("127.0.0.1", member.server.port)))
+                connection.setblocking(False)
+                connection.send(CLOSED_WINDOWS + calls(method, [request(b"%08d%08d" % (number, i) + bytes(8000)) for i in range(100)]))
+        finally:
+            member.server.process.send_signal(signal.SIGCONT)
+        member.await_refusal()
+
+
+@test
+def locks_with_long_names():
+    flood_with_long_names(LOCK, lambda name: field(1, name))
+
+
+@test
+@long_tier
+def other_calls_with_long_names():
+    flood_with_long_names(LOCK, lambda name: field(1, name) + field(2, 1))
+    flood_with_long_names(f"{ELECTION}/Campaign", lambda name: field(1, name))
+    for method in "Proclaim", "Resign":
+        flood_with_long_names(f"{ELECTION}/{method}", lambda name: field(1, field(2, name)))
+
+
+@test
+def locks_behind_a_long_key():
+    with Member() as member:
+        member.put(b"l/" + bytes(MIB), b"")
+        member.send(calls(LOCK, [field(1, b"l")] * 200))
+        member.await_watchers(200)
+
+
+@test
+def elections_report_a_lack_of_memory_as_such():
+    with Member() as member:
+        member.put(b"e/1", bytes(MIB))
+        member.send(calls(f"{ELECTION}/Leader", [field(1, b"e")] * 100))
+        member.await_refusal()
+        equal(member.client.call(f"/{ELECTION}/Leader", field(1, b"e"))[0], "RESOURCE_EXHAUSTED")
+        observer = member.client.channel.unary_stream(f"/{ELECTION}/Observe")(field(1, b"e"), timeout=30)
+        equal(observer.code().name, "RESOURCE_EXHAUSTED")
 
 
 @test
