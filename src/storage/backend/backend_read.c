@@ -220,6 +220,7 @@ static void part_done(struct job *job)
     if (read->list.count >= SLOW_ROWS_MIN && part->count > 0 &&
         part->took_ns > part->count * SLOW_ROW_NS) {
         read->readers->slow_until = env_now_mono(backend->options.env) + SLOW_NS;
+        bolt_forget_cached(backend->db); /* Pages that count as cached may have been evicted. */
     }
     backend->reader_rows += part->read_count;
     backend_snapshot_end(backend, &part->tx);

@@ -5,6 +5,8 @@
  * the kernel may evict a page at any time. A read then waits as it would without this file. */
 #include "storage/bolt/bolt_priv.h"
 
+#include "base/mem.h"
+
 /* All threads share a direct-mapped table. A slot has a bit for each of 32 units, and above them a tag of their
  * position and the epoch. */
 #define SLOT_UNITS 32
@@ -40,6 +42,18 @@ bool bolt__is_cached(struct bolt_tx *tx, uint64_t offset, uint64_t len)
     return true;
 }
 
+/* Brings bytes into the page cache. Advice would not do: the kernel may ignore it, as it does on a busy FUSE file system,
+ * and the page fault that follows reads 128 KiB or more. */
+static FALLIBLE load(struct bolt_tx *tx, uint64_t offset, size_t len)
+{
+    struct errbuf why = {0};
+    ASSERT(len <= BOLT_COPY_MAX || len == tx->db->page_size);
+    uint8_t *unused = mem_alloc(len);
+    enum err err = file_pread_all(tx->db->file, unused, len, offset, &why);
+    mem_free(unused);
+    return err == ERR_OK ? ERR_OK : bolt__tx_error(tx, err, "%s", why.text);
+}
+
 FALLIBLE bolt__page_fetch(struct bolt_tx *tx, uint64_t pgno, size_t guess)
 {
     TRY(bolt__check_bounds(tx, pgno));
@@ -54,11 +68,11 @@ FALLIBLE bolt__page_fetch(struct bolt_tx *tx, uint64_t pgno, size_t guess)
         if (guess > fetched && guess <= BOLT_COPY_MAX && offset + guess <= bolt_tx_size(tx)) {
             fetched = guess;
         }
-        file_map_fetch(tx->db->file, page, fetched);
+        TRY(load(tx, offset, fetched));
     }
     TRY(bolt__page_length(tx, pgno, page, &len));
     if (len > fetched && len <= BOLT_COPY_MAX && !bolt__is_cached(tx, offset, len)) {
-        file_map_fetch(tx->db->file, page, len);
+        TRY(load(tx, offset, len));
     }
     return ERR_OK;
 }

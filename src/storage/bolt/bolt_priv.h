@@ -386,8 +386,8 @@ void bolt__pages_drop(struct bolt_tx *tx);
 #define BOLT_COPY_MAX ((size_t)64 << 10)
 FALLIBLE bolt__page_copy(struct bolt_tx *tx, uint64_t pgno, uint8_t **buffer, size_t *cap,
                          struct bolt_page *out);
-/* Starts reading what the page cache lacks of a page, unless that is longer than BOLT_COPY_MAX. `guess` is its probable
- * length in bytes. It may wait for the disk. */
+/* Reads a page into the page cache, unless it is there or longer than BOLT_COPY_MAX. `guess` is its probable length in
+ * bytes. It may wait for the disk. */
 FALLIBLE bolt__page_fetch(struct bolt_tx *tx, uint64_t pgno, size_t guess);
 bool bolt__is_cached(struct bolt_tx *tx, uint64_t offset, uint64_t len);
 /* ERR_AGAIN: the transaction does not wait, and `len` bytes from the page on are not all cached. */

@@ -124,26 +124,29 @@ TEST(bolt_walk, values_longer_than_a_page)
     bolt_close(&db);
 }
 
-/* A page cache that holds exactly what was fetched. */
+/* A page cache that holds exactly what was read. */
 static struct {
-    const uint8_t *map;
+    bool is_broken;
     bool has_unit[1024];
     unsigned reads;
 } cache;
 
-static void fetch_into_cache(struct file *file, const uint8_t *base, uint64_t len)
+static enum err read_into_cache(struct file *file, void *data, size_t len, uint64_t offset,
+                                size_t *n_out, struct errbuf *why)
 {
-    size_t offset = (size_t)(base - cache.map);
+    if (cache.is_broken) {
+        return errf(why, ERR_IO, "the sector is unreadable");
+    }
     cache.reads++;
     for (size_t unit = offset / FILE_CACHE_UNIT; unit * FILE_CACHE_UNIT < offset + len; unit++) {
         cache.has_unit[unit] = true;
     }
+    return posix_disk()->ops->pread(file, data, len, offset, n_out, why);
 }
 
 static uint64_t look_into_cache(struct file *file, struct slice map, uint64_t offset)
 {
     uint64_t bits = 0;
-    cache.map = map.data;
     for (unsigned i = 0; i < 64; i++) {
         bits |= (uint64_t)cache.has_unit[offset / FILE_CACHE_UNIT + i] << i;
     }
@@ -163,7 +166,8 @@ TEST(bolt_walk, a_cold_row_is_fetched_once_and_then_found_without_waiting)
     put_rows(db, 0, 1, 200, slice_of(value, sizeof(value)));
     struct bolt_tx *tx = enter(db, walk);
     assert_int_equal(bolt_bucket(bolt_root(tx), NAME, &bucket), ERR_OK);
-    ops.map_fetch = fetch_into_cache;
+    ops.map_fetch = NULL; /* The kernel may ignore advice. */
+    ops.pread = read_into_cache;
     ops.cached = look_into_cache;
     for (int i = 0; i < 200; i += 7) {
         char key[16];
@@ -183,6 +187,11 @@ TEST(bolt_walk, a_cold_row_is_fetched_once_and_then_found_without_waiting)
             assert_in_range(cache.reads, !is_cached, is_cached ? 0 : 4);
         }
     }
+    memset(&cache, 0, sizeof(cache));
+    cache.is_broken = true;
+    bolt_forget_cached(db);
+    assert_int_equal(find(walk, 0, &got), ERR_IO);
+    assert_non_null(strstr(bolt_tx_why(tx), "the sector is unreadable"));
     bolt_walk_free(&walk);
     bolt_read_end(&tx);
     bolt_close(&db);
