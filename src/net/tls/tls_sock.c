@@ -534,18 +534,19 @@ struct cursor {
     size_t skip; /* Bytes from the start of `iov`; they may span several elements. */
 };
 
-/* Copies up to one record, and advances the cursor. */
-static size_t gather(struct cursor *from, uint8_t *out)
+/* Copies up to one record and up to `room` bytes, and advances the cursor. */
+static size_t gather(struct cursor *from, uint8_t out[RECORD_LEN], size_t room)
 {
+    size_t max = room < RECORD_LEN ? room : RECORD_LEN;
     size_t len = 0;
-    while (from->iov < from->end && len < RECORD_LEN) {
+    while (from->iov < from->end && len < max) {
         if (from->skip >= from->iov->len) {
             from->skip -= from->iov->len;
             from->iov++;
             continue;
         }
         size_t part = from->iov->len - from->skip;
-        part = part < RECORD_LEN - len ? part : RECORD_LEN - len;
+        part = part < max - len ? part : max - len;
         memcpy(out + len, (const uint8_t *)from->iov->data + from->skip, part);
         len += part;
         from->skip += part;
@@ -565,7 +566,7 @@ static bool encrypt_batch(struct tls_sock *sock, struct cursor *from, struct bat
     }
     batch->len = 0;
     sock->batch = batch;
-    while (is_ok && *len_out < BATCH_LEN && (len = gather(from, record)) > 0) {
+    while (is_ok && (len = gather(from, record, BATCH_LEN - *len_out)) > 0) {
         size_t put = 0;
         is_ok = SSL_write_ex(sock->ssl, record, len, &put) == 1 && put == len;
         *len_out += len;

@@ -4,8 +4,9 @@
 
 #include "net/tls/tls_priv.h"
 
-/* Encrypted in one go before it is handed to the socket. */
-#define BATCH_LEN ((size_t)64 * 1024)
+/* Encrypted in one go before it is handed to the socket. With its overhead it fits into one offloaded TCP segment, which
+ * has a little less than 64 KiB; a remainder would take a packet of its own. */
+#define BATCH_LEN ((size_t)63 * 1024)
 #define BATCH_OVERHEAD 512 /* The headers and tags of a batch; any excess goes to `out`. */
 
 enum stage {
