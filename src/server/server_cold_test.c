@@ -172,11 +172,11 @@ static void evict(struct pair *p)
     memset(cache.bits, 0, sizeof(cache.bits));
 }
 
-static void pair_open(struct pair *p, uint64_t seed)
+/* Takes `disk`, which is the cold member's. */
+static void pair_open_on(struct pair *p, uint64_t seed, struct disk *disk)
 {
     Etcdserverpb__LeaseGrantRequest grant = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
     RangeRequest get = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    struct disk *disk = sim_disk_new();
     *p = (struct pair){.config = world_config("100000")};
     sim_rng_init(&p->rng, seed);
     memset(&cache, 0, sizeof(cache));
@@ -201,6 +201,11 @@ static void pair_open(struct pair *p, uint64_t seed)
     ask_both(p, REQUEST_RANGE, &get.base); /* The first miss turns looking ahead on. */
     assert_true(backend_is_cold(p->cold.w.server->machine->backend));
     assert_false(backend_is_cold(p->warm.w.server->machine->backend));
+}
+
+static void pair_open(struct pair *p, uint64_t seed)
+{
+    pair_open_on(p, seed, sim_disk_new());
 }
 
 static void side_close(struct side *side)
@@ -322,18 +327,92 @@ TEST(server_cold, no_request_makes_the_loop_wait_for_the_disk)
     pair_close(&p);
 }
 
+static RangeRequest list_all(void)
+{
+    RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    request.key = pb_binary(SLICE("k"));
+    request.range_end = pb_binary(SLICE("l"));
+    return request;
+}
+
+static const struct env_ops *real_env_ops;
+
+/* Within a job, a second passes between any two readings. */
+static mono_ns slow_job_clock(struct env *env)
+{
+    static uint64_t readings;
+    return real_env_ops->now_mono(env) + (cache.is_in_job ? ++readings * NS_PER_SEC : 0);
+}
+
+/* A page that wrongly counts as cached is read by a page fault, with many others around it. */
+TEST(server_cold, a_slow_list_discards_what_was_known_of_the_page_cache)
+{
+    struct pair p;
+    struct slice row;
+    RangeRequest request = list_all();
+    struct disk *disk = sim_disk_new();
+    sim_disk_allow_maps(disk);
+    pair_open_on(&p, 9, disk);
+    struct backend *backend = p.cold.w.server->machine->backend;
+    const struct revision first = {.main = 2};
+    cache.keeps_nothing = true;
+    real_env_ops = p.cold.w.env->ops;
+    struct env_ops slow = *real_env_ops;
+    slow.now_mono = slow_job_clock;
+    for (int is_slow = 0; is_slow < 2; is_slow++) {
+        pass(&p.cold.w, 25);
+        memset(cache.bits, 0xff, sizeof(cache.bits));
+        assert_int_equal(backend_try_row(backend, first, &row), ERR_OK);
+        memset(cache.bits, 0, sizeof(cache.bits));
+        p.cold.w.env->ops = is_slow ? &slow : real_env_ops;
+        ask_both(&p, REQUEST_RANGE, &request.base);
+        p.cold.w.env->ops = real_env_ops;
+        assert_int_equal(backend_try_row(backend, first, &row), is_slow ? ERR_AGAIN : ERR_OK);
+    }
+    pair_close(&p);
+}
+
+static void note_wake(void *is_woken)
+{
+    *(bool *)is_woken = true;
+}
+
+TEST(server_cold, a_list_reads_far_ahead_only_after_its_first_batch)
+{
+    struct pair p;
+    struct reply_piece piece;
+    bool is_woken = false;
+    RangeRequest request = list_all();
+    pair_open(&p, 10);
+    const struct read_ahead_pool *pool = p.cold.w.server->requests->read_ahead;
+    struct call *call = call_new(REQUEST_RANGE, &request.base);
+    const struct reply_source *source = &call->request.source;
+    call->request.takes_source = true;
+    assert_int_equal(call_wait(&p.cold.w, call_submit(&p.cold.w, call)), STATUS_OK);
+    while (!is_woken) {
+        assert_int_equal(source->next(source->ctx, 100, &piece), ERR_AGAIN);
+        assert_true(source->wait(source->ctx, note_wake, &is_woken));
+        assert_true(read_ahead_pool_bytes(pool) <= 128 << 10);
+        loop_turn(p.cold.w.loop, true);
+    }
+    assert_int_equal(source->next(source->ctx, 100, &piece), ERR_OK);
+    assert_in_range(read_ahead_pool_bytes(pool), 512 << 10, 1 << 20);
+    piece.release(piece.ctx);
+    source->close(source->ctx);
+    call_free(call);
+    pair_close(&p);
+}
+
 TEST(server_cold, keys_only_reads_no_row_and_has_the_lease)
 {
     struct pair p;
-    RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    RangeRequest request = list_all();
     struct buf replies[2] = {0};
     Etcdserverpb__RangeResponse *decoded[2];
     struct arena arena;
     unsigned leased = 0;
     pair_open(&p, 2);
     arena_init(&arena);
-    request.key = pb_binary(SLICE("k"));
-    request.range_end = pb_binary(SLICE("l"));
     uint64_t rows = cold_stats(&p).reader_rows;
     for (size_t i = 0; i < 2; i++) {
         request.keys_only = i == 0;

@@ -9,9 +9,9 @@
 #define WINDOW_MIN ((size_t)32 << 10)
 #define WINDOW_FIRST ((size_t)128 << 10)
 #define WINDOW_MAX ((size_t)1 << 20)
-#define BATCH_MAX ((size_t)256 << 10)
+#define BATCH_MAX (WINDOW_MAX / 2)
 /* The allocator would return buffers of BATCH_MAX to the system, and fault them in again. */
-#define SPARES_MAX 8
+#define SPARES_MAX 4
 
 struct read_ahead_pool {
     size_t refs; /* the owner's and the batches' */
@@ -78,6 +78,11 @@ void read_ahead_pool_tick(struct read_ahead_pool *pool)
         free_spares(pool);
     }
     pool->is_used = false;
+}
+
+static bool is_in_demand(const struct read_ahead_pool *pool)
+{
+    return pool->bytes >= READ_AHEAD_BYTES_MAX / 4;
 }
 
 static struct batch *batch_new(struct read_ahead_pool *pool, size_t cap)
@@ -150,7 +155,7 @@ uint8_t *read_ahead_begin(struct read_ahead *ahead, uint64_t left, size_t *room_
 {
     bool is_short = ahead->pool->bytes >= READ_AHEAD_BYTES_MAX / 2;
     size_t window = is_short ? WINDOW_MIN : ahead->window;
-    size_t cap = (size_t)budget_least(budget_least(window / 2, BATCH_MAX), left);
+    size_t cap = (size_t)budget_least(window / 2, left);
     if (cap == 0 || ahead->bytes + cap > window ||
         ahead->pool->bytes + cap > READ_AHEAD_BYTES_MAX) {
         return NULL;
@@ -172,11 +177,21 @@ void read_ahead_wake(struct read_ahead *ahead)
     }
 }
 
+/* The window grows only after a wait has ended, because by then the backend knows whether the disk is involved. Until then
+ * it reads a batch on one thread. Only the buffers of the largest window are reused, so the steps between are skipped. */
+static void grow_if_awaited(struct read_ahead *ahead)
+{
+    if (ahead->wake != NULL && ahead->window < WINDOW_MAX) {
+        ahead->window = is_in_demand(ahead->pool) ? 2 * ahead->window : WINDOW_MAX;
+    }
+}
+
 static void on_batch_read(void *ctx)
 {
     struct batch *batch = ctx;
     batch->read = NULL;
     if (batch->owner != NULL && batch == first_batch(batch->owner)) {
+        grow_if_awaited(batch->owner);
         read_ahead_wake(batch->owner);
     }
     batch_unref(batch);
@@ -217,8 +232,7 @@ bool read_ahead_take(struct read_ahead *ahead, size_t want, struct reply_piece *
         let_go(ahead, batch);
         bool is_receiver_slow = !list_empty(&ahead->batches) &&
                                 CONTAINER_OF(ahead->batches.prev, struct batch, link)->read == NULL;
-        if (is_receiver_slow && ahead->window > WINDOW_FIRST &&
-            ahead->pool->bytes >= READ_AHEAD_BYTES_MAX / 4) {
+        if (is_receiver_slow && ahead->window > WINDOW_FIRST && is_in_demand(ahead->pool)) {
             ahead->window /= 2;
         }
     }
@@ -230,9 +244,6 @@ bool read_ahead_wait(struct read_ahead *ahead, void (*wake)(void *arg), void *ar
     const struct batch *batch = first_batch(ahead);
     if (batch == NULL || batch->read == NULL) {
         return false;
-    }
-    if (ahead->wake == NULL && ahead->window < WINDOW_MAX) {
-        ahead->window *= 2;
     }
     ahead->wake = wake;
     ahead->wake_arg = arg;
