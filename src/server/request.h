@@ -87,6 +87,7 @@ enum request_state {
 struct server_request {
     /* Set by the caller. */
     enum request_kind kind;
+    uint32_t assured_len;     /* A read with a shorter reply is not rejected for lack of memory. */
     bool is_serializable : 1; /* reads: answer from local state at once */
     bool takes_source : 1;    /* a large reply may come as `source` */
     bool needs_leader : 1;    /* STATUS_NO_LEADER rather than a long wait for one */

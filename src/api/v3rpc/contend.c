@@ -11,6 +11,8 @@
 /* A contender holds about 24 copies of its name, because its first Txn has seven. Admission reserves memory for twice
  * the size of a request. */
 #define NAME_COST 12
+/* A reply that has one key and no value is at most so much longer than the key. */
+#define REPLY_OVERHEAD 256
 
 /* ---- errands -------------------------------------------------------------------------------- */
 
@@ -59,6 +61,7 @@ static void submit(struct errand *errand, enum request_kind kind, const void *me
     errand->next = next;
     errand->request = (struct server_request){
         .kind = kind,
+        .assured_len = errand->assured_len,
         .message = message,
         .encoded = request_is_write(kind) ? pb_encode_arena(message, arena) : SLICE_EMPTY,
         .arena = arena,
@@ -445,15 +448,21 @@ static void looked(struct errand *errand, enum status status)
     }
     const Etcdserverpb__RangeResponse *reply =
         errand_reply(errand, &etcdserverpb__range_response__descriptor);
-    if (reply->n_kvs > 0) {
+    struct errbuf why;
+    if (reply->n_kvs == 0) {
+        errand_range(errand, without_values(range_key(arena_of(c), c->key)), checked);
+    } else if (admission_has_memory(errand->api->options.admission, ADMISSION_READ, &why)) {
         wait_for(c, pb_bytes(reply->kvs[0]->key), reply->header->revision);
-        return;
+    } else { /* The call keeps every reply, and there can be any number of predecessors. */
+        c->is_limited = true;
+        c->failure = arena_strndup(arena_of(c), why.text, strlen(why.text));
+        give_up(c);
     }
-    errand_range(errand, without_values(range_key(arena_of(c), c->key)), checked);
 }
 
 static void look(struct contender *c)
 {
+    c->errand.assured_len = (uint32_t)c->key.len + REPLY_OVERHEAD;
     errand_range(&c->errand, predecessor(arena_of(c), c->prefix, c->rev), looked);
 }
 

@@ -14,6 +14,9 @@
  * A canceled waiter deletes its key before the call is finished; unless the server stops: then the
  * client may come again with its lease, and keeps its place.
  *
+ * Lack of memory ends only a contender that has a predecessor. Once it is first, another call with the same lease
+ * may have won with its key, so it must not give that up.
+ *
  * A waiter whose user is deleted or loses the permission fails immediately. If it may no longer delete its
  * key, the key stays until its lease expires, which that user cannot renew any more.
  *
@@ -43,6 +46,7 @@ struct errand {
     bool is_out;      /* the server has it */
     bool is_prepaid;  /* Limits have admitted its Txn, and do not reject what follows from it. */
     bool has_granted; /* It has created a lease for its call. */
+    uint32_t assured_len; /* For its reads; see struct server_request. */
     /* Called with the answer, or with the status that the request was refused with. */
     void (*next)(struct errand *errand, enum status status);
 };

@@ -23,7 +23,7 @@ bool server__lacks_memory(struct server *server, struct server_request *request,
 {
     struct errbuf why;
     enum admission_class class =
-        request->who.is_member
+        request->who.is_member || reply_len < request->assured_len
             ? ADMISSION_VITAL
             : (reply_len >= ADMISSION_REPLY_BULK ? ADMISSION_BULK : ADMISSION_READ);
     if (admission_has_memory(server->options.admission, class, &why)) {

@@ -201,6 +201,36 @@ def locks_behind_a_long_key():
 
 
 @test
+def only_a_waiter_with_a_predecessor_fails_for_lack_of_memory():
+    member = Member()  # It never recovers, because the key index takes the memory.
+    member.is_over.set()
+    client, waiters = member.client, {}
+
+    def lock(lease):
+        return client.channel.unary_unary(f"/{LOCK}").future(field(1, b"l") + field(2, lease), timeout=60)
+
+    def is_full():
+        for _ in range(50):
+            client.kv("Put", put_request(b"z" + os.urandom(30000)))
+        time.sleep(0.1)
+        return client.kv("Range", range_request(b"none"))[0] == "RESOURCE_EXHAUSTED"
+
+    for lease in 1, 2, 3, 4:
+        equal(client.call("/etcdserverpb.Lease/LeaseGrant", field(1, 600) + field(2, lease))[0], "OK")
+        waiters[lease] = lock(lease)
+        wait_until(lambda lease=lease: b"l/%d" % lease in client.kv("Range", range_request(b"l/", b"l0"))[2], "its key")
+    retry = lock(2)
+    member.await_watchers(4)
+    wait_until(lambda: all(is_full() for _ in range(10)), "reads stay rejected", 45)
+    equal(client.kv("DeleteRange", delete_request(b"l/3"))[0], "OK")
+    equal(waiters[4].code().name, "RESOURCE_EXHAUSTED")
+    equal(client.kv("DeleteRange", delete_request(b"l/1"))[0], "OK")
+    equal([waiters[2].code().name, retry.code().name], ["OK", "OK"])
+    client.close()
+    member.server.stop()
+
+
+@test
 def elections_report_a_lack_of_memory_as_such():
     with Member() as member:
         member.put(b"e/1", bytes(MIB))
