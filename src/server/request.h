@@ -87,7 +87,6 @@ enum request_state {
 struct server_request {
     /* Set by the caller. */
     enum request_kind kind;
-    uint32_t assured_len;     /* A read with a shorter reply is not rejected for lack of memory. */
     bool is_serializable : 1; /* reads: answer from local state at once */
     bool takes_source : 1;    /* a large reply may come as `source` */
     bool needs_leader : 1;    /* STATUS_NO_LEADER rather than a long wait for one */
@@ -156,6 +155,8 @@ struct server_request {
     /* The answer: when status is STATUS_OK the encoded response message, or, with a fill function,
      * its source. */
     enum status status;
+    /* Set by the caller: a read with a shorter reply is not rejected for lack of memory. Here it fills a gap. */
+    uint32_t assured_len;
     int64_t revision;                  /* that a write has made; 0: no key has changed */
     const struct txn_summary *summary; /* in the arena, or NULL: see machine_done.summary */
     const char *text; /* replaces the text of the status, or is NULL; in the arena */
