@@ -6,8 +6,8 @@
  * the bytes. Records have TLS's size and cipher, AES-128-GCM. Two child processes are the other ends of the
  * loopback connections, and their time does not count. It prints the CPU time per request in microseconds.
  *
- * A second number adds the time to read and checksum BYTES_FROM_FILE at a random place in a cached file. That is
- * the floor of a server that verifies whole leaves of the database and does not keep the file resident. */
+ * A second number adds the time to copy BYTES_OUT from a random leaf of a mapped file, and to checksum its blocks.
+ * A leaf has two such rows in BYTES_FROM_FILE. That is the floor of a server that verifies what it sends. */
 #include <arpa/inet.h>
 #include <fcntl.h>
 #include <isa-l/crc.h>
@@ -15,6 +15,8 @@
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
 #include <time.h>
@@ -25,6 +27,8 @@
 #define RECORDS 16
 #define TRANSFER (RECORDS * RECORD)
 #define SYNC_BYTES (1 << 20)
+#define BLOCK 4096
+#define LEAF_HEAD 64
 
 static unsigned char plain[SYNC_BYTES];
 static unsigned char sealed[RECORDS][RECORD + TAG];
@@ -96,19 +100,38 @@ static double cpu_us(void)
     return (double)now.tv_sec * 1e6 + (double)now.tv_nsec / 1e3;
 }
 
-/* Fills the file with `count` leaves, and returns the CPU time of reading as many at random. */
-static double read_leaves_us(int file, long count, long len)
+/* Copies the row at `from`. Its blocks are verified, and so is the first, which has the leaf's elements. */
+static void copy_row(unsigned char *leaf, long from, long len)
 {
-    check(len <= SYNC_BYTES && ftruncate(file, 0) == 0, "truncate");
-    for (long at = 0; at < count * len; at += SYNC_BYTES) {
+    memcpy(plain, leaf + from, (size_t)len);
+    for (long at = 0; at < from + len; at += BLOCK) {
+        if (at == 0 || at + BLOCK > from) {
+            check(crc32_iscsi(leaf + at, BLOCK, 0) == 0, "checksum"); /* The file holds zeros. */
+        }
+    }
+}
+
+/* Fills the file with `count` rows, and returns the CPU time of copying each, in scattered order. */
+static double copy_rows_us(int file, long count, long row_len, long leaf_len)
+{
+    long size = (count + 1) / 2 * leaf_len;
+    check(2 * row_len + LEAF_HEAD <= leaf_len && leaf_len % BLOCK == 0 && row_len <= SYNC_BYTES,
+          "the size of a leaf");
+    check(ftruncate(file, 0) == 0, "truncate");
+    memset(plain, 0, sizeof(plain));
+    for (long at = 0; at < size; at += SYNC_BYTES) {
         check(pwrite(file, plain, SYNC_BYTES, at) == SYNC_BYTES, "fill");
     }
+    unsigned char *map = mmap(NULL, (size_t)size, PROT_READ, MAP_SHARED | MAP_POPULATE, file, 0);
+    check(map != MAP_FAILED, "mmap");
     double began = cpu_us();
-    for (long i = 0; len > 0 && i < count; i++) {
-        check(pread(file, plain, (size_t)len, i * 7919 % count * len) == len, "read");
-        check(crc32_iscsi(plain, (int)len, 0) == 0, "checksum"); /* The file holds zeros. */
+    for (long i = 0; i < count; i++) {
+        long row = i * 7919 % count;
+        copy_row(map + row / 2 * leaf_len, LEAF_HEAD + row % 2 * row_len, row_len);
     }
-    return cpu_us() - began;
+    double took = cpu_us() - began;
+    check(munmap(map, (size_t)size) == 0, "munmap");
+    return took;
 }
 
 static long number(const char *text)
@@ -156,7 +179,8 @@ int main(int argc, char **argv)
         }
     }
     double moving_us = cpu_us() - began;
-    double reading_us = read_leaves_us(file, count, number(argv[6]));
+    long leaf_len = number(argv[6]);
+    double reading_us = leaf_len == 0 ? 0 : copy_rows_us(file, count, each[1], leaf_len);
     printf("%.3f %.3f\n", moving_us / (double)count, (moving_us + reading_us) / (double)count);
     check(close(output) == 0 && close(input) == 0 && close(file) == 0, "close");
     while (wait(NULL) > 0) {
