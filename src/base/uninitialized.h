@@ -9,4 +9,9 @@
 #define UNINITIALIZED
 #endif
 
+/* Declares an empty struct errbuf on the path of each request, without zeroing all of it. */
+#define EMPTY_ERRBUF(name)                                                                         \
+    UNINITIALIZED struct errbuf name;                                                              \
+    (name).text[0] = '\0'
+
 #endif

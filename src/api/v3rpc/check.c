@@ -310,12 +310,12 @@ static enum status check_writes(RequestOp **ops, size_t count, struct arena *are
 
 static enum status check_branch(RequestOp **ops, size_t count)
 {
-    struct writes writes = {0};
-    struct arena arena;
     if (count == 0 ||
         (count == 1 && ops[0]->request_case != ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN)) {
         return STATUS_OK; /* a conflict takes two operations */
     }
+    struct writes writes = {0};
+    struct arena arena;
     arena_init(&arena);
     enum status status = check_writes(ops, count, &arena, &writes);
     writes_fini(&writes);

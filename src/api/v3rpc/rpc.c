@@ -7,6 +7,7 @@
 
 #include "api/v3rpc/check.h"
 #include "base/text/utf8.h"
+#include "base/uninitialized.h"
 #include "net/json_gateway/gateway.h"
 
 #include "etcdc.pb-c.h"
@@ -267,7 +268,7 @@ void rpc__finish_request(const struct server_request *request, struct grpc_call 
 
 bool rpc__admit_report(struct grpc_call *call, uint64_t len)
 {
-    struct errbuf why;
+    EMPTY_ERRBUF(why);
     if (grpc_call_method(call)->is_write || rpc__method(call)->spec.admission != ADMISSION_VITAL ||
         grpc_call_admit_report(call, len, &why)) {
         return true;
@@ -333,7 +334,7 @@ enum status rpc__start(struct grpc_call *call)
 bool rpc__decode(struct grpc_call *call, struct arena *arena,
                  const ProtobufCMessageDescriptor *type, struct slice bytes, void *message_out)
 {
-    struct errbuf why;
+    EMPTY_ERRBUF(why);
     size_t before = arena->used;
     rpc_counters_received(rpc__counters(call));
     if (pb_decode(arena, type, bytes, message_out, &why) != ERR_OK) {

@@ -3,6 +3,7 @@
  * Which refusal comes first, and every text, is grpc-go's (internal/transport's server and
  * server.go); test/grpc_wire_test.py pins them. */
 #include "base/mem.h"
+#include "base/uninitialized.h"
 #include "codec/gzip.h"
 #include "net/server/grpc_call_priv.h"
 
@@ -60,7 +61,7 @@ static void field_add(struct grpc_call *call, struct slice name, struct slice va
 
 static void timeout_set(struct grpc_call *call, struct slice value)
 {
-    struct errbuf why;
+    EMPTY_ERRBUF(why);
     uint64_t ns;
     if (grpc_timeout_parse(value, &ns, &why) != ERR_OK) {
         call->head_error = arena_printf(&call->arena, "malformed grpc-timeout: %s", why.text);
@@ -102,7 +103,7 @@ static void on_content_type(struct grpc_call *call, struct slice value)
 /* A refused call lives until its status has left, so it must not keep the field. */
 static bool admit_field(struct grpc_call *call, size_t len)
 {
-    struct errbuf why;
+    EMPTY_ERRBUF(why);
     call->head_len += len;
     if (call->head_refusal == NULL &&
         !admission_admits_head(call->server->options.admission, call->head_len, len, &why)) {
@@ -347,7 +348,7 @@ bool grpc_call_admit_more(struct grpc_call *call, uint64_t bytes, struct errbuf 
 /* Counts `bytes` for the call's requests. False: refused. */
 static bool admit(struct grpc_call *call, uint64_t bytes)
 {
-    struct errbuf why;
+    EMPTY_ERRBUF(why);
     if (try_admit(call, bytes, &why)) {
         return true;
     }

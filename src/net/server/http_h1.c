@@ -6,6 +6,7 @@
  * connection is closed. */
 #include "base/mem.h"
 #include "base/text/log_recent.h"
+#include "base/uninitialized.h"
 #include "net/server/http_request_priv.h"
 
 #include <stdio.h>
@@ -189,7 +190,7 @@ static bool admit_body(struct http_conn *conn)
 /* The head had `before` bytes at the last call. False: it is refused. */
 static bool admit_head(struct http_conn *conn, size_t before)
 {
-    struct errbuf why;
+    EMPTY_ERRBUF(why);
     size_t len = http1_head_len(conn->http1);
     if (len > before &&
         !admission_admits_head(conn->server->options.admission, len, len - before, &why)) {

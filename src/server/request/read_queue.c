@@ -8,6 +8,7 @@
  * Linearizable reads, local reads and the lanes each have a share of the budget, so none starves. */
 #include "server/request/requests_priv.h"
 
+#include "base/uninitialized.h"
 #include "net/server/admission.h"
 
 #include "rpc.pb-c.h"
@@ -21,7 +22,7 @@ _Static_assert(READ_LANES == 64, "busy_lanes has a bit for each");
 
 bool server__lacks_memory(struct server *server, struct server_request *request, uint64_t reply_len)
 {
-    struct errbuf why;
+    EMPTY_ERRBUF(why);
     enum admission_class class =
         request->who.is_member || reply_len < request->assured_len
             ? ADMISSION_VITAL

@@ -212,11 +212,11 @@ static bool cut(struct wal *wal)
 static void make_room(struct wal *wal, size_t need)
 {
     struct wal__open_tail *tail = &wal->tail;
-    struct errbuf why;
     uint64_t end = tail->offset + tail->out.len + need;
     if (end <= tail->room) {
         return;
     }
+    struct errbuf why;
     uint64_t room = end + GROW_BYTES;
     enum err err = file_preallocate(tail->file, room, &why);
     if (err == ERR_NOSPACE) {
