@@ -203,7 +203,7 @@ TEST(resync, a_member_that_has_only_lost_its_verdict_installs_a_snapshot)
 }
 
 /* Member 0 is stopped and has a key. The others have started with empty disks, and the same IDs. */
-static void open_with_early_starters(struct cluster *c, bool is_restored)
+static void open_with_early_starters(struct cluster *c, bool is_restored, const char *extra_flag)
 {
     struct tally writes = {0};
     cluster_create(c, 1, 3);
@@ -214,6 +214,9 @@ static void open_with_early_starters(struct cluster *c, bool is_restored)
         sim_member_flag(member, "--initial-cluster=" THREE_MEMBERS);
         for (const char *const *flag = short_log; *flag != NULL; flag++) {
             sim_member_flag(member, "%s", *flag);
+        }
+        if (extra_flag != NULL) {
+            sim_member_flag(member, "%s", extra_flag);
         }
         cluster_boot(c, i);
     }
@@ -243,7 +246,7 @@ static void open_with_early_starters(struct cluster *c, bool is_restored)
 TEST(resync, by_default_a_raft_snapshot_does_not_undo_a_restore)
 {
     struct cluster c;
-    open_with_early_starters(&c, true);
+    open_with_early_starters(&c, true, NULL);
     assert_keeps_data_until_resync(&c, 0);
     cluster_close(&c);
 }
@@ -253,7 +256,7 @@ TEST(resync, restored_or_migrated_data_is_kept_if_compaction_prevents_a_comparis
     for (unsigned is_restored = 0; is_restored < 2; is_restored++) {
         struct cluster c;
         struct tally compaction = {0};
-        open_with_early_starters(&c, is_restored);
+        open_with_early_starters(&c, is_restored, NULL);
         write_keys(&c, 30);
         cluster_compact(&c, c.leader, &compaction);
         cluster_run(&c, 5 * NS_PER_SEC);
@@ -263,6 +266,20 @@ TEST(resync, restored_or_migrated_data_is_kept_if_compaction_prevents_a_comparis
         assert_int_equal(kept_files(&c, 0), 1);
         cluster_close(&c);
     }
+}
+
+/* The interval stands for deferred commits, and for a snapshot that comes before the first commit after a start. */
+TEST(resync, writes_that_only_the_wal_holds_count_in_the_comparison)
+{
+    struct cluster c;
+    open_with_early_starters(&c, false, "--backend-batch-interval=60s");
+    write_keys(&c, 30);
+    cluster_run(&c, 5 * NS_PER_SEC);
+    cluster_boot(&c, 0);
+    cluster_run(&c, 10 * NS_PER_SEC);
+    assert_true(serves_reads(&c, 0));
+    assert_int_equal(kept_files(&c, 0), 1);
+    cluster_close(&c);
 }
 
 TEST(resync, an_ordinary_snapshot_keeps_no_database)

@@ -3,7 +3,8 @@
  * (resync.c). For raft it goes like this:
  *
  *   1. its database has come (peer/peer_snapshot_in.c), and raft wants it
- *   2. the database and the document are read, and its .snap file is written and synced (on the pool)
+ *   2. this member commits what it has applied; then the database and the document are read, and its
+ *      .snap file is written and synced (on the pool)
  *   3. its record is in the log, with the hard state that makes it count
  *   4. what was committed before is applied, then the machine takes the database over: in steps,
  *      between which this member answers from its old state
@@ -25,7 +26,8 @@
 struct installer {
     struct server *server;
     struct takeover takeover;
-    bool is_recorded; /* step 4 is due */
+    const struct raft_snapshot *wanted; /* borrowed while step 2 waits for the commit */
+    bool is_recorded;                   /* step 4 is due */
     mono_ns began;
     struct job save_job;
     struct snap snap;
@@ -266,9 +268,23 @@ void server__save_snapshot(void *ctx, const struct raft_snapshot *snapshot)
              log_u64("current-snapshot-index", server->machine->applied),
              log_u64("incoming-leader-snapshot-index", snapshot->index),
              log_u64("incoming-leader-snapshot-term", snapshot->term));
-    takeover_begin(&installer->takeover, server, snapshot);
     metric_set(installer->in_progress, 1);
     installer->began = loop_now(server->loop);
+    installer->wanted = snapshot;
+    server__kick(server);
+}
+
+/* The comparison reads only the file, which may lack seconds of acknowledged writes. */
+static void save_when_committed(struct installer *installer)
+{
+    struct server *server = installer->server;
+    const struct raft_snapshot *snapshot = installer->wanted;
+    if (snapshot == NULL || server__can_continue_entries(server) ||
+        !backend_flush_entries(server->machine->backend)) {
+        return;
+    }
+    installer->wanted = NULL;
+    takeover_begin(&installer->takeover, server, snapshot);
     installer->snap = (struct snap){
         .index = snapshot->index, .term = snapshot->term, .conf_state = snapshot->conf_state};
     installer->save_job = (struct job){.run = save_run, .done = save_done};
@@ -310,6 +326,7 @@ static void turn(struct server *server)
     if (machine_tidy(server->machine)) {
         server__kick(server);
     }
+    save_when_committed(installer);
     if (!installer->is_recorded || server__is_applying(server)) {
         return;
     }
@@ -326,7 +343,8 @@ static void turn(struct server *server)
 
 bool server__is_installing(const struct server *server)
 {
-    return server->duties->installer->takeover.snapshot != NULL;
+    const struct installer *installer = server->duties->installer;
+    return installer->wanted != NULL || installer->takeover.snapshot != NULL;
 }
 
 bool server__is_replacing(const struct server *server)

@@ -314,8 +314,9 @@ static uint32_t deferral_ms(const struct config *config, struct disk *disk)
     }
     const char *wal_dir = config_wal_dir(config);
     const char *place = disk_exists(disk, wal_dir) ? wal_dir : config_member_dir(config);
-    bool is_apart =
-        config->wal_dir[0] != '\0' || disk_devices_differ(disk, place, config_snap_dir(config));
+    bool is_apart = config->wal_dir[0] != '\0' ||
+                    disk_devices_differ(disk, place, config_snap_dir(config)) ||
+                    disk_devices_differ(disk, place, config_backend_path(config));
     return is_apart ? OWN_DISK_MS : SHARED_DISK_MS;
 }
 

@@ -228,6 +228,9 @@ bool backend_try_scan_rows(struct backend *backend, struct revision from, backen
  * backend_begin/end it covers what that entry has still to write, too. Never calls from inside. */
 typedef void backend_done_fn(void *ctx);
 void backend_force_commit(struct backend *backend, backend_done_fn *done, void *ctx);
+/* Starts to commit the entries that the file lacks. Returns true if it lacks none, or if waiting might not help, because
+ * the disk is full or the WAL lacks some. */
+bool backend_flush_entries(struct backend *backend);
 /* Keeps the changes of entries after `index` out of the file, because the WAL lacks them. Until they are committed, the
  * pending set may be twice as large. Lift the limit with UINT64_MAX, which is the default, before closing. */
 void backend_limit_commits(struct backend *backend, uint64_t index);

@@ -416,6 +416,18 @@ void backend_retry(struct backend *backend)
     backend__commit_maybe(backend);
 }
 
+bool backend_flush_entries(struct backend *backend)
+{
+    if (backend_committed_index(backend) == backend->index || backend->space == BACKEND_SPACE_OUT ||
+        backend->index > backend->commit_limit) {
+        return true;
+    }
+    if (!backend->is_committing) {
+        backend_retry(backend);
+    }
+    return false;
+}
+
 void backend_forget_waiters(struct backend *backend)
 {
     LIST_FOR_EACH (&backend->waiters, link) {

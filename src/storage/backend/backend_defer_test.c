@@ -83,6 +83,30 @@ static void begin_deferring(struct world *w)
     assert_true(backend_committed_index(w->backend) < w->index);
 }
 
+TEST(backend_defer, a_flush_commits_at_once_and_waits_neither_for_the_wal_nor_for_space)
+{
+    struct world w;
+    open_world(&w, DEFERRAL_MS, NO_QUOTA);
+    begin_deferring(&w);
+    backend_limit_commits(w.backend, w.index - 1);
+    assert_true(backend_flush_entries(w.backend));
+    backend_limit_commits(w.backend, UINT64_MAX);
+    assert_false(backend_flush_entries(w.backend));
+    pass(&w, 2 * STEP_MS);
+    assert_int_equal(backend_committed_index(w.backend), w.index);
+    assert_true(backend_flush_entries(w.backend));
+
+    sim_disk_set_capacity(w.disk, 1);
+    for (unsigned i = 0; i < 16 && backend_space(w.backend) != BACKEND_SPACE_OUT; i++) {
+        put(&w, (size_t)4 << 20); /* The file has a reserve. */
+        pass(&w, PROMPT_MS);
+    }
+    assert_true(backend_committed_index(w.backend) < w.index);
+    assert_true(backend_flush_entries(w.backend));
+    sim_disk_set_capacity(w.disk, 0);
+    close_world(&w);
+}
+
 TEST(backend_defer, a_trickle_of_any_pace_is_committed_seldom_but_in_time)
 {
     static const unsigned gaps_ms[] = {50, 100, 250, 1000};
