@@ -42,7 +42,10 @@ def findings(references, candidates):
     found = []
     for kind in set().union(*(run.kinds for run in candidates)):
         counts = [run.kinds[kind] for run in candidates]
-        if not any(run.kinds[kind] for run in references) and (all(counts) or GRAVE.search(kind)):
+        # clientv3 repeats the event at a watch's creation whenever it resumes that watch. Losing the watch instead is no better.
+        ended = kind.replace("repeated event", "idle plain watch ended")
+        is_excused = any(run.kinds[kind] for run in references) or all(run.kinds[ended] for run in references)
+        if not is_excused and (all(counts) or GRAVE.search(kind)):
             found.append(f"{kind} ({counts}, and never with the reference)")
     for field, factor, margin in (("counts", 1.5, 8), ("attempts", 2, 2)):
         for name in getattr(candidates[0], field):

@@ -20,6 +20,14 @@ def a_kind_counts_if_it_repeats_or_is_grave_and_the_reference_never_shows_it():
 
 
 @test
+def a_repeated_event_counts_unless_the_reference_always_ends_the_watch():
+    ended, repeated = saw("idle plain watch ended"), saw("repeated event")
+    for references, candidate, count in (([ended, ended], repeated, 0), ([ended, Observations()], repeated, 1),
+                                         ([ended], saw("repeated event", "one"), 1), ([ended], saw("lost lease"), 1)):
+        equal(len(findings(references, [candidate])), count)
+
+
+@test
 def a_count_must_be_clearly_higher_in_every_round():
     for field, limit in (("counts", 23), ("attempts", 22)):
         def runs(*values):
