@@ -6,6 +6,7 @@ import re
 ROUNDS = 6
 CRASH = "the library has crashed"
 REFUSAL = "there is no connection available"
+REPLAYS_CREATION = "repeats the event before its creation"
 # One of these is enough, if the reference never shows it. Anything else must occur in every round.
 # clientv3 3.4 can mix up its watchers, or crash, with any server: after a rejected token, it reads the old and the new stream.
 GRAVE = re.compile(r"(repeated|lost) write|^(?!clientv3-3.4).*skipped event|old linearizable read")
@@ -25,6 +26,14 @@ def kind_of(error):
     return "connection lost" if CONNECTION.search(error) else re.sub(r"\d+", "N", error)[:120]
 
 
+def kind_of_event(client, watch, has_start, is_first, version, previous):
+    """Names an event that does not follow the previous version of its key."""
+    # Without a start revision or an event, clientv3 resumes a watch at the revision of its creation, instead of the next one.
+    if client.startswith("clientv3") and not has_start and is_first and version == previous:
+        return f"{watch} {REPLAYS_CREATION}"
+    return "repeated event" if version <= previous else "skipped event"
+
+
 class Observations:
     def __init__(self, kinds=(), counts=(), attempts=()):
         self.kinds, self.counts = collections.Counter(kinds), collections.Counter(counts)
@@ -42,8 +51,8 @@ def findings(references, candidates):
     found = []
     for kind in set().union(*(run.kinds for run in candidates)):
         counts = [run.kinds[kind] for run in candidates]
-        # clientv3 repeats the event at a watch's creation whenever it resumes that watch. Losing the watch instead is no better.
-        ended = kind.replace("repeated event", "idle plain watch ended")
+        # A watch that the reference always ends cannot show what the library does when it resumes one.
+        ended = kind.replace(REPLAYS_CREATION, "ended")
         is_excused = any(run.kinds[kind] for run in references) or all(run.kinds[ended] for run in references)
         if not is_excused and (all(counts) or GRAVE.search(kind)):
             found.append(f"{kind} ({counts}, and never with the reference)")

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import harness  # noqa: F401 (sets the module search path)
 from parity_clients import Driver
-from parity_compare import CRASH, REFUSAL, Observations, kind_of
+from parity_compare import CRASH, REFUSAL, Observations, kind_of, kind_of_event
 from parity_plan import Plan, Session
 from parity_site import PlainSite
 from soak_journal import PATIENCE_SECONDS, Journal, eventually
@@ -92,15 +92,16 @@ class Run:
 
     async def watch(self, session, key, start, style, version, created):
         """`version` is that of the key before the watch, or None."""
-        replies = self.send(session, "watch", key, start, style)
+        replies, is_first = self.send(session, "watch", key, start, style), True
         while True:
             self.positions[replies] = session, key, version
             kind, text = await replies.get()
             created.set()
             if kind == "event":
                 if version is not None and int(text) != version + 1:
-                    self.see(session, "repeated event" if int(text) <= version else "skipped event", f"({key} {text} after {version})")
-                version = int(text)
+                    what = kind_of_event(session.client, f"{key} {style} watch", start != 0, is_first, int(text), version)
+                    self.see(session, what, f"({key} {text} after {version})")
+                version, is_first = int(text), False
             elif kind == "empty":
                 self.see(session, "empty watch response")
             elif kind == "warning":

@@ -1,6 +1,6 @@
 """The plans and the verdict of `make parity`, which itself is a long job."""
 from harness import equal, run, test
-from parity_compare import CRASH, Observations, findings, kind_of
+from parity_compare import CRASH, Observations, findings, kind_of, kind_of_event
 from parity_plan import CLIENTV3, FAULTS, OTHER_CLIENTS, Plan
 
 
@@ -20,11 +20,14 @@ def a_kind_counts_if_it_repeats_or_is_grave_and_the_reference_never_shows_it():
 
 
 @test
-def a_repeated_event_counts_unless_the_reference_always_ends_the_watch():
-    ended, repeated = saw("idle plain watch ended"), saw("repeated event")
-    for references, candidate, count in (([ended, ended], repeated, 0), ([ended, Observations()], repeated, 1),
-                                         ([ended], saw("repeated event", "one"), 1), ([ended], saw("lost lease"), 1)):
-        equal(len(findings(references, [candidate])), count)
+def only_the_event_that_clientv3_repeats_on_resuming_is_excused_by_a_watch_that_the_reference_ends():
+    def event(client="clientv3-3.5", watch="idle plain watch", has_start=False, is_first=True, version=2):
+        return saw(kind_of_event(client, watch, has_start, is_first, version, previous=2))
+    ended = saw("idle plain watch ended")
+    equal(findings([ended, ended], [event()]), [])
+    equal(len(findings([ended, Observations()], [event()])), 1)
+    for other in ({"client": "jetcd"}, {"watch": "busy plain watch"}, {"has_start": True}, {"is_first": False}, {"version": 1}, {"version": 4}):
+        equal(len(findings([ended, ended], [event(**other)])), 1)
 
 
 @test
