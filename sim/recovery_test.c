@@ -10,12 +10,16 @@
  *
  *   - no member of the successor has exited or is fenced, and none has a write of the predecessor.
  *
+ * A forced cluster keeps its ID, so it is safe only from the members that it has removed. One that its disk did not
+ * list may stop the survivor as diverged. The survivor must then still have its data, and the run ends.
+ *
  * At the end, the successor has its acknowledged writes, and the predecessor's leader cannot commit with its help.
  *
  * SEED selects the first seed, SEEDS their number, and LOG prints the server logs. SIM_BUG plants a bug. */
 #include "cluster_fixture.h"
 #include "restore_fixture.h"
 
+#include "server/standing/standing.h"
 #include "unit.h"
 
 #include <inttypes.h>
@@ -37,6 +41,7 @@ struct host {
     enum side side;
     bool is_forced;       /* Its next start has --force-new-cluster. */
     unsigned joins;       /* It joins through the host with this number; 0: it has data. */
+    bool lacks_a_member;  /* It was forced from an image that predates an old member. */
     mono_ns replay_until; /* Applying pauses until then. */
 };
 
@@ -53,14 +58,20 @@ struct run {
     unsigned write_count;
     struct tally ignored;
     struct errbuf failure;
+    bool has_diverged; /* A survivor that lacks a member has stopped. */
 };
 
 #define RUN_FAIL(run, ...)                                                                         \
-    (has_failed(run) ? (void)0 : (void)errf(&(run)->failure, ERR_INVALID, __VA_ARGS__))
+    (is_over(run) ? (void)0 : (void)errf(&(run)->failure, ERR_INVALID, __VA_ARGS__))
 
 static bool has_failed(const struct run *run)
 {
     return run->failure.text[0] != 0;
+}
+
+static bool is_over(const struct run *run)
+{
+    return has_failed(run) || run->has_diverged;
 }
 
 static unsigned draw(struct run *run, uint64_t limit)
@@ -112,17 +123,20 @@ static void check_successor(struct run *run, unsigned at)
     if (member->why.text[0] != 0 || sim_host_fatal(member->host)[0] != 0) {
         RUN_FAIL(run, "the successor's m%u has exited: %s%s", at + 1, member->why.text,
                  sim_host_fatal(member->host));
-    } else if (server != NULL && (server->is_stopping || server_is_fenced(server))) {
-        RUN_FAIL(run, "the successor's m%u has stopped serving", at + 1);
     } else if (server != NULL && has_key(server, "discarded")) {
         RUN_FAIL(run, "the successor's m%u has a write of its predecessor", at + 1);
+    } else if (server != NULL && run->hosts[at].lacks_a_member &&
+               standing_state(server).phase == PHASE_DIVERGED && has_key(server, "kept")) {
+        run->has_diverged = true;
+    } else if (server != NULL && (server->is_stopping || server_is_fenced(server))) {
+        RUN_FAIL(run, "the successor's m%u has stopped serving", at + 1);
     }
 }
 
 static void advance(struct run *run, uint64_t ns)
 {
     struct sim *sim = run->cluster.sim;
-    for (mono_ns end = sim_now(sim) + ns; sim_now(sim) < end && !has_failed(run);) {
+    for (mono_ns end = sim_now(sim) + ns; sim_now(sim) < end && !is_over(run);) {
         cluster_run(&run->cluster, ns < STEP_NS ? ns : STEP_NS);
         for (unsigned at = 0; at < HOSTS; at++) {
             struct host *host = &run->hosts[at];
@@ -141,7 +155,7 @@ static void advance(struct run *run, uint64_t ns)
 /* Waits until every running member of that side serves and has applied all entries. Returns its leader, or HOSTS. */
 static unsigned settle(struct run *run, enum side side)
 {
-    for (mono_ns end = sim_now(run->cluster.sim) + PATIENCE_NS; !has_failed(run);) {
+    for (mono_ns end = sim_now(run->cluster.sim) + PATIENCE_NS; !is_over(run);) {
         advance(run, 4 * STEP_NS);
         unsigned leader = leader_of(run, side);
         bool is_settled = leader < HOSTS;
@@ -203,7 +217,7 @@ static void start(struct run *run, unsigned at)
 {
     struct sim_member *member = &run->cluster.members[at];
     struct host *host = &run->hosts[at];
-    if (sim_is_up(member->host) || has_failed(run)) {
+    if (sim_is_up(member->host) || is_over(run)) {
         return;
     }
     member->flag_count = 5; /* the name, the directory, and the listeners */
@@ -337,7 +351,8 @@ static void force_survivor(struct run *run, unsigned survivor)
         sim_host_restore(host_at(run, survivor), image);
     }
     sim_disk_free(&image);
-    run->hosts[survivor] = (struct host){.side = SUCCESSOR, .is_forced = true};
+    run->hosts[survivor] =
+        (struct host){.side = SUCCESSOR, .is_forced = true, .lacks_a_member = variant == 1};
 }
 
 static void recover(struct run *run)
@@ -390,7 +405,7 @@ static void check_quorum(struct run *run)
 {
     static struct tally write; /* It outlives the request. */
     unsigned leader = leader_of(run, PREDECESSOR);
-    if (leader == HOSTS) {
+    if (leader == HOSTS || run->has_diverged) {
         return;
     }
     for (unsigned at = 0; at < HOSTS; at++) {
@@ -438,7 +453,7 @@ static void run_seed(struct run *run, uint64_t seed)
     recover(run);
     check_quorum(run);
     start_side(run, PREDECESSOR);
-    for (unsigned events = draw(run, 30); events > 0 && !has_failed(run); events--) {
+    for (unsigned events = draw(run, 30); events > 0 && !is_over(run); events--) {
         sim_begin_event(run->cluster.sim);
         advance(run, 1 + draw(run, NS_PER_SEC));
         inject_event(run);
