@@ -59,35 +59,39 @@ TEST(survey, a_member_asks_only_if_it_has_long_had_no_leader_or_leads_too_few_vo
     assert_int_equal(surveys(3, 29), 0);
     assert_int_equal(surveys(3, 60), 2);
     assert_false(exits_at(7, 1));
-    assert_false(exits_at(7, 2)); /* It has served in its own cluster. */
     assert_false(exits_at(fake.options.cluster_id, 3));
     fake.of[ANN].is_silent = false;
     stage_elect(SELF);
     assert_int_equal(surveys(3, 50), 0);
     assert_int_equal(surveys(5, 1), 1);
-    assert_true(exits_at(7, 1));
-    assert_non_null(strstr(stage.last_words.text, "two separate clusters"));
+    assert_false(exits_at(7, 1)); /* Its other voter may have been restored. */
     stage_close();
 }
 
-TEST(survey, a_waiting_member_yields_only_to_a_quorum_of_one_other_cluster_in_one_round)
+TEST(survey, a_waiting_member_only_logs_another_cluster)
 {
     stage_open(3, NULL);
     stage_ticks(35);
     assert_true(running.on_response == NULL);
-    assert_int_equal(surveys(0, 1), 1);
-    assert_false(exits_at(7, 1));
-    assert_int_equal(surveys(3, 50), 1);
-    assert_false(exits_at(7, 2));
-    assert_false(exits_at(7, 2));
-    assert_false(exits_at(8, 3));
-    stage.drops_proposals = true;
-    stage_elect(ANN);
-    assert_false(exits_at(8, 4));
-    fake.of[ANN].is_silent = true;
-    stage_ticks(25);
-    assert_true(exits_at(8, 4));
+    assert_int_equal(surveys(3, 1), 1);
+    for (uint64_t id = 1; id <= 3; id++) {
+        assert_false(exits_at(7, id));
+    }
+    assert_int_equal(stage_logged("serves another cluster"), 1);
     stage_close();
+}
+
+TEST(survey, a_lone_voter_of_too_small_a_cluster_yields_to_another_unless_it_was_recovered)
+{
+    for (int is_forced = 0; is_forced < 2; is_forced++) {
+        stage_open_leader(1, NULL);
+        stage_restart(is_forced ? "--force-new-cluster" : NULL);
+        assert_int_equal(surveys(3, 20), 1);
+        assert_int_equal(exits_at(7, 1), !is_forced);
+        assert_int_equal(strstr(stage.last_words.text, "two separate clusters") != NULL,
+                         !is_forced);
+        stage_close();
+    }
 }
 
 TEST(survey, a_leader_that_has_not_published_itself_does_not_know_the_membership_yet)

@@ -1,7 +1,8 @@
 /* Asks the endpoints of --join which cluster they serve, while this member has a reason to doubt its own. That finds a
  * host that first ran without the flag, and a disk image from before a restore or from when its member was alone.
  *
- * A restored or forced member only logs what it finds, because the endpoints may lead to old machines. */
+ * Only a lone voter that was neither restored nor forced exits. Others log what they find, because the endpoints may
+ * lead to old machines. */
 #include "server/standing/standing_priv.h"
 
 #include "bootstrap/join_survey.h"
@@ -14,8 +15,6 @@ struct survey {
     struct join_survey *round;
     mono_ns next_survey_at;
     mono_ns next_log_at;
-    uint64_t foreign_cluster;           /* The round has found this other cluster last. */
-    struct raft_id_set foreign_members; /* These members of it have responded. */
 };
 
 static bool is_undersized(const struct server *server)
@@ -24,21 +23,12 @@ static bool is_undersized(const struct server *server)
            server->machine->conf_state.voters.count < quorum_size(server->config->cluster_size);
 }
 
-/* One stray host must not stop a member of a full-sized cluster that merely waits for its peers. So that takes
- * a quorum of the other cluster, and a member that has found no leader since its start. */
-static void on_foreign_cluster(struct server *server, const char *endpoint, uint64_t cluster_id,
-                               member_id id)
+/* A member with peers cannot tell which cluster is the old one: it may have joined a restored member. */
+static void on_foreign_cluster(struct server *server, const char *endpoint, uint64_t cluster_id)
 {
     struct survey *survey = server->standing->survey;
-    if (survey->foreign_cluster != cluster_id) {
-        survey->foreign_cluster = cluster_id;
-        survey->foreign_members.count = 0;
-    }
-    (void)raft_id_set_add(&survey->foreign_members, id); /* A full set is a quorum. */
-    bool is_superseded = server->config->cluster_size > 0 && !server->has_published &&
-                         server->leader == RAFT_NONE &&
-                         survey->foreign_members.count >= quorum_size(server->config->cluster_size);
-    if ((is_undersized(server) || is_superseded) && !server->standing->origin.was_recovered) {
+    if (is_undersized(server) && server->machine->conf_state.voters.count == 1 &&
+        !server->standing->origin.was_recovered) {
         struct errbuf detail;
         errf(&detail, ERR_OK,
              "the hosts in --join have formed two separate clusters: %s serves cluster %" PRIx64
@@ -65,7 +55,7 @@ static void on_survey_response(void *ctx, const char *endpoint, uint64_t cluster
         return;
     }
     if (cluster_id != server->machine->cluster_id) {
-        on_foreign_cluster(server, endpoint, cluster_id, id);
+        on_foreign_cluster(server, endpoint, cluster_id);
     } else if (guard_is_alone_without(server, id)) {
         guard_report_outgrown(server, id);
     }
@@ -86,7 +76,6 @@ static bool wants_survey(const struct server *server)
 static void end_survey(struct server *server)
 {
     join_survey_free(&server->standing->survey->round);
-    server->standing->survey->foreign_cluster = 0;
 }
 
 static void survey_tick(struct server *server)
