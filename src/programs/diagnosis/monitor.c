@@ -140,12 +140,20 @@ static size_t count_sharing(const struct health *health, const struct health_mem
     return count;
 }
 
+/* The row of a member that does not respond has its advertised URL, whose scheme an endpoint may omit. */
+static bool is_at(const struct health_member *row, const char *endpoint)
+{
+    const char *url = row->probe->endpoint;
+    const char *separator = strstr(url, "://");
+    return strcmp(url, endpoint) == 0 ||
+           (row->status == NULL && separator != NULL && strcmp(separator + 3, endpoint) == 0);
+}
+
 /* Without a member list, every endpoint has a row. */
 static bool is_stray(const struct health *health, const char *endpoint)
 {
     for (size_t i = 0; i < health->count; i++) {
-        const struct health_probe *probe = health->members[i].probe;
-        if (probe != NULL && strcmp(probe->endpoint, endpoint) == 0) {
+        if (health->members[i].probe != NULL && is_at(&health->members[i], endpoint)) {
             return false;
         }
     }

@@ -89,6 +89,10 @@ def failed_members(binary):
     leader, victim, other = roles(cluster)
     victim.kill()
     expect(leader, "member-down", victim, severity="warning", evidence="connection refused")
+    addresses = [*(member.url.partition("://")[2] for member in cluster.members), f"127.0.0.1:{free_port()}"]
+    dead, = wait_until(lambda: [one["evidence"] for one in problems(diagnose(leader, f"--endpoints={','.join(addresses)}"))
+                                if one["rule"] == "endpoint-dead"], "the endpoint of no member")
+    equal([address for address in addresses if address in dead], addresses[-1:], dead)
     victim.start()
     recovers(leader)
     other.pause()
