@@ -18,6 +18,7 @@ func runElection(ctx context.Context, client *clientv3.Client, args []string) er
 	name, candidate := args[0], args[1]
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	defer stop()
+	context.AfterFunc(ctx, stop) // A second signal terminates a program that waits for the cluster.
 	return withSession(ctx, client, func(ctx context.Context, session *concurrency.Session) error {
 		fmt.Println("campaigning")
 		election := concurrency.NewElection(session, name)

@@ -19,6 +19,7 @@ func runRegister(ctx context.Context, client *clientv3.Client, args []string) er
 	prefix, address := args[0], args[1]
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	defer stop()
+	context.AfterFunc(ctx, stop) // A second signal terminates a program that waits for the cluster.
 	return withSession(ctx, client, func(ctx context.Context, session *concurrency.Session) error {
 		key := fmt.Sprintf("%s%x", prefix, session.Lease())
 		_, err := retry(ctx, client, clientv3.OpPut(key, address, clientv3.WithLease(session.Lease())))

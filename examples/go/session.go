@@ -28,7 +28,8 @@ func withSession(ctx context.Context, client *clientv3.Client,
 		if err != nil {
 			return err
 		}
-		alive, cancel := context.WithCancel(ctx)
+		// Without this option, a waiter's watch stays at a member that is cut off, and misses its turn.
+		alive, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
 		context.AfterFunc(session.Ctx(), cancel)
 		err = work(alive, session)
 		cancel()

@@ -16,12 +16,17 @@ def list_and_watch(client: etcd3.Etcd3Client, prefix: bytes) -> None:
         listed = retry(lambda: client.get_prefix_response(prefix))
         print("RESET", flush=True)  # Discard the cache here.
         for kv in listed.kvs:
-            print("PUT", kv.key.decode(), kv.value.decode(), flush=True)
+            show("PUT", kv.key, kv.value)
         for event in follow(client, prefix, increment_last_byte(prefix), listed.header.revision + 1):
             if event.type == event.DELETE:
-                print("DELETE", event.kv.key.decode(), flush=True)
+                show("DELETE", event.kv.key)
             else:
-                print("PUT", event.kv.key.decode(), event.kv.value.decode(), flush=True)
+                show("PUT", event.kv.key, event.kv.value)
+
+
+def show(verb: str, *words: bytes) -> None:
+    """Keys and values need not be text."""
+    print(verb, *(word.decode(errors="backslashreplace") for word in words), flush=True)
 
 
 def follow(client: etcd3.Etcd3Client, key: bytes, range_end: bytes, revision: int) -> Iterator[Any]:
@@ -55,6 +60,6 @@ def main(endpoints: str, prefix: str) -> None:
 
 
 if __name__ == "__main__":
-    if len(sys.argv) != 3:
+    if len(sys.argv) != 3 or not sys.argv[2]:  # The client cannot list an empty prefix.
         sys.exit(__doc__)
     main(*sys.argv[1:])

@@ -15,10 +15,11 @@ import threading
 from collections import namedtuple
 from pathlib import Path
 
-from harness import BUILD, RECENT, ROOT, WAIT_SECONDS, Skip, built, contains, equal, long_tier, official, run, scratch, test, wait_until
+from harness import BUILD, RECENT, ROOT, WAIT_SECONDS, Server, Skip, built, contains, equal, long_tier, official, run, scratch, test, wait_until
 from acked import header_revision
 from cluster import Cluster, must
 from pbtiny import message, parse
+from peer_gate import PeerGate
 
 LANGUAGES = ("go", "python", "c")
 Pair = namedtuple("Pair", "key value create_revision lease")
@@ -374,6 +375,30 @@ def guarantees_hold_when_the_leader_is_killed():
 @long_tier
 def guarantees_hold_when_a_follower_is_killed():
     lose_a_member(is_leader=False)
+
+
+@test
+def waiters_leave_a_member_that_is_cut_off():
+    go_examples()
+    cluster = Cluster()
+    gate = PeerGate(cluster)
+    cluster.start()
+    with contextlib.closing(Site(cluster, cluster.others(cluster.leader())[0])) as site:
+        site.targets[1:] = [Server()] * 2  # Nothing listens there, so every watch begins at the victim.
+        waiters = {}
+        for language in LANGUAGES:
+            for name, argument in (("lock", str(Path(scratch("fenced"), "file"))), ("election", "ann")):
+                site.put(f"{name}-{language}/first", "")
+                waiters[f"{name}-{language}"] = Program(site, language, name, f"{name}-{language}", argument)
+        wait_until(lambda: site.victim.metric("etcd_debugging_mvcc_watcher_total") >= len(waiters), "all wait")
+        site.targets[1:] = site.survivors
+        gate.cut(site.victim)
+        for name in waiters:
+            site.delete(f"{name}/first")
+        for program in waiters.values():
+            program.until(lambda lines=program.lines: any(line.startswith(("locked", "leading")) for line in lines()), "its turn")
+    gate.join()
+    cluster.stop()
 
 
 @test
