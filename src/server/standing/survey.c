@@ -1,8 +1,8 @@
 /* Asks the endpoints of --join which cluster they serve, while this member has a reason to doubt its own. That finds a
  * host that first ran without the flag, and a disk image from before a restore or from when its member was alone.
  *
- * Only a lone voter that was neither restored nor forced exits. Others log what they find, because the endpoints may
- * lead to old machines. */
+ * Only a lone voter whose WAL shows no recovery exits. Others log what they find, because the endpoints may lead to
+ * old machines. */
 #include "server/standing/standing_priv.h"
 
 #include "bootstrap/join_survey.h"
@@ -23,7 +23,7 @@ static bool is_undersized(const struct server *server)
            server->machine->conf_state.voters.count < quorum_size(server->config->cluster_size);
 }
 
-/* A member with peers cannot tell which cluster is the old one: it may have joined a restored member. */
+/* A member with other voters cannot tell which cluster is the old one: it may have joined a restored member. */
 static void on_foreign_cluster(struct server *server, const char *endpoint, uint64_t cluster_id)
 {
     struct survey *survey = server->standing->survey;
