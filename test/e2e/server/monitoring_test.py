@@ -13,7 +13,8 @@ import yaml
 from harness import (ETCDCTL, RECENT, ROOT, Skip, equal, free_port, long_tier, official, run, scratch, skipped_part, test,
                      wait_until, which)
 from certificates import Authority, SecureServer
-from cluster import Cluster, Load
+from cluster import Cluster, Load, id_of, must
+from pbtiny import message
 
 PLACE = os.path.join(ROOT, "monitoring")
 # What the alerts and dashboards of etcd's own mixin use (contrib/mixin of etcd 3.6), with the labels they need.
@@ -168,9 +169,13 @@ def prometheus_finds_all_that_rules_and_dashboards_ask_for():
         equal(until_nothing_lacks(lambda: [rule for rule in all_rules() if rule["health"] != "ok" or
                                            (rule["alerts"] and rule["name"] not in OF_THE_MACHINE)]),
               [], "failed rules, and alerts of healthy clusters")
-        rules = all_rules()
-        for name in set(re.findall(r"\b((?:etcdc?|grpc|process)_\w+|up)\{", " ".join(rule["query"] for rule in rules))) - NEEDS_TLS:
-            equal(bool(prometheus.query(f'last_over_time({name}{{job="etcd-c"}}[1m])')), True, name)
+        # As with upstream, the metric of alarms has no series before the first one.
+        ours = clusters["etcd-c"]
+        must(ours.members, "Maintenance/Alarm", message(f1=1, f2=id_of(ours.members[0]), f3=1))  # activates NOSPACE
+        names = set(re.findall(r"\b((?:etcdc?|grpc|process)_\w+|up)\{", " ".join(rule["query"] for rule in all_rules()))) - NEEDS_TLS
+        equal(until_nothing_lacks(lambda: [name for name in names if not prometheus.query(f'last_over_time({name}{{job="etcd-c"}}[1m])')]),
+              [], "what the rules use")
+        ours.ctl("alarm", "disarm")
     finally:
         prometheus.stop()
         for watch in watches:
