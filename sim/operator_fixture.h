@@ -31,6 +31,7 @@ struct host_state {
     uint64_t
         ripe; /* These keys have been durable for RIPENING_NS, while the member had a leader. */
     raft_term led_term;
+    raft_index last_index; /* of its log, when it last ran */
     mono_ns paused_until;
     unsigned moment; /* The member was restored from this snapshot. */
     bool is_replaced;
@@ -47,7 +48,10 @@ struct run {
     struct sim_rng *rng;
     enum mistake mistake;
     unsigned voters;
-    bool has_short_log; /* Raft snapshots replace databases too, without any verdict. */
+    bool has_short_log;
+    /* Raft snapshots replace databases too, without any verdict. A long log does not rule them out: a new cluster
+     * version forces a snapshot, and a restarted leader's log begins there. */
+    bool has_raft_snapshot;
     bool only_fences;
     bool is_scripted; /* Election timeouts are not random. */
     struct host_state hosts[CLUSTER_MEMBERS_MAX];
