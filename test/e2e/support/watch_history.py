@@ -153,6 +153,7 @@ class Watcher(threading.Thread):
         self.quit = False
         self.call = None
         self.events = 0
+        self.is_after_progress = False  # The last response was a progress notification.
 
     def name_of(self):
         return f"{self.key}..{self.end} start {self.start_at} prev {self.prev} filters {self.filters} slow {self.slow}"
@@ -185,7 +186,8 @@ class Watcher(threading.Thread):
                     return
                 if self.slow:
                     time.sleep(self.slow if self.target is None else 0)
-                if self.target is not None and not asked:
+                # The gRPC proxy may respond while a slow watch still catches up.
+                if self.target is not None and (not asked or self.is_after_progress):
                     asked = True
                     out.put(progress_request())
         finally:
@@ -220,9 +222,10 @@ class Watcher(threading.Thread):
             record.responses.append((header.get(3, 0), events))
         record.is_cut = is_fragment
         self.events += len(events)
+        self.is_after_progress = not events and not one.get(3)
         if events and not is_fragment:
             self.next = events[-1].mod + 1
-        elif not events and not one.get(3):
+        elif self.is_after_progress:
             self.next = max(self.next, header.get(3, 0) + 1)
             if self.target is not None and header.get(3, 0) >= self.target:
                 self.quit = True
