@@ -11,7 +11,8 @@
  *   - no member of the successor has exited or is fenced, and none has a write of the predecessor.
  *
  * A forced cluster keeps its ID, so it is safe only from the members that it has removed. One that its disk did not
- * list may stop the survivor as diverged. The survivor must then still have its data, and the run ends.
+ * list may stop the survivor as diverged. The survivor must then still have its data, and the run ends. Before the
+ * survivor's first commit, that member could also overwrite it, so it returns only afterwards.
  *
  * At the end, the successor has its acknowledged writes, and the predecessor's leader cannot commit with its help.
  *
@@ -376,6 +377,10 @@ static void recover(struct run *run)
         }
     }
     start_side(run, SUCCESSOR);
+    if (run->hosts[first].lacks_a_member) {
+        (void)settle(run, SUCCESSOR);
+        advance(run, 300 * NS_PER_MS);
+    }
     if ((run->procedure == FORCED || run->procedure == RESTORED_ALONE) && draw(run, 3) == 0) {
         add_member(run, RECRUIT, SUCCESSOR);
     }
