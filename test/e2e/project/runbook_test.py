@@ -70,10 +70,10 @@ def a_lost_disk():
 def a_member_with_different_data():
     with recommended() as site:
         m3 = site["m3"]
-        m3.output("ETCDCTL_ENDPOINTS=https://10.0.0.3:2379 etcdctl put sound 1 && systemctl stop etcd")
+        m3.output(f"ETCDCTL_ENDPOINTS=https://{m3.address}:2379 etcdctl put sound 1 && systemctl stop etcd")
         subprocess.run([f"{ROOT}/build/asan/src/storage/row_damage", m3.path("/var/lib/etcd/default/member/snap/db"), "sound", "wrong"], check=True)
         m3.output("systemctl start --no-block etcd && etcdctl put sound 2")
-        wait_until(lambda: "\netcdc_server_data_inconsistent 1" in m3.output("curl -s --cacert $ETCDCTL_CACERT https://10.0.0.3:2379/metrics || true"),
+        wait_until(lambda: "\netcdc_server_data_inconsistent 1" in m3.output(f"curl -s --cacert $ETCDCTL_CACERT https://{m3.address}:2379/metrics || true"),
                    "m3 is fenced")
         site.type(section(RUNBOOKS + "replace-disk.md", "A member with different data"))
         check(site)
