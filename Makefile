@@ -83,7 +83,7 @@ asan unit mutants failpoints sim-build sim-seeds: export CCACHE_NOHASHDIR = 1
 
 .DEFAULT_GOAL := debug
 .PHONY: help debug release install failpoints sim sim-build sim-seeds asan tsan fuzz-build run cluster \
-        test test-full test-long test-kubernetes check unit unit-long mutants asan-setup corpus deps-unit main-programs \
+        test test-full test-long test-kubernetes check unit unit-long mutants asan-setup corpus deps-unit main-programs upstream-versions \
         e2e e2e-asan e2e-tsan soak parity fmt fmt-check lint lint-new layers docs docs-flags docs-check fuzz fuzz-pack fuzz-cover bench bench-compare bench-growth \
         bench-conditions bench-availability bench-kubernetes bench-large bench-replicas bench-fairness bench-tls bench-instructions cover cover-build clean deps deps-test deb static e2e-static dist image artifacts
 
@@ -241,7 +241,13 @@ mutants: ## change one comparison, clause or statement at a time in F=paths or s
 corpus: asan ## replay every fuzz corpus
 	@$(MESON) test -C build/asan --no-rebuild --print-errorlogs --suite corpus
 
-E2E_BUILDS := deps-test asan release $(if $(ETCDC_LONG),$(if $(filter sim%,$(or $(T),sim)),sim-build))
+# A test that has entered a network namespace cannot download modules. Without a version, its tests are skipped.
+upstream-versions: deps-test
+	@for version in 3.5 3.6 3.7 3.7.0; do tools/go-etcd $$version >/dev/null || true; done
+
+USES_ALL_VERSIONS := $(ETCDC_LONG)$(if $(ETCDC_UPSTREAM),,$(filter environment,$(origin ETCDC_UPSTREAM)))
+E2E_BUILDS := deps-test asan release $(if $(USES_ALL_VERSIONS),upstream-versions) \
+    $(if $(ETCDC_LONG),$(if $(filter sim%,$(or $(T),sim)),sim-build))
 
 e2e: $(E2E_BUILDS) ## only the tests that start the real binary; T=book for one
 	@$(RUN_TESTS) e2e $(T)
