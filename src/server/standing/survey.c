@@ -1,8 +1,8 @@
 /* Asks the endpoints of --join which cluster they serve, while this member has a reason to doubt its own. That finds a
  * host that first ran without the flag, and a disk image from before a restore or from when its member was alone.
  *
- * Only a lone voter whose WAL shows no recovery exits. Others log what they find, because the endpoints may lead to
- * old machines. */
+ * A member exits if it is the only voter and its WAL shows no recovery. Others log what they find, because the
+ * endpoints may lead to old machines. */
 #include "server/standing/standing_priv.h"
 
 #include "bootstrap/join_survey.h"
