@@ -71,7 +71,7 @@ def the_parts_make_the_reply_of_a_range():
         equal([row for field, row in parse(b"".join(got)) if field == 2],
               [row for field, row in parse(whole) if field == 2], name + ": order")
         equal(max(len(part) for part in got) < 2 * LARGE + 200_000, True, name + ": size")
-        equal(len(got) > 20, name in ("all", "limit", "the past", "no order, large"), name + ": number")
+        equal(len(got) > 10, name in ("all", "limit", "the past", "no order, large"), name + ": number")
 
 
 @test
