@@ -104,9 +104,19 @@ static uint64_t old_keys_at(const struct run *run, unsigned at)
     return run->hosts[at].keys & run->old_keys;
 }
 
-static bool may_have_copies(const struct run *run)
+static bool may_be_copy(const struct run *run, unsigned at)
 {
-    return run->has_short_log || run->has_raft_snapshot;
+    return run->has_short_log || run->hosts[at].has_raft_snapshot;
+}
+
+bool operator_may_have_copies(const struct run *run)
+{
+    for (unsigned at = 0; at < run->cluster.count; at++) {
+        if (may_be_copy(run, at)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 static void check_replacement(struct run *run, unsigned at, uint64_t old_keys)
@@ -117,7 +127,7 @@ static void check_replacement(struct run *run, unsigned at, uint64_t old_keys)
     }
     run->replacements++;
     run->hosts[at].is_replaced = true;
-    if (!may_have_copies(run) && (votes <= run->voters / 2 || run->only_fences)) {
+    if (!may_be_copy(run, at) && (votes <= run->voters / 2 || run->only_fences)) {
         RUN_FAIL(run, "the data of m%u was replaced on the word of %u voters", at + 1, votes);
     }
 }
@@ -128,7 +138,7 @@ static void check_data(struct run *run, unsigned at, const struct server *server
     struct backend_stats stats;
     uint64_t keys = keys_of_member(run, server);
     struct raft_status raft = cluster_raft(&run->cluster, at);
-    run->has_raft_snapshot |= host->is_known && raft.first_index > host->last_index + 1;
+    host->has_raft_snapshot |= host->is_known && raft.first_index > host->last_index + 1;
     host->last_index = raft.last_index;
     if (run->mistake == MISTAKE_RESTORE && host->is_known &&
         (keys & run->old_keys) != old_keys_at(run, at)) {
@@ -316,7 +326,7 @@ void operator_start_host(struct run *run, unsigned at)
     run->hosts[at].ripe_at = 0;
     (void)sim_member_boot(member);
     /* Nothing else replaces the member's data, so the fence cannot have been lifted just before a crash. */
-    if (run->only_fences && !may_have_copies(run) && run->hosts[at].fenced_steps > 10 &&
+    if (run->only_fences && !may_be_copy(run, at) && run->hosts[at].fenced_steps > 10 &&
         server_at(run, at) != NULL && !server_is_fenced(server_at(run, at))) {
         RUN_FAIL(run, "a restart has lifted the fence of m%u", at + 1);
     }
@@ -470,7 +480,7 @@ static const char *unsettled_reason(struct run *run)
         like_leader += server_at(run, at) != NULL && run->hosts[at].keys == run->hosts[leader].keys;
     }
     /* A voter that was restored and then got a Raft snapshot is no witness. */
-    bool has_copies = run->mistake == MISTAKE_RESTORE && may_have_copies(run);
+    bool has_copies = run->mistake == MISTAKE_RESTORE && operator_may_have_copies(run);
     return differ && like_leader > run->voters / 2 && !run->only_fences && !has_copies
                ? "a member is not resynchronized, although a majority agrees"
                : NULL;

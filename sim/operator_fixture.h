@@ -35,6 +35,9 @@ struct host_state {
     mono_ns paused_until;
     unsigned moment; /* The member was restored from this snapshot. */
     bool is_replaced;
+    /* Raft snapshots replace databases too, without any verdict. A long log does not rule them out: a new cluster
+     * version forces a snapshot, and a restarted leader's log begins there. */
+    bool has_raft_snapshot;
     unsigned fenced_steps;
     bool has_exited;
     size_t flag_count; /* These flags never change. */
@@ -49,9 +52,6 @@ struct run {
     enum mistake mistake;
     unsigned voters;
     bool has_short_log;
-    /* Raft snapshots replace databases too, without any verdict. A long log does not rule them out: a new cluster
-     * version forces a snapshot, and a restarted leader's log begins there. */
-    bool has_raft_snapshot;
     bool only_fences;
     bool is_scripted; /* Election timeouts are not random. */
     struct host_state hosts[CLUSTER_MEMBERS_MAX];
@@ -100,6 +100,8 @@ void operator_close(struct run *run);
 void operator_advance(struct run *run, uint64_t ns);
 /* Returns the number of hosts if there is none. */
 unsigned operator_find_leader(const struct run *run);
+/* True if a Raft snapshot may have replaced the database of any member. */
+bool operator_may_have_copies(const struct run *run);
 bool operator_takes_requests(const struct run *run, unsigned at);
 void operator_kill_host(struct run *run, unsigned at);
 /* Every start has other flags. The election timeouts decide which member campaigns first. */

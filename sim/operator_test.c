@@ -151,8 +151,7 @@ static void run_seed(struct run *run, uint64_t seed)
         sim_begin_event(run->cluster.sim);
     }
     operator_settle(run);
-    if (run->mistake == MISTAKE_RESTORE && run->voters == 3 && !run->has_short_log &&
-        !run->has_raft_snapshot) {
+    if (run->mistake == MISTAKE_RESTORE && run->voters == 3 && !operator_may_have_copies(run)) {
         sim_begin_event(run->cluster.sim);
         operator_fail_over(run, (operator_find_leader(run) + 1 + draw(run, 2)) % run->voters);
     }
