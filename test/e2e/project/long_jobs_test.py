@@ -1,4 +1,5 @@
 """tools/test-long leaves no test out, continues after a failure, and counts a result only for the tree that it tested."""
+import contextlib
 import os
 import re
 import runpy
@@ -40,6 +41,18 @@ def every_end_to_end_test_is_in_one_job():
         parts = [part for choice in choices if choice[0] == name for part in choice[1:] or [""]]
         for title in re.findall(r"^@test\n(?:@.*\n)*def (\w+)", Path(ROOT, path).read_text(), re.M):
             equal(sum(part in title for part in parts), 1, f"{name}: {title}")
+
+
+@test
+def the_list_of_parsers_names_existing_code():
+    """Otherwise only the job `fuzz` would notice a parser that was moved or removed."""
+    tool = runpy.run_path(f"{ROOT}/tools/fuzz-cover")
+    with contextlib.chdir(ROOT):
+        listed = tool["read_list"]()
+    equal([str(path) for path in listed if not path.is_file()], [])
+    for path, functions in listed.items():
+        for function in functions:
+            assert tool["function_lines"](path, function)
 
 
 @test
