@@ -66,7 +66,7 @@ def ends(call, part, nth, error, words):
     load.stop()
     contains(server.logged(), "badfs: " + call, what)
     equal(status, 1, f"{what}: {server.logged()[-1500:]}")
-    last = server.logged().strip().splitlines()[-1]
+    last = server.fatal_line()
     for word in words:
         contains(last, word, what)
     server.stop()

@@ -148,7 +148,7 @@ def refuses_and_recovers(kind, make):
     fill(filler)
     acked, unsure = puts_until_it_ends(server, 30000)
     equal(server.process.wait(20), 1, server.logged()[-1000:])
-    contains(server.logged().strip().splitlines()[-1], "fdatasync")
+    contains(server.fatal_line(), "fdatasync")
     server.stop()
     os.unlink(filler)  # the disk is well again; the page cache is as it was
     server.start(wait=False)

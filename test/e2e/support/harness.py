@@ -346,6 +346,12 @@ class Server:
         with open(self.log, encoding="utf-8", errors="replace") as log:
             return log.read()
 
+    def fatal_line(self):
+        """It need not be the last: the event loop keeps logging while a disk thread ends the process."""
+        lines = [line for line in self.logged().splitlines() if line.startswith('{"level":"fatal"')]
+        assert lines, f"no fatal line in: {self.logged()[-2000:]}"
+        return lines[0]
+
     def stop(self, signum=signal.SIGTERM):
         """Sends the signal and waits; returns the exit status as subprocess gives it."""
         if self.process is None:
