@@ -111,6 +111,7 @@ def sequence(seed):
     rng = random.Random(seed)
     pair = Pair()
     compacted = 0
+    targets = set()
     revision = 1
     for step in range(STEPS):
         what = f"seed {seed}, step {step}"
@@ -127,6 +128,7 @@ def sequence(seed):
             target = rng.randint(max(1, compacted - 1), revision + 1)
             # Physical, so that both have removed their rows before hashes are compared.
             pair.kv("Compact", message(f1=target, f2=True), what)
+            targets.add(target)
             if target <= revision:
                 compacted = max(compacted, target)
         else:
@@ -136,7 +138,8 @@ def sequence(seed):
     pair.hash_kv(0, f"seed {seed}, end")
     revision = revision_of(pair)
     for rev in range(max(1, compacted - 2), revision + 2, 7):
-        pair.hash_kv(rev, f"seed {seed}, hash at {rev}")
+        if rev not in targets:  # Upstream 3.4 refuses these. Later versions keep the hashes of their compactions, as we do.
+            pair.hash_kv(rev, f"seed {seed}, hash at {rev}")
     # What was written must still be there, and the same, after both have started again.
     before = pair.kv("Range", range_request(b"\x00", b"\x00"), "before restart")
     for server in pair.servers:
