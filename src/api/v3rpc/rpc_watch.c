@@ -681,10 +681,12 @@ static bool watch_may_move(struct rpc_lasting *lasting)
     if (watch_stream_watchers(w->stream) == 0) {
         return true;
     }
-    if (!rpc__asks_for_failover(
-            w->call)) { /* It could not resume, but can outlast a short outage here. */
-        return w->resume_revision >=
-               mvcc_compact_revision(server_machine(lasting->api->server)->mvcc);
+    /* A watch that may be unable to resume can outlast a short outage here. With a token, clientv3 logs in first. At
+     * this member that takes until it has caught up, and has applied the compactions of the outage. */
+    if (!rpc__asks_for_failover(w->call)) {
+        return grpc_call_token(w->call).len == 0 &&
+               w->resume_revision >=
+                   mvcc_compact_revision(server_machine(lasting->api->server)->mvcc);
     }
     /* An idle watcher would otherwise resume at a revision that was compacted long ago. The notification leaves
      * before the next sweep. WithRequireLeader gets none: clientv3 before 3.6 could repeat an event after it. */

@@ -89,6 +89,12 @@ def expect_event(peer, value):
     equal(peer.fields(1).get("grpc-message"), None)
 
 
+def expect_event_or_no_leader(peer, value):
+    """Like upstream, a member ends a watch that requires a leader after 3 s without one."""
+    assert peer.until(lambda _: value in peer.body(1) or "grpc-status" in peer.fields(1))
+    assert peer.fields(1).get("grpc-message") in (None, "etcdserver: no leader")
+
+
 def enable_authentication(member):
     """Returns the metadata with a token of root."""
     for words in ("user add root:r", "user grant-role root root", "auth enable"):
@@ -171,22 +177,22 @@ def a_watch_moves_only_if_its_client_has_asked_for_it():
     token = enable_authentication(member)
     for other in others:
         ctl(other, "--user=root:r", "get", "k")
-    own, kubernetes, *staying = (watch(member, [*fields, token], start=1) for fields in (
+    own, needs_login, *staying = (watch(member, [*fields, token], start=1) for fields in (
         [("etcdc-failover", "true")], [*CLIENTV3, ("hasleader", "true")], CLIENTV3, []))
     staying.append(watch(proxy, [token], start=1))
     wait_until(lambda: member.metric("etcd_debugging_mvcc_watcher_total") == 5, "the proxy's watch")
     created, refusals = len(own.body(1)), member.metric("etcdc_server_refusals_total")
     for other in others:
         other.pause()
-    for stream in (own, kubernetes):
-        expect_refusal(stream)
-        equal(len(stream.body(1)) > created, stream is own)  # a progress notification
+    expect_refusal(own)
+    assert len(own.body(1)) > created  # a progress notification
     expect_refusal(begin(member, "/etcdserverpb.Auth/Authenticate", b"", CLIENTV3))  # after some sweeps
-    equal(member.metric("etcdc_server_refusals_total"), refusals + 3)
+    equal(member.metric("etcdc_server_refusals_total"), refusals + 2)
     for other in others:
         other.process.send_signal(signal.SIGCONT)
     member.wait_healthy()
     ctl(member, "--user=root:r", "put", "k", "after the outage")
+    expect_event_or_no_leader(needs_login, b"after the outage")
     for stream in staying:
         expect_event(stream, b"after the outage")
     for one in (proxy, member, *others):
@@ -203,17 +209,18 @@ def a_watch_stays_if_it_could_not_resume_and_so_does_one_through_the_proxy():
         ctl(member, "put", "other", "v")
     ctl(member, "compact", "4")
     moving = watch(member, needs_leader)
+    created = moving.body(1)
     for other in others:
         other.pause()
     expect_refusal(moving)
+    equal(moving.body(1), created)  # no progress notification
     expect_refusal(begin(member, "/etcdserverpb.Auth/Authenticate", b"", CLIENTV3))  # after some sweeps
     equal(member.metric("etcdc_server_refusals_total"), 2)
     for other in others:
         other.process.send_signal(signal.SIGCONT)
     member.wait_healthy()
     ctl(member, "put", "k", "after the outage")
-    assert staying[0].until(lambda _: b"after the outage" in staying[0].body(1) or "grpc-status" in staying[0].fields(1))
-    assert staying[0].fields(1).get("grpc-message") in (None, "etcdserver: no leader")  # as upstream, after 3 s
+    expect_event_or_no_leader(staying[0], b"after the outage")
     expect_event(staying[1], b"after the outage")
     for one in (proxy, member, *others):
         one.kill()
