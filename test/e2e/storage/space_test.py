@@ -263,7 +263,7 @@ def a_disk_full_of_the_member_s_own_data_has_a_way_out_from_inside():
     writes_until_refused(server, 900000)
     revision = json.loads(ctl(server, "endpoint", "status", "-w", "json")[1])[0]["Status"]["header"]["revision"]
     equal(ctl(server, "compact", str(revision))[1], f"compacted revision {revision}\n")
-    waits_for("space", lambda: "disk space is available again" in server.logged())
+    waits_for("space", lambda: has_space(server))
     contains(ctl(server, "alarm", "disarm")[1], "alarm:NOSPACE")
     client = Client(server)
     acked = {b"again/%d" % number: os.urandom(900000) for number in range(30)}
@@ -297,7 +297,7 @@ def pages_freed_in_the_database_are_used_again_while_others_fill_the_disk():
     revision = json.loads(ctl(server, "endpoint", "status", "-w", "json")[1])[0]["Status"]["header"]["revision"]
     ctl(server, "compact", str(revision), "--physical")
     size = server.metric("etcd_mvcc_db_total_size_in_bytes")
-    waits_for("space", lambda: "disk space is available again" in server.logged())
+    waits_for("space", lambda: has_space(server))
     ctl(server, "alarm", "disarm")
     acked = {b"new%d" % number: os.urandom(100000) for number in range(100)}
     for key, value in acked.items():
@@ -324,8 +324,7 @@ def old_versions_that_fill_the_disk_give_their_space_to_new_ones():
         waits_for("the alarm", lambda: "alarm:NOSPACE" in ctl(server, "alarm", "list")[1])
         revision = json.loads(ctl(server, "endpoint", "status", "-w", "json")[1])[0]["Status"]["header"]["revision"]
         equal(ctl(server, "compact", str(revision))[1], f"compacted revision {revision}\n")
-        said = "the disk is full; free disk space", "disk space is available again"
-        waits_for("space", lambda: server.logged().rfind(said[0]) < server.logged().rfind(said[1]))
+        waits_for("space", lambda: has_space(server))
         ctl(server, "alarm", "disarm")
     holds(server, acked)
     server.kill()
