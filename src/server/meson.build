@@ -112,6 +112,7 @@ units += [
   ['tokens', files('request/tokens_test.c'), server_dep],
   ['pacer', files('pacer_test.c'), server_dep],
   ['server_cold', files('server_cold_test.c'), server_dep],
+  ['server_history', files('server_history_test.c'), server_dep],
   ['request', files('request_test.c'), server_dep],
   ['server_compactor', files('server_compactor_test.c'), server_dep],
   ['server_give_up', files('server_give_up_test.c'), server_dep],

@@ -3,7 +3,10 @@
  * database has committed that.
  *
  * The removal keeps pace with the writes (state/mvcc/mvcc_compact.c): while it lags it gets more of each
- * turn, and if that is not enough, applying pauses for some turns. */
+ * turn, and if that is not enough, applying pauses for some turns.
+ *
+ * It begins only when no watcher lags, or after WATCHERS_WAIT_NS. Upstream queues 128 responses for a stream,
+ * which survive a compaction. Here a burst of large values leaves even a fast reader to read history. */
 #include "server/background/duties.h"
 
 #include "base/knob.h"
@@ -15,14 +18,16 @@
 /* Rows of debt at which applying pauses: more than the entries of one turn add. */
 #define DEBT_PAUSE KNOB(compaction_debt, 4096)
 
+#define WATCHERS_WAIT_NS NS_PER_SEC
+
 /* Changes of past transactions that a turn lets go of: some 0.1 ms. */
 #define TIDY_ROWS 4096
 
 struct history {
     struct server *server;
-    struct timer timer;  /* the next steps */
-    mono_ns began;       /* when the compaction under way began to remove rows */
-    bool waits_for_hash; /* as the timer last found */
+    struct timer timer; /* the next steps */
+    mono_ns began;      /* when the compaction under way was applied */
+    bool is_waiting;    /* for the hash or for watchers, as the timer last found */
     size_t commits; /* under way, which physical compactions wait for; server->working has them */
 };
 
@@ -46,15 +51,25 @@ static bool is_store_busy(struct server *server)
     return server->machine->entry.is_on || watch_hub_is_looking(server_watch_hub(server));
 }
 
+static bool waits_for_watchers(const struct history *history)
+{
+    struct server *server = history->server;
+    const struct mvcc *store = server->machine->mvcc;
+    return mvcc_history_floor(store) < mvcc_compact_revision(store) &&
+           watch_hub_has_lagging(server_watch_hub(server)) &&
+           loop_now(server->loop) - history->began < WATCHERS_WAIT_NS;
+}
+
 static void on_timer(struct timer *timer)
 {
     struct history *history = CONTAINER_OF(timer, struct history, timer);
     struct server *server = history->server;
     bool is_busy = is_store_busy(server);
     if (!is_busy) {
-        history->waits_for_hash = !compact_hashes_begin(server->duties->compact_hashes);
+        history->is_waiting =
+            !compact_hashes_begin(server->duties->compact_hashes) || waits_for_watchers(history);
     }
-    if (is_busy || history->waits_for_hash) {
+    if (is_busy || history->is_waiting) {
         timer_start(server->loop, timer, loop_now(server->loop) + NS_PER_MS);
         return;
     }
@@ -79,7 +94,7 @@ void server__compact_soon(struct server *server)
 static uint64_t payable_debt(const struct server *server)
 {
     const struct history *history = server->duties->history;
-    bool is_stepping = timer_running(&history->timer) && !history->waits_for_hash;
+    bool is_stepping = timer_running(&history->timer) && !history->is_waiting;
     return is_stepping ? mvcc_compact_debt(server->machine->mvcc) : 0;
 }
 

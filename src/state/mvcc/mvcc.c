@@ -175,6 +175,7 @@ static FALLIBLE restore(struct mvcc *store, size_t rows_max, struct errbuf *why)
         store->compact = scheduled;
         mvcc__compact_resume(store, scheduled);
     }
+    store->floor = store->compact;
     return ERR_OK;
 }
 
@@ -326,6 +327,11 @@ static int64_t visible_at(const struct mvcc *store)
 int64_t mvcc_compact_revision(const struct mvcc *store)
 {
     return store->compact;
+}
+
+int64_t mvcc_history_floor(const struct mvcc *store)
+{
+    return store->floor;
 }
 
 /* ---- writing -------------------------------------------------------------------------------- */
@@ -582,7 +588,7 @@ bool mvcc_get_at(struct mvcc *store, struct revision rev, struct mvcc_row *out)
 bool mvcc_get_as_of(struct mvcc *store, struct slice key, int64_t at, struct mvcc_row *out)
 {
     struct key_version version;
-    if (at < store->compact || !keyindex_get(store->index, key, at, &version)) {
+    if (at < store->floor || !keyindex_get(store->index, key, at, &version)) {
         return false;
     }
     mvcc__parse(store, version.mod, mvcc__row_at(store, version.mod), out);

@@ -89,6 +89,8 @@ void mvcc_use_leases(struct mvcc *store, mvcc_lease_fn *lease_of, void *ctx);
 int64_t mvcc_revision(const struct mvcc *store);
 /* Reads below this are refused; -1 when nothing was ever compacted. */
 int64_t mvcc_compact_revision(const struct mvcc *store);
+/* History is intact from this revision on. It follows the compact revision when mvcc_compact_step() begins to remove its rows. */
+int64_t mvcc_history_floor(const struct mvcc *store);
 
 /* ---- rows ----------------------------------------------------------------------------------- */
 
@@ -155,7 +157,7 @@ bool mvcc_peek_version(const struct mvcc *store, struct slice key, struct key_ve
 bool mvcc_get_at(struct mvcc *store, struct revision rev, struct mvcc_row *out);
 
 /* The row of `key` as of revision `at`, for prev_kv. False when the key did not live then, and when
- * `at` is below the compact revision. */
+ * `at` is below mvcc_history_floor(). */
 bool mvcc_get_as_of(struct mvcc *store, struct slice key, int64_t at, struct mvcc_row *out);
 
 /* What an open read still needs: mvcc_read_detach(). */

@@ -47,7 +47,8 @@ void mvcc_check(struct mvcc *store)
     backend_scan_rows(store->backend, (struct revision){0}, check_row, &check);
     ASSERT(check.rows == stats.revisions + store->orphans.count);
     ASSERT(store->compact <= store->revision);
-    ASSERT(store->finished <= store->compact);
+    ASSERT(store->finished <= store->floor);
+    ASSERT(store->floor <= store->compact);
     ASSERT(store->target == -1 || (store->target > store->finished));
     ASSERT(store->target <= store->compact);
 }

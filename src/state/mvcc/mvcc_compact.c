@@ -301,6 +301,7 @@ int mvcc_compact_step(struct mvcc *store)
     if (store->target == -1) {
         return -1;
     }
+    store->floor = store->target;
     store->waits_for_reads = is_held_back(store);
     if (store->waits_for_reads) {
         return (int)store->options.compact_sleep_ms;

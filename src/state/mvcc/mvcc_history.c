@@ -111,7 +111,7 @@ void mvcc_key_history(struct mvcc *store, struct slice key, int64_t from, mvcc_h
 size_t mvcc_prefetch_as_of(struct mvcc *store, struct slice key, int64_t at, struct read_list *cold)
 {
     struct key_version version;
-    if (at < store->compact || !keyindex_get(store->index, key, at, &version)) {
+    if (at < store->floor || !keyindex_get(store->index, key, at, &version)) {
         return 0;
     }
     read_list_prefetch(cold, store->backend, version.mod, version.row_len);
@@ -200,7 +200,7 @@ void mvcc_try_changes(struct mvcc *store, const struct key_change *changes, size
         }
         if (left.next == change) {
             /* Compaction removes a row of its own revision only if that revision replaced it. */
-            if (change->rev.main != store->compact) {
+            if (change->rev.main != store->floor) {
                 mvcc__damaged(store, change->rev, "is missing");
             }
             left.next++;

@@ -57,6 +57,7 @@ struct mvcc {
     void *lease_ctx;
     int64_t revision; /* of the last transaction that ended */
     int64_t compact;  /* -1: nothing was ever compacted */
+    int64_t floor;    /* mvcc_history_floor() */
 
     bool is_writing;
     bool is_suspended;           /* writing, and nobody is to see it */

@@ -230,6 +230,9 @@ FALLIBLE watch_create(struct watch_stream *stream, const struct watch_request *r
     struct watch_group *group = watch__group_get(hub, &range, request->flags & FILTER_MASK);
     int64_t next = request->start_revision == 0 ? hub->revision + 1 : request->start_revision;
     struct watcher *watcher = watcher_new(stream, group, request, next);
+    if (next < mvcc_compact_revision(hub->store)) {
+        watcher->flags |= WATCHER_IS_TOO_OLD;
+    }
     stream->key_bytes += watch__range_bytes(&range);
     hub->key_bytes += watch__range_bytes(&range);
     if (next > hub->revision + 1) {
@@ -442,6 +445,11 @@ static int64_t lag(const struct watch_hub *hub)
 bool watch_hub_is_looking(const struct watch_hub *hub)
 {
     return hub->is_looking;
+}
+
+bool watch_hub_has_lagging(const struct watch_hub *hub)
+{
+    return hub->behind_count > 0;
 }
 
 void watch_hub_stats(const struct watch_hub *hub, struct watch_stats *out)

@@ -17,9 +17,9 @@
  *     delivered, or are in this very batch, so a client can resume at R + 1. R is the store's
  *     revision, as in upstream etcd, unless the watcher's range may have changes that are still
  *     to be delivered;
- *   - when compaction takes what it has not seen, it ends with canceled(), and never skips. At the
- *     compact revision itself deletes are still there; of a key that one transaction changed twice
- *     only the later change is, as in etcd.
+ *   - if it starts below the compact revision, or compaction begins to remove what it has not seen,
+ *     it ends with canceled(), and never skips. At the compact revision itself deletes are still
+ *     there; of a key that one transaction changed twice only the later change is, as in etcd.
  *
  * It is not the stream of messages: api/v3rpc/rpc_watch.c makes those, and others inside the process may
  * bring a sink of their own. To be told when one key is deleted, from revision r on:
@@ -169,6 +169,8 @@ bool watch_hub_step(struct watch_hub *hub);
 /* More has changed than could be looked at at once, and who is hit by it is still being looked for
  * in the store's rows: compaction must not take a step. */
 bool watch_hub_is_looking(const struct watch_hub *hub);
+/* True if a watcher has yet to read history. It survives a compaction until the next mvcc_compact_step(). */
+bool watch_hub_has_lagging(const struct watch_hub *hub);
 /* False if no synced watcher wants the prev_kv of `key`; true may also be a guess. */
 bool watch_hub_may_want_prev(const struct watch_hub *hub, struct slice key);
 /* The store was replaced (a snapshot was installed): every watcher goes on from its cursor. */

@@ -196,6 +196,8 @@ TEST(watch_backlog, a_row_that_its_own_revision_replaced_may_be_gone)
     while (mvcc_compact_step(w->store) >= 0) {
         manual_settle(&w->manual);
     }
+    watch_world_put(w, "z", "1");
+    watch_world_compact(w, LAST_REVISION + 2); /* Its removal has not begun. */
     watch_world_told(w);
     make_room(w, 1, 0);
     assert_string_equal(watch_world_told(w), "1: 0 @1502 PUT b=2(1502,1502,1)\n");

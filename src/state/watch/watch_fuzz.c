@@ -6,7 +6,7 @@
  * told is looked up in the log: the next events of its keys behind what it was told before, each
  * once, whole revisions only, with the right values, versions and previous values. The revision of a
  * batch, a progress note or a cancellation must not skip an event of the log.
- * A watcher may be canceled only when compaction has passed it.
+ * A watcher that starts below the compact revision must be canceled, and any other only when the removal has passed it.
  * In the end everybody reads, and nothing may be left to tell. */
 #include "base/mem.h"
 #include "state/watch/watch_fixture.h"
@@ -49,6 +49,7 @@ struct seen { /* a watcher, as the model knows it */
     struct key_range range;
     unsigned flags;
     int64_t next; /* nothing below it is owed */
+    bool is_too_old;
 };
 
 struct stream_model {
@@ -68,6 +69,7 @@ struct model {
     size_t log_count;
     int64_t revision;
     int64_t compact;
+    int64_t removed; /* `compact` at the last step of a removal */
     unsigned value_next;
 };
 
@@ -168,7 +170,7 @@ static void check_event(const struct model *m, const struct seen *seen,
     bool is_create = !entry->is_delete && entry->now.create == entry->now.mod;
     bool may_have = (seen->flags & WATCH_PREV_KV) != 0 && entry->before.is_live && !is_create;
     ASSERT(!event->has_prev || may_have);
-    ASSERT(event->has_prev || !may_have || entry->rev.main - 1 < m->compact);
+    ASSERT(event->has_prev || !may_have || entry->rev.main - 1 < m->removed);
     if (event->has_prev) {
         check_row(&event->prev, &entry->before, entry->key);
     }
@@ -209,6 +211,7 @@ static void on_events(void *ctx, const struct watch_batch *batch)
     size_t at = 0;
     int64_t last = 0;
     ASSERT(!stream->is_full);
+    ASSERT(!seen->is_too_old);
     while (watch_event_next(&iter, &event)) {
         const struct entry *entry = next_wanted(m, seen, &at);
         while (entry != NULL && !is_same(&event, entry) && may_be_gone(m, entry)) {
@@ -236,7 +239,7 @@ static void on_canceled(void *ctx, watch_id id, int64_t compact_revision, const 
     struct seen *seen = seen_find(stream->model, stream->number, id);
     ASSERT(reason == NULL);
     ASSERT(compact_revision == stream->model->compact);
-    ASSERT(seen->next < compact_revision);
+    ASSERT(seen->is_too_old || seen->next < stream->model->removed);
     seen->is_used = false;
 }
 
@@ -387,6 +390,7 @@ static void do_create(struct model *m, uint8_t a, uint8_t b)
         seen->range = key_range_of(slice_str(seen->from), request.range_end);
         seen->flags = request.flags;
         seen->next = request.start_revision == 0 ? m->revision + 1 : request.start_revision;
+        seen->is_too_old = seen->next < m->compact;
     }
 }
 
@@ -437,6 +441,7 @@ static void do_compact(struct model *m, uint8_t a, uint8_t b)
     }
     for (unsigned i = 0; i < b % 8 && !watch_hub_is_looking(m->world.hub); i++) {
         mvcc_compact_step(m->world.store);
+        m->removed = m->compact;
     }
 }
 
@@ -544,6 +549,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct model *m = NEW(struct model);
     m->revision = 1;
     m->compact = -1;
+    m->removed = -1;
     watch_world_init(&m->world, &options);
     for (unsigned i = 0; i < STREAMS; i++) {
         do_reopen(m, i);

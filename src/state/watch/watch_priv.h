@@ -30,8 +30,8 @@
  *      at or behind hub->look hits (those with next above it: nothing of that row), or whose group
  *      is among the first hub->stale_groups.
  *   2. A window of history is opened, filled and delivered only while the turn's window is empty.
- *   3. compact <= next for every watcher that is not SYNCED, or it will be canceled when it is
- *      looked at: rows at and above the compact revision are all there, but for those that the same
+ *   3. mvcc_history_floor() <= next for every watcher that is not SYNCED, or it will be canceled when
+ *      it is looked at: rows at and above the floor are all there, but for those that the same
  *      revision replaced.
  *   4. stream->behind counts its watchers that are BEHIND or IN_WINDOW, stream->future those that
  *      are FUTURE.
@@ -127,7 +127,8 @@ enum watch_state {
 enum {
     WATCHER_IS_QUIET = 1 << 8, /* had no event since the last tick */
     WATCHER_HAS_EXTRA = 1 << 9,
-    WATCHER_MUST_SCAN = 1 << 10, /* there was no memory for its backlog; until it is synced */
+    WATCHER_MUST_SCAN = 1 << 10,  /* there was no memory for its backlog; until it is synced */
+    WATCHER_IS_TOO_OLD = 1 << 11, /* its start revision was compacted before it was created */
 };
 
 /* The changes of one group in some revisions, as the key index lists them. */

@@ -319,6 +319,12 @@ static struct watcher *first_lagging(const struct watch_stream *stream)
     return CONTAINER_OF(stream->lagging.next, struct watcher, link);
 }
 
+static bool is_compacted(const struct watch_hub *hub, const struct watcher *watcher)
+{
+    return (watcher->flags & WATCHER_IS_TOO_OLD) != 0 ||
+           watcher->next < mvcc_history_floor(hub->store);
+}
+
 /* The first watcher of the queue that needs history; the others are put where they belong. Its stream
  * goes to the end of the queue. */
 static struct watcher *next_behind(struct watch_hub *hub)
@@ -335,7 +341,7 @@ static struct watcher *next_behind(struct watch_hub *hub)
         if (watcher->next > hub->revision) {
             watch__set_state(watcher, WATCHER_SYNCED);
             watch__settled(stream);
-        } else if (watcher->next < mvcc_compact_revision(hub->store)) {
+        } else if (is_compacted(hub, watcher)) {
             cancel(watcher, mvcc_compact_revision(hub->store), NULL);
         } else {
             return watcher;
@@ -381,7 +387,7 @@ static bool join_from(struct watch_hub *hub, const struct watch_stream *stream)
         struct watcher *watcher = first_lagging(stream);
         hub->cost_left--;
         if (watcher->group != window->groups[0].group || watcher->next < window->first ||
-            watcher->next > window->last) {
+            watcher->next > window->last || is_compacted(hub, watcher)) {
             break;
         }
         watch__set_state(watcher, WATCHER_IN_WINDOW);
@@ -439,7 +445,7 @@ void watch__give_up_window(struct watch_hub *hub)
 static void fill_window(struct watch_hub *hub)
 {
     struct watcher *watcher = first_member(hub);
-    if (mvcc_compact_revision(hub->store) > hub->history.first) {
+    if (mvcc_history_floor(hub->store) > hub->history.first) {
         watch__set_state(watcher, WATCHER_BEHIND); /* rows of it may be gone */
         return;
     }

@@ -197,6 +197,7 @@ TEST(watch, compaction_cancels_those_who_want_what_is_gone_and_no_others)
     watch_world_delete(w, "a", ""); /* 4 */
     watch_world_put(w, "a", "3");   /* 5 */
     watch_world_compact(w, 4);
+    mvcc_compact_step(w->store);
     watch_world_watch(w, 1, "a", "", 3, 0);
     watch_world_watch(w, 1, "a", "b", 3, 0);
     watch_world_watch(w, 1, "a", "", 4, 0);
@@ -235,9 +236,23 @@ TEST(watch, compaction_that_overtakes_a_slow_watcher_cancels_it)
     watch_stream_writable(w->streams[1].stream);
     expect_settled(w, "1: 0 @4 PUT a=1(2,2,1) DELETE a(3)\n");
     watch_world_compact(w, 3);
+    while (mvcc_compact_step(w->store) >= 0) {
+    }
     w->streams[2].is_full = false;
     watch_stream_writable(w->streams[2].stream);
     expect_settled(w, "2: 0 canceled compact 3\n");
+    world_free(w);
+}
+
+TEST(watch, only_an_existing_watcher_reads_compacted_rows_that_are_still_there)
+{
+    struct watch_world *w = world_new();
+    watch_world_put(w, "a", "1"); /* 2 */
+    watch_world_put(w, "a", "2"); /* 3 */
+    watch_world_watch(w, 1, "a", "", 2, 0);
+    watch_world_compact(w, 3);
+    watch_world_watch(w, 1, "a", "", 2, 0);
+    expect_settled(w, "1: 0 @3 PUT a=1(2,2,1) PUT a=2(2,3,2)\n1: 1 canceled compact 3\n");
     world_free(w);
 }
 

@@ -1,0 +1,115 @@
+/* When the removal of a compaction's rows begins, on a whole server with a simulated clock. */
+#include "server/server_fixture.h"
+
+#define PUTS 20
+
+/* A server with a watcher that lags by PUTS revisions, because its stream has no room. */
+struct lagging {
+    struct world world;
+    struct config *config;
+    struct watch_stream *stream;
+    bool is_full;
+    unsigned events;
+    unsigned prev_kvs;
+    int64_t canceled_at;
+};
+
+static bool on_writable(void *ctx)
+{
+    return !((struct lagging *)ctx)->is_full;
+}
+
+static void on_events(void *ctx, const struct watch_batch *batch)
+{
+    struct lagging *l = ctx;
+    struct watch_event_iter iter = watch_event_iter_init(batch->body);
+    struct watch_event event;
+    while (watch_event_next(&iter, &event)) {
+        l->events++;
+        l->prev_kvs += event.has_prev;
+    }
+    watch_event_iter_fini(&iter);
+}
+
+static void on_canceled(void *ctx, watch_id id, int64_t compact_revision, const char *reason)
+{
+    UNUSED(id);
+    assert_null(reason);
+    ((struct lagging *)ctx)->canceled_at = compact_revision;
+}
+
+static void lagging_open(struct lagging *l)
+{
+    static const struct watch_sink sink = {
+        .writable = on_writable, .events = on_events, .canceled = on_canceled};
+    const struct watch_request request = {.key = SLICE("k"), .flags = WATCH_PREV_KV};
+    const char *why = NULL;
+    watch_id id = 0;
+    *l = (struct lagging){.config = world_config("10000"), .is_full = true};
+    world_open(&l->world, l->config, sim_disk_new());
+    l->stream = watch_stream_open(server_watch_hub(l->world.server), &sink, l);
+    assert_int_equal(watch_create(l->stream, &request, &id, &why), ERR_OK);
+    for (unsigned i = 0; i < PUTS; i++) {
+        call_end(&l->world, call_submit(&l->world, call_put("k", "v")), STATUS_OK);
+    }
+}
+
+static void lagging_close(struct lagging *l)
+{
+    watch_stream_close(&l->stream);
+    world_check(&l->world);
+    world_close(&l->world);
+    sim_disk_free(&l->world.disk);
+    config_free(&l->config);
+}
+
+static void pass_ms(struct world *w, uint64_t ms)
+{
+    for (mono_ns end = loop_now(w->loop) + ms * NS_PER_MS; loop_now(w->loop) < end;) {
+        loop_turn(w->loop, true);
+    }
+}
+
+static void resume_reading(struct lagging *l)
+{
+    l->is_full = false;
+    watch_stream_writable(l->stream);
+    pass_ms(&l->world, 100);
+}
+
+TEST(server_history, a_watcher_that_catches_up_within_a_second_survives_compactions)
+{
+    struct lagging l;
+    struct world *w = &l.world;
+    lagging_open(&l);
+    call_end(w, call_submit(w, call_compact(PUTS / 2, false)), STATUS_OK);
+    call_end(w, call_submit(w, call_compact(PUTS + 1, false)), STATUS_OK);
+    pass_ms(w, 600);
+    resume_reading(&l);
+    assert_int_equal(l.canceled_at, 0);
+    assert_int_equal(l.events, PUTS);
+    assert_int_equal(l.prev_kvs, PUTS - 1);
+    assert_true(mvcc_is_compacted(w->server->machine->mvcc, PUTS + 1));
+    lagging_close(&l);
+}
+
+TEST(server_history, a_stalled_watcher_delays_a_compaction_by_a_second_and_is_canceled)
+{
+    struct lagging l;
+    struct world *w = &l.world;
+    lagging_open(&l);
+    mono_ns began = loop_now(w->loop);
+    struct call *physical = call_submit(w, call_compact(PUTS + 1, true));
+    pass_ms(w, 100);
+    call_end(w, call_submit(w, call_put("other", "v")), STATUS_OK);
+    assert_int_equal(physical->done, 0);
+    while (physical->done == 0) {
+        assert_true(loop_now(w->loop) - began < 1200 * NS_PER_MS);
+        loop_turn(w->loop, true);
+    }
+    call_end(w, physical, STATUS_OK);
+    resume_reading(&l);
+    assert_int_equal(l.canceled_at, PUTS + 1);
+    assert_int_equal(l.events, 0);
+    lagging_close(&l);
+}
