@@ -579,6 +579,7 @@ static void unary_on_message(struct grpc_call *call, struct slice bytes)
     }
     rpc->request.may_refuse = rpc__fails_over(call) ? unary_may_refuse : NULL;
     if (rpc->request.kind == REQUEST_AUTHENTICATE) {
+        grpc_call_origin(call)->has_tried_login = true;
         begin_login(api, rpc);
     } else if (rpc->wait == NULL) {
         submit(rpc);

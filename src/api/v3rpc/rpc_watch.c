@@ -681,10 +681,10 @@ static bool watch_may_move(struct rpc_lasting *lasting)
     if (watch_stream_watchers(w->stream) == 0) {
         return true;
     }
-    /* A watch that may be unable to resume can outlast a short outage here. With a token, clientv3 logs in first. At
-     * this member that takes until it has caught up, and has applied the compactions of the outage. */
+    /* A watch that may be unable to resume can outlast a short outage here. With a password, clientv3 logs in first,
+     * even if authentication is disabled. At this member that takes until it has applied the compactions of the outage. */
     if (!rpc__asks_for_failover(w->call)) {
-        return grpc_call_token(w->call).len == 0 &&
+        return grpc_call_token(w->call).len == 0 && !grpc_call_origin(w->call)->has_tried_login &&
                w->resume_revision >=
                    mvcc_compact_revision(server_machine(lasting->api->server)->mvcc);
     }

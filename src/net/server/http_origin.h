@@ -23,6 +23,7 @@ struct http_origin {
     struct slice common_name; /* of the client's certificate; empty without one */
     uint64_t client;          /* http_origin_client_of() the common name, else a hash of the host */
     bool is_closed;
+    bool has_tried_login;
     struct list close_hooks;
     struct usage_meter meter;
 };

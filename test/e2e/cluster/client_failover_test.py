@@ -210,12 +210,17 @@ def a_watch_stays_if_it_could_not_resume_and_so_does_one_through_the_proxy():
     ctl(member, "compact", "4")
     moving = watch(member, needs_leader)
     created = moving.body(1)
+    with_password = Peer(member.port)  # Authentication is disabled, so it has no token.
+    with_password.send(grpc_call(1, "/etcdserverpb.Auth/Authenticate", b"", *CLIENTV3))
+    assert with_password.ended(1)
+    with_password.send(grpc_call(3, "/etcdserverpb.Watch/Watch", create_request(key=b"k"), *needs_leader))
+    assert with_password.until(lambda _: with_password.body(3))
     for other in others:
         other.pause()
     expect_refusal(moving)
     equal(moving.body(1), created)  # no progress notification
     expect_refusal(begin(member, "/etcdserverpb.Auth/Authenticate", b"", CLIENTV3))  # after some sweeps
-    equal(member.metric("etcdc_server_refusals_total"), 2)
+    equal(member.metric("etcdc_server_refusals_total"), 2)  # none of the other watches
     for other in others:
         other.process.send_signal(signal.SIGCONT)
     member.wait_healthy()
