@@ -194,7 +194,7 @@ def stock_session(at):
     say("put", "c", "1", "--lease=1234")
     for fmt in ("simple", "json", "fields"):
         out = ctl(at, "lease", "timetolive", ident, "--keys", "-w", fmt, binary=which("etcdctl"))[1]
-        said.append(re.sub(r"[0-9]{2,}", "N", re.sub(r"\b[0-9a-f]{15,16}\b", "ID", out)).replace("[b a]", "[a b]")
+        said.append(re.sub(r"[0-9]{2,}", "N", out.replace(ident, "ID")).replace("[b a]", "[a b]")
                     .replace('"Yg==","YQ=="', '"YQ==","Yg=="').replace('"Key" : "b"\n"Key" : "a"', '"Key" : "a"\n"Key" : "b"'))
     say("lease", "list")
     say("lease", "keep-alive", "--once", ident)
