@@ -77,14 +77,14 @@ static void resume_reading(struct lagging *l)
     pass_ms(&l->world, 100);
 }
 
-TEST(server_history, a_watcher_that_catches_up_within_a_second_survives_compactions)
+TEST(server_history, a_watcher_that_catches_up_soon_survives_compactions)
 {
     struct lagging l;
     struct world *w = &l.world;
     lagging_open(&l);
     call_end(w, call_submit(w, call_compact(PUTS / 2, false)), STATUS_OK);
     call_end(w, call_submit(w, call_compact(PUTS + 1, false)), STATUS_OK);
-    pass_ms(w, 600);
+    pass_ms(w, 50);
     resume_reading(&l);
     assert_int_equal(l.canceled_at, 0);
     assert_int_equal(l.events, PUTS);
@@ -93,18 +93,18 @@ TEST(server_history, a_watcher_that_catches_up_within_a_second_survives_compacti
     lagging_close(&l);
 }
 
-TEST(server_history, a_stalled_watcher_delays_a_compaction_by_a_second_and_is_canceled)
+TEST(server_history, a_stalled_watcher_delays_a_compaction_briefly_and_is_canceled)
 {
     struct lagging l;
     struct world *w = &l.world;
     lagging_open(&l);
     mono_ns began = loop_now(w->loop);
     struct call *physical = call_submit(w, call_compact(PUTS + 1, true));
-    pass_ms(w, 100);
+    pass_ms(w, 50);
     call_end(w, call_submit(w, call_put("other", "v")), STATUS_OK);
     assert_int_equal(physical->done, 0);
     while (physical->done == 0) {
-        assert_true(loop_now(w->loop) - began < 1200 * NS_PER_MS);
+        assert_true(loop_now(w->loop) - began < 150 * NS_PER_MS);
         loop_turn(w->loop, true);
     }
     call_end(w, physical, STATUS_OK);

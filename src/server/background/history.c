@@ -18,7 +18,9 @@
 /* Rows of debt at which applying pauses: more than the entries of one turn add. */
 #define DEBT_PAUSE KNOB(compaction_debt, 4096)
 
-#define WATCHERS_WAIT_NS NS_PER_SEC
+/* Enough for a fast reader. One stalled watcher makes every compaction wait this long, and meanwhile the database
+ * grows, a defragmentation waits, and a further compaction leaves no hash. */
+#define WATCHERS_WAIT_NS (100 * NS_PER_MS)
 
 /* Changes of past transactions that a turn lets go of: some 0.1 ms. */
 #define TIDY_ROWS 4096
