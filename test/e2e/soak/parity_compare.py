@@ -34,6 +34,14 @@ def kind_of_event(client, watch, has_start, is_first, version, previous):
     return "repeated event" if version <= previous else "skipped event"
 
 
+def kind_of_repeat(client, put, kills):
+    """Names a put that was applied more than once. `put` and each of `kills` are intervals of time."""
+    # Node's etcd3 resends a put whose connection is lost, which a killed member cannot prevent.
+    if client == "node" and any(put[0] <= end and begin <= put[1] for begin, end in kills):
+        return "resends a put after a kill"
+    return "repeated write"
+
+
 class Observations:
     def __init__(self, kinds=(), counts=(), attempts=()):
         self.kinds, self.counts = collections.Counter(kinds), collections.Counter(counts)

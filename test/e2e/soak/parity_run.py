@@ -15,7 +15,7 @@ from pathlib import Path
 
 import harness  # noqa: F401 (sets the module search path)
 from parity_clients import Driver
-from parity_compare import CRASH, REFUSAL, Observations, kind_of, kind_of_event
+from parity_compare import CRASH, REFUSAL, Observations, kind_of, kind_of_event, kind_of_repeat
 from parity_plan import Plan, Session
 from parity_site import PlainSite
 from soak_journal import PATIENCE_SECONDS, Journal, eventually
@@ -38,6 +38,7 @@ class Run:
         self.calls, self.watchers = set(), []  # tasks
         self.issued = collections.Counter()  # by verb
         self.writers, self.acknowledged = {}, set()  # of the keys that are put once
+        self.intervals = {}  # by key: when its put began and ended
         self.ticks = []  # the times at which puts of the key "busy" were acknowledged
         self.positions = {}  # by the queue of an open watch: its session, key and last version
         self.metrics = {}  # by process ID
@@ -79,10 +80,13 @@ class Run:
         return None
 
     async def put(self, session, size=10, is_counted=True):
-        key = f"once/{len(self.writers)}"
+        key, began = f"once/{len(self.writers)}", time.monotonic()
         self.writers[key] = session
-        if await self.call(session, "put", key, size, is_counted=is_counted) is not None:
-            self.acknowledged.add(key)
+        try:
+            if await self.call(session, "put", key, size, is_counted=is_counted) is not None:
+                self.acknowledged.add(key)
+        finally:  # A flood may be canceled.
+            self.intervals[key] = began, time.monotonic()
 
     async def get(self, session, consistency):
         expected = bisect.bisect(self.ticks, time.monotonic() - (STALE_SECONDS if consistency == "serializable" else 0))
@@ -216,7 +220,7 @@ class Run:
         assert self.acknowledged, "no put has succeeded"
         for key, session in self.writers.items():
             if versions.get(key, 0) > 1:
-                self.see(session, "repeated write", key)
+                self.see(session, kind_of_repeat(session.client, self.intervals[key], self.site.kills), key)
             elif key in self.acknowledged and key not in versions:
                 self.see(session, "lost write", key)
         alive = self.site.ctl("lease", "list")

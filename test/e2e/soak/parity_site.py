@@ -44,6 +44,11 @@ class PlainMember(Member):
         patience = ["--election-timeout=2500"] * (self.site.plan.fault == "starve")  # An election would end that fault.
         return [*self.network.inside(self.number), self.site.binary, *self._common_flags(), *self.cluster_flags, *patience]
 
+    def kill(self):
+        began = time.monotonic()
+        super().kill()
+        self.site.kills.append((began, time.monotonic()))
+
     def series(self):
         """All metrics, with their labels."""
         lines = (line.rpartition(" ") for line in self._fetch("/metrics").splitlines() if line[0] != "#")
@@ -56,6 +61,7 @@ class PlainSite(Site):
     def __init__(self, plan, journal, logs, binary):
         super().__init__(plan, journal, logs, SIZE)
         self.binary = binary
+        self.kills = []  # the intervals of time in which a member was killed
         self.flood_bytes = 0  # While it is not 0, clients put values of this size at full speed.
         self.services = {plan.proxy: Service(self, plan.proxy, self._route_command)}
 

@@ -1,6 +1,6 @@
 """The plans and the verdict of `make parity`, which itself is a long job."""
 from harness import equal, run, test
-from parity_compare import CRASH, Observations, findings, kind_of, kind_of_event
+from parity_compare import CRASH, Observations, findings, kind_of, kind_of_event, kind_of_repeat
 from parity_plan import CLIENTV3, FAULTS, OTHER_CLIENTS, Plan
 
 
@@ -28,6 +28,14 @@ def only_the_event_that_clientv3_repeats_on_resuming_is_excused_by_a_watch_that_
     equal(len(findings([ended, Observations()], [event()])), 1)
     for other in ({"client": "jetcd"}, {"watch": "busy plain watch"}, {"has_start": True}, {"is_first": False}, {"version": 1}, {"version": 4}):
         equal(len(findings([ended, ended], [event(**other)])), 1)
+
+
+@test
+def one_repeated_write_fails_unless_node_had_it_in_flight_at_a_kill():
+    def count(client="node", put=(4, 7), kills=((1, 2), (5, 6))):
+        return len(findings([Observations()] * 2, [saw(kind_of_repeat(client, put, kills)), Observations()]))
+    equal([count(), count(put=(4, 5.5)), count(put=(5.5, 7))], [0, 0, 0])
+    equal([count(client="jetcd"), count(kills=()), count(put=(3, 4)), count(put=(7, 8))], [1, 1, 1, 1])
 
 
 @test
