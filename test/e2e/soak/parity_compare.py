@@ -4,6 +4,7 @@ import re
 
 # One connection in three reaches the faulty member. The chance that it always does so on one side and never on the other is 0.01%.
 ROUNDS = 6
+REQUEST_SECONDS = 7  # the members' default timeout
 CRASH = "the library has crashed"
 REFUSAL = "there is no connection available"
 REPLAYS_CREATION = "repeats the event before its creation"
@@ -36,9 +37,9 @@ def kind_of_event(client, watch, has_start, is_first, version, previous):
 
 def kind_of_repeat(client, put, kills):
     """Names a put that was applied more than once. `put` and each of `kills` are intervals of time."""
-    # Node's etcd3 resends a put whose connection is lost, which a killed member cannot prevent.
-    if client == "node" and any(put[0] <= end and begin <= put[1] for begin, end in kills):
-        return "resends a put after a kill"
+    # Node's etcd3 resends a put after every Unavailable. No server can know the outcome after a kill or `request timed out`.
+    if client == "node" and (put[1] - put[0] >= REQUEST_SECONDS or any(put[0] <= end and begin <= put[1] for begin, end in kills)):
+        return "resends a put of unknown outcome"
     return "repeated write"
 
 

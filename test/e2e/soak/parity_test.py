@@ -31,11 +31,12 @@ def only_the_event_that_clientv3_repeats_on_resuming_is_excused_by_a_watch_that_
 
 
 @test
-def one_repeated_write_fails_unless_node_had_it_in_flight_at_a_kill():
+def one_repeated_write_fails_unless_node_had_it_in_flight_at_a_kill_or_a_timeout():
     def count(client="node", put=(4, 7), kills=((1, 2), (5, 6))):
         return len(findings([Observations()] * 2, [saw(kind_of_repeat(client, put, kills)), Observations()]))
     equal([count(), count(put=(4, 5.5)), count(put=(5.5, 7))], [0, 0, 0])
     equal([count(client="jetcd"), count(kills=()), count(put=(3, 4)), count(put=(7, 8))], [1, 1, 1, 1])
+    equal([count(put=(10, 17)), count(put=(10, 16.9)), count(client="jetcd", put=(10, 17))], [0, 1, 1])
 
 
 @test
