@@ -56,7 +56,10 @@ static void on_request(struct http_request *request, void *ctx)
 {
     struct peer_host *host = ctx;
     host->posts += slice_eq_str(http_path(request), "/raft");
-    if (!peers_serve(host->peers, request)) {
+    if (host->is_upstream) {
+        const struct http_field version = {SLICE("X-Server-Version"), SLICE("3.6.0")};
+        http_reply(request, 200, &version, 1, SLICE_EMPTY);
+    } else if (!peers_serve(host->peers, request)) {
         http_reply(request, 200, NULL, 0, http_path(request));
     }
 }

@@ -17,7 +17,8 @@ struct peer_host {
     const char *name;  /* its address */
     struct http_server *server;
     struct peers *peers;
-    bool is_paused; /* its loop does not turn */
+    bool is_paused;   /* its loop does not turn */
+    bool is_upstream; /* It answers every request with an empty stream of upstream 3.6.0. */
 
     size_t posts; /* requests of a pipeline */
     size_t message_count;

@@ -224,7 +224,12 @@ static void on_message(void *ctx, const struct raft_message *message, size_t len
     struct peer *peer = peers__find(peers, message->from);
     if (peer != NULL) {
         metric_add(peer->metrics->received_bytes, (double)len);
-        identify_sender(peer, PEER_UNIDENTIFIED, posted->request);
+        /* A forwarded proposal names its origin, but the request describes the forwarder. */
+        struct slice sender;
+        if (http_header(posted->request, "X-Server-From", &sender) &&
+            slice_eq_str(sender, peer->id_text)) {
+            identify_sender(peer, PEER_UNIDENTIFIED, posted->request);
+        }
     }
     posted->is_accepted = peers__accepts(peers, message);
     if (posted->is_accepted) {

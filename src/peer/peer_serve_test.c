@@ -215,6 +215,82 @@ TEST(peer_serve, a_newer_stream_ends_the_older)
     peer_world_free(&w);
 }
 
+/* Host 0 does not know host 1 as a member, so it never dials. */
+TEST(peer_serve, a_response_identifies_etcdc_until_the_peer_dials)
+{
+    static const char *const fields[] = {VERSION, MIN_CLUSTER, CLUSTER, FROM, TO, NULL};
+    struct peer_world *w = peer_world_new();
+    struct http_client *client = http_client_new(w->hosts[0].env, w->hosts[0].loop);
+    const struct peers *peers = w->hosts[1].peers;
+    w->hosts[0].is_upstream = true;
+    peer_world_add(w, 1, 0);
+    peer_world_run(w, 200 * NS_PER_MS);
+    assert_int_equal(peers_release(peers, 0xa1).family, PEER_UNIDENTIFIED);
+
+    w->hosts[0].is_upstream = false;
+    peer_world_run(w, 200 * NS_PER_MS);
+    assert_false(peers_streams(peers, 0xa1).is_accepted);
+    assert_int_equal(peers_release(peers, 0xa1).family, PEER_ETCDC);
+
+    struct exchange dial;
+    ask(w, client, "GET", "/raft/stream/message/a1", fields, SLICE_EMPTY, &dial);
+    peer_world_cut(w, 0);
+    peer_world_run(w, 200 * NS_PER_MS);
+    assert_true(peers_streams(peers, 0xa1).is_dialed);
+    assert_int_equal(peers_release(peers, 0xa1).family, PEER_UPSTREAM);
+    http_call_cancel(&dial.call);
+    buf_fini(&dial.body);
+    http_client_free(&client);
+    peer_world_free(&w);
+}
+
+TEST(peer_serve, a_posted_message_identifies_etcdc)
+{
+    struct peer_world *w = peer_world_new();
+    const struct raft_message message = {
+        .type = RAFT_MSG_HEARTBEAT, .to = 0xa2, .from = 0xa1, .term = 1};
+    w->hosts[0].is_upstream = true;
+    w->hosts[1].is_upstream = true;
+    peer_world_add(w, 0, 1);
+    peer_world_add(w, 1, 0);
+    peer_world_run(w, 10 * NS_PER_MS); /* The next dials are due after 100 ms. */
+    assert_int_equal(peers_release(w->hosts[1].peers, 0xa1).family, PEER_UNIDENTIFIED);
+    w->hosts[1].is_upstream = false;
+    peers_send(w->hosts[0].peers, &message, 1);
+    peer_world_run(w, 10 * NS_PER_MS);
+    assert_int_equal(w->hosts[1].posts, 1);
+    assert_int_equal(peer_world_streams(w), 0);
+    assert_int_equal(peers_release(w->hosts[1].peers, 0xa1).family, PEER_ETCDC);
+    peer_world_free(&w);
+}
+
+/* A proposal keeps its origin when a former leader forwards it. */
+TEST(peer_serve, a_forwarded_message_does_not_identify_its_origin)
+{
+    static const char *const forwarders[][5] = {
+        {VERSION, MIN_CLUSTER, CLUSTER, "X-Server-From: a3", NULL},
+        {VERSION, MIN_CLUSTER, CLUSTER, FROM, NULL},
+    };
+    struct peer_world *w = peer_world_new();
+    struct http_client *client = http_client_new(w->hosts[0].env, w->hosts[0].loop);
+    const struct raft_message message = {.type = RAFT_MSG_PROP, .to = 0xa2, .from = 0xa1};
+    struct buf body = {0};
+    peer_encode_bare(&message, &body);
+    w->hosts[0].is_upstream = true;
+    peer_world_add(w, 1, 0);
+    for (size_t i = 0; i < ARRAY_LEN(forwarders); i++) {
+        struct exchange got;
+        ask(w, client, "POST", "/raft", forwarders[i], buf_slice(&body), &got);
+        assert_int_equal(got.status, 204);
+        assert_int_equal(peers_release(w->hosts[1].peers, 0xa1).family,
+                         i == 0 ? PEER_UNIDENTIFIED : PEER_UPSTREAM);
+        buf_fini(&got.body);
+    }
+    buf_fini(&body);
+    http_client_free(&client);
+    peer_world_free(&w);
+}
+
 /* A message of 8 MiB, more than an HTTP body may have here otherwise, for us and for another. */
 TEST(peer_serve, a_posted_message_of_any_size_is_for_this_member_or_refused)
 {

@@ -426,6 +426,12 @@ void peer__identify(struct peer *peer, enum peer_family family, struct slice ver
                     struct slice upstream)
 {
     const struct peers_hooks *hooks = &peer->peers->options.hooks;
+    /* Only etcd.c sends `upstream`. After a partition, its dial can come a second later than a message or a response.
+     * These do not overrule a dial, because they may be late ones from the peer's previous process. */
+    if (family == PEER_UNIDENTIFIED && upstream.len > 0 &&
+        peer->release.family == PEER_UNIDENTIFIED) {
+        family = PEER_ETCDC;
+    }
     struct peer_release release = {.family = family == PEER_UNIDENTIFIED ? PEER_UPSTREAM : family};
     if (version_read_patch(version, &release.version, &release.patch) != ERR_OK) {
         return;

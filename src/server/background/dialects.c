@@ -194,8 +194,8 @@ bool dialects_may_have_3_7(const struct server *server)
             version_cmp(recorded_version(server), (struct version){3, 6}) >= 0);
 }
 
-/* A member of etcd.c identifies itself when it dials, which may be later than its first entries. The wait is
- * bounded, because it may be unable to dial. */
+/* A member of etcd.c before 0.4 identifies itself only when it dials, which may be later than its first entries.
+ * The wait is bounded, because it may be unable to dial. */
 bool dialects_pause_apply(const struct server *server)
 {
     const struct machine *machine = server->machine;
