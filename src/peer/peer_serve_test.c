@@ -232,11 +232,23 @@ TEST(peer_serve, a_response_identifies_etcdc_until_the_peer_dials)
     assert_false(peers_streams(peers, 0xa1).is_accepted);
     assert_int_equal(peers_release(peers, 0xa1).family, PEER_ETCDC);
 
+    for (unsigned i = 0; i < 2; i++) { /* a rollback, and a second migration */
+        w->hosts[0].is_upstream = i == 0;
+        peer_world_cut(w, 0);
+        peer_world_run(w, 200 * NS_PER_MS);
+        assert_int_equal(peers_release(peers, 0xa1).family,
+                         i == 0 ? PEER_UNIDENTIFIED : PEER_ETCDC);
+    }
+
     struct exchange dial;
     ask(w, client, "GET", "/raft/stream/message/a1", fields, SLICE_EMPTY, &dial);
     peer_world_cut(w, 0);
     peer_world_run(w, 200 * NS_PER_MS);
     assert_true(peers_streams(peers, 0xa1).is_dialed);
+    assert_int_equal(peers_release(peers, 0xa1).family, PEER_UPSTREAM);
+    w->hosts[0].is_upstream = true;
+    peer_world_cut(w, 0);
+    peer_world_run(w, 200 * NS_PER_MS);
     assert_int_equal(peers_release(peers, 0xa1).family, PEER_UPSTREAM);
     http_call_cancel(&dial.call);
     buf_fini(&dial.body);

@@ -445,7 +445,12 @@ void peer__identify(struct peer *peer, enum peer_family family, struct slice ver
     bool may_be_etcdc =
         release.patch == 0 && version_cmp(release.version, (struct version){3, 6}) >= 0;
     if (family == PEER_UNIDENTIFIED && may_be_etcdc) {
-        return;
+        bool is_rolled_back = peer->release.reports_upstream && !release.reports_upstream;
+        if (!is_rolled_back) {
+            return;
+        }
+        release =
+            (struct peer_release){.family = PEER_UNIDENTIFIED}; /* upstream or an older etcd.c */
     }
     peer->release = release;
     if (hooks->identified != NULL) {
