@@ -200,6 +200,80 @@ TEST(wal_damage, a_changed_length_is_damage_and_cuts_nothing_off)
     wal_world_fini(&w);
 }
 
+/* Fills `log` with two entries, and returns the offset of the first one's frame. */
+static size_t two_entries(struct buf *log, size_t first_len, size_t second_len)
+{
+    uint32_t crc = 0;
+    buf_reset(log);
+    wal__put_record(log, &crc, WAL_RECORD_CRC, SLICE_EMPTY, SLICE_EMPTY);
+    wal__put_snapshot(log, &crc, WAL_ORIGIN, NULL);
+    size_t first_frame = log->len;
+    for (raft_index index = 1; index <= 2; index++) {
+        struct raft_entry entry = {.index = index,
+                                   .term = 1,
+                                   .payload =
+                                       raft_payload_new(index == 1 ? first_len : second_len)};
+        memset(entry.payload->bytes, 1, entry.payload->len);
+        wal__put_entry(log, &crc, &entry);
+        raft_payload_unref(&entry.payload);
+    }
+    return first_frame;
+}
+
+/* Returns 0 if the log is refused as corrupt. */
+static size_t entries_read(struct wal_world *w, const char *path, const struct buf *log)
+{
+    struct wal_contents contents;
+    struct errbuf why = {0};
+    wal_world_write_file(w, path, buf_slice(log));
+    enum err err = wal_read(w->env->disk, w->dir, WAL_ORIGIN, &contents, &why);
+    if (err != ERR_OK) {
+        assert_int_equal(err, ERR_CORRUPT);
+        return 0;
+    }
+    size_t count = contents.entry_count;
+    assert_true(count > 0);
+    wal_contents_fini(&contents);
+    return count;
+}
+
+/* The checksum does not cover the padding's length. At the end of a sector, a frame that is read a few bytes off
+ * can look torn. */
+TEST(wal_damage, a_changed_padding_cuts_nothing_off)
+{
+    struct wal_world w = wal_world_new();
+    struct specimen s = specimen_new(&w, 1);
+    for (size_t first_len = 410; first_len < 450; first_len++) {
+        for (size_t second_len = 1; second_len <= 8; second_len++) {
+            size_t top = two_entries(&s.bytes, first_len, second_len) + WAL_FRAME_BYTES - 1;
+            assert_int_equal(entries_read(&w, s.path, &s.bytes), 2);
+            for (unsigned bit = 0; bit < 8; bit++) {
+                s.bytes.data[top] ^= (uint8_t)(1 << bit);
+                assert_int_not_equal(entries_read(&w, s.path, &s.bytes), 1);
+                s.bytes.data[top] ^= (uint8_t)(1 << bit);
+            }
+        }
+    }
+    specimen_fini(&s);
+    wal_world_fini(&w);
+}
+
+TEST(wal_damage, a_log_that_begins_without_padding_is_read)
+{
+    struct wal_world w = wal_world_new();
+    struct specimen s = specimen_new(&w, 1);
+    two_entries(&s.bytes, 10, 11);
+    size_t pad = s.bytes.data[WAL_FRAME_BYTES - 1] & 7U;
+    size_t end = WAL_FRAME_BYTES + s.bytes.data[0];
+    assert_true(pad > 0);
+    s.bytes.data[WAL_FRAME_BYTES - 1] = 0;
+    s.bytes.len -= pad;
+    memmove(s.bytes.data + end, s.bytes.data + end + pad, s.bytes.len - end);
+    assert_int_equal(entries_read(&w, s.path, &s.bytes), 2);
+    specimen_fini(&s);
+    wal_world_fini(&w);
+}
+
 /* One bit can do that to a record of 32 bytes. */
 TEST(wal_damage, a_length_that_became_zero_is_damage_and_no_end)
 {

@@ -84,9 +84,10 @@ struct wal__reader {
     const struct wal__segments *segments;
     size_t at; /* segment being read */
     struct file *file;
-    uint64_t size;   /* of the file */
-    uint64_t offset; /* behind the last whole record */
-    uint32_t crc;    /* after the last whole record */
+    uint64_t size;    /* of the file */
+    uint64_t offset;  /* behind the last whole record */
+    uint32_t crc;     /* after the last whole record */
+    bool has_padding; /* A record so far was padded. Early releases of etcd 2 padded none. */
 
     uint8_t *window; /* bytes [base, base + len) of the file */
     size_t window_cap;

@@ -220,9 +220,15 @@ static FALLIBLE read_record(struct wal__reader *r, uint64_t frame, enum wal__nex
         return torn_or_corrupt(r, framed, record_len, "an undecodable record", next_out, why);
     }
     TRY(check_record(r, framed, record_len, out, next_out, why));
-    if (*next_out == WAL_NEXT_RECORD) {
-        r->offset += need;
+    if (*next_out != WAL_NEXT_RECORD) {
+        return ERR_OK;
     }
+    /* No checksum covers the padding's length, and a frame that is read a few bytes off can look torn. */
+    r->has_padding |= pad > 0;
+    if (r->has_padding && need % WAL_FRAME_BYTES != 0) {
+        return corrupt(r, why, "a record with the wrong padding");
+    }
+    r->offset += need;
     return ERR_OK;
 }
 
