@@ -316,6 +316,10 @@ TEST(three_members, a_crash_while_the_state_arrives_loses_nothing)
             sim_kill(late->host, SIM_DEATH_POWER);
         }
         cluster_boot(&cluster, at);
+        /* If the whole snapshot had arrived, only TCP keepalive tells the leader of the crash. Upstream's takes 30 s. */
+        for (unsigned i = 0; i < 300 && !cluster_server(&cluster, at)->has_published; i++) {
+            sim_run_for(cluster.sim, 100 * NS_PER_MS);
+        }
         expect(&cluster, at, "key29", "89");
         put(&cluster, at, "key0", "new");
         expect(&cluster, (at + 1) % 3, "key0", "new");
