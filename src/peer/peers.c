@@ -426,8 +426,8 @@ void peer__identify(struct peer *peer, enum peer_family family, struct slice ver
                     struct slice upstream)
 {
     const struct peers_hooks *hooks = &peer->peers->options.hooks;
-    /* Only etcd.c sends `upstream`. After a partition, its dial can come a second later than a message or a response.
-     * These do not overrule a dial, because they may be late ones from the peer's previous process. */
+    /* Only etcd.c sends `upstream`. After a partition, a peer's dial can come a second after its first message.
+     * The field identifies only an unknown peer, because a late message may come from the peer's previous process. */
     if (family == PEER_UNIDENTIFIED && upstream.len > 0 &&
         peer->release.family == PEER_UNIDENTIFIED) {
         family = PEER_ETCDC;
