@@ -1,10 +1,10 @@
 /* etcdctl: joins ctl_main(), or with ETCDCTL_API=2 ctl2_main(), to the process. */
 #include "base/digest.h"
 #include "cli/environment.h"
-#include "env/posix/posix_hidden_disk.h"
 #include "env/posix/posix_process.h"
 #include "env/posix/posix_steps.h"
 #include "env/posix/posix_tty.h"
+#include "env/posix/tools/posix_hidden_disk.h"
 #include "env/resolver.h"
 #include "programs/etcdctl/ctl.h"
 #include "programs/etcdctl_v2/ctl2.h"

@@ -215,7 +215,7 @@ FALLIBLE backup_snapshot_read_info(struct disk *disk, const char *path,
                                    struct backup_snapshot_info *out, struct errbuf *why)
 {
     struct backup_database database;
-    TRY(backup_database_open(disk, path, &database, why));
+    TRY(backup_database_peek(disk, path, &database, why));
     struct bolt_tx *tx = database.tx;
     enum err err =
         read_info(tx, out) == ERR_OK

@@ -16,7 +16,7 @@ struct download {
     struct loop *loop;
     struct client *client;
     const struct log *log;
-    struct file *file; /* empty, open for reading and writing */
+    struct file *file; /* empty; it is written from start to end */
     mono_ns deadline;
     /* The download fails if a connected member sends nothing for this long. After the first byte, the member has at
      * least DOWNLOAD_SILENCE_NS. 0: there is no limit. */

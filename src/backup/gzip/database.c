@@ -6,17 +6,30 @@
  * bytes of rows. */
 #define TRANSACTION_BYTES ((size_t)1 << 20)
 
-FALLIBLE backup_database_open(struct disk *disk, const char *path, struct backup_database *out,
-                              struct errbuf *why)
+static FALLIBLE open_database(struct disk *disk, const char *path, bool may_map,
+                              struct backup_database *out, struct errbuf *why)
 {
     bool is_compressed = backup_is_compressed(disk, path);
+    bool is_mapped = may_map && !is_compressed;
     const struct bolt_options options = {
-        .read_only = true, .no_map = is_compressed, .no_lock = is_compressed};
+        .read_only = true, .no_map = !is_mapped, .no_lock = !is_mapped};
     *out = (struct backup_database){.path = path};
     backup_gunzip_disk_init(&out->gunzip, disk);
     TRY(bolt_open(is_compressed ? &out->gunzip.disk : disk, path, &options, &out->bolt, why));
     out->tx = bolt_read_begin(out->bolt);
     return ERR_OK;
+}
+
+FALLIBLE backup_database_open(struct disk *disk, const char *path, struct backup_database *out,
+                              struct errbuf *why)
+{
+    return open_database(disk, path, true, out, why);
+}
+
+FALLIBLE backup_database_peek(struct disk *disk, const char *path, struct backup_database *out,
+                              struct errbuf *why)
+{
+    return open_database(disk, path, false, out, why);
 }
 
 void backup_database_close(struct backup_database *database)

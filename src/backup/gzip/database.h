@@ -18,6 +18,9 @@ struct backup_database {
 
 FALLIBLE backup_database_open(struct disk *disk, const char *path, struct backup_database *out,
                               struct errbuf *why);
+/* The same without a lock or a memory map, which some network file systems lack. It suits a few look-ups. */
+FALLIBLE backup_database_peek(struct disk *disk, const char *path, struct backup_database *out,
+                              struct errbuf *why);
 void backup_database_close(struct backup_database *database);
 
 /* Calls `fn` with each row of a bucket, in bounded memory. It replaces database->tx. An error of `fn` ends the scan,

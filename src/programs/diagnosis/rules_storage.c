@@ -194,7 +194,8 @@ void rule_files_lost(struct evaluation *e, const struct member_sample *member)
                 "the data files were deleted or replaced",
                 "the member runs on a WAL or database that is no longer in its data directory; "
                 "save a snapshot now, and do not restart it before that",
-                arena_printf(e->arena, "etcdctl snapshot save rescue.db --endpoints=%s",
+                arena_printf(e->arena,
+                             "etcdctl snapshot save rescue.db --consistency=s --endpoints=%s",
                              text_for_shell(probe == NULL ? "" : probe->endpoint, "URL")));
 }
 

@@ -21,6 +21,8 @@ ctl_lib = static_library('ctl', command_sources['etcdctl'], files(
   'make_mirror/mirror_target.c',
   'member_status.c',
   'rules.c',
+  'snapshot/barrier.c',
+  'snapshot/snapshot.c',
   'top/clients.c',
   'top/top.c',
 ), include_directories: inc, dependencies: [proto_dep])

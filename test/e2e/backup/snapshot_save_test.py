@@ -1,18 +1,23 @@
-"""A saved snapshot is whole, and is current unless the command warns."""
+"""A saved snapshot is whole and current, and arrives where the user pointed."""
 import concurrent.futures
 import contextlib
+import errno
+import hashlib
+import json
 import os
 import pathlib
+import pty
 import signal
+import socket
 import subprocess
 import threading
 
 import grpc
 
-from harness import (BUILD, ETCDCTL, WAIT_SECONDS, Server, contains, ctl, equal, long_tier, run, scratch, test, wait_until)
+from harness import (BUILD, ETCD, ETCDCTL, WAIT_SECONDS, Server, contains, ctl, equal, if_official, long_tier, run, scratch, test, wait_until)
 from backups import Backup
 from badfs import shim
-from cluster import Cluster, added
+from cluster import Cluster, added, id_of
 from grpc_proxy import Proxy
 from mounts import fill, mounted, unmount
 from pbtiny import Client, message, put_request
@@ -66,18 +71,32 @@ def new_path():
     return pathlib.Path(scratch("saved"), "s.db")
 
 
-def warning(server, *flags):
+def saved_revision(server, *flags):
     path = new_path()
-    _, out, err = ctl(server, *flags, "snapshot", "save", str(path))
-    equal(out.splitlines()[0], f"Snapshot saved at {path}")
-    return "".join(line for line in err.splitlines() if line.startswith("Warning:"))
+    _, out, err = ctl(server, "snapshot", "save", str(path), *flags)
+    equal((out.splitlines()[0], "Warning" in err), (f"Snapshot saved at {path}", False), err)
+    return revision_in(path.read_bytes())
 
 
-def failure(server):
+def revision_in(data):
+    """Requires a whole snapshot."""
+    equal(hashlib.sha256(data[:-32]).digest(), data[-32:])
     path = new_path()
-    code, out, err = ctl(server, "snapshot", "save", str(path), check=False)
-    equal((code, out, os.listdir(path.parent)), (5, "", []), err)
+    path.write_bytes(data)
+    return json.loads(subprocess.run([ETCDUTL, "snapshot", "status", path, "-w", "json"], capture_output=True, check=True).stdout)["revision"]
+
+
+def failure(server, *flags):
+    path = new_path()
+    path.write_text("previous")
+    code, out, err = ctl(server, *flags, "snapshot", "save", str(path), check=False)
+    equal((code, out, os.listdir(path.parent), path.read_text()), (5, "", ["s.db"], "previous"), err)
     return err
+
+
+def save(server, target, *flags, **options):
+    options = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE} | options
+    return subprocess.run([ETCDCTL, "--endpoints", server.url, *flags, "snapshot", "save", target], timeout=WAIT_SECONDS, check=False, **options)
 
 
 def hang(server, part):
@@ -171,34 +190,128 @@ def a_signal_deletes_the_copy_of_a_restore_or_a_defragmentation():
 
 
 @test
-def a_snapshot_that_lacks_an_acknowledged_revision_gets_a_warning():
+def a_snapshot_that_lacks_an_acknowledged_revision_fails():
     server = Server().start()
+    ctl(server, "put", "k", "old")
     with Replay(server) as replay:
         ctl(server, "put", "k", "v")
         replay.gate.set()
-        contains(warning(replay), "has revision 1, but the cluster had reached 2")
+        contains(failure(replay), "has revision 2, but the cluster had reached 3")
+        equal(saved_revision(replay, "--consistency=s"), 2)
 
 
 @test
-def a_learner_and_a_member_without_a_quorum_save_with_a_warning():
-    cluster = Cluster(2).start()
+def a_learner_and_a_member_without_a_quorum_save_only_on_request():
+    cluster = Cluster(2, flags=["--strict-reconfig-check=false"]).start()
     leader = cluster.leader()
     follower, = cluster.others(leader)
     ctl(leader, "put", "k", "v")
-    equal(warning(follower), "")
+    equal(saved_revision(follower), 2)
+    learner = added(leader, Server(name="learner"), "--learner").start(wait=False)
+    wait_until(lambda: ctl(learner, "get", "k", "--consistency=s", check=False)[1], "the learner's copy")
     leader.kill()
-    contains(warning(follower), "after revision 2.")
-    learner = added(Server().start(), Server(name="learner"), "--learner").start(wait=False)
-    contains(warning(learner), "cannot confirm")
+    for member in follower, learner:
+        contains(failure(member, "--command-timeout=1s"), "--consistency=s")
+        done = save(member, "-", "--command-timeout=1s")
+        equal((done.returncode, done.stdout), (5, b""))
+        equal(saved_revision(member, "--consistency=s"), 2)
+    with subprocess.Popen([ETCDCTL, "--endpoints", follower.url, "snapshot", "save", new_path()], stdout=subprocess.DEVNULL,
+                          stderr=subprocess.PIPE) as waiting:
+        next(line for line in waiting.stderr if b"fetching snapshot" in line)
+        leader.start(wait=False)
+        equal(waiting.wait(WAIT_SECONDS), 0, "The save outlasts an election.")
 
 
 @test
-def a_proxy_and_authentication_cause_no_warning():
+def streams_get_only_the_snapshot_and_are_never_replaced():
+    server, path = Server(flags=["--bcrypt-cost=4"]).start(), new_path()
+    ctl(server, "put", "k", stdin=1_000_000 * "x")
+    stdout, fifo, full = (path.with_name(name) for name in ("stdout", "fifo", "full"))
+    stdout.symlink_to("/proc/self/fd/1")  # A faulty program would replace /dev/stdout itself.
+    for target in "-", stdout:
+        done = save(server, target, cwd=path.parent)
+        equal((done.returncode, revision_in(done.stdout), b"Snapshot saved" in done.stderr), (0, 2, True))
+        equal(save(server, target, stderr=subprocess.STDOUT).returncode, 5)
+    with open(path, "w+b", buffering=0) as file:
+        file.write(b"head")
+        equal(save(server, stdout, stdout=file).returncode, 0)
+        path.unlink()
+        equal(save(server, f"/proc/self/fd/{file.fileno()}", pass_fds=[file.fileno()]).returncode, 0)
+        file.seek(0)
+        data = file.read()
+    half = 2 + len(data) // 2
+    equal((data[:4], revision_in(data[4:half]), revision_in(data[half:])), (b"head", 2, 2))
+    os.mkfifo(fifo)
+    ours, theirs = socket.socketpair()
+    theirs.setblocking(False)
+    with concurrent.futures.ThreadPoolExecutor() as pool, ours, theirs, ours.makefile("rb") as received:
+        reads = [pool.submit(fifo.read_bytes), pool.submit(received.read)]
+        codes = [save(server, fifo).returncode, save(server, stdout, stdout=theirs).returncode]
+        theirs.close()
+        equal((codes, [revision_in(read.result(WAIT_SECONDS)) for read in reads]), ([0, 0], [2, 2]))
+    with open("/dev/full", "wb") as device:
+        full.symlink_to(f"/proc/self/fd/{device.fileno()}")
+        done = save(server, full, pass_fds=[device.fileno()])
+    equal((done.returncode, b"no space left" in done.stderr), (5, True), done.stderr)
+    master, terminal = pty.openpty()
+    contains(save(server, stdout, stdout=terminal).stderr.decode(), "is a terminal")
+    for words in ("user add root:pw", "auth enable"):
+        ctl(server, *words.split())
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        saving = pool.submit(save, server, "-", "--user=root", stdin=terminal, cwd=path.parent)
+        wait_until(lambda: os.write(master, b"pw\n") and saving.done(), "a save that has prompted for the password")
+    equal(revision_in(saving.result().stdout), 2)
+    equal((sorted(os.listdir(path.parent)), stdout.is_symlink(), fifo.is_fifo()), (["fifo", "full", "stdout"], True, True))
+
+
+@test
+def a_stream_is_refused_if_another_member_could_send_it():
+    cluster = Cluster(2).start()
+    ctl(cluster.members[0], "put", "k", "v")
+    for binary in [ETCD, *if_official("3.7")]:
+        proxy = Proxy(cluster.members, binary=binary).start()
+        wait_until(lambda proxy=proxy: len({id_of(proxy) for _ in range(4)}) == 2, "a proxy that uses both members")
+        done = save(proxy, "-", cwd=scratch("cwd"))
+        equal((done.returncode, done.stdout, b"several members" in done.stderr), (5, b"", True), done.stderr)
+        equal(saved_revision(proxy), 2)
+        proxy.stop()
+
+
+@test
+def a_file_behind_links_is_replaced_atomically():
+    server, path = Server().start(), new_path()
+    ctl(server, "put", "k", "v")
+    link, target = path.with_name("latest"), new_path()
+    path.symlink_to(link.name)
+    link.symlink_to(os.path.relpath(target, link.parent))
+    with Replay(server) as replay:
+        equal(save(server, path).returncode, 0)  # The links dangle.
+        previous = target.stat().st_ino
+        process = subprocess.Popen([ETCDCTL, "--endpoints", replay.url, "snapshot", "save", path], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        wait_until(lambda: len(os.listdir(target.parent)) == 2, "a temporary file beside the target")
+        equal(revision_in(target.read_bytes()), 2)
+        replay.gate.set()
+        equal(process.wait(WAIT_SECONDS), 0)
+    equal((path.is_symlink(), link.is_symlink(), target.stat().st_ino != previous, target.read_bytes() == replay.data), 4 * (True,))
+
+
+@test
+def a_file_system_without_locks_or_memory_maps_takes_a_snapshot():
+    server = Server().start()
+    for call in "flock", "mmap":
+        done = save(server, new_path(), env=os.environ | {"LD_PRELOAD": shim(), "BADFS": f"{call}:.part:0:{errno.ENOSYS}"})
+        equal(done.returncode, 0, done.stderr)
+
+
+@test
+def a_proxy_and_authentication_do_not_hinder_a_save():
     server = Server(flags=["--bcrypt-cost=4"]).start()
     proxy = Proxy([server], "--namespace=tenant/").start()
     for words in ("put k v", "del k", "compaction --physical 3", "user add root:pw", "auth enable"):
         ctl(server, *words.split())
-    equal([warning(endpoint, "--user=root:pw") for endpoint in (server, proxy)], ["", ""])
+    for endpoint in server, proxy:
+        equal((saved_revision(endpoint, "--user=root:pw"), revision_in(save(endpoint, "-", "--user=root:pw", cwd=scratch("cwd")).stdout)), (3, 3))
+    assert "--consistency" not in failure(server)
 
 
 @test
@@ -256,7 +369,7 @@ def a_hung_commit_fails_the_save_until_it_ends():
     ctl(server, "put", "k", "v")
     contains(failure(server), "its disk is stalled")
     mark.unlink()
-    equal(warning(server), "")
+    equal(saved_revision(server), 2)
 
 
 @test

@@ -1,7 +1,7 @@
 /* The empty files carry the names, so that renames, links and listings need no code here. The inode
  * of one identifies its contents, which are opened again through /proc for each caller, because
  * locks and flags belong to an open file description. */
-#include "env/posix/posix_hidden_disk.h"
+#include "env/posix/tools/posix_hidden_disk.h"
 
 #include "base/mem.h"
 #include "env/posix/posix.h"

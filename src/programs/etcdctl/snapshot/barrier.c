@@ -1,0 +1,157 @@
+#include "programs/etcdctl/snapshot/barrier.h"
+
+#include "backup/snapshot.h"
+#include "client/client_rpc.h"
+#include "client/client_stream.h"
+
+#include <inttypes.h>
+
+/* A connected member gets this long to serve the read. That covers several elections with the default timeout. */
+#define READ_LIMIT_NS (10 * NS_PER_SEC)
+#define RETRY_NS (100 * NS_PER_MS)
+/* One request would expose a round-robin proxy that serves only us. Other clients make its choice random. */
+#define MEMBER_PROBES 8
+
+#define UNCONFIRMED "cannot confirm that the snapshot is current: "
+#define OVERRIDE "or add --consistency=s to accept data that may be outdated"
+
+/* The read is a stream, because the time limit of a call would include connecting. */
+struct read {
+    struct ctl *ctl;
+    struct client_stream stream;
+    struct timer limit;
+    struct barrier result; /* revision 0: none yet */
+    const char *error;
+    bool was_sent;
+    bool is_denied;
+    bool is_transient; /* Another attempt may succeed. */
+    bool is_over;
+};
+
+static void read_on_opened(struct client_stream *stream)
+{
+    struct read *read = CONTAINER_OF(stream, struct read, stream);
+    if (!read->was_sent) {
+        read->was_sent = true;
+        timer_start(read->ctl->loop, &read->limit, loop_now(read->ctl->loop) + READ_LIMIT_NS);
+    }
+}
+
+static void read_on_message(struct client_stream *stream, struct slice bytes)
+{
+    struct read *read = CONTAINER_OF(stream, struct read, stream);
+    struct errbuf why;
+    void *reply = NULL;
+    if (client_rpc_decode(&read->ctl->arena, METHOD_RANGE, bytes, &reply, &why) != ERR_OK) {
+        read->error = arena_printf(&read->ctl->arena, "%s", why.text);
+        return;
+    }
+    const Etcdserverpb__ResponseHeader *header = ((Etcdserverpb__RangeResponse *)reply)->header;
+    if (header != NULL) {
+        read->result =
+            (struct barrier){.revision = header->revision, .member_id = header->member_id};
+    }
+}
+
+static void read_on_end(struct client_stream *stream, const struct client_result *result)
+{
+    struct read *read = CONTAINER_OF(stream, struct read, stream);
+    if (result->status != GRPC_OK) {
+        read->error = arena_printf(&read->ctl->arena, "%s", result->error);
+        read->is_transient = result->status == GRPC_UNAVAILABLE;
+        read->is_denied = result->status == GRPC_PERMISSION_DENIED ||
+                          result->status == GRPC_UNAUTHENTICATED ||
+                          result->status == GRPC_INVALID_ARGUMENT; /* a missing user name */
+    }
+    read->is_over = true;
+}
+
+static void read_on_limit(struct timer *timer)
+{
+    CONTAINER_OF(timer, struct read, limit)->is_over = true;
+}
+
+static void read_once(struct read *read)
+{
+    uint8_t key = 0;
+    struct buf message = {0};
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    request.key = (ProtobufCBinaryData){.len = 1, .data = &key};
+    request.count_only = true;
+    pb_encode(&request, &message);
+    read->is_over = read->is_transient = false;
+    client_stream_open(read->ctl->client, &read->stream);
+    client_stream_send(&read->stream, buf_slice(&message));
+    client_stream_close_send(&read->stream);
+    buf_fini(&message);
+    ctl__wait(read->ctl, &read->is_over);
+    client_stream_cancel(&read->stream);
+}
+
+FALLIBLE barrier_pass(struct ctl *ctl, mono_ns deadline, struct barrier *out, struct errbuf *why)
+{
+    static const struct client_stream_handler handler = {
+        .opened = read_on_opened, .message = read_on_message, .end = read_on_end};
+    struct read read = {.ctl = ctl,
+                        .stream = {.path = method_path(METHOD_RANGE),
+                                   .handler = &handler,
+                                   .deadline = deadline,
+                                   .requires_leader = true},
+                        .error = "no response"};
+    timer_init(&read.limit, read_on_limit);
+    read_once(&read);
+    while (read.is_transient) {
+        ctl__sleep(ctl, RETRY_NS);
+        if (!timer_running(&read.limit)) {
+            break;
+        }
+        read_once(&read);
+    }
+    timer_stop(ctl->loop, &read.limit);
+    if (read.result.revision != 0) {
+        *out = read.result;
+        return ERR_OK;
+    }
+    if (!read.was_sent || read.is_denied) {
+        return errf(why, ERR_IO, "%s", read.error);
+    }
+    return errf(why, ERR_AGAIN,
+                UNCONFIRMED
+                "a linearizable read failed (%s). Use a voter that has a quorum, " OVERRIDE,
+                read.error);
+}
+
+FALLIBLE barrier_check_file(struct ctl *ctl, const struct barrier *barrier, const char *path,
+                            struct errbuf *why)
+{
+    struct backup_snapshot_info info;
+    TRY(backup_snapshot_read_info(ctl->env->disk, path, &info, why));
+    if (info.revision < barrier->revision) {
+        return errf(why, ERR_AGAIN,
+                    "the snapshot is not current: it has revision %" PRId64
+                    ", but the cluster had reached %" PRId64
+                    ". Connect directly to a voter, " OVERRIDE,
+                    info.revision, barrier->revision);
+    }
+    return ERR_OK;
+}
+
+FALLIBLE barrier_check_member(struct ctl *ctl, const struct barrier *barrier, struct errbuf *why)
+{
+    /* Unlike a serializable read, this is in no proxy's cache. */
+    const Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    for (int i = 0; i < MEMBER_PROBES; i++) {
+        struct ctl_rpc rpc = {
+            .method = METHOD_STATUS, .request = &request, .deadline = ctl__deadline(ctl)};
+        if (!ctl__call(ctl, ctl->client, &rpc)) {
+            return errf(why, ERR_IO, "%s", rpc.error);
+        }
+        const Etcdserverpb__StatusResponse *status = rpc.reply;
+        if (status->header == NULL || status->header->member_id != barrier->member_id) {
+            return errf(why, ERR_AGAIN,
+                        UNCONFIRMED "the endpoint leads to several members. Connect directly to a "
+                                    "voter, save to a file, " OVERRIDE);
+        }
+    }
+    return ERR_OK;
+}

@@ -1,0 +1,29 @@
+/* Confirms that a snapshot has every write that was acknowledged before the command began.
+ *
+ * The Snapshot call sends whatever a member has, even without a quorum. A linearizable read before it makes the member
+ * catch up, and gives the revision that a current snapshot has. A proxy may still send the two calls to different
+ * members. So the revision in a saved file is compared with that of the read. A stream cannot be read back, and needs an
+ * endpoint whose responses all come from one member.
+ *
+ * Threads: the loop's. The functions turn the loop.
+ * Failure: ERR_AGAIN if the snapshot may be outdated, with a message that names --consistency=s. */
+#ifndef CTL_SNAPSHOT_BARRIER_H
+#define CTL_SNAPSHOT_BARRIER_H
+
+#include "programs/common/ctl_priv.h"
+
+struct barrier {
+    int64_t revision;
+    uint64_t member_id; /* of the member that served the read */
+};
+
+/* Makes the read, and waits for an election if necessary. ERR_IO: the endpoint is unreachable until the deadline, or
+ * would reject the download too. */
+FALLIBLE barrier_pass(struct ctl *ctl, mono_ns deadline, struct barrier *out, struct errbuf *why);
+/* Checks the revision of a downloaded snapshot. Other errors are those of reading it. */
+FALLIBLE barrier_check_file(struct ctl *ctl, const struct barrier *barrier, const char *path,
+                            struct errbuf *why);
+/* Checks that the endpoint leads to that member only. Call it before and after streaming a snapshot. */
+FALLIBLE barrier_check_member(struct ctl *ctl, const struct barrier *barrier, struct errbuf *why);
+
+#endif
