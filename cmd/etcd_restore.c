@@ -76,7 +76,8 @@ static void collect_output(void *ctx, enum terminal_stream stream, struct slice 
     buf_append_slice(ctx, data);
 }
 
-/* Copies etcdutl's output to the server log, and its error to r->why. */
+/* Copies etcdutl's output to the server log, and its error to r->why. The command that follows an error would write to
+ * the staging directory, and is dropped. */
 static FALLIBLE run_etcdutl(struct first_restore *r, int argc, const char *const *argv)
 {
     static const char *const no_variables[] = {NULL};
@@ -91,16 +92,16 @@ static FALLIBLE run_etcdutl(struct first_restore *r, int argc, const char *const
         const char *text = arena_strndup(&r->arena, (const char *)line.data, line.len);
         if (strncmp(text, "Error: ", 7) == 0) {
             errf(r->why, ERR_INVALID, "%s", text + 7);
-        } else {
-            LOG_AT(&log, strncmp(text, "Warning", 7) == 0 ? LOG_LEVEL_WARN : LOG_LEVEL_INFO,
-                   "output of the restore", log_str("line", text));
+            break;
         }
+        LOG_AT(&log, strncmp(text, "Warning", 7) == 0 ? LOG_LEVEL_WARN : LOG_LEVEL_INFO,
+               "output of the restore", log_str("line", text));
     }
     buf_fini(&output);
     return code == 0 ? ERR_OK : ERR_INVALID;
 }
 
-static FALLIBLE stage(struct first_restore *r, bool is_directory)
+static FALLIBLE stage(struct first_restore *r)
 {
     const struct config *config = r->config;
     const struct url_list *urls = &config->initial_advertise_peer_urls;
@@ -110,16 +111,12 @@ static FALLIBLE stage(struct first_restore *r, bool is_directory)
         cluster = arena_printf(arena, "%s%s%s=%s", cluster, i == 0 ? "" : ",", config->name,
                                urls->items[i].text);
     }
-    /* The bump makes clients that watch or cache notice the restore. */
-    const char *argv[20] = {"etcdutl", "snapshot", "restore", "--bump-revision=1000000000",
-                            "--mark-compacted"};
-    int argc = 5;
+    const char *argv[20] = {"etcdutl", "snapshot", "restore"};
+    int argc = 3;
     argv[argc++] = cluster;
     argv[argc++] = arena_printf(arena, "--name=%s", config->name);
     argv[argc++] =
         arena_printf(arena, "--initial-advertise-peer-urls=%s", url_list_text(arena, urls));
-    /* New IDs keep out the members of the original cluster, and those of an earlier restore. */
-    argv[argc++] = arena_printf(arena, "--initial-cluster-token=%" PRIx64, env_random_u64(r->env));
     argv[argc++] = arena_printf(arena, "--data-dir=%s", r->staged_data);
     argv[argc++] = arena_printf(arena, "--wal-dir=%s", r->staged_wal);
     argv[argc++] = arena_printf(arena, "--to-revision=%" PRIu64, config->restore_to_revision);
@@ -129,7 +126,10 @@ static FALLIBLE stage(struct first_restore *r, bool is_directory)
     if (config->restore_timeline[0] != 0) {
         argv[argc++] = arena_printf(arena, "--timeline=%s", config->restore_timeline);
     }
-    argv[argc++] = is_directory ? "--from" : "--";
+    if (config->restore_accept_older_users) {
+        argv[argc++] = "--accept-older-users";
+    }
+    argv[argc++] = "--from";
     argv[argc++] = strcmp(config->restore_from, "-") == 0 ? "./-" : config->restore_from;
     return run_etcdutl(r, argc, argv);
 }
@@ -217,7 +217,7 @@ static FALLIBLE restore(struct first_restore *r)
     remove_staging(r);
     TRY(wal_create_dir(disk, config_snap_dir(config), r->why));
     TRY(wal_create_dir(disk, config_wal_dir(config), r->why));
-    TRY(stage(r, source.is_dir));
+    TRY(stage(r));
     if (hash != NULL) {
         TRY(side_file_write(disk, r->staged_member, SIDE_FILE_ROOT_PASSWORD, slice_str(hash),
                             r->why));
@@ -274,9 +274,31 @@ static FALLIBLE prepare(struct first_restore *r)
     return restore(r);
 }
 
+/* Errors name the flags of etcdutl, which have a prefix here. */
+static void rename_flags(struct errbuf *why)
+{
+    static const char *const names[] = {"--timeline", "--to-", "--accept-"};
+    struct buf text = {0};
+    for (const char *at = why->text; *at != '\0'; at++) {
+        for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+            if (strncmp(at, names[i], strlen(names[i])) == 0) {
+                buf_append_str(&text, "--restore");
+                at++;
+            }
+        }
+        buf_append_byte(&text, (uint8_t)*at);
+    }
+    errf(why, ERR_INVALID, "%s", buf_cstr(&text));
+    buf_fini(&text);
+}
+
 static FALLIBLE name_flag(enum err err, struct errbuf *why)
 {
-    return err == ERR_OK ? ERR_OK : err_wrap(why, err, "cannot use --restore-from");
+    if (err == ERR_OK) {
+        return ERR_OK;
+    }
+    rename_flags(why);
+    return err_wrap(why, err, "cannot use --restore-from");
 }
 
 FALLIBLE etcd_restore_prepare(struct env *env, const struct config *config, struct errbuf *why)
@@ -313,11 +335,12 @@ static FALLIBLE read_source(struct env *env, const struct config *config, struct
     struct file_info source;
     TRY(check_source(env->disk, config, &source, why));
     if (source.is_dir) {
-        const struct restore_point_wish wish = {.directory = path,
+        const struct restore_point_wish wish = {.use = RESTORE_POINT_RESTORE,
+                                                .directory = path,
                                                 .timeline = config->restore_timeline,
                                                 .revision = (int64_t)config->restore_to_revision,
                                                 .time = config->restore_to_time,
-                                                .needs_lineage = true};
+                                                .needs_users = !config->restore_accept_older_users};
         return restore_point_check(env, &wish, why);
     }
     if (posix_is_stream(path)) {
@@ -338,6 +361,7 @@ FALLIBLE etcd_restore_check(struct env *env, const struct config *config, struct
     } else if (config->restore_from[0] != 0 && read_source(env, config, why) != ERR_OK) {
         /* The cluster may exist, or another host may be the one that has the source. */
         struct log log = config_log(config);
+        rename_flags(why);
         LOG_WARN(&log, "this host cannot use --restore-from", log_error(why->text));
     }
     return ERR_OK;

@@ -132,6 +132,7 @@ static void restore(struct site *site, unsigned at, uint64_t ns)
             "m1=http://10.0.0.1:2380,m2=http://10.0.0.2:2380,m3=http://10.0.0.3:2380",
         .initial_cluster_token = draw(site, 3) == 0 ? "restored" : "etcd-cluster",
         .skip_hash_check = true,
+        .keeps_old_ids = true,
         .revision_bump = is_bumped ? 100000 : 0,
         .mark_compacted = is_bumped,
     };

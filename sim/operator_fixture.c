@@ -436,6 +436,7 @@ static bool restore_main(struct sim_host *host, void *ctx)
         .peer_urls = url,
         .initial_cluster = strchr(member->flags[job->run->hosts[job->at].flag_count - 1], '=') + 1,
         .initial_cluster_token = "restored",
+        .keeps_old_ids = true,
         .skip_hash_check = true,
     };
     if (disk_rename(options.env->disk, "/data", "/old", &why) != ERR_OK ||

@@ -49,6 +49,7 @@ void restore_from_image(struct sim_host *host, const struct disk *image, const c
         .initial_cluster = cluster,
         .initial_cluster_token = token,
         .skip_hash_check = true,
+        .keeps_old_ids = true,
     };
     sim_host_restore(host, image);
     sim_boot(host, restore_main, &options);

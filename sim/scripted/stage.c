@@ -255,6 +255,7 @@ void stage_restore(void)
                                       .peer_urls = "http://10.0.1.0:2380",
                                       .initial_cluster = initial_cluster,
                                       .initial_cluster_token = "etcd-cluster",
+                                      .keeps_old_ids = true,
                                       .skip_hash_check = true};
     /* Copying the file's unused reserve would take most of a test's time. */
     if (disk_rename(stage.disk, "/data", "/old", &why) != ERR_OK ||

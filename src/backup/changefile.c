@@ -52,6 +52,7 @@ static uint64_t checksum_add(uint64_t checksum, struct revision revision, bool i
 /* ---- writing --------------------------------------------------------------------------------- */
 
 struct changefile_writer {
+    struct changefile_point users;
     struct gzip_writer *gzip;
     struct buf text; /* records that gzip has not got yet */
     struct buf file;
@@ -157,6 +158,11 @@ void changefile_writer_hash(struct changefile_writer *writer, const struct chang
     write_record(writer, &record);
 }
 
+void changefile_writer_users(struct changefile_writer *writer, struct changefile_point snapshot)
+{
+    writer->users = snapshot;
+}
+
 uint64_t changefile_writer_len(const struct changefile_writer *writer)
 {
     return writer->len;
@@ -178,6 +184,8 @@ void changefile_writer_finish(struct changefile_writer *writer, struct changefil
     message.compact_revision = end.compact_revision;
     message.is_after_step = end.is_after_step;
     message.changes = writer->changes;
+    message.users_revision = writer->users.revision;
+    message.users_time = writer->users.ms;
     record.end = &message;
     write_record(writer, &record);
     gzip_writer_add(writer->gzip, buf_slice(&writer->text), &writer->file);
@@ -402,6 +410,8 @@ static FALLIBLE check_end(struct changefile_reader *reader, const Backuppb__End 
                                            .ms = end->time,
                                            .compact_revision = end->compact_revision,
                                            .is_after_step = end->is_after_step};
+    out->users = (struct changefile_point){.revision = end->users_revision, .ms = end->users_time};
+    TRY(check_time(reader, &out->users, why));
     return check_time(reader, &out->point, why);
 }
 

@@ -56,6 +56,8 @@ void changefile_writer_point(struct changefile_writer *writer, struct changefile
 void changefile_writer_lease(struct changefile_writer *writer, int64_t id, int64_t ttl_s);
 /* Behind the changes of that revision. */
 void changefile_writer_hash(struct changefile_writer *writer, const struct changefile_hash *hash);
+/* Makes the last record name the newest snapshot that changed users or roles, so that a restore notices its loss. */
+void changefile_writer_users(struct changefile_writer *writer, struct changefile_point snapshot);
 /* Bytes that went in so far. */
 uint64_t changefile_writer_len(const struct changefile_writer *writer);
 /* Returns the history checksum after the last change. */
@@ -72,7 +74,7 @@ enum changefile_kind {
     CHANGEFILE_POINT,  /* point */
     CHANGEFILE_LEASE,  /* lease, ttl_s */
     CHANGEFILE_HASH,   /* hash */
-    CHANGEFILE_END,    /* point */
+    CHANGEFILE_END,    /* point, users */
 };
 
 struct changefile_record {
@@ -87,6 +89,7 @@ struct changefile_record {
     int64_t lease;
     int64_t ttl_s;
     struct changefile_hash hash;
+    struct changefile_point users; /* see changefile_writer_users(); revision 0: not recorded */
 };
 
 /* Where the bytes come from. `read` gives up to `len`, and 0 in *n_out at the end. */

@@ -374,6 +374,18 @@ void backup_chain_prefer_before(struct backup_folder *folder, int64_t revision, 
     }
 }
 
+/* Times are compared as they appear in file names. */
+bool backup_chain_skips(const struct backup_chain *chain, int64_t revision, int64_t ms,
+                        struct changefile_point snapshot)
+{
+    const struct backup_file *used = chain->snapshot;
+    bool is_newer = snapshot.revision > used->last ||
+                    (snapshot.revision == used->last && snapshot.ms / 1000 > used->ms / 1000);
+    bool is_due = snapshot.revision < revision ||
+                  (snapshot.revision == revision && (ms == 0 || snapshot.ms / 1000 <= ms / 1000));
+    return is_newer && is_due;
+}
+
 bool backup_span_behind(struct backup_folder *folder, int64_t revision, struct backup_span *out)
 {
     const struct backup_file *first = snapshot_behind(folder, revision);

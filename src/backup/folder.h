@@ -121,6 +121,10 @@ FALLIBLE backup_chain_to(struct backup_folder *folder, int64_t revision, struct 
  * leads there too. Snapshots of one revision can differ in users and roles. */
 void backup_chain_prefer_before(struct backup_folder *folder, int64_t revision, int64_t ms,
                                 struct backup_chain *chain);
+/* Returns true if a restore of `revision` at time `ms` (0: the last) should start from `snapshot`, but the chain starts
+ * from an older one. */
+bool backup_chain_skips(const struct backup_chain *chain, int64_t revision, int64_t ms,
+                        struct changefile_point snapshot);
 /* What leads on from a revision to another one, or as far as it goes. */
 void backup_chain_on(struct backup_folder *folder, int64_t after, int64_t revision,
                      struct backup_chain *out);

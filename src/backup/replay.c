@@ -212,6 +212,20 @@ static void on_point(struct replay *r, const struct changefile_point *point)
     }
 }
 
+static FALLIBLE check_users(struct replay *r, struct changefile_point snapshot)
+{
+    const struct backup_replay *options = r->options;
+    if (!options->needs_users ||
+        !backup_chain_skips(options->chain, options->revision, options->users_ms, snapshot)) {
+        return ERR_OK;
+    }
+    r->findings->lacks_users = true;
+    return errf(r->why, ERR_INVALID,
+                "%s: the snapshot of revision %" PRId64
+                ", which changed users or roles, is missing",
+                r->folder->path, snapshot.revision);
+}
+
 static FALLIBLE on_record(struct replay *r, const struct changefile_record *record)
 {
     r->has_end_time = record->point.ms != 0;
@@ -233,7 +247,7 @@ static FALLIBLE on_record(struct replay *r, const struct changefile_record *reco
     case CHANGEFILE_END:
         r->verified = r->last.main;
         on_point(r, &record->point);
-        return ERR_OK;
+        return check_users(r, record->users);
     }
     UNREACHABLE();
 }

@@ -28,6 +28,7 @@ struct backup_findings {
     int64_t written_ms;        /* a time by which it had been written; 0: not known */
     int64_t compact_revision;  /* of the cluster at that time; 0: not known */
     struct buf guessed_leases; /* int64_t IDs of the leases that got BACKUP_LEASE_TTL_S */
+    bool lacks_users;          /* The replay has failed because of `needs_users`. */
 };
 
 struct backup_replay {
@@ -38,6 +39,10 @@ struct backup_replay {
      * brought to chain->after. */
     const char *database;
     const struct backup_range *range; /* NULL: all keys, and leases: see backup/extract.h */
+    /* Fail if a change file shows that a snapshot after the chain's has changed users or roles, by `revision` and by
+     * the time `users_ms` (0: any). */
+    bool needs_users;
+    int64_t users_ms;
     /* Gets each recorded time with its revision, in order. Times after `now_ms` or before the first one come from a
      * wrong clock and are left out. May be NULL. */
     void (*point)(void *ctx, const struct changefile_point *point);
@@ -48,7 +53,8 @@ struct backup_replay {
 };
 
 /* ERR_CORRUPT     a file is corrupt or does not continue the previous one; folder->unreadable is set
- * ERR_NOT_FOUND   a file is gone, and no other one has its changes */
+ * ERR_NOT_FOUND   a file is gone, and no other one has its changes
+ * ERR_INVALID     out->lacks_users */
 FALLIBLE backup_replay_run(const struct backup_replay *options, struct backup_findings *out,
                            struct errbuf *why);
 

@@ -21,6 +21,11 @@ struct backup_auth {
     bool is_enabled;
 };
 
+static inline bool backup_auth_is_same(const struct backup_auth *a, const struct backup_auth *b)
+{
+    return a->revision == b->revision && a->is_enabled == b->is_enabled;
+}
+
 struct backup_snapshot_info {
     int64_t revision;         /* that a server has after it starts from the file */
     int64_t compact_revision; /* 0: the store was never compacted */

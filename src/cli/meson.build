@@ -3,6 +3,7 @@ cli_lib = static_library('cli', files(
   'command.c',
   'command_complete.c',
   'command_help.c',
+  'command_repeat.c',
   'environment.c',
   'humanize.c',
   'manual.c',

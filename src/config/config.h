@@ -266,6 +266,7 @@ struct config {
     /* The first start of a cluster; "" and 0 mean not set. */
     const char *initial_root_password_file;
     const char *restore_from; /* a snapshot file or a backup directory */
+    bool restore_accept_older_users;
     const char *restore_timeline;
     const char *restore_to_time;
     uint64_t restore_to_revision;

@@ -12,6 +12,7 @@
 
 #include "backup/finish.h"
 #include "backup/snapshot.h"
+#include "base/digest.h"
 #include "base/mem.h"
 #include "base/text/url.h"
 #include "bootstrap/founding.h"
@@ -34,6 +35,8 @@
 
 #define RESTORE_TERM 1
 #define SHORT_LOG_BYTES ((uint64_t)64 << 10)
+/* In the bucket `meta`: the cluster ID that a restore has avoided, and the seed of the IDs that it gave instead. */
+#define DERIVED_IDS_KEY "restoreDerivedIDs"
 
 struct restore {
     const struct restore_options *options;
@@ -49,6 +52,7 @@ struct restore {
     struct raft_conf_state conf_state;
     uint64_t cluster_id;
     uint64_t member_id; /* our own */
+    int64_t revision;   /* of the restored data, before any bump */
     bool had_data_dir;  /* an empty one */
 };
 
@@ -99,8 +103,60 @@ static FALLIBLE found_cluster(struct restore *r)
     return add_members(r, r->options->initial_cluster_token);
 }
 
+/* Sets *found if the bucket has a row for one of the new members. */
+static FALLIBLE find_old_ids(struct restore *r, struct bolt_tx *tx, enum backend_bucket which,
+                             bool *found)
+{
+    struct bolt_bucket *bucket = NULL;
+    struct bolt_cursor cursor;
+    struct bolt_item item;
+    enum err err = bolt_bucket(bolt_root(tx), slice_str(backend_bucket_name(which)), &bucket);
+    if (err == ERR_OK) {
+        bolt_cursor_init(&cursor, bucket);
+        err = bolt_cursor_first(&cursor, &item);
+    }
+    for (; err == ERR_OK; err = bolt_cursor_next(&cursor, &item)) {
+        uint64_t id = 0;
+        *found |=
+            slice_hex_to_u64(item.key, &id) == ERR_OK && member_set_find(r->members, id) != NULL;
+    }
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+/* Gives the members other IDs if `token` has given one that the snapshot has. The hosts restore independently, perhaps
+ * from the snapshots of different members, so the new IDs depend only on `position` and on replicated rows.
+ *
+ * A snapshot of the new cluster no longer lists the old members, and the same token would give their IDs once more.
+ * The record prevents that, and its seed keeps successive restores of one revision apart. */
+static FALLIBLE avoid_old_ids(struct restore *r, struct bolt_tx *tx, struct bolt_bucket *meta,
+                              const char *token, uint64_t position)
+{
+    uint8_t record[16] = {0};
+    struct slice stored = SLICE_EMPTY;
+    enum err err = bolt_get(meta, SLICE(DERIVED_IDS_KEY), &stored);
+    TRY(err == ERR_NOT_FOUND ? ERR_OK : err);
+    if (stored.len == sizeof(record)) {
+        memcpy(record, stored.data, sizeof(record));
+    }
+    bool repeats = get_be64(record) == r->cluster_id;
+    TRY(find_old_ids(r, tx, BUCKET_MEMBERS, &repeats));
+    TRY(find_old_ids(r, tx, BUCKET_MEMBERS_REMOVED, &repeats));
+    if (!repeats || r->options->keeps_old_ids) {
+        return ERR_OK;
+    }
+    uint64_t seed = hash64(position, slice_of(record, sizeof(record)));
+    put_be64(record, r->cluster_id);
+    put_be64(record + 8, seed);
+    TRY(add_members(r, arena_printf(&r->arena, "%s/%" PRIx64, token, seed)));
+    LOG_INFO(
+        r->options->log,
+        "derived new IDs from the data, because the cluster token gives those of the old cluster",
+        log_hex("cluster-id", r->cluster_id));
+    return bolt_put(meta, SLICE(DERIVED_IDS_KEY), slice_of(record, sizeof(record)));
+}
+
 /* Derives the IDs again, from the restored data (offline/restore_id.h). */
-static FALLIBLE identify(struct restore *r, struct bolt_tx *tx)
+static FALLIBLE identify(struct restore *r, struct bolt_tx *tx, struct bolt_bucket *meta)
 {
     const struct restore_options *options = r->options;
     struct restore_id *id = options->id;
@@ -116,8 +172,10 @@ static FALLIBLE identify(struct restore *r, struct bolt_tx *tx)
     if (!options->repeats_id && (r->map.count == 1 || !options->has_own_token)) {
         id->generation = env_random_u64(options->env);
     }
-    TRY(add_members(r, arena_printf(&r->arena, "%s/%" PRIx64 "/%" PRIx64,
-                                    options->initial_cluster_token, id->generation, state)));
+    const char *token = arena_printf(&r->arena, "%s/%" PRIx64 "/%" PRIx64,
+                                     options->initial_cluster_token, id->generation, state);
+    TRY(add_members(r, token));
+    TRY(avoid_old_ids(r, tx, meta, token, state));
     if (options->repeats_id && r->cluster_id != id->cluster_id) {
         return errf(r->why, ERR_INVALID,
                     "this member would be in another cluster than the host that printed this "
@@ -227,6 +285,8 @@ static FALLIBLE add_changes(struct restore *r)
         .chain = options->chain,
         .revision = options->revision,
         .database = r->temporary,
+        .needs_users = options->needs_users,
+        .users_ms = options->users_ms,
         .point = options->times == NULL ? NULL : add_time,
         .progress = show_progress,
         .ctx = r,
@@ -256,26 +316,6 @@ static FALLIBLE fresh_bucket(struct bolt_tx *tx, const char *name, struct bolt_b
         TRY(err);
     }
     return bolt_bucket_create(bolt_root(tx), slice_str(name), out);
-}
-
-/* Sets *found if the bucket has a row for one of the new members. */
-static FALLIBLE find_old_ids(struct restore *r, struct bolt_tx *tx, enum backend_bucket which,
-                             bool *found)
-{
-    struct bolt_bucket *bucket = NULL;
-    struct bolt_cursor cursor;
-    struct bolt_item item;
-    enum err err = bolt_bucket(bolt_root(tx), slice_str(backend_bucket_name(which)), &bucket);
-    if (err == ERR_OK) {
-        bolt_cursor_init(&cursor, bucket);
-        err = bolt_cursor_first(&cursor, &item);
-    }
-    for (; err == ERR_OK; err = bolt_cursor_next(&cursor, &item)) {
-        uint64_t id = 0;
-        *found |=
-            slice_hex_to_u64(item.key, &id) == ERR_OK && member_set_find(r->members, id) != NULL;
-    }
-    return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
 static FALLIBLE put_members(const struct restore *r, struct bolt_tx *tx)
@@ -327,32 +367,83 @@ static FALLIBLE delete_earlier_bumps(struct bolt_bucket *keys)
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
+/* The last row of the bucket `key`. An empty store has revision 1, and no row. */
+struct last_row {
+    struct revision revision;
+    bool is_tombstone;
+    struct slice value;
+};
+
+static FALLIBLE read_last_row(struct bolt_tx *tx, struct bolt_bucket **keys_out,
+                              struct last_row *out)
+{
+    struct bolt_cursor cursor;
+    struct bolt_item item;
+    *out = (struct last_row){.revision = {.main = 1}};
+    TRY(bolt_bucket_ensure(bolt_root(tx), slice_str(backend_bucket_name(BUCKET_KEY)), keys_out));
+    bolt_cursor_init(&cursor, *keys_out);
+    enum err err = bolt_cursor_last(&cursor, &item);
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? ERR_OK : err;
+    }
+    out->value = item.value;
+    return revision_decode(item.key, &out->revision, &out->is_tombstone);
+}
+
+/* Hashes the revision, the bump and the last write. That is the same in all snapshots of one revision, however far
+ * they are compacted, unless the write is a deletion, whose row compaction may have removed. */
+static FALLIBLE hash_position(const struct restore *r, struct bolt_tx *tx, uint64_t *out)
+{
+    uint8_t numbers[16];
+    struct bolt_bucket *keys = NULL;
+    struct last_row last;
+    TRY(read_last_row(tx, &keys, &last));
+    bool is_put = !last.is_tombstone && last.revision.main == r->revision;
+    put_be64(numbers, (uint64_t)r->revision);
+    put_be64(numbers + 8, r->options->revision_bump);
+    *out = hash64(hash64(0, slice_of(numbers, sizeof(numbers))), is_put ? last.value : SLICE_EMPTY);
+    return ERR_OK;
+}
+
+static FALLIBLE find_bump(const struct restore *r, int64_t base, uint64_t *out)
+{
+    const struct restore_options *options = r->options;
+    if (!options->chooses_revision) {
+        *out = options->revision_bump;
+        return base > REVISION_MAIN_MAX || *out > (uint64_t)(REVISION_MAIN_MAX - base)
+                   ? errf(r->why, ERR_INVALID, "--bump-revision %" PRIu64 " is too large", *out)
+                   : ERR_OK;
+    }
+    int64_t revision = restore_id_choose_revision(base > r->revision ? base : r->revision,
+                                                  env_now_wall(options->env));
+    if (revision >= RESTORE_REVISION_LIMIT) {
+        return errf(r->why, ERR_INVALID,
+                    "the next revision would exceed 2^53, which many clients cannot represent; "
+                    "correct this host's clock, or choose the revision with `etcdutl snapshot "
+                    "restore --bump-revision=N --mark-compacted`");
+    }
+    *out = (uint64_t)(revision - base);
+    return ERR_OK;
+}
+
 /* An empty row far above the last one, and, if asked for, everything below it compacted. */
 static FALLIBLE bump_revision(struct restore *r, struct bolt_tx *tx, struct bolt_bucket *meta)
 {
     uint8_t name[TOMBSTONE_LEN];
     struct bolt_bucket *keys = NULL;
-    struct bolt_cursor cursor;
-    struct bolt_item item;
-    struct revision last = {.main = 1};
-    bool is_tombstone;
-    TRY(bolt_bucket_ensure(bolt_root(tx), slice_str(backend_bucket_name(BUCKET_KEY)), &keys));
-    bolt_cursor_init(&cursor, keys);
-    enum err err = bolt_cursor_last(&cursor, &item);
-    if (err != ERR_NOT_FOUND) {
-        TRY(err);
-        TRY(revision_decode(item.key, &last, &is_tombstone));
+    struct last_row last;
+    uint64_t bump = 0;
+    TRY(read_last_row(tx, &keys, &last));
+    int64_t base =
+        r->options->bump_base > last.revision.main ? r->options->bump_base : last.revision.main;
+    TRY(find_bump(r, base, &bump));
+    struct revision bumped = {.main = base + (int64_t)bump};
+    LOG_INFO(r->options->log, "bumping latest revision", log_i64("latest-revision", base),
+             log_u64("bump-amount", bump), log_i64("new-latest-revision", bumped.main));
+    if (r->options->report != NULL) {
+        r->options->report->revision_bump = bump;
+        r->options->report->new_revision = bumped.main;
     }
-    last.main = r->options->bump_base > last.main ? r->options->bump_base : last.main;
-    if (last.main > REVISION_MAIN_MAX ||
-        r->options->revision_bump > (uint64_t)(REVISION_MAIN_MAX - last.main)) {
-        return errf(r->why, ERR_INVALID, "--bump-revision %" PRIu64 " is too large",
-                    r->options->revision_bump);
-    }
-    struct revision bumped = {.main = last.main + (int64_t)r->options->revision_bump};
-    LOG_INFO(r->options->log, "bumping latest revision", log_i64("latest-revision", last.main),
-             log_u64("bump-amount", r->options->revision_bump),
-             log_i64("new-latest-revision", bumped.main));
     if (r->options->mark_compacted) {
         TRY(delete_earlier_bumps(keys));
     }
@@ -391,25 +482,26 @@ static FALLIBLE change_rows(struct restore *r, struct bolt_tx *tx)
     TRY(bolt_bucket_ensure(bolt_root(tx), slice_str(backend_bucket_name(BUCKET_META)), &meta));
     if (r->options->report != NULL) {
         r->options->report->member_count = r->map.count;
+        r->options->report->revision = r->revision;
         TRY(list_alarms(tx, &r->options->report->alarms));
     }
     if (r->options->chain != NULL) {
         struct bolt_bucket *alarms = NULL;
         TRY(fresh_bucket(tx, backend_bucket_name(BUCKET_ALARM), &alarms));
     }
-    if (r->options->revision_bump > 0) {
-        TRY(bump_revision(r, tx, meta));
-    }
-    if (r->options->id != NULL) {
+    if (r->options->chain != NULL && r->options->id != NULL) {
         uint8_t timeline[8];
         put_be64(timeline, r->options->folder->timeline);
         TRY(bolt_put(meta, SLICE(BACKUP_RESTORED_KEY), slice_of(timeline, sizeof(timeline))));
-        TRY(identify(r, tx));
     }
-    if (r->options->report != NULL) {
-        TRY(find_old_ids(r, tx, BUCKET_MEMBERS, &r->options->report->repeats_ids));
-        TRY(find_old_ids(r, tx, BUCKET_MEMBERS_REMOVED, &r->options->report->repeats_ids));
+    uint64_t position = 0;
+    TRY(hash_position(r, tx, &position));
+    if (r->options->revision_bump > 0 || r->options->chooses_revision) {
+        TRY(bump_revision(r, tx, meta));
     }
+    TRY(r->options->id != NULL
+            ? identify(r, tx, meta)
+            : avoid_old_ids(r, tx, meta, r->options->initial_cluster_token, position));
     log_members(r);
     TRY(put_members(r, tx));
     return put_meta(r, meta);
@@ -421,6 +513,9 @@ static FALLIBLE change_database(struct restore *r)
         .no_freelist_sync = true, .no_sync = r->options->is_temporary, .is_new_copy = true};
     struct bolt *db = NULL;
     struct bolt_tx *tx = NULL;
+    struct backup_snapshot_info info;
+    TRY(backup_snapshot_read_info(r->disk, r->temporary, &info, r->why));
+    r->revision = info.revision;
     TRY(bolt_open(r->disk, r->temporary, &options, &db, r->why));
     /* Opening has verified every page, unless the file lists its free pages. */
     enum err err =
@@ -557,7 +652,7 @@ static FALLIBLE make_directory(struct restore *r)
     TRY(add_changes(r));
     TRY(change_database(r));
     TRY(make_log(r));
-    if (r->options->id != NULL) {
+    if (r->options->chain != NULL && r->options->id != NULL) {
         const char *dir = arena_printf(&r->arena, "%s/member", r->options->data_dir);
         TRY(side_file_write(r->disk, dir, SIDE_FILE_RESTORED, SLICE(""), r->why));
     }

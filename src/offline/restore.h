@@ -5,6 +5,9 @@
  * the same --initial-cluster, and they find each other. What is written is what etcdutl writes,
  * so a Go etcd starts from the directory as well.
  *
+ * The new members never get an ID that the snapshot has, because a machine of the old cluster could then join them and
+ * overwrite the restored data.
+ *
  * An interrupted restore leaves the data directory empty, or marked so that no server starts from it.
  *
  * Threads: the env's loop thread; blocks until done.
@@ -21,7 +24,9 @@
 /* The caller zeroes this, and frees `alarms`. */
 struct restore_report {
     size_t member_count;
-    bool repeats_ids; /* A new member has the ID of a current or former member in the snapshot. */
+    int64_t revision;       /* of the restored data */
+    int64_t new_revision;   /* after the bump; 0: there was none */
+    uint64_t revision_bump; /* With the same bump_base, this repeats new_revision. */
     /* The snapshot's alarms, as text. With a chain they are cleared. Otherwise they stay, as on the members that
      * upstream's etcdutl restores from the same file. */
     struct buf alarms;
@@ -37,8 +42,11 @@ struct restore_options {
     int64_t revision; /* at most chain->last */
     /* With a chain: gets what the replay found, with only those guessed leases that have keys. */
     struct backup_findings *findings;
-    /* With a chain: the IDs depend on this, and on the data. The caller sets the generation, and receives the compact
-     * revision, the state and the cluster ID. NULL: the IDs are those that upstream's etcdutl gives. */
+    /* With a chain: as in struct backup_replay. */
+    bool needs_users;
+    int64_t users_ms;
+    /* The IDs depend on this, and on the data. The caller sets the generation, and receives the compact revision, the
+     * state and the cluster ID. NULL: the IDs are those that upstream's etcdutl gives, if they are new. */
     struct restore_id *id;
     bool
         repeats_id; /* `id` is complete, and the restore fails unless it gives that state and cluster. */
@@ -50,6 +58,8 @@ struct restore_options {
     const char *initial_cluster;
     const char *initial_cluster_token;
     bool has_own_token;     /* The operator has chosen it. */
+    bool keeps_old_ids;     /* As upstream's etcdutl does; the simulator needs that hazard. */
+    bool chooses_revision;  /* The bump is taken from the clock, instead of revision_bump. */
     bool skip_hash_check;   /* the file has no digest behind it: copied, not saved */
     uint64_t revision_bump; /* added to the store's revision, so that no client sees it go back */
     int64_t bump_base;      /* used instead of the store's revision if it is higher */

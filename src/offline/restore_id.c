@@ -7,6 +7,8 @@
 
 #define SIGNED_FIELDS 4
 #define FIELDS 7
+/* The margin for writes after the end of a backup, as upstream's guide recommends it. */
+#define UNSEEN_WRITES INT64_C(1000000000)
 
 void restore_id_print(const struct restore_id *id, struct buf *out)
 {
@@ -71,4 +73,15 @@ FALLIBLE restore_id_hash_state(struct bolt_tx *tx, uint64_t *out)
     }
     *out = hash;
     return ERR_OK;
+}
+
+int64_t restore_id_choose_revision(int64_t highest, wall_ns now)
+{
+    int64_t now_us = now < 0 ? 0 : now / (int64_t)NS_PER_US;
+    if (now_us > highest) {
+        return now_us;
+    }
+    /* A clock is or was wrong, or an operator has bumped further. The result still rises with time, at a pace that
+     * leaves room for thousands of such restores. */
+    return highest >= RESTORE_REVISION_LIMIT ? highest : highest + UNSEEN_WRITES + now_us / 1000;
 }

@@ -1,4 +1,4 @@
-/* The identity of one restore from a continuous backup.
+/* The identity of one restore with --from.
  *
  * The hosts of a cluster restore independently, so they can agree only through their inputs. Their member IDs and
  * the cluster ID are hashes of the token, as in any new cluster, and also of:
@@ -6,7 +6,7 @@
  *   the state        a hash of the restored data. Members with different data get different cluster IDs, and refuse
  *                    each other.
  *   the generation   a random number. With several members and a token of the operator's, it is the newest timeline in the
- *                    backup instead, so that one command works on each host, as in the runbook of release 0.1.
+ *                    backup instead, so that one command with --bump-revision works on each host.
  *
  * A backup that is still being written gives other results later. So the ID also records every choice that the first
  * host made beyond the timeline and the revision, and --restore-id repeats them on the other hosts.
@@ -15,6 +15,7 @@
 #ifndef OFFLINE_RESTORE_ID_H
 #define OFFLINE_RESTORE_ID_H
 
+#include "env/env.h"
 #include "storage/bolt/bolt.h"
 
 struct restore_id {
@@ -33,5 +34,12 @@ bool restore_id_parse(struct slice text, struct restore_id *out);
 
 /* Hashes all that a client can observe of a database: keys and their history, leases, users and roles. */
 FALLIBLE restore_id_hash_state(struct bolt_tx *tx, uint64_t *out);
+
+/* Returns the revision at which a restored cluster starts, given the highest one that the backup knows. It is above
+ * every revision that clients may have seen, also of earlier restores that left no trace: it counts the microseconds
+ * since 1970, and no cluster averages a million writes per second. */
+int64_t restore_id_choose_revision(int64_t highest, wall_ns now);
+/* Clients in JavaScript, and jq, keep revisions in doubles. The clock gets here in the year 2255. */
+#define RESTORE_REVISION_LIMIT (INT64_C(1) << 53)
 
 #endif

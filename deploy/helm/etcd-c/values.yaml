@@ -90,7 +90,7 @@ restore:
   existingClaim: ""
   # A snapshot file or a backup directory in that claim.
   path: etcd
-  # --to-revision=N, --to-time=TIME or --timeline=ID. The hook takes any flag of `etcdutl snapshot restore`.
+  # --to-revision=N, --to-time=TIME, --timeline=ID or --accept-older-users. The hook takes any flag of `etcdutl snapshot restore`.
   extraArgs: []
 
 # After quorum loss, runs the pod with this ordinal as a single-member cluster. Delete the StatefulSet before you set or clear it.

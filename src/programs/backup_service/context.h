@@ -140,7 +140,9 @@ struct backup {
     uint64_t restore_bytes;  /* This is the size of the newest snapshot and the changes after it. */
     struct backup_auth auth; /* in the newest snapshot */
     uint64_t snapshot_index; /* its Raft index */
-    bool is_proxied;         /* An endpoint is a gRPC proxy. */
+    /* The last snapshot of this timeline and this run whose `auth` differed from the previous one's; or zero. */
+    struct changefile_point users_snapshot;
+    bool is_proxied; /* An endpoint is a gRPC proxy. */
 
     mono_ns started;
     int64_t clock_offset_ms; /* the wall clock minus the monotonic clock */

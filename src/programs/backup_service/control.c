@@ -178,6 +178,9 @@ static void adopt_snapshot(struct backup *backup, const struct backup_file *file
     if (file->last > newest->revision || file->ms > newest->ms) {
         *newest = (struct changefile_point){.revision = file->last, .ms = file->ms};
     }
+    if (!backup_auth_is_same(&backup->auth, &info->auth)) {
+        backup->users_snapshot = (struct changefile_point){.revision = file->last, .ms = file->ms};
+    }
     backup->auth = info->auth;
     backup->snapshot_index = info->index;
     backup->is_auth_stale = backup->is_oversized = false;
@@ -450,6 +453,7 @@ static void start_timeline(struct backup_service *service, uint64_t cluster_id)
     backup->compact_revision = 0;
     status->inode = service->inode;
     backup->snapshot_index = 0;
+    backup->users_snapshot = (struct changefile_point){0};
     backup->gap_after = 0;
     service->resume = (struct backup_resume){0};
     reporter_write(service->reporter);

@@ -229,6 +229,7 @@ static void end_file(struct recorder *recorder)
         changefile_writer_hash(recorder->writer, &recorder->hash);
         recorder->hash.revision = 0;
     }
+    changefile_writer_users(recorder->writer, recorder->backup->users_snapshot);
     changefile_writer_finish(recorder->writer, end, &waiting->bytes);
     changefile_writer_free(&recorder->writer);
     waiting->file.size = waiting->bytes.len;

@@ -237,6 +237,7 @@ static void start_restored(struct rig *rig, enum rig_place place, struct disk *d
                                             .initial_cluster_token = TOKEN,
                                             .revision_bump = bump,
                                             .mark_compacted = bump > 0,
+                                            .keeps_old_ids = true,
                                             .is_temporary = true};
     if (restore_run(&options, &why) != ERR_OK) {
         rig_fail(rig, why.text);

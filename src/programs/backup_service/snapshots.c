@@ -114,11 +114,6 @@ static void failed(struct snapshots *snapshots, const char *why)
     snapshots->again_ns = snapshots->again_ns > AGAIN_MAX_NS ? AGAIN_MAX_NS : snapshots->again_ns;
 }
 
-static bool is_same_auth(const struct backup_auth *a, const struct backup_auth *b)
-{
-    return a->revision == b->revision && a->is_enabled == b->is_enabled;
-}
-
 static struct backup_notes make_notes(const struct snapshots *snapshots)
 {
     const struct backup *backup = snapshots->backup;
@@ -166,7 +161,8 @@ static FALLIBLE store(struct snapshots *snapshots, struct errbuf *why)
     /* Snapshots of one revision are ordered by the second in their names, and the last one is restored. */
     int64_t next_second = (snapshots->previous.ms / 1000 + 1) * 1000;
     if (file->last == snapshots->previous.revision && file->ms < next_second &&
-        (snapshots->is_repair || !is_same_auth(&snapshots->info.auth, &snapshots->previous_auth))) {
+        (snapshots->is_repair ||
+         !backup_auth_is_same(&snapshots->info.auth, &snapshots->previous_auth))) {
         file->ms = next_second;
     }
     TRY(bolt_check_file(disk, snapshots->part, why));

@@ -3,7 +3,6 @@
 #include "backup/extract.h"
 #include "client/client_rpc.h"
 #include "offline/restore.h"
-#include "programs/common/input/time_text.h"
 #include "programs/common/restore_point.h"
 #include "programs/common/scratch.h"
 
@@ -73,22 +72,6 @@ static FALLIBLE extract_state(struct ctl *ctl, struct restore_point *moment, con
     return ERR_OK;
 }
 
-/* The temporary member has the last revision at every later time, but the cluster may have moved on. */
-static void warn_if_past_end(struct ctl *ctl, const struct backup_span *last)
-{
-    const char *time = reading_of(ctl)->wanted.time;
-    int64_t now_ms = env_now_wall(ctl->env) / (int64_t)NS_PER_MS;
-    int64_t ms = 0;
-    struct errbuf why;
-    if (time != NULL && time[0] != '\0' &&
-        time_text_parse(slice_str(time), now_ms, &ms, &why) == ERR_OK &&
-        ms >= last->last_ms + TIMELINE_STEP_MS) {
-        buf_printf(&ctl->err, "The backup ends with revision %" PRId64 " of ", last->last);
-        time_text_print(last->last_ms, &ctl->err);
-        buf_append_str(&ctl->err, ".\n");
-    }
-}
-
 /* Extracts every span of the timeline into one database. The hourly and daily snapshots before the first change file
  * are left out: each would have to be read completely, for no history. */
 static FALLIBLE extract_history(struct ctl *ctl, struct backup_folder *folder, const char *database,
@@ -99,9 +82,6 @@ static FALLIBLE extract_history(struct ctl *ctl, struct backup_folder *folder, c
     struct backup_chain chain;
     bool has_begun = false;
     bool has_more = backup_span_behind(folder, -1, &next);
-    if (!has_more) {
-        return backup_chain_to(folder, INT64_MAX, &chain, why);
-    }
     while (has_more) {
         int64_t first = 0;
         int64_t last = 0;
@@ -122,9 +102,6 @@ static FALLIBLE extract_history(struct ctl *ctl, struct backup_folder *folder, c
             if (reading_of(ctl)->wanted.origin != NULL) {
                 reading_of(ctl)->wanted.origin->before_gap = span.last;
             }
-        }
-        if (!has_more) {
-            warn_if_past_end(ctl, &span);
         }
     }
     return ERR_OK;
@@ -156,18 +133,18 @@ static FALLIBLE make_database(struct ctl *ctl, const char *database, bool *is_ou
                               struct errbuf *why)
 {
     const struct backup_read *wanted = &reading_of(ctl)->wanted;
-    const struct restore_point_wish wish = {.directory = pflag_str(wanted->flags, "backup"),
+    const struct restore_point_wish wish = {.use = wanted->origin != NULL ? RESTORE_POINT_UNDO
+                                                                          : RESTORE_POINT_READ,
+                                            .directory = pflag_str(wanted->flags, "backup"),
                                             .timeline = pflag_str(wanted->flags, "timeline"),
                                             .revision = wanted->revision,
-                                            .needs_exact_time = wanted->origin != NULL,
                                             .time = wanted->time == NULL ? "" : wanted->time};
     struct restore_point moment;
     enum err err;
     *is_outdated_out = false;
-    TRY(wanted->with_history ? restore_point_open_timeline(ctl, &wish, &moment, why)
-                             : restore_point_open(ctl, &wish, &moment, why));
-    if (wanted->with_history && wish.timeline[0] == '\0' &&
-        moment.folder.count < moment.folder.all_count) {
+    TRY(restore_point_open(ctl, &wish, &moment, why));
+    if (wanted->with_history && wish.timeline[0] == '\0' && wish.revision == 0 &&
+        wish.time[0] == '\0' && moment.folder.count < moment.folder.all_count) {
         buf_append_str(&ctl->err, "This is the newest timeline. `etcdctl backup list` shows older "
                                   "ones for --timeline.\n");
     }

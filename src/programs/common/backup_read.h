@@ -26,8 +26,8 @@ struct backup_read {
     struct backup_range range;
     int64_t revision;  /* of the store; 0: the newest */
     const char *time;  /* instead of a revision, as people write it; "" or NULL: none */
-    bool with_history; /* of all revisions, not only what the store had at that one */
-    /* A command that writes sets this to receive the origin. A time in a gap is then an error. */
+    bool with_history; /* all revisions of the timeline that has that state */
+    /* A command that writes sets this to receive the origin, and must check `is_past_end`. */
     struct backup_origin *origin;
 };
 

@@ -2,6 +2,7 @@
  * wait for their calls by turning the loop; nothing else happens meanwhile, so that is no loss. */
 #include "programs/common/ctl_priv.h"
 
+#include "cli/command_repeat.h"
 #include "client/client_rpc.h"
 #include "programs/common/output/hints.h"
 #include "programs/common/output/progress.h"
@@ -29,11 +30,25 @@ void ctl__flush(struct ctl *ctl)
     write_out(ctl, TERMINAL_STDERR, &ctl->err);
 }
 
+void ctl__offer(struct ctl *ctl, const char *const *omitted, const char *added)
+{
+    struct buf line = {0};
+    if (ctl->call != NULL) {
+        command_repeat(ctl->call, omitted, added, &line);
+        ctl->offer = arena_printf(&ctl->arena, "%s", buf_cstr(&line));
+    }
+    buf_fini(&line);
+}
+
 int ctl__fail_text(struct ctl *ctl, int code, struct slice sentence)
 {
     buf_append_str(&ctl->err, "Error: ");
     buf_append_slice(&ctl->err, sentence);
     buf_append_byte(&ctl->err, '\n');
+    if (ctl->offer != NULL) {
+        buf_printf(&ctl->err, "To accept that, run: %s\n", ctl->offer);
+        ctl->offer = NULL;
+    }
     ctl__flush(ctl);
     return code;
 }

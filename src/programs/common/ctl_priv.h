@@ -34,8 +34,10 @@ struct ctl {
     struct printer printer;
     struct hints *hints; /* NULL unless standard error is a terminal */
     struct client *client;
-    struct ctl_source *source; /* with --backup; NULL: the cluster is read */
-    const char *scratch;       /* the last directory of scratch_make(), or NULL */
+    struct ctl_source *source;       /* with --backup; NULL: the cluster is read */
+    const char *scratch;             /* the last directory of scratch_make(), or NULL */
+    const struct command_call *call; /* from ctl__setup() or utl__setup() on */
+    const char *offer;               /* see ctl__offer(); NULL: there is none */
     bool catches_interrupt;
     bool is_interrupted;
     bool has_progress_line; /* The next output erases it. */
@@ -63,6 +65,9 @@ __attribute__((format(printf, 3, 4))) int ctl__fail(struct ctl *ctl, int code, c
 int ctl__fail_text(struct ctl *ctl, int code, struct slice sentence);
 /* Prints the error in *why, frees *why and returns `code`. */
 int ctl__fail_buf(struct ctl *ctl, int code, struct buf *why);
+/* Makes the next error end with the command that accepts a lesser result: this one, without the flags that are named in
+ * `omitted` (up to NULL), and with the text `added`. */
+void ctl__offer(struct ctl *ctl, const char *const *omitted, const char *added);
 /* The next line of standard input with its newline, appended. ERR_EOF when it ends before one;
  * ERR_TOO_LARGE over `limit` bytes. */
 FALLIBLE ctl__read_line(struct ctl *ctl, size_t limit, struct buf *out);

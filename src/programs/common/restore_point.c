@@ -9,140 +9,35 @@
 
 /* File names have a precision of one second. */
 #define PRECISION_MS 1000
-/* A time this soon after the backup's last one is within the precision of file names and of polls. */
-#define LAG_MS 2000
 
-/* ---- the timeline ---------------------------------------------------------------------------- */
+/* ---- offers ---------------------------------------------------------------------------------- */
 
-static void select_latest(struct ctl *ctl, struct restore_point *moment)
+/* The advice is the part to keep if a long path leaves no room for both. */
+static void add_advice(struct errbuf *why, const char *advice)
 {
+    const struct errbuf cause = *why;
+    int room = (int)(sizeof(cause.text) - strlen(advice) - strlen("; ") - 1);
+    errf(why, ERR_INVALID, "%.*s; %s", room, cause.text, advice);
+}
+
+const char *restore_point_offer(struct ctl *ctl, enum restore_point_use use, uint64_t timeline,
+                                int64_t revision)
+{
+    static const char *const selectors[] = {"at",          "rev",     "timeline",
+                                            "to-revision", "to-time", NULL};
     char id[BACKUP_TIMELINE_LEN + 1];
-    char other[BACKUP_TIMELINE_LEN + 1];
-    uint64_t highest = moment->folder.timeline;
-    backup_select_latest(&moment->folder, moment->status.timeline,
-                         env_now_wall(ctl->env) / (int64_t)NS_PER_MS);
-    if (moment->folder.timeline != highest) {
-        buf_printf(&ctl->err,
-                   "Warning: timeline %s began while the clock was ahead. Timeline %s began after "
-                   "it ended, and is treated as the newest; choose another with --timeline.\n",
-                   backup_timeline_text(highest, other),
-                   backup_timeline_text(moment->folder.timeline, id));
-    }
+    const char *flags = arena_printf(&ctl->arena, "--%s=%" PRId64 " --timeline=%s",
+                                     use == RESTORE_POINT_RESTORE ? "to-revision" : "rev", revision,
+                                     backup_timeline_text(timeline, id));
+    ctl__offer(ctl, selectors, flags);
+    return flags;
 }
 
-FALLIBLE restore_point_open_timeline(struct ctl *ctl, const struct restore_point_wish *wish,
-                                     struct restore_point *out, struct errbuf *why)
+void restore_point_offer_older_users(struct ctl *ctl, struct errbuf *why)
 {
-    struct disk *disk = ctl->env->disk;
-    uint64_t timeline = 0;
-    *out = (struct restore_point){0};
-    /* A restore needs no status file, and an off-site copy has none. */
-    (void)!backup_status_read(disk, wish->directory, &ctl->arena, &out->status, NULL);
-    enum err err = backup_folder_open(disk, wish->directory, &out->folder, why);
-    if (err == ERR_OK && wish->timeline[0] != '\0' &&
-        (!backup_timeline_parse(slice_str(wish->timeline), &timeline) ||
-         !backup_folder_select(&out->folder, timeline))) {
-        err = errf(why, ERR_INVALID,
-                   "%s has no timeline \"%s\"; `etcdctl backup list` shows the valid values for "
-                   "--timeline",
-                   wish->directory, wish->timeline);
-    }
-    if (err != ERR_OK) {
-        restore_point_fini(out);
-    } else if (wish->timeline[0] == '\0') {
-        select_latest(ctl, out);
-    }
-    return err;
-}
-
-static bool has_revision(struct backup_folder *folder, int64_t revision)
-{
-    struct backup_span first;
-    return backup_span_behind(folder, -1, &first) && first.first->last <= revision &&
-           revision <= backup_folder_last(folder);
-}
-
-/* Selects the newest timeline whose range includes the revision. */
-static void select_by_revision(struct ctl *ctl, struct backup_folder *folder, int64_t revision)
-{
-    char id[BACKUP_TIMELINE_LEN + 1];
-    uint64_t newest = folder->timeline;
-    uint64_t chosen = newest;
-    size_t count = 0;
-    for (bool has = backup_folder_select_first(folder); has;
-         has = backup_folder_select_next(folder)) {
-        if (has_revision(folder, revision)) {
-            chosen = count > 0 && chosen == newest ? chosen : folder->timeline;
-            count++;
-        }
-    }
-    backup_folder_select(folder, chosen);
-    if (count > 1) {
-        buf_printf(&ctl->err,
-                   "Warning: %zu timelines have a revision %" PRId64
-                   ". Using the newest of them, %s; choose another with --timeline.\n",
-                   count, revision, backup_timeline_text(chosen, id));
-    } else if (chosen != newest) {
-        buf_printf(&ctl->err, "Revision %" PRId64 " is in the older timeline %s.\n", revision,
-                   backup_timeline_text(chosen, id));
-    }
-}
-
-/* Timelines of different directories are ordered by the clocks of their services, which may be wrong. */
-static void warn_if_not_latest(struct ctl *ctl, const struct backup_folder *folder)
-{
-    char id[BACKUP_TIMELINE_LEN + 1];
-    char other[BACKUP_TIMELINE_LEN + 1];
-    int64_t now_ms = env_now_wall(ctl->env) / (int64_t)NS_PER_MS;
-    const struct backup_file *latest = NULL; /* of the files whose time is not in the future */
-    int64_t own_ms = 0;
-    for (size_t i = 0; i < folder->all_count; i++) {
-        const struct backup_file *file = &folder->all[i];
-        if (file->ms > now_ms + BACKUP_SKEW_MS) {
-            continue;
-        }
-        if (file->timeline == folder->timeline) {
-            own_ms = file->ms > own_ms ? file->ms : own_ms;
-        } else if (latest == NULL || file->ms > latest->ms) {
-            latest = file;
-        }
-    }
-    bool is_from_future = backup_timeline_ms(folder->timeline) > now_ms + BACKUP_SKEW_MS;
-    if (latest != NULL && latest->ms >= own_ms + (is_from_future ? 0 : 2 * PRECISION_MS)) {
-        buf_printf(&ctl->err,
-                   "Warning: using timeline %s, which started last, but timeline %s has later "
-                   "timestamps. Check `etcdctl backup list`, and choose with --timeline.\n",
-                   backup_timeline_text(folder->timeline, id),
-                   backup_timeline_text(latest->timeline, other));
-    }
-}
-
-static void warn_if_files_are_lost(struct ctl *ctl, const struct restore_point *moment)
-{
-    const struct backup_status *status = &moment->status;
-    if (status->timeline == moment->folder.timeline &&
-        status->covered.revision > moment->revision) {
-        buf_printf(&ctl->err,
-                   "Warning: the files of revisions %" PRId64 " to %" PRId64 " are missing.\n",
-                   moment->revision + 1, status->covered.revision);
-    } else if (status->timeline > moment->folder.timeline) {
-        buf_append_str(
-            &ctl->err,
-            "Warning: `etcdctl backup run` has started a newer timeline, which has no files.\n");
-    }
-}
-
-void restore_point_warn_of_lineage(struct ctl *ctl, struct backup_folder *folder)
-{
-    char id[BACKUP_TIMELINE_LEN + 1];
-    uint64_t origin = 0;
-    if (backup_lineage_is_broken(folder, &origin)) {
-        buf_printf(
-            &ctl->err,
-            "Warning: timeline %s began with an empty or unrelated cluster. The earlier data "
-            "is only in older timelines, and a restore requires --timeline.\n",
-            backup_timeline_text(origin, id));
-    }
+    ctl__offer(ctl, (const char *const[]){"accept-older-users", NULL}, "--accept-older-users");
+    add_advice(why, "for the same keys with the users and roles of an older snapshot, add "
+                    "--accept-older-users");
 }
 
 static void list_choices(struct backup_folder *folder, struct buf *out)
@@ -169,12 +64,146 @@ static void list_choices(struct backup_folder *folder, struct buf *out)
     backup_folder_select(folder, selected);
 }
 
-/* Hosts that have lost their disks bootstrap an empty cluster, and the backup service follows it. */
-static FALLIBLE check_lineage(struct ctl *ctl, struct backup_folder *folder, struct errbuf *why)
+/* Fails with `cause`, because only the operator can choose. */
+static FALLIBLE refuse_to_choose(struct ctl *ctl, struct backup_folder *folder, const char *cause,
+                                 struct errbuf *why)
+{
+    list_choices(folder, &ctl->err);
+    return errf(why, ERR_INVALID, "%s; choose the one to restore with --timeline", cause);
+}
+
+/* ---- the timeline ---------------------------------------------------------------------------- */
+
+static void select_latest(struct ctl *ctl, struct restore_point *moment)
+{
+    char id[BACKUP_TIMELINE_LEN + 1];
+    char other[BACKUP_TIMELINE_LEN + 1];
+    uint64_t highest = moment->folder.timeline;
+    backup_select_latest(&moment->folder, moment->status.timeline,
+                         env_now_wall(ctl->env) / (int64_t)NS_PER_MS);
+    if (moment->folder.timeline != highest) {
+        buf_printf(&ctl->err,
+                   "Warning: timeline %s began while the clock was ahead. Timeline %s began after "
+                   "it ended, and is treated as the newest; choose another with --timeline.\n",
+                   backup_timeline_text(highest, other),
+                   backup_timeline_text(moment->folder.timeline, id));
+    }
+}
+
+static FALLIBLE open_timeline(struct ctl *ctl, const struct restore_point_wish *wish,
+                              struct restore_point *out, struct errbuf *why)
+{
+    struct disk *disk = ctl->env->disk;
+    uint64_t timeline = 0;
+    *out = (struct restore_point){.wish = wish};
+    ctl->offer = NULL; /* of an earlier attempt */
+    /* A restore needs no status file, and an off-site copy has none. */
+    (void)!backup_status_read(disk, wish->directory, &ctl->arena, &out->status, NULL);
+    enum err err = backup_folder_open(disk, wish->directory, &out->folder, why);
+    if (err == ERR_OK && wish->timeline[0] != '\0' &&
+        (!backup_timeline_parse(slice_str(wish->timeline), &timeline) ||
+         !backup_folder_select(&out->folder, timeline))) {
+        err = errf(why, ERR_INVALID,
+                   "%s has no timeline \"%s\"; `etcdctl backup list` shows the valid values for "
+                   "--timeline",
+                   wish->directory, wish->timeline);
+    }
+    if (err != ERR_OK) {
+        restore_point_fini(out);
+    } else if (wish->timeline[0] == '\0') {
+        select_latest(ctl, out);
+    }
+    return err;
+}
+
+static bool has_revision(struct backup_folder *folder, int64_t revision)
+{
+    struct backup_span first;
+    return backup_span_behind(folder, -1, &first) && first.first->last <= revision &&
+           revision <= backup_folder_last(folder);
+}
+
+/* Selects the timeline whose range includes the revision. */
+static FALLIBLE select_by_revision(struct ctl *ctl, struct backup_folder *folder, int64_t revision,
+                                   struct errbuf *why)
+{
+    char id[BACKUP_TIMELINE_LEN + 1];
+    uint64_t newest = folder->timeline;
+    uint64_t chosen = newest;
+    size_t count = 0;
+    for (bool has = backup_folder_select_first(folder); has;
+         has = backup_folder_select_next(folder)) {
+        if (has_revision(folder, revision)) {
+            chosen = count > 0 && chosen == newest ? chosen : folder->timeline;
+            count++;
+        }
+    }
+    backup_folder_select(folder, chosen);
+    if (count > 1) {
+        return refuse_to_choose(
+            ctl, folder,
+            arena_printf(&ctl->arena, "%zu timelines have a revision %" PRId64, count, revision),
+            why);
+    }
+    if (chosen != newest) {
+        buf_printf(&ctl->err, "Revision %" PRId64 " is in the older timeline %s.\n", revision,
+                   backup_timeline_text(chosen, id));
+    }
+    return ERR_OK;
+}
+
+/* Timelines of different directories are ordered by the clocks of their services, which may be wrong. */
+static FALLIBLE check_is_latest(struct ctl *ctl, struct backup_folder *folder, struct errbuf *why)
+{
+    char id[BACKUP_TIMELINE_LEN + 1];
+    char other[BACKUP_TIMELINE_LEN + 1];
+    int64_t now_ms = env_now_wall(ctl->env) / (int64_t)NS_PER_MS;
+    const struct backup_file *latest = NULL; /* of the files whose time is not in the future */
+    int64_t own_ms = 0;
+    for (size_t i = 0; i < folder->all_count; i++) {
+        const struct backup_file *file = &folder->all[i];
+        if (file->ms > now_ms + BACKUP_SKEW_MS) {
+            continue;
+        }
+        if (file->timeline == folder->timeline) {
+            own_ms = file->ms > own_ms ? file->ms : own_ms;
+        } else if (latest == NULL || file->ms > latest->ms) {
+            latest = file;
+        }
+    }
+    bool is_from_future = backup_timeline_ms(folder->timeline) > now_ms + BACKUP_SKEW_MS;
+    if (latest == NULL || latest->ms < own_ms + (is_from_future ? 0 : 2 * PRECISION_MS)) {
+        return ERR_OK;
+    }
+    return refuse_to_choose(
+        ctl, folder,
+        arena_printf(&ctl->arena, "timeline %s started last, but timeline %s has later timestamps",
+                     backup_timeline_text(folder->timeline, id),
+                     backup_timeline_text(latest->timeline, other)),
+        why);
+}
+
+void restore_point_warn_of_lineage(struct ctl *ctl, struct backup_folder *folder)
 {
     char id[BACKUP_TIMELINE_LEN + 1];
     uint64_t origin = 0;
-    if (!backup_lineage_is_broken(folder, &origin)) {
+    if (backup_lineage_is_broken(folder, &origin)) {
+        buf_printf(
+            &ctl->err,
+            "Warning: timeline %s began with an empty or unrelated cluster. The earlier data "
+            "is only in older timelines, and a restore requires --timeline.\n",
+            backup_timeline_text(origin, id));
+    }
+}
+
+/* Hosts that have lost their disks bootstrap an empty cluster, and the backup service follows it. */
+static FALLIBLE check_lineage(struct ctl *ctl, struct restore_point *moment, struct errbuf *why)
+{
+    struct backup_folder *folder = &moment->folder;
+    char id[BACKUP_TIMELINE_LEN + 1];
+    uint64_t origin = 0;
+    if (moment->wish->use != RESTORE_POINT_RESTORE || moment->wish->timeline[0] != '\0' ||
+        !backup_lineage_is_broken(folder, &origin)) {
         return ERR_OK;
     }
     /* A running service may have merged the file that proves the descent. The caller then starts again. */
@@ -182,51 +211,75 @@ static FALLIBLE check_lineage(struct ctl *ctl, struct backup_folder *folder, str
         return errf(why, ERR_NOT_FOUND, "%s: files were deleted while they were read",
                     folder->path);
     }
-    list_choices(folder, &ctl->err);
-    return errf(why, ERR_INVALID,
-                "timeline %s began with an empty or unrelated cluster, and lacks data "
-                "of the older timelines; choose the one to restore with --timeline",
-                backup_timeline_text(origin, id));
+    return refuse_to_choose(ctl, folder,
+                            arena_printf(&ctl->arena,
+                                         "timeline %s began with an empty or unrelated cluster, "
+                                         "and lacks data of the older timelines",
+                                         backup_timeline_text(origin, id)),
+                            why);
 }
 
 /* ---- the revision ---------------------------------------------------------------------------- */
 
-static void say_unknown(struct ctl *ctl, const struct backup_moment *found, int64_t ms)
+/* Offers the last revision up to `wanted` that the selected timeline can restore, or else its first one.
+ * It always returns an error, normally `err`. */
+static enum err offer_nearest(struct ctl *ctl, struct restore_point *moment, int64_t wanted,
+                              enum err err, struct errbuf *why)
 {
-    struct buf *err = &ctl->err;
-    if (found->next_ms == 0 && ms >= found->point.ms + PRECISION_MS) {
-        buf_printf(err, "The backup ends with revision %" PRId64 " of ", found->point.revision);
-        time_text_print(found->point.ms, err);
-        buf_append_str(err, ".\n");
+    struct backup_span span;
+    struct backup_span next;
+    /* The offer names the timeline, so it would also accept an unrelated one. */
+    TRY(check_lineage(ctl, moment, why));
+    if (!backup_span_behind(&moment->folder, -1, &span)) {
+        return err;
     }
-    if (found->is_uncertain) {
-        buf_printf(err,
-                   "The backup does not record the exact revision at that time. The nearest are "
-                   "revision %" PRId64 " at ",
-                   found->point.revision);
-        time_text_print(found->point.ms, err);
-        buf_printf(err, ", revision %" PRId64 " at ", found->next_revision);
-        time_text_print(found->next_ms, err);
-        buf_append_str(err, ". Using the earlier one.\n");
+    while (backup_span_behind(&moment->folder, span.last, &next) && next.first->last <= wanted) {
+        span = next;
     }
+    int64_t nearest = wanted < span.first->last ? span.first->last
+                      : wanted > span.last      ? span.last
+                                                : wanted;
+    const char *flags =
+        restore_point_offer(ctl, moment->wish->use, moment->folder.timeline, nearest);
+    add_advice(why, arena_printf(&ctl->arena, "for the nearest state, use %s%s", flags,
+                                 moment->ms != 0 ? " instead of the time" : ""));
+    return err;
 }
 
-static FALLIBLE refuse_gap(const struct backup_moment *found, struct errbuf *why)
+static FALLIBLE refuse_time(struct ctl *ctl, struct restore_point *moment,
+                            const struct backup_moment *found, struct errbuf *why)
 {
-    char id[BACKUP_TIMELINE_LEN + 1];
-    struct buf sides = {0};
-    buf_printf(&sides, "revision %" PRId64 " at ", found->point.revision);
-    time_text_print(found->point.ms, &sides);
-    buf_printf(&sides, " and revision %" PRId64 " at ", found->next_revision);
-    time_text_print(found->next_ms, &sides);
-    enum err err =
-        errf(why, ERR_INVALID,
-             "the backup has no data for the requested time, which is in a gap (between %s). For "
-             "the state before "
-             "the gap, use --rev=%" PRId64 " --timeline=%s instead of --at",
-             buf_cstr(&sides), found->point.revision, backup_timeline_text(found->timeline, id));
-    buf_fini(&sides);
-    return err;
+    struct buf text = {0};
+    buf_printf(&text, "%s revision %" PRId64 " at ",
+               found->next_ms == 0 ? "after its end with" : "in a gap between",
+               found->point.revision);
+    time_text_print(found->point.ms, &text);
+    if (found->next_ms != 0) {
+        buf_printf(&text, " and revision %" PRId64 " at ", found->next_revision);
+        time_text_print(found->next_ms, &text);
+    }
+    errf(why, ERR_INVALID, "the backup has no data for the requested time, which is %s",
+         buf_cstr(&text));
+    buf_fini(&text);
+    return offer_nearest(ctl, moment, found->point.revision, ERR_INVALID, why);
+}
+
+static FALLIBLE look_up_time(struct ctl *ctl, struct restore_point *moment,
+                             struct backup_moment *out, struct errbuf *why)
+{
+    struct backup_folder *folder = &moment->folder;
+    bool is_any_timeline = moment->wish->timeline[0] == '\0';
+    enum err err = backup_moment_at(folder, moment->ms, is_any_timeline, out, why);
+    if (err == ERR_OK || err == ERR_INVALID) {
+        return err;
+    }
+    if (folder->unreadable != NULL) {
+        return offer_nearest(ctl, moment, folder->unreadable->after, err, why);
+    }
+    if (is_any_timeline) {
+        backup_folder_select_first(folder);
+    }
+    return offer_nearest(ctl, moment, 0, err, why);
 }
 
 static FALLIBLE find_time(struct ctl *ctl, const struct restore_point_wish *wish,
@@ -244,12 +297,11 @@ static FALLIBLE find_time(struct ctl *ctl, const struct restore_point_wish *wish
         (wish->timeline[0] == '\0' || file.timeline == expected)) {
         if (backup_folder_select(&out->folder, file.timeline)) {
             out->revision = file.last;
-            out->is_covered = true;
             return ERR_OK;
         }
         backup_folder_select(&out->folder, expected);
     }
-    TRY(backup_moment_at(&out->folder, out->ms, wish->timeline[0] == '\0', &found, why));
+    TRY(look_up_time(ctl, out, &found, why));
     /* An idle cluster produces no files, so only the status shows how long its last revision has been current. */
     const struct changefile_point *covered = &out->status.covered;
     if (found.next_ms == 0 && out->status.timeline == found.timeline &&
@@ -259,13 +311,13 @@ static FALLIBLE find_time(struct ctl *ctl, const struct restore_point_wish *wish
     bool is_unchanged =
         found.next_ms != 0 && !found.is_uncertain && found.next_revision == found.point.revision;
     out->current_ms = is_unchanged ? out->ms : found.point.ms;
-    out->is_covered =
-        found.next_ms != 0 ? !found.is_uncertain : out->ms < found.point.ms + PRECISION_MS;
-    if (found.is_uncertain && wish->needs_exact_time) {
-        return refuse_gap(&found, why);
+    /* The second of a recorded point counts as that point, so that a time from `backup list` selects it. */
+    bool is_covered = (found.next_ms != 0 && !found.is_uncertain) ||
+                      out->ms / PRECISION_MS == found.point.ms / PRECISION_MS;
+    out->is_past_end = !is_covered && found.next_ms == 0;
+    if (!is_covered && !(out->is_past_end && wish->use == RESTORE_POINT_UNDO)) {
+        return refuse_time(ctl, out, &found, why);
     }
-    out->is_past_end = found.next_ms == 0 && out->ms > found.point.ms + LAG_MS;
-    say_unknown(ctl, &found, out->ms);
     if (found.timeline != expected) {
         buf_printf(&ctl->err, "That time is in the older timeline %s.\n",
                    backup_timeline_text(found.timeline, id));
@@ -283,6 +335,38 @@ static FALLIBLE find_chain(struct restore_point *moment, struct errbuf *why)
     return ERR_OK;
 }
 
+/* The service reports a file in its status only after it has stored it. */
+static FALLIBLE check_is_newest(struct ctl *ctl, struct restore_point *moment, struct errbuf *why)
+{
+    char id[BACKUP_TIMELINE_LEN + 1];
+    const struct backup_status *status = &moment->status;
+    int64_t recorded = status->covered.revision > status->snapshot.revision
+                           ? status->covered.revision
+                           : status->snapshot.revision;
+    if (status->timeline == moment->folder.timeline) {
+        if (recorded <= moment->revision) {
+            return ERR_OK;
+        }
+        errf(why, ERR_INVALID, "%s: the files of revisions %" PRId64 " to %" PRId64 " are missing",
+             moment->folder.path, moment->revision + 1, recorded);
+    } else if (moment->wish->timeline[0] != '\0') {
+        return ERR_OK;
+    } else if (status->timeline > moment->folder.timeline && recorded > 0) {
+        errf(why, ERR_INVALID, "%s: the files of the newest timeline, %s, are missing",
+             moment->folder.path, backup_timeline_text(status->timeline, id));
+    } else {
+        return check_is_latest(ctl, &moment->folder, why);
+    }
+    return offer_nearest(ctl, moment, moment->revision, ERR_INVALID, why);
+}
+
+/* Only a snapshot shows whether it has changed users or roles, so any that is lost may have. */
+static bool lacks_users(const struct restore_point *moment, struct changefile_point lost)
+{
+    return moment->wish->needs_users &&
+           backup_chain_skips(&moment->chain, moment->revision, moment->ms, lost);
+}
+
 static FALLIBLE find(struct ctl *ctl, const struct restore_point_wish *wish,
                      struct restore_point *out, struct errbuf *why)
 {
@@ -291,18 +375,22 @@ static FALLIBLE find(struct ctl *ctl, const struct restore_point_wish *wish,
     if (wish->time[0] != '\0') {
         TRY(find_time(ctl, wish, out, why));
     } else if (wish->revision != 0 && is_any_timeline) {
-        select_by_revision(ctl, &out->folder, wish->revision);
+        TRY(select_by_revision(ctl, &out->folder, wish->revision, why));
     }
-    TRY(find_chain(out, why));
-    if (wish->needs_lineage && is_any_timeline) {
-        TRY(check_lineage(ctl, &out->folder, why));
+    enum err err = find_chain(out, why);
+    if (err != ERR_OK) {
+        return offer_nearest(ctl, out, out->revision, err, why);
     }
+    TRY(check_lineage(ctl, out, why));
     if (out->revision == INT64_MAX) {
         out->revision = out->chain.last;
-        if (is_any_timeline) {
-            warn_if_not_latest(ctl, &out->folder);
-            warn_if_files_are_lost(ctl, out);
-        }
+        TRY(check_is_newest(ctl, out, why));
+    }
+    if (out->status.timeline == out->folder.timeline && lacks_users(out, out->status.snapshot)) {
+        errf(why, ERR_INVALID, "%s: the snapshot of revision %" PRId64 " is missing",
+             out->folder.path, out->status.snapshot.revision);
+        restore_point_offer_older_users(ctl, why);
+        return ERR_INVALID;
     }
     return ERR_OK;
 }
@@ -313,7 +401,7 @@ FALLIBLE restore_point_open(struct ctl *ctl, const struct restore_point_wish *wi
     enum err err = ERR_OK;
     bool is_outdated = true;
     for (int i = 0; i < BACKUP_READ_TRIES && is_outdated; i++) {
-        TRY(restore_point_open_timeline(ctl, wish, out, why));
+        TRY(open_timeline(ctl, wish, out, why));
         err = find(ctl, wish, out, why);
         is_outdated = restore_point_is_outdated(out, err);
         if (err != ERR_OK) {
@@ -347,16 +435,17 @@ bool restore_point_avoid_unreadable(struct ctl *ctl, struct restore_point *momen
     bool *drops = arena_zalloc(&folder->arena, folder->all_count * sizeof(drops[0]));
     drops[folder->unreadable - folder->all] = true;
     backup_folder_forget(folder, drops);
-    if (moment->chain.snapshot != NULL && find_chain(moment, NULL) != ERR_OK) {
-        if (!bad.is_snapshot) {
-            buf_printf(&ctl->err,
-                       "Revisions up to %" PRId64 " can be restored without the corrupt file.\n",
-                       bad.after);
-        }
+    if (find_chain(moment, NULL) != ERR_OK) {
+        (void)!offer_nearest(ctl, moment, moment->revision, ERR_CORRUPT, why);
         return false;
     }
-    buf_printf(&ctl->err, "Warning: %s\nContinuing without that file.%s\n", why->text,
-               bad.is_snapshot ? " Users and roles are those of an older snapshot." : "");
+    if (bad.is_snapshot && bad.timeline == folder->timeline &&
+        lacks_users(moment, (struct changefile_point){.revision = bad.last, .ms = bad.ms})) {
+        restore_point_offer_older_users(ctl, why);
+        return false;
+    }
+    buf_printf(&ctl->err, "Warning: %s\nContinuing without that file; others have the same keys.\n",
+               why->text);
     ctl__flush(ctl);
     return true;
 }

@@ -1,5 +1,8 @@
 /* The state of a backup that a command line selects: by timeline, and by revision, by time or the newest.
  *
+ * It is exactly the state that was asked for, or an error. The error then ends with the flags that select the nearest
+ * state, and the run offers that command (ctl__offer()).
+ *
  * Threads: the loop's. */
 #ifndef CTL_RESTORE_POINT_H
 #define CTL_RESTORE_POINT_H
@@ -7,31 +10,38 @@
 #include "backup/status.h"
 #include "programs/common/ctl_priv.h"
 
+enum restore_point_use {
+    RESTORE_POINT_READ,
+    /* Keys are written back. A time after the backup's end is left to the caller, who knows whether the cluster has
+     * changed since. */
+    RESTORE_POINT_UNDO,
+    /* A cluster is restored. Without `timeline`, one that began with an empty or unrelated cluster is an error. */
+    RESTORE_POINT_RESTORE,
+};
+
 struct restore_point_wish {
+    enum restore_point_use use;
     const char *directory;
-    const char *timeline;  /* "": the newest one that has the revision or the time */
-    int64_t revision;      /* 0: the newest */
-    const char *time;      /* instead of a revision, as people write it; "": none */
-    bool needs_exact_time; /* A time at which the service was not recording is an error. */
-    /* Without `timeline`, one that began with an empty or unrelated cluster is an error. */
-    bool needs_lineage;
+    const char *timeline; /* "": the one that has the revision or the time, or else the newest */
+    int64_t revision;     /* 0: the newest */
+    const char *time;     /* instead of a revision, as people write it; "": none */
+    bool needs_users;     /* It is an error if the snapshot to start from is missing or corrupt. */
 };
 
 struct restore_point {
-    struct backup_folder folder; /* with the timeline selected */
-    struct backup_status status; /* zero if the directory has no status.json */
-    struct backup_chain chain;   /* leads to `revision` */
+    const struct restore_point_wish *wish; /* borrowed */
+    struct backup_folder folder;           /* with the timeline selected */
+    struct backup_status status;           /* zero if the directory has no status.json */
+    struct backup_chain chain;             /* leads to `revision` */
     int64_t revision;
     int64_t ms; /* the time that was asked for; 0: none was */
     /* The last time up to `ms` at which the backup shows the revision to have been current; 0: no time was asked for. */
     int64_t current_ms;
-    bool is_covered;  /* The service was recording at `ms`. */
-    bool is_past_end; /* The time is well after the last one that the backup records. */
+    bool is_past_end; /* The time is after the last one that the backup records. */
 };
 
-/* Opens the directory and finds the chain. Warnings go to standard error, for example where the backup does not
- * know what was current at the time; the last known revision is then taken. The errors are those of the directory,
- * and ERR_INVALID for an invalid or ambiguous time or timeline. */
+/* Opens the directory and finds the chain. The errors are those of the directory, and ERR_INVALID for an invalid or
+ * ambiguous time, revision or timeline. */
 FALLIBLE restore_point_open(struct ctl *ctl, const struct restore_point_wish *wish,
                             struct restore_point *out, struct errbuf *why);
 /* Returns what restore_point_open() would, and prints nothing. */
@@ -39,18 +49,20 @@ FALLIBLE restore_point_check(struct env *env, const struct restore_point_wish *w
                              struct errbuf *why);
 /* Warns if the selected timeline began with an empty or unrelated cluster. */
 void restore_point_warn_of_lineage(struct ctl *ctl, struct backup_folder *folder);
-/* Only opens the directory and selects the timeline. */
-FALLIBLE restore_point_open_timeline(struct ctl *ctl, const struct restore_point_wish *wish,
-                                     struct restore_point *out, struct errbuf *why);
 void restore_point_fini(struct restore_point *moment);
 /* Returns true if reading has failed with `err` because a running service merged or expired a file. The caller then
  * opens the moment again, up to BACKUP_READ_TRIES times. */
 bool restore_point_is_outdated(struct restore_point *moment, enum err err);
 
-/* Call this after reading has failed with `why`. If one corrupt file was the cause, it prints a warning, forgets the
- * file and returns true, and the caller tries again. If the moment has a chain, other files must lead to the same
- * revision; the chain is replaced. */
+/* Call this after reading has failed with `why`. If one corrupt file was the cause, and other files give the same
+ * state, it replaces the chain and returns true, and the caller tries again. Otherwise it may add an offer to `why`. */
 bool restore_point_avoid_unreadable(struct ctl *ctl, struct restore_point *moment,
                                     struct errbuf *why);
+
+/* Offers the command that reads a revision of a timeline, and returns its flags. */
+const char *restore_point_offer(struct ctl *ctl, enum restore_point_use use, uint64_t timeline,
+                                int64_t revision);
+/* Adds the offer of older users and roles to `why`, which names the snapshot that cannot be used. */
+void restore_point_offer_older_users(struct ctl *ctl, struct errbuf *why);
 
 #endif

@@ -375,12 +375,12 @@ void rule_watcher_ahead(struct evaluation *e, const struct member_sample *member
     }
     if (member_has_leader(member) && member_metric(member, gauge) >= start &&
         start > revision + AHEAD_REVISIONS) {
-        rule_report(e, SEVERITY_WARNING, member, "a watcher waits for a future revision",
-                    arena_printf(e->arena,
-                                 "it gets no events before revision %.0f, and the store is at "
-                                 "%.0f, as after a snapshot restore without --bump-revision and "
-                                 "--mark-compacted; restart the clients",
-                                 start, revision),
-                    "etcdctl top");
+        rule_report(
+            e, SEVERITY_WARNING, member, "a watcher waits for a future revision",
+            arena_printf(e->arena,
+                         "it gets no events before revision %.0f, and the store is at "
+                         "%.0f, as after a snapshot restore without --from; restart the clients",
+                         start, revision),
+            "etcdctl top");
     }
 }

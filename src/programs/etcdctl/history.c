@@ -352,6 +352,7 @@ static int history_run(const struct command_call *call)
         backup_read_want(
             ctl, &(struct backup_read){.flags = call->flags,
                                        .range = backup_read_range(ctl, key, history.is_prefix),
+                                       .revision = pflag_i64(call->flags, "rev"),
                                        .time = pflag_str(call->flags, "at"),
                                        .with_history = true});
         code = pager_open(ctl, call);

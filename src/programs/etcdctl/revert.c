@@ -7,6 +7,7 @@
 #include "programs/common/output/readable.h"
 #include "programs/common/pager.h"
 #include "programs/common/read_source.h"
+#include "programs/common/restore_point.h"
 #include "programs/common/scratch.h"
 #include "programs/etcdctl/commands.h"
 #include "programs/undo/undo.h"
@@ -230,7 +231,6 @@ static int check_cluster(struct restore *restore)
 /* The end of a backup is a gap too, if the cluster has changed since. */
 static int check_backup(struct restore *restore)
 {
-    char id[BACKUP_TIMELINE_LEN + 1];
     const struct undo_summary *summary = undo_summary(restore->undo);
     int code = check_cluster(restore);
     if (code == CTL_OK && restore->origin.is_past_end &&
@@ -239,10 +239,10 @@ static int check_backup(struct restore *restore)
             restore->ctl, CTL_ERROR,
             "the --at time is after the end of the backup: the backup ends at revision %" PRId64
             ", and the cluster is at revision %" PRId64
-            ". To restore the last state in the backup, use --rev=%" PRId64
-            " --timeline=%s instead of --at",
-            summary->revision, summary->target_revision, summary->revision,
-            backup_timeline_text(restore->origin.timeline, id));
+            ". To restore the last state in the backup, use %s instead of --at",
+            summary->revision, summary->target_revision,
+            restore_point_offer(restore->ctl, RESTORE_POINT_UNDO, restore->origin.timeline,
+                                summary->revision));
     }
     ctl__flush(restore->ctl);
     return code;

@@ -2,6 +2,7 @@
 #include "programs/etcdutl/utl_priv.h"
 
 #include "backup/split.h"
+#include "cli/command_repeat.h"
 #include "env/posix/posix_process.h"
 #include "offline/restore.h"
 #include "programs/common/input/time_text.h"
@@ -15,15 +16,19 @@
 #define LEASES_SHOWN 10
 
 const char utl__restore_long[] =
-    "With --from, the newest snapshot before the wanted revision or "
-    "time is restored, followed by the\n"
-    "changes after it. Users and roles are those of that snapshot, "
-    "and alarms are cleared. Keys keep\n"
-    "their leases; a lease whose TTL was not recorded gets one hour, "
-    "with a warning. Keys of the v2 API\n"
-    "are not restored. The cluster gets new IDs that depend on the restored data, so members that\n"
-    "were restored to different points refuse each other. Restore one member first: it prints the\n"
-    "arguments for the others.";
+    "A file given as the argument keeps its revision. With --from, the cluster starts above every\n"
+    "revision that clients have seen, so that those that watch or cache notice the restore. "
+    "Restore\n"
+    "one member first: it prints the arguments for the others. In both cases, the cluster gets "
+    "IDs\n"
+    "that the snapshot does not have, which keeps old machines out.\n"
+    "\n"
+    "From a backup directory, the command restores exactly the keys of the wanted revision or "
+    "time,\n"
+    "or fails and prints the command for the nearest state. Users and roles are those of the last\n"
+    "snapshot before it, and alarms are cleared. A lease whose TTL was not recorded gets one "
+    "hour.\n"
+    "Keys of the v2 API are not restored.";
 
 const struct pflag_spec utl__restore_flags[UTL_RESTORE_FLAGS] = {
     {"data-dir", 0, PFLAG_STRING, "", "data directory to create (default: <name>.etcd)", NULL},
@@ -40,17 +45,20 @@ const struct pflag_spec utl__restore_flags[UTL_RESTORE_FLAGS] = {
     {"initial-memory-map-size", 0, PFLAG_UINT64, "0",
      "has no effect: a restore needs no memory map", NULL},
     {"bump-revision", 0, PFLAG_UINT64, "0",
-     "amount to add to the latest revision after the restore", NULL},
+     "amount to add to the latest revision after the restore. With --from, it replaces the "
+     "automatic choice; 0 keeps the revision and the history, for a copy that serves no clients",
+     NULL},
     {"mark-compacted", 0, PFLAG_BOOL, "false",
      "mark the bumped revision as compacted (required with --bump-revision)", NULL},
     {"from", 0, PFLAG_NONEMPTY, "",
-     "restore from this continuous backup directory instead of a snapshot file; '-' reads the "
+     "restore this continuous backup directory or snapshot file at a new revision; '-' reads the "
      "concatenated backup files from standard input",
      NULL},
     {"timeline", 0, PFLAG_NONEMPTY, "",
      "with --from: ID of the timeline to restore. Each restore of the cluster starts a new "
-     "timeline in the backup; etcdctl backup list shows them (default: the newest that covers the "
-     "time or revision; required if that one began with an empty or unrelated cluster)",
+     "timeline in the backup; etcdctl backup list shows them (default: the one that covers the "
+     "time or revision, or else the newest; required if that is ambiguous or began with an empty "
+     "or unrelated cluster)",
      NULL},
     {"to-revision", 0, PFLAG_INT64, "0", "with --from: the revision to restore (0: the newest)",
      NULL},
@@ -60,6 +68,9 @@ const struct pflag_spec utl__restore_flags[UTL_RESTORE_FLAGS] = {
     {"restore-id", 0, PFLAG_NONEMPTY, "",
      "with --from: the value that the restore of the first member printed. The restore then gives "
      "the same data and cluster ID, or fails",
+     NULL},
+    {"accept-older-users", 0, PFLAG_BOOL, "false",
+     "with --from: if a snapshot is missing or corrupt, accept the users and roles of an older one",
      NULL},
 };
 
@@ -78,52 +89,44 @@ static int fail(const struct restore_options *options, struct ctl *ctl, const st
     return ctl__fail(ctl, CTL_ERROR, "%s", why->text);
 }
 
-static void show_restored(struct ctl *ctl, const struct restore_point *moment, int64_t written_ms)
-{
-    int64_t ms = moment->current_ms != 0 ? moment->current_ms : written_ms;
-    buf_printf(&ctl->out, "Restored revision %" PRId64, moment->revision);
-    if (ms != 0) {
-        buf_append_str(&ctl->out, moment->current_ms != 0 ? ", current at " : ", written by ");
-        time_text_print(ms, &ctl->out);
-    }
-    buf_append_str(&ctl->out, ".\n");
-}
-
-static void print_shell_word(const char *word, struct buf *out)
-{
-    static const char plain[] =
-        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-:/=,";
-    const char *quote = word[strspn(word, plain)] == '\0' ? "" : "'";
-    buf_append_str(out, quote);
-    for (; *word != '\0'; word++) {
-        buf_append_slice(out, *word == '\'' ? SLICE("'\\''") : slice_of(word, 1));
-    }
-    buf_append_str(out, quote);
-}
-
 static void show_arguments(struct ctl *ctl, const struct restore_options *options)
 {
     char timeline[BACKUP_TIMELINE_LEN + 1];
     struct buf *out = &ctl->out;
-    if (options->has_own_token) {
-        buf_append_str(&ctl->err,
-                       "Warning: an earlier restore with this --initial-cluster-token may have the "
-                       "same IDs. Use each token once, or omit the flag for random IDs.\n");
+    uint64_t bump = options->report->revision_bump;
+    buf_append_str(out, "Restore the other members with these arguments:\n");
+    if (options->chain != NULL) {
+        buf_printf(out, "--timeline=%s --to-revision=%" PRId64 " ",
+                   backup_timeline_text(options->folder->timeline, timeline), options->revision);
     }
-    buf_printf(out,
-               "Restore the other members with these arguments:\n"
-               "--timeline=%s --to-revision=%" PRId64,
-               backup_timeline_text(options->folder->timeline, timeline), options->revision);
-    if (options->revision_bump > 0) {
-        buf_printf(out, " --bump-revision=%" PRIu64 " --mark-compacted", options->revision_bump);
-    }
-    buf_append_str(out, " --initial-cluster=");
-    print_shell_word(options->initial_cluster, out);
+    buf_printf(out, "--bump-revision=%" PRIu64 "%s --initial-cluster=", bump,
+               bump > 0 ? " --mark-compacted" : "");
+    command_quote(slice_str(options->initial_cluster), out);
     buf_append_str(out, " --initial-cluster-token=");
-    print_shell_word(options->initial_cluster_token, out);
+    command_quote(slice_str(options->initial_cluster_token), out);
     buf_append_str(out, " --restore-id=");
     restore_id_print(options->id, out);
     buf_append_byte(out, '\n');
+}
+
+/* Reports a restore with --from. `when` introduces the time `ms`, unless that is 0. */
+static void show_restored(struct ctl *ctl, const struct restore_options *options, const char *when,
+                          int64_t ms)
+{
+    const struct restore_report *report = options->report;
+    if (options->chooses_revision) {
+        buf_printf(&ctl->out, "The cluster will start at revision %" PRId64 ".\n",
+                   report->new_revision);
+    }
+    buf_printf(&ctl->out, "Restored revision %" PRId64, report->revision);
+    if (ms != 0) {
+        buf_append_str(&ctl->out, when);
+        time_text_print(ms, &ctl->out);
+    }
+    buf_append_str(&ctl->out, ".\n");
+    if (report->member_count > 1 && !options->repeats_id) {
+        show_arguments(ctl, options);
+    }
 }
 
 static void warn_of_leases(struct ctl *ctl, const struct buf *leases)
@@ -161,13 +164,15 @@ static int64_t bump_base(const struct restore_point *moment, uint64_t bump)
     return is_far ? highest.last : moment->revision;
 }
 
-static struct restore_id new_id(const struct restore_point *moment, uint64_t bump)
+static struct restore_id new_id(const struct restore_point *moment,
+                                const struct restore_options *options)
 {
+    uint64_t bump = options->revision_bump;
     const struct backup_folder *folder = &moment->folder;
     ASSERT(folder->all_count > 0);
     return (struct restore_id){.snapshot_revision = moment->chain.snapshot->last,
                                .snapshot_s = moment->chain.snapshot->ms / 1000,
-                               .bump_base = bump > 0 ? bump_base(moment, bump) : 0,
+                               .bump_base = options->mark_compacted ? bump_base(moment, bump) : 0,
                                .generation = folder->all[folder->all_count - 1].timeline};
 }
 
@@ -192,10 +197,9 @@ static FALLIBLE restore_moment(struct ctl *ctl, struct restore_point *moment,
 {
     struct restore_options options = *common;
     struct backup_findings findings = {0};
-    struct timeline times = {.discarded_from_ms =
-                                 moment->is_covered ? moment->ms : moment->current_ms};
+    struct timeline times = {.discarded_from_ms = moment->ms};
     struct restore_report report = {0};
-    struct restore_id id = common->repeats_id ? *common->id : new_id(moment, common->revision_bump);
+    struct restore_id id = common->repeats_id ? *common->id : new_id(moment, common);
     if (common->repeats_id) {
         use_snapshot_of(&id, moment);
     }
@@ -207,6 +211,8 @@ static FALLIBLE restore_moment(struct ctl *ctl, struct restore_point *moment,
     options.folder = &moment->folder;
     options.chain = &moment->chain;
     options.revision = moment->revision;
+    options.needs_users = moment->wish->needs_users;
+    options.users_ms = moment->ms;
     options.bump_base = id.bump_base;
     options.id = &id;
     options.findings = &findings;
@@ -224,10 +230,11 @@ static FALLIBLE restore_moment(struct ctl *ctl, struct restore_point *moment,
         }
         buf_append_str(&ctl->err,
                        moment->status.has_v2_keys ? "Warning: " BACKUP_V2_WARNING ".\n" : "");
-        show_restored(ctl, moment, findings.written_ms);
-        if (report.member_count > 1 && !options.repeats_id) {
-            show_arguments(ctl, &options);
-        }
+        bool is_current = moment->current_ms != 0;
+        show_restored(ctl, &options, is_current ? ", current at " : ", written by ",
+                      is_current ? moment->current_ms : findings.written_ms);
+    } else if (findings.lacks_users) {
+        restore_point_offer_older_users(ctl, why);
     }
     buf_fini(&report.alarms);
     buf_fini(&findings.guessed_leases);
@@ -241,7 +248,7 @@ static void mention_older_timelines(struct ctl *ctl, const struct restore_point_
 {
     if (wish->timeline[0] == '\0' && wish->revision == 0 && wish->time[0] == '\0' &&
         folder->count < folder->all_count) {
-        buf_append_str(&ctl->err, "Warning: restoring the newest timeline, which began at ");
+        buf_append_str(&ctl->err, "Restoring the newest timeline, which began at ");
         time_text_print(backup_timeline_ms(folder->timeline), &ctl->err);
         buf_append_str(
             &ctl->err,
@@ -252,11 +259,14 @@ static void mention_older_timelines(struct ctl *ctl, const struct restore_point_
 static int restore_folder(struct ctl *ctl, const struct command_call *call, const char *dir,
                           const struct restore_options *options)
 {
-    const struct restore_point_wish wish = {.directory = dir,
-                                            .timeline = pflag_str(call->flags, "timeline"),
-                                            .revision = pflag_i64(call->flags, "to-revision"),
-                                            .time = pflag_str(call->flags, "to-time"),
-                                            .needs_lineage = true};
+    /* With --restore-id, the users must be those that the first host has restored. */
+    const struct restore_point_wish wish = {
+        .use = RESTORE_POINT_RESTORE,
+        .directory = dir,
+        .timeline = pflag_str(call->flags, "timeline"),
+        .revision = pflag_i64(call->flags, "to-revision"),
+        .time = pflag_str(call->flags, "to-time"),
+        .needs_users = !options->repeats_id && !pflag_bool(call->flags, "accept-older-users")};
     struct errbuf why = {{0}};
     struct restore_point moment;
     enum err err = ERR_OK;
@@ -308,60 +318,70 @@ static int restore_input(struct ctl *ctl, const struct command_call *call,
     return code;
 }
 
-static int restore_file(struct ctl *ctl, const struct command_call *call,
-                        struct restore_options *options)
+static int restore_file(struct ctl *ctl, const char *path, const struct restore_options *common)
 {
     struct errbuf why = {{0}};
     struct restore_report report = {0};
-    options->snapshot_path = pflag_arg(call->flags, 0);
-    options->report = &report;
-    int code = restore_run(options, &why) == ERR_OK ? CTL_OK : fail(options, ctl, &why);
+    struct restore_options options = *common;
+    options.snapshot_path = path;
+    options.report = &report;
+    int code = restore_run(&options, &why) == ERR_OK ? CTL_OK : fail(&options, ctl, &why);
     if (code == CTL_OK && report.alarms.len > 0) {
         buf_printf(&ctl->err,
                    "Warning: the snapshot has active alarms: %s. The restored cluster rejects "
                    "writes until you run `etcdctl alarm disarm`.\n",
                    buf_cstr(&report.alarms));
     }
-    if (code == CTL_OK && report.repeats_ids) {
-        buf_append_str(
-            &ctl->err,
-            "Warning: the restored cluster reuses IDs of the cluster in the snapshot, so its "
-            "old machines can undo the restore. Keep them switched off, or restore all "
-            "members with a new --initial-cluster-token.\n");
+    if (code == CTL_OK && options.id != NULL) {
+        show_restored(ctl, &options, "", 0);
     }
-    options->report = NULL;
     buf_fini(&report.alarms);
     return code;
 }
 
+static bool is_from_file(struct ctl *ctl, const char *from)
+{
+    struct file_info info;
+    return strcmp(from, "-") != 0 && disk_stat(ctl->env->disk, from, &info, NULL) == ERR_OK &&
+           !info.is_dir;
+}
+
+static bool chooses_revision(const struct pflag_set *flags)
+{
+    return pflag_changed(flags, "from") && !pflag_changed(flags, "restore-id") &&
+           !pflag_changed(flags, "bump-revision");
+}
+
 static int check_restore(struct ctl *ctl, const struct pflag_set *flags)
 {
-    bool has_folder = pflag_str(flags, "from")[0] != '\0';
+    const char *from = pflag_str(flags, "from");
+    bool has_from = from[0] != '\0';
+    bool has_folder = has_from && !is_from_file(ctl, from);
     bool has_revision = pflag_i64(flags, "to-revision") != 0;
     bool has_time = pflag_str(flags, "to-time")[0] != '\0';
-    if (has_folder && pflag_narg(flags) != 0) {
+    bool has_timeline = pflag_changed(flags, "timeline");
+    if (has_from && pflag_narg(flags) != 0) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "give either a file or --from, not both");
     }
-    if (!has_folder && pflag_narg(flags) != 1) {
+    if (!has_from && pflag_narg(flags) != 1) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "snapshot restore requires exactly one argument");
     }
-    if (!has_folder && (has_revision || has_time)) {
-        return ctl__fail(ctl, CTL_BAD_ARGS, "--to-revision and --to-time need --from");
-    }
-    if (!has_folder && pflag_changed(flags, "timeline")) {
-        return ctl__fail(ctl, CTL_BAD_ARGS, "--timeline needs --from");
+    if (!has_folder && (has_revision || has_time || has_timeline)) {
+        return ctl__fail(
+            ctl, CTL_BAD_ARGS,
+            "--to-revision, --to-time and --timeline need --from with a backup directory");
     }
     if (pflag_changed(flags, "restore-id") &&
-        (!has_revision || !pflag_changed(flags, "timeline"))) {
+        (!has_from || (has_folder && (!has_revision || !has_timeline)))) {
         return ctl__fail(ctl, CTL_BAD_ARGS,
-                         "--restore-id needs --from, and the --timeline and --to-revision that "
-                         "were printed with it");
+                         "--restore-id needs --from, and the arguments that were printed with it");
     }
     if ((has_revision && has_time) || pflag_i64(flags, "to-revision") < 0) {
         return ctl__fail(ctl, CTL_BAD_ARGS,
                          "specify either a positive --to-revision or a --to-time, not both");
     }
-    if ((pflag_u64(flags, "bump-revision") > 0) != pflag_bool(flags, "mark-compacted")) {
+    if (!chooses_revision(flags) &&
+        (pflag_u64(flags, "bump-revision") > 0) != pflag_bool(flags, "mark-compacted")) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "--mark-compacted required if --revision-bump > 0");
     }
     return CTL_OK;
@@ -378,15 +398,15 @@ int utl__restore(struct ctl *ctl, const struct command_call *call)
     if (code != CTL_OK) {
         return code;
     }
-    struct restore_id id;
+    struct restore_id id = {0};
     bool repeats_id = pflag_changed(flags, "restore-id");
     if (repeats_id && !restore_id_parse(slice_str(pflag_str(flags, "restore-id")), &id)) {
         return ctl__fail(
             ctl, CTL_BAD_ARGS,
             "invalid --restore-id; copy it from the output of the first member's restore");
     }
-    struct restore_options options = {
-        .id = repeats_id ? &id : NULL,
+    const struct restore_options options = {
+        .id = from[0] != '\0' ? &id : NULL,
         .repeats_id = repeats_id,
         .on_temporary = posix_unlink_on_signal,
         .env = ctl->env,
@@ -402,11 +422,13 @@ int utl__restore(struct ctl *ctl, const struct command_call *call)
         .has_own_token = pflag_changed(flags, "initial-cluster-token"),
         .skip_hash_check = pflag_bool(flags, "skip-hash-check"),
         .revision_bump = pflag_u64(flags, "bump-revision"),
-        .mark_compacted = pflag_bool(flags, "mark-compacted"),
+        .chooses_revision = chooses_revision(flags),
+        .mark_compacted = chooses_revision(flags) || pflag_bool(flags, "mark-compacted"),
         .progress = utl__show_progress,
         .ctx = &progress,
     };
-    return from[0] == '\0'          ? restore_file(ctl, call, &options)
-           : strcmp(from, "-") == 0 ? restore_input(ctl, call, &options)
-                                    : restore_folder(ctl, call, from, &options);
+    return from[0] == '\0'           ? restore_file(ctl, pflag_arg(flags, 0), &options)
+           : is_from_file(ctl, from) ? restore_file(ctl, from, &options)
+           : strcmp(from, "-") == 0  ? restore_input(ctl, call, &options)
+                                     : restore_folder(ctl, call, from, &options);
 }

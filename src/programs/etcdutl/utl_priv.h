@@ -8,7 +8,7 @@
  * after the error has been printed. */
 int utl__setup(struct ctl *ctl, const struct command_call *call);
 
-#define UTL_RESTORE_FLAGS 15
+#define UTL_RESTORE_FLAGS 16
 extern const struct pflag_spec utl__restore_flags[UTL_RESTORE_FLAGS];
 extern const char utl__restore_long[];
 /* The work of `snapshot restore`, of both programs. */

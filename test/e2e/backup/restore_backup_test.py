@@ -26,11 +26,11 @@ ETCDUTL = os.path.join(BUILD, "etcdutl")
 
 
 def restore(folder, *args, server=None, check=True, stdin=None):
-    """(a server that has not been started, what the command said); without a server: one of ours."""
+    """(a server that has not been started, what the command said); without a server: one of ours. It keeps the history."""
     server = server or Server()
     done = subprocess.run([ETCDUTL, "snapshot", "restore", "--from", folder, "--data-dir", server.data_dir,
                            "--initial-cluster", f"default={server.peer_url}", "--initial-advertise-peer-urls", server.peer_url,
-                           *args], stdin=stdin, capture_output=True, text=True, check=False)
+                           "--bump-revision=0", *args], stdin=stdin, capture_output=True, text=True, check=False)
     if check:
         equal(done.returncode, 0, done.stderr)
     return server, done
@@ -89,7 +89,7 @@ def seconds_ago(seconds):
 
 
 @test
-def a_time_is_found_and_what_nobody_saw_is_said():
+def a_time_is_found_in_the_backup_and_in_the_restored_cluster():
     server = Server().start()
     folder = scratch("times")
     first = backup_files.add_snapshot(folder, server, ms=seconds_ago(1000)[0])
@@ -101,14 +101,10 @@ def a_time_is_found_and_what_nobody_saw_is_said():
         records.insert(number, backup_files.point(first + number, seconds_ago(second)[0]))
     backup_files.write_file(folder, first, first + 20, records, times=(seconds_ago(900)[0], seconds_ago(700)[0]))
     server.stop()
-    # The output has the last time at which the backup saw that revision, which may be before the requested one.
-    for second, seen, revision, said in ((950, 950, 0, ""), (795, 795, 5, ""), (760, 790, 10, "exact revision"),
-                                         (722, 722, 18, ""), (600, 700, 20, f"revision {first + 20} of ")):
-        time = seconds_ago(second)[1]
-        other, done = restore(folder, "--to-time", time)
-        equal(done.stdout, f"Restored revision {first + revision}, current at {seconds_ago(seen)[1]}.\n")
-        contains(done.stderr, said)
-        equal("The backup" in done.stderr, bool(said), done.stderr)
+    for second, revision in (950, 0), (795, 5), (722, 18), (700, 20):
+        other, done = restore(folder, "--to-time", seconds_ago(second)[1])
+        equal(done.stdout, f"Restored revision {first + revision}, current at {seconds_ago(second)[1]}.\n")
+    contains(restore(folder, "--to-time", seconds_ago(760)[1], check=False)[1].stderr, f"--to-revision={first + 10} ")
     equal(ctl(started(other), "get", "k", "--print-value-only")[1], "19\n")
     equal(ctl(other, "get", "k", "--at", seconds_ago(795)[1], "--print-value-only")[1], "4\n")
     for _ in range(2):  # The restore has discarded what came later, which a restart does not forget.
@@ -182,17 +178,6 @@ def three_members_restore_the_same_folder_far_above():
 
 
 @test
-def a_restore_of_a_file_warns_if_it_reuses_ids():
-    server = Server(name="default").start()
-    ctl(server, "snapshot", "save", snapshot := f"{server.dir}/saved.db")
-    server.stop()
-    for token in "etcd-cluster", "new":
-        done = subprocess.run([ETCDUTL, "snapshot", "restore", snapshot, f"--data-dir={server.dir}/{token}", f"--initial-cluster=default={server.peer_url}",
-                               f"--initial-advertise-peer-urls={server.peer_url}", f"--initial-cluster-token={token}"], capture_output=True, text=True, check=True)
-        equal("new --initial-cluster-token" in done.stderr, token != "new")
-
-
-@test
 def old_files_cost_nothing():
     """A year of hourly files lies in the folder, and none of them is read: they are no files of a backup."""
     server = Server().start()
@@ -249,7 +234,7 @@ def refused(folder, *args):
     server, done = restore(folder, *args, check=False)
     equal(done.returncode, 1, done.stderr)
     equal(os.path.exists(server.data_dir), False)
-    return done.stderr.splitlines()[-1]
+    return next(line for line in done.stderr.splitlines() if line.startswith("Error: "))
 
 
 @test
@@ -275,7 +260,7 @@ def damage_is_named_with_its_file_and_nothing_is_left():
     with open(path, "r+b") as file:
         file.truncate(os.path.getsize(path) - 3)
     contains(refused(folder), f"{path}: the file is truncated")
-    equal(refused(folder, "--to-revision", str(first + 50)), f"Error: {folder}: the requested revision is newer than the backup, which ends with revision {first + 5}")
+    contains(refused(folder, "--to-revision", str(first + 50)), f"Error: {folder}: the requested revision is newer than the backup, which ends with revision {first + 5}")
     os.unlink(path)
     path = backup_files.write_file(folder, first + 3, first + 5, found[3:5], cluster=9)
     contains(refused(folder), f"{path}: belongs to a different cluster than the previous files")

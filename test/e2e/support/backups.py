@@ -72,11 +72,12 @@ def spans(folder):
 
 
 def restore_into(server, source, *args, stdin=None):
-    """Restores a backup to a new data directory of a stopped server; returns the finished process."""
+    """Restores a backup to a new data directory of a stopped server; returns the finished process. Unless `args`
+    say otherwise, it keeps the revision and the history, which makes the restore hardest to notice."""
     server.data_dir = os.path.join(scratch("restored"), "data")
     return subprocess.run([f"{BUILD}/etcdutl", "snapshot", "restore", "--from", source, "--data-dir", server.data_dir,
                            "--initial-cluster", f"default={server.peer_url}", "--initial-advertise-peer-urls", server.peer_url,
-                           *args], stdin=stdin, capture_output=True, text=True, timeout=2 * WAIT_SECONDS, check=False)
+                           "--bump-revision=0", *args], stdin=stdin, capture_output=True, text=True, timeout=2 * WAIT_SECONDS, check=False)
 
 
 def keep_ids(server, token="etcd-cluster"):

@@ -38,8 +38,8 @@
   {{- fail "only one node can mount the backup volume; restore with replicaCount=1, and then scale up without the restore values" }}
 {{- end }}
 {{- range .Values.restore.extraArgs }}
-  {{- if and $restoreClaim (not (regexMatch "^--(to-revision|to-time|timeline)=" .)) }}
-    {{- fail (printf "with restore.existingClaim, restore.extraArgs takes only --to-revision, --to-time and --timeline, not %s" .) }}
+  {{- if and $restoreClaim (not (regexMatch "^--((to-revision|to-time|timeline)=|accept-older-users$)" .)) }}
+    {{- fail (printf "with restore.existingClaim, restore.extraArgs takes only --to-revision, --to-time, --timeline and --accept-older-users, not %s" .) }}
   {{- end }}
 {{- end }}
 

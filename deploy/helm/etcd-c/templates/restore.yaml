@@ -47,8 +47,7 @@ spec:
         - --initial-cluster={{ $name }}-0={{ $peerURL }}
         - --initial-advertise-peer-urls={{ $peerURL }}
         - --initial-cluster-token={{ include "etcd-c.domain" . }}
-        {{- /* This makes clients that watch or cache notice the restore. */}}
-        - --bump-revision=1000000000
+        {{- /* An etcdutl that does not choose a new revision rejects this flag without --bump-revision. */}}
         - --mark-compacted
         {{- range .Values.restore.extraArgs }}
         - {{ quote . }}

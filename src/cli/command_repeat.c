@@ -1,0 +1,90 @@
+#include "cli/command_repeat.h"
+
+void command_quote(struct slice word, struct buf *out)
+{
+    static const char plain[] =
+        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-:/=,@+";
+    bool is_plain = word.len > 0;
+    for (size_t i = 0; i < word.len; i++) {
+        is_plain = is_plain && memchr(plain, word.data[i], sizeof(plain) - 1) != NULL;
+    }
+    buf_append_str(out, is_plain ? "" : "'");
+    for (size_t i = 0; i < word.len; i++) {
+        buf_append_slice(out, word.data[i] == '\'' ? SLICE("'\\''") : slice_of(word.data + i, 1));
+    }
+    buf_append_str(out, is_plain ? "" : "'");
+}
+
+static bool is_listed(const char *const *names, const char *name)
+{
+    for (; *names != NULL; names++) {
+        if (strcmp(*names, name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Appends the long flag at words[0], and returns the number of its words. */
+static size_t repeat_flag(const struct command_call *call, const char *const *words,
+                          const char *const *omitted, struct buf *out)
+{
+    static const char *const secrets[] = {"password", "auth-jwt-token", NULL};
+    struct slice name;
+    struct slice value = slice_split(slice_str(words[0] + 2), '=', &name);
+    const struct pflag *flag = pflag_find(call->flags, name);
+    ASSERT(flag != NULL); /* pflag_parse() has accepted the words. */
+    bool is_joined = strchr(words[0], '=') != NULL;
+    bool is_split = !is_joined && !pflag_value_optional(flag->spec);
+    value = is_split ? slice_str(words[1]) : value;
+    if (slice_eq_str(name, "user")) {
+        slice_split(value, ':', &value);
+    }
+    if (!is_listed(omitted, flag->spec->name) && !is_listed(secrets, flag->spec->name)) {
+        buf_printf(out, " --%s", flag->spec->name);
+        if (is_joined || is_split) {
+            buf_append_byte(out, '=');
+            command_quote(value, out);
+        }
+    }
+    return is_split ? 2 : 1;
+}
+
+/* Returns true for a word of short flags whose last one takes the next word, such as "-w". */
+static bool takes_next_word(const struct command_call *call, const char *word)
+{
+    for (size_t i = 1; word[0] == '-' && word[i] != '\0'; i++) {
+        const struct pflag *flag = pflag_find_short(call->flags, word[i]);
+        if (flag == NULL || !pflag_value_optional(flag->spec)) {
+            return flag != NULL && word[i + 1] == '\0';
+        }
+    }
+    return false;
+}
+
+static void repeat_words(const char *const *words, size_t count, struct buf *out)
+{
+    for (size_t i = 0; i < count; i++) {
+        buf_append_byte(out, ' ');
+        command_quote(slice_str(words[i]), out);
+    }
+}
+
+void command_repeat(const struct command_call *call, const char *const *omitted, const char *added,
+                    struct buf *out)
+{
+    size_t at = 0;
+    command_name(call->path, out);
+    while (at < call->raw_count && strcmp(call->raw_args[at], "--") != 0) {
+        const char *const *words = call->raw_args + at;
+        if (strncmp(words[0], "--", 2) == 0) {
+            at += repeat_flag(call, words, omitted, out);
+        } else {
+            size_t count = takes_next_word(call, words[0]) ? 2 : 1;
+            repeat_words(words, count, out);
+            at += count;
+        }
+    }
+    buf_printf(out, " %s", added);
+    repeat_words(call->raw_args + at, call->raw_count - at, out);
+}
