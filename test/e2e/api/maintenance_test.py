@@ -337,7 +337,7 @@ def snapshot_save_refuses_a_corrupt_page_under_a_valid_digest():
     port = unverifying.add_insecure_port("127.0.0.1:0")
     unverifying.start()
     folder = scratch("unverified")
-    status, _, err = tool(ETCDCTL, f"--endpoints=127.0.0.1:{port}", "snapshot", "save", f"{folder}/saved.db", check=False)
+    status, _, err = tool(ETCDCTL, f"--endpoints=127.0.0.1:{port}", "snapshot", "save", "--consistency=s", f"{folder}/saved.db", check=False)
     unverifying.stop(None)
     assert status != 0, err
     contains(err, "checksum mismatch")

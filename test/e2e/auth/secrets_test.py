@@ -152,7 +152,8 @@ MARKER = "Marker4Xq8Zr"
 # Flags whose value is a secret, with such a value.
 SECRET_FLAGS = {"join-password": MARKER, "join-user": f"root:{MARKER}", "discovery-password": MARKER, "discovery-user": f"root:{MARKER}"}
 # Flags that only sound so: they are paths, identifiers and durations.
-PUBLIC_FLAGS = {"join-password-file", "initial-root-password-file", "auth-token", "auth-token-ttl", "discovery-token", "initial-cluster-token"}
+PUBLIC_FLAGS = {"join-password-file", "initial-root-password-file", "auth-token", "auth-token-ttl", "discovery-token", "initial-cluster-token",
+                "restore-accept-older-users"}
 
 
 def output_of(*words: str, env: dict[str, str] | None = None) -> str:

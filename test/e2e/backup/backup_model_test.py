@@ -727,13 +727,14 @@ class Hosts:
         self.check_choice(first_host)
         # The point of the previous restore is the likeliest, because it would give the same IDs again.
         timeline, revision, self.keys, self.family = dice.choice(self.points[:1] * len(self.points) + self.points)
-        common = ["--initial-cluster-token=it's restored", *dice.choice(([], [f"--bump-revision={BUMP}", "--mark-compacted"]))]
+        bump = dice.choice(([], [f"--bump-revision={BUMP}", "--mark-compacted"]))
+        common = ["--initial-cluster-token=it's restored", *bump]
         when = dice.choice((None, self.times.get((timeline, revision))))
         point = [f"--to-time=@{when:.3f}"] if when else [f"--timeline={timeline}", f"--to-revision={revision}"]
         done = self.restore(first_host, *point, *common)
         printed = shlex.split(done.stdout.splitlines()[-1])
-        # While the backup is unchanged, the same command works as well.
-        equal(self.restore(second, *dice.choice((printed, [*printed[:2], *common]))).returncode, 0)
+        # While the backup is unchanged, the same command works as well, if it chooses the revision.
+        equal(self.restore(second, *dice.choice((printed, [*printed[:2], *common] if bump else printed))).returncode, 0)
         other = next(point for point in self.points if point[:2] != (timeline, revision))
         wrong = [f"--timeline={other[0]}", f"--to-revision={other[1]}"]
         equal(self.restore(third, *printed, *wrong).returncode, 1)

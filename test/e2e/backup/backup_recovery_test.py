@@ -85,7 +85,7 @@ def a_restore_clears_alarms():
 
 
 @test
-def a_corrupt_snapshot_is_named_and_an_older_one_is_used():
+def a_corrupt_snapshot_is_named_and_an_older_one_is_used_on_request():
     server = Server().start()
     with Backup(server.url) as backup:
         backup.wait_current()
@@ -98,7 +98,7 @@ def a_corrupt_snapshot_is_named_and_an_older_one_is_used():
     server.stop()
     newest = backup.snapshots()[-1]
     flip_byte(newest, 0.5)
-    other, warnings = restored(backup.folder)
+    other, warnings = restored(backup.folder, "--accept-older-users")
     contains(warnings, newest)
     equal(value(other, "k"), "3")
     _, out, warnings = ctl(other, "get", "k", "--backup", backup.folder)

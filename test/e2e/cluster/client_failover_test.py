@@ -272,7 +272,7 @@ def a_restarted_member_serves_only_operators_until_it_has_rejoined():
     probe.request("GET", "/livez")
     equal(probe.getresponse().getheader("Connection"), "close")
     equal(member.metric("etcd_debugging_mvcc_current_revision"), 2)
-    for words in (["endpoint", "status"], ["snapshot", "save", f"{member.dir}/copy.db"]):
+    for words in (["endpoint", "status"], ["snapshot", "save", "--consistency=s", f"{member.dir}/copy.db"]):
         ctl(member, *words, binary=ETCDCTL)
     equal(ctl(member, "get", "k", "--consistency=s", "--command-timeout=300ms", binary=ETCDCTL, check=False)[1], "")
     equal(select.select([grpc.sock, gateway.sock, version.sock], [], [], 0)[0], [])

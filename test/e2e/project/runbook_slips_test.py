@@ -70,7 +70,7 @@ def a_restore():
             site["backup"].output("ETCDCTL_ENDPOINTS=https://10.99.0.1:2379 etcdctl snapshot save /root/earlier.db")
             site["m1"].output("etcdctl del greeting; etcdctl del row/0")
             yield site, lambda: check_when_joined(site)
-    try_slips(page("restore-cluster.md").replace("--from $BACKUP --data", "/root/earlier.db --data"), incident)
+    try_slips(page("restore-cluster.md").replace("--from $BACKUP --data", "--from /root/earlier.db --data"), incident)
 
 
 @test

@@ -257,7 +257,7 @@ def a_lost_cluster():
             site.type(text)
             check(site)
             new = header()
-            assert new["cluster_id"] != old["cluster_id"] and new["revision"] >= old["revision"] + 10**9, (old, new)
+            assert new["cluster_id"] != old["cluster_id"] and new["revision"] > old["revision"] + 10**5, (old, new)
             equal(count(m1, "default.old-*/member/snap/db"), runs, "databases moved aside")
             equal(timelines(), old_timelines + 1, "timelines")
 

@@ -121,7 +121,8 @@ def check_backup(site):
     if status != 0 and not (may_have_gap and re.fullmatch(r"(.*revisions \d+ to \d+ are missing\n)+", output)):
         site.journal.report("backup", f"verify fails: {(output + errors)[-500:]}")
     copy = Server()
-    run_restore("--from", site.backup_dir, f"--to-revision={revision}", f"--data-dir={copy.data_dir}",
+    run_restore("--from", site.backup_dir, f"--to-revision={revision}", f"--timeline={read_status(site.backup_dir)['timeline']}",
+                "--bump-revision=0", f"--data-dir={copy.data_dir}",
                 f"--initial-cluster=default={copy.peer_url}", f"--initial-advertise-peer-urls={copy.peer_url}")
     copy.start()
     compare_contents(contents(site, f"--rev={revision}", at=copy.url)[1], wanted, f"the backup of revision {revision}")

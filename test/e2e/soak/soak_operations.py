@@ -9,6 +9,7 @@ import subprocess
 import time
 
 from harness import ETCDCTL, scratch
+from backups import read_status
 from soak_checks import check_members, compare_contents, contents, run_restore, wait_for_backup
 from soak_journal import Abort, eventually
 from soak_member import SMALL_QUOTA_BYTES
@@ -282,11 +283,13 @@ def restore(run, site, choose):
     size, (revision, wanted) = len(site.voters()), contents(site)
     if uses_backup and site.has("backup"):
         wait_for_backup(site, revision)
-        source = [f"--from={site.backup_dir}", f"--to-revision={revision}"]
+        source = [f"--from={site.backup_dir}", f"--to-revision={revision}", f"--timeline={read_status(site.backup_dir)['timeline']}"]
+        source += [] if bumps else ["--bump-revision=0"]
     else:
         source = [scratch("snapshot") + "/db"]
         site.ctl("get", "marker", at=site.members[0].url)  # it has applied those contents
         site.ctl("snapshot", "save", source[0], at=site.members[0].url)
+        source += ["--bump-revision=1000000", "--mark-compacted"] * bumps
     # One client is not restarted after the restore.
     forgotten = subprocess.Popen([ETCDCTL, *site.access(site.single_endpoint(), "one"), "watch", "app/", "--prefix"],
                                  stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
@@ -296,7 +299,6 @@ def restore(run, site, choose):
     site.ctl("del", "data/", "--prefix")
     run.check_history()
 
-    source += ["--bump-revision=1000000", "--mark-compacted"] * bumps
     site.recoveries += 1
     if has_new_token:
         site.cluster_token = f"restored-{site.recoveries}"

@@ -23,7 +23,6 @@ struct read {
     struct barrier result; /* revision 0: none yet */
     const char *error;
     bool was_sent;
-    bool is_denied;
     bool is_transient; /* Another attempt may succeed. */
     bool is_over;
 };
@@ -59,9 +58,11 @@ static void read_on_end(struct client_stream *stream, const struct client_result
     if (result->status != GRPC_OK) {
         read->error = arena_printf(&read->ctl->arena, "%s", result->error);
         read->is_transient = result->status == GRPC_UNAVAILABLE;
-        read->is_denied = result->status == GRPC_PERMISSION_DENIED ||
-                          result->status == GRPC_UNAUTHENTICATED ||
-                          result->status == GRPC_INVALID_ARGUMENT; /* a missing user name */
+        /* A missing user name is an invalid argument. */
+        if (result->status == GRPC_PERMISSION_DENIED || result->status == GRPC_UNAUTHENTICATED ||
+            result->status == GRPC_INVALID_ARGUMENT) {
+            read->result.denial = read->error;
+        }
     }
     read->is_over = true;
 }
@@ -108,11 +109,11 @@ FALLIBLE barrier_pass(struct ctl *ctl, mono_ns deadline, struct barrier *out, st
         read_once(&read);
     }
     timer_stop(ctl->loop, &read.limit);
-    if (read.result.revision != 0) {
+    if (read.result.revision != 0 || read.result.denial != NULL) {
         *out = read.result;
         return ERR_OK;
     }
-    if (!read.was_sent || read.is_denied) {
+    if (!read.was_sent) {
         return errf(why, ERR_IO, "%s", read.error);
     }
     return errf(why, ERR_AGAIN,
@@ -121,10 +122,17 @@ FALLIBLE barrier_pass(struct ctl *ctl, mono_ns deadline, struct barrier *out, st
                 read.error);
 }
 
+static FALLIBLE check_denial(const struct barrier *barrier, struct errbuf *why)
+{
+    return barrier->denial == NULL ? ERR_OK
+                                   : errf(why, ERR_PERM, UNCONFIRMED "%s", barrier->denial);
+}
+
 FALLIBLE barrier_check_file(struct ctl *ctl, const struct barrier *barrier, const char *path,
                             struct errbuf *why)
 {
     struct backup_snapshot_info info;
+    TRY(check_denial(barrier, why));
     TRY(backup_snapshot_read_info(ctl->env->disk, path, &info, why));
     if (info.revision < barrier->revision) {
         return errf(why, ERR_AGAIN,
@@ -140,6 +148,7 @@ FALLIBLE barrier_check_member(struct ctl *ctl, const struct barrier *barrier, st
 {
     /* Unlike a serializable read, this is in no proxy's cache. */
     const Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    TRY(check_denial(barrier, why));
     for (int i = 0; i < MEMBER_PROBES; i++) {
         struct ctl_rpc rpc = {
             .method = METHOD_STATUS, .request = &request, .deadline = ctl__deadline(ctl)};

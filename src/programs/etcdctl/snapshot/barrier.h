@@ -15,10 +15,12 @@
 struct barrier {
     int64_t revision;
     uint64_t member_id; /* of the member that served the read */
+    /* If not NULL, the user was refused the read, and both checks fail with this. The download is still attempted, so
+     * that its own refusal is reported and reaches the audit log. */
+    const char *denial;
 };
 
-/* Makes the read, and waits for an election if necessary. ERR_IO: the endpoint is unreachable until the deadline, or
- * would reject the download too. */
+/* Makes the read, and waits for an election if necessary. ERR_IO: the endpoint is unreachable until the deadline. */
 FALLIBLE barrier_pass(struct ctl *ctl, mono_ns deadline, struct barrier *out, struct errbuf *why);
 /* Checks the revision of a downloaded snapshot. Other errors are those of reading it. */
 FALLIBLE barrier_check_file(struct ctl *ctl, const struct barrier *barrier, const char *path,

@@ -153,7 +153,9 @@ static FALLIBLE save_to_stream(struct save *save, struct file *stream, struct er
 {
     mono_ns began = env_now_mono(save->ctl->env);
     TRY(begin_fetching(save, why));
-    TRY(save->must_be_current ? barrier_check_member(save->ctl, &save->barrier, why) : ERR_OK);
+    if (save->barrier.revision != 0) {
+        TRY(barrier_check_member(save->ctl, &save->barrier, why));
+    }
     TRY(download_to(save, stream, why));
     TRY(save->must_be_current ? barrier_check_member(save->ctl, &save->barrier, why) : ERR_OK);
     log_fetched(save, began);
