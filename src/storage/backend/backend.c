@@ -64,14 +64,13 @@ static void exit_now(struct timer *timer)
 
 void backend__exit_soon(struct backend *backend, enum err err, const char *why)
 {
-    struct loop *loop = backend->options.loop;
     ASSERT(err != ERR_OK);
-    if (loop == NULL) {
+    if (!backend__has_loop(backend)) {
         backend_read_failed(backend, err, why);
     }
     if (backend->exit_err == ERR_OK) {
         backend->exit_err = errf(&backend->exit_why, err, "%s", why);
-        timer_start(loop, &backend->exit_timer, loop_now(loop) + EXIT_DELAY_NS);
+        backend__timer_start(backend, &backend->exit_timer, EXIT_DELAY_NS);
     }
 }
 
@@ -84,8 +83,7 @@ const char *backend_path(const struct backend *backend)
 
 void backend__tree_refresh(struct backend *backend)
 {
-    const struct loop *loop = backend->options.loop;
-    bolt_tx_set_epoch(backend->tree, loop == NULL ? 0 : loop_now(loop));
+    bolt_tx_set_epoch(backend->tree, backend__now(backend));
 }
 
 void backend__tree_pin(struct backend *backend)
@@ -136,7 +134,7 @@ static void free_later(struct task *task)
 {
     struct backend *backend = CONTAINER_OF(task, struct backend, free_task);
     if (!free_slice(backend, FREE_SLICE)) {
-        loop_task_add(backend->options.loop, LOOP_CLOSE, task);
+        backend__task_add(backend, task);
     }
 }
 
@@ -148,11 +146,9 @@ void backend__unref_batch(struct backend *backend, struct batch *batch)
         return;
     }
     list_add_tail(&backend->garbage, &batch->link);
-    if (backend->options.loop == NULL) {
+    if (!backend__task_add(backend, &backend->free_task)) {
         bool is_empty = free_slice(backend, SIZE_MAX);
         ASSERT(is_empty);
-    } else {
-        loop_task_add(backend->options.loop, LOOP_CLOSE, &backend->free_task);
     }
 }
 
@@ -290,9 +286,7 @@ static void backend_free(struct backend *backend)
     }
     bool is_empty = free_slice(backend, SIZE_MAX);
     ASSERT(is_empty);
-    if (backend->options.loop != NULL) {
-        loop_task_remove(&backend->free_task);
-    }
+    loop_task_remove(&backend->free_task);
     backend__readers_close(backend); /* a finished backend may have been read */
     bolt_walk_free(&backend->walk);
     bolt_read_end(&backend->tree);

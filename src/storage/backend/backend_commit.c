@@ -185,13 +185,12 @@ static void tell_space(struct backend *backend)
  * for a commit tries again. */
 static void commit_put_off(struct backend *backend)
 {
-    struct loop *loop = backend->options.loop;
     backend->is_committing = false;
     backend->is_due = true;
     backend->is_waiting = !backend->is_closing;
     tell_space(backend);
-    if (loop != NULL && backend->is_waiting) {
-        timer_start(loop, &backend->timer, loop_now(loop) + RETRY_MS * NS_PER_MS);
+    if (backend->is_waiting) {
+        backend__timer_start(backend, &backend->timer, RETRY_MS * NS_PER_MS);
     }
 }
 
@@ -298,22 +297,16 @@ void backend__commit_maybe(struct backend *backend)
         return;
     }
     commit_prepare(backend);
-    if (backend->options.loop != NULL) {
-        timer_stop(backend->options.loop, &backend->timer);
-    }
+    backend__timer_stop(backend, &backend->timer);
     executor_submit(backend->executor, &backend->job);
 }
 
 void backend__commit_later(struct backend *backend, bool is_deferrable)
 {
-    struct loop *loop = backend->options.loop;
-    if (loop == NULL) {
-        return;
-    }
     backend__defer_note(backend, is_deferrable);
     if (!backend->is_due && !timer_running(&backend->timer)) {
-        timer_start(loop, &backend->timer,
-                    loop_now(loop) + backend->options.batch_interval_ms * NS_PER_MS);
+        backend__timer_start(backend, &backend->timer,
+                             backend->options.batch_interval_ms * NS_PER_MS);
     }
 }
 
@@ -332,7 +325,7 @@ static void interval_passed(struct timer *timer)
     bool may_defer = backend->options.deferral_ms > 0 && !backend->is_due;
     mono_ns again_at = may_defer ? backend__defer(backend) : 0;
     if (again_at != 0) {
-        timer_start(backend->options.loop, timer, again_at);
+        backend__timer_start(backend, timer, again_at - backend__now(backend));
         if (backend->options.on_deferred != NULL) {
             backend->options.on_deferred(backend->options.ctx);
         }
@@ -382,7 +375,7 @@ void backend_force_commit(struct backend *backend, backend_done_fn *done, void *
     waiter->done = done;
     waiter->ctx = ctx;
     list_add_tail(&backend->waiters, &waiter->link);
-    backend->is_waiting = backend->is_waiting && backend->options.loop != NULL;
+    backend->is_waiting = backend->is_waiting && backend__has_loop(backend);
     backend__commit_maybe(backend);
 }
 
@@ -440,9 +433,7 @@ void backend__begin_stop(struct backend *backend)
 {
     ASSERT(!backend->is_applying);
     ASSERT(backend->view_count == 0);
-    if (backend->options.loop != NULL) {
-        timer_stop(backend->options.loop, &backend->timer);
-    }
+    backend__timer_stop(backend, &backend->timer);
     backend->is_closing = true;
     backend__readers_close(backend);
     backend__scrub_stop(backend);

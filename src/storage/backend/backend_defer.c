@@ -23,7 +23,7 @@
 void backend__defer_note(struct backend *backend, bool is_deferrable)
 {
     struct deferral *deferral = &backend->deferral;
-    mono_ns now = loop_now(backend->options.loop);
+    mono_ns now = backend__now(backend);
     if (!is_deferrable || now - deferral->written_at >= QUIET_NS) {
         deferral->early_commits = 0;
     }
@@ -43,7 +43,7 @@ static bool is_little_pending(const struct backend *backend)
 mono_ns backend__defer(struct backend *backend)
 {
     struct deferral *deferral = &backend->deferral;
-    mono_ns now = loop_now(backend->options.loop);
+    mono_ns now = backend__now(backend);
     uint64_t interval_ns = backend->options.batch_interval_ms * NS_PER_MS;
     mono_ns pause_at = deferral->written_at + interval_ns;
     if (deferral->early_commits < (now >= pause_at ? EARLY_COMMITS : PROMPT_COMMITS)) {

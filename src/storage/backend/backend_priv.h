@@ -194,6 +194,47 @@ struct backend {
     bool is_waiting;          /* out of space, and the time of the next try has not come */
 };
 
+/* ---- the event loop, if there is one --------------------------------------------------------- */
+
+/* Offline commands open a backend without a loop. Only these functions use options.loop, so that no
+ * other code has to remember that: without a loop, the time is always 0 and no timer fires. */
+
+static inline bool backend__has_loop(const struct backend *backend)
+{
+    return backend->options.loop != NULL;
+}
+
+static inline mono_ns backend__now(const struct backend *backend)
+{
+    return backend__has_loop(backend) ? loop_now(backend->options.loop) : 0;
+}
+
+static inline void backend__timer_start(struct backend *backend, struct timer *timer,
+                                        uint64_t delay_ns)
+{
+    if (backend__has_loop(backend)) {
+        timer_start(backend->options.loop, timer, backend__now(backend) + delay_ns);
+    }
+}
+
+static inline void backend__timer_stop(struct backend *backend, struct timer *timer)
+{
+    if (backend__has_loop(backend)) {
+        timer_stop(backend->options.loop, timer);
+    }
+}
+
+/* Runs the task at the end of this event-loop iteration. Returns false if there is no loop. */
+static inline bool backend__task_add(struct backend *backend, struct task *task)
+{
+    if (backend__has_loop(backend)) {
+        loop_task_add(backend->options.loop, LOOP_CLOSE, task);
+    }
+    return backend__has_loop(backend);
+}
+
+/* ---- shared by the backend's files ----------------------------------------------------------- */
+
 bool backend__seal(struct backend *backend);
 void backend__unref_batch(struct backend *backend, struct batch *batch);
 /* Moves the pinned tree to the newest committed state. */

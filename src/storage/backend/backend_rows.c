@@ -141,21 +141,15 @@ bool backend__pending_row(struct backend *backend, struct revision rev, struct s
 
 /* ---- rows that may be on the disk only -------------------------------------------------------- */
 
-/* Without a loop time stands still: there is nobody whom a wait would delay. */
-static mono_ns now_of(const struct backend *backend)
-{
-    return backend->options.loop == NULL ? 0 : loop_now(backend->options.loop);
-}
-
 bool backend_is_cold(const struct backend *backend)
 {
-    return backend->options.loop != NULL && now_of(backend) < backend->cold_until;
+    return backend__has_loop(backend) && backend__now(backend) < backend->cold_until;
 }
 
 void backend__expire_cached(struct backend *backend)
 {
-    if (now_of(backend) >= backend->cached_until) {
-        backend->cached_until = now_of(backend) + CACHED_NS;
+    if (backend__now(backend) >= backend->cached_until) {
+        backend->cached_until = backend__now(backend) + CACHED_NS;
         bolt_forget_cached(backend->db);
     }
 }
@@ -163,14 +157,14 @@ void backend__expire_cached(struct backend *backend)
 static void no_wait_begin(struct backend *backend)
 {
     backend__expire_cached(backend);
-    bolt_tx_set_no_wait(backend->tree, backend->options.loop != NULL);
+    bolt_tx_set_no_wait(backend->tree, backend__has_loop(backend));
 }
 
 static FALLIBLE no_wait_end(struct backend *backend, enum err err)
 {
     bolt_tx_set_no_wait(backend->tree, false);
     if (err == ERR_AGAIN) {
-        backend->cold_until = now_of(backend) + COLD_NS;
+        backend->cold_until = backend__now(backend) + COLD_NS;
     }
     return err;
 }

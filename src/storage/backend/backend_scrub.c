@@ -137,8 +137,7 @@ static void slice_run(struct job *job)
 
 static void wait_for(struct scrub *scrub, uint64_t ns)
 {
-    struct loop *loop = scrub->backend->options.loop;
-    timer_start(loop, &scrub->timer, loop_now(loop) + ns);
+    backend__timer_start(scrub->backend, &scrub->timer, ns);
 }
 
 static uint64_t period_ns(const struct scrub *scrub)
@@ -174,7 +173,7 @@ static void count_slice(struct scrub *scrub)
         scrub->stats.unsealed = pass.unsealed;
         scrub->counted = 0;
         scrub->waited_ns = 0;
-        scrub->waited_at = loop_now(scrub->backend->options.loop);
+        scrub->waited_at = backend__now(scrub->backend);
         bolt_scrub_free(&scrub->walk);
     }
 }
@@ -203,7 +202,7 @@ static void on_timer(struct timer *timer)
 {
     struct scrub *scrub = CONTAINER_OF(timer, struct scrub, timer);
     const struct backend_options *options = &scrub->backend->options;
-    mono_ns now = loop_now(options->loop);
+    mono_ns now = backend__now(scrub->backend);
     scrub->waited_ns += now - scrub->waited_at;
     scrub->waited_at = now;
     if (is_due(scrub)) {
@@ -226,10 +225,10 @@ void backend__scrub_open(struct backend *backend)
     scrub->backend = backend;
     backend->scrub = scrub;
     timer_init(&scrub->timer, on_timer);
-    if (options->loop == NULL || options->scrub_interval_ns == 0) {
+    if (!backend__has_loop(backend) || options->scrub_interval_ns == 0) {
         return;
     }
-    scrub->waited_at = loop_now(options->loop);
+    scrub->waited_at = backend__now(scrub->backend);
     if (options->scrub_dir != NULL) {
         record_load(scrub);
     }
@@ -242,9 +241,7 @@ void backend__scrub_open(struct backend *backend)
 
 void backend__scrub_stop(struct backend *backend)
 {
-    if (backend->options.loop != NULL) {
-        timer_stop(backend->options.loop, &backend->scrub->timer);
-    }
+    backend__timer_stop(backend, &backend->scrub->timer);
 }
 
 void backend__scrub_close(struct backend *backend)

@@ -64,7 +64,7 @@ static uint64_t least_of(uint64_t a, uint64_t b)
 static void look(struct backend *backend)
 {
     struct shrink *shrink = backend->shrink;
-    mono_ns now = loop_now(backend->options.loop);
+    mono_ns now = backend__now(backend);
     uint64_t size = bolt_tx_size(backend->tree);
     uint64_t given = size < shrink->size ? shrink->size - size : 0;
     shrink->least -= least_of(given, shrink->least);
@@ -82,7 +82,7 @@ static bool has_old_surplus(const struct backend *backend)
 {
     const struct shrink *shrink = backend->shrink;
     return shrink->surplus_since != 0 &&
-           loop_now(backend->options.loop) - shrink->surplus_since >= shrink->delay_ns;
+           backend__now(backend) - shrink->surplus_since >= shrink->delay_ns;
 }
 
 static bool is_too_much(const struct shrink *shrink)
@@ -100,8 +100,7 @@ static bool is_too_much(const struct shrink *shrink)
 static void arm(struct backend *backend)
 {
     struct shrink *shrink = backend->shrink;
-    struct loop *loop = backend->options.loop;
-    mono_ns now = loop_now(loop);
+    mono_ns now = backend__now(backend);
     mono_ns at = shrink->window_start + shrink->delay_ns;
     if (shrink->rest_until > now && shrink->rest_until < at) {
         at = shrink->rest_until;
@@ -110,7 +109,7 @@ static void arm(struct backend *backend)
         at = now + INTERVAL_NS;
     }
     if (!backend->is_closing) {
-        timer_start(loop, &shrink->timer, at);
+        backend__timer_start(backend, &shrink->timer, at - now);
     }
 }
 
@@ -118,7 +117,7 @@ static void turn(struct backend *backend)
 {
     struct shrink *shrink = backend->shrink;
     look(backend);
-    bool is_resting = shrink->rest_until > loop_now(backend->options.loop);
+    bool is_resting = shrink->rest_until > backend__now(backend);
     shrink->is_on =
         shrink->is_on || (!is_resting && (is_too_much(shrink) || has_old_surplus(backend)));
     arm(backend);
@@ -141,7 +140,7 @@ static void note_surplus(struct backend *backend)
     if (!shrink->has_surplus) {
         shrink->surplus_since = 0;
     } else if (shrink->surplus_since == 0) {
-        shrink->surplus_since = loop_now(backend->options.loop);
+        shrink->surplus_since = backend__now(backend);
     }
 }
 
@@ -153,7 +152,7 @@ void backend_set_shrink(struct backend *backend, uint64_t delay_ns, bool is_urge
         return;
     }
     if (shrink->delay_ns != delay_ns) {
-        shrink->window_start = loop_now(backend->options.loop);
+        shrink->window_start = backend__now(backend);
         shrink->least_before = 0;
         shrink->least = shrink->free;
         shrink->size = bolt_tx_size(backend->tree);
@@ -166,7 +165,7 @@ void backend_set_shrink(struct backend *backend, uint64_t delay_ns, bool is_urge
     if (delay_ns > 0) {
         turn(backend);
     } else {
-        timer_stop(backend->options.loop, &shrink->timer);
+        backend__timer_stop(backend, &shrink->timer);
     }
 }
 
@@ -225,8 +224,8 @@ void backend__shrink_finish(struct backend *backend)
     if (shrink->idle == IDLE_COMMITS) {
         shrink->idle = 0;
         shrink->is_on = false;
-        shrink->rest_until = loop_now(backend->options.loop) +
-                             (shrink->is_urgent ? REST_URGENT_NS : shrink->delay_ns);
+        shrink->rest_until =
+            backend__now(backend) + (shrink->is_urgent ? REST_URGENT_NS : shrink->delay_ns);
     }
     turn(backend);
 }
@@ -249,9 +248,7 @@ void backend__shrink_open(struct backend *backend)
 
 void backend__shrink_stop(struct backend *backend)
 {
-    if (backend->options.loop != NULL) {
-        timer_stop(backend->options.loop, &backend->shrink->timer);
-    }
+    backend__timer_stop(backend, &backend->shrink->timer);
 }
 
 void backend__shrink_close(struct backend *backend)
