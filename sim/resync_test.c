@@ -268,7 +268,7 @@ TEST(resync, restored_or_migrated_data_is_kept_if_compaction_prevents_a_comparis
     }
 }
 
-/* The interval stands for deferred commits, and for a snapshot that comes before the first commit after a start. */
+/* The interval stands for a snapshot that comes before the first commit after a start. */
 TEST(resync, writes_that_only_the_wal_holds_count_in_the_comparison)
 {
     struct cluster c;

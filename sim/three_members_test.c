@@ -158,7 +158,8 @@ TEST(three_members, a_killed_member_has_the_end_of_a_trickle_even_without_a_quor
     int64_t revision = mvcc_revision(cluster_server(&cluster, cluster.leader)->machine->mvcc);
     cluster_run(&cluster, 100 * NS_PER_MS);
     for (unsigned i = 0; i < MEMBERS; i++) {
-        assert_true(backend_is_deferring(cluster_server(&cluster, i)->machine->backend));
+        const struct machine *machine = cluster_server(&cluster, i)->machine;
+        assert_int_equal(backend_committed_index(machine->backend), machine->applied);
         sim_kill(cluster.members[i].host, SIM_DEATH_KILL);
     }
     for (unsigned i = 0; i < MEMBERS; i++) {

@@ -252,9 +252,7 @@ static void configure_for_faults(const struct options *options, struct world_mem
     }
     sim_member_flag(&member->member, "--strict-reconfig-check=%s",
                     options->is_strict ? "true" : "false");
-    if (options->keys % 4 != 3) { /* The default defers commits. */
-        sim_member_flag(&member->member, "--backend-batch-interval=20ms");
-    }
+    sim_member_flag(&member->member, "--backend-batch-interval=20ms");
     sim_member_flag(&member->member, "--backend-shrink-delay=%s",
                     options->keys % 2 == 0 ? "300ms" : "10m");
     if (options->hosts > options->members && options->keys % 3 == 0) {

@@ -132,8 +132,8 @@ const struct config_row config__rows[] = {
      AT(backend_batch_interval_ns),
      .initial = "0",
      .shown = "",
-     .help = "Maximum time before writes are committed to the database file; 0 means 100ms, "
-             "or up to 10s for a steady trickle."},
+     .help = "Maximum time before writes are committed to the database file; 0 means the default "
+             "of 100ms."},
     {.name = "backend-batch-limit",
      .kind = CONFIG_KIND_INT,
      AT(backend_batch_limit),

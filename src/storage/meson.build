@@ -2,7 +2,6 @@ storage_lib = static_library('storage', files(
   'backend/backend.c',
   'backend/backend_batch.c',
   'backend/backend_commit.c',
-  'backend/backend_defer.c',
   'backend/backend_defrag.c',
   'backend/backend_fetch.c',
   'backend/backend_read.c',
@@ -34,7 +33,6 @@ storage_lib = static_library('storage', files(
   'side_file.c',
   'snap.c',
   'wal/wal.c',
-  'wal/wal_mark.c',
   'wal/wal_open.c',
   'wal/wal_write.c',
   'wal/wal_create.c',
@@ -49,7 +47,7 @@ storage_dep = declare_dependency(link_with: storage_lib,
 
 units += [
   ['backend', files('backend/backend_test.c', 'backend/manual_env.c'), storage_dep],
-  ['backend_defer', files('backend/backend_defer_test.c'), storage_dep],
+  ['backend_interval', files('backend/backend_interval_test.c'), storage_dep],
   ['backend_fetch', files('backend/backend_fetch_test.c', 'backend/manual_env.c'), storage_dep],
   ['backend_defrag', files('backend/backend_defrag_test.c', 'backend/manual_env.c'), storage_dep],
   ['backend_pace', files('backend/backend_pace_test.c'), storage_dep],
@@ -67,7 +65,7 @@ units += [
   ['bolt_txn', files(
 'bolt/bolt_txn_test.c', 'bolt/bolt_model.c'), storage_dep],
   ['snap', files('snap_test.c'), storage_dep],
-  ['wal', files('wal/wal_test.c', 'wal/wal_allocation_test.c', 'wal/wal_durable_test.c', 'wal/wal_mark_test.c',
+  ['wal', files('wal/wal_test.c', 'wal/wal_allocation_test.c', 'wal/wal_durable_test.c',
     'wal/wal_fault_test.c', 'wal/wal_reader_test.c', 'wal/wal_replay_test.c',
     'wal/wal_sim_fixture.c', 'wal/wal_fixture.c'), storage_dep],
   ['wal_model', files('wal/wal_model_test.c', 'wal/wal_fixture.c'), storage_dep],

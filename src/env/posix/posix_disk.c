@@ -3,7 +3,6 @@
  * Every call is repeated after EINTR, which FUSE and network file systems return even for a signal
  * with SA_RESTART. The exception is close(), which has released the descriptor by then. */
 #include "base/mem.h"
-#include "env/device.h"
 #include "env/posix/posix.h"
 #include "env/posix/posix_steps.h"
 
@@ -298,14 +297,6 @@ static enum err stat_path(struct disk *disk, const char *path, struct file_info 
         .written_ns = (uint64_t)info.st_mtim.tv_sec * NS_PER_SEC + (uint64_t)info.st_mtim.tv_nsec,
     };
     return ERR_OK;
-}
-
-bool disk_devices_differ(struct disk *disk, const char *a, const char *b)
-{
-    struct stat first;
-    struct stat second;
-    return disk == posix_disk() && TEMP_FAILURE_RETRY(stat(a, &first)) == 0 &&
-           TEMP_FAILURE_RETRY(stat(b, &second)) == 0 && first.st_dev != second.st_dev;
 }
 
 static enum err chmod_path(struct disk *disk, const char *path, uint32_t mode, struct errbuf *why)

@@ -577,18 +577,9 @@ void rule_nospace(struct evaluation *e)
     rule_report(e, SEVERITY_CRITICAL, alarmed, "the NOSPACE alarm is active", evidence, command);
 }
 
-/* etcd.c may defer the commit of up to 1 MiB for longer than the window. More is a burst or a compaction. */
-static double deferred_bytes(const struct member_sample *member)
-{
-    double pending = member_metric(member, "etcdc_backend_pending_bytes");
-    return pending <= 1 << 20 ? pending : 0;
-}
-
 static double growth_between(const struct member_sample *after, const struct member_sample *before)
 {
-    return (member_increase(after, before, DB_IN_USE) + deferred_bytes(after) -
-            deferred_bytes(before)) /
-           member_seconds(after, before);
+    return member_increase(after, before, DB_IN_USE) / member_seconds(after, before);
 }
 
 /* Returns the growth in bytes per second. With three samples, it is that of the slower half of the window,

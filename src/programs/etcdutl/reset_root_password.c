@@ -9,7 +9,7 @@
 #include "storage/side_file.h"
 
 #define BCRYPT_COST 10 /* the server's default */
-/* A running member commits a change of users within 100 ms. */
+/* A running member commits its database every 100 ms. */
 #define COMMIT_WAIT_NS (250 * NS_PER_MS)
 
 static const struct pflag_spec reset_flags[] = {

@@ -25,7 +25,6 @@
 #include "datadir/received_index.h"
 #include "datadir/recover.h"
 #include "datadir/rollback.h"
-#include "env/device.h"
 #include "server/write_window.h"
 #include "storage/bolt/bolt_sync.h"
 #include "storage/snap_unfinished.h"
@@ -305,32 +304,6 @@ static uint64_t pending_bytes_max(const struct server *server)
     return for_tests != 0 ? for_tests : queue_bytes_max(server, BACKEND_PENDING_BYTES_MAX);
 }
 
-/* If the WAL is on another disk, only a commit reveals that the database's disk hangs (server/verdict.h). */
-static uint32_t deferral_ms(const struct config *config, struct disk *disk)
-{
-    enum { SHARED_DISK_MS = 10000, OWN_DISK_MS = 500 };
-    if (config->backend_batch_interval_ns > 0) {
-        return 0;
-    }
-    const char *wal_dir = config_wal_dir(config);
-    const char *place = disk_exists(disk, wal_dir) ? wal_dir : config_member_dir(config);
-    bool is_apart = config->wal_dir[0] != '\0' ||
-                    disk_devices_differ(disk, place, config_snap_dir(config)) ||
-                    disk_devices_differ(disk, place, config_backend_path(config));
-    return is_apart ? OWN_DISK_MS : SHARED_DISK_MS;
-}
-
-/* After a crash, one of the two files must show that the last entries were committed. Otherwise they are invisible
- * without a quorum, and upstream's --force-new-cluster discards them. A sync would double the WAL's wear, so only
- * the next append or commit makes that survive a power failure. */
-static void record_commit_index(void *ctx)
-{
-    struct server *server = ctx;
-    if (server->node != NULL && !server->is_stopping && node_is_idle(server->node)) {
-        wal_write_deferred(node_wal(server->node));
-    }
-}
-
 static FALLIBLE open_backend(struct boot *boot)
 {
     struct server *server = boot->server;
@@ -359,8 +332,6 @@ static FALLIBLE open_backend(struct boot *boot)
         .path = path,
         .batch_interval_ms =
             (uint32_t)(config_batch_interval_ns(boot->config) / (int64_t)NS_PER_MS),
-        .deferral_ms = deferral_ms(boot->config, boot->disk),
-        .quota_bytes = (uint64_t)config_quota(boot->config),
         .batch_limit = (uint32_t)config_batch_limit(boot->config),
         .pending_bytes_max = pending_bytes_max(server),
         .saves_memory = server->config->max_memory_bytes > 0,
@@ -370,7 +341,6 @@ static FALLIBLE open_backend(struct boot *boot)
         .scrub_dir = config_member_dir(boot->config),
         .reserve_bytes = SERVER_DB_RESERVE_BYTES,
         .on_commit = server_metrics_committed,
-        .on_deferred = record_commit_index,
         .on_space = server_space_backend,
         .ctx = server,
     };

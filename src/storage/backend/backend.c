@@ -571,7 +571,7 @@ void backend_set_conf_state(struct backend *backend, struct slice json)
     buf_reset(&backend->conf_state);
     buf_append_slice(&backend->conf_state, json);
     backend->is_conf_dirty = true;
-    backend__commit_later(backend, false);
+    backend__commit_later(backend);
 }
 
 void backend_set_consistent_index(struct backend *backend, uint64_t index, uint64_t term)
@@ -594,7 +594,7 @@ void backend_correct_digest(struct backend *backend, uint64_t offset)
     backend->digest.sum += offset;
     backend->digest.is_known = true;
     backend->is_index_dirty = true;
-    backend__commit_later(backend, false);
+    backend__commit_later(backend);
 }
 
 /* ---- observers ------------------------------------------------------------------------------ */

@@ -2,7 +2,7 @@
  *
  * What is written lands in the pending set and can be read at once. The pending set is a list of
  * batches, oldest first: the last one is open and gathers, those before it are sealed. Every batch
- * interval (but see backend_defer.c), or when the open batch is full, the sealed ones go to disk in one transaction of the
+ * interval, or when the open batch is full, the sealed ones go to disk in one transaction of the
  * B+tree file (storage/bolt), made on an executor of the backend's own. A read looks through the
  * batches from the newest to the oldest and then in the tree, pinned as of the last commit that
  * the loop has heard of. The loop never waits for a commit; at most one is in flight.
@@ -76,9 +76,7 @@ struct backend_options {
     const char *path;  /* of the database file; its folder exists */
     struct bolt *file; /* backend_open_received()'s, taken and renamed to `path`; or NULL */
     uint32_t batch_interval_ms; /* 0: 100 */
-    uint32_t deferral_ms; /* A trickle of keys and leases may wait this long instead; 0: never. */
-    uint64_t quota_bytes; /* Nothing is deferred close to this size. */
-    uint32_t batch_limit; /* ops in a batch; 0: 10000 */
+    uint32_t batch_limit;       /* ops in a batch; 0: 10000 */
     uint64_t pending_bytes_max; /* for backend_is_congested(); 0: BACKEND_PENDING_BYTES_MAX */
     bool saves_memory; /* A defragmentation uses small transactions, at the cost of more fsyncs. */
     bool no_sync;      /* --unsafe-no-fsync */
@@ -87,8 +85,6 @@ struct backend_options {
     const char *scrub_dir;      /* keeps the scrub's progress across restarts; NULL: none does */
     uint64_t reserve_bytes;     /* allocated in the file ahead of need; 0: none */
     void (*on_commit)(void *ctx, const struct backend_commit *commit); /* may be NULL */
-    /* Called once per batch interval while a commit is deferred. May be NULL. */
-    void (*on_deferred)(void *ctx);
     /* Called when the space has changed; `why` names the file. May be NULL. */
     void (*on_space)(void *ctx, enum backend_space space, const char *why);
     void *ctx;
@@ -247,8 +243,6 @@ bool backend_is_congested(const struct backend *backend);
 /* Returns the bytes that can be written before that, or UINT64_MAX while the pending set is below half of
  * its limit: the commits keep up then. */
 uint64_t backend_room(const struct backend *backend);
-/* Returns true if rows have waited for longer than the batch interval, because of deferral_ms. */
-bool backend_is_deferring(const struct backend *backend);
 /* Returns when the commit in flight began, and sets the bytes of its rows; 0 if there is none. A step of a
  * defragmentation counts as one, because no commit may reveal a disk that hangs during it. */
 mono_ns backend_commit_began(const struct backend *backend, uint64_t *bytes_out);

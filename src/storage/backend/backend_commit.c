@@ -242,7 +242,6 @@ static void commit_prepare(struct backend *backend)
     }
     backend->is_committing = true;
     backend->is_due = false;
-    backend->deferral.since = 0;
     backend->commit_batch_count = 0;
     backend->commit_ops = 0;
     backend->commit_weight = 0;
@@ -301,9 +300,8 @@ void backend__commit_maybe(struct backend *backend)
     executor_submit(backend->executor, &backend->job);
 }
 
-void backend__commit_later(struct backend *backend, bool is_deferrable)
+void backend__commit_later(struct backend *backend)
 {
-    backend__defer_note(backend, is_deferrable);
     if (!backend->is_due && !timer_running(&backend->timer)) {
         backend__timer_start(backend, &backend->timer,
                              backend->options.batch_interval_ms * NS_PER_MS);
@@ -322,15 +320,6 @@ static void commit_done(struct job *job)
 static void interval_passed(struct timer *timer)
 {
     struct backend *backend = CONTAINER_OF(timer, struct backend, timer);
-    bool may_defer = backend->options.deferral_ms > 0 && !backend->is_due;
-    mono_ns again_at = may_defer ? backend__defer(backend) : 0;
-    if (again_at != 0) {
-        backend__timer_start(backend, timer, again_at - backend__now(backend));
-        if (backend->options.on_deferred != NULL) {
-            backend->options.on_deferred(backend->options.ctx);
-        }
-        return;
-    }
     backend->is_waiting = false;
     backend->is_due = true;
     backend__commit_maybe(backend);
@@ -347,9 +336,9 @@ FALLIBLE backend__commit_none(struct backend *backend, struct errbuf *why)
     return commit_batches(backend, 0, why);
 }
 
-void backend__wrote(struct backend *backend, bool is_deferrable)
+void backend__wrote(struct backend *backend)
 {
-    backend__commit_later(backend, is_deferrable);
+    backend__commit_later(backend);
     if (is_full(backend)) {
         backend__commit_maybe(backend);
     }

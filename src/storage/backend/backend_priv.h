@@ -115,13 +115,6 @@ struct commit_waiter {
     void *ctx;
 };
 
-/* The state of backend_defer.c. */
-struct deferral {
-    mono_ns written_at;     /* of the newest change */
-    mono_ns since;          /* of the oldest change that is deferred; 0: none is */
-    unsigned early_commits; /* of the current run */
-};
-
 struct backend {
     struct backend_options options;
     struct executor *executor;
@@ -156,7 +149,6 @@ struct backend {
     struct task free_task;
 
     struct timer timer;
-    struct deferral deferral;
     bool is_due;         /* the interval has passed, or someone asked: commit when possible */
     struct list waiters; /* struct commit_waiter, by sequence */
     uint64_t view_count;
@@ -255,7 +247,7 @@ void backend__expire_cached(struct backend *backend);
 /* Waits for the reads in progress, and ends the threads. */
 void backend__readers_close(struct backend *backend);
 /* Starts a commit if one is due. Call it after every write. */
-void backend__wrote(struct backend *backend, bool is_deferrable);
+void backend__wrote(struct backend *backend);
 /* The sequence of the newest batch that holds anything, or will when the entry being applied ends. */
 uint64_t backend__newest_batch(const struct backend *backend);
 /* Is everything up to this batch in the file? Also true when the disk is too full for it. */
@@ -270,12 +262,8 @@ void backend__begin_stop(struct backend *backend);
 void backend__stop(struct backend *backend);
 /* A transaction of the file without any rows. */
 FALLIBLE backend__commit_none(struct backend *backend, struct errbuf *why);
-/* Something is pending: it is committed when the interval has passed, unless it is deferred. */
-void backend__commit_later(struct backend *backend, bool is_deferrable);
-/* Call it for every change. Needs a loop. */
-void backend__defer_note(struct backend *backend, bool is_deferrable);
-/* Call it when the interval has passed. Returns when to call it again, or 0 if the commit is due. */
-mono_ns backend__defer(struct backend *backend);
+/* Something is pending: it is committed when the interval has passed. */
+void backend__commit_later(struct backend *backend);
 /* Starts a commit if one is wanted and nothing stands in its way. */
 void backend__commit_maybe(struct backend *backend);
 

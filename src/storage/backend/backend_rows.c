@@ -19,7 +19,7 @@ void backend_put(struct backend *backend, enum backend_bucket bucket, struct sli
     ASSERT(key.len <= BOLT_KEY_MAX);
     work_count(WORK_ROW_STEPS);
     batch__set(backend->open, bucket, key, value, false);
-    backend__wrote(backend, bucket == BUCKET_LEASE);
+    backend__wrote(backend);
 }
 
 void backend_delete(struct backend *backend, enum backend_bucket bucket, struct slice key)
@@ -28,7 +28,7 @@ void backend_delete(struct backend *backend, enum backend_bucket bucket, struct 
     ASSERT(key.len > 0);
     work_count(WORK_ROW_STEPS);
     batch__set(backend->open, bucket, key, SLICE_EMPTY, true);
-    backend__wrote(backend, bucket == BUCKET_LEASE);
+    backend__wrote(backend);
 }
 
 static struct batch *older_batch(const struct backend *backend, const struct batch *batch)
@@ -106,7 +106,7 @@ void backend_put_row(struct backend *backend, struct revision rev, bool is_tombs
         backend->digest.sum += digest_of(rev, row);
     }
     batch__put_row(backend->open, rev, is_tombstone, row, chunk);
-    backend__wrote(backend, true);
+    backend__wrote(backend);
 }
 
 void backend_delete_row(struct backend *backend, struct revision rev, bool is_tombstone)
@@ -115,7 +115,7 @@ void backend_delete_row(struct backend *backend, struct revision rev, bool is_to
     if (!batch__kill_row(backend->open, rev)) {
         batch__note_gone(backend->open, rev, is_tombstone);
     }
-    backend__wrote(backend, false);
+    backend__wrote(backend);
 }
 
 bool backend__pending_row(struct backend *backend, struct revision rev, struct slice *out,

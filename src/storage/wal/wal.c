@@ -366,26 +366,6 @@ void wal_defer_state(struct wal *wal, const struct raft_hard_state *state)
     wal->deferred = *state;
 }
 
-static void deferred_written(struct wal_write *write)
-{
-    UNUSED(write);
-}
-
-void wal_write_deferred(struct wal *wal)
-{
-    ASSERT(wal_is_idle(wal));
-    /* A single voter has written its commit index with the entries, and still needs the mark. */
-    bool is_newer = wal->has_deferred && wal->deferred.commit >= wal->tail.state.commit;
-    struct raft_hard_state state = is_newer ? wal->deferred : wal->tail.state;
-    if (state.commit > wal->deferred_write.hard_state.commit &&
-        state.commit <= wal->tail.last_index && wal->space == WAL_SPACE_OK &&
-        wal->tail_bytes >= 2 * WAL_RECORD_BYTES_SMALL) {
-        wal->deferred_write = (struct wal_write){
-            .has_hard_state = true, .hard_state = state, .done = deferred_written};
-        wal_append(wal, &wal->deferred_write);
-    }
-}
-
 struct released_segment {
     struct job job;
     struct wal *wal;

@@ -209,8 +209,6 @@ void wal_append(struct wal *wal, struct wal_write *write);
 /* Remembers a hard state in which only the commit moved. It leaves with the next append (unless
  * that brings a newer one), or at close: it needs no sync, so it need not wake anybody. */
 void wal_defer_state(struct wal *wal, const struct raft_hard_state *state);
-/* Writes that state now, without a sync, unless space is short. The log must be idle. */
-void wal_write_deferred(struct wal *wal);
 
 /* May a sync wait a moment for more entries (group_commit.h)? At first it may. Where other members
  * wait for this one's answer it would delay their commits, too. */

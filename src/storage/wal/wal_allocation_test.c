@@ -193,26 +193,6 @@ TEST(wal_allocation, the_removal_of_prepared_segments_is_synced_before_space_is_
     wal_sim_fini(&w);
 }
 
-TEST(wal_allocation, a_deferred_state_is_written_once_without_a_sync_and_never_ahead_of_the_entries)
-{
-    struct wal_world w = wal_sim_new("e1.1 e2.1 h1.1");
-    struct wal_stats stats;
-    static const struct {
-        raft_index commit;
-        uint64_t appends;
-    } steps[] = {{1, 1}, {3, 1}, {2, 2}, {2, 2}};
-    wal_sim_open(&w, WAL_ORIGIN);
-    for (size_t i = 0; i < ARRAY_LEN(steps); i++) {
-        wal_defer_state(w.wal, &(struct raft_hard_state){.term = 1, .commit = steps[i].commit});
-        wal_write_deferred(w.wal);
-        wal_sim_drain(&w);
-        wal_stats(w.wal, &stats);
-        assert_int_equal(stats.appends, steps[i].appends);
-        assert_int_equal(stats.syncs, 0);
-    }
-    wal_sim_fini(&w);
-}
-
 TEST(wal_allocation,
      only_small_syncs_write_zeros_ahead_and_never_over_records_or_beyond_the_segment)
 {

@@ -95,7 +95,6 @@ struct wal {
     struct group_commit gather;
     bool has_deferred;
     struct raft_hard_state deferred;
-    struct wal_write deferred_write;    /* the last of wal_write_deferred() */
     struct wal__open_segment *segments; /* locked ones; the last is the tail */
     size_t segment_count;
     size_t segment_cap;
@@ -128,9 +127,6 @@ void wal__run(struct job *base);
 void wal__flush(struct wal *wal); /* writes what is encoded */
 void wal__sync_tail(struct wal *wal);
 void wal__write_state(struct wal *wal, const struct raft_hard_state *state);
-/* ERR_CORRUPT: a sync mark after `end`, where the records of `file` end, proves that entries after `last_index` are lost. */
-FALLIBLE wal__check_marks(struct file *file, uint64_t end, raft_index last_index,
-                          struct errbuf *why);
 /* A preallocated, locked and durable file of zeros. ERR_NOSPACE leaves nothing of it. */
 FALLIBLE wal__make_segment(struct disk *disk, const char *path, uint64_t bytes, struct file **out,
                            struct errbuf *why);

@@ -200,9 +200,6 @@ static FALLIBLE settle(struct wal *wal, struct errbuf *why)
         tail->room = tail->offset + wal->segment_bytes;
     }
     TRY(rest_is_zero(tail, size, &is_clean, why));
-    if (!is_clean) {
-        TRY(wal__check_marks(tail->file, tail->offset, tail->last_index, why));
-    }
     /* A copy of the directory can have a hole where the original had allocated space. */
     enum err err =
         is_clean && size <= tail->room ? file_preallocate(tail->file, size, why) : ERR_OK;
@@ -242,8 +239,6 @@ static FALLIBLE read_repairing(struct wal *wal, const struct wal__segments *segm
     }
     char *copy = NULL;
     wal_contents_fini(contents);
-    TRY(wal__check_marks(wal->segments[wal->segment_count - 1].file, read->offset, read->last_index,
-                         why));
     TRY(remove_spares(wal, why)); /* The copy may need their space. */
     TRY(repair(wal, read->offset, &copy, why));
     enum err err = wal__read_all(wal->env->disk, wal->dir, segments, start_at, contents, read, why);

@@ -1,6 +1,7 @@
 #include "storage/wal/wal_fixture.h"
 
 #include "base/digest.h"
+#include "storage/wal/wal_log.h"
 #include "storage/wal/wal_priv.h"
 #include "storage/wal/wal_release.h"
 
@@ -285,6 +286,28 @@ TEST(wal, a_deferred_state_leaves_with_the_next_append_or_at_close)
     wal_close(&w.wal);
     assert_int_equal(wal_verify(w.env->disk, w.dir, WAL_ORIGIN, &state, NULL), ERR_OK);
     assert_int_equal(state.commit, 9);
+    wal_world_fini(&w);
+}
+
+/* Release 0.5 wrote each of its sync marks as one hard state in two consecutive records. */
+TEST(wal, a_repeated_hard_state_is_read_as_that_state)
+{
+    struct wal_world w = wal_world_new();
+    struct wal_contents contents = {0};
+    struct errbuf why;
+    wal_world_open_new(&w, WAL_SMALL);
+    for (raft_index index = 1; index <= 3; index++) {
+        wal_world_append(&w, index, 1, 1, 10);
+        const struct raft_hard_state mark = {.term = 1, .vote = 1, .commit = index};
+        wal__write_state(w.wal, &mark);
+        wal__write_state(w.wal, &mark);
+        wal__flush(w.wal);
+    }
+    wal_close(&w.wal);
+    assert_int_equal(wal_world_try_open(&w, WAL_SMALL, WAL_ORIGIN, &contents, &why), ERR_OK);
+    assert_int_equal(contents.entry_count, 3);
+    assert_int_equal(contents.hard_state.commit, 3);
+    wal_contents_fini(&contents);
     wal_world_fini(&w);
 }
 

@@ -285,9 +285,6 @@ static void put_write(struct wal *wal, const struct wal_write *write)
     if (write->has_hard_state) {
         wal__write_state(wal, &write->hard_state);
     }
-    if (write == &wal->deferred_write && !wal->unsafe_no_fsync) {
-        wal__write_state(wal, &write->hard_state); /* a sync mark (wal_mark.c) */
-    }
     if (tail->offset + tail->out.len >= wal->segment_bytes) {
         (void)cut(wal);
     }

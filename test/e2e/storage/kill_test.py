@@ -86,7 +86,7 @@ def start(server, rng):
 
 def flags(rng):
     return ["--snapshot-count", str(rng.choice([10, 50, 500])), "--snapshot-catchup-entries", str(rng.choice([1, 20])),
-            "--backend-batch-interval", rng.choice(["1ms", "10ms", "0", "10s"]),
+            "--backend-batch-interval", rng.choice(["1ms", "10ms", "100ms", "10s"]),
             "--backend-batch-limit", rng.choice(["10", "200", "10000"]),
             "--compaction-batch-limit", rng.choice(["3", "50"]), "--compaction-sleep-interval", rng.choice(["1ms", "20ms"]),
             "--max-wals", "2", "--max-snapshots", "2", "--max-request-bytes", "10000000"]
