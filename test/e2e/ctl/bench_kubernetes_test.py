@@ -35,13 +35,13 @@ def the_cold_workload_evicts_the_database_and_reads_it():
 
 @test
 @long_tier
-def a_trickle_writes_less_than_half_of_what_an_explicit_interval_does():
-    report = bench("wear", "--seconds=20", "--flags=", "--flags=--backend-batch-interval=100ms")
+def a_long_batch_interval_saves_over_half_of_the_disk_writes():
+    report = bench("wear", "--seconds=20", "--flags=")
     if skipped := re.search(r"was skipped: (.*)\.", report):
         raise Unsupported(skipped[1])
     for size in 1, 3:
-        default, explicit = map(int, re.findall(rf"^\| etcd\.c[^|]* \| {size} \| (\d+)", report.replace(",", ""), re.M))
-        assert 4096 < default < explicit / 2, report
+        default, tuned = map(int, re.findall(rf"^\| etcd\.c[^|]* \| {size} \| (\d+)", report.replace(",", ""), re.M))
+        assert 4096 < tuned < default / 2, report
 
 
 @test
