@@ -19,6 +19,7 @@ from mounts import mounted, unmount
 KEYS = 3000
 VALUE_BYTES = 500
 RATE = 10  # puts per second
+WARM_UP_SECONDS = 8  # The initial keys reach the databases, also at a batch interval of 5 s.
 DEVICE_BYTES = 2 << 30
 
 
@@ -101,7 +102,7 @@ def measure(subjects: Sequence[Subject], seconds: float) -> list[Wear]:
 
     puts = round(seconds * RATE)
     subprocess.run(["sync", "-f", *(point for subject in subjects for point in subject.mount_points)], check=True)
-    trickle(puts // 10)  # The initial keys reach the databases.
+    trickle(WARM_UP_SECONDS * RATE)
     before = [totals(subject) for subject in subjects]
     trickle(puts)
     return [Wear._make((new - old) / puts / len(subject.mount_points) for old, new in zip(first, totals(subject), strict=True))
