@@ -235,3 +235,26 @@ TEST(leases, a_list_of_keys_waits_for_a_later_txn_only_if_that_changes_them)
         stage_close();
     }
 }
+
+TEST(leases, a_new_leader_clears_the_checkpoints_if_an_upstream_member_may_have_led)
+{
+    for (unsigned is_mixed = 0; is_mixed < 2; is_mixed++) {
+        struct lease_info info;
+        stage_open_follower(3, NULL);
+        assert_ends(stage_submit(CALL(LEASE_GRANT, lease_grant, "{'ID':7,'TTL':400}")), STATUS_OK);
+        /* A LeaseCheckpoint that leaves lease 7 with 100 seconds. */
+        stage_append(RAFT_ENTRY_NORMAL,
+                     raft_payload_copy(SLICE("\x5a\x06\x0a\x04\x08\x07\x10\x64")));
+        if (is_mixed) {
+            dialects_on_upstream_report(stage.server, DIALECT_UPSTREAM);
+        }
+        stage_elect(SELF);
+        stage_ticks(1);
+        assert_true(lessor_is_primary(stage.server->machine->lessor));
+        assert_true(lessor_get(stage.server->machine->lessor, 7, &info));
+        assert_int_equal(info.left, is_mixed ? 0 : 100);
+        assert_in_range(lessor_remaining_s(stage.server->machine->lessor, &info),
+                        is_mixed ? 400 : 100, is_mixed ? 401 : 101);
+        stage_close();
+    }
+}

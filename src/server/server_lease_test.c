@@ -261,6 +261,31 @@ TEST(server_lease, a_single_member_makes_checkpoints_unless_the_gate_is_turned_o
     }
 }
 
+TEST(server_lease, checkpoints_do_not_outlast_a_period_on_upstream_or_a_restore)
+{
+    enum { COUNT = 1500 }; /* more than one entry resets */
+    struct world w;
+    setup(&w);
+    for (lease_id id = 1; id <= COUNT; id++) {
+        grant(&w, id, 1000);
+    }
+    run_for(&w, 310 * NS_PER_SEC);
+    /* Both write the consistent index without a digest, and leave the rows of the leases alone. */
+    struct backend *backend = w.server->machine->backend;
+    backend_set_consistent_index(backend, backend_consistent_index(backend), backend_term(backend));
+    for (int starts = 0; starts < 2; starts++) {
+        world_restart(&w);
+        for (lease_id id = 1; id <= COUNT; id += 100) {
+            assert_int_equal(remaining(&w, id), 1001);
+        }
+        run_for(&w, NS_PER_SEC);
+    }
+    run_for(&w, 310 * NS_PER_SEC);
+    world_restart(&w);
+    assert_int_equal(remaining(&w, 7), 701);
+    teardown(&w);
+}
+
 /* ---- running out ----------------------------------------------------------------------------- */
 
 TEST(server_lease, an_unrenewed_lease_runs_out_with_its_keys)

@@ -44,7 +44,7 @@ struct peer_survey {
 
 static const struct version v3_4 = {3, 4};
 
-static bool follows_upstream(const struct server *server)
+bool dialects_follow_upstream(const struct server *server)
 {
     return server->machine->dialects.unstated_until == UINT64_MAX;
 }
@@ -149,7 +149,7 @@ static void follow_peers(struct server *server, const struct peer_survey *survey
     struct dialects dialects = server->machine->dialects;
     if (survey->oldest_upstream.family == PEER_UPSTREAM) {
         follow_upstream(server, survey->oldest_upstream);
-    } else if (!follows_upstream(server)) {
+    } else if (!dialects_follow_upstream(server)) {
         judge_absent(server, survey);
     } else if (survey->has_0_2) {
         (void)set_dialects(server, (struct dialects){.unstated = dialects.unstated,
@@ -169,7 +169,7 @@ void dialects_on_peer_identified(void *ctx)
 uint32_t dialects_report_upstream(void *ctx)
 {
     const struct server *server = ctx;
-    return follows_upstream(server) ? server->machine->dialects.own : DIALECT_NATIVE;
+    return dialects_follow_upstream(server) ? server->machine->dialects.own : DIALECT_NATIVE;
 }
 
 /* Members notice the end of a migration at different times, so one that has seen it ignores late reports. */
@@ -179,7 +179,7 @@ void dialects_on_upstream_report(void *ctx, uint32_t dialect)
     struct peer_survey survey = survey_peers(server);
     bool has_seen_end =
         server->machine->dialects.unstated != DIALECT_NATIVE && !survey.may_have_upstream;
-    if (server->is_stopping || follows_upstream(server) || survey.has_0_2 || has_seen_end) {
+    if (server->is_stopping || dialects_follow_upstream(server) || survey.has_0_2 || has_seen_end) {
         return;
     }
     follow_absent(server, (dialect & DIALECT_ALL) | DIALECT_UPSTREAM, "the report of a peer");
@@ -202,7 +202,7 @@ bool dialects_pause_apply(const struct server *server)
     if (!state_file_is_idle(server->duties->dialect_choice->file)) {
         return true;
     }
-    if (!follows_upstream(server) || machine->applied < machine->replay_end ||
+    if (!dialects_follow_upstream(server) || machine->applied < machine->replay_end ||
         loop_now(server->loop) - server->duties->dialect_choice->started >=
             2 * server__election_ns(server)) {
         return false;
@@ -237,7 +237,7 @@ static void on_caught_up_with_upstream(struct server_request *request)
     choice->is_reading = false;
     arena_reset(&choice->arena);
     if (request->status != STATUS_OK || server->is_stopping ||
-        survey_peers(server).may_have_upstream || !follows_upstream(server)) {
+        survey_peers(server).may_have_upstream || !dialects_follow_upstream(server)) {
         return;
     }
     struct raft_status raft;
@@ -261,11 +261,11 @@ static void dialects_tick(struct server *server)
     if (!server->has_published) {
         return; /* it still replays old entries, under an old membership */
     }
-    bool is_mixed = follows_upstream(server) || survey.has_0_2;
+    bool is_mixed = dialects_follow_upstream(server) || survey.has_0_2;
     if (machine->has_unstated_auth || (is_mixed && auth_is_enabled(machine->auth))) {
         prevent_replay(server);
     }
-    if (follows_upstream(server) && !survey.may_have_upstream && !choice->is_reading) {
+    if (dialects_follow_upstream(server) && !survey.may_have_upstream && !choice->is_reading) {
         choice->is_reading = true;
         choice->read = (struct server_request){
             .kind = REQUEST_AUTH_STATUS,
@@ -319,7 +319,7 @@ static void dialects_start(struct server *server)
 {
     struct dialects inferred;
     server->duties->dialect_choice->started = loop_now(server->loop);
-    if (!follows_upstream(server) && infer_upstream(server->machine->backend, &inferred)) {
+    if (!dialects_follow_upstream(server) && infer_upstream(server->machine->backend, &inferred)) {
         (void)set_dialects(server, inferred);
     }
 }

@@ -163,6 +163,8 @@ void dialects_on_peer_identified(void *ctx);
 /* The hooks peers_hooks.upstream_dialect and peers_hooks.upstream_reported. */
 uint32_t dialects_report_upstream(void *ctx);
 void dialects_on_upstream_report(void *ctx, uint32_t dialect);
+/* Returns true from the first sign of an upstream member until none is left. */
+bool dialects_follow_upstream(const struct server *server);
 /* Returns true if a member runs upstream etcd 3.7 or later, or if one that is down may. */
 bool dialects_may_have_3_7(const struct server *server);
 /* Returns true while new entries must wait, because their dialect is not stored yet or the leader may turn out to run 0.2. */

@@ -357,6 +357,13 @@ static void comparison_tick(struct server *server)
         comparison__set_disputed(server->standing->comparison, false);
         (void)standing_report(server, EVIDENCE_LIKE_MAJORITY, NULL);
     }
+    /* Without peers, no check ever gives it a digest, and each start would discard the lease checkpoints as stale. A
+     * primary has cleared those that were. */
+    const struct machine *machine = server->machine;
+    if (!backend_digest(machine->backend).is_known && machine_is_alone(machine) &&
+        lessor_is_primary(machine->lessor)) {
+        digests_shift(server->standing->digests, server->standing->comparison->incarnation);
+    }
 }
 
 static void comparison_load(struct server *server)

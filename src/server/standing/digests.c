@@ -144,9 +144,13 @@ void digests_applied(struct server *server)
 void digests_rebase(struct digests *digests, uint64_t digest)
 {
     ASSERT(digests->result.status == STATE_HASH_DONE);
-    uint64_t offset = digest - digests->result.digest;
+    digests_shift(digests, digest - digests->result.digest);
+}
+
+void digests_shift(struct digests *digests, uint64_t offset)
+{
     backend_correct_digest(digests->server->machine->backend, offset);
-    digests->result.digest = digest;
+    digests->result.digest += offset;
     for (size_t i = 0; i < RECENT; i++) {
         digests->recent[i].digest += offset;
     }

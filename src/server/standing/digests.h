@@ -39,6 +39,8 @@ const struct state_hash *digests_state_hash(const struct digests *digests);
 /* Shifts all digests so that the one at the entry of the state hash, which must be DONE, is `digest`. The digest
  * counts as known from then on. */
 void digests_rebase(struct digests *digests, uint64_t digest);
+/* Shifts all digests by `offset`, with the same effect. */
+void digests_shift(struct digests *digests, uint64_t offset);
 /* Forgets all digests and the state hash, because the database has been replaced. */
 void digests_forget(struct digests *digests);
 

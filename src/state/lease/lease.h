@@ -183,6 +183,8 @@ void lessor_stats(const struct lessor *lessor, struct lessor_stats *out);
 uint64_t lessor_ending(const struct lessor *lessor);
 /* The expiring leases plus their keys: what counts against the window of lessor_expire(). */
 uint64_t lessor_ending_work(const struct lessor *lessor);
+/* The number of leases that a checkpoint gives less than their TTL. */
+uint64_t lessor_checkpointed(const struct lessor *lessor);
 /* Grows with every revoke, checkpoint, promotion and demotion: with whatever lessor_renew() may
  * have made somebody wait for. */
 uint64_t lessor_changes(const struct lessor *lessor);

@@ -80,6 +80,7 @@ struct lessor {
     struct due_heap due[DUE_KINDS];
     uint64_t key_bytes;
     uint64_t changes;
+    uint64_t checkpointed;             /* leases whose `left` is above 0 */
     uint64_t ending_keys;              /* of the leases named by lessor_expire() */
     uint64_t changed_by[CHANGE_SLOTS]; /* the last entry that changed a lease's keys, by lease ID */
     struct lessor_stats stats;

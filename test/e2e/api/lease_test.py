@@ -478,7 +478,10 @@ def a_single_member_checkpoints_a_lease_and_upstream_never_shortens_it():
     equal(there.time(5)[0] in range(690, 703), True, f"ours after a restart: {there.time(5)}")
     there = hand_over(one, which("etcd"))
     equal(there.time(5)[0] > 990, True, f"Go after ours: {there.time(5)}")
-    there = hand_over(one, ETCD)
+    equal(KeepAlive(there).renew(5), 1000)
+    for _ in range(2):
+        there = hand_over(one, ETCD)
+        equal(there.time(5)[0] > 990, True, f"ours after a renewal by upstream: {there.time(5)}")
     stream = KeepAlive(there)
     equal(stream.renew(5), 1000)
     there = hand_over(one, which("etcd"))
