@@ -1,9 +1,11 @@
-/* Single stories of a member whose database is replaced. operator_test.c has the seeded ones. */
+/* Single stories of a member whose database is kept or replaced. operator_test.c has the seeded ones. */
 #include "cluster_fixture.h"
 #include "restore_fixture.h"
 
+#include "codec/proto/pb.h"
 #include "datadir/replaced_database.h"
 #include "state/mvcc/mvcc.h"
+#include "storage/bolt/bolt.h"
 
 #include "unit.h"
 
@@ -17,10 +19,10 @@ static const char *const resyncs[] = {"--on-inconsistency=resync", NULL};
 
 static void count_kept_file(const char *name, void *ctx)
 {
-    *(unsigned *)ctx += strncmp(name, "db.replaced-", 12) == 0 || strstr(name, ".snap.db") != NULL;
+    *(unsigned *)ctx += strncmp(name, "db.", 3) == 0 || strstr(name, ".snap.db") != NULL;
 }
 
-/* Received databases count too. */
+/* Received and unfinished databases count too. */
 static unsigned kept_files(struct cluster *cluster, unsigned at)
 {
     unsigned count = 0;
@@ -143,19 +145,20 @@ static const char *const short_log[] = {"--snapshot-count=5", "--snapshot-catchu
 
 static void assert_keeps_data_until_resync(struct cluster *c, unsigned at)
 {
+    unsigned copies = kept_files(c, at);
     for (unsigned starts = 0; starts < 2; starts++) {
         write_keys(c, 30);
         cluster_run(c, 5 * NS_PER_SEC);
         cluster_boot(c, at);
         cluster_run(c, 10 * NS_PER_SEC);
         assert_non_null(strstr(sim_host_fatal(c->members[at].host), resyncs[0]));
-        assert_int_equal(kept_files(c, at), 0);
+        assert_int_equal(kept_files(c, at), copies);
     }
     sim_member_flag(&c->members[at], "%s", resyncs[0]);
     cluster_boot(c, at);
     cluster_run(c, 10 * NS_PER_SEC);
     assert_true(serves_reads(c, at));
-    assert_int_equal(kept_files(c, at), 1);
+    assert_int_equal(kept_files(c, at), copies + 1);
 }
 
 TEST(resync, by_default_not_even_a_raft_snapshot_replaces_outvoted_or_disputed_data)
@@ -305,4 +308,194 @@ TEST(resync, an_ordinary_snapshot_keeps_no_database)
         assert_int_equal(kept_files(&c, at), 0);
         cluster_close(&c);
     }
+}
+
+/* ---- the copy of outvoted data --------------------------------------------------------------- */
+
+#define LONG_LOG "--snapshot-catchup-entries=5000"
+
+struct search {
+    struct disk *disk;
+    const char *key;
+    unsigned files;
+};
+
+static void search_kept_file(const char *name, void *ctx)
+{
+    struct search *search = ctx;
+    const struct bolt_options options = {.read_only = true};
+    struct bolt *db = NULL;
+    struct bolt_bucket *bucket = NULL;
+    struct bolt_cursor cursor;
+    struct bolt_item item;
+    struct mvcc_row row;
+    char path[128];
+    bool exists = false;
+    if (strncmp(name, "db.replaced-", 12) != 0) {
+        return;
+    }
+    snprintf(path, sizeof(path), SNAP_DIR "/%s", name);
+    assert_int_equal(bolt_open(search->disk, path, &options, &db, NULL), ERR_OK);
+    struct bolt_tx *tx = bolt_read_begin(db);
+    assert_int_equal(bolt_bucket(bolt_root(tx), SLICE("key"), &bucket), ERR_OK);
+    bolt_cursor_init(&cursor, bucket);
+    for (enum err err = bolt_cursor_first(&cursor, &item); err == ERR_OK;
+         err = bolt_cursor_next(&cursor, &item)) {
+        assert_int_equal(mvcc_row_parse(item.value, &row), ERR_OK);
+        exists = slice_eq_str(row.key, search->key) ? item.key.len == REVISION_LEN : exists;
+    }
+    bolt_read_end(&tx);
+    bolt_close(&db);
+    search->files += exists;
+}
+
+/* Returns in how many kept databases the key would exist, and not be deleted, after a power failure. */
+static unsigned kept_with(struct cluster *cluster, unsigned at, const char *key)
+{
+    struct search search = {.disk = sim_disk_clone(sim_host_disk(cluster->members[at].host)),
+                            .key = key};
+    sim_disk_crash(search.disk, SIM_CRASH_LOSE, 0);
+    assert_int_equal(disk_list(search.disk, SNAP_DIR, search_kept_file, &search, NULL), ERR_OK);
+    sim_disk_free(&search.disk);
+    return search.files;
+}
+
+static void delete_key(struct cluster *cluster, const char *key)
+{
+    struct tally tally = {0};
+    Etcdserverpb__DeleteRangeRequest request = ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
+    request.key = pb_binary(slice_str(key));
+    cluster_submit(cluster, cluster->leader, REQUEST_DELETE_RANGE, &request.base, &tally);
+    cluster_wait_ok(cluster, &tally);
+}
+
+static void delete_and_compact(struct cluster *cluster, const char *key)
+{
+    struct tally tally = {0};
+    delete_key(cluster, key);
+    write_keys(cluster, 10); /* The compaction then covers the revisions of every member. */
+    cluster_compact(cluster, cluster->leader, &tally);
+    cluster_wait_ok(cluster, &tally);
+    cluster_run(cluster, 2 * NS_PER_SEC);
+}
+
+static void restart(struct cluster *cluster, unsigned at)
+{
+    sim_kill(cluster->members[at].host, SIM_DEATH_KILL);
+    cluster_boot(cluster, at);
+    cluster_run(cluster, 5 * NS_PER_SEC);
+}
+
+TEST(resync, an_outvoted_member_copies_its_data_once_and_keeps_voting)
+{
+    struct cluster c;
+    cluster_open(&c, 1, 3, NULL);
+    unsigned at = c.followers[0];
+    make_inconsistent(&c, at);
+    delete_and_compact(&c, "stray");
+    restart(&c, at);
+    sim_kill(c.members[c.followers[1]].host, SIM_DEATH_KILL);
+    delete_and_compact(&c, "stray");
+    assert_int_equal(cluster_server(&c, at)->machine->applied,
+                     cluster_server(&c, c.leader)->machine->applied);
+    assert_int_equal(kept_files(&c, at), 1);
+    assert_int_equal(kept_with(&c, at, "stray"), 1);
+    assert_int_equal(kept_files(&c, c.leader), 0);
+    cluster_close(&c);
+}
+
+TEST(resync, the_copy_precedes_what_the_majority_did_before_the_member_returned)
+{
+    static const char *const actions[] = {"fence", "report", "resync"};
+    for (unsigned i = 0; i < 4 * ARRAY_LEN(actions); i++) {
+        struct cluster c;
+        bool is_restored = i % 2 == 0;
+        open_with_early_starters(&c, is_restored, LONG_LOG);
+        write_keys(&c, 10);
+        if (i % 4 < 2) {
+            delete_and_compact(&c, "precious");
+        } else {
+            delete_key(&c, "precious");
+        }
+        sim_member_flag(&c.members[0], "--on-inconsistency=%s", actions[i / 4]);
+        cluster_boot(&c, 0);
+        cluster_run(&c, 5 * NS_PER_SEC);
+        delete_and_compact(&c, "precious");
+        assert_int_equal(kept_with(&c, 0, "precious"), 1);
+        cluster_close(&c);
+    }
+}
+
+TEST(resync, without_space_for_the_copy_a_member_exits_before_it_loses_data)
+{
+    for (unsigned is_outvoted = 0; is_outvoted < 2; is_outvoted++) {
+        struct cluster c;
+        open_with_early_starters(&c, true, LONG_LOG);
+        struct disk *disk = sim_host_disk(c.members[0].host);
+        write_keys(&c, 10);
+        if (!is_outvoted) {
+            struct tally writes = {0};
+            cluster_compact(&c, c.leader, &writes);
+            cluster_wait_ok(&c, &writes);
+        }
+        for (unsigned starts = 0; starts < 2; starts++) {
+            sim_disk_fail(disk, SIM_OP_WRITE, "db.tmp", 1, UINT64_MAX, ERR_NOSPACE);
+            cluster_boot(&c, 0);
+            cluster_run(&c, 5 * NS_PER_SEC);
+            assert_false(sim_is_up(c.members[0].host));
+            assert_non_null(strstr(sim_host_fatal(c.members[0].host), "cannot keep a copy"));
+            assert_int_equal(kept_files(&c, 0), 0);
+            delete_and_compact(&c, "precious");
+        }
+        sim_disk_heal(disk);
+        cluster_boot(&c, 0);
+        cluster_run(&c, 5 * NS_PER_SEC);
+        assert_int_equal(kept_with(&c, 0, "precious"), 1);
+        cluster_close(&c);
+    }
+}
+
+TEST(resync, a_forced_start_copies_the_data_before_it_replays_a_foreign_compaction)
+{
+    struct cluster c;
+    open_with_early_starters(&c, true, LONG_LOG);
+    struct disk *disk = sim_host_disk(c.members[0].host);
+    delete_and_compact(&c, "other");
+    sim_disk_fail(disk, SIM_OP_WRITE, "db.tmp", 1, UINT64_MAX, ERR_NOSPACE);
+    cluster_boot(&c, 0);
+    cluster_run(&c, 5 * NS_PER_SEC);
+    assert_false(sim_is_up(c.members[0].host));
+    sim_disk_heal(disk);
+    sim_kill(c.members[1].host, SIM_DEATH_KILL);
+    sim_kill(c.members[2].host, SIM_DEATH_KILL);
+    sim_member_flag(&c.members[0], "--force-new-cluster");
+    cluster_boot(&c, 0);
+    cluster_run(&c, 5 * NS_PER_SEC);
+    assert_true(serves_reads(&c, 0));
+    assert_int_equal(kept_with(&c, 0, "precious"), 1);
+    cluster_close(&c);
+}
+
+TEST(resync, an_ordinary_restore_keeps_no_copy)
+{
+    struct cluster c;
+    open_with_early_starters(&c, true, LONG_LOG);
+    struct disk *image = restore_take_image(c.members[0].host);
+    sim_kill(c.members[1].host, SIM_DEATH_KILL);
+    sim_kill(c.members[2].host, SIM_DEATH_KILL);
+    for (unsigned i = 0; i < 3; i++) {
+        restore_from_image(c.members[i].host, image, THREE_MEMBERS, "another", NULL);
+    }
+    sim_disk_free(&image);
+    cluster_boot(&c, 1);
+    cluster_boot(&c, 2);
+    cluster_wait_leader(&c);
+    delete_and_compact(&c, "precious");
+    cluster_boot(&c, 0);
+    cluster_run(&c, 5 * NS_PER_SEC);
+    for (unsigned i = 0; i < 3; i++) {
+        assert_true(serves_reads(&c, i));
+        assert_int_equal(kept_files(&c, i), 0);
+    }
+    cluster_close(&c);
 }

@@ -68,7 +68,7 @@ GROWTH_CASE(consistency_checks, .prepare = fill_state, .run = check_consistency,
                        &upstream_check_duty})
 
 /* A follower gets a key that no entry has written. */
-static void repair_follower(struct growth *g)
+static void corrupt_follower(struct growth *g)
 {
     unsigned follower = g->cluster.followers[0];
     struct mvcc *store = cluster_server(&g->cluster, follower)->machine->mvcc;
@@ -79,10 +79,23 @@ static void repair_follower(struct growth *g)
     sim_leave(g->cluster.members[follower].host);
     growth_call(g, "Put key=a");
     cluster_run(&g->cluster, 6 * NS_PER_SEC);
+}
+
+static void repair_follower(struct growth *g)
+{
+    corrupt_follower(g);
     assert_int_equal(g->cluster.snapshots, 1);
 }
 GROWTH_CASE(resynchronization, .prepare = fill_state, .run = repair_follower, .n = 200,
             .members = 3, .flags = {"--on-inconsistency=resync"}, .duties = {&resync_duty})
+
+static void fence_follower(struct growth *g)
+{
+    corrupt_follower(g);
+    assert_true(standing_has_kept_data(cluster_server(&g->cluster, g->cluster.followers[0])));
+}
+GROWTH_CASE(safety_copy, .prepare = fill_state, .run = fence_follower, .n = 200, .members = 3,
+            .duties = {&safety_copy_duty})
 
 /* These tasks handle members, not data. */
 static void stay_idle(struct growth *g)

@@ -137,6 +137,16 @@ FALLIBLE replaced_database_check_room(struct disk *disk, const struct config *co
     return ERR_OK;
 }
 
+static char *unused_path(struct disk *disk, const struct config *config, int64_t unix_time)
+{
+    char *path = NULL;
+    do {
+        mem_free(path);
+        path = mem_printf("%s/" NAME_PREFIX "%" PRId64, config_snap_dir(config), unix_time++);
+    } while (disk_exists(disk, path));
+    return path;
+}
+
 FALLIBLE replaced_database_keep(struct disk *disk, const struct config *config, int64_t unix_time,
                                 char **path_out, struct errbuf *why)
 {
@@ -144,10 +154,7 @@ FALLIBLE replaced_database_keep(struct disk *disk, const struct config *config, 
     enum err err = ERR_OK;
     TRY(find_room(disk, config, &path, why));
     if (path == NULL) {
-        do {
-            mem_free(path);
-            path = mem_printf("%s/" NAME_PREFIX "%" PRId64, config_snap_dir(config), unix_time++);
-        } while (disk_exists(disk, path));
+        path = unused_path(disk, config, unix_time);
         err = disk_link(disk, config_backend_path(config), path, why);
     }
     if (err == ERR_OK) {
@@ -159,4 +166,68 @@ FALLIBLE replaced_database_keep(struct disk *disk, const struct config *config, 
     }
     *path_out = path;
     return ERR_OK;
+}
+
+/* ---- the unconfirmed copy -------------------------------------------------------------------- */
+
+static char *unconfirmed_path(const struct config *config)
+{
+    return mem_printf("%s/db.unconfirmed", config_snap_dir(config));
+}
+
+bool unconfirmed_database_exists(struct disk *disk, const struct config *config)
+{
+    char *path = unconfirmed_path(config);
+    bool exists = disk_exists(disk, path);
+    mem_free(path);
+    return exists;
+}
+
+FALLIBLE unconfirmed_database_write(struct disk *disk, const struct config *config,
+                                    struct bolt_tx *tx, struct errbuf *why)
+{
+    TRY(replaced_database_check_room(disk, config, why));
+    char *temporary = mem_printf("%s/db.tmp.copy", config_snap_dir(config));
+    char *path = unconfirmed_path(config);
+    enum err err = bolt_tx_write_file(tx, temporary, why);
+    if (err == ERR_OK) {
+        err = disk_rename(disk, temporary, path, why);
+    }
+    if (err == ERR_OK) {
+        err = disk_sync_dir(disk, config_snap_dir(config), why);
+    }
+    if (err != ERR_OK) {
+        (void)!disk_unlink(disk, temporary, NULL);
+        (void)!disk_unlink(disk, path, NULL);
+    }
+    mem_free(path);
+    mem_free(temporary);
+    return err;
+}
+
+FALLIBLE unconfirmed_database_keep(struct disk *disk, const struct config *config,
+                                   int64_t unix_time, char **path_out, struct errbuf *why)
+{
+    char *source = unconfirmed_path(config);
+    char *target = unused_path(disk, config, unix_time);
+    enum err err = disk_rename(disk, source, target, why);
+    mem_free(source);
+    if (err == ERR_OK) {
+        err = disk_sync_dir(disk, config_snap_dir(config), why);
+    }
+    if (err != ERR_OK) {
+        mem_free(target);
+        return err;
+    }
+    *path_out = target;
+    return ERR_OK;
+}
+
+FALLIBLE unconfirmed_database_delete(struct disk *disk, const struct config *config,
+                                     struct errbuf *why)
+{
+    char *path = unconfirmed_path(config);
+    enum err err = disk_unlink(disk, path, why);
+    mem_free(path);
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
 }

@@ -4,6 +4,9 @@
  * crash at any point leaves the member's database in place. A copy may be the last one of acknowledged writes, so
  * none is ever deleted: at the limit, the replacement is refused instead.
  *
+ * A member that continues to use its database writes a real copy instead. That is member/snap/db.unconfirmed until the
+ * member knows whether to keep it.
+ *
  * Threads: any; the functions block and hold no state. */
 #ifndef DATADIR_REPLACED_DATABASE_H
 #define DATADIR_REPLACED_DATABASE_H
@@ -32,5 +35,15 @@ FALLIBLE replaced_database_check_room(struct disk *disk, const struct config *co
 /* Gives the current database its second name, durably. The caller frees *path_out. The errors are those above. */
 FALLIBLE replaced_database_keep(struct disk *disk, const struct config *config, int64_t unix_time,
                                 char **path_out, struct errbuf *why);
+
+bool unconfirmed_database_exists(struct disk *disk, const struct config *config);
+/* Writes the state of `tx`, durably. The errors are those above, and leave no file. */
+FALLIBLE unconfirmed_database_write(struct disk *disk, const struct config *config,
+                                    struct bolt_tx *tx, struct errbuf *why);
+/* Renames it to a replaced database, durably. The caller frees *path_out. */
+FALLIBLE unconfirmed_database_keep(struct disk *disk, const struct config *config,
+                                   int64_t unix_time, char **path_out, struct errbuf *why);
+FALLIBLE unconfirmed_database_delete(struct disk *disk, const struct config *config,
+                                     struct errbuf *why);
 
 #endif

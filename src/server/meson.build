@@ -35,6 +35,7 @@ server_lib = static_library('server', files(
   'background/resync.c',
   'background/root_user.c',
   'background/roster.c',
+  'background/safety_copy.c',
   'background/server_deliver.c',
   'background/snapshots.c',
   'background/space.c',

@@ -137,7 +137,7 @@ void rule_inconsistent(struct evaluation *e)
             disputing = text_list(e, disputing, member->name);
         } else if (error != NULL || member_metric(member, "etcdc_server_data_inconsistent") == 1) {
             rule_report(e, SEVERITY_CRITICAL, member, "the data differs from the majority's",
-                        "the member keeps its database, and applies new writes to it",
+                        "the member keeps a copy of its data, and applies new writes",
                         "journalctl -u etcd -g 'inconsistency|resynchronize'");
         } else if (e->now->count > 1 && member_is_running(member) && !member_is_etcdc(member)) {
             rule_skip(e, member, "upstream etcd compares no hashes by default");

@@ -34,12 +34,15 @@ bool backpressure_pauses_apply(const struct server *server)
 }
 
 /* While the member waits for a database, or for the leader's release, or copies the document of a snapshot,
- * only the entry in progress continues. */
+ * or keeps its own data, only the entry in progress continues. */
 static bool may_apply(const struct server *server)
 {
+    const struct server_backlog *backlog = &server->backlog;
     return server->machine->entry.is_on ||
            (!resync_pauses_apply(server) && !machine_is_copying(server->machine) &&
-            !dialects_pause_apply(server));
+            !dialects_pause_apply(server) &&
+            (backlog->count == 0 ||
+             !safety_copy_delays(server, &backlog->entries[backlog->first])));
 }
 
 bool backpressure_allows_entry(const struct server *server)

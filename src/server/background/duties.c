@@ -15,16 +15,17 @@
  * Elsewhere the order is of no consequence, but it is a fixed one: entries that several duties
  * propose go into the log in this order, and the same seed gives the same run. */
 static const struct duty *const duties[] = {
-    &standing_duty,   &takeover_duty,       &resync_duty,       &digests_duty,
-    &comparison_duty, &peers_duty,          &history_duty,      &election_duty,
-    &publish_duty,    &lease_duty,          &versions_duty,     &compact_hash_duty,
-    &compactor_duty,  &checker_duty,        &transfer_duty,     &leaving_duty,
-    &space_duty,      &snapshot_duty,       &v2_duty,           &v2_stats_duty,
-    &timekeeper_duty, &links_duty,          &roster_duty,       &backpressure_duty,
-    &preload_duty,    &priority_duty,       &replicas_duty,     &guard_duty,
-    &survey_duty,     &divergence_duty,     &forks_duty,        &health_metrics_duty,
-    &dialects_duty,   &upstream_check_duty, &progress_duty,     &electorate_duty,
-    &refusals_duty,   &root_user_duty,      &space_quorum_duty, &verdict_duty,
+    &standing_duty,    &takeover_duty,       &resync_duty,       &digests_duty,
+    &comparison_duty,  &peers_duty,          &history_duty,      &election_duty,
+    &publish_duty,     &lease_duty,          &versions_duty,     &compact_hash_duty,
+    &compactor_duty,   &checker_duty,        &transfer_duty,     &leaving_duty,
+    &space_duty,       &snapshot_duty,       &v2_duty,           &v2_stats_duty,
+    &timekeeper_duty,  &links_duty,          &roster_duty,       &backpressure_duty,
+    &preload_duty,     &priority_duty,       &replicas_duty,     &guard_duty,
+    &survey_duty,      &divergence_duty,     &forks_duty,        &health_metrics_duty,
+    &dialects_duty,    &upstream_check_duty, &progress_duty,     &electorate_duty,
+    &refusals_duty,    &root_user_duty,      &space_quorum_duty, &verdict_duty,
+    &safety_copy_duty,
 };
 
 #define DO_ALL(server, what)                                                                       \

@@ -27,6 +27,7 @@ struct duties {
     struct resync *resync;
     struct root_user *root_user;
     struct roster *roster;
+    struct safety_copy *safety_copy;
     struct snapshotter *snapshotter;
     uint64_t log_bytes_max; /* tests lower it */
     struct space *space;
@@ -66,6 +67,7 @@ extern const struct duty replicas_duty;       /* replicas.c */
 extern const struct duty resync_duty;         /* resync.c */
 extern const struct duty root_user_duty;      /* root_user.c */
 extern const struct duty roster_duty;         /* roster.c */
+extern const struct duty safety_copy_duty;    /* safety_copy.c */
 extern const struct duty snapshot_duty;       /* snapshots.c */
 extern const struct duty space_duty;          /* space.c */
 extern const struct duty space_quorum_duty;   /* space_quorum.c */

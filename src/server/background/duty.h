@@ -174,6 +174,13 @@ void upstream_check_on_refusal(struct server *server, enum request_kind kind, en
 /* Returns an upstream member whose keys are known to differ from this member's, or RAFT_NONE. */
 raft_id upstream_check_differing(const struct server *server);
 
+/* ---- keeping data that differs from the others': safety_copy.c -------------------------------- */
+
+/* Returns true while this entry, which is the next one, may not be applied. The end of that kicks the server. */
+bool safety_copy_delays(const struct server *server, const struct raft_entry *entry);
+/* Call it when another member's database has replaced this one's. */
+void safety_copy_on_install(struct server *server);
+
 /* ---- slowing down for the database: backpressure.c ------------------------------------------- */
 
 /* True while no further entry may be begun. An event of the loop ends that: no kick is needed. */

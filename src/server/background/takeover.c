@@ -58,7 +58,8 @@ void takeover_begin(struct takeover *takeover, struct server *server,
         .own_backend = server->machine->backend,
         .own = backend_snapshot_begin(server->machine->backend),
         .is_doubted = comparison_has_doubt(server) || forks_has_crossed(server),
-        .needs_proof = forks_data_origin(server) != ORIGIN_CLUSTER,
+        .needs_proof =
+            forks_data_origin(server) != ORIGIN_CLUSTER || comparison_doubt(server) != DOUBT_NONE,
         .is_protected = (forks_data_origin(server) == ORIGIN_RESTORE ||
                          standing_state(server).data == DATA_UNVERIFIED) &&
                         server->config->inconsistency_action == CONFIG_INCONSISTENCY_FENCE,
@@ -174,6 +175,7 @@ FALLIBLE takeover_step(struct takeover *takeover, struct server *server)
         takeover_drop(takeover);
         backpressure_limit_commits(server);
         standing_on_install(server);
+        safety_copy_on_install(server);
         server__members_changed(server, true);
         compact_hashes_forget(server->duties->compact_hashes);
         checker_healed(server->duties->checker);

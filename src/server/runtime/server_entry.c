@@ -201,7 +201,7 @@ raft_index server__apply_entries(void *ctx, const struct raft_entry *entries, si
     size_t i = 0;
     ASSERT(count > 0);
     while (i < count && server->backlog.count == 0 && server->left.apply > 0 &&
-           backpressure_allows_entry(server)) {
+           backpressure_allows_entry(server) && !safety_copy_delays(server, &entries[i])) {
         if (server__prefetch_entries(server, entries + i, count - i) ||
             !apply_entry(server, &entries[i])) {
             break;

@@ -92,6 +92,7 @@ void comparison_on_install(struct server *server)
     struct comparison *comparison = server->standing->comparison;
     struct comparison_follower *follower = &comparison->follower;
     digests_forget(server->standing->digests);
+    comparison->is_unvouched = false;
     follower->relation = RELATION_PENDING;
     follower->has_sample = follower->takes_part = follower->is_in_majority = false;
     comparison->wants_check = server->standing->is_copy;
@@ -101,6 +102,25 @@ bool comparison_has_doubt(const struct server *server)
 {
     const struct comparison *comparison = server->standing->comparison;
     return comparison_error(server) != NULL || comparison->follower.relation == RELATION_DIFFERENT;
+}
+
+enum data_doubt comparison_doubt(const struct server *server)
+{
+    const struct comparison *comparison = server->standing->comparison;
+    enum data_verdict verdict = server->standing->state.data;
+    if (verdict == DATA_OUTVOTED || verdict == DATA_DISSENTING) {
+        return DOUBT_DIFFERENT;
+    }
+    if (!comparison->is_unvouched ||
+        standing__is_upstream(server, raft_leader(node_raft(server->node)))) {
+        return DOUBT_NONE;
+    }
+    if (comparison->is_disputed) {
+        return DOUBT_DISPUTED;
+    }
+    const struct comparison_follower *follower = &comparison->follower;
+    bool is_covered = follower->takes_part && server->machine->applied >= follower->check_index;
+    return server->is_leader || is_covered ? DOUBT_CHECKING : DOUBT_UNCHECKED;
 }
 
 /* ---- digests --------------------------------------------------------------------------------- */
@@ -156,6 +176,7 @@ static void compare_sample(struct comparison *comparison)
     if (digests_at(digests, follower->sample_index, &own)) {
         bool is_same = own == follower->sample_digest;
         set_relation(comparison, is_same ? RELATION_SAME : RELATION_DIFFERENT);
+        comparison->is_unvouched &= !is_same;
         follower->is_verified |= is_same && follower->sample_index >= follower->session_commit;
         if (!is_same && PLANTED(digest_decides)) {
             (void)standing_report(comparison->server, EVIDENCE_UNLIKE_MAJORITY, NULL);
@@ -219,6 +240,7 @@ static void join_check(struct comparison *comparison, const struct notice *notic
     struct server *server = comparison->server;
     struct comparison_follower *follower = &comparison->follower;
     follower->check_id = notice->check_id;
+    follower->check_index = notice->check_index;
     follower->has_rebased = false;
     /* A member that still waits for a judgement needs the new check, because the old one is gone. */
     bool is_unsettled = server->standing->state.data != DATA_SOUND ||
@@ -243,6 +265,7 @@ static void judge(struct comparison *comparison, const struct notice *notice, ui
         follower->has_rebased = true;
         follower->relation = RELATION_PENDING;
     }
+    comparison->is_unvouched &= !is_like_leader && notice->verdict == 0;
     if (notice->verdict != 0) {
         follower->is_in_majority = own == notice->verdict && !comparison->wants_check;
         comparison->has_offer = own != notice->verdict && notice->hash == notice->verdict;
@@ -269,6 +292,10 @@ static void on_notice(struct comparison *comparison, raft_id leader, const struc
     follower->incarnation = notice->incarnation;
     follower->has_heartbeat = (notice->flags & NOTICE_PRESENT) != 0;
     if (!follower->has_heartbeat) {
+        /* This leader compares nothing. An etcd.c leader takes a migrated member for upstream only briefly. */
+        comparison->is_unvouched &=
+            !standing__is_upstream(server, leader) &&
+            loop_now(server->loop) - follower->session_began < server__election_ns(server);
         follower->is_verified = true;
         return;
     }
@@ -351,10 +378,15 @@ void comparison_read(struct server *server, const struct raft_message *message,
 /* The only voter is the majority, and may have nobody to exchange heartbeats with. */
 static void comparison_tick(struct server *server)
 {
+    struct comparison *comparison = server->standing->comparison;
     const struct raft_conf_state *configuration = &server->machine->conf_state;
+    if (server->is_leader && comparison->is_unvouched) {
+        comparison->is_unvouched = comparison__expects_verdict(comparison);
+    }
     if (server->is_leader && configuration->voters.count == 1 &&
         raft_id_set_has(&configuration->voters, server->machine->member_id)) {
-        comparison__set_disputed(server->standing->comparison, false);
+        comparison__set_disputed(comparison, false);
+        comparison->is_unvouched = false;
         (void)standing_report(server, EVIDENCE_LIKE_MAJORITY, NULL);
     }
     /* Without peers, no check ever gives it a digest, and each start would discard the lease checkpoints as stale. A
@@ -362,7 +394,7 @@ static void comparison_tick(struct server *server)
     const struct machine *machine = server->machine;
     if (!backend_digest(machine->backend).is_known && machine_is_alone(machine) &&
         lessor_is_primary(machine->lessor)) {
-        digests_shift(server->standing->digests, server->standing->comparison->incarnation);
+        digests_shift(server->standing->digests, comparison->incarnation);
     }
 }
 
@@ -381,10 +413,20 @@ static void comparison_load(struct server *server)
     server->standing->comparison = comparison;
 }
 
+static void comparison_start(struct server *server)
+{
+    const struct backend *backend = server->machine->backend;
+    server->standing->comparison->is_unvouched =
+        !backend_digest(backend).is_known || server->standing->state.data == DATA_UNVERIFIED ||
+        (backend_has_revisions(backend) && forks_data_origin(server) != ORIGIN_CLUSTER);
+}
+
 static void comparison_free(struct server *server)
 {
     mem_free(server->standing->comparison);
 }
 
-const struct duty comparison_duty = {
-    .load = comparison_load, .tick = comparison_tick, .free = comparison_free};
+const struct duty comparison_duty = {.load = comparison_load,
+                                     .start = comparison_start,
+                                     .tick = comparison_tick,
+                                     .free = comparison_free};

@@ -36,7 +36,7 @@ static void refresh(struct comparison *comparison)
     struct comparison_leader *leader = &comparison->leader;
     raft_term term = raft_current_term(node_raft(server->node));
     if (leader->term != term) {
-        *leader = (struct comparison_leader){.term = term};
+        *leader = (struct comparison_leader){.term = term, .began = loop_now(server->loop)};
         comparison->wants_check |=
             comparison->is_disputed || comparison__needs_verdict(comparison->server);
     }
@@ -95,6 +95,7 @@ static void judge_self(struct comparison *comparison)
         return;
     }
     leader->is_confirmed = own->hash == leader->verdict;
+    comparison->is_unvouched = false;
     (void)standing_report(comparison->server,
                           leader->is_confirmed ? EVIDENCE_LIKE_MAJORITY : EVIDENCE_UNLIKE_MAJORITY,
                           NULL);
@@ -176,6 +177,15 @@ static void advance(struct comparison *comparison)
     if (survey.is_wanted && !survey.is_running && loop_now(comparison->server->loop) >= due) {
         begin_check(comparison);
     }
+}
+
+bool comparison__expects_verdict(struct comparison *comparison)
+{
+    const struct server *server = comparison->server;
+    refresh(comparison);
+    struct check_survey survey = survey_members(comparison);
+    return comparison->is_disputed || survey.is_running || survey.has_difference ||
+           loop_now(server->loop) - comparison->leader.began < 2 * server__election_ns(server);
 }
 
 struct notice comparison__notice(struct comparison *comparison)

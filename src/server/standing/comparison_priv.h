@@ -13,6 +13,7 @@ struct examinee {
 
 struct comparison_leader {
     raft_term term;
+    mono_ns began;
     uint64_t check_id;
     raft_index check_index;
     uint64_t verdict;
@@ -32,6 +33,7 @@ struct comparison_follower {
     raft_index sample_index;
     uint64_t sample_digest;
     uint64_t check_id;
+    raft_index check_index;
     bool takes_part; /* The state hash belongs to that check. */
     bool has_rebased;
     bool is_in_majority;
@@ -49,6 +51,7 @@ struct comparison {
     struct server *server;
     uint64_t incarnation;
     bool is_disputed;
+    bool is_unvouched; /* Neither a history of terms nor a comparison vouches for the data. */
     bool upstream_differs;
     bool wants_check;
     bool has_offer; /* See comparison_take_offer() and comparison_set_resyncing(). */
@@ -70,6 +73,8 @@ static inline bool comparison__needs_verdict(const struct server *server)
 void comparison__set_disputed(struct comparison *comparison, bool is_disputed);
 
 /* comparison_leader.c; only the leader calls these. */
+/* Returns false if the members have had time to ask for a check, and none is in one or has other data. */
+bool comparison__expects_verdict(struct comparison *comparison);
 struct notice comparison__notice(struct comparison *comparison);
 void comparison__on_report(struct comparison *comparison, member_id from,
                            const struct report *report);

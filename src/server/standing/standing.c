@@ -44,7 +44,7 @@ void server_on_service(struct server *server, void (*notify)(void *ctx, bool is_
 /* The corrupt file of an unverified member stays, and has the same effect at the next start. */
 static void store_verdict(const struct standing *standing, bool may_block)
 {
-    const uint8_t bytes[] = {(uint8_t)standing->state.data, standing->is_copy};
+    const uint8_t bytes[] = {(uint8_t)standing->state.data, standing->is_copy, standing->is_kept};
     if (standing->state.data != DATA_UNVERIFIED && !PLANTED(fence_not_stored)) {
         (may_block ? state_file_store_now : state_file_store)(standing->file,
                                                               slice_of(bytes, sizeof(bytes)));
@@ -68,8 +68,8 @@ static void log_verdict(const struct server *server)
     if (verdict == DATA_OUTVOTED &&
         server->config->inconsistency_action != CONFIG_INCONSISTENCY_RESYNC) {
         remedy = log_str("remedy", "if the majority has the right data, restart this member with "
-                                   "--on-inconsistency=resync; otherwise rebuild the cluster from "
-                                   "this member with `etcdutl force-new-cluster`");
+                                   "--on-inconsistency=resync; otherwise restore the cluster from "
+                                   "this member's copy of its data, member/snap/db.replaced-*");
     } else if (verdict == DATA_DISSENTING) {
         remedy =
             log_str("remedy", "start all voters; if still no majority agrees, rebuild the cluster "
@@ -87,6 +87,20 @@ void standing_on_copy(struct server *server)
         server->standing->is_copy = true;
         store_verdict(server->standing, true);
     }
+}
+
+/* A crash that loses this record costs a second copy. */
+void standing_on_kept_data(struct server *server)
+{
+    if (comparison_doubt(server) == DOUBT_DIFFERENT) {
+        server->standing->is_kept = true;
+        store_verdict(server->standing, false);
+    }
+}
+
+bool standing_has_kept_data(const struct server *server)
+{
+    return server->standing->is_kept;
 }
 
 void standing_on_install(struct server *server)
@@ -182,6 +196,7 @@ bool standing_report(struct server *server, enum evidence evidence, const char *
     unsigned lost = enter(server, to);
     if (to.data != from.data || confirms_copy) {
         standing->is_copy = standing->is_copy && !confirms_copy;
+        standing->is_kept = standing->is_kept && to.data != DATA_SOUND;
         store_verdict(standing, was_fenced || server_is_fenced(server));
     }
     if (to.data != from.data) {
@@ -294,6 +309,7 @@ static void standing_load(struct server *server)
     if (stored.len >= 2 && stored.data[0] <= DATA_OUTVOTED) {
         state.data = (enum data_verdict)stored.data[0];
         standing->is_copy = stored.data[1] != 0;
+        standing->is_kept = stored.len >= 3 && stored.data[2] != 0;
     } else if (stored.len > 0 || state_file_was_unreadable(standing->file)) {
         state = member_state_next(state, EVIDENCE_VERDICT_LOST);
         standing->is_copy = true; /* It may be one. */

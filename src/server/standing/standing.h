@@ -87,6 +87,15 @@ void comparison_set_upstream_differs(struct server *server, bool differs);
 const char *comparison_error(const struct server *server);
 /* Returns true if this member's data is known or suspected to differ from the leader's. */
 bool comparison_has_doubt(const struct server *server);
+enum data_doubt {
+    DOUBT_NONE,
+    /* These three are for data that nothing vouches for, as after a restore or a migration. */
+    DOUBT_UNCHECKED, /* No check covers the applied entries yet. */
+    DOUBT_CHECKING,  /* One does, or this member leads. */
+    DOUBT_DISPUTED,
+    DOUBT_DIFFERENT, /* The data is outvoted, or dissents from the leader's. */
+};
+enum data_doubt comparison_doubt(const struct server *server);
 /* Returns true if this member has followed a leader of a conflicting history. */
 bool forks_has_crossed(const struct server *server);
 /* No history of terms vouches for restored or migrated data, until the member has applied an entry of a leader. */
@@ -103,6 +112,9 @@ bool comparison_take_offer(struct server *server);
 void comparison_set_resyncing(struct server *server, bool is_paused, bool wants_database);
 /* On a leader with the majority's data, returns each request for its database once; then RAFT_NONE. */
 member_id comparison_take_request(struct server *server);
+/* Records that a copy of the data is kept, until the data is consistent again. */
+void standing_on_kept_data(struct server *server);
+bool standing_has_kept_data(const struct server *server);
 /* Call it before a Raft snapshot installs data that may be the leader's alone. */
 void standing_on_copy(struct server *server);
 /* Call it when another member's database has replaced this one's. */

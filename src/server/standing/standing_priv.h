@@ -10,7 +10,8 @@ struct standing {
     struct member_state state;
     unsigned permissions;
     bool is_copy; /* The database is that of a leader whom no majority has confirmed since. */
-    struct state_file *file; /* It stores `state.data` and `is_copy`. */
+    bool is_kept; /* The data has been copied since it was last sound. */
+    struct state_file *file; /* It stores `state.data`, `is_copy` and `is_kept`. */
     struct metric *outvoted_metric;
     struct errbuf detail; /* of the evidence that ends the process */
     mono_ns exit_at;      /* 0: no exit is due. */

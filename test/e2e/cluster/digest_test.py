@@ -69,8 +69,9 @@ def a_follower_that_differs_keeps_its_data_until_it_is_told_to_resync_under_load
     same_state(cluster.members)
     equal(wrong.logged().count(HEALED), 1)
     cluster.stop()
-    [kept] = glob.glob(os.path.join(wrong.data_dir, "member/snap/db.replaced-*"))
+    kept, replaced = sorted(glob.glob(os.path.join(wrong.data_dir, "member/snap/db.replaced-*")))
     contains(wrong.logged(), kept)
+    contains(wrong.logged(), replaced)
     rescued = Server(name="default")
     subprocess.run([os.path.join(BUILD, "etcdutl"), "snapshot", "restore", kept, "--skip-hash-check", "--data-dir", rescued.data_dir],
                    check=True, capture_output=True)

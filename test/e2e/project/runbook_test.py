@@ -77,7 +77,7 @@ def a_member_with_different_data():
                    "m3 is fenced")
         site.type(section(RUNBOOKS + "replace-disk.md", "A member with different data"))
         check(site)
-        equal(count(m3, "default/member/snap/db.replaced-*"), 1)
+        equal(count(m3, "default/member/snap/db.replaced-*"), 2)  # as it was fenced, and as it was replaced
 
 
 @test
