@@ -317,7 +317,8 @@ TEST(resync, an_ordinary_snapshot_keeps_no_database)
 struct search {
     struct disk *disk;
     const char *key;
-    unsigned files;
+    unsigned current;    /* the files in which the key exists */
+    unsigned historical; /* those in which it exists at any revision */
 };
 
 static void search_kept_file(const char *name, void *ctx)
@@ -331,6 +332,7 @@ static void search_kept_file(const char *name, void *ctx)
     struct mvcc_row row;
     char path[128];
     bool exists = false;
+    bool has_existed = false;
     if (strncmp(name, "db.replaced-", 12) != 0) {
         return;
     }
@@ -343,21 +345,23 @@ static void search_kept_file(const char *name, void *ctx)
          err = bolt_cursor_next(&cursor, &item)) {
         assert_int_equal(mvcc_row_parse(item.value, &row), ERR_OK);
         exists = slice_eq_str(row.key, search->key) ? item.key.len == REVISION_LEN : exists;
+        has_existed |= exists;
     }
     bolt_read_end(&tx);
     bolt_close(&db);
-    search->files += exists;
+    search->current += exists;
+    search->historical += has_existed;
 }
 
-/* Returns in how many kept databases the key would exist, and not be deleted, after a power failure. */
-static unsigned kept_with(struct cluster *cluster, unsigned at, const char *key)
+/* Searches the databases that would be kept after a power failure. */
+static struct search search_kept(struct cluster *cluster, unsigned at, const char *key)
 {
     struct search search = {.disk = sim_disk_clone(sim_host_disk(cluster->members[at].host)),
                             .key = key};
     sim_disk_crash(search.disk, SIM_CRASH_LOSE, 0);
     assert_int_equal(disk_list(search.disk, SNAP_DIR, search_kept_file, &search, NULL), ERR_OK);
     sim_disk_free(&search.disk);
-    return search.files;
+    return search;
 }
 
 static void delete_key(struct cluster *cluster, const char *key)
@@ -399,7 +403,7 @@ TEST(resync, an_outvoted_member_copies_its_data_once_and_keeps_voting)
     assert_int_equal(cluster_server(&c, at)->machine->applied,
                      cluster_server(&c, c.leader)->machine->applied);
     assert_int_equal(kept_files(&c, at), 1);
-    assert_int_equal(kept_with(&c, at, "stray"), 1);
+    assert_int_equal(search_kept(&c, at, "stray").current, 1);
     assert_int_equal(kept_files(&c, c.leader), 0);
     cluster_close(&c);
 }
@@ -421,7 +425,7 @@ TEST(resync, the_copy_precedes_what_the_majority_did_before_the_member_returned)
         cluster_boot(&c, 0);
         cluster_run(&c, 5 * NS_PER_SEC);
         delete_and_compact(&c, "precious");
-        assert_int_equal(kept_with(&c, 0, "precious"), 1);
+        assert_int_equal(search_kept(&c, 0, "precious").current, 1);
         cluster_close(&c);
     }
 }
@@ -434,9 +438,7 @@ TEST(resync, without_space_for_the_copy_a_member_exits_before_it_loses_data)
         struct disk *disk = sim_host_disk(c.members[0].host);
         write_keys(&c, 10);
         if (!is_outvoted) {
-            struct tally writes = {0};
-            cluster_compact(&c, c.leader, &writes);
-            cluster_wait_ok(&c, &writes);
+            delete_and_compact(&c, "precious");
         }
         for (unsigned starts = 0; starts < 2; starts++) {
             sim_disk_fail(disk, SIM_OP_WRITE, "db.tmp", 1, UINT64_MAX, ERR_NOSPACE);
@@ -450,7 +452,7 @@ TEST(resync, without_space_for_the_copy_a_member_exits_before_it_loses_data)
         sim_disk_heal(disk);
         cluster_boot(&c, 0);
         cluster_run(&c, 5 * NS_PER_SEC);
-        assert_int_equal(kept_with(&c, 0, "precious"), 1);
+        assert_int_equal(search_kept(&c, 0, "precious").historical, 1);
         cluster_close(&c);
     }
 }
@@ -460,7 +462,7 @@ TEST(resync, a_forced_start_copies_the_data_before_it_replays_a_foreign_compacti
     struct cluster c;
     open_with_early_starters(&c, true, LONG_LOG);
     struct disk *disk = sim_host_disk(c.members[0].host);
-    delete_and_compact(&c, "other");
+    delete_and_compact(&c, "precious");
     sim_disk_fail(disk, SIM_OP_WRITE, "db.tmp", 1, UINT64_MAX, ERR_NOSPACE);
     cluster_boot(&c, 0);
     cluster_run(&c, 5 * NS_PER_SEC);
@@ -472,7 +474,7 @@ TEST(resync, a_forced_start_copies_the_data_before_it_replays_a_foreign_compacti
     cluster_boot(&c, 0);
     cluster_run(&c, 5 * NS_PER_SEC);
     assert_true(serves_reads(&c, 0));
-    assert_int_equal(kept_with(&c, 0, "precious"), 1);
+    assert_int_equal(search_kept(&c, 0, "precious").historical, 1);
     cluster_close(&c);
 }
 
