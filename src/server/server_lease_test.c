@@ -286,6 +286,29 @@ TEST(server_lease, checkpoints_do_not_outlast_a_period_on_upstream_or_a_restore)
     teardown(&w);
 }
 
+/* Unless it writes a key, etcd 3.4 adds its term to the WAL and leaves the database as it was. */
+TEST(server_lease, checkpoints_do_not_outlast_a_term_that_the_database_lacks)
+{
+    struct world w;
+    struct buf database = {0};
+    setup(&w);
+    struct disk *disk = w.disk;
+    grant(&w, 7, 1000);
+    run_for(&w, 310 * NS_PER_SEC);
+    world_close(&w);
+    assert_int_equal(disk_read_file(disk, config_backend_path(config), SIZE_MAX, &database, NULL),
+                     ERR_OK);
+    world_open(&w, config, disk);
+    assert_int_equal(remaining(&w, 7), 701);
+    world_close(&w);
+    assert_int_equal(disk_write_file(disk, config_backend_path(config), buf_slice(&database), NULL),
+                     ERR_OK);
+    buf_fini(&database);
+    world_open(&w, config, disk);
+    assert_int_equal(remaining(&w, 7), 1001);
+    teardown(&w);
+}
+
 /* ---- running out ----------------------------------------------------------------------------- */
 
 TEST(server_lease, an_unrenewed_lease_runs_out_with_its_keys)
