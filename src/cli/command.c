@@ -335,7 +335,8 @@ static enum err check_surplus(const struct command_call *call, struct buf *why)
 
 static int run_and_advise(const struct command_call *call)
 {
-    int code = command_of(call->path)->run(call);
+    command_run_fn *around = call->program->around;
+    int code = around != NULL ? around(call) : command_of(call->path)->run(call);
     if (code != COMMAND_EXIT_OK && call->program->is_error_terminal) {
         struct buf text = {0};
         advice_for_failure(call, code, &text);

@@ -86,6 +86,8 @@ struct command_program {
     void (*print)(void *ctx, struct slice text);       /* standard output */
     void (*print_error)(void *ctx, struct slice text); /* standard error */
     void *ctx;                                         /* of both, and of the commands */
+    /* If it is not NULL, it is called instead of a command's run(), which it must call. */
+    command_run_fn *around;
     /* Returns a hint to print when this command or flag is refused, or NULL. The function may be NULL. */
     const char *(*hint)(const char *word);
     /* If standard error is a terminal, advice follows an error in the arguments (cli/advice.h). It replaces

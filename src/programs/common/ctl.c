@@ -4,6 +4,7 @@
 
 #include "cli/command_repeat.h"
 #include "client/client_rpc.h"
+#include "programs/common/outcome.h"
 #include "programs/common/output/hints.h"
 #include "programs/common/output/progress.h"
 #include "storage/bolt/bolt_observer.h"
@@ -25,6 +26,9 @@ static void write_out(struct ctl *ctl, enum terminal_stream stream, struct buf *
 
 void ctl__flush(struct ctl *ctl)
 {
+    if (ctl->out.len > 0) {
+        outcome_on_output(ctl);
+    }
     write_out(ctl, TERMINAL_STDOUT, &ctl->out);
     hints_note_errors(ctl, buf_cstr(&ctl->err));
     write_out(ctl, TERMINAL_STDERR, &ctl->err);
@@ -45,6 +49,7 @@ int ctl__fail_text(struct ctl *ctl, int code, struct slice sentence)
     buf_append_str(&ctl->err, "Error: ");
     buf_append_slice(&ctl->err, sentence);
     buf_append_byte(&ctl->err, '\n');
+    outcome_on_error(ctl, sentence);
     if (ctl->offer != NULL) {
         buf_printf(&ctl->err, "To accept that, run: %s\n", ctl->offer);
         ctl->offer = NULL;
@@ -406,6 +411,7 @@ static void ctl_init(struct ctl *ctl, enum log_format log_format, const char *co
     *ctl = (struct ctl){.env = env, .terminal = terminal, .environment = environment};
     arena_init(&ctl->arena);
     ctl->loop = loop_new(env);
+    ctl->outcome = outcome_new();
     ctl->input = (struct kv_input){.read_all = read_all, .ctx = ctl};
     struct log_options options = {
         .level = LOG_LEVEL_INFO,
@@ -435,11 +441,21 @@ static void ctl_fini(struct ctl *ctl, int code)
     }
     hints_close(ctl, code);
     loop_free(&ctl->loop);
+    outcome_free(&ctl->outcome);
     log_core_free(&ctl->log_core);
     buf_fini(&ctl->out);
     buf_fini(&ctl->err);
     buf_fini(&ctl->in);
     arena_fini(&ctl->arena);
+}
+
+static int run_to_outcome(const struct command_call *call)
+{
+    struct ctl *ctl = ctl_of(call);
+    ctl->call = call;
+    int code = outcome_end(ctl, command_of(call->path)->run(call));
+    ctl->call = NULL;
+    return code;
 }
 
 int ctl__main(const struct ctl_program *definition, int argc, const char *const *argv,
@@ -454,6 +470,7 @@ int ctl__main(const struct ctl_program *definition, int argc, const char *const 
         .print = print,
         .print_error = print_error,
         .ctx = &ctl,
+        .around = run_to_outcome,
         .hint = definition->hint,
         .is_error_terminal = progress_is_watched(&ctl),
         .is_output_terminal = terminal->rows != NULL && terminal->rows(terminal->ctx) > 0,

@@ -10,6 +10,7 @@
 
 struct ctl;
 struct hints;
+struct outcome;
 
 /* Serves a command's reads in place of the cluster. */
 struct ctl_source {
@@ -36,8 +37,9 @@ struct ctl {
     struct client *client;
     struct ctl_source *source;       /* with --backup; NULL: the cluster is read */
     const char *scratch;             /* the last directory of scratch_make(), or NULL */
-    const struct command_call *call; /* from ctl__setup() or utl__setup() on */
-    const char *offer;               /* see ctl__offer(); NULL: there is none */
+    const struct command_call *call; /* while a command runs */
+    struct outcome *outcome;
+    const char *offer; /* see ctl__offer(); NULL: there is none */
     bool catches_interrupt;
     bool is_interrupted;
     bool has_progress_line; /* The next output erases it. */

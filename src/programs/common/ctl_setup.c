@@ -311,7 +311,6 @@ static bool inspects_member(const char *command)
 int ctl__setup(struct ctl *ctl, const struct command_call *call)
 {
     struct pflag_set *flags = call->flags;
-    ctl->call = call;
     int code = ctl__read_environment(ctl, flags);
     if (code != CTL_OK) {
         return code;

@@ -17,6 +17,7 @@ ctl_common_lib = static_library('ctl-common', files(
   'input/txn_parse.c',
   'kubernetes.c',
   'members.c',
+  'outcome.c',
   'output/diff.c',
   'output/findings.c',
   'output/hints.c',

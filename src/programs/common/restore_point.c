@@ -4,6 +4,7 @@
 #include "backup/lineage.h"
 #include "backup/lookup.h"
 #include "programs/common/input/time_text.h"
+#include "programs/common/outcome.h"
 
 #include <inttypes.h>
 
@@ -453,13 +454,14 @@ bool restore_point_avoid_unreadable(struct ctl *ctl, struct restore_point *momen
 FALLIBLE restore_point_check(struct env *env, const struct restore_point_wish *wish,
                              struct errbuf *why)
 {
-    struct ctl ctl = {.env = env};
+    struct ctl ctl = {.env = env, .outcome = outcome_new()};
     struct restore_point moment;
     arena_init(&ctl.arena);
     enum err err = restore_point_open(&ctl, wish, &moment, why);
     if (err == ERR_OK) {
         restore_point_fini(&moment);
     }
+    outcome_free(&ctl.outcome);
     buf_fini(&ctl.err);
     arena_fini(&ctl.arena);
     return err;

@@ -17,7 +17,6 @@ static const struct pflag_spec global_flags[] = {
 int utl__setup(struct ctl *ctl, const struct command_call *call)
 {
     enum print_format format = PRINT_SIMPLE;
-    ctl->call = call;
     if (print_format_parse(pflag_str(call->flags, "write-out"), &format) != ERR_OK) {
         return ctl__fail(
             ctl, CTL_BAD_FEATURE,

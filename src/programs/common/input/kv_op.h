@@ -22,6 +22,7 @@ enum {
     CTL_BAD_FEATURE = 4,
     CTL_INTERRUPTED = 5,
     CTL_IO = 6,
+    CTL_PARTIAL = 7, /* ours; see programs/common/outcome.h */
     CTL_BAD_ARGS = 128,
 };
 

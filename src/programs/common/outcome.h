@@ -1,0 +1,72 @@
+/* How a command that upstream lacks reports what it has done. Scripts read exit statuses, not warnings:
+ *
+ *   0            All that was asked was done, from complete data, or --accept-partial has accepted what was left out.
+ *   CTL_PARTIAL  The output or the change is incomplete.
+ *   others       The command has failed, and has changed nothing.
+ *
+ * A command reports facts, and outcome_end(), through which every command ends, derives the status from them. One that
+ * writes makes these calls:
+ *
+ *     outcome_omit(ctl, "%s is compacted", key);       while it plans
+ *     code = outcome_approve(ctl, deletes);            not in a dry run
+ *     outcome_begin_changes(ctl);                      once a write has been applied, or may have been
+ *     outcome_count(ctl, "created", created);          for -w json
+ *
+ * With -w json, the command ends with one line such as
+ *
+ *     {"outcome":"partial","created":2,"omissions":["..."],"notes":["..."],"error":"...","accept":"etcdctl ..."}
+ *
+ * "outcome" is "complete", "partial" or "failed". That line is left out after other JSON on standard output, unless the
+ * command has added fields or has called outcome_follow_lines().
+ *
+ * Threads: the loop's. */
+#ifndef CTL_OUTCOME_H
+#define CTL_OUTCOME_H
+
+#include "programs/common/ctl_priv.h"
+
+#define OUTCOME_ACCEPT_FLAG                                                                        \
+    {                                                                                              \
+        "accept-partial", 0, PFLAG_BOOL, "false",                                                  \
+            "do what is possible, and exit with 0 despite the omissions that are reported", NULL   \
+    }
+
+#define OUTCOME_MAX_DELETES_FLAG                                                                   \
+    {                                                                                              \
+        "max-deletes", 0, PFLAG_UINT64, "0",                                                       \
+            "change nothing if more keys would be deleted; without this flag, deletions need a "   \
+            "confirmation on a terminal",                                                          \
+            NULL                                                                                   \
+    }
+
+/* Prints something that does not make the result wrong or incomplete. The text is a sentence, and safe to print. */
+__attribute__((format(printf, 2, 3))) void outcome_note(struct ctl *ctl, const char *format, ...);
+/* Prints what the result lacks, or why it may be wrong. The command can no longer succeed without --accept-partial. */
+__attribute__((format(printf, 2, 3))) void outcome_omit(struct ctl *ctl, const char *format, ...);
+
+/* Decides whether a plan that deletes so many keys in bulk may be applied. It refuses omissions that were not accepted,
+ * and deletions beyond --max-deletes or the user's confirmation. Returns CTL_OK, or the code of a printed error. */
+int outcome_approve(struct ctl *ctl, uint64_t deletes);
+/* The part of that for a dry run: only a --max-deletes that was given can refuse it. */
+int outcome_approve_dry_run(struct ctl *ctl, uint64_t deletes);
+/* From now on, a failure means a partial result. */
+void outcome_begin_changes(struct ctl *ctl);
+
+/* Returns true with -w json. The command then prints no prose on standard output. */
+bool outcome_is_json(const struct ctl *ctl);
+/* Adds a field to the JSON outcome. */
+void outcome_count(struct ctl *ctl, const char *name, uint64_t count);
+/* Begins such a field, and returns the buffer to which the caller appends its value as JSON. */
+struct buf *outcome_field(struct ctl *ctl, const char *name);
+/* Declares that the output has one JSON object per line, so that any outcome but "complete" follows as another one. */
+void outcome_follow_lines(struct ctl *ctl);
+
+/* For ctl.c. */
+struct outcome *outcome_new(void);
+void outcome_free(struct outcome **outcome);
+void outcome_on_output(struct ctl *ctl);
+void outcome_on_error(struct ctl *ctl, struct slice sentence);
+/* Returns the exit status, given the command's own. Upstream's commands keep theirs, unless they have an omission. */
+int outcome_end(struct ctl *ctl, int code);
+
+#endif
