@@ -94,7 +94,7 @@ static FALLIBLE run_etcdutl(struct first_restore *r, int argc, const char *const
             errf(r->why, ERR_INVALID, "%s", text + 7);
             break;
         }
-        LOG_AT(&log, strncmp(text, "Warning", 7) == 0 ? LOG_LEVEL_WARN : LOG_LEVEL_INFO,
+        LOG_AT(&log, strncmp(text, "Note: ", 6) == 0 ? LOG_LEVEL_WARN : LOG_LEVEL_INFO,
                "output of the restore", log_str("line", text));
     }
     buf_fini(&output);

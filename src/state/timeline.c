@@ -47,6 +47,11 @@ int64_t timeline_confirmed(struct timeline_point point)
     return point.confirmed_ms != 0 ? point.confirmed_ms : point.ms;
 }
 
+int64_t timeline_window_ms(int64_t age_ms)
+{
+    return TIMELINE_WINDOW_MS + (age_ms > 0 ? age_ms / AGE_PARTS : 0);
+}
+
 bool timeline_is_known(struct timeline_point before, struct timeline_point after, int64_t now_ms)
 {
     int64_t window_max_ms = before.confirmed_ms != 0 ? TIMELINE_WINDOW_MS : UNVERIFIED_WINDOW_MS;

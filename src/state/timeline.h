@@ -72,6 +72,8 @@ size_t timeline_below(const struct timeline *timeline, int64_t revision);
 
 /* Returns the start of the window after a point. An unverified point is taken at its word. */
 int64_t timeline_confirmed(struct timeline_point point);
+/* Returns how late the verified time of a write of this age can be. */
+int64_t timeline_window_ms(int64_t age_ms);
 /* Returns true if the time of the writes between two consecutive points counts as known. */
 bool timeline_is_known(struct timeline_point before, struct timeline_point after, int64_t now_ms);
 

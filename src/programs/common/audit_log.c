@@ -2,6 +2,7 @@
 
 #include "codec/gzip.h"
 #include "codec/json/json_reader.h"
+#include "programs/common/input/time_text.h"
 #include "programs/common/output/width.h"
 
 #include <stdlib.h>
@@ -10,13 +11,20 @@
 /* Longest line: etcd cuts what it says about a request after a kilobyte, but not each name in it. */
 #define LINE_LEN_MAX ((size_t)4 << 20)
 
+/* The times of changes and of lines come from the clocks of different hosts, and a line waits for the response. */
+#define SKEW_MS 60000
+#define FAR_MS (INT64_MAX / 2)
+
 struct audit_change {
     int64_t revision;
-    char *who;  /* NULL: unknown, or nobody, as for an expiry */
-    char *time; /* of the line that counts; NULL: there is none */
+    int64_t ms; /* 0: unknown; all lines then have the distance 0 */
+    int64_t precision_ms;
+    char *who;           /* of the closest line; NULL: there is none */
+    int64_t distance_ms; /* of that line */
+    int64_t rival_ms;    /* the distance of the closest line with another author */
 };
 
-void audit_log_want(struct audit_log *log, int64_t revision)
+void audit_log_want(struct audit_log *log, int64_t revision, int64_t ms, int64_t precision_ms)
 {
     if (log->count > 0 && log->changes[log->count - 1].revision == revision) {
         return; /* a transaction that has changed several keys */
@@ -25,14 +33,17 @@ void audit_log_want(struct audit_log *log, int64_t revision)
         log->cap = log->cap == 0 ? 64 : 2 * log->cap;
         log->changes = mem_realloc(log->changes, log->cap * sizeof(log->changes[0]));
     }
-    log->changes[log->count++] = (struct audit_change){.revision = revision};
+    log->changes[log->count++] = (struct audit_change){.revision = revision,
+                                                       .ms = ms,
+                                                       .precision_ms = precision_ms,
+                                                       .distance_ms = FAR_MS,
+                                                       .rival_ms = FAR_MS};
 }
 
 void audit_log_fini(struct audit_log *log)
 {
     for (size_t i = 0; i < log->count; i++) {
         mem_free(log->changes[i].who);
-        mem_free(log->changes[i].time);
     }
     mem_free(log->changes);
     *log = (struct audit_log){0};
@@ -71,7 +82,8 @@ static struct audit_change *find(const struct audit_log *log, int64_t revision)
 const char *audit_log_who(const struct audit_log *log, int64_t revision)
 {
     const struct audit_change *change = find(log, revision);
-    return change == NULL ? NULL : change->who;
+    bool is_clear = change != NULL && change->rival_ms - change->distance_ms > change->precision_ms;
+    return is_clear ? change->who : NULL;
 }
 
 /* ---- lines ----------------------------------------------------------------------------------- */
@@ -97,22 +109,40 @@ static struct slice host_of(struct slice client)
     return colon == NULL ? client : slice_of(client.data, (size_t)(colon - client.data));
 }
 
-/* An expiry names nobody, but replaces the line of the same revision from before a restore. */
+static int64_t distance_of(const struct reading *reading, const struct audit_change *change)
+{
+    int64_t ms = 0;
+    if (change->ms == 0) {
+        return 0;
+    }
+    if (time_text_parse(buf_slice(&reading->time), change->ms + SKEW_MS, &ms, NULL) != ERR_OK) {
+        return FAR_MS;
+    }
+    int64_t distance = ms > change->ms ? ms - change->ms : change->ms - ms;
+    return distance <= change->precision_ms + SKEW_MS ? distance : FAR_MS;
+}
+
 static void note(struct reading *reading, int64_t revision, bool is_expiry)
 {
     struct audit_log *log = reading->log;
     struct audit_change *change = find(log, revision);
-    const char *time = buf_cstr(&reading->time);
     struct slice who =
         reading->user.len > 0 ? buf_slice(&reading->user) : host_of(buf_slice(&reading->client));
-    if (change == NULL || (who.len == 0 && !is_expiry) ||
-        (change->time != NULL && strcmp(change->time, time) > 0)) {
+    if (change == NULL || (who.len == 0 && !is_expiry)) {
+        return;
+    }
+    int64_t distance = distance_of(reading, change);
+    bool is_rival = change->who != NULL && !slice_eq_str(who, change->who);
+    if (is_rival) {
+        int64_t farther = distance > change->distance_ms ? distance : change->distance_ms;
+        change->rival_ms = farther < change->rival_ms ? farther : change->rival_ms;
+    }
+    if (distance >= change->distance_ms) {
         return;
     }
     mem_free(change->who);
-    mem_free(change->time);
-    change->who = who.len == 0 ? NULL : mem_printf("%.*s", (int)who.len, (const char *)who.data);
-    change->time = mem_strdup(time);
+    change->who = mem_printf("%.*s", (int)who.len, who.len == 0 ? "" : (const char *)who.data);
+    change->distance_ms = distance;
     size_t columns = width_of(who);
     log->columns = columns > log->columns ? columns : log->columns;
 }

@@ -2,8 +2,8 @@
  *
  * Say which revisions matter, then read the files: those of all members, in any order, put away by rotation or
  * compressed with gzip. Memory grows with the revisions, not with the files. Lines that are no JSON object with a
- * revision are skipped. A cluster that was restored to an earlier state makes revisions a second time: the
- * newest line counts.
+ * revision are skipped. A restored or forced cluster can make a revision a second time, so a line counts only if it
+ * is close to the time of the change, and clearly closer than any that names another author.
  *
  * Threads: the loop's. */
 #ifndef CTL_AUDIT_LOG_H
@@ -21,10 +21,12 @@ struct audit_log {
     size_t columns; /* that the widest name takes */
 };
 
-void audit_log_want(struct audit_log *log, int64_t revision);
+/* The change was made by the time `ms`, which is late by at most `precision_ms`. 0: the time is unknown. */
+void audit_log_want(struct audit_log *log, int64_t revision, int64_t ms, int64_t precision_ms);
 /* An exit code, after the error has been printed. */
 int audit_log_read(struct ctl *ctl, struct audit_log *log, const char *const *paths, size_t count);
-/* The user, else the name in the client's certificate, else its address without the port. NULL: not known. */
+/* The user, else the name in the client's certificate, else its address without the port. "": a lease has
+ * expired. NULL: the files do not tell. */
 const char *audit_log_who(const struct audit_log *log, int64_t revision);
 void audit_log_fini(struct audit_log *log);
 

@@ -3,6 +3,7 @@
 #include "backup/extract.h"
 #include "client/client_rpc.h"
 #include "offline/restore.h"
+#include "programs/common/outcome.h"
 #include "programs/common/restore_point.h"
 #include "programs/common/scratch.h"
 
@@ -16,6 +17,12 @@ struct backup_reading {
     const char *scratch;           /* the temporary folder; NULL: there is none */
     bool is_served;
     struct timeline times;
+    struct buf gaps; /* of struct gap, in the history that is served */
+};
+
+struct gap {
+    int64_t first;
+    int64_t last;
 };
 
 static struct backup_reading *reading_of(const struct ctl *ctl)
@@ -83,8 +90,7 @@ static FALLIBLE extract_history(struct ctl *ctl, struct backup_folder *folder, c
     bool has_begun = false;
     bool has_more = backup_span_behind(folder, -1, &next);
     while (has_more) {
-        int64_t first = 0;
-        int64_t last = 0;
+        struct gap gap;
         span = next;
         has_more = backup_span_behind(folder, span.last, &next);
         has_begun = has_begun || span.changes > 0 || !has_more;
@@ -94,11 +100,8 @@ static FALLIBLE extract_history(struct ctl *ctl, struct backup_folder *folder, c
         backup_chain_on(folder, span.first->last, INT64_MAX, &chain);
         chain.snapshot = span.first;
         TRY(extract_chain(ctl, folder, &chain, chain.last, database, why));
-        if (backup_gap_behind(folder, &span, &first, &last)) {
-            buf_printf(&ctl->err,
-                       "Warning: the backup lacks revisions %" PRId64 " to %" PRId64
-                       ", so changes from that period may be missing.\n",
-                       first, last);
+        if (backup_gap_behind(folder, &span, &gap.first, &gap.last)) {
+            buf_append(&reading_of(ctl)->gaps, &gap, sizeof(gap));
             if (reading_of(ctl)->wanted.origin != NULL) {
                 reading_of(ctl)->wanted.origin->before_gap = span.last;
             }
@@ -151,6 +154,7 @@ static FALLIBLE make_database(struct ctl *ctl, const char *database, bool *is_ou
     do {
         (void)!disk_unlink(ctl->env->disk, database, NULL); /* left by the previous attempt */
         timeline_fini(&reading_of(ctl)->times);
+        buf_reset(&reading_of(ctl)->gaps);
         err = wanted->with_history ? extract_history(ctl, &moment.folder, database, why)
                                    : extract_state(ctl, &moment, database, why);
     } while (err != ERR_OK && restore_point_avoid_unreadable(ctl, &moment, why));
@@ -183,8 +187,8 @@ static FALLIBLE restore(struct ctl *ctl, const char *database, const char *data_
         .times = &reading_of(ctl)->times,
     };
     if (options.times->set_back_by_ms != 0) {
-        buf_append_str(&ctl->err, "Warning: The clock of the backup host was set back, so the "
-                                  "times of revisions may be wrong.\n");
+        outcome_note(ctl, "the clock of the backup host was set back, so the times shown for "
+                          "revisions may be wrong.");
     }
     enum log_level level = log_level_get(ctl->log_core);
     log_level_set(ctl->log_core, LOG_LEVEL_ERROR);
@@ -257,6 +261,21 @@ void backup_read_want(struct ctl *ctl, const struct backup_read *wanted)
     }
 }
 
+void backup_read_omit_gaps(struct ctl *ctl, int64_t first, int64_t last)
+{
+    const struct buf *gaps = ctl->source == NULL ? NULL : &reading_of(ctl)->gaps;
+    for (size_t at = 0; gaps != NULL && at < gaps->len; at += sizeof(struct gap)) {
+        struct gap gap;
+        memcpy(&gap, gaps->data + at, sizeof(gap));
+        if (gap.last >= first && (last == 0 || gap.first <= last)) {
+            outcome_omit(ctl,
+                         "the backup lacks revisions %" PRId64 " to %" PRId64
+                         ", so changes from that period may be missing.",
+                         gap.first, gap.last);
+        }
+    }
+}
+
 void backup_read_end(struct ctl *ctl)
 {
     if (ctl->source == NULL) {
@@ -272,4 +291,5 @@ void backup_read_end(struct ctl *ctl)
         scratch_remove(ctl, reading->scratch);
     }
     timeline_fini(&reading->times);
+    buf_fini(&reading->gaps);
 }

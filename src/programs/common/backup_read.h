@@ -35,6 +35,8 @@ struct backup_read {
 void backup_read_want(struct ctl *ctl, const struct backup_read *wanted);
 /* The range of a key, or of all keys that begin with it. */
 struct backup_range backup_read_range(struct ctl *ctl, struct slice key, bool is_prefix);
+/* After connecting with `with_history`: reports each gap among these revisions as an omission. 0: there is no bound. */
+void backup_read_omit_gaps(struct ctl *ctl, int64_t first, int64_t last);
 
 /* Goes back to the cluster's endpoints: no client may be connected. Deletes the temporary folder. */
 void backup_read_end(struct ctl *ctl);

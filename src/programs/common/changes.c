@@ -32,7 +32,7 @@ struct undo_store changes_store(struct ctl *ctl, struct client *client)
                                    ctl->command_timeout_ns > 0 ? ctl->command_timeout_ns : 1};
 }
 
-int changes_read(struct ctl *ctl, const struct changes *changes)
+int changes_read(struct ctl *ctl, struct changes *changes)
 {
     struct changes_wait wait = {.changes = changes};
     const struct undo_store store = changes_store(ctl, ctl->client);
@@ -54,6 +54,7 @@ int changes_read(struct ctl *ctl, const struct changes *changes)
         }
     }
     int code = wait.error == NULL ? CTL_OK : read_source_fail(ctl, wait.error);
+    changes->compacted = change_feed_compacted(feed);
     change_feed_free(&feed);
     return code;
 }

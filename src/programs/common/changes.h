@@ -18,11 +18,13 @@ struct changes {
     /* Borrows the event until it returns. Returning false ends the read. */
     bool (*tell)(void *ctx, const Mvccpb__Event *event);
     void *ctx;
+    /* Out: a compaction at this revision has removed changes from `since` on; 0: none has. */
+    int64_t compacted;
 };
 
 /* Describes one of the run's clients for the code in src/programs/undo. */
 struct undo_store changes_store(struct ctl *ctl, struct client *client);
 /* Needs a client of pager_open(). */
-int changes_read(struct ctl *ctl, const struct changes *changes);
+int changes_read(struct ctl *ctl, struct changes *changes);
 
 #endif

@@ -18,11 +18,14 @@ struct outcome {
     struct buf fields;
     struct buf notes;
     struct buf omissions;
+    struct buf prose;  /* standard output, if it is diverted */
     struct buf error;  /* the last one that was printed */
     const char *offer; /* the command that was printed with it, or NULL */
     bool has_output;
     bool has_lines;
+    bool diverts_prose;
     bool has_changed;
+    bool is_accepted;
 };
 
 struct outcome *outcome_new(void)
@@ -35,6 +38,7 @@ void outcome_free(struct outcome **outcome)
     buf_fini(&(*outcome)->fields);
     buf_fini(&(*outcome)->notes);
     buf_fini(&(*outcome)->omissions);
+    buf_fini(&(*outcome)->prose);
     buf_fini(&(*outcome)->error);
     mem_free(*outcome);
     *outcome = NULL;
@@ -70,6 +74,11 @@ void outcome_omit(struct ctl *ctl, const char *format, ...)
     va_end(args);
 }
 
+void outcome_accept_omissions(struct ctl *ctl)
+{
+    ctl->outcome->is_accepted = true;
+}
+
 void outcome_begin_changes(struct ctl *ctl)
 {
     ctl->outcome->has_changed = true;
@@ -91,9 +100,19 @@ void outcome_follow_lines(struct ctl *ctl)
     ctl->outcome->has_lines = true;
 }
 
+void outcome_report_prose(struct ctl *ctl)
+{
+    ctl->outcome->diverts_prose = outcome_is_json(ctl);
+}
+
 void outcome_on_output(struct ctl *ctl)
 {
-    ctl->outcome->has_output = true;
+    if (ctl->outcome->diverts_prose) {
+        buf_append_slice(&ctl->outcome->prose, buf_slice(&ctl->out));
+        buf_reset(&ctl->out);
+    } else {
+        ctl->outcome->has_output = true;
+    }
 }
 
 void outcome_on_error(struct ctl *ctl, struct slice sentence)
@@ -114,7 +133,8 @@ static const struct pflag *find_flag(const struct ctl *ctl, const char *name)
 static bool has_unaccepted_omissions(const struct ctl *ctl)
 {
     const struct pflag *accept = find_flag(ctl, "accept-partial");
-    return ctl->outcome->omissions.len > 0 && (accept == NULL || !accept->boolean);
+    return ctl->outcome->omissions.len > 0 && !ctl->outcome->is_accepted &&
+           (accept == NULL || !accept->boolean);
 }
 
 static bool exceeds_bound(const struct ctl *ctl, uint64_t deletes)
@@ -194,13 +214,14 @@ int outcome_approve(struct ctl *ctl, uint64_t deletes)
 
 /* ---- the end --------------------------------------------------------------------------------- */
 
-/* A command may fail before it has read its environment. */
+/* A command may fail before it has read its environment, which only etcdctl does. */
 bool outcome_is_json(const struct ctl *ctl)
 {
     const struct pflag *flag = find_flag(ctl, "write-out");
-    const char *format = flag != NULL && flag->changed
-                             ? flag->text
-                             : environment_get(ctl->environment, "ETCDCTL_WRITE_OUT");
+    bool has_variables = strcmp(ctl->call->program->root->name, "etcdctl") == 0;
+    const char *format = flag != NULL && flag->changed ? flag->text
+                         : has_variables ? environment_get(ctl->environment, "ETCDCTL_WRITE_OUT")
+                                         : "";
     return strcmp(format, "json") == 0 || strcmp(format, "json-hex") == 0;
 }
 
@@ -229,6 +250,20 @@ static void print_text(const char *name, struct slice text, struct buf *out)
         buf_printf(out, ",\"%s\":", name);
         json_append_string(out, text);
     }
+}
+
+static void add_report(struct ctl *ctl)
+{
+    struct buf *list = outcome_field(ctl, "report");
+    buf_append_byte(list, '[');
+    for (struct slice rest = buf_slice(&ctl->outcome->prose); rest.len > 0;) {
+        struct slice line;
+        rest = slice_split(rest, '\n', &line);
+        json_append_string(list, line);
+        buf_append_str(list, rest.len > 0 ? "," : "");
+    }
+    buf_append_byte(list, ']');
+    ctl->outcome->diverts_prose = false;
 }
 
 static void print_json(struct ctl *ctl, bool has_failed, bool is_partial)
@@ -264,9 +299,14 @@ int outcome_end(struct ctl *ctl, int code)
     } else if (code != CTL_OK && outcome->has_changed) {
         code = CTL_PARTIAL;
     }
-    if (is_ours(ctl->call->path) && outcome_is_json(ctl)) {
-        print_json(ctl, has_error && code != CTL_PARTIAL,
-                   code == CTL_PARTIAL || outcome->omissions.len > 0);
+    bool is_reported = outcome->diverts_prose || (is_ours(ctl->call->path) && outcome_is_json(ctl));
+    if (outcome->diverts_prose) {
+        add_report(ctl);
+    }
+    if (is_reported) {
+        bool has_failed =
+            code != CTL_OK && code != CTL_PARTIAL && (has_error || !outcome->has_lines);
+        print_json(ctl, has_failed, code == CTL_PARTIAL || outcome->omissions.len > 0);
     }
     return code;
 }

@@ -43,6 +43,8 @@
 __attribute__((format(printf, 2, 3))) void outcome_note(struct ctl *ctl, const char *format, ...);
 /* Prints what the result lacks, or why it may be wrong. The command can no longer succeed without --accept-partial. */
 __attribute__((format(printf, 2, 3))) void outcome_omit(struct ctl *ctl, const char *format, ...);
+/* Has the effect of --accept-partial, for a command whose result turns out not to depend on the omissions. */
+void outcome_accept_omissions(struct ctl *ctl);
 
 /* Decides whether a plan that deletes so many keys in bulk may be applied. It refuses omissions that were not accepted,
  * and deletions beyond --max-deletes or the user's confirmation. Returns CTL_OK, or the code of a printed error. */
@@ -60,11 +62,13 @@ void outcome_count(struct ctl *ctl, const char *name, uint64_t count);
 struct buf *outcome_field(struct ctl *ctl, const char *name);
 /* Declares that the output has one JSON object per line, so that any outcome but "complete" follows as another one. */
 void outcome_follow_lines(struct ctl *ctl);
+/* Declares that the output is prose. With -w json, its lines go into the field "report" instead. */
+void outcome_report_prose(struct ctl *ctl);
 
 /* For ctl.c. */
 struct outcome *outcome_new(void);
 void outcome_free(struct outcome **outcome);
-void outcome_on_output(struct ctl *ctl);
+void outcome_on_output(struct ctl *ctl); /* may take it */
 void outcome_on_error(struct ctl *ctl, struct slice sentence);
 /* Returns the exit status, given the command's own. Upstream's commands keep theirs, unless they have an omission. */
 int outcome_end(struct ctl *ctl, int code);

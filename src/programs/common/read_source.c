@@ -19,7 +19,7 @@ int read_source_check(struct ctl *ctl, const struct pflag_set *flags)
 int read_source_revision(struct ctl *ctl, const struct pflag_set *flags, int64_t *revision_out)
 {
     if (pflag_changed(flags, "at")) {
-        return revision_times_find(ctl, pflag_str(flags, "at"), "--rev", revision_out);
+        return revision_times_find(ctl, pflag_str(flags, "at"), REVISION_TIMES_AT, revision_out);
     }
     *revision_out = pflag_i64(flags, "rev");
     return CTL_OK;

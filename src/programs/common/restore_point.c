@@ -83,11 +83,11 @@ static void select_latest(struct ctl *ctl, struct restore_point *moment)
     backup_select_latest(&moment->folder, moment->status.timeline,
                          env_now_wall(ctl->env) / (int64_t)NS_PER_MS);
     if (moment->folder.timeline != highest) {
-        buf_printf(&ctl->err,
-                   "Warning: timeline %s began while the clock was ahead. Timeline %s began after "
-                   "it ended, and is treated as the newest; choose another with --timeline.\n",
-                   backup_timeline_text(highest, other),
-                   backup_timeline_text(moment->folder.timeline, id));
+        outcome_note(ctl,
+                     "timeline %s began while the clock was ahead. Timeline %s began after "
+                     "it ended, and is treated as the newest; choose another with --timeline.",
+                     backup_timeline_text(highest, other),
+                     backup_timeline_text(moment->folder.timeline, id));
     }
 }
 
@@ -189,11 +189,10 @@ void restore_point_warn_of_lineage(struct ctl *ctl, struct backup_folder *folder
     char id[BACKUP_TIMELINE_LEN + 1];
     uint64_t origin = 0;
     if (backup_lineage_is_broken(folder, &origin)) {
-        buf_printf(
-            &ctl->err,
-            "Warning: timeline %s began with an empty or unrelated cluster. The earlier data "
-            "is only in older timelines, and a restore requires --timeline.\n",
-            backup_timeline_text(origin, id));
+        outcome_note(ctl,
+                     "timeline %s began with an empty or unrelated cluster. The earlier data "
+                     "is only in older timelines, and a restore requires --timeline.",
+                     backup_timeline_text(origin, id));
     }
 }
 
@@ -445,8 +444,8 @@ bool restore_point_avoid_unreadable(struct ctl *ctl, struct restore_point *momen
         restore_point_offer_older_users(ctl, why);
         return false;
     }
-    buf_printf(&ctl->err, "Warning: %s\nContinuing without that file; others have the same keys.\n",
-               why->text);
+    outcome_note(ctl, "%s; continuing without that file, because others give the same state.",
+                 why->text);
     ctl__flush(ctl);
     return true;
 }

@@ -2,6 +2,7 @@
 
 #include "programs/common/changes.h"
 #include "programs/common/input/time_text.h"
+#include "programs/common/outcome.h"
 #include "programs/undo/time_poll.h"
 #include "programs/undo/undo.h"
 
@@ -27,9 +28,6 @@ static struct time_poll *ask(struct ctl *ctl, const Etcdcpb__PointsRequest *requ
     struct time_poll *poll =
         time_poll_start(ctl->env, &store, request, only, revision_times_on_done, &is_done);
     ctl__wait(ctl, &is_done);
-    if (only == NULL && time_poll_result(poll)->clock_warning != NULL) {
-        buf_printf(&ctl->err, "Warning: %s\n", time_poll_result(poll)->clock_warning);
-    }
     return poll;
 }
 
@@ -91,20 +89,33 @@ static int refuse(struct ctl *ctl, const struct time_poll_result *polled,
         ctl->source != NULL ? "" : ", or pass the endpoints of all members");
 }
 
-static int choose(struct ctl *ctl, const struct time_poll_result *polled, int64_t ms, int64_t *out)
+static int choose(struct ctl *ctl, const struct time_poll_result *polled, int64_t ms,
+                  enum revision_times_use use, int64_t *out)
 {
     struct time_point found = time_point_find(polled->replies, polled->count, ms);
     if (found.result != TIME_POINT_FOUND) {
         return refuse(ctl, polled, &found);
     }
-    if (!found.is_verified && ctl->source == NULL) {
-        buf_printf(&ctl->err, "Warning: " TIME_POINT_UNVERIFIED "\n", found.before.revision);
+    *out = found.before.revision + (use == REVISION_TIMES_SINCE);
+    const char *doubt =
+        !found.is_verified && ctl->source == NULL
+            ? arena_printf(&ctl->arena, TIME_POINT_UNVERIFIED, found.before.revision)
+            : polled->clock_warning;
+    if (doubt == NULL) {
+        return CTL_OK;
     }
-    *out = found.before.revision;
-    return CTL_OK;
+    static const char *const replaced[][3] = {
+        [REVISION_TIMES_AT] = {"rev", "at", NULL}, [REVISION_TIMES_SINCE] = {"since", NULL}};
+    const char *flag = arena_printf(&ctl->arena, "--%s=%" PRId64, replaced[use][0], *out);
+    ctl__offer(ctl, replaced[use], flag);
+    return ctl__fail(ctl, CTL_ERROR,
+                     "cannot map the requested time to a revision with certainty. %s The likeliest "
+                     "result is %s",
+                     doubt, flag);
 }
 
-int revision_times_find(struct ctl *ctl, const char *text, const char *instead, int64_t *out)
+int revision_times_find(struct ctl *ctl, const char *text, enum revision_times_use use,
+                        int64_t *out)
 {
     struct errbuf why;
     int64_t ms = 0;
@@ -118,9 +129,9 @@ int revision_times_find(struct ctl *ctl, const char *text, const char *instead, 
                    ? ctl__fail(ctl, CTL_BAD_FEATURE,
                                "cannot look up a time, because this server records no timestamps "
                                "for revisions: use %s, or --backup",
-                               instead)
+                               use == REVISION_TIMES_AT ? "--rev" : "--since with a revision")
                : polled->error != NULL ? ctl__fail_text(ctl, CTL_ERROR, slice_str(polled->error))
-                                       : choose(ctl, polled, ms, out);
+                                       : choose(ctl, polled, ms, use, out);
     time_poll_free(&poll);
     return code;
 }
@@ -163,6 +174,9 @@ int revision_times_load(struct ctl *ctl, struct revision_times *out)
     int code = polled->error == NULL || polled->is_unsupported
                    ? CTL_OK
                    : ctl__fail_text(ctl, CTL_ERROR, slice_str(polled->error));
+    if (polled->clock_warning != NULL) {
+        outcome_note(ctl, "%s", polled->clock_warning);
+    }
     out->members = arena_zalloc(&ctl->arena, polled->count * sizeof(out->members[0]));
     out->count = 0;
     for (size_t i = 0; i < polled->count && code == CTL_OK; i++) {
@@ -209,10 +223,10 @@ bool revision_times_of(struct revision_times *times, int64_t revision, int64_t *
 void revision_times_warn(struct ctl *ctl, const struct revision_times *times)
 {
     if (times->last_unverified != 0 && ctl->source == NULL) {
-        buf_printf(&ctl->err,
-                   "Warning: Times up to revision %" PRId64 " may be wrong, because some come from "
-                   "an older release, a backup or a clock that has jumped since.\n",
-                   times->last_unverified);
+        outcome_note(ctl,
+                     "Times up to revision %" PRId64 " may be wrong, because some come from "
+                     "an older release, a backup or a clock that has jumped since.",
+                     times->last_unverified);
     }
 }
 

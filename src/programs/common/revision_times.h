@@ -9,9 +9,15 @@
 #include "programs/common/ctl_priv.h"
 #include "state/timeline.h"
 
-/* The revision that was current at a time as people write it (programs/common/input/time_text.h). `instead` is the flag that
- * takes a revision, for servers that know no times. It asks every endpoint of the client. */
-int revision_times_find(struct ctl *ctl, const char *text, const char *instead, int64_t *out);
+enum revision_times_use {
+    REVISION_TIMES_AT,    /* --at: the revision that was current then */
+    REVISION_TIMES_SINCE, /* --since: the one after it */
+};
+
+/* Finds the revision for a time as people write it (programs/common/input/time_text.h). It asks every endpoint of the
+ * client. If a clock makes the result doubtful, that is an error which offers the revision. */
+int revision_times_find(struct ctl *ctl, const char *text, enum revision_times_use use,
+                        int64_t *out);
 
 /* When each retained revision came, according to each member that has responded. */
 struct member_times {
@@ -27,7 +33,7 @@ int revision_times_load(struct ctl *ctl, struct revision_times *out);
 /* Returns false if no member knows the time. Otherwise it is the earliest one, which is late by no
  * more than timeline_is_known() allows. */
 bool revision_times_of(struct revision_times *times, int64_t revision, int64_t *ms_out);
-/* Prints a warning if revision_times_of() has returned an unverified time. */
+/* Prints a note if revision_times_of() has returned an unverified time. */
 void revision_times_warn(struct ctl *ctl, const struct revision_times *times);
 void revision_times_fini(struct revision_times *times);
 

@@ -1,6 +1,7 @@
 #include "programs/common/scratch.h"
 
 #include "cli/environment.h"
+#include "programs/common/outcome.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -44,10 +45,10 @@ FALLIBLE scratch_make(struct ctl *ctl, const char **out, struct errbuf *why)
     ctl->scratch = new_path(ctl, prefix);
     TRY(disk_mkdir(ctl->env->disk, ctl->scratch, 0700, why));
     if (terminal->hide_files != NULL && !terminal->hide_files(ctl->env, ctl->scratch)) {
-        buf_printf(&ctl->err,
-                   "Warning: cannot use unlinked files, which need /proc. If this command is "
-                   "killed, delete the copy of the database in %s.\n",
-                   ctl->scratch);
+        outcome_note(ctl,
+                     "cannot use unlinked files, which need /proc. If this command is "
+                     "killed, delete the copy of the database in %s.",
+                     ctl->scratch);
         ctl__flush(ctl);
     }
     *out = ctl->scratch;
@@ -64,10 +65,10 @@ FALLIBLE scratch_make_beside(struct ctl *ctl, const char *path, const char **out
     const char *folder = new_path(ctl, arena_strndup(&ctl->arena, path, len));
     TRY(disk_mkdir_all(ctl->env->disk, folder, 0700, why));
     if (ctl->terminal->remove_after_exit != NULL && !ctl->terminal->remove_after_exit(folder)) {
-        buf_printf(&ctl->err,
-                   "Warning: cannot start a process to clean up. If this command is killed, "
-                   "delete %s.\n",
-                   folder);
+        outcome_note(ctl,
+                     "cannot start a process to clean up. If this command is killed, "
+                     "delete %s.",
+                     folder);
         ctl__flush(ctl);
     }
     *out = folder;

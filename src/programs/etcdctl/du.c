@@ -267,11 +267,11 @@ static int count_changes(struct du *du, int64_t *revision)
     const struct spool_options options = {
         .env = du->ctl->env, .dir = scratch_parent(du->ctl), .memory_max = SORT_MEMORY};
     struct change_sort sort = {.sorter = sorter_new(&options), .revision = *revision};
-    const struct changes changes = {.key = du->prefix,
-                                    .is_prefix = true,
-                                    .until = *revision,
-                                    .tell = sort_change,
-                                    .ctx = &sort};
+    struct changes changes = {.key = du->prefix,
+                              .is_prefix = true,
+                              .until = *revision,
+                              .tell = sort_change,
+                              .ctx = &sort};
     int code = changes_read(du->ctl, &changes);
     if (code == CTL_OK &&
         (sort.err != ERR_OK || count_sorted(du, sort.sorter, &sort.why) != ERR_OK)) {

@@ -85,6 +85,7 @@ static int hashkv_run(const struct command_call *call)
 
 static const struct command endpoint_commands[] = {
     {.name = "compare",
+     .is_extra = true,
      .use = "compare",
      .summary = "Checks that all members have the same keys at one revision",
      .example = "etcdctl endpoint compare",

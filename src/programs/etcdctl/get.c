@@ -159,7 +159,8 @@ static int open_at(struct ctl *ctl, const struct command_call *call,
     if (code != CTL_OK) {
         return code;
     }
-    return revision_times_find(ctl, pflag_str(call->flags, "at"), "--rev", &range->revision);
+    return revision_times_find(ctl, pflag_str(call->flags, "at"), REVISION_TIMES_AT,
+                               &range->revision);
 }
 
 static int get_run(const struct command_call *call)

@@ -2,6 +2,7 @@
  * the place of a file. docs/operations/search.md lists the differences. */
 #include "client/client_rpc.h"
 #include "codec/proto/pb.h"
+#include "programs/common/outcome.h"
 #include "programs/common/output/progress.h"
 #include "programs/common/output/readable.h"
 #include "programs/common/pager.h"
@@ -10,7 +11,10 @@
 
 #include "programs/etcdctl/commands.h"
 
+#include <inttypes.h>
+
 static const struct pflag_spec grep_flags[] = {
+    OUTCOME_ACCEPT_FLAG,
     READ_SOURCE_FLAGS,
     {"basic-regexp", 'G', PFLAG_BOOL, "false",
      "the pattern is a basic regular expression (default)", NULL},
@@ -48,7 +52,9 @@ static const char grep_long[] =
     "Searches the names and values of all keys under the prefix, at one revision.\n"
     "Prints KEY for a matching name, and KEY:LINE for each matching line of a value.\n"
     "Kubernetes objects are searched as YAML, in which the data of Secrets is masked.\n"
-    "The exit status is 0 if something matched, 1 if nothing did, and 2 after an error.";
+    "The exit status is 0 if something matched, 1 if nothing did, and 2 after an error. It is 7 "
+    "if\n"
+    "masking hides a match, or if a value is encrypted or could not be searched.";
 
 #define GREP_MATCH 0
 #define GREP_NO_MATCH 1
@@ -67,6 +73,7 @@ enum grep_output { GREP_LINES, GREP_COUNTS, GREP_MATCHING_KEYS, GREP_OTHER_KEYS,
 struct grep {
     struct ctl *ctl;
     struct search search;
+    struct search unmasked; /* shows whether masking has changed the result of a key */
     struct progress progress;
     struct slice prefix;
     enum grep_output output;
@@ -77,6 +84,8 @@ struct grep {
     bool has_match;
     uint64_t scanned;
     uint64_t skipped;
+    uint64_t masked;    /* keys whose result it has changed */
+    uint64_t encrypted; /* keys whose result may depend on their plain text */
 };
 
 /* ---- output ---------------------------------------------------------------------------------- */
@@ -146,13 +155,11 @@ static void print_summary(struct grep *grep, const Mvccpb__KeyValue *kv, uint64_
     }
 }
 
-/* Begins an error message, which the caller completes with a newline. */
-static struct buf *begin_error(struct grep *grep)
+/* Call this before a message. */
+static void clear_terminal(struct grep *grep)
 {
     flush_output(grep);
     progress_end(&grep->progress);
-    buf_append_str(&grep->ctl->err, "Error: ");
-    return &grep->ctl->err;
 }
 
 /* ---- errors of the cluster ------------------------------------------------------------------- */
@@ -194,29 +201,52 @@ static void explain_denial(struct grep *grep, const char *error)
             append_readable_ranges(ctl, user->roles[i], &prefixes);
         }
     }
-    buf_printf(begin_error(grep), "%s: pass a prefix under which the user may read every key%s%s\n",
-               error, prefixes.len > 0 ? ", such as:" : "", buf_cstr(&prefixes));
+    (void)ctl__fail_text(
+        ctl, GREP_ERROR,
+        slice_str(arena_printf(&ctl->arena,
+                               "%s: pass a prefix under which the user may read every key%s%s",
+                               error, prefixes.len > 0 ? ", such as:" : "", buf_cstr(&prefixes))));
     buf_fini(&prefixes);
 }
 
 static void explain_failure(struct grep *grep, const struct pager *pager)
 {
+    clear_terminal(grep);
     if (strstr(pager->error, "etcdserver: permission denied") != NULL) {
         explain_denial(grep, pager->error);
     } else {
-        progress_end(&grep->progress);
         (void)read_source_fail(grep->ctl, pager->error);
     }
     if (grep->scanned > 0) {
-        buf_printf(begin_error(grep),
-                   "the results are incomplete: %llu of %llu keys were searched at revision %lld\n",
-                   (unsigned long long)grep->scanned,
-                   (unsigned long long)grep->scanned + pager->range.left,
-                   (long long)pager->range.revision);
+        outcome_omit(
+            grep->ctl,
+            "the results are incomplete: %llu of %llu keys were searched at revision %lld.",
+            (unsigned long long)grep->scanned,
+            (unsigned long long)grep->scanned + pager->range.left,
+            (long long)pager->range.revision);
     }
 }
 
 /* ---- searching ------------------------------------------------------------------------------- */
+
+/* A Secret that gives the same number of hits with its data is no omission, so that searches of a Kubernetes cluster
+ * usually succeed. */
+static void check_hidden_data(struct grep *grep, const Mvccpb__KeyValue *kv, uint64_t count)
+{
+    struct search_hit hit;
+    struct errbuf why;
+    uint64_t unmasked = 0;
+    enum err err = ERR_OK;
+    grep->encrypted += grep->search.is_encrypted && !grep->search.options.is_raw;
+    if (!grep->search.is_masked) {
+        return;
+    }
+    search_begin(&grep->unmasked, pb_bytes(kv->key), pb_bytes(kv->value));
+    while (unmasked <= count && (err = search_next(&grep->unmasked, &hit, &why)) == ERR_OK) {
+        unmasked++;
+    }
+    grep->masked += unmasked != count || err == ERR_TOO_LARGE;
+}
 
 static void search_key(struct grep *grep, const Mvccpb__KeyValue *kv)
 {
@@ -242,16 +272,20 @@ static void search_key(struct grep *grep, const Mvccpb__KeyValue *kv)
     }
     grep->has_match = grep->has_match || count > 0;
     grep->scanned++;
+    if (err == ERR_EOF) {
+        check_hidden_data(grep, kv, count);
+    }
     if (err != ERR_TOO_LARGE) {
         print_summary(grep, kv, count);
         return;
     }
-    struct buf *message = begin_error(grep);
-    buf_append_str(message, "cannot search all of ");
-    readable_line(pb_bytes(kv->key), ERROR_KEY_COLUMNS, message);
-    buf_printf(message, ": %s\n", why.text);
+    struct buf key = {0};
+    readable_line(pb_bytes(kv->key), ERROR_KEY_COLUMNS, &key);
+    clear_terminal(grep);
+    outcome_omit(grep->ctl, "cannot search all of %s: %s.", buf_cstr(&key), why.text);
+    buf_fini(&key);
     if (++grep->skipped == SKIPPED_MAX) {
-        buf_printf(begin_error(grep), "the search has stopped after %d such keys\n", SKIPPED_MAX);
+        outcome_omit(grep->ctl, "the search has stopped after %d such keys.", SKIPPED_MAX);
     }
     ctl__flush(grep->ctl);
 }
@@ -285,6 +319,22 @@ static void search_page(struct grep *grep, const Etcdserverpb__RangeResponse *pa
     progress_show(&grep->progress, grep->scanned, total);
 }
 
+static void report_hidden_data(const struct grep *grep)
+{
+    if (grep->masked > 0) {
+        outcome_omit(grep->ctl,
+                     "Secrets whose masked data would change the result: %" PRIu64
+                     "; add --show-secrets to search it.",
+                     grep->masked);
+    }
+    if (grep->encrypted > 0) {
+        outcome_omit(grep->ctl,
+                     "values that are encrypted at rest, and cannot be searched: %" PRIu64
+                     "; --raw searches them as stored.",
+                     grep->encrypted);
+    }
+}
+
 static int search_all(struct grep *grep, int64_t revision)
 {
     const Etcdserverpb__RangeResponse *page = NULL;
@@ -307,11 +357,11 @@ static int search_all(struct grep *grep, int64_t revision)
         return ctl__fail(grep->ctl, GREP_ERROR, "cannot write to standard output");
     }
     if (grep->output == GREP_NOTHING && grep->has_match) {
+        outcome_accept_omissions(grep->ctl); /* One match answers the question. */
         return GREP_MATCH;
     }
-    return code != CTL_OK || grep->skipped > 0 ? GREP_ERROR
-           : grep->has_match                   ? GREP_MATCH
-                                               : GREP_NO_MATCH;
+    report_hidden_data(grep);
+    return code != CTL_OK ? GREP_ERROR : grep->has_match ? GREP_MATCH : GREP_NO_MATCH;
 }
 
 /* ---- the command line ------------------------------------------------------------------------ */
@@ -428,7 +478,10 @@ static int read_flags(struct grep *grep, const struct pflag_set *flags)
     grep->shows_numbers = pflag_bool(flags, "line-number");
     grep->shows_binary = pflag_bool(flags, "text");
     int code = read_patterns(grep, flags, &options.matcher);
-    if (code == CTL_OK && search_init(&grep->search, &options, &why) != ERR_OK) {
+    struct search_options unmasked = options;
+    unmasked.show_secrets = true;
+    if (code == CTL_OK && (search_init(&grep->search, &options, &why) != ERR_OK ||
+                           search_init(&grep->unmasked, &unmasked, &why) != ERR_OK)) {
         return ctl__fail(grep->ctl, GREP_ERROR, "%s", why.text);
     }
     return code;
@@ -439,6 +492,7 @@ static int grep_run(const struct command_call *call)
     struct ctl *ctl = ctl_of(call);
     struct grep grep = {.ctl = ctl, .progress = {.ctl = ctl, .unit = "keys"}};
     int64_t revision = 0;
+    outcome_follow_lines(ctl);
     int code = read_flags(&grep, call->flags);
     code = code == CTL_OK ? read_source_open(ctl, call, grep.prefix, &revision) : code;
     grep.is_json = ctl->printer.format == PRINT_JSON;
@@ -450,6 +504,7 @@ static int grep_run(const struct command_call *call)
     /* etcdctl's usual status after an error is 1, which here means that nothing matched. */
     code = code == CTL_OK ? search_all(&grep, revision) : GREP_ERROR;
     search_fini(&grep.search);
+    search_fini(&grep.unmasked);
     return code;
 }
 

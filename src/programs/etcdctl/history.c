@@ -4,16 +4,21 @@
 #include "programs/common/backup_read.h"
 #include "programs/common/changes.h"
 #include "programs/common/input/time_text.h"
+#include "programs/common/outcome.h"
 #include "programs/common/output/diff.h"
 #include "programs/common/output/readable.h"
 #include "programs/common/output/width.h"
 #include "programs/common/pager.h"
 #include "programs/common/read_source.h"
 #include "programs/common/revision_times.h"
+#include "programs/undo/undo.h"
 
 #include "programs/etcdctl/commands.h"
 
+#include <inttypes.h>
+
 static const struct pflag_spec history_flags[] = {
+    OUTCOME_ACCEPT_FLAG,
     {"audit-log", 0, PFLAG_STRINGS, "",
      "show who made each change, using these audit logs of the members; arguments after the key "
      "are "
@@ -36,7 +41,10 @@ static const struct pflag_spec history_flags[] = {
 static const char history_long[] =
     "Prints the history that the server retains: every change since the last compaction, and the "
     "last\n"
-    "change before it. Deleted keys have a history too. With -w json, prints one object per line.";
+    "change before it. Deleted keys have a history too. With -w json, prints one object per line.\n"
+    "The exit status is 7 if changes since --since are compacted, the backup has a gap, or the "
+    "audit\n"
+    "logs lack an author.";
 
 #define KEY_COLUMNS 40
 #define VALUE_COLUMNS 60
@@ -61,6 +69,7 @@ struct history {
     uint64_t arrivals;
     size_t kept_bytes;
     bool is_too_large;
+    uint64_t unknown_authors; /* among the changes that were printed */
 };
 
 struct kept {
@@ -121,7 +130,7 @@ static void show_who(const struct history *history, int64_t revision, struct buf
 {
     const char *who = audit_log_who(&history->who, revision);
     size_t start = out->len;
-    readable_line(slice_str(who == NULL ? "-" : who), WHO_COLUMNS, out);
+    readable_line(slice_str(who == NULL ? "?" : who[0] == '\0' ? "-" : who), WHO_COLUMNS, out);
     size_t columns = width_of(slice_skip(buf_slice(out), start));
     size_t wanted = who_columns(history);
     buf_printf(out, "%*s  ", columns < wanted ? (int)(wanted - columns) : 0, "");
@@ -178,9 +187,11 @@ static void show_json(struct history *history, const Mvccpb__Event *event, struc
         time_text_print_utc(ms, out);
         buf_append_str(out, "\",");
     }
-    if (who != NULL) {
+    if (who != NULL && who[0] != '\0') {
         readable_member("who", slice_str(who), out);
         buf_append_byte(out, ',');
+    } else if (history->has_who) {
+        buf_append_str(out, who == NULL ? "\"who_unknown\":true," : "\"lease_expired\":true,");
     }
     buf_printf(out, "\"change\":\"%s\",", verb(event));
     readable_member("key", pb_bytes(kv->key), out);
@@ -208,6 +219,11 @@ static void drop_oldest(struct history *history)
     mem_free(kept);
 }
 
+static void note_printed(struct history *history, int64_t revision)
+{
+    history->unknown_authors += history->has_who && audit_log_who(&history->who, revision) == NULL;
+}
+
 static bool tell(void *ctx, const Mvccpb__Event *event)
 {
     struct history *history = ctx;
@@ -219,6 +235,7 @@ static bool tell(void *ctx, const Mvccpb__Event *event)
         show_line(history, event, out);
     }
     if (kept == NULL) {
+        note_printed(history, event->kv->mod_revision);
         ctl__flush(history->ctl);
         return true;
     }
@@ -262,15 +279,17 @@ static int read_since(struct history *history, const char *text)
         (slice_to_i64(slice_str(text), &history->since) == ERR_OK && history->since >= 0)) {
         return CTL_OK;
     }
-    int code = revision_times_find(history->ctl, text, "--since with a revision", &history->since);
-    history->since++;
-    return code;
+    return revision_times_find(history->ctl, text, REVISION_TIMES_SINCE, &history->since);
 }
 
 static bool want_who(void *ctx, const Mvccpb__Event *event)
 {
     struct history *history = ctx;
-    audit_log_want(&history->who, event->kv->mod_revision);
+    int64_t now_ms = env_now_wall(history->ctl->env) / (int64_t)NS_PER_MS;
+    int64_t ms = 0;
+    bool has_time = revision_times_of(&history->times, event->kv->mod_revision, &ms);
+    audit_log_want(&history->who, event->kv->mod_revision, ms,
+                   has_time ? timeline_window_ms(now_ms - ms) : 0);
     return true;
 }
 
@@ -295,6 +314,27 @@ static int read_who(struct history *history, const struct pflag_set *flags)
                               pflag_narg(flags) - 1);
     }
     return code;
+}
+
+/* `first` is the earliest revision whose changes were asked for, and `compacted` is as in struct changes. */
+static void report_omissions(const struct history *history, int64_t first, int64_t compacted)
+{
+    struct ctl *ctl = history->ctl;
+    backup_read_omit_gaps(ctl, first, history->until);
+    if (compacted > first && history->since > 0) {
+        outcome_omit(ctl,
+                     "the changes from revision %" PRId64 " to %" PRId64
+                     " are compacted, except for the last one of each key that existed then%s.",
+                     first, compacted, ctl->source == NULL ? ": " UNDO_BACKUP_HINT : "");
+    } else if (compacted > first && history->limit == 0) {
+        outcome_note(ctl, "the history before revision %" PRId64 " is compacted.", compacted);
+    }
+    if (history->unknown_authors > 0) {
+        outcome_omit(ctl,
+                     "the audit logs do not identify the author of %" PRIu64
+                     " of these changes; pass the files of all members, also rotated ones.",
+                     history->unknown_authors);
+    }
 }
 
 static int read_changes(struct history *history, const struct pflag_set *flags)
@@ -324,15 +364,23 @@ static int read_changes(struct history *history, const struct pflag_set *flags)
             "the requested history exceeds the memory limit of %zu MiB; use a lower --limit",
             KEPT_BYTES_MAX >> 20);
     }
+    /* If --limit is reached, nothing before the oldest of those changes was asked for. */
+    int64_t first = history->limit > 0 && history->kept.count == (uint64_t)history->limit
+                        ? CONTAINER_OF(heap_min(&history->kept), struct kept, node)->revision
+                        : history->since;
     while (history->kept.count > 0) {
         struct kept *kept = CONTAINER_OF(heap_min(&history->kept), struct kept, node);
         if (code == CTL_OK) {
+            note_printed(history, kept->revision);
             buf_append_slice(&ctl->out, buf_slice(&kept->text));
             ctl__flush(ctl);
         }
         drop_oldest(history);
     }
     heap_fini(&history->kept);
+    if (code == CTL_OK) {
+        report_omissions(history, first, changes.compacted);
+    }
     return code;
 }
 
@@ -346,6 +394,7 @@ static int history_run(const struct command_call *call)
     history.diff = (struct diff_options){.context = (size_t)pflag_i64(call->flags, "unified"),
                                          .show_secrets = pflag_bool(call->flags, "show-secrets")};
     heap_init(&history.kept, is_older);
+    outcome_follow_lines(ctl);
     int code = check(ctl, call->flags);
     if (code == CTL_OK) {
         struct slice key = slice_str(pflag_arg(call->flags, 0));

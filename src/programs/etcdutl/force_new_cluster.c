@@ -3,6 +3,7 @@
 
 #include "env/posix/posix_process.h"
 #include "offline/force.h"
+#include "programs/common/outcome.h"
 
 #include <inttypes.h>
 
@@ -19,6 +20,7 @@ static int force_command_run(const struct command_call *call)
 {
     struct ctl *ctl = ctl_of(call);
     struct errbuf why = {{0}};
+    outcome_report_prose(ctl);
     int code = utl__setup(ctl, call);
     if (code != CTL_OK) {
         return code;

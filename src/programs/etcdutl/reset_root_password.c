@@ -4,6 +4,7 @@
 #include "cli/staged_file.h"
 #include "codec/proto/pb.h"
 #include "env/posix/posix_process.h"
+#include "programs/common/outcome.h"
 #include "storage/bolt/bolt.h"
 #include "storage/password_file.h"
 #include "storage/side_file.h"
@@ -77,6 +78,7 @@ static int reset_root_password_run(const struct command_call *call)
 {
     struct ctl *ctl = ctl_of(call);
     struct errbuf why = {{0}};
+    outcome_report_prose(ctl);
     int code = utl__setup(ctl, call);
     if (code != CTL_OK) {
         return code;

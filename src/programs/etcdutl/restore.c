@@ -6,13 +6,14 @@
 #include "env/posix/posix_process.h"
 #include "offline/restore.h"
 #include "programs/common/input/time_text.h"
+#include "programs/common/outcome.h"
 #include "programs/common/output/progress.h"
 #include "programs/common/restore_point.h"
 #include "programs/common/scratch.h"
 
 #include <inttypes.h>
 
-/* A warning lists at most this many leases. */
+/* A note lists at most this many leases. */
 #define LEASES_SHOWN 10
 
 const char utl__restore_long[] =
@@ -114,6 +115,9 @@ static void show_restored(struct ctl *ctl, const struct restore_options *options
                           int64_t ms)
 {
     const struct restore_report *report = options->report;
+    outcome_count(ctl, "revision", (uint64_t)report->revision);
+    outcome_count(ctl, "new_revision",
+                  (uint64_t)(report->new_revision != 0 ? report->new_revision : report->revision));
     if (options->chooses_revision) {
         buf_printf(&ctl->out, "The cluster will start at revision %" PRId64 ".\n",
                    report->new_revision);
@@ -129,23 +133,23 @@ static void show_restored(struct ctl *ctl, const struct restore_options *options
     }
 }
 
-static void warn_of_leases(struct ctl *ctl, const struct buf *leases)
+static void mention_leases(struct ctl *ctl, const struct buf *leases)
 {
     size_t count = leases->len / sizeof(int64_t);
     if (count == 0) {
         return;
     }
-    buf_printf(
-        &ctl->err,
-        "Warning: the TTL of %zu leases was not recorded. Their keys expire after one hour, unless "
-        "you run `etcdctl lease revoke`:",
-        count);
+    struct buf ids = {0};
     for (size_t i = 0; i < count && i < LEASES_SHOWN; i++) {
         uint64_t id;
         memcpy(&id, leases->data + i * sizeof(id), sizeof(id));
-        buf_printf(&ctl->err, " %016" PRIx64, id);
+        buf_printf(&ids, " %016" PRIx64, id);
     }
-    buf_append_str(&ctl->err, count > LEASES_SHOWN ? " ...\n" : "\n");
+    outcome_note(ctl,
+                 "the TTL of %zu leases was not recorded. Their keys expire after one hour, unless "
+                 "you run `etcdctl lease revoke`:%s%s",
+                 count, buf_cstr(&ids), count > LEASES_SHOWN ? " ..." : "");
+    buf_fini(&ids);
 }
 
 /* Clients may have seen any revision of the backup. A bump counts from the highest of them if an earlier restore has
@@ -222,14 +226,14 @@ static FALLIBLE restore_moment(struct ctl *ctl, struct restore_point *moment,
     enum err err = restore_run(&options, why);
     progress_end(options.ctx);
     if (err == ERR_OK) {
-        warn_of_leases(ctl, &findings.guessed_leases);
+        mention_leases(ctl, &findings.guessed_leases);
         if (report.alarms.len > 0) {
-            buf_printf(&ctl->err,
-                       "Warning: the snapshot had active alarms, which were cleared: %s.\n",
-                       buf_cstr(&report.alarms));
+            outcome_note(ctl, "the snapshot had active alarms, which were cleared: %s.",
+                         buf_cstr(&report.alarms));
         }
-        buf_append_str(&ctl->err,
-                       moment->status.has_v2_keys ? "Warning: " BACKUP_V2_WARNING ".\n" : "");
+        if (moment->status.has_v2_keys) {
+            outcome_note(ctl, BACKUP_V2_WARNING ".");
+        }
         bool is_current = moment->current_ms != 0;
         show_restored(ctl, &options, is_current ? ", current at " : ", written by ",
                       is_current ? moment->current_ms : findings.written_ms);
@@ -327,10 +331,10 @@ static int restore_file(struct ctl *ctl, const char *path, const struct restore_
     options.report = &report;
     int code = restore_run(&options, &why) == ERR_OK ? CTL_OK : fail(&options, ctl, &why);
     if (code == CTL_OK && report.alarms.len > 0) {
-        buf_printf(&ctl->err,
-                   "Warning: the snapshot has active alarms: %s. The restored cluster rejects "
-                   "writes until you run `etcdctl alarm disarm`.\n",
-                   buf_cstr(&report.alarms));
+        outcome_note(ctl,
+                     "the snapshot has active alarms: %s. The restored cluster rejects "
+                     "writes until you run `etcdctl alarm disarm`.",
+                     buf_cstr(&report.alarms));
     }
     if (code == CTL_OK && options.id != NULL) {
         show_restored(ctl, &options, "", 0);
@@ -394,6 +398,9 @@ int utl__restore(struct ctl *ctl, const struct command_call *call)
     const char *data_dir = pflag_str(flags, "data-dir");
     const char *wal_dir = pflag_str(flags, "wal-dir");
     const char *from = pflag_str(flags, "from");
+    if (from[0] != '\0') {
+        outcome_report_prose(ctl);
+    }
     int code = check_restore(ctl, flags);
     if (code != CTL_OK) {
         return code;

@@ -14,6 +14,7 @@
 #include "base/digest.h"
 #include "base/text/gotext.h"
 #include "codec/proto/pb.h"
+#include "programs/common/outcome.h"
 #include "programs/common/output/progress.h"
 #include "raft_internal.pb-c.h"
 #include "state/mvcc/mvcc.h"
@@ -366,6 +367,7 @@ static int verify_run(const struct command_call *call)
     const char *path = arena_printf(&ctl->arena, "%s/db", v.snap_dir);
     struct bolt *db = NULL;
     struct errbuf why = {{0}};
+    outcome_report_prose(ctl);
     int code = utl__setup(ctl, call);
     if (code != CTL_OK) {
         return code;

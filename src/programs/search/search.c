@@ -27,6 +27,7 @@ void search_begin(struct search *search, struct slice key, struct slice value)
     search->next_line = search->options.in_keys ? 0 : 1;
     search->budget = SEARCH_KEY_WORK_MAX;
     search->is_truncated = search->is_in_secret_data = false;
+    search->is_masked = search->is_encrypted = false;
     buf_reset(&search->secret_data);
 }
 
@@ -40,6 +41,8 @@ static void open_value(struct search *search)
         decode_value(search->key, search->value, options, &search->decoded);
     bool is_object = result.kind == DECODE_KUBERNETES || result.kind == DECODE_PROTOBUF;
     bool is_decoded = result.is_masked || (is_object && !search->options.is_raw);
+    search->is_masked = result.is_masked;
+    search->is_encrypted = result.kind == DECODE_ENCRYPTED;
     search->text = search->rest = is_decoded ? buf_slice(&search->decoded) : search->value;
     search->is_truncated = (is_decoded || search->secret_data.len > 0) && result.is_truncated;
     search->budget += WORK_PER_BYTE * (search->text.len + search->secret_data.len);

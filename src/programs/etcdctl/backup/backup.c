@@ -1,6 +1,7 @@
 /* The commands below `etcdctl backup`. */
 #include "programs/etcdctl/commands.h"
 
+#include "programs/common/outcome.h"
 #include "programs/etcdctl/backup/backup_commands.h"
 
 static const struct pflag_spec backup_run_flags[] = {
@@ -59,6 +60,7 @@ static const struct pflag_spec backup_status_flags[] = {
      "exit with status 1 if the backup, or its off-site copy, is older than this", NULL},
 };
 static const struct pflag_spec backup_verify_flags[] = {
+    OUTCOME_ACCEPT_FLAG,
     {"cluster", 0, PFLAG_BOOL, "false",
      "also compare the backup's latest revision with the same revision in the cluster at "
      "--endpoints",

@@ -19,6 +19,7 @@
 #include "backup/status.h"
 #include "codec/proto/pb.h"
 #include "offline/snapshot_file.h"
+#include "programs/common/outcome.h"
 #include "programs/common/output/progress.h"
 #include "programs/common/restore_point.h"
 #include "programs/common/scratch.h"
@@ -50,6 +51,9 @@ struct verification {
     uint64_t total;
     unsigned findings;
     struct buf report; /* The findings of an attempt are printed only if it is the last one. */
+    /* So are these sentences, or NULL. */
+    const char *unproven;
+    const char *pending;
     struct buf
         passed; /* These are the struct backup_file of the timeline that have passed step 1. */
     bool has_vanished; /* A listed file was gone in this attempt. */
@@ -387,11 +391,13 @@ static FALLIBLE check_splices(struct verification *v, const struct backup_span *
     TRY(backup_check_splices(&v->folder, span, env_random_u64(v->ctl->env), &proven, why));
     proven = v->confirmed > proven ? v->confirmed : proven;
     if (proven < span->last) {
-        buf_printf(&v->report,
-                   "Warning: cannot prove that revisions %" PRId64 " to %" PRId64
-                   " of timeline 0 are states that the cluster had. A release without timelines "
-                   "recorded them, and would not have noticed a restore of the cluster.\n",
-                   proven + 1, span->last);
+        v->unproven = arena_printf(
+            &v->ctl->arena,
+            "%s%scannot prove that revisions %" PRId64 " to %" PRId64
+            " of timeline 0 are states that the cluster had. A release without timelines "
+            "recorded them, and would not have noticed a restore of the cluster.",
+            v->unproven == NULL ? "" : v->unproven, v->unproven == NULL ? "" : " Also ", proven + 1,
+            span->last);
     }
     return ERR_OK;
 }
@@ -449,10 +455,11 @@ static void check_gaps(struct verification *v)
             continue;
         }
         if (is_gap_pending(v, &span)) {
-            buf_printf(&v->report,
-                       "Warning: revisions %" PRId64 " to %" PRId64
-                       " are not recorded yet; the newest snapshot has their result.\n",
-                       first, last);
+            v->pending =
+                arena_printf(&v->ctl->arena,
+                             "revisions %" PRId64 " to %" PRId64
+                             " are not recorded yet; the newest snapshot has their result.",
+                             first, last);
         } else {
             found(v, "revisions %" PRId64 " to %" PRId64 " are missing", first, last);
         }
@@ -596,10 +603,17 @@ static void check_timeline(struct verification *v, bool is_newest)
         v->findings = findings;
         v->hash_checked = hash_checked;
         buf_reset(&v->report);
+        v->unproven = v->pending = NULL;
         check_listed(v, is_newest);
     } while (v->has_vanished && ++tries < BACKUP_READ_TRIES && list_again(v));
     v->file_count += v->folder.count;
     buf_append_slice(&v->ctl->out, buf_slice(&v->report));
+    if (v->unproven != NULL) {
+        outcome_omit(v->ctl, "%s", v->unproven);
+    }
+    if (v->pending != NULL) {
+        outcome_note(v->ctl, "%s", v->pending);
+    }
     ctl__flush(v->ctl);
     buf_fini(&v->report);
     buf_fini(&v->passed);
@@ -643,6 +657,7 @@ int ctl__backup_verify_run(const struct command_call *call)
         return code;
     }
     const char *path = pflag_arg(call->flags, 0);
+    outcome_report_prose(ctl);
     (void)!backup_status_read(ctl->env->disk, path, &ctl->arena, &v.status,
                               NULL); /* a copy has none */
     backup_status_fini(&v.status);   /* only its revisions are used */
@@ -653,6 +668,13 @@ int ctl__backup_verify_run(const struct command_call *call)
         v.total += v.folder.all[i].size;
     }
     code = verify(&v, pflag_bool(call->flags, "cluster"));
+    outcome_count(ctl, "files", v.file_count);
+    outcome_count(ctl, "hashes", v.hash_checked);
+    outcome_count(ctl, "problems", v.findings);
+    if (v.findings > 0) {
+        outcome_accept_omissions(
+            ctl); /* A problem is worse than a missing proof, and keeps its status. */
+    }
     if (code == CTL_OK && v.hash_checked == 0) {
         buf_printf(&ctl->out,
                    "%zu files are intact. The backup has no recorded cluster hash to verify them "

@@ -1,5 +1,6 @@
 /* diagnose: samples a cluster for a few seconds, and prints the findings of programs/diagnosis. */
 #include "backup/folder.h"
+#include "programs/common/outcome.h"
 #include "programs/common/output/findings.h"
 #include "programs/etcdctl/backup/backup_commands.h"
 #include "programs/etcdctl/diagnose/bundle.h"
@@ -90,8 +91,9 @@ static void use_local_list(struct diagnose *diagnose)
         return;
     }
     if (list != NULL && !local_members_fit(list, sample)) {
-        buf_append_str(&diagnose->ctl->err, "Warning: ignoring --data-dir, because its member list "
-                                            "differs from that of an endpoint\n");
+        outcome_note(
+            diagnose->ctl,
+            "ignoring --data-dir, because its member list differs from that of an endpoint.");
         return;
     }
     list = list != NULL ? list : local_members_find(diagnose->ctl, sample);
