@@ -323,6 +323,33 @@ static FALLIBLE read_rest(struct replay *r)
     return err;
 }
 
+/* A snapshot is named only in the files that end after it was stored, and these may all follow the wanted revision. Nothing
+ * else is needed from them, so an unreadable one is skipped. */
+static FALLIBLE check_later_files(struct replay *r)
+{
+    struct backup_folder *folder = r->folder;
+    struct backup_chain later;
+    int64_t end = INT64_MAX;
+    for (size_t i = 0; i < folder->count && end == INT64_MAX; i++) {
+        const struct backup_file *file = &folder->files[i];
+        end = file->is_snapshot && file->last > r->options->revision ? file->last : end;
+    }
+    backup_chain_on(folder, r->options->chain->last, end, &later);
+    enum err err = ERR_OK;
+    for (size_t i = 0; i < later.count && err == ERR_OK; i++) {
+        struct changefile_reader *reader = NULL;
+        struct changefile_record record;
+        const char *path = backup_folder_path(folder, later.changes[i]);
+        bool is_open = changefile_reader_open(folder->disk, path, &reader, NULL) == ERR_OK;
+        while (is_open && err == ERR_OK &&
+               changefile_reader_next(reader, &record, NULL) == ERR_OK) {
+            err = check_users(r, record.users);
+        }
+        changefile_reader_free(&reader);
+    }
+    return err;
+}
+
 #define TRIES 5
 
 FALLIBLE backup_replay_run(const struct backup_replay *options, struct backup_findings *out,
@@ -340,5 +367,6 @@ FALLIBLE backup_replay_run(const struct backup_replay *options, struct backup_fi
     for (int i = 0; i < TRIES && err == ERR_NOT_FOUND; i++) {
         err = read_rest(&r);
     }
+    err = err == ERR_OK && options->needs_users ? check_later_files(&r) : err;
     return batch_close(&r.batch, err);
 }

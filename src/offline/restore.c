@@ -298,8 +298,10 @@ static FALLIBLE add_changes(struct restore *r)
         return ERR_OK;
     }
     TRY(backup_replay_run(&replay, options->findings, r->why));
-    int64_t compact_revision =
-        options->mark_compacted ? options->revision : options->findings->compact_revision;
+    /* A chosen revision leaves the rest of the compaction to the server, which saves copying the database again. */
+    int64_t compact_revision = options->mark_compacted && !options->chooses_revision
+                                   ? options->revision
+                                   : options->findings->compact_revision;
     if (options->repeats_id && options->id->compact_revision <= options->revision) {
         compact_revision = options->id->compact_revision;
     } else if (options->id != NULL) {

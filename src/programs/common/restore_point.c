@@ -117,14 +117,13 @@ static FALLIBLE open_timeline(struct ctl *ctl, const struct restore_point_wish *
     return err;
 }
 
-static bool has_revision(struct backup_folder *folder, int64_t revision)
+static bool begins_by(struct backup_folder *folder, int64_t revision)
 {
     struct backup_span first;
-    return backup_span_behind(folder, -1, &first) && first.first->last <= revision &&
-           revision <= backup_folder_last(folder);
+    return backup_span_behind(folder, -1, &first) && first.first->last <= revision;
 }
 
-/* Selects the timeline whose range includes the revision. */
+/* Selects the timeline whose range includes the revision, or else the last one that ends before it. */
 static FALLIBLE select_by_revision(struct ctl *ctl, struct backup_folder *folder, int64_t revision,
                                    struct errbuf *why)
 {
@@ -134,9 +133,10 @@ static FALLIBLE select_by_revision(struct ctl *ctl, struct backup_folder *folder
     size_t count = 0;
     for (bool has = backup_folder_select_first(folder); has;
          has = backup_folder_select_next(folder)) {
-        if (has_revision(folder, revision)) {
-            chosen = count > 0 && chosen == newest ? chosen : folder->timeline;
-            count++;
+        bool has_revision = revision <= backup_folder_last(folder);
+        if (begins_by(folder, revision) && (has_revision || count == 0)) {
+            chosen = folder->timeline;
+            count += has_revision;
         }
     }
     backup_folder_select(folder, chosen);
@@ -146,7 +146,7 @@ static FALLIBLE select_by_revision(struct ctl *ctl, struct backup_folder *folder
             arena_printf(&ctl->arena, "%zu timelines have a revision %" PRId64, count, revision),
             why);
     }
-    if (chosen != newest) {
+    if (count == 1 && chosen != newest) {
         buf_printf(&ctl->err, "Revision %" PRId64 " is in the older timeline %s.\n", revision,
                    backup_timeline_text(chosen, id));
     }

@@ -33,7 +33,7 @@ def succeeds(done):
 
 def accept(done):
     """Requires that a command has failed with an offer, and runs the offered one."""
-    equal((done.returncode in (1, 2), done.stdout), (True, ""), done.stderr)  # grep fails with 2.
+    equal((done.returncode in (1, 2), done.stdout.partition(",")[0] in ("", '{"outcome":"failed"')), (True, True), done.stderr)  # grep fails with 2.
     last = done.stderr.splitlines()[-1]
     assert last.startswith(OFFER), done.stderr
     return tool(*shlex.split(last.removeprefix(OFFER)))
@@ -115,6 +115,7 @@ def the_newest_state_needs_its_files_and_its_users():
     flip_byte(f"{corrupt}/{snapshot}", 0.5)
     # Each directory has other evidence: the status, the change files, or the file itself.
     for folder, target, state in ((copy_without(snapshot, changes), ["--to-revision=2"], "2"),
+                                  (copy_without(snapshot, "status.json"), ["--to-revision=2"], "2"),
                                   (copy_without(snapshot, "status.json"), [], "3"), (corrupt, [], "2")):
         done = restore(server, "--from", folder, *target)
         contains(done.stderr, "--accept-older-users")
@@ -150,6 +151,11 @@ def a_revision_of_two_timelines_is_refused():
     done = tool("etcdctl", "get", "k", "--backup", folder, "--rev=2")
     equal((done.returncode, done.stderr.count("--timeline=2026")), (1, 2), done.stderr)
     equal(succeeds(tool("etcdctl", "get", "k", "--backup", folder, "--rev=2", "--timeline=20260101000000-abcdef")), "k\n1\n")
+    succeeds(restore(server, "--from", folder, "--timeline=20260101000000-abcdef"))
+    ctl(server.start(), "put", "k", "3")
+    shutil.move(saved(server), f"{folder}/{header(server)['revision']}_2026-01-03T000000Z_20260103000000-abcdef.db")
+    server.stop()
+    equal(succeeds(accept(tool("etcdctl", "get", "k", "--backup", folder, "--rev=3"))), "k\n2\n", "The nearest state is before the jump.")
 
 
 @test

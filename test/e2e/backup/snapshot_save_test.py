@@ -232,15 +232,13 @@ def streams_get_only_the_snapshot_and_are_never_replaced():
         done = save(server, target, cwd=path.parent)
         equal((done.returncode, revision_in(done.stdout), b"Snapshot saved" in done.stderr), (0, 2, True))
         equal(save(server, target, stderr=subprocess.STDOUT).returncode, 5)
-    with open(path, "w+b", buffering=0) as file:
-        file.write(b"head")
-        equal(save(server, stdout, stdout=file).returncode, 0)
-        path.unlink()
-        equal(save(server, f"/proc/self/fd/{file.fileno()}", pass_fds=[file.fileno()]).returncode, 0)
-        file.seek(0)
-        data = file.read()
-    half = 2 + len(data) // 2
-    equal((data[:4], revision_in(data[4:half]), revision_in(data[half:])), (b"head", 2, 2))
+    for is_stdout in True, False:
+        with open(path, "w+b", buffering=0) as file:
+            path.unlink()
+            target, options = (stdout, {"stdout": file}) if is_stdout else (f"/proc/self/fd/{file.fileno()}", {"pass_fds": [file.fileno()]})
+            equal([save(server, target, **options).returncode for _ in range(2)], [0, 5], "Only an empty file takes a snapshot.")
+            file.seek(0)
+            equal(revision_in(file.read()), 2)
     os.mkfifo(fifo)
     ours, theirs = socket.socketpair()
     theirs.setblocking(False)
@@ -249,6 +247,9 @@ def streams_get_only_the_snapshot_and_are_never_replaced():
         codes = [save(server, fifo).returncode, save(server, stdout, stdout=theirs).returncode]
         theirs.close()
         equal((codes, [revision_in(read.result(WAIT_SECONDS)) for read in reads]), ([0, 0], [2, 2]))
+    with subprocess.Popen([ETCDCTL, "--endpoints", server.url, "--command-timeout=999ms", "snapshot", "save", "-"], cwd=path.parent,
+                          stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as unread:
+        equal((save(server, fifo, "--command-timeout=1ms").returncode, unread.wait(WAIT_SECONDS)), (5, 5))
     with open("/dev/full", "wb") as device:
         full.symlink_to(f"/proc/self/fd/{device.fileno()}")
         done = save(server, full, pass_fds=[device.fileno()])
@@ -275,6 +276,19 @@ def a_stream_is_refused_if_another_member_could_send_it():
         equal((done.returncode, done.stdout, b"several members" in done.stderr), (5, b"", True), done.stderr)
         equal(saved_revision(proxy), 2)
         proxy.stop()
+
+
+@test
+def a_leasing_proxy_cannot_confirm_a_snapshot_from_its_cache():
+    for binary in if_official("3.7"):
+        cluster = Cluster(2).start()
+        kept, lost = cluster.members
+        ctl(kept, "put", "k", "v")
+        proxy = Proxy([kept], "--experimental-leasing-prefix=leasing/", binary=binary).start()
+        saved_revision(proxy)
+        lost.kill()
+        contains(failure(proxy, "--command-timeout=1s"), "--consistency=s")
+        proxy.kill()
 
 
 @test

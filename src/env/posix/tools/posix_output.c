@@ -7,6 +7,7 @@
 #include <limits.h>
 #include <linux/magic.h>
 #include <poll.h>
+#include <signal.h>
 #include <sys/stat.h>
 #include <sys/vfs.h>
 #include <unistd.h>
@@ -65,11 +66,13 @@ static FALLIBLE open_stream(const char *path, const struct stat *target, struct 
     static const struct disk_ops ops = {
         .pwrite = stream_write, .sync = stream_sync, .close = stream_close};
     static struct disk disk = {.ops = &ops};
+    if (S_ISREG(target->st_mode) && target->st_size > 0) {
+        return errf(why, ERR_INVALID,
+                    "it is an open file that is not empty; pass the file's name to replace it");
+    }
     /* Standard output cannot be opened again if it is a socket, or a pipe of another user. */
-    int fd = is_open_at(STDOUT_FILENO, target)
-                 ? fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0)
-                 : open(path, O_WRONLY | O_NOCTTY | O_CLOEXEC |
-                                  (S_ISREG(target->st_mode) ? O_APPEND : 0));
+    int fd = is_open_at(STDOUT_FILENO, target) ? fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0)
+                                               : open(path, O_WRONLY | O_NOCTTY | O_CLOEXEC);
     if (fd < 0) {
         return err_from_errno(why, errno, "open", path);
     }
@@ -138,4 +141,23 @@ void posix_output_close(struct posix_output *output)
     file_close(&output->stream);
     mem_free(output->path);
     output->path = NULL;
+}
+
+/* ---- the time limit -------------------------------------------------------------------------- */
+
+static volatile sig_atomic_t late_status;
+
+static void exit_late(int signum)
+{
+    static const char text[] = "Error: context deadline exceeded: the output is not being read\n";
+    UNUSED(signum);
+    (void)!write(STDERR_FILENO, text, sizeof(text) - 1);
+    _exit(late_status);
+}
+
+void posix_output_limit_time(unsigned seconds, int status)
+{
+    late_status = status;
+    alarm(seconds);
+    signal(SIGALRM, seconds > 0 ? exit_late : SIG_DFL);
 }

@@ -19,10 +19,15 @@ struct posix_output {
 /* Opening a named pipe waits for its reader. With a stream, the process's standard output goes to standard error from
  * then on, so that no message or prompt can end up among the data.
  *
- * ERR_INVALID   the target is a terminal or also receives standard error, either of which would corrupt the data
+ * ERR_INVALID   the stream is a terminal, a file with other contents, or also receives standard error; each would
+ *               corrupt the data
  * other errors  of the file system */
 FALLIBLE posix_output_open(const char *path, struct posix_output *out, struct errbuf *why);
 /* Must also follow a failed open. */
 void posix_output_close(struct posix_output *output);
+
+/* Makes the process print an error and exit with `status` after this time, because opening a stream and writing to it
+ * can block forever. 0 withdraws that. */
+void posix_output_limit_time(unsigned seconds, int status);
 
 #endif

@@ -74,10 +74,12 @@ static void read_on_limit(struct timer *timer)
 
 static void read_once(struct read *read)
 {
-    uint8_t key = 0;
+    /* A leasing proxy would serve a single key from its cache, but no range. */
+    uint8_t bounds[] = {0, 1};
     struct buf message = {0};
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    request.key = (ProtobufCBinaryData){.len = 1, .data = &key};
+    request.key = (ProtobufCBinaryData){.len = 1, .data = &bounds[0]};
+    request.range_end = (ProtobufCBinaryData){.len = 2, .data = bounds};
     request.count_only = true;
     pb_encode(&request, &message);
     read->is_over = read->is_transient = false;

@@ -192,6 +192,15 @@ static int connect_to_member(struct ctl *ctl, const struct command_call *call)
     return code;
 }
 
+/* The further second lets the download report its own timeout first. */
+static void limit_stream(const struct pflag_set *flags)
+{
+    int64_t seconds = pflag_i64(flags, "command-timeout") / (int64_t)NS_PER_SEC + 2;
+    if (pflag_changed(flags, "command-timeout") && seconds > 0 && seconds < INT32_MAX) {
+        posix_output_limit_time((unsigned)seconds, CTL_INTERRUPTED);
+    }
+}
+
 /* Compatibility: no limit on the total time unless --command-timeout is given. */
 static int save_to(const struct command_call *call, const struct posix_output *output,
                    bool must_be_current)
@@ -202,6 +211,9 @@ static int save_to(const struct command_call *call, const struct posix_output *o
     int code = connect_to_member(ctl, call);
     if (code != CTL_OK) {
         return code;
+    }
+    if (output->stream != NULL) {
+        limit_stream(call->flags); /* The limit may have come from the environment by now. */
     }
     struct save save = {
         .ctl = ctl,
@@ -237,7 +249,10 @@ static int snapshot_save_run(const struct command_call *call)
     const char *path = pflag_arg(call->flags, 0);
     struct posix_output output;
     struct errbuf why;
-    code = posix_output_open(path, &output, &why) == ERR_OK
+    limit_stream(call->flags);
+    enum err err = posix_output_open(path, &output, &why);
+    posix_output_limit_time(0, 0);
+    code = err == ERR_OK
                ? save_to(call, &output, !is_serializable)
                : ctl__fail(ctl, CTL_INTERRUPTED, "could not open %s (%s)", path, why.text);
     posix_output_close(&output);
