@@ -94,6 +94,9 @@ static int choose(struct ctl *ctl, const struct time_poll_result *polled, int64_
 {
     struct time_point found = time_point_find(polled->replies, polled->count, ms);
     if (found.result != TIME_POINT_FOUND) {
+        if (polled->clock_warning != NULL) {
+            outcome_note(ctl, "%s", polled->clock_warning);
+        }
         return refuse(ctl, polled, &found);
     }
     *out = found.before.revision + (use == REVISION_TIMES_SINCE);

@@ -16,6 +16,7 @@
 #include "programs/etcdctl/commands.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 
 static const struct pflag_spec history_flags[] = {
     OUTCOME_ACCEPT_FLAG,
@@ -109,6 +110,16 @@ static bool has_times(const struct history *history)
     return history->times.count > 0;
 }
 
+/* Revisions have 16 digits after a restore. The times end with the newest one. */
+static int revision_columns(const struct history *history)
+{
+    const struct timeline *times = has_times(history) ? &history->times.members[0].timeline : NULL;
+    int64_t newest =
+        times == NULL || times->count == 0 ? 0 : times->points[times->count - 1].revision;
+    int digits = snprintf(NULL, 0, "%" PRId64, newest);
+    return digits > (int)strlen("REVISION") ? digits : (int)strlen("REVISION");
+}
+
 static void show_time(struct history *history, int64_t revision, struct buf *out)
 {
     int64_t ms = 0;
@@ -139,7 +150,7 @@ static void show_who(const struct history *history, int64_t revision, struct buf
 static void show_line(struct history *history, const Mvccpb__Event *event, struct buf *out)
 {
     const Mvccpb__KeyValue *kv = event->kv;
-    buf_printf(out, "%8lld  ", (long long)kv->mod_revision);
+    buf_printf(out, "%*lld  ", revision_columns(history), (long long)kv->mod_revision);
     if (has_times(history)) {
         show_time(history, kv->mod_revision, out);
     }
@@ -348,7 +359,7 @@ static int read_changes(struct history *history, const struct pflag_set *flags)
                               .tell = tell,
                               .ctx = history};
     if (!history->is_json) {
-        buf_printf(&ctl->out, "REVISION  %s",
+        buf_printf(&ctl->out, "%*s  %s", revision_columns(history), "REVISION",
                    has_times(history) ? "TIME                       " : "");
         if (history->has_who) {
             buf_printf(&ctl->out, "%-*s  ", (int)who_columns(history), "WHO");

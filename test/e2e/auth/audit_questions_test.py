@@ -1,5 +1,6 @@
 """The audit log answers "who deleted this key?" and "who copied the database?". The jq queries are those of docs/operations/audit-log.md."""
 import base64
+import datetime
 import json
 import os
 import re
@@ -242,20 +243,23 @@ def a_redirect_is_no_delete_and_a_members_url_has_no_password():
 
 
 @test
-def history_blames_nobody_for_an_expiry_that_reuses_a_revision_after_a_restore():
+def history_blames_only_the_line_at_the_time_of_a_change_whose_revision_is_reused():
     server = Server(flags=AUDIT).start()
     client = Client(server)
     call(client, "Lease/LeaseGrant", message(f1=1000, f2=9))
     put_keys(client, [b"leased"], lease=9)
     call(client, "KV/DeleteRange", delete_request(b"leased"))
     client.close()
-    # What the audit log would have if revision 3 had been ann's before a restore, and an expiry after it.
     path = Path(server.dir, "restored.json")
-    path.write_text('{"ts":"2026-01-02T00:00:00Z","msg":"LeaseExpired","client":"","revision":3}\n'
-                    '{"ts":"2026-01-01T00:00:00Z","msg":"Put","user":"ann","revision":3}\n'
-                    '{"ts":"2026-01-01T00:00:00Z","msg":"Put","user":"bob","revision":2}\n')
-    lines = ctl(server, "history", "leased", "--audit-log", str(path), "-w", "json")[1].splitlines()
-    equal([json.loads(line).get("who") for line in lines], ["bob", None])
+    when = datetime.datetime.fromisoformat(json.loads(ctl(server, "history", "leased", "--limit=1", "-w", "json")[1])["time"])
+    # Lines of the revision, by their seconds from the change; None stands for an expiry.
+    for authors, wanted in (({0: None, -86400: "ann"}, {"lease_expired": True}), ({0: "ann", 30: "bob"}, {"who": "ann"}),
+                            ({-30: "ann", 0: "bob"}, {"who": "bob"}), ({0: "ann", -1: "bob"}, {"who_unknown": True}),
+                            ({86400: "bob"}, {"who_unknown": True}), ({-86400: "bob"}, {"who_unknown": True})):
+        path.write_text("".join(json.dumps({"ts": (when + datetime.timedelta(seconds=seconds)).isoformat(), "msg": "Put" if user else "LeaseExpired",
+                                            "user": user or "", "revision": 3}) + "\n" for seconds, user in authors.items()))
+        status, out, _ = ctl(server, "history", "leased", "--limit=1", "--audit-log", str(path), "-w", "json", check=False)
+        equal((status, wanted.items() <= json.loads(out.splitlines()[0]).items()), (7 if "who_unknown" in wanted else 0, True), f"{authors}: {out}")
     server.stop()
 
 

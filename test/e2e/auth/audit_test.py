@@ -229,8 +229,9 @@ def history_names_who_made_each_change():
     changes = [json.loads(line) for line in ctl(first, *asked, *files, "-w", "json")[1].splitlines()]
     equal([(change["revision"], change["key"], change["who"]) for change in changes],
           [(2, "a", "127.0.0.1"), (3, "a", "ann"), (3, "b", "ann"), (4, "a", "bob"), (5, "b", "root")])
-    table = ctl(first, *asked, files[1], "--audit-log", files[2])[1].splitlines()
-    equal([line.split()[3] for line in table[1:]], ["-", "ann", "ann", "bob", "-"])
+    status, out, _ = ctl(first, *asked, files[1], "--audit-log", files[2], check=False)
+    table = out.splitlines()
+    equal((status, [line.split()[3] for line in table[1:]]), (7, ["?", "ann", "ann", "bob", "?"]))
     equal(len({line.index(column) for line, column in zip(table, ("CHANGE", "create", "update", "create", "delete", "update"))}), 1)
     with open(files[1], "rb") as packed, open(files[1] + ".part", "wb") as part:
         part.write(packed.read()[:-20])

@@ -210,7 +210,7 @@ def a_revision_bump_in_an_old_directory_is_not_a_gap():
     restore(server, folder, "--bump-revision=1000", "--mark-compacted")
     put(server, "d")
     backup_files.add_snapshot(folder, server)
-    backup_ctl("verify", folder)
+    backup_ctl("verify", folder, "--accept-partial")
     assert "missing" not in backup_ctl("list", folder)[1]
     # Revision 5 is lost before the bump, which is a real gap.
     restore(server, lossy)
@@ -232,7 +232,8 @@ def verify_finds_a_splice_in_an_old_directory_or_names_what_it_cannot_prove():
     restore(server, folder, "--to-revision=2")
     put(server, "x", "y", "z")
     backup_files.add_changes(folder, server, 4, 5)
-    contains(backup_ctl("verify", folder)[1], "cannot prove that revisions 2 to 5 of timeline 0")
+    status, _, err = backup_ctl("verify", folder, check=False)
+    equal((status, "cannot prove that revisions 2 to 5 of timeline 0" in err), (7, True), err)
 
     def finding(path):
         status, out, _ = backup_ctl("verify", path, check=False)
@@ -371,7 +372,7 @@ def readers_start_again_when_files_expire_or_are_merged():
     def unlink(paths):
         for path in paths:
             os.unlink(path)
-    for command, text in (([ETCDCTL, "backup", "verify"], "3 files are intact"),
+    for command, text in (([ETCDCTL, "backup", "verify", "--accept-partial"], "3 files are intact"),
                           ([ETCDCTL, "history", "k", "-w", "json", "--backup"], '"revision":5')):
         folder, paths = prepare()
         status, out = run_during([*command, folder], paths[0], lambda: unlink(paths[:3]))

@@ -554,7 +554,7 @@ def a_directory_without_timelines_is_read_and_continued():
         json.dump({"cluster_id": f"{cluster_id:x}", "covered": {"revision": 3, "time": stamp},
                    "snapshot": {"revision": 1, "time": stamp}, "sent": {"revision": 3, "time": stamp},
                    "unsent": 0, "troubles": []}, file)
-    backup_ctl("verify", folder)
+    backup_ctl("verify", folder, "--accept-partial")
     backup_ctl("status", folder)
     equal(ctl(server, "get", "k", "--rev=2", "--backup", folder)[1], "k\n1\n")
     ((timeline, _, _),) = spans(folder)

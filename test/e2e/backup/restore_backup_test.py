@@ -88,6 +88,13 @@ def seconds_ago(seconds):
     return ms, datetime.datetime.fromtimestamp(ms // 1000).astimezone().isoformat(" ")
 
 
+def likeliest(server, seconds):
+    """The times from a backup are not verified, so a restored member only offers the revision."""
+    status, _, err = ctl(server, "get", "k", "--at", seconds_ago(seconds)[1], check=False)
+    equal(status, 1, err)
+    return int(err.rpartition("--rev=")[2])
+
+
 @test
 def a_time_is_found_in_the_backup_and_in_the_restored_cluster():
     server = Server().start()
@@ -106,9 +113,9 @@ def a_time_is_found_in_the_backup_and_in_the_restored_cluster():
         equal(done.stdout, f"Restored revision {first + revision}, current at {seconds_ago(second)[1]}.\n")
     contains(restore(folder, "--to-time", seconds_ago(760)[1], check=False)[1].stderr, f"--to-revision={first + 10} ")
     equal(ctl(started(other), "get", "k", "--print-value-only")[1], "19\n")
-    equal(ctl(other, "get", "k", "--at", seconds_ago(795)[1], "--print-value-only")[1], "4\n")
+    equal(likeliest(other, 795), first + 5)
     for _ in range(2):  # The restore has discarded what came later, which a restart does not forget.
-        equal(ctl(other, "get", "k", "--at", seconds_ago(700)[1], "--print-value-only")[1], "19\n")
+        equal(likeliest(other, 700), first + 20)
         contains(ctl(other, "get", "k", "--at", seconds_ago(650)[1], check=False)[2], "restored from a backup")
         equal(ctl(other, "get", "k", "--at", "now", "--print-value-only")[1], "19\n")
         other.stop()
@@ -133,7 +140,7 @@ def a_short_stall_of_the_backup_is_a_gap_of_the_restored_cluster():
     backup_files.write_file(folder, first, first + 3, records, times=(seconds_ago(21)[0], seconds_ago(10)[0]))
     server.stop()
     other = started(restore(folder)[0])
-    equal(ctl(other, "get", "k", "--at", seconds_ago(18)[1], "--print-value-only")[1], "1\n")
+    equal(likeliest(other, 18), first + 1)
     contains(ctl(other, "get", "k", "--at", seconds_ago(14)[1], check=False)[2], "was down or lagging")
     other.stop()
 

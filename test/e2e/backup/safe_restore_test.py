@@ -84,7 +84,7 @@ def a_state_that_the_backup_lacks_fails_and_the_offer_gives_the_nearest():
         contains(succeeds(finish(done)), f"Restored revision {revision}", f"{kind} {target}")
         equal(succeeds(finish(tool("etcdctl", "get", f"--{kind}", wanted, "--backup", folder, "-w", "simple", "--", "k"))), f"k\n{revision}\n")
     equal(value(server.start()), "8")
-    for command, result in (("export", "k"), "8"), (("grep", "8"), "k"), (("du",), "k"), (("history", "k"), "update"):
+    for command, result in (("export", "k"), "8"), (("grep", "8"), "k"), (("du",), "k"), (("history", "k", "--since=7"), "update"):
         contains(succeeds(accept(tool("etcdctl", *command, f"--backup={folder}", "--at=now"))), result, command)
     done = tool("etcdctl", "--user", "root:secret", "get", "k", "--backup", folder, "--rev=9")
     equal(("--user=root " in done.stderr, "secret" in done.stderr), (True, False), done.stderr)

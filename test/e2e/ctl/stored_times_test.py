@@ -8,7 +8,7 @@ import signal
 import subprocess
 import time
 
-from harness import BUILD, ETCDCTL, Server, binaries, contains, ctl, equal, run, test
+from harness import BUILD, ETCDCTL, Server, binaries, contains, ctl, equal, run, test, wait_until
 from backups import Clock
 from cluster import Cluster
 
@@ -204,15 +204,20 @@ def gos_etcd_needs_revisions() -> None:
 
 
 @test
-def a_clock_that_is_still_wrong_gives_an_error_or_a_warning():
+def a_clock_that_is_still_wrong_gives_an_error_or_a_note():
     clock = Clock()
     for offset in (-3600, 3600):
         clock.set(offset)
         server = Server(env=clock.env).start()
         ctl(server, "put", "a", "1")
-        contains(refused(server, "revert", "a", "--at", "1s"), "Warning: The clock of")
-        contains(ctl(server, "history", "a")[2], "Warning: The clock of")
+        contains(refused(server, "revert", "a", "--at", "1s"), "Note: The clock of")
+        contains(ctl(server, "history", "a")[2], "Note: The clock of")
         server.stop()
+    clock.set(-10)
+    server = Server(env=clock.env).start()
+    ctl(server, "put", "a", "1")
+    wait_until(lambda: "The likeliest result is --rev=2" in refused(server, "get", "a", "--at", "11s"), "an offer")
+    server.stop()
 
 
 run()

@@ -37,8 +37,8 @@ struct kv_input {
     {                                                                                              \
         "timeline", 0, PFLAG_NONEMPTY, "",                                                         \
             "with --backup: ID of the timeline to read. Each restore of the cluster starts a new " \
-            "timeline in the backup; etcdctl backup list shows them (default: the newest that "    \
-            "covers the time or revision)",                                                        \
+            "timeline in the backup; etcdctl backup list shows them (default: the one that "       \
+            "covers the time or revision, or else the newest)",                                    \
             NULL                                                                                   \
     }
 
