@@ -29,6 +29,9 @@ struct loader {
     size_t stack_cap;
     uint32_t nodes; /* made so far, aliases written out */
     bool is_list;   /* the loader belongs to a yaml_list, which reports lines separately */
+    /* A later item of a yaml_list may refer to an anchor, so its nodes must outlive their item. */
+    struct arena *anchor_arena; /* NULL: they are in `arena` */
+    size_t anchor_bytes_left;
 };
 
 /* ---- events
@@ -350,13 +353,9 @@ static enum err load_children(struct loader *loader, struct yaml_node *node, uns
     return ERR_OK;
 }
 
-/* The node that the current event begins. */
-static enum err load_node(struct loader *loader, unsigned depth, const struct yaml_node **out)
+static enum err build_node(struct loader *loader, unsigned depth, const struct yaml_node **out)
 {
     const yaml_event_t *event = &loader->event;
-    if (event->type == YAML_ALIAS_EVENT) {
-        return find_alias(loader, out);
-    }
     if (depth > YAML_DEPTH_MAX) {
         return errf(loader->why, ERR_TOO_LARGE, "yaml: line %u: more than %d levels deep",
                     event_line(loader), YAML_DEPTH_MAX);
@@ -382,6 +381,38 @@ static enum err load_node(struct loader *loader, unsigned depth, const struct ya
     anchor_close(anchor, node);
     *out = node;
     return ERR_OK;
+}
+
+static bool has_anchor(const yaml_event_t *event)
+{
+    return (event->type == YAML_SCALAR_EVENT && event->data.scalar.anchor != NULL) ||
+           (event->type == YAML_SEQUENCE_START_EVENT &&
+            event->data.sequence_start.anchor != NULL) ||
+           (event->type == YAML_MAPPING_START_EVENT && event->data.mapping_start.anchor != NULL);
+}
+
+/* The node that the current event begins. */
+static enum err load_node(struct loader *loader, unsigned depth, const struct yaml_node **out)
+{
+    const yaml_event_t *event = &loader->event;
+    struct arena *outer = loader->arena;
+    bool is_kept =
+        loader->anchor_arena != NULL && (outer == loader->anchor_arena || has_anchor(event));
+    if (is_kept) {
+        size_t bytes = sizeof(struct yaml_node) + (event->end_mark.index - event->start_mark.index);
+        if (bytes > loader->anchor_bytes_left) {
+            return errf(loader->why, ERR_TOO_LARGE,
+                        "the values with a YAML anchor are too large in total");
+        }
+        loader->anchor_bytes_left -= bytes;
+    }
+    if (event->type == YAML_ALIAS_EVENT) {
+        return find_alias(loader, out);
+    }
+    loader->arena = is_kept ? loader->anchor_arena : outer;
+    enum err err = build_node(loader, depth, out);
+    loader->arena = outer;
+    return err;
 }
 
 /* The first document of the stream. */
@@ -472,6 +503,7 @@ const struct yaml_node *yaml_find(const struct yaml_node *map, const char *key)
 
 struct yaml_list {
     struct loader loader;
+    struct arena anchor_arena;
     yaml_read_fn *read;
     void *ctx;
     size_t item_len;
@@ -501,7 +533,10 @@ static int read_list_text(void *ctx, unsigned char *data, size_t len, size_t *co
 struct yaml_list *yaml_list_new(yaml_read_fn *read, void *ctx, size_t item_len_max)
 {
     struct yaml_list *list = NEW(struct yaml_list);
+    arena_init(&list->anchor_arena);
     list->loader.is_list = true;
+    list->loader.anchor_arena = &list->anchor_arena;
+    list->loader.anchor_bytes_left = item_len_max;
     list->read = read;
     list->ctx = ctx;
     list->item_len_max = item_len_max;
@@ -523,6 +558,7 @@ void yaml_list_free(struct yaml_list **list)
     }
     yaml_parser_delete(&loader->parser);
     mem_free(loader->stack);
+    arena_fini(&(*list)->anchor_arena);
     mem_free(*list);
     *list = NULL;
 }
@@ -541,6 +577,8 @@ static enum err load_item(struct yaml_list *list, const struct yaml_node **out)
             return errf(loader->why, ERR_INVALID,
                         "expected a YAML list, in which each item starts with \"- \"");
         }
+        loader->anchors = NULL; /* They belong to one document. */
+        loader->anchor_count = 0;
         list->is_inside = event->type == YAML_SEQUENCE_START_EVENT;
         list->was_found = list->was_found || list->is_inside;
         list->is_done = event->type == YAML_STREAM_END_EVENT;
@@ -554,8 +592,6 @@ FALLIBLE yaml_list_next(struct yaml_list *list, struct arena *arena, const struc
     struct loader *loader = &list->loader;
     loader->arena = arena;
     loader->why = why;
-    loader->anchors = NULL;
-    loader->anchor_count = 0;
     loader->nodes = 0;
     list->item_len = 0;
     enum err err = load_item(list, out);

@@ -66,15 +66,16 @@ uint32_t yaml_second_document_line(struct slice text);
 const struct yaml_node *yaml_find(const struct yaml_node *map, const char *key);
 
 /* Reads the items of a top-level list one at a time, so that the text may have any length. Each
- * document of the stream must be a list or empty. The limits on nodes and anchors apply to each
- * item, and an alias can only refer to an anchor in its own item. */
+ * document of the stream must be a list or empty. The limit on nodes applies to each item, and
+ * the one on anchors to each document. Nodes with an anchor are kept until yaml_list_free(). */
 struct yaml_list;
 
 /* Reads up to `len` bytes of UTF-8. *count_out is 0 only at the end of the text. */
 typedef enum err yaml_read_fn(void *ctx, void *data, size_t len, size_t *count_out,
                               struct errbuf *why);
 
-/* `item_len_max` limits the bytes read for one item, which include the parser's read-ahead. */
+/* `item_len_max` limits the bytes read for one item, which include the parser's read-ahead, and
+ * also the memory of all nodes with an anchor. */
 struct yaml_list *yaml_list_new(yaml_read_fn *read, void *ctx, size_t item_len_max);
 void yaml_list_free(struct yaml_list **list);
 /* Loads the next item into the arena, or returns ERR_EOF. Other errors, including those of the read
