@@ -1,6 +1,8 @@
 /* limit set, limit list, limit del. */
 #include "programs/etcdctl/rules.h"
 
+#include "programs/common/outcome.h"
+
 static const struct pflag_spec limit_flags[] = {
     {"requests-per-second", 0, PFLAG_INT64, "0",
      "maximum requests per second; each operation of a transaction counts", NULL},
@@ -12,6 +14,7 @@ static const struct pflag_spec limit_flags[] = {
     {"connections", 0, PFLAG_INT64, "0", "maximum number of connections that are served", NULL},
     {"report-only", 0, PFLAG_BOOL, "false", "count and log what exceeds the limit, and serve it",
      NULL},
+    OUTCOME_ACCEPT_FLAG,
 };
 
 static const char limit_set_long[] =

@@ -1,12 +1,15 @@
 /* quota set, quota list, quota del. */
 #include "programs/etcdctl/rules.h"
 
+#include "programs/common/outcome.h"
+
 static const struct pflag_spec quota_flags[] = {
     {"max-bytes", 0, PFLAG_SIZE, "0", "maximum size of the live keys, with values and metadata",
      NULL},
     {"max-keys", 0, PFLAG_INT64, "0", "maximum number of live keys", NULL},
     {"report-only", 0, PFLAG_BOOL, "false", "count and log writes over the quota, and serve them",
      NULL},
+    OUTCOME_ACCEPT_FLAG,
 };
 
 static const char quota_set_long[] =

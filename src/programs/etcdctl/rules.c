@@ -3,10 +3,9 @@
 #include "programs/etcdctl/rules.h"
 
 #include "codec/proto/pb.h"
+#include "programs/common/outcome.h"
 #include "programs/common/output/readable.h"
 #include "programs/common/output/table.h"
-
-#include "etcdc.pb-c.h"
 
 #include <inttypes.h>
 
@@ -63,11 +62,48 @@ static const char *stored_flags(struct ctl *ctl, const Mvccpb__KeyValue *kv)
     return parse_stored(kv, &rule, &why) == ERR_OK ? flags_of(ctl, &rule) : "an invalid rule";
 }
 
+static const char *mode_of(const struct rule *rule, const Etcdcpb__RuleStatus *status)
+{
+    return status == NULL ? "inactive" : rule->is_report_only ? "report" : "enforce";
+}
+
+/* `status` is NULL if the usage is not known. */
+static void write_json(const struct rule *rule, const char *mode, const Etcdcpb__RuleStatus *status,
+                       struct buf *out)
+{
+    buf_printf(out, "{\"scope\":\"%s\",", rule_scope_name(rule->scope));
+    readable_member(rule->scope == RULE_QUOTA ? "prefix" : "name", rule->subject, out);
+    buf_printf(out, ",\"mode\":\"%s\"", mode);
+    for (enum rule_bound bound = 0; bound < RULE_BOUND_COUNT; bound++) {
+        if (rule_has(rule, bound)) {
+            buf_printf(out, ",\"%s\":%" PRIu64, rule_bound_field(bound), rule->max[bound]);
+        }
+    }
+    if (rule->scope == RULE_QUOTA && status != NULL) {
+        buf_printf(out, ",\"used_bytes\":%" PRIu64 ",\"used_keys\":%" PRIu64, status->used_bytes,
+                   status->used_keys);
+    }
+    buf_append_byte(out, '}');
+}
+
+/* Adds a former rule to the JSON outcome, or null if there was no valid one. */
+static void report_stored(struct ctl *ctl, const char *field, const Mvccpb__KeyValue *kv)
+{
+    struct rule rule;
+    struct errbuf why;
+    struct buf *out = outcome_field(ctl, field);
+    if (kv != NULL && parse_stored(kv, &rule, &why) == ERR_OK) {
+        write_json(&rule, rule.is_report_only ? "report" : "enforce", NULL, out);
+    } else {
+        buf_append_str(out, "null");
+    }
+}
+
 /* ---- who enforces ---------------------------------------------------------------------------- */
 
 struct enforcement {
     const Etcdcpb__RulesResponse *rules; /* from any member; NULL: none has returned them */
-    struct buf warnings;
+    bool is_required; /* A member that enforces no rules makes the result incomplete. */
 };
 
 /* Unlike ctl__ask(), it treats a failed login as that member's problem and not the command's. */
@@ -86,8 +122,7 @@ static void ask_member(struct ctl *ctl, const char *url, struct ctl_rpc *rpc)
     client_free(&client);
 }
 
-static void survey_member(struct ctl *ctl, const Etcdserverpb__Member *member,
-                          struct enforcement *enforcement)
+static struct ctl_rpc ask_for_rules(struct ctl *ctl, const Etcdserverpb__Member *member)
 {
     struct ctl_rpc rpc = {
         .method = METHOD_RULES, .request = &rules_request, .error = "it has not started"};
@@ -95,18 +130,31 @@ static void survey_member(struct ctl *ctl, const Etcdserverpb__Member *member,
          i < member->n_clienturls && rpc.reply == NULL && rpc.status != GRPC_UNIMPLEMENTED; i++) {
         ask_member(ctl, member->clienturls[i], &rpc);
     }
+    return rpc;
+}
+
+static void survey_member(struct ctl *ctl, const Etcdserverpb__Member *member,
+                          struct enforcement *enforcement)
+{
+    struct ctl_rpc rpc = ask_for_rules(ctl, member);
     if (rpc.reply != NULL) {
         enforcement->rules = enforcement->rules != NULL ? enforcement->rules : rpc.reply;
         return;
     }
-    struct buf *out = &enforcement->warnings;
-    buf_printf(out, "Warning: member %" PRIx64 " (", member->id);
-    readable_line(slice_str(member->name), KEY_COLUMNS, out);
-    if (rpc.status == GRPC_UNIMPLEMENTED) {
-        buf_append_str(out, ") " NOT_SUPPORTED "\n");
+    struct buf name = {0};
+    buf_printf(&name, "member %" PRIx64 " (", member->id);
+    readable_line(slice_str(member->name), KEY_COLUMNS, &name);
+    buf_append_byte(&name, ')');
+    if (rpc.status != GRPC_UNIMPLEMENTED) {
+        /* The rules are replicated, so a member that is down has them when it serves clients again. */
+        outcome_note(ctl, "%s has not confirmed that it enforces limits and quotas: %s",
+                     buf_cstr(&name), rpc.error);
+    } else if (enforcement->is_required) {
+        outcome_omit(ctl, "%s " NOT_SUPPORTED, buf_cstr(&name));
     } else {
-        buf_printf(out, ") has not confirmed that it enforces limits and quotas: %s\n", rpc.error);
+        outcome_note(ctl, "%s " NOT_SUPPORTED, buf_cstr(&name));
     }
+    buf_fini(&name);
 }
 
 /* Asks each member but the one whose rules are known already. A member that is down takes --command-timeout. */
@@ -116,9 +164,8 @@ static void survey_members(struct ctl *ctl, struct enforcement *enforcement)
     struct ctl_rpc rpc;
     /* Linearizable, because the endpoint may not have applied the client URLs of a member that has just started. */
     if (!ctl__member_list(ctl, ctl->client, true, &rpc)) {
-        buf_printf(&enforcement->warnings,
-                   "Warning: cannot check whether all members enforce limits and quotas: %s\n",
-                   rpc.error);
+        outcome_note(ctl, "cannot check whether all members enforce limits and quotas: %s",
+                     rpc.error);
         return;
     }
     const Etcdserverpb__MemberListResponse *list = rpc.reply;
@@ -141,13 +188,7 @@ static int ask_endpoint(struct ctl *ctl, struct enforcement *enforcement)
     return CTL_OK;
 }
 
-static void print_warnings(struct ctl *ctl, struct enforcement *enforcement)
-{
-    buf_append_slice(&ctl->err, buf_slice(&enforcement->warnings));
-    buf_fini(&enforcement->warnings);
-}
-
-static const Etcdcpb__RuleStatus *find_status(const Etcdcpb__RulesResponse *rules, struct slice key)
+const Etcdcpb__RuleStatus *ctl__rule_status(const Etcdcpb__RulesResponse *rules, struct slice key)
 {
     for (size_t i = 0; rules != NULL && i < rules->n_rules; i++) {
         if (slice_eq(pb_bytes(rules->rules[i]->key), key)) {
@@ -168,11 +209,12 @@ static int open_quietly(struct ctl *ctl, const struct command_call *call)
     return code == CTL_OK ? ctl__connect(ctl) : code;
 }
 
-static int open_for_text(struct ctl *ctl, const struct command_call *call)
+static int open_for_change(struct ctl *ctl, const struct command_call *call)
 {
     int code = open_quietly(ctl, call);
-    return code == CTL_OK && ctl->printer.format != PRINT_SIMPLE ? ctl__shown(ctl, ERR_UNSUPPORTED)
-                                                                 : code;
+    return code == CTL_OK && ctl->printer.format != PRINT_SIMPLE && !outcome_is_json(ctl)
+               ? ctl__shown(ctl, ERR_UNSUPPORTED)
+               : code;
 }
 
 static int read_bounds(struct ctl *ctl, const struct pflag_set *flags, struct rule *rule)
@@ -201,7 +243,7 @@ static int read_bounds(struct ctl *ctl, const struct pflag_set *flags, struct ru
     return CTL_OK;
 }
 
-static int read_stored(struct ctl *ctl, const Etcdserverpb__RangeResponse **out)
+int ctl__rule_read_all(struct ctl *ctl, const Etcdserverpb__RangeResponse **out)
 {
     Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
     range.key = pb_binary(SLICE(RULE_PREFIX));
@@ -215,22 +257,20 @@ static int read_stored(struct ctl *ctl, const Etcdserverpb__RangeResponse **out)
 /* Fails unless a member would enforce the rule. */
 static int check_before_set(struct ctl *ctl, struct slice key)
 {
-    struct enforcement enforcement = {0};
+    struct enforcement enforcement = {.is_required = true};
     const Etcdserverpb__RangeResponse *stored = NULL;
     int code = ask_endpoint(ctl, &enforcement);
-    if (code == CTL_OK && enforcement.rules == NULL) {
+    if (code == CTL_OK) {
         survey_members(ctl, &enforcement);
     }
     if (code == CTL_OK && enforcement.rules == NULL) {
-        print_warnings(ctl, &enforcement);
         return ctl__fail(ctl, CTL_ERROR,
                          "nothing was set: the endpoint " NOT_SUPPORTED
                          ", and no other member is known to enforce them");
     }
-    buf_fini(&enforcement.warnings);
-    code = code == CTL_OK ? read_stored(ctl, &stored) : code;
+    code = code == CTL_OK ? ctl__rule_read_all(ctl, &stored) : code;
     if (code == CTL_OK && stored->count >= RULES_MAX &&
-        find_status(enforcement.rules, key) == NULL) {
+        ctl__rule_status(enforcement.rules, key) == NULL) {
         return ctl__fail(ctl, CTL_ERROR,
                          "nothing was set: the cluster has the maximum of %d limits and quotas",
                          RULES_MAX);
@@ -238,8 +278,9 @@ static int check_before_set(struct ctl *ctl, struct slice key)
     return code;
 }
 
-/* Such a rule is still set: the user may be created later, and a name or a key may contain a `*`. */
-static void warn_of_subject(struct ctl *ctl, const struct rule *rule)
+/* A user may be created later. A name or a key may contain a `*`, but the rule is far more likely to be
+ * meant as a pattern, and would then protect nothing. */
+static void check_subject(struct ctl *ctl, const struct rule *rule)
 {
     Etcdserverpb__AuthUserGetRequest request;
     etcdserverpb__auth_user_get_request__init(&request);
@@ -250,36 +291,51 @@ static void warn_of_subject(struct ctl *ctl, const struct rule *rule)
     }
     request.name = arena_strndup(&ctl->arena, (const char *)rule->subject.data, rule->subject.len);
     if (strchr(request.name, '*') != NULL) {
-        buf_printf(&ctl->err, "Warning: `*` is not a wildcard and matches only itself; %s\n",
-                   rule->scope == RULE_QUOTA
-                       ? "a quota covers every key that begins with its prefix"
-                       : "`limit set default` limits every client");
+        outcome_omit(ctl, "`*` is not a wildcard and matches only itself; %s",
+                     rule->scope == RULE_QUOTA
+                         ? "a quota covers every key that begins with its prefix"
+                         : "`limit set default` limits every client");
     } else if (rule->scope == RULE_USER && !ctl__call(ctl, ctl->client, &rpc) &&
                strstr(rpc.error, "user name not found") != NULL) {
-        buf_printf(&ctl->err,
-                   "Warning: %s does not exist; the rule matches only a client certificate or a v2 "
-                   "user of that name\n",
-                   name_of(ctl, rule));
+        outcome_note(ctl,
+                     "%s does not exist; the rule matches only a client certificate or a v2 "
+                     "user of that name",
+                     name_of(ctl, rule));
     }
 }
 
-/* Prints what is in effect before it asks the other members, one of which may be slow to respond. */
-static int confirm_set(struct ctl *ctl, const struct rule *rule, const Mvccpb__KeyValue *previous)
+/* Reads the rules that are in effect from the endpoint, or else from the first member that has them. */
+static int read_active(struct ctl *ctl, const Etcdcpb__RulesResponse **out)
 {
     struct enforcement enforcement = {0};
-    struct slice key = key_of(ctl, rule);
+    struct ctl_rpc rpc;
     int code = ask_endpoint(ctl, &enforcement);
-    bool is_surveyed = code == CTL_OK && enforcement.rules == NULL;
-    if (is_surveyed) {
-        survey_members(ctl, &enforcement);
+    *out = enforcement.rules;
+    if (code != CTL_OK || *out != NULL || !ctl__member_list(ctl, ctl->client, true, &rpc)) {
+        return code;
     }
-    const Etcdcpb__RuleStatus *status = find_status(enforcement.rules, key);
-    if (status == NULL) {
-        print_warnings(ctl, &enforcement);
+    const Etcdserverpb__MemberListResponse *list = rpc.reply;
+    for (size_t i = 0; i < list->n_members && *out == NULL; i++) {
+        *out = ask_for_rules(ctl, list->members[i]).reply;
+    }
+    return CTL_OK;
+}
+
+static int confirm_set(struct ctl *ctl, const struct rule *rule, const Mvccpb__KeyValue *previous)
+{
+    const Etcdcpb__RulesResponse *active = NULL;
+    int code = read_active(ctl, &active);
+    const Etcdcpb__RuleStatus *status = ctl__rule_status(active, key_of(ctl, rule));
+    if (code != CTL_OK || status == NULL) {
         return ctl__fail(
             ctl, CTL_ERROR,
             "the rule was stored, but no member confirms it; if the endpoint is a gRPC "
             "proxy with --namespace, delete the rule there and connect to a member");
+    }
+    if (outcome_is_json(ctl)) {
+        write_json(rule, mode_of(rule, status), status, outcome_field(ctl, "rule"));
+        report_stored(ctl, "replaced", previous);
+        return CTL_OK;
     }
     buf_printf(&ctl->out, "Set %s: %s\n", name_of(ctl, rule), flags_of(ctl, rule));
     if (previous != NULL) {
@@ -289,21 +345,29 @@ static int confirm_set(struct ctl *ctl, const struct rule *rule, const Mvccpb__K
         buf_printf(&ctl->out, "Usage: %" PRIu64 " bytes, %" PRIu64 " keys\n", status->used_bytes,
                    status->used_keys);
     }
-    ctl__flush(ctl);
-    warn_of_subject(ctl, rule);
-    if (!is_surveyed) {
-        survey_members(ctl, &enforcement);
-    }
-    print_warnings(ctl, &enforcement);
     return CTL_OK;
+}
+
+/* Makes the call that changes a rule. One that was sent and got no response may have been applied. */
+static int change_rule(struct ctl *ctl, struct ctl_rpc *rpc)
+{
+    int code = ctl__request(ctl, rpc);
+    if (rpc->status == GRPC_DEADLINE_EXCEEDED || rpc->status == GRPC_UNAVAILABLE) {
+        outcome_begin_changes(ctl);
+    }
+    return code;
 }
 
 int ctl__rule_set(const struct command_call *call, struct rule *rule)
 {
     struct ctl *ctl = ctl_of(call);
     int code = read_bounds(ctl, call->flags, rule);
-    code = code == CTL_OK ? open_for_text(ctl, call) : code;
+    code = code == CTL_OK ? open_for_change(ctl, call) : code;
     code = code == CTL_OK ? check_before_set(ctl, key_of(ctl, rule)) : code;
+    if (code == CTL_OK) {
+        check_subject(ctl, rule);
+        code = outcome_approve(ctl, 0);
+    }
     if (code != CTL_OK) {
         return code;
     }
@@ -314,10 +378,11 @@ int ctl__rule_set(const struct command_call *call, struct rule *rule)
     put.value = pb_binary(slice_str(keep(ctl, &value)));
     put.prev_kv = true;
     struct ctl_rpc rpc = {.method = METHOD_PUT, .request = &put};
-    code = ctl__request(ctl, &rpc);
+    code = change_rule(ctl, &rpc);
     if (code != CTL_OK) {
         return code;
     }
+    outcome_begin_changes(ctl);
     return confirm_set(ctl, rule, ((const Etcdserverpb__PutResponse *)rpc.reply)->prev_kv);
 }
 
@@ -328,8 +393,8 @@ int ctl__rule_delete(const struct command_call *call, const struct rule *rule)
     del.key = pb_binary(key_of(ctl, rule));
     del.prev_kv = true;
     struct ctl_rpc rpc = {.method = METHOD_DELETE, .request = &del};
-    int code = open_for_text(ctl, call);
-    code = code == CTL_OK ? ctl__request(ctl, &rpc) : code;
+    int code = open_for_change(ctl, call);
+    code = code == CTL_OK ? change_rule(ctl, &rpc) : code;
     if (code != CTL_OK) {
         return code;
     }
@@ -338,8 +403,12 @@ int ctl__rule_delete(const struct command_call *call, const struct rule *rule)
         return ctl__fail(ctl, CTL_ERROR, "no rule exists for %s; `etcdctl %s list` shows the rules",
                          name_of(ctl, rule), rule->scope == RULE_QUOTA ? "quota" : "limit");
     }
-    buf_printf(&ctl->out, "Deleted %s: %s\n", name_of(ctl, rule),
-               stored_flags(ctl, reply->prev_kvs[0]));
+    if (outcome_is_json(ctl)) {
+        report_stored(ctl, "deleted", reply->prev_kvs[0]);
+    } else {
+        buf_printf(&ctl->out, "Deleted %s: %s\n", name_of(ctl, rule),
+                   stored_flags(ctl, reply->prev_kvs[0]));
+    }
     return CTL_OK;
 }
 
@@ -351,29 +420,11 @@ struct listing {
     size_t count;
 };
 
-static const char *mode_of(const struct rule *rule, const Etcdcpb__RuleStatus *status)
-{
-    return status == NULL ? "inactive" : rule->is_report_only ? "report" : "enforce";
-}
-
 static void list_as_json(struct listing *listing, const struct rule *rule,
                          const Etcdcpb__RuleStatus *status)
 {
-    struct buf *out = &listing->ctl->out;
-    buf_printf(out, "%s{\"scope\":\"%s\",", listing->count == 0 ? "" : ",",
-               rule_scope_name(rule->scope));
-    readable_member(rule->scope == RULE_QUOTA ? "prefix" : "name", rule->subject, out);
-    buf_printf(out, ",\"mode\":\"%s\"", mode_of(rule, status));
-    for (enum rule_bound bound = 0; bound < RULE_BOUND_COUNT; bound++) {
-        if (rule_has(rule, bound)) {
-            buf_printf(out, ",\"%s\":%" PRIu64, rule_bound_field(bound), rule->max[bound]);
-        }
-    }
-    if (rule->scope == RULE_QUOTA && status != NULL) {
-        buf_printf(out, ",\"used_bytes\":%" PRIu64 ",\"used_keys\":%" PRIu64, status->used_bytes,
-                   status->used_keys);
-    }
-    buf_append_byte(out, '}');
+    buf_append_str(&listing->ctl->out, listing->count == 0 ? "" : ",");
+    write_json(rule, mode_of(rule, status), status, &listing->ctl->out);
 }
 
 static void add_cell(struct table *table, bool is_known, uint64_t number)
@@ -413,7 +464,7 @@ static void list_as_row(struct listing *listing, const struct rule *rule,
 }
 
 static void list_stored(struct listing *listing, const Etcdserverpb__RangeResponse *stored,
-                        struct enforcement *enforcement, bool lists_quotas)
+                        const struct enforcement *enforcement, bool lists_quotas)
 {
     for (size_t i = 0; i < stored->n_kvs; i++) {
         struct slice key = pb_bytes(stored->kvs[i]->key);
@@ -423,12 +474,13 @@ static void list_stored(struct listing *listing, const Etcdserverpb__RangeRespon
             continue;
         }
         if (parse_stored(stored->kvs[i], &rule, &why) != ERR_OK) {
-            buf_append_str(&enforcement->warnings, "Warning: the key ");
-            readable_line(key, KEY_COLUMNS, &enforcement->warnings);
-            buf_printf(&enforcement->warnings, " is ignored: %s\n", why.text);
+            struct buf shown = {0};
+            readable_line(key, KEY_COLUMNS, &shown);
+            outcome_note(listing->ctl, "the key %s is ignored: %s", buf_cstr(&shown), why.text);
+            buf_fini(&shown);
         } else if ((rule.scope == RULE_QUOTA) == lists_quotas) {
             (listing->table == NULL ? list_as_json : list_as_row)(
-                listing, &rule, find_status(enforcement->rules, key));
+                listing, &rule, ctl__rule_status(enforcement->rules, key));
             listing->count++;
         }
     }
@@ -457,7 +509,7 @@ int ctl__rule_list(const struct command_call *call, bool lists_quotas)
     if (code == CTL_OK && format != PRINT_SIMPLE && format != PRINT_TABLE && format != PRINT_JSON) {
         return ctl__shown(ctl, ERR_UNSUPPORTED);
     }
-    code = code == CTL_OK ? read_stored(ctl, &stored) : code;
+    code = code == CTL_OK ? ctl__rule_read_all(ctl, &stored) : code;
     code = code == CTL_OK ? ask_endpoint(ctl, &enforcement) : code;
     if (code != CTL_OK) {
         return code;
@@ -475,21 +527,20 @@ int ctl__rule_list(const struct command_call *call, bool lists_quotas)
         table_draw(listing.table, &ctl->out);
     }
     table_free(&listing.table);
-    print_warnings(ctl, &enforcement);
     return CTL_OK;
 }
 
 /* ---- copies ---------------------------------------------------------------------------------- */
 
-bool ctl__skips_rule(struct ctl *ctl, struct slice key, bool *has_warned)
+bool ctl__skips_rule(struct ctl *ctl, struct slice key, bool *has_noted)
 {
     if (!rule_is_key(key)) {
         return false;
     }
-    if (!*has_warned) {
-        *has_warned = true;
-        buf_append_str(&ctl->err, "Warning: skipping the limits and quotas under " RULE_PREFIX
-                                  ", which belong to one cluster\n");
+    if (!*has_noted) {
+        *has_noted = true;
+        outcome_note(ctl, "skipping the limits and quotas under " RULE_PREFIX
+                          ", which belong to one cluster");
         ctl__flush(ctl);
     }
     return true;

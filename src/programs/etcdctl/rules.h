@@ -7,12 +7,19 @@
 #include "programs/etcdctl/commands.h"
 #include "state/rule.h"
 
+#include "etcdc.pb-c.h"
+
 /* Each takes a rule with its scope and subject. ctl__rule_set() reads the bounds from the command's flags. */
 int ctl__rule_set(const struct command_call *call, struct rule *rule);
 int ctl__rule_delete(const struct command_call *call, const struct rule *rule);
 int ctl__rule_list(const struct command_call *call, bool lists_quotas);
 
-/* For commands that copy keys. Returns true if `key` is a rule, and then warns unless *has_warned is set. */
-bool ctl__skips_rule(struct ctl *ctl, struct slice key, bool *has_warned);
+/* Reads the stored keys of all rules. */
+int ctl__rule_read_all(struct ctl *ctl, const Etcdserverpb__RangeResponse **out);
+/* Returns NULL unless a member has reported the rule with this key as active. `rules` may be NULL. */
+const Etcdcpb__RuleStatus *ctl__rule_status(const Etcdcpb__RulesResponse *rules, struct slice key);
+
+/* For commands that copy keys. Returns true if `key` is a rule, and then prints a note unless *has_noted is set. */
+bool ctl__skips_rule(struct ctl *ctl, struct slice key, bool *has_noted);
 
 #endif

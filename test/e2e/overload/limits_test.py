@@ -328,7 +328,7 @@ def undo_and_del_change_rules_only_if_they_name_them():
     for undo in (["undelete"], ["revert", f"--rev={revision}"]):
         deleted = ctl(server, "del", "", "--prefix", "--prev-kv")
         equal(deleted[1].split(), ["2", "A", "1", "z", "2"])
-        equal([line.split()[0] for line in deleted[2].splitlines()], ["Warning:"])
+        equal([line.split()[0] for line in deleted[2].splitlines()], ["Note:"])
         contains(ctl(server, *undo, "", "--prefix")[2], RULES)
         equal(ctl(server, "get", "", "--prefix", "--keys-only")[1].split(), ["A", RULES + "user/live", "z"])
     ctl(server, "revert", RULES, "--prefix", f"--rev={revision}")
@@ -336,10 +336,28 @@ def undo_and_del_change_rules_only_if_they_name_them():
 
 
 @test
-def a_rule_that_probably_matches_nobody_gets_a_warning():
+def set_and_del_report_their_outcome_as_json():
+    server = Server().start()
+
+    def outcome(*words):
+        return json.loads(ctl(server, *words, "-w", "json", check=False)[1])
+
+    rule = {"scope": "quota", "prefix": "a/", "mode": "enforce", "max_keys": 1}
+    equal(outcome("quota", "set", "a/", "--max-keys=1"),
+          {"outcome": "complete", "rule": {**rule, "used_bytes": 0, "used_keys": 0}, "replaced": None})
+    equal(outcome("quota", "set", "a/", "--max-keys=2")["replaced"], rule)
+    equal(outcome("quota", "del", "a/"), {"outcome": "complete", "deleted": {**rule, "max_keys": 2}})
+    equal(outcome("limit", "del", "default")["outcome"], "failed")
+
+
+@test
+def a_rule_that_probably_matches_nobody_is_noted_or_refused():
     server = with_users()
     contains(ctl(server, ROOT, "limit", "set", "user", "alise", "--watchers=1")[2], "user alise does not exist")
-    contains(ctl(server, ROOT, "quota", "set", "a/*", "--max-keys=1")[2], "not a wildcard")
+    contains(fails(server, ROOT, "quota", "set", "a/*", "--max-keys=1"), "not a wildcard")
+    equal(listed(server, "quota", ROOT), [])
+    ctl(server, ROOT, "quota", "set", "a/*", "--max-keys=1", "--accept-partial")
+    equal(len(listed(server, "quota", ROOT)), 1)
     equal(ctl(server, ROOT, "limit", "set", "user", "alice", "--watchers=1")[2], "")
 
 
@@ -496,12 +514,15 @@ def a_mixed_cluster_names_the_member_that_does_not_enforce():
     # In a new cluster, upstream learns the client URL from a second publication, once the cluster version is set.
     wait_until(lambda: ours.url in ctl(theirs, "member", "list")[1], "the client URL is published")
     for member in cluster.members:
-        contains(ctl(member, "quota", "set", "a/", "--max-keys=0")[2], "(m2) runs upstream etcd")
+        contains(fails(member, "quota", "set", "a/", "--max-keys=0"), "(m2) runs upstream etcd")
+    equal(listed(ours, "quota"), [])
+    for member in cluster.members:
+        ctl(member, "quota", "set", "a/", "--max-keys=0", "--accept-partial")
     contains(fails(ours, "put", "a/1", ""), "quota exceeded")
     ctl(theirs, "put", "a/1", "")
     equal(listed(theirs, "quota")[0]["used_keys"], 1)
     equal(rpc(Client(ours), "Maintenance/Alarm", message(f1=1, f2=7, f3=1)), "OK")
-    ctl(ours, "limit", "set", "default", "--watchers=1")
+    ctl(ours, "limit", "set", "default", "--watchers=1", "--accept-partial")
     equal(len(listed(theirs, "limit")), 1, "a rule that was set under NOSPACE")
     contains(ctl(ours, "alarm", "disarm")[1], "NOSPACE")
     same_state(cluster.members)

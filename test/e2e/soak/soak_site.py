@@ -220,9 +220,9 @@ class Site:
         self.add_replica()
         enforces_rules = any(member.release != "upstream" for member in self.members)  # otherwise etcdctl refuses to set one
         if self.has("limits") and enforces_rules:
-            self.ctl("limit", "set", "default", "--requests-per-second=300", "--read-bytes-per-second=2000000")
+            self.ctl("limit", "set", "default", "--requests-per-second=300", "--read-bytes-per-second=2000000", "--accept-partial")
         if self.has("quotas") and enforces_rules:
-            self.ctl("quota", "set", "app/register/", "--max-bytes=50000")  # half of the large values exceed it
+            self.ctl("quota", "set", "app/register/", "--max-bytes=50000", "--accept-partial")  # half of the large values exceed it
         self.restart_services()
 
     def _enable_authentication(self):
