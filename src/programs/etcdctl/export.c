@@ -15,7 +15,7 @@
 
 static const struct pflag_spec export_flags[] = {
     READ_SOURCE_FLAGS,
-    {"details", 0, PFLAG_BOOL, "false", "also print revisions, versions and leases", NULL},
+    {"details", 0, PFLAG_BOOL, "false", "also print revisions and versions", NULL},
     {"values-as-json", 0, PFLAG_BOOL, "false",
      "embed JSON values directly in the output instead of quoting them as strings", NULL},
     {"yaml", 0, PFLAG_BOOL, "false", "print YAML, which keeps multi-line values readable", NULL},
@@ -23,7 +23,8 @@ static const struct pflag_spec export_flags[] = {
 
 static const char export_long[] =
     "Prints one record per key, in key order. Binary keys and values are base64, in the fields\n"
-    "key_base64 and value_base64. import detects a truncated export, in JSON and in YAML.";
+    "key_base64 and value_base64. import detects a truncated export, in JSON and in YAML.\n"
+    "A key with a lease has the field lease, and import skips it unless you pass --include-leased.";
 
 struct export
 {
@@ -72,9 +73,10 @@ static void write_json(const struct export *export, const Mvccpb__KeyValue *kv, 
         buf_printf(out, ",\"create_revision\":%lld,\"mod_revision\":%lld,\"version\":%lld",
                    (long long)kv->create_revision, (long long)kv->mod_revision,
                    (long long)kv->version);
-        if (kv->lease != 0) {
-            buf_printf(out, ",\"lease\":\"%016llx\"", (unsigned long long)kv->lease);
-        }
+    }
+    /* Without this field, an import would turn a lock into a key that never expires. */
+    if (kv->lease != 0) {
+        buf_printf(out, ",\"lease\":\"%016llx\"", (unsigned long long)kv->lease);
     }
     buf_append_byte(out, '}');
 }
@@ -148,9 +150,9 @@ static void write_yaml(const struct export *export, const Mvccpb__KeyValue *kv, 
         buf_printf(out, "  create_revision: %lld\n  mod_revision: %lld\n  version: %lld\n",
                    (long long)kv->create_revision, (long long)kv->mod_revision,
                    (long long)kv->version);
-        if (kv->lease != 0) {
-            buf_printf(out, "  lease: \"%016llx\"\n", (unsigned long long)kv->lease);
-        }
+    }
+    if (kv->lease != 0) {
+        buf_printf(out, "  lease: \"%016llx\"\n", (unsigned long long)kv->lease);
     }
 }
 

@@ -16,6 +16,7 @@ ctl_lib = static_library('ctl', command_sources['etcdctl'], files(
   'import/import_apply.c',
   'import/import_batch.c',
   'import/import_plan.c',
+  'import/import_quota.c',
   'make_mirror/make_mirror.c',
   'make_mirror/mirror_lease.c',
   'make_mirror/mirror_target.c',

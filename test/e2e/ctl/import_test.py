@@ -16,6 +16,8 @@ import types
 from harness import ETCDCTL, Server, binaries, contains, ctl, equal, pick_seed, run, scratch, test
 from faster import Faster
 
+PRUNE = ("--prune=k/", "--max-deletes=1000")
+
 
 def b64(data):
     return base64.b64encode(data).decode()
@@ -52,7 +54,7 @@ def command(server, *args):
 
 def load(server, data, *args, **options):
     done = subprocess.run(command(server, "import", *args), input=data, capture_output=True, timeout=120, check=False, **options)
-    return done.returncode, done.stdout.decode(), done.stderr.decode()
+    return done.returncode, done.stdout.decode(), done.stderr.decode(errors="replace")
 
 
 def export(server, *args):
@@ -148,7 +150,7 @@ def check_one_case(server, txn_ops, rng):
     set_state(server, stored, txn_ops)
     before = state(server)
     prefix = rng.choice((None, b"", b"a/", b"a/b/", b"b/1", b"\xff"))
-    args = [] if prefix is None else [b"--prune=" + prefix]
+    args = [] if prefix is None else [b"--prune=" + prefix if prefix else b"--prune-all"]
     doomed = {key for key in stored if prefix is not None and key.startswith(prefix) and key not in listed}
 
     def rejected(data, status, *more):
@@ -165,10 +167,12 @@ def check_one_case(server, txn_ops, rng):
     contains(rejected(document.text(), 3), f"stdin:{line}: ")
     if document.is_yaml and rng.random() < 0.3:  # Earlier versions wrote neither header nor trailer.
         text = text[len(document.head):-len(document.tail)]
+    args.append("--encoding=text")  # After the edits, a few records could be base64 by chance.
     text = restyle(rng, text, document.is_yaml)
     if doomed:
         contains(rejected(text, 1, f"--max-deletes={len(doomed) - 1}"), f"would delete {len(doomed)} keys")
-    if prefix is not None and rng.random() < 0.5:
+        contains(rejected(text, 1), f"--max-deletes={len(doomed)}")
+    if doomed or rng.random() < 0.5:
         args.append(f"--max-deletes={len(doomed)}")
     created = len(listed.keys() - stored.keys())
     unchanged = sum(stored.get(key) == value for key, value in listed.items())
@@ -199,10 +203,10 @@ def low_server_limits_are_met_and_an_oversized_value_changes_nothing():
         set_state(server, numbered(b"k/old", 12), 5)
         keys = {**numbered(b"k/", 20), **numbered(b"k/large", 9, b"x" * 3000)}
         before = state(server)
-        status, _, error = load(server, lines_of({**keys, b"k/z": b"x" * 9000}), "--prune=k/")
+        status, _, error = load(server, lines_of({**keys, b"k/z": b"x" * 9000}), *PRUNE)
         equal((status, state(server)), (1, before), binary)
         contains(error, "stdin:30: cannot write key k/z")
-        equal(load(server, lines_of(keys), "--prune=k/"), (0, "29 created, 0 updated, 12 deleted, 0 unchanged\n", ""), binary)
+        equal(load(server, lines_of(keys), *PRUNE), (0, "29 created, 0 updated, 12 deleted, 0 unchanged\n", ""), binary)
         equal(state(server)[0], keys)
         server.stop()
 
@@ -214,15 +218,15 @@ def a_failed_import_reports_what_it_applied_and_has_deleted_nothing():
     set_state(server, old)
     keys = {**numbered(b"k/1/", 300), b"k/1/0200": b"marked value"}
     with Faster(server, "marked value", lambda: ctl(server, "put", "k/1/0210", "other")) as way:
-        status, output, error = load(way, lines_of(keys), "--prune=k/")
-    equal((status, output), (1, ""))
+        status, output, error = load(way, lines_of(keys), *PRUNE)
+    equal((status, output), (7, ""))
     equal(error, "Error: key k/1/0210 was modified concurrently during the import\n"
                  "Applied: 128 created, 0 updated, 0 deleted.\nNot applied: 177 of 305 changes.\n"
                  "The import stopped at the put of key k/1/0128. Run the command again to apply the rest.\n")
     equal(state(server)[0], {**old, **numbered(b"k/1/", 128), b"k/1/0210": b"other"})
     # A key that disappears before its deletion, as with an expired lease, is no conflict.
     with Faster(server, "marked value", lambda: ctl(server, "del", "k/0/old0002")) as way:
-        equal(load(way, lines_of(keys), "--prune=k/"), (0, "171 created, 1 updated, 4 deleted, 128 unchanged\n", ""))
+        equal(load(way, lines_of(keys), *PRUNE), (0, "171 created, 1 updated, 4 deleted, 128 unchanged\n", ""))
     equal(state(server)[0], keys)
     server.stop()
 
@@ -242,16 +246,16 @@ def an_interrupted_or_disconnected_import_reports_what_it_applied():
 
     with Faster(server, "marked value", interrupt) as way:
         process = subprocess.Popen(command(way, "import", path), stderr=subprocess.PIPE, text=True)
-        process.expect_exit(5)
+        process.expect_exit(7)
         started.set()
         error = process.communicate(timeout=120)[1]
     count = len(state(server)[0])
-    equal((process.returncode, 256 <= count < 600), (5, True), error)
+    equal((process.returncode, 256 <= count < 600), (7, True), error)
     contains(error, f"Applied: {count} created, 0 updated, 0 deleted.\nNot applied: {600 - count} of 600")
     set_state(server, {})
     with Faster(server, "marked value", server.kill) as way:
         status, _, error = load(way, b"", path)
-    equal(status, 1)
+    equal(status, 7)
     contains(error, "Applied: 128 created, 0 updated, 0 deleted.\nOutcome unknown: 128 of 600 changes")
 
 
@@ -308,7 +312,7 @@ def input_comes_from_pipes_and_a_read_error_is_not_its_end():
     server = Server().start()
     consul = b'[{"key":"a","flags":42,"value":"aGk="}]'
     equal(load(server, consul, "/dev/stdin"), (0, "1 created, 0 updated, 0 deleted, 0 unchanged\n",
-                                               "Warning: etcd cannot store Consul's flags; keys affected: 1\n"))
+                                               "Note: etcd cannot store Consul's flags; keys affected: 1\n"))
     equal(state(server)[0], {b"a": b"hi"})
     status, _, error = load(server, b"", scratch("directory"))
     equal((status, "is a directory" in error.lower()), (1, True), error)
@@ -343,27 +347,135 @@ def load_on_terminal(server, path, args, typed, is_redirected):
 
 
 @test
-def a_suspicious_prune_asks_on_a_terminal_and_warns_otherwise():
+def prune_needs_a_confirmation_or_a_bound_and_a_prefix():
     server = Server().start()
-    stored, listed = {b"a/1": b"1", b"b/1": b"1"}, {b"a/1": b"2"}
+    stored, listed = {b"a/1": b"1", b"a/2": b"1"}, {b"a/1": b"2"}
     path = os.path.join(scratch("confirm"), "keys.json")
     with open(path, "wb") as file:
         file.write(lines_of(listed))
-    for prune, warning in (("--prune=", "prefix is empty"), ("--prune=b/", "has the --prune prefix b/")):
-        for is_redirected in (False, True):
-            for typed, is_confirmed in ((b"\n", False), (b"no\n", False), (b"y\n", True)):
-                set_state(server, stored)
-                result = load_on_terminal(server, path, [prune], typed, is_redirected)
-                contains(result.shown, "keys to delete: 1\r\nDelete them? [y/N]")
-                equal((result.status, state(server)[0]), (0, listed) if is_confirmed else (1, stored), result.shown)
+    for prune, is_redirected in (("--prune-all", False), ("--prune=a/", True)):
+        for typed, is_confirmed in ((b"\n", False), (b"no\n", False), (b"y\n", True)):
+            set_state(server, stored)
+            result = load_on_terminal(server, path, [prune], typed, is_redirected)
+            contains(result.shown, "Delete 1 key? [y/N]")
+            equal((result.status, state(server)[0]), (0, listed) if is_confirmed else (1, stored), result.shown)
         set_state(server, stored)
         equal((load_on_terminal(server, path, [prune, "--max-deletes=1"], b"n\n", False).status, state(server)[0]), (0, listed))
-        set_state(server, stored)
-        status, _, error = load(server, lines_of(listed), prune)
-        equal((status, state(server)[0]), (0, listed))
-        contains(error, warning)
-    set_state(server, {**stored, b"a/2": b"1"})
-    equal(load_on_terminal(server, path, ["--prune=a/"], b"n\n", False).status, 0)
+    set_state(server, stored)
+    for args, advice in ((["--prune=a/"], "--max-deletes=1"), (["--prune=", "--max-deletes=9"], "--prune-all")):
+        status, _, error = load(server, lines_of(listed), *args)
+        equal((status != 0, state(server)[0]), (True, stored))
+        contains(error, advice)
+    server.stop()
+
+
+# ---- leases, dumps, quotas and permissions -----------------------------------------------------------------------------
+
+def outcome(server, data, *args):
+    """Returns the exit status and the JSON outcome."""
+    status, output, _ = load(server, data, *args, env={**os.environ, "ETCDCTL_WRITE_OUT": "json"})
+    return status, json.loads(output)
+
+
+def counts(created=0, updated=0, deleted=0, unchanged=0, skipped_leased=0):
+    return {"created": created, "updated": updated, "deleted": deleted, "unchanged": unchanged, "skipped_leased": skipped_leased}
+
+
+def counted(server, data, *args):
+    status, report = outcome(server, data, *args)
+    equal((status, report["outcome"]), (0, "complete"), str(report))
+    return {name: report[name] for name in counts()}
+
+
+@test
+def keys_with_a_lease_are_skipped_unless_they_are_included():
+    for binary in binaries():
+        server = Server(binary=binary).start()
+        lease = "--lease=" + ctl(server, "lease", "grant", "1000")[1].split()[1]
+        ctl(server, "put", "k/plain", "1")
+        ctl(server, "put", "k/released", "1", lease)
+        exports = [export(server), export(server, "--yaml"), ctl(server, "get", "k/", "--prefix", "-w", "json")[1].encode()]
+        ctl(server, "del", "k/released")
+        ctl(server, "put", "k/plain", "2", lease)
+        ctl(server, "put", "k/held", "1", lease)
+        before = state(server)
+        for text in exports:
+            equal((counted(server, text, "--prune=k/"), state(server)), (counts(skipped_leased=3), before), binary)
+        equal(counted(server, exports[0], *PRUNE, "--include-leased"), counts(created=1, updated=1, deleted=1))
+        equal([(record["key"], "lease" in record) for record in json.loads(export(server))], [("k/plain", True), ("k/released", False)])
+        with Faster(server, "marked value", lambda at=server, flag=lease: ctl(at, "put", "k/released", "held", flag)) as way:
+            equal(counted(way, lines_of({b"k/new": b"marked value"}), *PRUNE), counts(created=1, skipped_leased=2))
+        equal(state(server)[0], {b"k/new": b"marked value", b"k/plain": b"1", b"k/released": b"held"})
+        server.stop()
+
+
+@test
+def a_dump_is_imported_whole_or_changes_nothing():
+    server = Server().start()
+    keys = {b"k/a": b"one", b"k/empty": b"", b"k/\xff": b"\x00\xff"}
+    set_state(server, keys)
+
+    def get(*flags):
+        return json.loads(ctl(server, "get", "k/", "--prefix", "-w", "json", *flags)[1])
+
+    def gateway(**fields):
+        return call(server, "kv/range", {"key": b64(b"k/"), "range_end": b64(b"k0"), **fields})
+
+    whole = [(get(), []), (gateway(), []), (get()["kvs"], ["--encoding=base64"])]
+    refused = [(get()["kvs"], "--encoding=base64"), (get()["kvs"][0], "--encoding=base64"), (get("--limit=1"), "--limit"),
+               (get("--keys-only"), "--keys-only"), (gateway(limit=1), "--limit"), (gateway(count_only=True), "--count-only"),
+               (json.loads(ctl(server, "get", "k/a", "-w", "json-hex")[1]), "stdin:1: ")]
+    before = state(server)
+    for dump, cause in refused:
+        status, _, error = load(server, json.dumps(dump).encode(), *PRUNE)
+        equal((status in (1, 3), state(server)), (True, before), error)
+        contains(error, cause)
+    status, report = outcome(server, json.dumps(get("--limit=1")).encode(), "--prune=k/", "--dry-run", "--accept-partial")
+    equal((status, report["outcome"], report["changes"]),
+          (0, "partial", [{"action": "delete", "key": "k/empty"}, {"action": "delete", "key_base64": b64(b"k/\xff")}]))
+    for dump, flags in whole:
+        set_state(server, {b"k/other": b"1"})
+        equal((counted(server, json.dumps(dump, indent=2).encode(), *PRUNE, *flags), state(server)[0]), (counts(created=3, deleted=1), keys))
+    server.stop()
+
+
+@test
+def under_a_quota_an_import_completes_or_changes_nothing():
+    server = Server(flags=["--unsafe-no-fsync"]).start()
+    large = b"x" * 1500
+    for quota, old, new in (("--max-keys=400", numbered(b"k/old", 300), numbered(b"k/new", 400)),
+                            ("--max-bytes=240000", {**numbered(b"k/a", 150), **numbered(b"k/b", 150, large)},
+                             {**numbered(b"k/a", 150, large), **numbered(b"k/b", 150)})):
+        ctl(server, "del", "k/", "--prefix")
+        ctl(server, "quota", "set", "k/", quota)
+        counted(server, lines_of(old))
+        before = state(server)
+        status, report = outcome(server, lines_of({**new, b"k/z": large * 10}), *PRUNE)
+        equal((status, report["outcome"], state(server)), (1, "failed", before))
+        contains(report["error"], quota[2:])
+        counted(server, lines_of(new), *PRUNE)
+        equal({key: value for key, value in state(server)[0].items() if key.startswith(b"k/")}, new)
+    server.stop()
+
+
+@test
+def a_user_changes_nothing_without_every_permission_and_meets_an_unseen_quota():
+    server = Server(flags=["--bcrypt-cost=4", "--unsafe-no-fsync"]).start()
+    set_state(server, numbered(b"k/old", 200))
+    for words in ("quota set k/ --max-keys=200", "user add root:r", "user grant-role root root", "user add app:a", "role add app",
+                  "user grant-role app app", "role grant-permission app readwrite k/ --prefix",
+                  "role grant-permission app read z/ --prefix", "auth enable"):
+        ctl(server, *words.split())
+    new = numbered(b"k/new", 200)
+    before = export(server, "k/", "--details", "--user=app:a")
+    status, report = outcome(server, lines_of({**new, b"z/1": b"1"}), *PRUNE, "--user=app:a")
+    equal((status, export(server, "k/", "--details", "--user=app:a")), (1, before))
+    contains(report["error"], "permission denied")
+    equal(counted(server, lines_of(new), *PRUNE, "--user=app:a"), counts(created=200, deleted=200))
+    # Only root can read a quota, so this excess shows during the import.
+    status, report = outcome(server, lines_of(numbered(b"k/more", 300)), *PRUNE, "--user=app:a")
+    equal((status, report["outcome"], report["unknown"]), (7, "partial", 0))
+    equal(len(json.loads(export(server, "k/", "--user=app:a"))), 200 + report["created"] - report["deleted"])
     server.stop()
 
 

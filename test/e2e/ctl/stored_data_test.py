@@ -324,7 +324,7 @@ def import_shows_and_makes_what_differs(server: Server) -> None:
     equal(dry, "+ c/0100\n~ c/0200\n- changed\n+ x\n- c/0200a\n- c/9\n1 created, 1 updated, 2 deleted, 698 unchanged "
                "(dry run: nothing is written)\n")
     equal(everything(server), before)
-    equal(out(server, "import", "--prune=c/", stdin=text), "1 created, 1 updated, 2 deleted, 698 unchanged\n")
+    equal(out(server, "import", "--prune=c/", "--max-deletes=2", stdin=text), "1 created, 1 updated, 2 deleted, 698 unchanged\n")
     equal(out(server, "export", "c/"), text)
     equal(out(server, "get", "d"), "d\nother\n")
     with Faster(server, "marked value", lambda: ctl(server, "put", "c/0001", "newest")) as way:
@@ -337,7 +337,7 @@ def import_refuses_what_is_no_export_and_then_prunes_nothing() -> None:
     server = Server().start()
     put(server, ("a", "1"), ("b", "2"), ("c", "3"))
     before = everything(server)
-    for text, why in (("", "is empty"), ("[]", "no keys"), ('[{"key":"a","value":"1"}', "truncated"),
+    for text, why in (("", "is empty"), ('[{"key":"a","value":"1"}', "truncated"),
                       ('[{"key":"a","value":"1"},', "truncated"), ('[{"key":"a","val', "truncated"),
                       ('[{"key":"a","value":"1"}] x', "after the end"), ('{"value":"1"}', 'no "key"'),
                       ('{"key":"a"}', 'no "value"'), ('{"key":"a","value_base64":"!"}', "base64"),
@@ -349,7 +349,7 @@ def import_refuses_what_is_no_export_and_then_prunes_nothing() -> None:
         equal(everything(server), before, text)
     equal(ctl(server, "import", stdin='{"key":"a","value":"5"}\n{"key":"a","value":"6"}')[1:],
           ("0 created, 1 updated, 0 deleted, 0 unchanged\n",
-           "Warning: stdin:2: key a is also on line 1; the later value is used\n"))
+           "Note: stdin:2: key a is also on line 1; the later value is used\n"))
     equal(out(server, "get", "a"), "a\n6\n")
     # The second flag is no prefix.
     contains(ctl(server, "import", "--prune", "--dry-run", stdin='{"key":"a","value":"7"}', check=False)[2], "needs a prefix")
@@ -423,7 +423,7 @@ def a_user_with_tls_and_a_member_away_may_do_it_all_below_a_prefix() -> None:
         app("put", "app/b", "1")
         contains(app("du", "app/"), "(total)")
         contains(app("du", "--history", "app/"), "(total)")
-        equal(app("import", "--prune=app/", stdin=text), "0 created, 0 updated, 1 deleted, 1 unchanged\n")
+        equal(app("import", "--prune=app/", "--max-deletes=1", stdin=text), "0 created, 0 updated, 1 deleted, 1 unchanged\n")
         for words in (("history", "b"), ("du",), ("du", "--history"), ("export",), ("undelete", "b"), ("revert", "b", "--rev=1")):
             contains(refused(members[0], *tls, "--endpoints", cluster.endpoints, "--user", "app:a",
                              "--dial-timeout=30s", "--command-timeout=30s", *words),
@@ -454,7 +454,7 @@ def a_large_store_takes_little_memory(server: Server) -> None:
     with open(told, encoding="utf-8") as file:
         equal({row["prefix"]: row["keys"] for row in json.load(file)["prefixes"]}, {"b/": 120, "a/": 300})
     peaks.append(peak_memory(server, exported, "export"))
-    peaks.append(peak_memory(server, told, "import", "--prune=", stdin=exported))
+    peaks.append(peak_memory(server, told, "import", "--prune-all", stdin=exported))
     with open(told, encoding="utf-8") as file:
         equal(file.read(), "0 created, 0 updated, 0 deleted, 420 unchanged\n")
     os.unlink(exported)

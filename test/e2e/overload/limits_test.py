@@ -300,7 +300,7 @@ def copies_neither_bring_nor_remove_rules():
     equal([record["key"] for record in json.loads(exported)], ["a"])
     contains(warning, RULES)
     records = json.dumps([{"key": "b", "value": ""}, {"key": RULES + "default", "value": '{"watchers":0}'}])
-    contains(ctl(target, "import", "--prune=", "--max-deletes=5", stdin=records)[2], RULES)
+    contains(ctl(target, "import", "--prune-all", "--max-deletes=5", stdin=records)[2], RULES)
     with subprocess.Popen([ETCDCTL, "--endpoints", source.url, "make-mirror", "--prune", target.url], stdout=subprocess.DEVNULL,
                           stderr=subprocess.DEVNULL) as mirror:
         wait_until(lambda: ctl(target, "get", "a")[1], "the copy")

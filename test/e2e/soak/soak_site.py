@@ -214,7 +214,7 @@ class Site:
             member.start()
         self.wait_healthy()
         self.configure()
-        self.ctl("import", stdin=json.dumps([{"key": key, "value": value} for key, value in static_data().items()]))
+        self.ctl("import", "--encoding=text", stdin=json.dumps([{"key": key, "value": value} for key, value in static_data().items()]))
         if self.has("passwords"):
             self._enable_authentication()
         self.add_replica()

@@ -11,10 +11,12 @@
 
 #define NAME_COLUMNS 40
 
-struct records *records_new(const char *name, text_input_read_fn *read, void *ctx)
+struct records *records_new(const char *name, enum records_encoding encoding,
+                            text_input_read_fn *read, void *ctx)
 {
     struct records *records = NEW(struct records);
     records->name = name;
+    records->encoding = encoding;
     records->line = 1;
     text_input_init(&records->input, read, ctx);
     gojson_init(&records->scan);
@@ -28,6 +30,7 @@ void records_free(struct records **records)
         return;
     }
     yaml_list_free(&(*records)->yaml);
+    json_reader_fini(&(*records)->response);
     text_input_fini(&(*records)->input);
     buf_fini(&(*records)->text);
     buf_fini(&(*records)->key.bytes);
@@ -59,7 +62,9 @@ FALLIBLE records__read_more(struct records *records, struct errbuf *why)
     records->at = 0;
     if (records->text.len > RECORD_LEN_MAX) {
         records->error_line = records->line;
-        return errf(why, ERR_TOO_LARGE, "an entry of the import file is larger than %zu MiB",
+        return errf(why, ERR_TOO_LARGE,
+                    "an entry of the import file is larger than %zu MiB; split a range response "
+                    "with `jq -c '.kvs[]'`",
                     RECORD_LEN_MAX >> 20);
     }
     enum err err = text_input_next(&records->input, &records->text, why);
@@ -69,19 +74,27 @@ FALLIBLE records__read_more(struct records *records, struct errbuf *why)
     return err;
 }
 
-static FALLIBLE remember_field(struct records *records, struct slice name, uint64_t line,
-                               struct errbuf *why)
+bool records__has_field(const struct records *records, struct slice name)
 {
     for (size_t i = 0; i < records->field_count; i++) {
         if (slice_eq(records->fields[i], name)) {
-            struct buf shown = {0};
-            readable_line(name, NAME_COLUMNS, &shown);
-            enum err err = records__fail(
-                records, line, why, "duplicate field \"%s\"%s", buf_cstr(&shown),
-                records->format == RECORDS_YAML ? ": each record must start with \"- \"" : "");
-            buf_fini(&shown);
-            return err;
+            return true;
         }
+    }
+    return false;
+}
+
+static FALLIBLE remember_field(struct records *records, struct slice name, uint64_t line,
+                               struct errbuf *why)
+{
+    if (records__has_field(records, name)) {
+        struct buf shown = {0};
+        readable_line(name, NAME_COLUMNS, &shown);
+        enum err err = records__fail(
+            records, line, why, "duplicate field \"%s\"%s", buf_cstr(&shown),
+            records->format == RECORDS_YAML ? ": each record must start with \"- \"" : "");
+        buf_fini(&shown);
+        return err;
     }
     if (records->field_count == RECORD_FIELDS_MAX) {
         return records__fail(records, line, why,
@@ -100,11 +113,10 @@ FALLIBLE records__field(struct records *records, struct slice name, uint64_t lin
         const char *name;
         bool is_key;
         bool is_base64;
-    } known[] = {{"key", true, false},
-                 {"key_base64", true, true},
-                 {"value", false, false},
-                 {"value_base64", false, true},
-                 {"value_json", false, false}};
+    } known[] = {{"key", true, false},          {"key_base64", true, true},
+                 {"Key", true, false}, /* Consul's HTTP API capitalizes its fields. */
+                 {"Value", false, false},       {"value", false, false},
+                 {"value_base64", false, true}, {"value_json", false, false}};
     TRY(remember_field(records, name, line, why));
     *out = NULL;
     for (size_t i = 0; i < ARRAY_LEN(known); i++) {
@@ -120,10 +132,26 @@ FALLIBLE records__field(struct records *records, struct slice name, uint64_t lin
         part->field = known[i].name;
         part->line = line;
         part->is_base64 = known[i].is_base64;
+        part->is_null = false;
         buf_reset(&part->bytes);
         *out = part;
     }
     return ERR_OK;
+}
+
+void records__attribute(struct records *records, struct slice name, struct slice text,
+                        bool is_number, struct record *out)
+{
+    bool is_set = false;
+    for (size_t i = 0; i < text.len; i++) {
+        is_set = is_set || text.data[i] != '0';
+    }
+    if (is_number && (slice_eq_str(name, "flags") || slice_eq_str(name, "Flags"))) {
+        records->is_consul = true;
+        out->has_consul_flags = is_set;
+    } else if (slice_eq_str(name, "lease") || slice_eq_str(name, "Session")) {
+        out->has_lease = out->has_lease || is_set;
+    }
 }
 
 static bool is_white_space(uint8_t byte)
@@ -149,9 +177,120 @@ static FALLIBLE decode(struct records *records, struct records_part *part, struc
     buf_fini(bytes);
     *bytes = decoded;
     if (err != ERR_OK) {
-        bool is_consul = records->format != RECORDS_YAML && strcmp(part->field, "value") == 0;
         return records__fail(records, part->line, why, "invalid base64 in \"%s\"%s", part->field,
-                             is_consul ? ": a record with \"flags\" is in Consul's format" : "");
+                             records->is_consul && records->encoding == RECORDS_DETECT
+                                 ? ": a record with \"flags\" is in Consul's format; if its values "
+                                   "are text, add --encoding=text"
+                                 : "");
+    }
+    return ERR_OK;
+}
+
+/* Returns true if the field's name or tag leaves open whether it is text or base64. */
+static bool is_plain(const struct records_part *part)
+{
+    return part->field == NULL || (!part->is_base64 && strcmp(part->field, "value_json") != 0);
+}
+
+/* Returns true if a part could be base64. *is_likely_out tells it from a word such as "true". */
+static bool could_be_base64(const struct records_part *part, bool *is_likely_out)
+{
+    struct slice text = part->is_null ? SLICE_EMPTY : buf_slice(&part->bytes);
+    struct buf decoded = {0};
+    bool is_valid = is_plain(part) && base64_decode(text, &decoded) == ERR_OK;
+    *is_likely_out = is_valid && text.len > 0 &&
+                     (text.data[text.len - 1] == '=' || readable_is_text(buf_slice(&decoded)));
+    buf_fini(&decoded);
+    return is_valid;
+}
+
+static bool is_hex(const struct records_part *part)
+{
+    struct slice text = part->field == NULL ? SLICE_EMPTY : buf_slice(&part->bytes);
+    bool is_valid = text.len % 2 == 0;
+    for (size_t i = 0; i < text.len && is_valid; i++) {
+        is_valid = hex_value(text.data[i]) >= 0;
+    }
+    return is_valid;
+}
+
+/* Hexadecimal digits are valid both as text and as base64. */
+static void look_for_hex(struct records *records, uint64_t line)
+{
+    struct records_evidence *evidence = &records->evidence;
+    bool is_from_etcd =
+        records->is_in_response || records__has_field(records, SLICE("mod_revision"));
+    evidence->has_non_hex = evidence->has_non_hex || evidence->is_export || !is_from_etcd ||
+                            !is_hex(&records->key) || !is_hex(&records->value);
+    evidence->hex_line = evidence->hex_line == 0 ? line : evidence->hex_line;
+}
+
+static void gather_evidence(struct records *records, uint64_t line)
+{
+    struct records_evidence *evidence = &records->evidence;
+    bool is_likely = false;
+    if (evidence->is_export || evidence->has_text_value) {
+        return;
+    }
+    evidence->first_line = evidence->first_line == 0 ? line : evidence->first_line;
+    evidence->has_text_key |= !could_be_base64(&records->key, &is_likely);
+    evidence->has_text_value |= !could_be_base64(&records->value, &is_likely);
+    evidence->has_encoded_value |= is_likely;
+}
+
+/* Returns ERR_EOF if reading the records as text was not a guess. */
+static FALLIBLE judge_evidence(struct records *records, struct errbuf *why)
+{
+    const struct records_evidence *evidence = &records->evidence;
+    if (evidence->hex_line != 0 && !evidence->has_non_hex) {
+        return records__fail(
+            records, evidence->hex_line, why,
+            "all keys and values are hexadecimal, as from `get -w json-hex`, which "
+            "import cannot read. Use `get -w json`, or set --encoding");
+    }
+    if (evidence->first_line == 0 || evidence->has_text_value ||
+        (evidence->has_text_key && !evidence->has_encoded_value)) {
+        return ERR_EOF;
+    }
+    return records__fail(
+        records, evidence->first_line, why,
+        "all %s could be base64, as in %s. Add --encoding=%s to decode them, or --encoding=text to "
+        "store them as written",
+        evidence->has_text_key ? "values" : "keys and values",
+        evidence->has_text_key ? "Consul's export" : "the output of `get -w json`",
+        evidence->has_text_key ? "base64-values" : "base64");
+}
+
+/* Marks the parts of the current record that are base64. */
+static FALLIBLE apply_encoding(struct records *records, uint64_t line, struct errbuf *why)
+{
+    struct records_part *value = &records->value;
+    enum records_encoding encoding = records->encoding;
+    if (encoding == RECORDS_DETECT) {
+        look_for_hex(records, line);
+    }
+    if (encoding == RECORDS_DETECT && (records->is_in_response || records->is_consul)) {
+        encoding = records->is_in_response ? RECORDS_BASE64 : RECORDS_BASE64_VALUES;
+    }
+    if (value->field == NULL && encoding != RECORDS_BASE64) {
+        bool is_likely = false;
+        return records__fail(records, line, why,
+                             "an entry of the import file has no \"value\" field%s",
+                             could_be_base64(&records->key, &is_likely)
+                                 ? "; for the records of `get -w json`, add --encoding=base64"
+                                 : "");
+    }
+    bool is_absent = value->field == NULL || value->is_null;
+    records->has_value |= !is_absent;
+    records->has_absent_value |= is_absent && encoding == RECORDS_BASE64;
+    if (encoding == RECORDS_DETECT) {
+        gather_evidence(records, line);
+    } else if (encoding != RECORDS_TEXT) {
+        records->key.is_base64 |= encoding == RECORDS_BASE64;
+        value->is_base64 = !is_absent && (value->is_base64 || is_plain(value));
+        if (is_absent) {
+            buf_reset(&value->bytes); /* YAML's "null" is valid base64. */
+        }
     }
     return ERR_OK;
 }
@@ -169,6 +308,9 @@ static FALLIBLE detect_format(struct records *records, struct errbuf *why)
             int byte = first < text.len ? text.data[first] : 0;
             records->format = byte == '{' ? RECORDS_OBJECTS : RECORDS_YAML;
             records->format = byte == '[' ? RECORDS_ARRAY : records->format;
+            /* Neither style of jq puts a whole object on the line after the bracket. */
+            records->evidence.is_export =
+                slice_starts(text, SLICE("[\n{\"key")) || slice_starts(text, SLICE("[\r\n{\"key"));
             if (byte == '/' && first == 0) {
                 return records__fail(records, 1, why, "invalid JSON: comments are not allowed");
             }
@@ -184,16 +326,20 @@ static FALLIBLE read_record(struct records *records, struct record *out, struct 
     records->field_count = 0;
     records->key.field = NULL;
     records->value.field = NULL;
+    records->is_consul = false;
     if (records->format == RECORDS_UNKNOWN) {
         TRY(detect_format(records, why));
     }
-    TRY(records->format == RECORDS_YAML ? records__yaml_next(records, out, why)
-                                        : records__json_next(records, out, why));
-    if (records->key.field == NULL || records->value.field == NULL) {
-        return records__fail(records, out->line, why,
-                             "an entry of the import file has no \"%s\" field",
-                             records->key.field == NULL ? "key" : "value");
+    enum err err = records->format == RECORDS_YAML ? records__yaml_next(records, out, why)
+                                                   : records__json_next(records, out, why);
+    if (err != ERR_OK) {
+        return err == ERR_EOF ? judge_evidence(records, why) : err;
     }
+    if (records->key.field == NULL) {
+        return records__fail(records, out->line, why,
+                             "an entry of the import file has no \"key\" field");
+    }
+    TRY(apply_encoding(records, out->line, why));
     TRY(decode(records, &records->key, why));
     TRY(decode(records, &records->value, why));
     if (records->key.bytes.len == 0) {
@@ -201,7 +347,6 @@ static FALLIBLE read_record(struct records *records, struct record *out, struct 
     }
     out->key = buf_slice(&records->key.bytes);
     out->value = buf_slice(&records->value.bytes);
-    records->count++;
     return ERR_OK;
 }
 
@@ -217,4 +362,15 @@ FALLIBLE records_next(struct records *records, struct record *out, struct errbuf
         return err;
     }
     return errf(why, err, "%s:%" PRIu64 ": %s", records->name, records->error_line, problem.text);
+}
+
+const char *records_omission(const struct records *records)
+{
+    if (records->has_partial_response) {
+        return "a response lacks some keys of its range, as with --limit or --count-only";
+    }
+    if (records->has_absent_value && !records->has_value) {
+        return "no record has a value, as with --keys-only, so every value would become empty";
+    }
+    return NULL;
 }

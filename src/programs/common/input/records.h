@@ -2,12 +2,17 @@
  *
  * The text is a JSON array of objects, a sequence of JSON objects, or YAML lists of maps, in any
  * encoding of programs/common/input/text_input.h. A record has one of the fields key and key_base64, and one of value,
- * value_base64 and (in JSON) value_json, whose text is the value. Other fields are ignored, except
- * that a numeric "flags" in JSON marks Consul's format, where "value" is base64.
+ * value_base64 and (in JSON) value_json, whose text is the value. A JSON object may also be a whole
+ * range response, as `get -w json` and the gateway print it.
+ *
+ * Base64: "key" and "value" are base64 in a range response, and "value" is base64 next to Consul's
+ * numeric "flags". Elsewhere they are text. But jq can remove those signs, so a text that could just
+ * as well be base64 throughout is refused at its end, unless it has the layout of an export or the
+ * caller has named the encoding.
  *
  * Truncation: a JSON array needs its closing bracket. A YAML list has no such end, so export encloses
  * it in two comment lines, and the first requires the second. Comments keep the text a plain list for
- * other tools, and hand-written files need neither.
+ * other tools. Hand-written files need neither, but must end with a line break.
  *
  * Ownership: a record is valid until the next call of records_next().
  * Threads:   one at a time. */
@@ -27,20 +32,32 @@ struct record {
     struct slice value;
     uint64_t line;         /* where the record starts, from 1 */
     bool has_consul_flags; /* Consul's flags are not 0, and etcd cannot store them */
+    bool has_lease;        /* or a Consul session */
+};
+
+/* What the fields "key" and "value" contain. */
+enum records_encoding {
+    RECORDS_DETECT,
+    RECORDS_TEXT,
+    RECORDS_BASE64,        /* An absent value is empty, as in etcd's JSON. */
+    RECORDS_BASE64_VALUES, /* Keys are text, as in Consul. */
 };
 
 struct records;
 
 /* `name` starts error messages and is borrowed until records_free(). */
-struct records *records_new(const char *name, text_input_read_fn *read, void *ctx);
+struct records *records_new(const char *name, enum records_encoding encoding,
+                            text_input_read_fn *read, void *ctx);
 void records_free(struct records **records);
 
 /* Failures other than ERR_EOF set the message "name:line: problem", and end the reading.
  *
  * ERR_EOF        the text is complete and has no further record
- * ERR_INVALID    the text is malformed, truncated or empty
+ * ERR_INVALID    the text is malformed, truncated, ambiguous or empty
  * ERR_TOO_LARGE  a record exceeds a limit
  * other          the read function's error */
 FALLIBLE records_next(struct records *records, struct record *out, struct errbuf *why);
+/* After ERR_EOF, returns why the text is only a part of what was dumped, or NULL. */
+const char *records_omission(const struct records *records);
 
 #endif

@@ -1,4 +1,5 @@
-/* Texts for import. Wherever a text is cut into reads, the same records come of it, and the same end. */
+/* Texts for import. Wherever a text is cut into reads, the same records come of it, and the same end.
+ * The text's length selects the encoding. */
 #include "programs/common/input/records.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -26,19 +27,21 @@ static enum err read_step(void *ctx, void *data, size_t len, size_t *count_out, 
 static void read_all(struct slice text, size_t step, struct buf *out)
 {
     struct source source = {.text = text, .step = step};
-    struct records *records = records_new("input", read_step, &source);
+    enum records_encoding encoding =
+        (enum records_encoding)(text.len % (RECORDS_BASE64_VALUES + 1));
+    struct records *records = records_new("input", encoding, read_step, &source);
     struct record record;
     struct errbuf why = {{0}};
     enum err err;
     while ((err = records_next(records, &record, &why)) == ERR_OK) {
         ASSERT(record.key.len > 0);
-        buf_printf(out, "%zu %zu ", record.key.len, record.value.len);
+        buf_printf(out, "%zu %zu %d ", record.key.len, record.value.len, record.has_lease);
         buf_append_slice(out, record.key);
         buf_append_slice(out, record.value);
     }
     /* Every failure names a line. */
     ASSERT(err == ERR_EOF || (strncmp(why.text, "input:", 6) == 0 && why.text[6] >= '1'));
-    buf_printf(out, "%d %s", (int)err, why.text);
+    buf_printf(out, "%d %s %d", (int)err, why.text, records_omission(records) != NULL);
     records_free(&records);
 }
 

@@ -2,7 +2,7 @@
  * over the object, with a json_reader, only meets well-formed text. */
 #include "programs/common/input/records_priv.h"
 
-#include "codec/json/json_reader.h"
+#include "base/text/gotext.h"
 
 #define ESCAPE_LEN 6 /* \uXXXX */
 #define TRUNCATED "unexpected end of input: the JSON text is truncated"
@@ -73,6 +73,7 @@ static FALLIBLE read_part(struct records *records, struct json_reader *reader,
         return records__fail(records, part->line, why, "\"%s\" must be a string%s", part->field,
                              part == &records->value ? ": quote it, or use \"value_json\"" : "");
     }
+    part->is_null = first == 'n';
     buf_append_slice(&part->bytes, json_reader_string(reader));
     if (has_lone_surrogate(read_since(reader, start))) {
         return records__fail(records, part->line, why,
@@ -81,11 +82,24 @@ static FALLIBLE read_part(struct records *records, struct json_reader *reader,
     return ERR_OK;
 }
 
+/* Reads any value, and returns its text if it is a string or a number. */
+static struct slice read_scalar(struct json_reader *reader)
+{
+    char first = json_reader_peek(reader);
+    if (first == '"') {
+        return json_reader_string(reader);
+    }
+    if (first == '-' || (first >= '0' && first <= '9')) {
+        return json_reader_number(reader);
+    }
+    json_reader_skip(reader);
+    return SLICE_EMPTY;
+}
+
 static FALLIBLE read_fields(struct records *records, struct json_reader *reader, struct record *out,
                             struct errbuf *why)
 {
     struct slice name;
-    struct slice flags = SLICE_EMPTY;
     if (json_reader_peek(reader) != '{') {
         return records__fail(records, out->line, why,
                              "expected an object with the fields \"key\" and \"value\"");
@@ -98,19 +112,60 @@ static FALLIBLE read_fields(struct records *records, struct json_reader *reader,
         char first = json_reader_peek(reader);
         if (part != NULL) {
             TRY(read_part(records, reader, part, why));
-        } else if (slice_eq_str(name, "flags") && first >= '0' && first <= '9') {
-            flags = json_reader_number(reader);
         } else {
-            json_reader_skip(reader);
+            records__attribute(records, name, read_scalar(reader), first >= '0' && first <= '9',
+                               out);
         }
     }
-    if (flags.len > 0 && records->value.field != NULL &&
-        strcmp(records->value.field, "value") == 0) {
-        records->value.is_base64 = true;
-        out->has_consul_flags = !slice_eq_str(flags, "0");
+    return ERR_OK;
+}
+
+/* Starts reading the records of an object that has only the fields of a range response. Returns
+ * false for any other object. */
+static bool enter_response(struct records *records, struct slice object)
+{
+    struct json_reader reader;
+    struct slice name;
+    struct slice kvs = SLICE_EMPTY;
+    uint64_t total = 0;
+    uint64_t listed = 0;
+    bool has_more = false;
+    bool is_response = false;
+    json_reader_init(&reader, object);
+    json_reader_open(&reader, '{');
+    while (json_reader_member(&reader, &name)) {
+        char first = json_reader_peek(&reader);
+        const uint8_t *start = reader.text.data;
+        is_response = true;
+        if (slice_eq_str(name, "kvs") && first == '[' && kvs.len == 0) {
+            json_reader_open(&reader, '[');
+            for (; json_reader_element(&reader); listed++) {
+                json_reader_skip(&reader);
+            }
+            kvs = read_since(&reader, start);
+        } else if (slice_eq_str(name, "count")) {
+            /* The gateway quotes 64-bit numbers. */
+            if (go_parse_uint(read_scalar(&reader), 10, 64, &total, NULL) != ERR_OK) {
+                total = 0;
+            }
+        } else if (slice_eq_str(name, "more") || slice_eq_str(name, "header")) {
+            has_more = has_more || first == 't';
+            json_reader_skip(&reader);
+        } else {
+            is_response = false;
+            break;
+        }
     }
-    records->error_line = records->line;
-    return json_reader_finish(reader, why) == ERR_OK ? ERR_OK : ERR_INVALID;
+    json_reader_fini(&reader);
+    if (is_response) {
+        records->has_partial_response |= has_more || total > listed;
+        records->is_in_response = true;
+        records->response_end = object.data + object.len;
+        json_reader_fini(&records->response);
+        json_reader_init(&records->response, kvs.len > 0 ? kvs : SLICE("[]"));
+        json_reader_open(&records->response, '[');
+    }
+    return is_response;
 }
 
 /* Returns the line of a syntax error in the unconsumed text. gojson reports no position, so this
@@ -159,7 +214,7 @@ static FALLIBLE find_value(struct records *records, struct slice *out, struct er
 /* Consumes the array's punctuation before the next element, or returns ERR_EOF at its end. */
 static FALLIBLE enter_element(struct records *records, uint8_t next, struct errbuf *why)
 {
-    if (records->count == 0) {
+    if (records->object_count == 0) {
         records->at++; /* The opening bracket determined the format. */
         TRY(peek(records, &next, why));
     }
@@ -176,7 +231,7 @@ static FALLIBLE enter_element(struct records *records, uint8_t next, struct errb
                          records, records->line, why,
                          "invalid JSON: unexpected text after the end of the array of records");
     }
-    if (records->count == 0) {
+    if (records->object_count == 0) {
         return ERR_OK;
     }
     uint64_t line = records->line;
@@ -194,9 +249,8 @@ static FALLIBLE enter_element(struct records *records, uint8_t next, struct errb
                : ERR_OK;
 }
 
-FALLIBLE records__json_next(struct records *records, struct record *out, struct errbuf *why)
+static FALLIBLE next_object(struct records *records, struct slice *out, struct errbuf *why)
 {
-    struct slice object = SLICE_EMPTY;
     uint8_t next = 0;
     TRY(peek(records, &next, why));
     if (records->format == RECORDS_ARRAY) {
@@ -204,12 +258,36 @@ FALLIBLE records__json_next(struct records *records, struct record *out, struct 
     } else if (next == 0) {
         return ERR_EOF;
     }
-    TRY(find_value(records, &object, why));
-    consume_to(records, object.data);
+    TRY(find_value(records, out, why));
+    consume_to(records, out->data);
+    records->object_count++;
+    return ERR_OK;
+}
+
+FALLIBLE records__json_next(struct records *records, struct record *out, struct errbuf *why)
+{
+    struct slice object = SLICE_EMPTY;
+    do {
+        if (records->is_in_response && json_reader_element(&records->response)) {
+            (void)json_reader_peek(&records->response);
+            consume_to(records, records->response.text.data);
+            out->line = records->line;
+            return read_fields(records, &records->response, out, why);
+        }
+        if (records->is_in_response) {
+            records->is_in_response = false;
+            consume_to(records, records->response_end);
+        }
+        TRY(next_object(records, &object, why));
+    } while (enter_response(records, object));
     out->line = records->line;
     struct json_reader reader;
     json_reader_init(&reader, object);
     enum err err = read_fields(records, &reader, out, why);
+    if (err == ERR_OK && json_reader_finish(&reader, why) != ERR_OK) {
+        records->error_line = records->line;
+        err = ERR_INVALID;
+    }
     json_reader_fini(&reader);
     consume_to(records, object.data + object.len);
     return err;

@@ -4,6 +4,7 @@
 
 #include "base/mem.h"
 #include "codec/json/gojson.h"
+#include "codec/json/json_reader.h"
 #include "programs/common/input/records.h"
 
 /* A record with more fields is rejected, which bounds the search for duplicates. Exports have 6. */
@@ -15,6 +16,7 @@ struct records_part {
     const char *field; /* the field that supplied it; NULL: none yet */
     uint64_t line;
     bool is_base64; /* `bytes` is still encoded */
+    bool is_null;
     struct buf bytes;
 };
 
@@ -28,15 +30,34 @@ struct records_frame {
     bool has_content;                   /* a line other than a comment has been seen */
 };
 
+/* What the records so far reveal about a text whose encoding is not known. */
+struct records_evidence {
+    bool is_export;         /* The text has export's layout or header. */
+    bool has_text_key;      /* one that is not valid base64 */
+    bool has_text_value;    /* likewise */
+    bool has_encoded_value; /* one that is unlikely to be valid base64 by accident */
+    uint64_t hex_line;      /* of the first record that could be from `get -w json-hex`; 0: none */
+    bool has_non_hex;       /* a record that cannot be */
+    uint64_t first_line;    /* of the first record whose encoding is not known; 0: none */
+};
+
 struct records {
     const char *name;
+    enum records_encoding encoding;
+    struct records_evidence evidence;
+    bool has_partial_response;
+    bool has_value;        /* in any record */
+    bool has_absent_value; /* in a record of etcd's JSON */
     struct text_input input;
     struct buf text;
     size_t at;           /* of the first byte in `text` that is not consumed */
     uint64_t line;       /* of that byte */
     uint64_t error_line; /* where the failure is; 0: not set */
     enum { RECORDS_UNKNOWN, RECORDS_YAML, RECORDS_OBJECTS, RECORDS_ARRAY, RECORDS_OVER } format;
-    uint64_t count;
+    uint64_t object_count; /* at the top level of JSON */
+    bool is_in_response;
+    struct json_reader response; /* within its "kvs"; it borrows `text` */
+    const uint8_t *response_end;
     struct gojson scan;
     struct yaml_list *yaml;
     struct records_frame frame;
@@ -46,6 +67,7 @@ struct records {
     size_t field_count;
     struct records_part key;
     struct records_part value;
+    bool is_consul;
 };
 
 /* Records the line of a failure and returns ERR_INVALID. */
@@ -61,6 +83,12 @@ FALLIBLE records__read_more(struct records *records, struct errbuf *why);
  * must fill from the field, or NULL if the field is ignored. */
 FALLIBLE records__field(struct records *records, struct slice name, uint64_t line,
                         struct records_part **out, struct errbuf *why);
+
+/* Takes what any other field reveals about the record. `text` is a scalar other than null. */
+void records__attribute(struct records *records, struct slice name, struct slice text,
+                        bool is_number, struct record *out);
+/* Returns true if the current record has this field already. */
+bool records__has_field(const struct records *records, struct slice name);
 
 /* Each of these fills the parts of the next record and sets out->line, or returns ERR_EOF. */
 FALLIBLE records__json_next(struct records *records, struct record *out, struct errbuf *why);

@@ -8,6 +8,7 @@
 struct source {
     struct slice text;
     bool fails_at_end;
+    enum records_encoding encoding;
 };
 
 static enum err read_text(void *ctx, void *data, size_t len, size_t *count_out, struct errbuf *why)
@@ -22,10 +23,11 @@ static enum err read_text(void *ctx, void *data, size_t len, size_t *count_out, 
     return ERR_OK;
 }
 
-/* Sets `out` to "line:key=value;" for each record, or to the error message alone. */
+/* Sets `out` to "line:key=value;" for each record and then any omission, or to the error message
+ * alone. */
 static const char *parse_source(struct source source, struct buf *out)
 {
-    struct records *records = records_new("f", read_text, &source);
+    struct records *records = records_new("f", source.encoding, read_text, &source);
     struct record record;
     struct errbuf why;
     enum err err;
@@ -35,11 +37,13 @@ static const char *parse_source(struct source source, struct buf *out)
         buf_append_slice(out, record.key);
         buf_append_byte(out, '=');
         buf_append_slice(out, record.value);
-        buf_append_byte(out, ';');
+        buf_append_str(out, record.has_lease ? " leased;" : ";");
     }
     if (err != ERR_EOF) {
         buf_reset(out);
         buf_append_str(out, why.text);
+    } else if (records_omission(records) != NULL) {
+        buf_append_str(out, records_omission(records));
     }
     records_free(&records);
     return buf_cstr(out);
@@ -60,9 +64,9 @@ TEST(records, accepts_the_forms_that_people_and_tools_write)
         {"{\"key_base64\":\"YQ==\",\"value\":\"\\ud83d\\ude00\\\\ud800\"}",
          "1:a=\xf0\x9f\x98\x80\\ud800;"},
         {"[{\"key\":\"a\",\"flags\":0,\"value\":\"aGk=\"}]", "1:a=hi;"},
-        {"[{\"key\":\"a\",\"flags\":\"x\",\"value\":\"aGk=\"}]", "1:a=aGk=;"},
+        {"[{\"key\":\"a\",\"flags\":\"x\",\"value\":\"hi\"}]", "1:a=hi;"},
         {"\xef\xbb\xbf- key: a\r\n  value: 007\r\n", "1:a=007;"},
-        {"\n  - key: a\n    value: |\n      - x\n  - {key: b, value: no}", "2:a=- x\n;5:b=no;"},
+        {"\n  - key: a\n    value: |\n      - x\n  - {key: b, value: no}\n", "2:a=- x\n;5:b=no;"},
         {"- key: a\n  value: !!binary |\n    aG\n    k=\n", "1:a=hi;"},
         {"---\n- key: a\n  value: 1\n---\n---\n- key: b\n  value:\n...\n", "2:a=1;6:b=;"},
         {"# none\n[]\n", ""},
@@ -117,6 +121,78 @@ TEST(records, rejects_invalid_input_with_its_line)
     buf_fini(&out);
 }
 
+/* To keep the JSON readable, ' stands for ". The expected text is the start of the result. */
+TEST(records, reads_a_dump_correctly_or_names_what_is_in_doubt)
+{
+    static const struct {
+        enum records_encoding encoding;
+        const char *text;
+        const char *expected;
+    } cases[] = {
+        {RECORDS_DETECT,
+         "{'header':{},'kvs':[\n{'key':'YQ==','value':'aGk=','lease':7},\n{'key':'Yg=='}],'count':"
+         "2}\n"
+         "{'count':'1','kvs':[{'key':'Yw==','value':'aGk=','lease':'0'}]}",
+         "2:a=hi leased;3:b=;4:c=hi;"},
+        {RECORDS_DETECT, "[{'header':{}},{'kvs':[{'key':'YQ==','value':'aGk='}]}]", "1:a=hi;"},
+        {RECORDS_DETECT, "{'kvs':[{'key':'YQ==','value':'aGk='}],'more':true}",
+         "1:a=hi;a response lacks"},
+        {RECORDS_DETECT, "{'header':{},'count':'3'}", "a response lacks"},
+        {RECORDS_DETECT, "{'kvs':[{'key':'YQ=='}],'count':1}", "1:a=;no record has a value"},
+        {RECORDS_DETECT, "{'header':{},'responses':[]}", "f:1: an entry of the import file has no"},
+        {RECORDS_DETECT, "{'kvs':[{'key':'6162','value':'6364'}]}",
+         "f:1: all keys and values are hex"},
+        {RECORDS_DETECT, "{'key':'61','value':'62','mod_revision':2}",
+         "f:1: all keys and values are hex"},
+        {RECORDS_DETECT, "{'key':'YQ==','value':'/w=='}",
+         "f:1: all keys and values could be base64"},
+        {RECORDS_DETECT, "- key: YQ==\n  value: null\n",
+         "f:1: all keys and values could be base64"},
+        {RECORDS_BASE64, "{'key':'YQ==','value':'aGk='}{'key':'Yg=='}", "1:a=hi;1:b=;"},
+        {RECORDS_BASE64, "{'key':'YQ==','value':null}", "1:a=;no record has a value"},
+        {RECORDS_TEXT, "{'key':'YQ==','value':'aGk=','flags':0}", "1:YQ===aGk=;"},
+        {RECORDS_DETECT, "[\n{'key':'YQ==','value':'aGk='}\n]", "2:YQ===aGk=;"},
+        {RECORDS_DETECT, HEADER "- key: YQ==\n  value: aGk=\n" TRAILER, "2:YQ===aGk=;"},
+        {RECORDS_DETECT, "{'key':'port','value':'8080'}{'key':'a','value':'true'}",
+         "1:port=8080;1:a=true;"},
+        {RECORDS_DETECT, "{'key':'a','value':'1','lease':'00000000000000a1'}", "1:a=1 leased;"},
+        {RECORDS_DETECT,
+         "[{'Key':'a','Flags':0,'Value':'aGk=','Session':'5f'},{'Key':'b','Flags':0,'Value':null}]",
+         "1:a=hi leased;1:b=;"},
+        {RECORDS_DETECT, "- {key: a, flags: 0, value: aGk=}\n- {Key: b, Flags: 0, Value: null}\n",
+         "1:a=hi;2:b=;"},
+        {RECORDS_DETECT, "{'Key':'a','Value':'aGV5'}", "f:1: all values could be base64"},
+        {RECORDS_BASE64_VALUES, "{'Key':'a','Value':'aGV5'}", "1:a=hey;"},
+        {RECORDS_DETECT,
+         "- &m {key: a, value: &v x}\n- {key: b, value: *v}\n- {<<: *m, key: c}\n"
+         "- {key: d, <<: [{value: z, lease: 1}, *m]}\n",
+         "1:a=x;2:b=x;3:c=x;4:d=z leased;"},
+        {RECORDS_DETECT, "- {key: a, value: &v x}\n---\n- {key: b, value: *v}\n",
+         "f:3: yaml: unknown anchor"},
+        {RECORDS_DETECT, "- {key: a, value: x, <<: z}\n", "f:1: a YAML merge key"},
+        {RECORDS_DETECT, "- key: a\n  value: postgres://db.exa",
+         "f:2: the YAML text may be truncated"},
+        {RECORDS_DETECT, "- key: a\n  value: |\n    x\n  ", "f:4: the YAML text may be truncated"},
+    };
+    struct buf text = {0};
+    struct buf out = {0};
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        const char *expected = cases[i].expected;
+        buf_reset(&text);
+        for (const char *at = cases[i].text; *at != 0; at++) {
+            buf_append_byte(&text, *at == '\'' ? '"' : (uint8_t)*at);
+        }
+        parse_source((struct source){.text = buf_slice(&text), .encoding = cases[i].encoding},
+                     &out);
+        if (expected[strlen(expected) - 1] != ';' && out.len > strlen(expected)) {
+            out.len = strlen(expected);
+        }
+        assert_string_equal(buf_cstr(&out), expected);
+    }
+    buf_fini(&text);
+    buf_fini(&out);
+}
+
 TEST(records, rejects_an_export_that_is_cut_at_any_byte)
 {
     static const char *const exports[] = {
@@ -161,7 +237,7 @@ TEST(records, decodes_a_character_that_spans_two_chunks)
     struct buf text = {0};
     for (int shift = 0; shift < 8; shift++) {
         buf_reset(&text);
-        buf_printf(&text, "%-*s\xf0\x9f\x98\x80", TEXT_INPUT_CHUNK_LEN - shift, start);
+        buf_printf(&text, "%-*s\xf0\x9f\x98\x80\n", TEXT_INPUT_CHUNK_LEN - shift, start);
         assert_string_equal(parse(buf_slice(&text), &out), "1:a=\xf0\x9f\x98\x80;");
         for (int variant = 0; variant < 4; variant++) {
             bool is_big_endian = variant % 2 == 1;
@@ -175,6 +251,7 @@ TEST(records, decodes_a_character_that_spans_two_chunks)
             append_unit(&text, 0xd83d, is_big_endian);
             assert_non_null(strstr(parse(buf_slice(&text), &out), "f:2: invalid UTF-16"));
             append_unit(&text, 0xde00, is_big_endian);
+            append_unit(&text, '\n', is_big_endian);
             assert_string_equal(parse(buf_slice(&text), &out), "1:a=\xf0\x9f\x98\x80;");
         }
     }

@@ -27,6 +27,7 @@ static FALLIBLE end_line(struct records *records, struct errbuf *why)
     bool is_header = slice_eq_str(text, RECORDS_YAML_HEADER);
     if (is_header && !frame->has_content) {
         frame->marker_indent = frame->indent; /* The whole export may have been indented. */
+        records->evidence.is_export = true;
     }
     /* A line that is indented further can be part of a value that is itself an export. */
     if (frame->indent <= frame->marker_indent) {
@@ -62,6 +63,25 @@ static FALLIBLE scan_byte(struct records *records, uint8_t byte, struct errbuf *
     return ERR_OK;
 }
 
+/* A cut within a line would shorten a value and leave valid YAML. Only a trailer proves that a last
+ * line without a line break is complete. */
+static FALLIBLE end_text(struct records *records, struct errbuf *why)
+{
+    const struct records_frame *frame = &records->frame;
+    bool is_line_open = frame->len > 0 || frame->indent > 0;
+    bool needed_trailer = frame->header_line != 0;
+    TRY(end_line(records, why));
+    if (frame->header_line != 0) {
+        return fail_truncated(records, why);
+    }
+    if (is_line_open && !needed_trailer) {
+        return records__fail(records, records->line, why,
+                             "the YAML text may be truncated, because its last line has no line "
+                             "break; if it is complete, add one");
+    }
+    return ERR_OK;
+}
+
 static enum err feed_parser(void *ctx, void *data, size_t len, size_t *count_out,
                             struct errbuf *why)
 {
@@ -73,8 +93,7 @@ static enum err feed_parser(void *ctx, void *data, size_t len, size_t *count_out
     size_t count = text.len < len ? text.len : len;
     *count_out = count;
     if (count == 0) {
-        TRY(end_line(records, why));
-        return records->frame.header_line == 0 ? ERR_OK : fail_truncated(records, why);
+        return end_text(records, why);
     }
     for (size_t i = 0; i < count; i++) {
         TRY(scan_byte(records, text.data[i], why));
@@ -106,7 +125,43 @@ static FALLIBLE read_part(struct records *records, const struct yaml_node *node,
     if (node->tag != NULL && strcmp(node->tag, STANDARD_TAG_PREFIX "binary") == 0) {
         part->is_base64 = true;
     }
+    part->is_null = node->kind == YAML_KIND_NULL && !part->is_base64;
     buf_append_slice(&part->bytes, node->text);
+    return ERR_OK;
+}
+
+/* Reads a record's own fields at depth 0, and then those that its merge key (<<) adds. The first
+ * map that has a field supplies it. */
+static FALLIBLE read_map(struct records *records, const struct yaml_node *map, unsigned depth,
+                         struct record *out, struct errbuf *why)
+{
+    if (map->kind != YAML_KIND_MAP || depth > YAML_DEPTH_MAX) {
+        return records__fail(records, out->line, why,
+                             "a YAML merge key (<<) must refer to maps, at most %d levels deep",
+                             YAML_DEPTH_MAX);
+    }
+    for (size_t i = 0; i < map->count; i++) {
+        const struct yaml_node *name = map->pairs[i].key;
+        const struct yaml_node *value = map->pairs[i].value;
+        struct records_part *part = NULL;
+        if (depth > 0 && records__has_field(records, name->text)) {
+            continue;
+        }
+        TRY(records__field(records, name->text, name->line, &part, why));
+        if (part != NULL) {
+            TRY(read_part(records, value, part, why));
+        } else if (value->kind != YAML_KIND_NULL && value->kind != YAML_KIND_BOOL) {
+            records__attribute(records, name->text, value->text,
+                               value->kind == YAML_KIND_INT || value->kind == YAML_KIND_UINT, out);
+        }
+    }
+    const struct yaml_node *merged = yaml_find(map, "<<");
+    if (merged != NULL && merged->kind != YAML_KIND_LIST) {
+        return read_map(records, merged, depth + 1, out, why);
+    }
+    for (size_t i = 0; merged != NULL && i < merged->count; i++) {
+        TRY(read_map(records, merged->items[i], depth + 1, out, why));
+    }
     return ERR_OK;
 }
 
@@ -136,13 +191,5 @@ FALLIBLE records__yaml_next(struct records *records, struct record *out, struct 
             "expected a YAML map with the fields \"key\" and \"value\", each followed "
             "by a colon and an ASCII space");
     }
-    for (size_t i = 0; i < map->count; i++) {
-        const struct yaml_pair *pair = &map->pairs[i];
-        struct records_part *part = NULL;
-        TRY(records__field(records, pair->key->text, pair->key->line, &part, why));
-        if (part != NULL) {
-            TRY(read_part(records, pair->value, part, why));
-        }
-    }
-    return ERR_OK;
+    return read_map(records, map, 0, out, why);
 }

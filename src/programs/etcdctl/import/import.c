@@ -2,45 +2,56 @@
  *
  *   1. Read    validates the whole input (programs/common/input/records.h) and sorts it (programs/spool/sorter.h).
  *   2. Plan    compares it with the cluster and lists the puts and deletes (import_plan.c).
- *   3. Check   applies --max-deletes, probes the largest put, and confirms a suspicious --prune.
+ *   3. Check   tests quotas, permissions and the largest put, and has the deletions approved.
  *   4. Apply   writes the puts, then the deletes (import_apply.c). */
 #include "programs/etcdctl/import/import_priv.h"
 
 #include "cli/environment.h"
 #include "programs/common/input/records.h"
+#include "programs/common/outcome.h"
 #include "programs/common/pager.h"
 #include "programs/etcdctl/rules.h"
 
 #include <inttypes.h>
-#include <strings.h>
 
 static const struct pflag_spec import_flags[] = {
+    OUTCOME_ACCEPT_FLAG,
     {"dry-run", 0, PFLAG_BOOL, "false", "write nothing, show what would change", NULL},
-    {"max-deletes", 0, PFLAG_INT64, "0",
-     "change nothing if --prune would delete more keys than this (default: no limit)", NULL},
+    {"encoding", 0, PFLAG_STRING, "",
+     "what the fields key and value contain, if the input does not show it: text, base64 (as from "
+     "get -w json) or base64-values (as from Consul)",
+     NULL},
+    {"include-leased", 0, PFLAG_BOOL, "false",
+     "also write and delete keys that have a lease in the input or the cluster, such as locks",
+     NULL},
+    OUTCOME_MAX_DELETES_FLAG,
     {"prune", 0, PFLAG_STRING, "", "delete keys with this prefix that are not in the input", NULL},
+    {"prune-all", 0, PFLAG_BOOL, "false", "delete all keys that are not in the input", NULL},
 };
 
 static const char import_long[] =
-    "Reads JSON or YAML as export writes it, or Consul's export format, from a file or from "
-    "standard\n"
-    "input (no file, or -). Records may be in any order. Invalid input changes nothing.\n"
-    "Keys are written first and deleted last, in transactions of up to 128 keys. If one fails, "
-    "import\n"
-    "reports what it applied and can be run again. Existing keys keep their leases.\n"
+    "Reads JSON or YAML as export writes it, the output of get -w json or the JSON gateway, or\n"
+    "Consul's export, from a file or from standard input (no file, or -). Records may be in any\n"
+    "order. Invalid, incomplete or ambiguous input changes nothing.\n"
+    "Keys are written first and deleted last, unless a quota needs their space, in transactions "
+    "of\n"
+    "up to 128 keys. If one fails after the first, import reports what it applied, exits with 7\n"
+    "and can be run again.\n"
     "\n"
-    "Truncation is detected, and changes nothing, in a JSON array (which export and Consul\n"
-    "write) and in YAML that begins with export's comment. A sequence of JSON objects that is\n"
-    "cut between two records looks complete. So does other YAML, even if it is cut within a\n"
-    "value. --prune then deletes the missing keys: limit that with --max-deletes.";
+    "Keys with a lease are skipped, unless you pass --include-leased: an existing key then keeps\n"
+    "its lease, and a new key has none.\n"
+    "\n"
+    "Truncation is detected in a JSON array and in YAML that begins with export's comment. A\n"
+    "sequence of JSON objects, or other YAML, looks complete if it is cut between two lines.\n"
+    "--prune then deletes the missing keys, up to --max-deletes.";
 
-/* The sorter and each half of the plan move to a temporary file beyond this size. */
+/* The sorter and each part of the plan move to a temporary file beyond this size. */
 #define SPOOL_MEMORY_MAX ((size_t)4 * 1024 * 1024)
-#define NO_LIMIT (-1)
 
 struct source {
     const struct terminal *terminal;
     int handle;
+    enum records_encoding encoding;
 };
 
 static enum err read_source(void *ctx, void *data, size_t len, size_t *count_out,
@@ -60,8 +71,10 @@ static int sort_records(struct import *import, struct records *records)
         if (ctl__skips_rule(import->ctl, record.key, &import->has_skipped_rule)) {
             continue;
         }
-        struct spool_entry entry = {
-            .key = record.key, .value = record.value, .number = (int64_t)record.line};
+        struct spool_entry entry = {.key = record.key,
+                                    .value = record.value,
+                                    .number = (int64_t)record.line * 2 +
+                                              (record.has_lease ? IMPORT_LEASED : 0)};
         if (sorter_add(import->input, &entry, &why) != ERR_OK) {
             return import__spool_failed(import, &why);
         }
@@ -74,80 +87,75 @@ static int sort_records(struct import *import, struct records *records)
         return ctl__fail(import->ctl, is_invalid ? CTL_INVALID_INPUT : CTL_ERROR, "%s", why.text);
     }
     if (flagged_count > 0) {
-        buf_printf(&import->ctl->err,
-                   "Warning: etcd cannot store Consul's flags; keys affected: %" PRIu64 "\n",
-                   flagged_count);
+        outcome_note(import->ctl, "etcd cannot store Consul's flags; keys affected: %" PRIu64,
+                     flagged_count);
+    }
+    if (records_omission(records) != NULL) {
+        outcome_omit(import->ctl, "%s is incomplete: %s", import->name, records_omission(records));
     }
     return sorter_finish(import->input, &why) == ERR_OK ? CTL_OK
                                                         : import__spool_failed(import, &why);
 }
 
-static int check_max_deletes(struct import *import, int64_t max_deletes)
-{
-    if (max_deletes != NO_LIMIT && import->planned.deleted > (uint64_t)max_deletes) {
-        return ctl__fail(import->ctl, CTL_ERROR,
-                         "--prune would delete %" PRIu64 " keys, more than --max-deletes=%" PRId64
-                         "; --dry-run lists them",
-                         import->planned.deleted, max_deletes);
-    }
-    return CTL_OK;
-}
-
-/* Warns about a --prune that is probably a mistake, and asks if a user is at a terminal. A script
- * that passes --max-deletes has already set its own bound. */
-static int confirm_prune(struct import *import, int64_t max_deletes)
+/* Runs the phases that change nothing. */
+static int prepare(struct import *import, struct source *source)
 {
     struct ctl *ctl = import->ctl;
-    if (import->planned.deleted == 0 ||
-        (import->prefix.len > 0 && import->under_prefix_count > 0)) {
-        return CTL_OK;
-    }
-    if (import->prefix.len == 0) {
-        buf_append_str(&ctl->err, "Warning: the --prune prefix is empty and matches every key");
-    } else {
-        buf_printf(&ctl->err, "Warning: no key in %s has the --prune prefix %s", import->name,
-                   import__show_key(import, import->prefix));
-    }
-    buf_printf(&ctl->err, "; keys to delete: %" PRIu64 "\n", import->planned.deleted);
-    ctl__flush(ctl);
-    if (import->is_dry || max_deletes != NO_LIMIT) {
-        return CTL_OK;
-    }
-    struct buf answer = {0};
-    bool is_asked = ctl->terminal->ask("Delete them? [y/N] ", &answer);
-    const char *text = buf_cstr(&answer);
-    bool is_declined = is_asked && strcasecmp(text, "y") != 0 && strcasecmp(text, "yes") != 0;
-    buf_fini(&answer);
-    return is_declined
-               ? ctl__fail(ctl, CTL_ERROR,
-                           "import canceled: the deletion of keys by --prune was not confirmed")
-               : CTL_OK;
-}
-
-/* Runs the phases that change nothing. */
-static int prepare(struct import *import, struct source *source, int64_t max_deletes)
-{
-    struct records *records = records_new(import->name, read_source, source);
+    struct records *records = records_new(import->name, source->encoding, read_source, source);
     import->input = sorter_new(&import->spool_options);
     int code = sort_records(import, records);
     records_free(&records);
-    if (code == CTL_OK && import->prunes && import->input_count == 0 && max_deletes == NO_LIMIT) {
-        code = ctl__fail(import->ctl, CTL_INVALID_INPUT,
-                         "the input %s has no keys, so --prune would delete every key with the "
-                         "prefix; to allow that, set --max-deletes=N",
-                         import->name);
-    }
+    code = code == CTL_OK ? import__load_quotas(import) : code;
     code = code == CTL_OK ? import__plan(import) : code;
     sorter_free(&import->input);
-    code = code == CTL_OK ? check_max_deletes(import, max_deletes) : code;
-    code = code == CTL_OK ? import__probe(import) : code;
-    return code == CTL_OK ? confirm_prune(import, max_deletes) : code;
+    code = code == CTL_OK ? import__check_quotas(import) : code;
+    code = code == CTL_OK && !import->is_dry ? import__probe(import) : code;
+    if (code != CTL_OK) {
+        return code;
+    }
+    /* This is harmless only because the deletions still need the user's approval. */
+    if (import->planned.deleted > 0 && import->under_prefix_count == 0) {
+        outcome_note(ctl, "%s lists none of the keys to prune, so it may be the wrong file",
+                     import->name);
+    }
+    return import->is_dry ? outcome_approve_dry_run(ctl, import->planned.deleted)
+                          : outcome_approve(ctl, import->planned.deleted);
 }
 
-static int run_phases(struct import *import, struct source *source, int64_t max_deletes)
+static void report_fields(const struct import *import, const struct import_counts *counts)
 {
     struct ctl *ctl = import->ctl;
-    int code = prepare(import, source, max_deletes);
+    outcome_count(ctl, "created", counts->created);
+    outcome_count(ctl, "updated", counts->updated);
+    outcome_count(ctl, "deleted", counts->deleted);
+    outcome_count(ctl, "unchanged", import->unchanged);
+    outcome_count(ctl, "skipped_leased", import->skipped_leased);
+    if (import->is_dry) {
+        struct slice listed = buf_slice(&import->listed);
+        buf_append_str(outcome_field(ctl, "dry_run"), "true");
+        struct buf *out = outcome_field(ctl, "changes");
+        buf_append_byte(out, '[');
+        buf_append_slice(out, slice_skip(listed, listed.len > 0));
+        buf_append_byte(out, ']');
+    }
+}
+
+static void print_summary(const struct import *import, const struct import_counts *counts)
+{
+    struct buf *out = &import->ctl->out;
+    buf_printf(
+        out, "%" PRIu64 " created, %" PRIu64 " updated, %" PRIu64 " deleted, %" PRIu64 " unchanged",
+        counts->created, counts->updated, counts->deleted, import->unchanged);
+    if (import->skipped_leased > 0) {
+        buf_printf(out, ", %" PRIu64 " with a lease skipped", import->skipped_leased);
+    }
+    buf_append_str(out, import->is_dry ? " (dry run: nothing is written)\n" : "\n");
+}
+
+static int run_phases(struct import *import, struct source *source)
+{
+    struct ctl *ctl = import->ctl;
+    int code = prepare(import, source);
     if (code != CTL_OK) {
         buf_append_str(&ctl->err, "No keys were changed.\n");
         return code;
@@ -155,35 +163,57 @@ static int run_phases(struct import *import, struct source *source, int64_t max_
     ctl__flush(ctl);
     struct import_counts counts = import->planned;
     code = import->is_dry ? CTL_OK : import__apply(import, &counts);
-    if (code == CTL_OK) {
-        buf_printf(&ctl->out,
-                   "%" PRIu64 " created, %" PRIu64 " updated, %" PRIu64 " deleted, %" PRIu64
-                   " unchanged%s\n",
-                   counts.created, counts.updated, counts.deleted, import->unchanged,
-                   import->is_dry ? " (dry run: nothing is written)" : "");
+    report_fields(import, &counts);
+    if (code == CTL_OK && !outcome_is_json(ctl)) {
+        print_summary(import, &counts);
+    }
+    if (import->skipped_leased > 0) {
+        outcome_note(ctl,
+                     "keys with a lease belong to their holder; --include-leased changes them too");
     }
     return code;
 }
 
-static int check_flags(struct ctl *ctl, const struct pflag_set *flags)
+static int check_prune(struct ctl *ctl, const struct pflag_set *flags)
 {
-    if (pflag_narg(flags) > 1) {
-        return ctl__fail(ctl, CTL_BAD_ARGS, "import takes one file, or standard input");
-    }
+    const char *prefix = pflag_str(flags, "prune");
     /* `--prune --dry-run` would take the second flag for the prefix, and write. */
-    if (strncmp(pflag_str(flags, "prune"), "--", 2) == 0) {
+    if (strncmp(prefix, "--", 2) == 0) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "--prune needs a prefix, such as --prune=config/");
     }
+    if (pflag_changed(flags, "prune") && pflag_bool(flags, "prune-all")) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "--prune cannot be combined with --prune-all");
+    }
+    /* No command is offered for copying, because the usual cause is an unset variable. */
+    if (pflag_changed(flags, "prune") && prefix[0] == 0) {
+        return ctl__fail(
+            ctl, CTL_BAD_ARGS,
+            "the --prune prefix is empty; to prune the whole key space, use --prune-all");
+    }
     return CTL_OK;
+}
+
+static int read_encoding(struct ctl *ctl, const char *name, enum records_encoding *out)
+{
+    static const char *const names[] = {[RECORDS_DETECT] = "",
+                                        [RECORDS_TEXT] = "text",
+                                        [RECORDS_BASE64] = "base64",
+                                        [RECORDS_BASE64_VALUES] = "base64-values"};
+    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+        if (strcmp(name, names[i]) == 0) {
+            *out = (enum records_encoding)i;
+            return CTL_OK;
+        }
+    }
+    return ctl__fail(ctl, CTL_BAD_ARGS, "--encoding must be text, base64 or base64-values");
 }
 
 static int import_run(const struct command_call *call)
 {
     struct ctl *ctl = ctl_of(call);
     const struct pflag_set *flags = call->flags;
-    int code = check_flags(ctl, flags);
-    if (code != CTL_OK) {
-        return code;
+    if (pflag_narg(flags) > 1) {
+        return ctl__fail(ctl, CTL_BAD_ARGS, "import takes one file, or standard input");
     }
     bool is_stdin = pflag_narg(flags) == 0 || strcmp(pflag_arg(flags, 0), "-") == 0;
     const char *path = is_stdin ? NULL : pflag_arg(flags, 0);
@@ -193,28 +223,31 @@ static int import_run(const struct command_call *call)
         return ctl__fail(ctl, CTL_BAD_ARGS, "%s", why.text);
     }
     /* The flags are read after pager_open(), which adds the environment to them. */
-    code = pager_open(ctl, call);
-    if (code == CTL_OK && pflag_i64(flags, "max-deletes") < 0) {
-        code = ctl__fail(ctl, CTL_BAD_ARGS, "--max-deletes must not be negative");
-    }
+    int code = pager_open(ctl, call);
+    code = code == CTL_OK ? check_prune(ctl, flags) : code;
+    code =
+        code == CTL_OK ? read_encoding(ctl, pflag_str(flags, "encoding"), &source.encoding) : code;
     if (code == CTL_OK) {
         const char *tmpdir = environment_get(ctl->environment, "TMPDIR");
         struct import import = {.ctl = ctl,
                                 .name = is_stdin ? "stdin" : path,
                                 .is_dry = pflag_bool(flags, "dry-run"),
-                                .prunes = pflag_changed(flags, "prune"),
+                                .includes_leased = pflag_bool(flags, "include-leased"),
+                                .prunes =
+                                    pflag_changed(flags, "prune") || pflag_bool(flags, "prune-all"),
                                 .prefix = slice_str(pflag_str(flags, "prune")),
                                 .spool_options = {.env = ctl->env,
                                                   .dir = tmpdir[0] == 0 ? "/var/tmp" : tmpdir,
                                                   .memory_max = SPOOL_MEMORY_MAX},
                                 .txn_keys_max = IMPORT_BATCH_KEYS};
-        spool_init(&import.puts, &import.spool_options);
-        spool_init(&import.deletes, &import.spool_options);
-        code = run_phases(&import, &source,
-                          pflag_changed(flags, "max-deletes") ? pflag_i64(flags, "max-deletes")
-                                                              : NO_LIMIT);
-        spool_fini(&import.puts);
-        spool_fini(&import.deletes);
+        for (size_t i = 0; i < IMPORT_PART_COUNT; i++) {
+            spool_init(&import.plan[i], &import.spool_options);
+        }
+        code = run_phases(&import, &source);
+        for (size_t i = 0; i < IMPORT_PART_COUNT; i++) {
+            spool_fini(&import.plan[i]);
+        }
+        buf_fini(&import.listed);
     }
     ctl->terminal->close_input(source.handle);
     return code;
@@ -227,7 +260,7 @@ const struct command ctl__import_command = {
     .use = "import [options] [file]",
     .summary = "Imports keys from an export, writing only those that differ",
     .example = "etcdctl import --dry-run config.json\n"
-               "etcdctl import --prune=config/ < config.json",
+               "etcdctl import --prune=config/ --max-deletes=10 < config.json",
     .long_text = import_long,
     FLAGS(import_flags),
     .run = import_run,

@@ -1,8 +1,10 @@
-/* Applies the plan of an import: all puts in key order, then all deletes in key order. Each change is
- * guarded by the mod_revision that the plan saw. Puts and deletes share transactions, so a plan that
- * fits into one is atomic. */
+/* Applies the plan of an import: the puts, then the deletes, so that a failure leaves too many keys
+ * rather than too few. Only when a quota rejects a put do the deletes go first, to free its space.
+ * Each change is guarded by the mod_revision that the plan saw. Puts and deletes share transactions,
+ * so a plan that fits into one is atomic. */
 #include "programs/etcdctl/import/import_priv.h"
 
+#include "programs/common/outcome.h"
 #include "programs/common/output/progress.h"
 
 #include <inttypes.h>
@@ -11,23 +13,42 @@
 #define PROBE_BYTES_MIN 1024
 #define NO_REVISION (-1) /* No key has this mod_revision. */
 
+/* A result of apply_part(), beside the exit codes: the deletes must precede the remaining puts. */
+#define NEEDS_SPACE (-1)
+
 struct applier {
     struct import *import;
     struct guarded guarded;
     struct progress progress;
     struct import_batch batch;
-    size_t put_count;                    /* the batch's puts, which precede its deletes */
-    bool is_obsolete[IMPORT_BATCH_KEYS]; /* the key to delete is already gone */
+    enum import_part parts[IMPORT_BATCH_KEYS]; /* of the batch's entries */
+    bool is_obsolete[IMPORT_BATCH_KEYS]; /* the key to delete is gone, or the key has got a lease */
+    bool is_leased[IMPORT_BATCH_KEYS];
     size_t obsolete_count;
+    bool is_probing; /* Nothing is changed, and only the permissions are tested. */
+    bool deletes_first;
+    bool is_over_quota;
     struct import_counts applied;
-    uint64_t done;          /* changes of the plan that are applied or obsolete */
-    size_t unknown_count;   /* changes in a transaction with an unknown outcome */
-    const char *stopped_at; /* the first key that is not known to be applied, or NULL */
-    const bool *is_interrupted;
+    uint64_t done[IMPORT_PART_COUNT]; /* changes of the plan that are applied or obsolete */
+    size_t unknown_count;             /* changes in a transaction with an unknown outcome */
+    const char *stopped_at;           /* the first key that is not known to be applied, or NULL */
+    enum import_part stopped_part;
+    const bool *is_interrupted; /* NULL while probing */
 };
 
-int import__probe(struct import *import)
+static uint64_t count_planned(const struct import *import)
 {
+    return import->planned.created + import->planned.updated + import->planned.deleted;
+}
+
+static uint64_t count_done(const struct applier *applier)
+{
+    return applier->done[IMPORT_SHRINK] + applier->done[IMPORT_GROW] + applier->done[IMPORT_DELETE];
+}
+
+static int probe_size(struct import *import)
+{
+    const struct spool *puts = &import->plan[import->largest_put_part];
     struct spool_reader reader;
     struct spool_entry put;
     struct guarded guarded;
@@ -38,13 +59,14 @@ int import__probe(struct import *import)
         return CTL_OK;
     }
     guarded_init(&guarded, import->ctl);
-    spool_reader_init(&reader, &import->puts, import->largest_put_offset, spool_end(&import->puts));
+    spool_reader_init(&reader, puts, import->largest_put_offset, spool_end(puts));
     if (spool_read(&reader, &put, &why) != ERR_OK) {
         code = import__spool_failed(import, &why);
     } else {
-        /* The server checks the size of the request even though the guard always fails. */
+        /* The server checks the size of the request even though the guard always fails. A quota
+         * says nothing here, because other changes may free the space. */
         guarded_put(&guarded, put.key, put.value, NO_REVISION);
-        if (!guarded_send(&guarded, &rpc)) {
+        if (!guarded_send(&guarded, &rpc) && !import__is_over_quota(&rpc)) {
             code = ctl__fail(import->ctl, CTL_ERROR, "%s:%" PRId64 ": cannot write key %s: %s%s",
                              import->name, import->largest_put_line,
                              import__show_key(import, put.key), rpc.error,
@@ -63,9 +85,15 @@ static int check_conflict(void *ctx, const struct spool_entry *entry,
 {
     struct applier *applier = ctx;
     size_t index = (size_t)(entry - applier->batch.entries);
-    if (stored == NULL && index >= applier->put_count) {
-        /* Leases expire during a long import, and the key's absence is what the plan wants. */
-        applier->obsolete_count += !applier->is_obsolete[index];
+    bool is_leased = stored != NULL && stored->lease != 0 && !applier->import->includes_leased;
+    if (applier->is_obsolete[index]) {
+        return CTL_OK;
+    }
+    /* The absence of a key to delete is what the plan wants, and a key that has got a lease since
+     * the plan belongs to its holder. */
+    if (is_leased || (stored == NULL && applier->parts[index] == IMPORT_DELETE)) {
+        applier->is_leased[index] = is_leased;
+        applier->obsolete_count++;
         applier->is_obsolete[index] = true;
     } else if (entry->number != (stored == NULL ? 0 : stored->mod_revision)) {
         return ctl__fail(applier->import->ctl, CTL_ERROR,
@@ -89,12 +117,13 @@ static int resolve_conflict(struct applier *applier, size_t first, size_t count)
     return code;
 }
 
-/* Returns true if a failed transaction certainly changed nothing. RESOURCE_EXHAUSTED does not
- * qualify: upstream etcd applies the write that exceeds its quota and then returns that status. */
+/* Returns true if a failed transaction certainly changed nothing. RESOURCE_EXHAUSTED alone does not
+ * qualify: upstream etcd applies the write that fills its database and then returns that status. */
 static bool is_rejected(const struct ctl_rpc *rpc)
 {
     return rpc->status == GRPC_INVALID_ARGUMENT || rpc->status == GRPC_PERMISSION_DENIED ||
-           rpc->status == GRPC_UNAUTHENTICATED || import__is_too_large(rpc);
+           rpc->status == GRPC_UNAUTHENTICATED || import__is_too_large(rpc) ||
+           import__is_over_quota(rpc) || strstr(rpc->error, CLIENT_LIMIT_ERROR) != NULL;
 }
 
 /* Builds the transaction for a part of the batch, and returns what it would change. */
@@ -104,11 +133,17 @@ static struct import_counts build_txn(struct applier *applier, size_t first, siz
     guarded_reset(&applier->guarded);
     for (size_t i = first; i < first + count; i++) {
         const struct spool_entry *entry = &applier->batch.entries[i];
-        if (i < applier->put_count) {
+        if (applier->is_obsolete[i]) {
+            continue;
+        }
+        if (applier->is_probing) {
+            /* A delete needs the same permission as a put, but has no value and meets no quota. */
+            guarded_delete(&applier->guarded, entry->key, NO_REVISION);
+        } else if (applier->parts[i] != IMPORT_DELETE) {
             guarded_put(&applier->guarded, entry->key, entry->value, entry->number);
             changes.created += entry->number == 0;
             changes.updated += entry->number != 0;
-        } else if (!applier->is_obsolete[i]) {
+        } else {
             guarded_delete(&applier->guarded, entry->key, entry->number);
             changes.deleted++;
         }
@@ -124,14 +159,22 @@ static int apply_part(struct applier *applier, size_t *first, size_t *step)
     struct import_counts changes = build_txn(applier, *first, *step);
     struct ctl_rpc rpc;
     bool is_sent = guarded_send(&applier->guarded, &rpc);
+    if (is_sent && applier->is_probing) {
+        *first += *step;
+        return CTL_OK;
+    }
     if (is_sent && ((const Etcdserverpb__TxnResponse *)rpc.reply)->succeeded) {
+        if (applier->guarded.count > 0) {
+            outcome_begin_changes(import->ctl);
+        }
         applier->applied.created += changes.created;
         applier->applied.updated += changes.updated;
         applier->applied.deleted += changes.deleted;
-        applier->done += *step;
-        *first += *step;
-        progress_show(&applier->progress, applier->done,
-                      import->puts.count + import->deletes.count);
+        for (size_t i = 0; i < *step; i++) {
+            import->skipped_leased += applier->is_leased[*first];
+            applier->done[applier->parts[(*first)++]]++;
+        }
+        progress_show(&applier->progress, count_done(applier), count_planned(import));
         return CTL_OK;
     }
     progress_end(&applier->progress);
@@ -139,12 +182,21 @@ static int apply_part(struct applier *applier, size_t *first, size_t *step)
         return resolve_conflict(applier, *first, *step);
     }
     size_t smaller = import__retry_count(import, &rpc, *step);
-    if (smaller == 0) {
-        applier->unknown_count = is_rejected(&rpc) ? 0 : *step;
-        return ctl__fail_text(import->ctl, CTL_ERROR, slice_str(rpc.error));
+    if (smaller > 0) {
+        *step = smaller;
+        return CTL_OK;
     }
-    *step = smaller;
-    return CTL_OK;
+    /* If the transaction was all that is left, its own deletes were counted and did not suffice. */
+    if (import__is_over_quota(&rpc) && !applier->deletes_first && import->planned.deleted > 0 &&
+        count_done(applier) + *step < count_planned(import)) {
+        return NEEDS_SPACE;
+    }
+    applier->is_over_quota = import__is_over_quota(&rpc);
+    if (!applier->is_probing && !is_rejected(&rpc)) {
+        applier->unknown_count = *step;
+        outcome_begin_changes(import->ctl);
+    }
+    return ctl__fail_text(import->ctl, CTL_ERROR, slice_str(rpc.error));
 }
 
 static int apply_batch(struct applier *applier)
@@ -156,25 +208,28 @@ static int apply_batch(struct applier *applier)
     int code = CTL_OK;
     while (code == CTL_OK && first < batch->count) {
         step = step < batch->count - first ? step : batch->count - first;
-        if (*applier->is_interrupted) {
+        if (!applier->is_probing && *applier->is_interrupted) {
             progress_end(&applier->progress);
             code = ctl__fail(import->ctl, CTL_INTERRUPTED, "the import was interrupted");
         } else {
             code = apply_part(applier, &first, &step);
         }
     }
-    if (code != CTL_OK) {
+    if (code != CTL_OK && code != NEEDS_SPACE) {
         applier->stopped_at = import__show_key(import, batch->entries[first].key);
+        applier->stopped_part = applier->parts[first];
     }
     import__batch_reset(batch);
-    applier->put_count = 0;
+    memset(applier->is_leased, 0, sizeof(applier->is_leased));
     memset(applier->is_obsolete, 0, sizeof(applier->is_obsolete));
     return code;
 }
 
-/* Adds a spool's entries to the batch, and applies the batch whenever it is full. */
-static int apply_spool(struct applier *applier, const struct spool *spool)
+/* Adds what is left of a part of the plan to the batch, and applies the batch whenever it is full. */
+static int apply_spool(struct applier *applier, enum import_part part)
 {
+    const struct spool *spool = &applier->import->plan[part];
+    uint64_t skipped = applier->done[part];
     struct spool_reader reader;
     struct spool_entry entry;
     struct errbuf why;
@@ -182,34 +237,68 @@ static int apply_spool(struct applier *applier, const struct spool *spool)
     int code = CTL_OK;
     spool_reader_init(&reader, spool, 0, spool_end(spool));
     while (code == CTL_OK && (err = spool_read(&reader, &entry, &why)) == ERR_OK) {
-        if (!import__batch_fits(&applier->batch, &entry)) {
-            code = apply_batch(applier);
+        if (skipped > 0) {
+            skipped--;
+            continue;
         }
-        import__batch_add(&applier->batch, &entry);
-        applier->put_count += spool == &applier->import->puts;
+        code = import__batch_fits(&applier->batch, &entry) ? CTL_OK : apply_batch(applier);
+        if (code == CTL_OK) {
+            applier->parts[applier->batch.count] = part;
+            import__batch_add(&applier->batch, &entry);
+        }
     }
     spool_reader_fini(&reader);
     return code == CTL_OK && err != ERR_EOF ? import__spool_failed(applier->import, &why) : code;
 }
 
+static int apply_rest(struct applier *applier)
+{
+    bool deletes_first = applier->deletes_first;
+    guarded_init(&applier->guarded, applier->import->ctl);
+    arena_init(&applier->batch.arena);
+    int code = apply_spool(applier, IMPORT_SHRINK);
+    code =
+        code == CTL_OK ? apply_spool(applier, deletes_first ? IMPORT_DELETE : IMPORT_GROW) : code;
+    code =
+        code == CTL_OK ? apply_spool(applier, deletes_first ? IMPORT_GROW : IMPORT_DELETE) : code;
+    code = code == CTL_OK ? apply_batch(applier) : code;
+    progress_end(&applier->progress);
+    arena_fini(&applier->batch.arena);
+    guarded_fini(&applier->guarded);
+    return code;
+}
+
+int import__probe(struct import *import)
+{
+    struct applier applier = {
+        .import = import, .progress = {.ctl = import->ctl}, .is_probing = true};
+    int code = import->has_all_permissions ? CTL_OK : apply_rest(&applier);
+    return code == CTL_OK ? probe_size(import) : code;
+}
+
 static void report_failure(const struct applier *applier)
 {
-    const struct import *import = applier->import;
-    struct buf *err = &import->ctl->err;
-    uint64_t total = import->puts.count + import->deletes.count;
-    buf_printf(err, "Applied: %" PRIu64 " created, %" PRIu64 " updated, %" PRIu64 " deleted.\n",
+    struct ctl *ctl = applier->import->ctl;
+    uint64_t total = count_planned(applier->import);
+    uint64_t left = total - count_done(applier) - applier->unknown_count;
+    outcome_count(ctl, "unknown", applier->unknown_count);
+    outcome_count(ctl, "not_applied", left);
+    buf_printf(&ctl->err,
+               "Applied: %" PRIu64 " created, %" PRIu64 " updated, %" PRIu64 " deleted.\n",
                applier->applied.created, applier->applied.updated, applier->applied.deleted);
     if (applier->unknown_count > 0) {
-        buf_printf(err, "Outcome unknown: %zu of %" PRIu64 " changes, in one transaction.\n",
+        buf_printf(&ctl->err, "Outcome unknown: %zu of %" PRIu64 " changes, in one transaction.\n",
                    applier->unknown_count, total);
     }
-    buf_printf(err, "Not applied: %" PRIu64 " of %" PRIu64 " changes.\n",
-               total - applier->done - applier->unknown_count, total);
+    buf_printf(&ctl->err, "Not applied: %" PRIu64 " of %" PRIu64 " changes.\n", left, total);
     if (applier->stopped_at != NULL) {
-        buf_printf(err, "The import stopped at the %s of key %s. ",
-                   applier->done < import->puts.count ? "put" : "deletion", applier->stopped_at);
+        buf_printf(&ctl->err, "The import stopped at the %s of key %s. ",
+                   applier->stopped_part == IMPORT_DELETE ? "deletion" : "put",
+                   applier->stopped_at);
     }
-    buf_append_str(err, "Run the command again to apply the rest.\n");
+    buf_append_str(&ctl->err, applier->is_over_quota
+                                  ? "The rest needs a larger quota, or free space in its prefix.\n"
+                                  : "Run the command again to apply the rest.\n");
 }
 
 int import__apply(struct import *import, struct import_counts *out)
@@ -218,17 +307,14 @@ int import__apply(struct import *import, struct import_counts *out)
     struct applier applier = {.import = import,
                               .progress = {.ctl = ctl, .unit = "keys"},
                               .is_interrupted = ctl__catch_interrupt(ctl)};
-    guarded_init(&applier.guarded, ctl);
-    arena_init(&applier.batch.arena);
-    int code = apply_spool(&applier, &import->puts);
-    code = code == CTL_OK ? apply_spool(&applier, &import->deletes) : code;
-    code = code == CTL_OK ? apply_batch(&applier) : code;
-    progress_end(&applier.progress);
+    int code = apply_rest(&applier);
+    if (code == NEEDS_SPACE) {
+        applier.deletes_first = true;
+        code = apply_rest(&applier);
+    }
     if (code != CTL_OK) {
         report_failure(&applier);
     }
     *out = applier.applied;
-    arena_fini(&applier.batch.arena);
-    guarded_fini(&applier.guarded);
     return code;
 }

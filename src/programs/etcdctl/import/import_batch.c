@@ -37,6 +37,11 @@ bool import__is_too_large(const struct ctl_rpc *rpc)
            strstr(rpc->error, "larger than max") != NULL;
 }
 
+bool import__is_over_quota(const struct ctl_rpc *rpc)
+{
+    return strstr(rpc->error, "etcdserver: quota exceeded") != NULL;
+}
+
 size_t import__retry_count(struct import *import, const struct ctl_rpc *rpc, size_t count)
 {
     if (count > 1 && strstr(rpc->error, "too many operations in txn request") != NULL) {

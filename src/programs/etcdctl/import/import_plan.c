@@ -4,6 +4,7 @@
 #include "programs/etcdctl/import/import_priv.h"
 
 #include "codec/proto/pb.h"
+#include "programs/common/outcome.h"
 #include "programs/common/output/diff.h"
 #include "programs/common/output/readable.h"
 #include "programs/common/pager.h"
@@ -16,21 +17,46 @@
 struct planner {
     struct import *import;
     struct import_batch batch;
+    /* Keys that the input lacks. They are read again, because a listing without values has neither
+     * their sizes nor, from upstream etcd 3.7, their leases. */
+    struct import_batch unlisted;
     struct pager pager;
     const Etcdserverpb__RangeResponse *page; /* NULL: there is nothing (more) to prune */
     size_t page_at;
     /* The newest entry waits here until the next one shows that no duplicate replaces it. */
     struct buf held_key;
     struct buf held_value;
-    int64_t held_line;
+    int64_t held_number;
     uint64_t duplicates;
 };
 
-static void print_change(struct ctl *ctl, char mark, struct slice key)
+static void print_change(struct import *import, char mark, const char *action, struct slice key)
 {
-    buf_printf(&ctl->out, "%c ", mark);
-    readable_line(key, SIZE_MAX, &ctl->out);
-    buf_append_byte(&ctl->out, '\n');
+    struct ctl *ctl = import->ctl;
+    if (outcome_is_json(ctl)) {
+        buf_printf(&import->listed, ",{\"action\":\"%s\",", action);
+        readable_member("key", key, &import->listed);
+        buf_append_byte(&import->listed, '}');
+    } else {
+        buf_printf(&ctl->out, "%c ", mark);
+        readable_line(key, SIZE_MAX, &ctl->out);
+        buf_append_byte(&ctl->out, '\n');
+    }
+}
+
+static int add_change(struct import *import, enum import_part part, const struct spool_entry *entry,
+                      const Mvccpb__KeyValue *stored)
+{
+    struct spool_entry change = *entry;
+    struct errbuf why;
+    change.number = stored == NULL ? 0 : stored->mod_revision;
+    import__charge(import, part, entry, stored);
+    if (import->is_dry && part != IMPORT_DELETE) {
+        return CTL_OK;
+    }
+    return spool_append(&import->plan[part], &change, &why) == ERR_OK
+               ? CTL_OK
+               : import__spool_failed(import, &why);
 }
 
 static int plan_put(void *ctx, const struct spool_entry *entry, const Mvccpb__KeyValue *stored)
@@ -40,36 +66,60 @@ static int plan_put(void *ctx, const struct spool_entry *entry, const Mvccpb__Ke
         import->unchanged++;
         return CTL_OK;
     }
+    bool is_leased = (entry->number & IMPORT_LEASED) != 0 || (stored != NULL && stored->lease != 0);
+    if (is_leased && !import->includes_leased) {
+        import->skipped_leased++;
+        return CTL_OK;
+    }
     import->planned.created += stored == NULL;
     import->planned.updated += stored != NULL;
+    enum import_part part =
+        stored != NULL && entry->value.len <= stored->value.len ? IMPORT_SHRINK : IMPORT_GROW;
+    size_t bytes = 2 * entry->key.len + entry->value.len; /* The guard repeats the key. */
     if (import->is_dry) {
-        print_change(import->ctl, stored == NULL ? '+' : '~', entry->key);
-        if (stored != NULL) {
+        print_change(import, stored == NULL ? '+' : '~', stored == NULL ? "create" : "update",
+                     entry->key);
+        if (stored != NULL && !outcome_is_json(import->ctl)) {
             diff_values(entry->key, pb_bytes(stored->value), entry->value,
                         (struct diff_options){.context = DIFF_CONTEXT_DEFAULT}, &import->ctl->out);
         }
         ctl__flush(import->ctl);
-        return CTL_OK;
-    }
-    size_t bytes = 2 * entry->key.len + entry->value.len; /* The guard repeats the key. */
-    if (bytes > import->largest_put_bytes) {
+    } else if (bytes > import->largest_put_bytes) {
         import->largest_put_bytes = bytes;
-        import->largest_put_offset = spool_end(&import->puts);
-        import->largest_put_line = entry->number;
+        import->largest_put_part = part;
+        import->largest_put_offset = spool_end(&import->plan[part]);
+        import->largest_put_line = entry->number / 2;
     }
-    struct spool_entry put = *entry;
-    struct errbuf why;
-    put.number = stored == NULL ? 0 : stored->mod_revision;
-    return spool_append(&import->puts, &put, &why) == ERR_OK ? CTL_OK
-                                                             : import__spool_failed(import, &why);
+    return add_change(import, part, entry, stored);
 }
 
-static int plan_batch(struct planner *planner)
+static int plan_delete(void *ctx, const struct spool_entry *entry, const Mvccpb__KeyValue *stored)
 {
-    struct import_batch *batch = &planner->batch;
-    int code =
-        import__look_up(planner->import, batch->entries, batch->count, plan_put, planner->import);
+    struct import *import = ctx;
+    if (stored == NULL) {
+        return CTL_OK;
+    }
+    if (stored->lease != 0 && !import->includes_leased) {
+        import->skipped_leased++;
+        return CTL_OK;
+    }
+    import->planned.deleted++;
+    return add_change(import, IMPORT_DELETE, entry, stored);
+}
+
+static int plan_batch(struct import *import, struct import_batch *batch, import_visit_fn *visit)
+{
+    int code = import__look_up(import, batch->entries, batch->count, visit, import);
     import__batch_reset(batch);
+    return code;
+}
+
+/* Adds an entry to a batch, which is planned first if it is full. */
+static int enqueue(struct import *import, struct import_batch *batch, import_visit_fn *visit,
+                   const struct spool_entry *entry)
+{
+    int code = import__batch_fits(batch, entry) ? CTL_OK : plan_batch(import, batch, visit);
+    import__batch_add(batch, entry);
     return code;
 }
 
@@ -86,16 +136,14 @@ static int plan_deletes(struct planner *planner, const struct slice *kept)
             continue;
         }
         const Mvccpb__KeyValue *kv = planner->page->kvs[planner->page_at];
-        struct spool_entry entry = {.key = pb_bytes(kv->key), .number = kv->mod_revision};
-        struct errbuf why;
+        struct spool_entry entry = {.key = pb_bytes(kv->key)};
         int order = kept == NULL ? -1 : slice_cmp(entry.key, *kept);
         if (order > 0) {
             break;
         }
         planner->page_at++;
-        if (order < 0 && !ctl__skips_rule(import->ctl, entry.key, &import->has_skipped_rule) &&
-            spool_append(&import->deletes, &entry, &why) != ERR_OK) {
-            code = import__spool_failed(import, &why);
+        if (order < 0 && !ctl__skips_rule(import->ctl, entry.key, &import->has_skipped_rule)) {
+            code = enqueue(import, &planner->unlisted, plan_delete, &entry);
         }
     }
     return code;
@@ -105,18 +153,12 @@ static int plan_held_entry(struct planner *planner)
 {
     struct spool_entry entry = {.key = buf_slice(&planner->held_key),
                                 .value = buf_slice(&planner->held_value),
-                                .number = planner->held_line};
+                                .number = planner->held_number};
     if (entry.key.len == 0) {
         return CTL_OK;
     }
     int code = plan_deletes(planner, &entry.key);
-    if (code == CTL_OK && !import__batch_fits(&planner->batch, &entry)) {
-        code = plan_batch(planner);
-    }
-    if (code == CTL_OK) {
-        import__batch_add(&planner->batch, &entry);
-    }
-    return code;
+    return code == CTL_OK ? enqueue(planner->import, &planner->batch, plan_put, &entry) : code;
 }
 
 static int take_entry(struct planner *planner, const struct spool_entry *entry)
@@ -126,17 +168,16 @@ static int take_entry(struct planner *planner, const struct spool_entry *entry)
     if (!slice_eq(entry->key, buf_slice(&planner->held_key))) {
         code = plan_held_entry(planner);
     } else if (++planner->duplicates <= DUPLICATES_SHOWN_MAX) {
-        buf_printf(&import->ctl->err,
-                   "Warning: %s:%" PRId64 ": key %s is also on line %" PRId64
-                   "; the later value is used\n",
-                   import->name, entry->number, import__show_key(import, entry->key),
-                   planner->held_line);
+        outcome_note(import->ctl,
+                     "%s:%" PRId64 ": key %s is also on line %" PRId64 "; the later value is used",
+                     import->name, entry->number / 2, import__show_key(import, entry->key),
+                     planner->held_number / 2);
     }
     buf_reset(&planner->held_key);
     buf_append_slice(&planner->held_key, entry->key);
     buf_reset(&planner->held_value);
     buf_append_slice(&planner->held_value, entry->value);
-    planner->held_line = entry->number;
+    planner->held_number = entry->number;
     return code;
 }
 
@@ -154,12 +195,13 @@ static int plan_all(struct planner *planner)
         code = import__spool_failed(import, &why);
     }
     if (planner->duplicates > DUPLICATES_SHOWN_MAX) {
-        buf_printf(&import->ctl->err, "Warning: %s has %" PRIu64 " more duplicate keys\n",
-                   import->name, planner->duplicates - DUPLICATES_SHOWN_MAX);
+        outcome_note(import->ctl, "%s has %" PRIu64 " more duplicate keys", import->name,
+                     planner->duplicates - DUPLICATES_SHOWN_MAX);
     }
     code = code == CTL_OK ? plan_held_entry(planner) : code;
-    code = code == CTL_OK ? plan_batch(planner) : code;
-    return code == CTL_OK ? plan_deletes(planner, NULL) : code;
+    code = code == CTL_OK ? plan_batch(import, &planner->batch, plan_put) : code;
+    code = code == CTL_OK ? plan_deletes(planner, NULL) : code;
+    return code == CTL_OK ? plan_batch(import, &planner->unlisted, plan_delete) : code;
 }
 
 static int print_deletes(struct import *import)
@@ -168,9 +210,10 @@ static int print_deletes(struct import *import)
     struct spool_entry entry;
     struct errbuf why;
     enum err err;
-    spool_reader_init(&reader, &import->deletes, 0, spool_end(&import->deletes));
+    const struct spool *deletes = &import->plan[IMPORT_DELETE];
+    spool_reader_init(&reader, deletes, 0, spool_end(deletes));
     while ((err = spool_read(&reader, &entry, &why)) == ERR_OK) {
-        print_change(import->ctl, '-', entry.key);
+        print_change(import, '-', "delete", entry.key);
         ctl__flush(import->ctl);
     }
     spool_reader_fini(&reader);
@@ -181,12 +224,13 @@ int import__plan(struct import *import)
 {
     struct planner planner = {.import = import};
     arena_init(&planner.batch.arena);
+    arena_init(&planner.unlisted.arena);
     pager_init(&planner.pager, import->ctl, import->prefix, 0);
     planner.pager.range.keys_only = true;
     int code = plan_all(&planner);
-    import->planned.deleted = import->deletes.count;
     pager_fini(&planner.pager);
     arena_fini(&planner.batch.arena);
+    arena_fini(&planner.unlisted.arena);
     buf_fini(&planner.held_key);
     buf_fini(&planner.held_value);
     return code == CTL_OK && import->is_dry ? print_deletes(import) : code;

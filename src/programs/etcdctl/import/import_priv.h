@@ -10,34 +10,54 @@
 #define IMPORT_BATCH_KEYS GUARDED_KEYS_MAX
 #define IMPORT_BATCH_BYTES ((size_t)1024 * 1024)
 
+/* An input entry's number is twice its line, plus this bit if the key had a lease. */
+#define IMPORT_LEASED 1
+
+/* The parts of a plan, in the order in which they are normally applied. */
+enum import_part {
+    IMPORT_SHRINK, /* updates that need no additional space */
+    IMPORT_GROW,   /* the other puts */
+    IMPORT_DELETE,
+    IMPORT_PART_COUNT,
+};
+
 struct import_counts {
     uint64_t created;
     uint64_t updated;
     uint64_t deleted;
 };
 
+struct import_quota;
+
 struct import {
     struct ctl *ctl;
     const char *name; /* of the input, for messages */
     bool is_dry;
     bool has_skipped_rule;
+    bool includes_leased;
     bool prunes;
     struct slice prefix; /* of --prune */
     struct spool_options spool_options;
-    /* The input. An entry's number is its line. */
     struct sorter *input;
     uint64_t input_count;
     uint64_t under_prefix_count;
     /* The plan, in key order. An entry's number is the key's mod_revision, or 0 if it is absent. */
-    struct spool puts;
-    struct spool deletes;
+    struct spool plan[IMPORT_PART_COUNT];
     struct import_counts planned;
     uint64_t unchanged;
-    uint64_t largest_put_offset; /* in `puts` */
+    uint64_t skipped_leased;
+    struct buf listed; /* the changes of a dry run as JSON, each after a comma */
+    enum import_part largest_put_part;
+    uint64_t largest_put_offset;
     size_t largest_put_bytes;
     int64_t largest_put_line;
     /* The maximum number of keys in a transaction. It shrinks until the server accepts it. */
     size_t txn_keys_max;
+    /* From import__load_quotas(). */
+    bool has_all_permissions; /* false: not known */
+    struct import_quota *quotas;
+    size_t quota_count;
+    int64_t last_revision; /* an estimate of the import's last one */
 };
 
 /* Entries that are read from the server or written to it together. */
@@ -57,6 +77,8 @@ void import__batch_reset(struct import_batch *batch);
 
 /* Returns true if the server or the client rejected a transaction for its size in bytes. */
 bool import__is_too_large(const struct ctl_rpc *rpc);
+/* Returns true if a prefix quota rejected it. */
+bool import__is_over_quota(const struct ctl_rpc *rpc);
 /* After a failed transaction of `count` keys, returns the number of keys to retry with, or 0 if a
  * smaller transaction would not help. */
 size_t import__retry_count(struct import *import, const struct ctl_rpc *rpc, size_t count);
@@ -78,12 +100,22 @@ int import__spool_failed(struct import *import, const struct errbuf *why);
 /* Compares the sorted input with the cluster and fills the plan. A dry run also prints the plan. */
 int import__plan(struct import *import);
 
+/* ---- import_quota.c ------------------------------------------------------------------------------ */
+
+/* Reads the quotas that the endpoint enforces, if the user may see them. */
+int import__load_quotas(struct import *import);
+/* Adds a planned change to the usage of its quotas. `stored` is NULL for a new key. */
+void import__charge(struct import *import, enum import_part part, const struct spool_entry *entry,
+                    const Mvccpb__KeyValue *stored);
+/* Fails if the result of the plan would exceed a quota. */
+int import__check_quotas(struct import *import);
+
 /* ---- import_apply.c ------------------------------------------------------------------------------ */
 
-/* Checks, without changing a key, that the server accepts the largest put of the plan. */
+/* Checks, without changing a key, that the server accepts the largest put of the plan, and that the
+ * user may write all of its keys. */
 int import__probe(struct import *import);
-/* Applies the puts, then the deletes. After a failure it also prints what was applied. *out counts
- * the applied changes. */
+/* Applies the plan. After a failure it also prints what was applied. *out counts the applied changes. */
 int import__apply(struct import *import, struct import_counts *out);
 
 #endif

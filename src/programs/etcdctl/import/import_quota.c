@@ -1,0 +1,122 @@
+/* Predicts the usage of each prefix quota after an import. A member judges one transaction at a time,
+ * so it would stop an import that does not fit only halfway. */
+#include "programs/etcdctl/import/import_priv.h"
+
+#include "codec/proto/pb.h"
+#include "codec/proto/pbwire.h"
+#include "programs/etcdctl/rules.h"
+#include "state/mvcc/keyindex.h"
+
+#include "etcdc.pb-c.h"
+
+#include <inttypes.h>
+
+struct import_quota {
+    struct rule rule;
+    int64_t bytes; /* the usage after the changes that are planned so far */
+    int64_t keys;
+    /* A prefix that is over its quota still accepts changes that add nothing. */
+    bool gains_bytes;
+    bool gains_keys;
+};
+
+int import__load_quotas(struct import *import)
+{
+    static const Etcdcpb__RulesRequest request = ETCDCPB__RULES_REQUEST__INIT;
+    struct ctl *ctl = import->ctl;
+    struct ctl_rpc rpc = {
+        .method = METHOD_RULES, .request = &request, .deadline = ctl__deadline(ctl)};
+    const Etcdserverpb__RangeResponse *stored = NULL;
+    /* Upstream etcd lacks this method, and etcd.c serves it only to users who may write any key. */
+    import->has_all_permissions = ctl__call(ctl, ctl->client, &rpc);
+    const Etcdcpb__RulesResponse *active = rpc.reply;
+    if (active == NULL || active->n_rules == 0) {
+        return CTL_OK;
+    }
+    int code = ctl__rule_read_all(ctl, &stored);
+    if (code != CTL_OK || stored->n_kvs == 0 || stored->header == NULL) {
+        return code;
+    }
+    import->last_revision =
+        stored->header->revision + 1 + (int64_t)(import->input_count / IMPORT_BATCH_KEYS);
+    import->quotas = arena_alloc(&ctl->arena, stored->n_kvs * sizeof(*import->quotas));
+    for (size_t i = 0; i < stored->n_kvs; i++) {
+        const Mvccpb__KeyValue *kv = stored->kvs[i];
+        const Etcdcpb__RuleStatus *status = ctl__rule_status(active, pb_bytes(kv->key));
+        struct rule rule;
+        struct errbuf why;
+        if (status != NULL &&
+            rule_parse(pb_bytes(kv->key), pb_bytes(kv->value), kv->lease, &rule, &why) == ERR_OK &&
+            rule.scope == RULE_QUOTA && !rule.is_report_only) {
+            import->quotas[import->quota_count++] =
+                (struct import_quota){.rule = rule,
+                                      .bytes = (int64_t)status->used_bytes,
+                                      .keys = (int64_t)status->used_keys};
+        }
+    }
+    return CTL_OK;
+}
+
+static int64_t size_of(const struct kv_row *row)
+{
+    return (int64_t)keyindex_wire_len((uint32_t)kv_row_size(row));
+}
+
+void import__charge(struct import *import, enum import_part part, const struct spool_entry *entry,
+                    const Mvccpb__KeyValue *stored)
+{
+    struct kv_row row = {.key = entry->key, .create_revision = import->last_revision};
+    int64_t bytes = 0;
+    if (stored != NULL) {
+        row.value = pb_bytes(stored->value);
+        row.create_revision = stored->create_revision;
+        row.mod_revision = stored->mod_revision;
+        row.version = stored->version;
+        row.lease = stored->lease;
+        bytes -= size_of(&row);
+    }
+    if (part != IMPORT_DELETE) {
+        row.value = entry->value;
+        row.mod_revision = import->last_revision;
+        row.version += row.version < INT64_MAX;
+        bytes += size_of(&row);
+    }
+    for (size_t i = 0; i < import->quota_count; i++) {
+        struct import_quota *quota = &import->quotas[i];
+        if (slice_starts(entry->key, quota->rule.subject)) {
+            quota->bytes += bytes;
+            quota->keys += (stored == NULL) - (part == IMPORT_DELETE);
+            quota->gains_bytes |= part == IMPORT_GROW;
+            quota->gains_keys |= stored == NULL;
+        }
+    }
+}
+
+static int check_bound(struct import *import, const struct rule *rule, enum rule_bound bound,
+                       int64_t usage)
+{
+    if (!rule_has(rule, bound) || usage <= 0 || (uint64_t)usage <= rule->max[bound]) {
+        return CTL_OK;
+    }
+    struct buf why = {0};
+    buf_printf(&why, "the result of the import would exceed %s=%" PRIu64 " (",
+               rule_bound_flag(bound), rule->max[bound]);
+    rule_write_name(rule, &why);
+    buf_printf(&why, "): it needs %" PRId64 "; raise the quota with `etcdctl quota set`", usage);
+    return ctl__fail_buf(import->ctl, CTL_ERROR, &why);
+}
+
+int import__check_quotas(struct import *import)
+{
+    int code = CTL_OK;
+    for (size_t i = 0; i < import->quota_count && code == CTL_OK; i++) {
+        const struct import_quota *quota = &import->quotas[i];
+        if (quota->gains_keys) {
+            code = check_bound(import, &quota->rule, RULE_MAX_KEYS, quota->keys);
+        }
+        if (quota->gains_bytes && code == CTL_OK) {
+            code = check_bound(import, &quota->rule, RULE_MAX_BYTES, quota->bytes);
+        }
+    }
+    return code;
+}
