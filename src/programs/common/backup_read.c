@@ -103,7 +103,10 @@ static FALLIBLE extract_history(struct ctl *ctl, struct backup_folder *folder, c
         if (backup_gap_behind(folder, &span, &gap.first, &gap.last)) {
             buf_append(&reading_of(ctl)->gaps, &gap, sizeof(gap));
             if (reading_of(ctl)->wanted.origin != NULL) {
-                reading_of(ctl)->wanted.origin->before_gap = span.last;
+                struct backup_origin *origin = reading_of(ctl)->wanted.origin;
+                origin->before_gap = span.last;
+                origin->gaps_from = origin->gaps_from == 0 ? span.last : origin->gaps_from;
+                origin->gaps_until = gap.last + 1;
             }
         }
     }

@@ -17,6 +17,8 @@ struct backup_origin {
     uint64_t timeline;
     bool is_past_end;   /* The time is after the end of the backup. */
     int64_t before_gap; /* with history: the revision before the last gap; 0: there is no gap */
+    int64_t gaps_from;  /* likewise, the revision before the first gap */
+    int64_t gaps_until; /* likewise, the revision after the last gap */
 };
 
 /* What a command wants to see. */
