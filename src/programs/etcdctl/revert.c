@@ -1,8 +1,12 @@
 /* The commands `etcdctl revert` and `etcdctl undelete`, which print and apply the plans of
  * programs/undo/undo.h. With --backup, ctl->client reads the backup and a second client writes the cluster. */
+#include "base/digest.h"
+#include "base/text/utf8.h"
 #include "client/namespace_probe.h"
+#include "codec/json/json.h"
 #include "programs/common/backup_read.h"
 #include "programs/common/changes.h"
+#include "programs/common/outcome.h"
 #include "programs/common/output/progress.h"
 #include "programs/common/output/readable.h"
 #include "programs/common/pager.h"
@@ -15,13 +19,14 @@
 #include <inttypes.h>
 
 #define RESTORE_FLAGS                                                                              \
-    {"at",                                                                                         \
-     0,                                                                                            \
-     PFLAG_TIME,                                                                                   \
-     "",                                                                                           \
-     "restore keys as they were at this time, such as '10 minutes ago' or 2026-12-23T10:00 "       \
-     "(with upstream etcd, this requires --backup)",                                               \
-     NULL},                                                                                        \
+    OUTCOME_ACCEPT_FLAG,                                                                           \
+        {"at",                                                                                     \
+         0,                                                                                        \
+         PFLAG_TIME,                                                                               \
+         "",                                                                                       \
+         "restore keys as they were at this time, such as '10 minutes ago' or 2026-12-23T10:00 "   \
+         "(with upstream etcd, this requires --backup)",                                           \
+         NULL},                                                                                    \
         {"backup",                                                                                 \
          0,                                                                                        \
          PFLAG_NONEMPTY,                                                                           \
@@ -39,13 +44,13 @@
          0,                                                                                        \
          PFLAG_BOOL,                                                                               \
          "false",                                                                                  \
-         "allow a backup of another cluster to overwrite and delete keys in this cluster",         \
+         "allow a backup of another cluster to change keys in this cluster",                       \
          NULL},                                                                                    \
         {"prefix", 0, PFLAG_BOOL, "false", "restore all keys with the given prefix", NULL},        \
         {"rev", 0, PFLAG_INT64, "0", "restore keys as they were at this revision", NULL},          \
         KV_TIMELINE_FLAG
 
-static const struct pflag_spec revert_flags[] = {RESTORE_FLAGS};
+static const struct pflag_spec revert_flags[] = {RESTORE_FLAGS, OUTCOME_MAX_DELETES_FLAG};
 
 static const struct pflag_spec undelete_flags[] = {
     RESTORE_FLAGS,
@@ -56,18 +61,26 @@ static const struct pflag_spec undelete_flags[] = {
 };
 
 static const char revert_long[] =
-    "With --prefix, also deletes the keys that were created since. Stops if a key is modified\n"
-    "concurrently; running the command again finishes the work. A key whose lease is not the one "
-    "it\n"
-    "had then is skipped, unless you pass --include-leased: an existing key then keeps its "
-    "current\n"
-    "lease, and a recreated key has none.";
+    "With --prefix, also deletes the keys that were created since, after a confirmation or within\n"
+    "--max-deletes. Stops if a key is modified concurrently; running the command again finishes\n"
+    "the work. A key whose lease is not the one it had then is skipped, unless you pass\n"
+    "--include-leased: an existing key then keeps its current lease, and a recreated key has none.";
 
 static const char undelete_long[] =
     "Restores deleted keys with their last values, or with --at or --rev the missing keys that\n"
-    "existed then. After a compaction, it needs --backup. It overwrites no key, except that\n"
-    "--namespace replaces objects that Kubernetes is still deleting. Restored keys have no lease,\n"
-    "so --prefix skips keys that had one, unless you pass --include-leased.";
+    "existed then. If a compaction or a gap in the backup may hide keys or newer values, it\n"
+    "changes nothing without --accept-partial. It overwrites no key, except that --namespace\n"
+    "replaces objects that Kubernetes is still deleting. Restored keys have no lease, so --prefix\n"
+    "and --namespace skip keys that had one, unless you pass --include-leased.";
+
+static const struct undo_wording wording = {
+    .use_backup = UNDO_BACKUP_HINT,
+    .use_namespace = "use `undelete --namespace`",
+    .include_leased = "use --include-leased",
+    .select_state = "add --at or --rev",
+    .revision = "--rev=",
+    .etcd_prefix = "--etcd-prefix",
+};
 
 #define SPOOL_MEMORY_MAX ((size_t)8 * 1024 * 1024)
 
@@ -89,6 +102,7 @@ static int read_request(struct restore *restore, const char *command)
     bool is_undelete = request->operation == UNDO_UNDELETE;
     request->is_prefix = pflag_bool(flags, "prefix");
     request->includes_leased = pflag_bool(flags, "include-leased");
+    request->accepts_partial = pflag_bool(flags, "accept-partial");
     if (!is_undelete && pflag_i64(flags, "rev") <= 0 && !pflag_changed(flags, "at")) {
         return ctl__fail(ctl, CTL_BAD_ARGS,
                          "revert needs --rev or --at to select the revision or time to restore; "
@@ -134,11 +148,15 @@ static void restore_on_done(void *ctx)
     ((struct restore *)ctx)->is_done = true;
 }
 
-static void print_warnings(struct restore *restore)
+static void report_remarks(struct restore *restore)
 {
-    const char *text = NULL;
-    while ((text = undo_take_warning(restore->undo)) != NULL) {
-        buf_printf(&restore->ctl->err, "Warning: %s\n", text);
+    struct undo_remark remark;
+    while (undo_take_remark(restore->undo, &remark)) {
+        if (remark.is_omission) {
+            outcome_omit(restore->ctl, "%s", remark.text);
+        } else {
+            outcome_note(restore->ctl, "%s", remark.text);
+        }
     }
     ctl__flush(restore->ctl);
 }
@@ -147,6 +165,9 @@ static int plan(struct restore *restore, const struct undo_request *request)
 {
     struct ctl *ctl = restore->ctl;
     const struct undo_options options = {
+        .wording = &wording,
+        .gaps_from = restore->origin.gaps_from,
+        .gaps_until = restore->origin.gaps_until,
         .source = changes_store(ctl, ctl->client),
         .target = changes_store(ctl, restore->cluster != NULL ? restore->cluster : ctl->client),
         .spool = {.env = ctl->env, .dir = scratch_parent(ctl), .memory_max = SPOOL_MEMORY_MAX},
@@ -159,7 +180,7 @@ static int plan(struct restore *restore, const struct undo_request *request)
     if (undo_error(restore->undo) != NULL) {
         return ctl__fail_text(ctl, CTL_ERROR, slice_str(undo_error(restore->undo)));
     }
-    print_warnings(restore);
+    report_remarks(restore);
     return CTL_OK;
 }
 
@@ -197,44 +218,41 @@ static int locate_in_backup(struct restore *restore)
         restore->request.revision = undo_summary(restore->undo)->revision;
     }
     close_backup(restore);
+    if (code == CTL_OK && undo_summary(restore->undo)->needs_no_backup) {
+        restore->ctl->client = restore->cluster;
+        restore->cluster = NULL;
+    }
     return code;
 }
 
-/* A restored cluster has a new ID too, so a different one cannot simply be an error. */
 static int check_cluster(struct restore *restore)
 {
     struct ctl *ctl = restore->ctl;
     const struct undo_summary *summary = undo_summary(restore->undo);
     uint64_t id = restore->origin.cluster_id;
-    if (id == summary->target_cluster_id || pflag_bool(restore->flags, "other-cluster")) {
+    if (restore->cluster == NULL || id == summary->target_cluster_id ||
+        pflag_bool(restore->flags, "other-cluster")) {
         return CTL_OK;
     }
     if (id == 0 || summary->target_cluster_id == 0) {
-        buf_append_str(&ctl->err, "Warning: cannot check that the backup is from this cluster, "
-                                  "because a cluster ID is unknown.\n");
+        outcome_note(ctl,
+                     "The cluster IDs of the backup and the cluster were not compared, because "
+                     "one is unknown.");
         return CTL_OK;
     }
-    bool is_destructive = summary->planned.updated + summary->planned.deleted > 0;
-    const char *text = arena_printf(
-        &ctl->arena, "the backup is from cluster %" PRIx64 ", but this is cluster %" PRIx64 "%s",
-        id, summary->target_cluster_id,
-        is_destructive ? ". To overwrite or delete keys anyway, for example on a cluster that was "
-                         "restored from this backup, add --other-cluster"
-                       : "");
-    if (is_destructive && !pflag_bool(restore->flags, "dry-run")) {
-        return ctl__fail(ctl, CTL_ERROR, "%s", text);
-    }
-    buf_printf(&ctl->err, "Warning: %s.\n", text);
-    return CTL_OK;
+    ctl__offer(ctl, (const char *const[]){"other-cluster", NULL}, "--other-cluster");
+    return ctl__fail(ctl, CTL_ERROR,
+                     "the backup is from cluster %" PRIx64 ", but this is cluster %" PRIx64
+                     "; nothing was changed. A cluster that was restored from the backup has a new "
+                     "ID too",
+                     id, summary->target_cluster_id);
 }
 
 /* The end of a backup is a gap too, if the cluster has changed since. */
 static int check_backup(struct restore *restore)
 {
     const struct undo_summary *summary = undo_summary(restore->undo);
-    int code = check_cluster(restore);
-    if (code == CTL_OK && restore->origin.is_past_end &&
-        summary->target_revision != summary->revision) {
+    if (restore->origin.is_past_end && summary->target_revision != summary->revision) {
         return ctl__fail(
             restore->ctl, CTL_ERROR,
             "the --at time is after the end of the backup: the backup ends at revision %" PRId64
@@ -244,8 +262,7 @@ static int check_backup(struct restore *restore)
             restore_point_offer(restore->ctl, RESTORE_POINT_UNDO, restore->origin.timeline,
                                 summary->revision));
     }
-    ctl__flush(restore->ctl);
-    return code;
+    return CTL_OK;
 }
 
 /* A backup has full key names. Behind a namespace, they would overwrite and delete unrelated keys. */
@@ -284,7 +301,7 @@ static int make_plan(struct restore *restore)
         if (is_namespace && request->revision == 0 && !has_time) {
             code = locate_in_backup(restore);
         }
-        if (code == CTL_OK) {
+        if (code == CTL_OK && restore->cluster != NULL) {
             code = open_backup(restore, is_namespace ? request->etcd_prefix : request->key,
                                is_namespace || request->is_prefix);
         }
@@ -331,9 +348,56 @@ static void print_counts(const struct undo_counts *counts, struct buf *out)
                counts->created, counts->updated, counts->deleted);
 }
 
-/* Prints the last line, and fails if the plan had to leave out keys. */
-static int print_summary(struct restore *restore, const struct undo_counts *counts,
-                         const char *note)
+static bool list_change(void *ctx, const struct undo_change *change)
+{
+    struct buf *out = ctx;
+    buf_printf(out, "%s{\"action\":\"%s\",", out->data[out->len - 1] == '[' ? "" : ",",
+               undo_action_name(change->action));
+    if (utf8_valid(change->key)) {
+        buf_append_str(out, "\"key\":");
+        json_append_string(out, change->key);
+    } else {
+        buf_append_str(out, "\"key_base64\":\"");
+        base64_encode(change->key, out);
+        buf_append_byte(out, '"');
+    }
+    if (change->action != UNDO_DELETE) {
+        buf_printf(out, ",\"revision\":%" PRId64, change->from_revision);
+    }
+    buf_append_byte(out, '}');
+    return true;
+}
+
+/* An accepted plan skips the values that turn out to be too large. */
+static uint64_t count_skipped(const struct restore *restore)
+{
+    return undo_summary(restore->undo)->skipped +
+           (undo_error(restore->undo) == NULL ? undo_outcome(restore->undo)->too_large : 0);
+}
+
+static void add_fields(struct restore *restore, bool is_dry_run)
+{
+    struct ctl *ctl = restore->ctl;
+    const struct undo_summary *summary = undo_summary(restore->undo);
+    const struct undo_outcome *outcome = undo_outcome(restore->undo);
+    const struct undo_counts *counts = is_dry_run ? &summary->planned : &outcome->applied;
+    buf_append_str(outcome_field(ctl, "dry_run"), is_dry_run ? "true" : "false");
+    if (summary->revision != 0) {
+        outcome_count(ctl, "revision", (uint64_t)summary->revision);
+    }
+    outcome_count(ctl, "created", counts->created);
+    outcome_count(ctl, "updated", counts->updated);
+    outcome_count(ctl, "deleted", counts->deleted);
+    outcome_count(ctl, "unchanged", summary->unchanged);
+    outcome_count(ctl, "skipped", count_skipped(restore));
+    if (undo_error(restore->undo) != NULL) {
+        outcome_count(ctl, "unknown", outcome->unknown);
+        outcome_count(ctl, "not_applied", outcome->pending);
+    }
+}
+
+static void print_summary(struct restore *restore, const struct undo_counts *counts,
+                          const char *note)
 {
     struct ctl *ctl = restore->ctl;
     const struct undo_summary *summary = undo_summary(restore->undo);
@@ -343,30 +407,32 @@ static int print_summary(struct restore *restore, const struct undo_counts *coun
     }
     print_counts(counts, &ctl->out);
     buf_printf(&ctl->out, ", %" PRIu64 " unchanged", summary->unchanged);
-    if (summary->skipped > 0) {
-        buf_printf(&ctl->out, ", %" PRIu64 " skipped", summary->skipped);
+    if (count_skipped(restore) > 0) {
+        buf_printf(&ctl->out, ", %" PRIu64 " skipped", count_skipped(restore));
     }
     buf_printf(&ctl->out, "%s\n", note);
-    if (summary->lost > 0) {
-        return ctl__fail(
-            ctl, CTL_ERROR,
-            "%" PRIu64
-            " of the selected keys cannot be restored; the preceding warnings give the reasons",
-            summary->lost);
-    }
-    return CTL_OK;
 }
 
 static int print_plan(struct restore *restore)
 {
+    struct ctl *ctl = restore->ctl;
     struct errbuf why;
-    if (undo_visit(restore->undo, print_change, restore->ctl, &why) != ERR_OK) {
-        return ctl__fail(restore->ctl, CTL_IO,
+    enum err err;
+    if (outcome_is_json(ctl)) {
+        struct buf *list = outcome_field(ctl, "changes");
+        buf_append_byte(list, '[');
+        err = undo_visit(restore->undo, list_change, list, &why);
+        buf_append_byte(list, ']');
+    } else if ((err = undo_visit(restore->undo, print_change, ctl, &why)) == ERR_OK) {
+        print_summary(restore, &undo_summary(restore->undo)->planned,
+                      " (dry run: nothing is written)");
+    }
+    if (err != ERR_OK) {
+        return ctl__fail(ctl, CTL_IO,
                          "cannot read the temporary file that holds the planned changes: %s",
                          why.text);
     }
-    return print_summary(restore, &undo_summary(restore->undo)->planned,
-                         " (dry run: nothing is written)");
+    return CTL_OK;
 }
 
 static void print_remainder(struct restore *restore)
@@ -384,10 +450,12 @@ static void print_remainder(struct restore *restore)
                    outcome->unknown, total);
     }
     buf_printf(err, "Not applied: %" PRIu64 " of %" PRIu64 " changes.\n", outcome->pending, total);
-    if (outcome->too_large > 0 && outcome->too_large == outcome->pending + outcome->unknown) {
+    if (outcome->pending + outcome->unknown == outcome->too_large ||
+        undo_is_refused(restore->undo)) {
         return;
     }
-    buf_append_str(err, "Run the command again");
+    buf_append_str(err, outcome->is_over_quota ? "Have the quota raised, and run the command again"
+                                               : "Run the command again");
     if (pflag_changed(restore->flags, "at")) {
         /* A relative time would select another revision. */
         buf_printf(err, ", with --rev=%" PRId64, summary->revision);
@@ -425,8 +493,14 @@ static int apply(struct restore *restore)
         }
     }
     progress_end(&progress);
-    print_warnings(restore);
+    report_remarks(restore);
+    if (undo_counts_total(&outcome->applied) + outcome->unknown > 0) {
+        outcome_begin_changes(ctl);
+    }
     if (undo_error(restore->undo) != NULL) {
+        if (undo_is_refused(restore->undo) && !is_single) {
+            ctl__offer(ctl, (const char *const[]){"accept-partial", NULL}, "--accept-partial");
+        }
         int code = ctl__fail_text(ctl, outcome->was_interrupted ? CTL_INTERRUPTED : CTL_ERROR,
                                   slice_str(undo_error(restore->undo)));
         if (!is_single) {
@@ -436,11 +510,33 @@ static int apply(struct restore *restore)
         }
         return code;
     }
-    if (is_single) {
-        buf_append_str(&ctl->out, "OK\n");
+    if (outcome_is_json(ctl)) {
         return CTL_OK;
     }
-    return print_summary(restore, &outcome->applied, "");
+    if (is_single) {
+        buf_append_str(&ctl->out, "OK\n");
+    } else {
+        print_summary(restore, &outcome->applied, "");
+    }
+    return CTL_OK;
+}
+
+static int follow_plan(struct restore *restore)
+{
+    struct ctl *ctl = restore->ctl;
+    bool is_dry_run = pflag_bool(restore->flags, "dry-run");
+    /* A namespace's plan deletes only the Namespace object, which it then restores. */
+    uint64_t deletes = restore->request.operation == UNDO_REVERT
+                           ? undo_summary(restore->undo)->planned.deleted
+                           : 0;
+    int code = is_dry_run ? print_plan(restore) : CTL_OK;
+    code = code == CTL_OK ? check_cluster(restore) : code;
+    if (code == CTL_OK) {
+        code = is_dry_run ? outcome_approve_dry_run(ctl, deletes) : outcome_approve(ctl, deletes);
+    }
+    code = code == CTL_OK && !is_dry_run ? apply(restore) : code;
+    add_fields(restore, is_dry_run);
+    return code;
 }
 
 static int restore_run(const struct command_call *call, enum undo_operation operation)
@@ -450,9 +546,7 @@ static int restore_run(const struct command_call *call, enum undo_operation oper
     int code = read_request(&restore, command_of(call->path)->name);
     code = code == CTL_OK ? pager_open(restore.ctl, call) : code;
     code = code == CTL_OK ? make_plan(&restore) : code;
-    if (code == CTL_OK) {
-        code = pflag_bool(call->flags, "dry-run") ? print_plan(&restore) : apply(&restore);
-    }
+    code = code == CTL_OK ? follow_plan(&restore) : code;
     undo_free(&restore.undo);
     client_free(&restore.cluster);
     return code;

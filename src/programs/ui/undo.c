@@ -18,6 +18,17 @@
 
 #define READ_ONLY "the web UI is read-only: start `etcdctl ui --write` to restore keys"
 
+#define USE_BACKUP "restore from a continuous backup with `etcdctl undelete` or `etcdctl revert`"
+
+static const struct undo_wording wording = {
+    .use_backup = USE_BACKUP,
+    .use_namespace = "choose the scope \"A Kubernetes namespace\"",
+    .include_leased = "select \"Also keys whose lease has changed\"",
+    .select_state = "enter a revision or a time",
+    .revision = "revision ",
+    .etcd_prefix = "the API server's etcd prefix",
+};
+
 /* A slot is free, busy with a request, or holds a previewed plan. */
 struct slot {
     struct ui_undo *owner;
@@ -29,7 +40,7 @@ struct slot {
     struct undo_request wanted;
     int64_t time_ms; /* 0: the request has no time */
     struct time_poll *points;
-    const char *time_warning; /* NULL: there is none, or it has been sent */
+    const char *time_doubt; /* why the time may have selected a wrong revision, or NULL */
     struct undo *undo;
 };
 
@@ -61,17 +72,17 @@ static void reject(struct slot *slot, enum grpc_status status, const char *text)
     release(slot);
 }
 
-/* Completes a JSON object with the warnings, and sends it. */
+/* Completes a JSON object with the remarks, and sends it. */
 static void respond(struct slot *slot, struct buf *json)
 {
     struct http_request *request = slot->request;
-    const char *text =
-        slot->time_warning != NULL ? slot->time_warning : undo_take_warning(slot->undo);
-    slot->time_warning = NULL;
-    buf_append_str(json, ",\"warnings\":[");
-    for (size_t i = 0; text != NULL; i++, text = undo_take_warning(slot->undo)) {
-        buf_append_str(json, i == 0 ? "" : ",");
-        json_append_string(json, slice_str(text));
+    struct undo_remark remark;
+    buf_append_str(json, ",\"remarks\":[");
+    for (size_t i = 0; undo_take_remark(slot->undo, &remark); i++) {
+        buf_printf(json, "%s{\"omission\":%s,\"text\":", i == 0 ? "" : ",",
+                   remark.is_omission ? "true" : "false");
+        json_append_string(json, slice_str(remark.text));
+        buf_append_byte(json, '}');
     }
     buf_append_str(json, "]}");
     slot->request = NULL;
@@ -97,9 +108,7 @@ static bool list_change(void *ctx, const struct undo_change *change)
     struct listing *listing = ctx;
     struct buf *out = &listing->json;
     buf_printf(out, "%s{\"action\":\"%s\",\"key\":\"", listing->count == 0 ? "" : ",",
-               change->action == UNDO_CREATE   ? "create"
-               : change->action == UNDO_UPDATE ? "update"
-                                               : "delete");
+               undo_action_name(change->action));
     base64_encode(change->key, out);
     buf_printf(out,
                "\",\"from_revision\":\"%" PRId64 "\",\"current_revision\":\"%" PRId64
@@ -122,11 +131,13 @@ static void ui_undo_on_plan(void *ctx)
         return;
     }
     buf_append_byte(out, '{');
-    if (total > 0) {
+    if (total > 0 && !undo_is_refused(slot->undo)) {
         slot->id =
             arena_printf(&slot->arena, "%016" PRIx64, env_random_u64(slot->owner->ui->options.env));
         buf_printf(out, "\"plan\":\"%s\",", slot->id);
     }
+    buf_printf(out, "\"refused\":%s,\"before_last_deletion\":\"%" PRId64 "\",",
+               undo_is_refused(slot->undo) ? "true" : "false", summary->before_last_deletion);
     buf_printf(out, "\"revision\":\"%" PRId64 "\",\"counts\":{", summary->revision);
     append_counts(&summary->planned, out);
     buf_printf(out, ",\"unchanged\":%" PRIu64 ",\"skipped\":%" PRIu64 "},\"changes\":[",
@@ -138,7 +149,7 @@ static void ui_undo_on_plan(void *ctx)
     }
     buf_printf(out, "],\"more\":%" PRIu64, total - listing.count);
     respond(slot, out);
-    if (total == 0) {
+    if (slot->id == NULL) {
         release(slot);
     }
 }
@@ -154,7 +165,8 @@ static struct undo_store store_of(const struct ui *ui)
 static void start_plan(struct slot *slot)
 {
     const struct undo_store store = store_of(slot->owner->ui);
-    const struct undo_options options = {.source = store,
+    const struct undo_options options = {.wording = &wording,
+                                         .source = store,
                                          .target = store,
                                          .spool = {.env = store.env, .memory_max = PLAN_BYTES_MAX}};
     struct errbuf why;
@@ -163,6 +175,9 @@ static void start_plan(struct slot *slot)
         return;
     }
     slot->undo = undo_new(&options, &slot->wanted);
+    if (slot->time_doubt != NULL) {
+        undo_omit(slot->undo, slot->time_doubt);
+    }
     undo_plan(slot->undo, ui_undo_on_plan, slot);
 }
 
@@ -174,7 +189,7 @@ static void ui_undo_on_points(void *ctx)
         reject(slot, GRPC_FAILED_PRECONDITION,
                polled->is_unsupported
                    ? "this server does not record revision times (only etcd.c does): enter a "
-                     "revision, or use etcdctl with --at and --backup"
+                     "revision, or " USE_BACKUP
                    : polled->error);
         return;
     }
@@ -183,10 +198,10 @@ static void ui_undo_on_points(void *ctx)
     case TIME_POINT_FOUND:
         slot->wanted.revision = found.before.revision;
         if (!found.is_verified) {
-            slot->time_warning =
+            slot->time_doubt =
                 arena_printf(&slot->arena, TIME_POINT_UNVERIFIED, found.before.revision);
         } else if (polled->clock_warning != NULL) {
-            slot->time_warning = arena_printf(&slot->arena, "%s", polled->clock_warning);
+            slot->time_doubt = arena_printf(&slot->arena, "%s", polled->clock_warning);
         }
         start_plan(slot);
         return;
@@ -200,12 +215,11 @@ static void ui_undo_on_points(void *ctx)
                "that time is in the future by the server's clock: enter a revision");
         return;
     case TIME_POINT_TOO_OLD:
-        reject(slot, GRPC_OUT_OF_RANGE,
-               "that time is before the retained history: " UNDO_BACKUP_HINT);
+        reject(slot, GRPC_OUT_OF_RANGE, "that time is before the retained history: " USE_BACKUP);
         return;
     case TIME_POINT_DISCARDED:
         reject(slot, GRPC_OUT_OF_RANGE,
-               "a restore has discarded the history of that time: " UNDO_BACKUP_HINT);
+               "a restore has discarded the history of that time: " USE_BACKUP);
         return;
     case TIME_POINT_GAP:
         reject(slot, GRPC_FAILED_PRECONDITION,
@@ -241,7 +255,8 @@ static FALLIBLE check_members(const struct json *body, struct errbuf *why)
     for (const struct json *member = body->children.first; member != NULL; member = member->next) {
         bool is_valid =
             slice_eq_str(member->key, "revision") || slice_eq_str(member->key, "time_ms") ||
-            ((slice_eq_str(member->key, "prefix") || slice_eq_str(member->key, "include_leased")) &&
+            ((slice_eq_str(member->key, "prefix") || slice_eq_str(member->key, "include_leased") ||
+              slice_eq_str(member->key, "accept_partial")) &&
              member->kind == JSON_BOOL);
         for (size_t i = 0; i < ARRAY_LEN(strings); i++) {
             is_valid |= slice_eq_str(member->key, strings[i]) && member->kind == JSON_STRING;
@@ -264,6 +279,7 @@ static FALLIBLE read_subject(struct slot *slot, const struct json *body, struct 
     struct buf bytes = {0};
     wanted->is_prefix = json_bool_or(json_get(body, "prefix"), false);
     wanted->includes_leased = json_bool_or(json_get(body, "include_leased"), false);
+    wanted->accepts_partial = json_bool_or(json_get(body, "accept_partial"), false);
     if ((key == NULL) == (name == NULL) ||
         (name != NULL && (wanted->operation != UNDO_UNDELETE || wanted->is_prefix))) {
         return errf(why, ERR_INVALID,

@@ -9,10 +9,13 @@
  *    "namespace": "shop",                  instead of "key", only for undelete
  *    "etcd_prefix": "/registry",           optional, with "namespace"
  *    "include_leased": false,              optional: also change keys whose lease differs
+ *    "accept_partial": false,              optional: allow a plan that has omissions
  *    "revision": "123" | "time_ms": N}     the state to restore; optional for undelete. A time is in
  *                                          milliseconds since 1970, and needs etcd.c.
  *
- *   -> {"plan": "ID",                      absent if there is nothing to write
+ *   -> {"plan": "ID",                      absent if there is nothing to write, or if it is refused
+ *       "refused": false,                  true: it has omissions that the request does not accept
+ *       "before_last_deletion": "8",       the revision that undoes only the last deletion, or "0"
  *       "revision": "123",                 of the restored state; "0": each key's last value
  *       "counts": {"create": N, "update": N, "delete": N, "unchanged": N, "skipped": N},
  *       "changes": [{"action": "create" | "update" | "delete", "key": BASE64,
@@ -21,21 +24,21 @@
  *                    "size": N,                  bytes of the value to write
  *                    "loses_lease": false}, ...],
  *       "more": N,                         changes that the list omits; it has at most 1,000
- *       "warnings": ["Sentence.", ...]}    to be shown before the user confirms
+ *       "remarks": [{"omission": false, "text": "Sentence."}, ...]}   to be shown before the user confirms
  *
- * "skipped" counts keys that are left out; the warnings give the reasons.
+ * "skipped" counts keys that are left out; the remarks give the reasons.
  *
  * POST /ui/undo/apply needs --write. It writes exactly the previewed plan, once. Each write is
  * guarded, so a key that has changed since the preview stops it. A namespace takes some seconds.
  *
  *   {"plan": "ID"}
- *   -> {"complete": true,
+ *   -> {"complete": true,                  the plan was applied, except for accepted omissions
  *       "applied": {"create": N, "update": N, "delete": N},
  *       "unknown": N,                      changes in a transaction whose outcome is unknown
  *       "not_applied": N,
  *       "error": "...",                    only if "complete" is false: preview again to finish
  *       "too_large": N,                    likewise: those not applied that no retry can write
- *       "warnings": [...]}                 those that the preview did not have
+ *       "remarks": [...]}                  those that the preview did not have
  *
  * Other failures have the gateway's form, {"error", "code", "message"} with an HTTP error status,
  * and nothing has been written. The server keeps the four newest plans; an older or used ID fails

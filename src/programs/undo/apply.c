@@ -1,10 +1,12 @@
 /* Applies a plan in passes over its batches:
  *
- * 1. CHECK sends each batch with guards that cannot hold, and without values. The server checks
- *    permissions regardless, so that failure precedes the first write.
- * 2. WRITE sends the batches with their real guards, and stops at the first conflict. In a namespace,
- *    controllers are expected to interfere, so a conflicting object is decided again instead.
- * 3. VERIFY, for a namespace, reads the objects after the controllers have had time to react.
+ * 1. CHECK sends each batch as deletions with guards that cannot hold. The server checks permissions
+ *    regardless, so that failure precedes the first write. A Put would be judged by quotas too.
+ * 2. PROBE likewise sends the largest Put, which finds a low request limit or a full database.
+ * 3. WRITE sends the batches with their real guards, and stops at the first conflict. In a namespace,
+ *    controllers are expected to interfere, so a conflicting object is decided again instead. Other
+ *    plans free space before they use it, so that a quota that admits the result admits every batch.
+ * 4. VERIFY, for a namespace, reads the objects after the controllers have had time to react.
  *
  * No API reports --max-txn-ops or --max-request-bytes, so a rejected transaction is halved. A
  * guard makes a transaction larger than the Put that stored the value, so even one change may be too
@@ -15,9 +17,8 @@
 
 #include <inttypes.h>
 
-#define BATCH_KEYS_MAX 128 /* the default of --max-txn-ops */
-#define BATCH_BYTES_MAX ((size_t)1024 * 1024)
-#define NO_REVISION (-1) /* No key has this mod_revision. */
+/* No key has this mod_revision, which is the empty store's. Its encoding is not longer than that of a real guard. */
+#define NO_REVISION 1
 #define CONFLICTS_MAX 20 /* in one batch of a namespace; then the undo stops */
 
 /* The namespace controller completes the pass over all resources that it has begun. */
@@ -28,11 +29,14 @@
 #define GENERATION_NS NS_PER_SEC
 #define VERIFY_NS (2 * NS_PER_SEC)
 
-enum pass { PASS_CHECK, PASS_WRITE, PASS_VERIFY };
+enum pass { PASS_CHECK, PASS_PROBE, PASS_WRITE, PASS_VERIFY };
 
 struct applier {
     enum pass pass;
     struct spool_reader reader;
+    bool
+        defers_growth; /* The reader skips the changes that use space, and then starts over for them. */
+    bool is_rereading;
     struct undo_change next; /* was read but did not fit into the batch; points into the reader */
     bool has_next;
     struct arena arena; /* of the batch */
@@ -83,10 +87,10 @@ static Etcdserverpb__RequestOp *new_read(struct arena *arena, struct slice key, 
 }
 
 static Etcdserverpb__RequestOp *new_write(struct arena *arena, const struct undo_change *change,
-                                          bool has_value)
+                                          enum pass pass)
 {
     Etcdserverpb__RequestOp *op = pb_new(arena, &etcdserverpb__request_op__descriptor);
-    if (change->action == UNDO_DELETE) {
+    if (change->action == UNDO_DELETE || pass == PASS_CHECK) {
         op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
         op->request_delete_range = pb_new(arena, &etcdserverpb__delete_range_request__descriptor);
         op->request_delete_range->key = pb_binary(change->key);
@@ -95,7 +99,7 @@ static Etcdserverpb__RequestOp *new_write(struct arena *arena, const struct undo
     op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
     op->request_put = pb_new(arena, &etcdserverpb__put_request__descriptor);
     op->request_put->key = pb_binary(change->key);
-    op->request_put->value = pb_binary(has_value ? change->value : SLICE_EMPTY);
+    op->request_put->value = pb_binary(change->value);
     op->request_put->ignore_lease = change->action == UNDO_UPDATE;
     return op;
 }
@@ -116,7 +120,7 @@ static Etcdserverpb__TxnRequest *new_txn(const struct undo *undo, struct arena *
         txn->failure[txn->n_failure++] =
             new_read(arena, change->key, pass == PASS_CHECK || !is_namespace(undo));
         if (pass != PASS_VERIFY && change->action != UNDO_KEEP) {
-            txn->success[txn->n_success++] = new_write(arena, change, pass == PASS_WRITE);
+            txn->success[txn->n_success++] = new_write(arena, change, pass);
         }
     }
     return txn;
@@ -153,7 +157,7 @@ static bool resolve_conflict(struct undo *undo, struct undo_change *change,
         bool was_create = change->action == UNDO_CREATE;
         undo__decide_object(undo, change, current);
         if (was_create && change->action == UNDO_KEEP) {
-            undo__warn(
+            undo__remark(
                 undo, TOPIC_RECREATED,
                 "%s was recreated by another client during the restore, so it is left unchanged.",
                 undo__show(change->key).text);
@@ -183,9 +187,9 @@ static void verify_object(struct undo *undo, const struct undo_change *change,
     kube_object_read(&arena, change->value, &object);
     undo->applier->deleted_again += object.owners.count == 0;
     arena_fini(&arena);
-    undo__warn(undo, TOPIC_DELETED_AGAIN,
-               "%s was restored, but another client has already deleted it again.",
-               undo__show(change->key).text);
+    undo__remark(undo, TOPIC_DELETED_AGAIN,
+                 "%s was restored, but another client has already deleted it again.",
+                 undo__show(change->key).text);
 }
 
 static void handle_reads(struct undo *undo, const Etcdserverpb__TxnResponse *reply)
@@ -226,13 +230,15 @@ static void skip_too_large(struct undo *undo, const char *error)
 {
     struct applier *applier = undo->applier;
     const struct undo_change *change = &applier->batch[applier->first];
-    if (applier->pass == PASS_WRITE && applier->is_planned[applier->first]) {
+    bool is_final = applier->pass == PASS_WRITE ||
+                    (applier->pass == PASS_PROBE && !undo->request.accepts_partial);
+    if (is_final && applier->is_planned[applier->first]) {
         size_t bytes = bytes_of(change);
         applier->refused_bytes = bytes < applier->refused_bytes ? bytes : applier->refused_bytes;
         undo->outcome.too_large++;
-        undo__warn(undo, TOPIC_TOO_LARGE,
-                   "cannot write %s (%zu bytes, from revision %" PRId64 "): %s.",
-                   undo__show(change->key).text, change->value.len, change->from_revision, error);
+        undo__remark(undo, TOPIC_TOO_LARGE,
+                     "cannot write %s (%zu bytes, from revision %" PRId64 "): %s.",
+                     undo__show(change->key).text, change->value.len, change->from_revision, error);
     }
     applier->first++;
 }
@@ -252,8 +258,15 @@ static void handle_error(struct undo *undo, const struct client_result *result)
         skip_too_large(undo, result->error);
         return;
     }
-    /* RESOURCE_EXHAUSTED is no rejection: upstream applies the write that exceeds its quota. */
-    bool is_rejected = result->status == GRPC_INVALID_ARGUMENT ||
+    bool is_over_quota = strstr(result->error, "etcdserver: quota exceeded: ") != NULL;
+    if (is_over_quota && applier->pass == PASS_PROBE) {
+        complete_part(undo); /* The deletions have not freed their space yet. */
+        return;
+    }
+    undo->outcome.is_over_quota = is_over_quota;
+    /* RESOURCE_EXHAUSTED alone is no rejection: upstream applies the write that fills its database. */
+    bool is_rejected = is_over_quota || strstr(result->error, CLIENT_LIMIT_ERROR) != NULL ||
+                       result->status == GRPC_INVALID_ARGUMENT ||
                        result->status == GRPC_PERMISSION_DENIED ||
                        result->status == GRPC_UNAUTHENTICATED;
     for (size_t i = 0; i < applier->part && applier->pass == PASS_WRITE && !is_rejected; i++) {
@@ -271,7 +284,7 @@ static void applier_on_reply(void *ctx, const struct client_result *result, void
     undo->applier->rpc = NULL;
     if (response == NULL) {
         handle_error(undo, result);
-    } else if (response->succeeded || undo->applier->pass == PASS_CHECK) {
+    } else if (response->succeeded || undo->applier->pass < PASS_WRITE) {
         complete_part(undo);
     } else {
         handle_reads(undo, response);
@@ -286,6 +299,34 @@ static void pause_for(struct undo *undo, uint64_t ns)
     undo->applier->pause_end = env_now_mono(undo->options.target.env) + ns;
 }
 
+static void rewind_plan(struct undo *undo)
+{
+    bool is_probe = undo->applier->pass == PASS_PROBE;
+    spool_reader_fini(&undo->applier->reader);
+    spool_reader_init(&undo->applier->reader, &undo->plan, is_probe ? undo->largest_start : 0,
+                      is_probe ? undo->largest_end : spool_end(&undo->plan));
+}
+
+/* Reads applier->next. Returns ERR_EOF at the end of the pass. */
+static FALLIBLE read_change(struct undo *undo, struct errbuf *why)
+{
+    struct applier *applier = undo->applier;
+    struct spool_entry entry;
+    for (;;) {
+        enum err err = spool_read(&applier->reader, &entry, why);
+        if (err == ERR_EOF && applier->defers_growth && !applier->is_rereading) {
+            applier->is_rereading = true;
+            rewind_plan(undo);
+            continue;
+        }
+        TRY(err);
+        applier->next = undo__decode(&entry);
+        if (!applier->defers_growth || (applier->next.growth > 0) == applier->is_rereading) {
+            return ERR_OK;
+        }
+    }
+}
+
 /* Reads the next batch, which is empty at the end of the plan. Returns false on failure. */
 static bool load_batch(struct undo *undo)
 {
@@ -295,13 +336,11 @@ static bool load_batch(struct undo *undo)
     applier->count = applier->first = applier->conflicts = 0;
     while (applier->count < BATCH_KEYS_MAX) {
         if (!applier->has_next) {
-            struct spool_entry entry;
             struct errbuf why;
-            enum err err = spool_read(&applier->reader, &entry, &why);
+            enum err err = read_change(undo, &why);
             if (err != ERR_OK) {
                 return err == ERR_EOF || undo__fail_spool(undo, err, &why);
             }
-            applier->next = undo__decode(&entry);
             applier->has_next = true;
         }
         struct undo_change change = applier->next;
@@ -323,15 +362,15 @@ static void start_pass(struct undo *undo, enum pass pass)
 {
     struct applier *applier = undo->applier;
     applier->pass = pass;
-    spool_reader_fini(&applier->reader);
-    spool_reader_init(&applier->reader, &undo->plan, 0, spool_end(&undo->plan));
+    applier->defers_growth = pass == PASS_WRITE && !is_namespace(undo);
+    rewind_plan(undo);
 }
 
 static bool end_pass(struct undo *undo)
 {
     struct applier *applier = undo->applier;
-    if (applier->pass == PASS_CHECK) {
-        start_pass(undo, PASS_WRITE);
+    if (applier->pass < PASS_WRITE && undo->outcome.too_large == 0) {
+        start_pass(undo, applier->pass == PASS_CHECK ? PASS_PROBE : PASS_WRITE);
         return true;
     }
     if (applier->pass == PASS_WRITE && is_namespace(undo) && undo->plan.count > 0) {
@@ -343,14 +382,11 @@ static bool end_pass(struct undo *undo)
         return undo__fail(undo, "Kubernetes deleted %" PRIu64 " of the restored objects again",
                           applier->deleted_again);
     }
-    if (undo->outcome.too_large > 0) {
-        return undo__fail(
-            undo,
-            "%" PRIu64 " of the changes cannot be written with a guard against "
-            "concurrent writes, which exceeds the request limit. Raise "
-            "--max-request-bytes on the server and on etcdctl, or read each old value "
-            "with `get --rev` and `put` it",
-            undo->outcome.too_large);
+    if (undo->outcome.too_large > 0 && (undo_is_refused(undo) || undo->plan.count == 1)) {
+        return undo__fail(undo,
+                          "a value cannot be written with a guard against concurrent writes, which "
+                          "exceeds the request limit. Raise --max-request-bytes on the server and "
+                          "on etcdctl, or read the old value with `etcdctl get` and put it");
     }
     return undo__finish(undo);
 }
@@ -419,6 +455,9 @@ bool undo__apply(struct undo *undo)
     applier->part_max = BATCH_KEYS_MAX;
     applier->written_stage = -1;
     applier->refused_bytes = SIZE_MAX;
+    if (undo_is_refused(undo)) {
+        return undo__fail(undo, "the result would be incomplete; nothing was changed");
+    }
     /* A single change is its own check. */
     start_pass(undo, undo->plan.count > 1 ? PASS_CHECK : PASS_WRITE);
     undo->step = apply_step;

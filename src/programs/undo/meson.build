@@ -6,6 +6,7 @@ undo_lib = static_library('undo', files(
   'object_graph.c',
   'plan_keys.c',
   'plan_namespace.c',
+  'plan_quotas.c',
   'time_point.c',
   'time_poll.c',
   'undo.c',

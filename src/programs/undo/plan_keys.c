@@ -3,7 +3,8 @@
  *
  * With a revision, the old values are the source's keys at that revision. Without one, they are the
  * previous values of the deletions in the source's history, sorted; the last one of each key counts.
- * A backup may end before a deletion, so its newest keys count as deleted after all others. */
+ * A backup may end before a deletion, so its newest keys count as deleted after its other deletions,
+ * and those in the target's own history after all of them. */
 #include "programs/undo/undo_priv.h"
 
 #include "programs/spool/sorter.h"
@@ -19,20 +20,22 @@
 #define LEASE_TEXT_MAX 32
 
 struct key_planner {
-    struct sorter *deletions; /* NULL with a revision. An entry's number is the deletion's. */
+    /* NULL with a revision. An entry's number is the deletion's; its value is is_from_target and the row. */
+    struct sorter *deletions;
     struct spool_entry ahead; /* the sorter's next entry */
     bool has_ahead;
     /* The old value that is being merged. The row points into the buffers. */
     bool has_old;
     struct kv_row old;
-    int64_t deleted_at; /* 0: the source has no deletion */
+    int64_t deleted_at;  /* 0: the source has no deletion */
+    bool is_from_target; /* The deletion is from the history that follows a backup. */
     struct buf key;
     struct buf value;
     uint64_t old_count;
     uint64_t current_count;
     int64_t first_deletion; /* the range of the deletions that the plan undoes */
     int64_t last_deletion;
-    uint64_t unrecorded; /* planned keys whose deletion the backup lacks */
+    struct undo_hole hole;
     /* The last version without deletionTimestamp is at `low` - 1 or later, and before `high`. */
     struct cursor probe;
     int64_t low;
@@ -84,12 +87,12 @@ static bool skip_leased(struct undo *undo, struct slice key, const struct kv_row
     if (!undo->request.is_prefix) {
         return undo__fail(undo,
                           "%s was %s and is now %s, so it may belong to another process. To revert "
-                          "it anyway, use --include-leased",
+                          "it anyway, %s",
                           undo__show(key).text, describe_lease(old, then),
-                          describe_lease(current, now));
+                          describe_lease(current, now), undo->options.wording->include_leased);
     }
-    undo__warn(undo, TOPIC_OTHER_LEASE, "%s is skipped: it was %s and is now %s.",
-               undo__show(key).text, describe_lease(old, then), describe_lease(current, now));
+    undo__remark(undo, TOPIC_OTHER_LEASE, "%s is skipped: it was %s and is now %s.",
+                 undo__show(key).text, describe_lease(old, then), describe_lease(current, now));
     undo->summary.skipped++;
     undo->keys->has_skipped_lease = true;
     return true;
@@ -98,10 +101,9 @@ static bool skip_leased(struct undo *undo, struct slice key, const struct kv_row
 static bool add_create(struct undo *undo)
 {
     struct key_planner *keys = undo->keys;
-    struct undo_change change = undo__change(&keys->old, NULL);
+    struct undo_change change = undo__change(undo, &keys->old, NULL);
     int64_t at = keys->deleted_at;
     keys->has_old = false;
-    keys->unrecorded += at == 0 && keys->deletions != NULL;
     if (at != 0 && (keys->first_deletion == 0 || at < keys->first_deletion)) {
         keys->first_deletion = at;
     }
@@ -118,11 +120,12 @@ static bool end_search(struct undo *undo)
     undo->step = merge_step;
     if (keys->has_intact_version) {
         bool is_namespace = strstr(key.text, "/namespaces/") != NULL;
-        undo__warn(undo, TOPIC_TERMINATING,
-                   "%s was last stored with a deletionTimestamp, so Kubernetes would delete it "
-                   "again. Its earlier value from revision %" PRId64 " is restored instead.%s",
-                   key.text, keys->old.mod_revision,
-                   is_namespace ? " To restore its objects too, use `undelete --namespace`." : "");
+        undo__remark(
+            undo, TOPIC_TERMINATING,
+            "%s was last stored with a deletionTimestamp, so Kubernetes would delete it "
+            "again. Its earlier value from revision %" PRId64 " is restored instead.%s%s%s",
+            key.text, keys->old.mod_revision, is_namespace ? " To restore its objects too, " : "",
+            is_namespace ? undo->options.wording->use_namespace : "", is_namespace ? "." : "");
         return add_create(undo);
     }
     const char *reason = arena_printf(&undo->keys->probe.arena,
@@ -132,14 +135,24 @@ static bool end_search(struct undo *undo)
     if (!undo->request.is_prefix) {
         return undo__fail(undo, "%s", reason);
     }
-    undo__warn(undo, TOPIC_LOST, "%s.", reason);
+    undo__remark(undo, TOPIC_LOST, "%s.", reason);
     undo->summary.skipped++;
-    undo->summary.lost++;
     keys->has_old = false;
     return true;
 }
 
 static bool search_step(struct undo *undo);
+
+/* A backup would respond with an outdated version for a revision that it lacks. That is only acceptable if the deletion
+ * is reported as uncertain too. */
+static const struct undo_store *store_of_version(const struct undo *undo, int64_t revision)
+{
+    const struct key_planner *keys = undo->keys;
+    bool is_retained = keys->is_from_target && revision >= change_feed_compacted(undo->feed);
+    bool is_in_hole = revision > keys->hole.from && revision < keys->hole.until &&
+                      keys->deleted_at > keys->hole.until;
+    return is_retained || is_in_hole ? &undo->options.target : &undo->options.source;
+}
 
 static bool start_probe(struct undo *undo)
 {
@@ -150,7 +163,7 @@ static bool start_probe(struct undo *undo)
     int64_t revision = keys->probe_count++ < LINEAR_PROBES
                            ? keys->high - 1
                            : keys->low + (keys->high - keys->low) / 2;
-    cursor_open(&keys->probe, &undo->options.source,
+    cursor_open(&keys->probe, store_of_version(undo, revision),
                 &(struct cursor_range){.key = keys->old.key, .revision = revision});
     undo->step = search_step;
     return true;
@@ -207,13 +220,15 @@ static bool load_old(struct undo *undo)
     }
     while (keys->has_ahead && (!keys->has_old || slice_eq(keys->ahead.key, keys->old.key))) {
         struct kv_row deleted;
-        if (kv_row_decode(keys->ahead.value, &deleted) != ERR_OK) {
+        if (keys->ahead.value.len == 0 ||
+            kv_row_decode(slice_skip(keys->ahead.value, 1), &deleted) != ERR_OK) {
             return undo__fail(undo, "the temporary file that lists the keys to restore is corrupt; "
                                     "run the command again");
         }
         deleted.key = keys->ahead.key;
         set_old(keys, &deleted);
         keys->deleted_at = keys->ahead.number;
+        keys->is_from_target = keys->ahead.value.data[0] != 0;
         if (!read_ahead(undo)) {
             return false;
         }
@@ -241,16 +256,54 @@ static bool fail_without_old_values(struct undo *undo)
     return undo__fail(undo,
                       request->is_prefix
                           ? "the history has no deleted key with the prefix %s. If the deletion "
-                            "has been compacted, " UNDO_BACKUP_HINT
+                            "has been compacted, %s"
                           : "%s has no history: it never existed, or its deletion has been "
-                            "compacted. In that case, " UNDO_BACKUP_HINT,
-                      key.text);
+                            "compacted. In that case, %s",
+                      key.text, undo->options.wording->use_backup);
+}
+
+/* A deletion after the hole has the key's last value. But of a prefix, the hole may hide any number of other keys. */
+static void report_hole(struct undo *undo)
+{
+    const struct key_planner *keys = undo->keys;
+    const struct undo_wording *wording = undo->options.wording;
+    const struct undo_hole *hole = &keys->hole;
+    bool has_exact_deletion = keys->last_deletion > hole->until;
+    const char *example = "";
+    if (hole->until == 0 || (!undo->request.is_prefix && has_exact_deletion)) {
+        return;
+    }
+    if (has_exact_deletion) {
+        bool is_in_target = keys->last_deletion > change_feed_compacted(undo->feed);
+        example =
+            arena_printf(&undo->arena, ": %s%" PRId64 "%s undoes the last deletion",
+                         wording->revision, keys->last_deletion - 1,
+                         undo__reads_backup(undo) && is_in_target ? " without the backup" : "");
+    } else if (hole->from > 0) {
+        example = arena_printf(&undo->arena, ": %s%" PRId64 " is the last one before that period",
+                               wording->revision, hole->from);
+    }
+    if (undo__reads_backup(undo)) {
+        undo__remark(undo, TOPIC_OMISSION,
+                     "The backup lacks changes between revisions %" PRId64 " and %" PRId64
+                     ", which the cluster has compacted, so %s. To restore a known state, %s%s.",
+                     hole->from, hole->until,
+                     undo->request.is_prefix ? "keys may be missing or outdated"
+                                             : "the value may be outdated",
+                     wording->select_state, example);
+        return;
+    }
+    undo__remark(undo, TOPIC_OMISSION,
+                 "The history up to revision %" PRId64 " is compacted, so keys that were deleted "
+                 "until then are missing. For those, %s. For a complete result without them, %s%s.",
+                 hole->until, wording->use_backup, wording->select_state, example);
 }
 
 static bool conclude(struct undo *undo)
 {
     const struct key_planner *keys = undo->keys;
     const struct undo_request *request = &undo->request;
+    const struct undo_wording *wording = undo->options.wording;
     if (request->operation == UNDO_UNDELETE && !request->is_prefix && keys->current_count > 0) {
         return undo__fail(undo, "%s is not deleted", undo__show(request->key).text);
     }
@@ -258,34 +311,25 @@ static bool conclude(struct undo *undo)
         return fail_without_old_values(undo);
     }
     if (keys->has_skipped_lease) {
-        undo__warn(undo, TOPIC_GENERAL,
-                   "Keys with leases are usually locks or registrations of running processes. To "
-                   "change the skipped ones too, use --include-leased.");
+        undo__remark(undo, TOPIC_NOTE,
+                     "Keys with leases are usually locks or registrations of running processes. To "
+                     "change the skipped ones too, %s.",
+                     wording->include_leased);
     }
-    if (keys->first_deletion != keys->last_deletion) {
-        undo__warn(undo, TOPIC_GENERAL,
-                   "These keys were deleted at different revisions, from %" PRId64 " to %" PRId64
-                   ". To restore the keys of a single point in time, add --at or --rev. For "
-                   "example, --rev=%" PRId64 " undoes only the last deletion.",
-                   keys->first_deletion, keys->last_deletion, keys->last_deletion - 1);
+    if (request->is_prefix && keys->last_deletion > 0 &&
+        (keys->first_deletion != keys->last_deletion || keys->hole.until > 0)) {
+        undo->summary.before_last_deletion = keys->last_deletion - 1;
     }
-    if (keys->unrecorded > 0) {
-        undo__warn(undo, TOPIC_GENERAL,
-                   "The backup ends at revision %" PRId64 ", and %" PRIu64
-                   " of these keys were deleted later. Changes made to them after the backup ended "
-                   "are not restored.",
-                   change_feed_newest(undo->feed), keys->unrecorded);
-    } else {
-        undo__warn_if_stale(undo);
+    if (keys->first_deletion != keys->last_deletion && keys->hole.until == 0) {
+        undo__remark(undo, TOPIC_NOTE,
+                     "These keys were deleted at different revisions, from %" PRId64 " to %" PRId64
+                     ". To restore the keys of a single point in time, %s: %s%" PRId64
+                     " undoes only the last deletion.",
+                     keys->first_deletion, keys->last_deletion, wording->select_state,
+                     wording->revision, keys->last_deletion - 1);
     }
-    if (request->is_prefix && undo->feed != NULL && change_feed_compacted(undo->feed) > 0 &&
-        !undo__reads_backup(undo)) {
-        undo__warn(undo, TOPIC_GENERAL,
-                   "The history up to revision %" PRId64 " is compacted. For keys that were "
-                   "deleted earlier, " UNDO_BACKUP_HINT ".",
-                   change_feed_compacted(undo->feed));
-    }
-    return undo__finish(undo);
+    report_hole(undo);
+    return undo__plan_quotas(undo);
 }
 
 static bool plan_undelete(struct undo *undo, const struct kv_row *current)
@@ -313,7 +357,7 @@ static bool plan_undelete(struct undo *undo, const struct kv_row *current)
 static bool plan_revert(struct undo *undo, const struct kv_row *current)
 {
     struct key_planner *keys = undo->keys;
-    struct undo_change change = undo__change(&keys->old, current);
+    struct undo_change change = undo__change(undo, &keys->old, current);
     keys->has_old = false;
     /* A single key is written even if it has the value, as a put would do. */
     bool is_unchanged =
@@ -322,21 +366,21 @@ static bool plan_revert(struct undo *undo, const struct kv_row *current)
         return skip_leased(undo, change.key, &keys->old, current);
     }
     if (current != NULL && current->lease != 0 && keys->old.lease == 0) {
-        undo__warn(undo, TOPIC_NEW_LEASE,
-                   "%s is reverted to a value that had no lease, but stays attached to its current "
-                   "lease %016" PRIx64
-                   ". To keep the key from expiring, put it again without --lease.",
-                   undo__show(change.key).text, (uint64_t)current->lease);
+        undo__remark(
+            undo, TOPIC_NEW_LEASE,
+            "%s is reverted to a value that had no lease, but stays attached to its current "
+            "lease %016" PRIx64 ". To keep the key from expiring, put it again without --lease.",
+            undo__show(change.key).text, (uint64_t)current->lease);
     }
     if (is_unchanged) {
         undo->summary.unchanged++;
         return true;
     }
     if (kube_object_is_terminating(change.value)) {
-        undo__warn(undo, TOPIC_TERMINATING,
-                   "%s has a deletionTimestamp at this revision, so Kubernetes will delete it "
-                   "again. Choose an earlier revision, or use `undelete`.",
-                   undo__show(change.key).text);
+        undo__remark(undo, TOPIC_TERMINATING,
+                     "%s has a deletionTimestamp at this revision, so Kubernetes will delete it "
+                     "again. Choose an earlier revision, or use `undelete`.",
+                     undo__show(change.key).text);
     }
     return undo__add(undo, &change);
 }
@@ -349,9 +393,9 @@ static bool skips_rule(struct undo *undo, struct slice key)
     }
     if (!undo->keys->has_skipped_rule) {
         undo->keys->has_skipped_rule = true;
-        undo__warn(undo, TOPIC_GENERAL,
-                   "The limits and quotas under " RULE_PREFIX
-                   " are left unchanged. To include them, name that prefix.");
+        undo__remark(undo, TOPIC_NOTE,
+                     "The limits and quotas under " RULE_PREFIX
+                     " are left unchanged. To include them, name that prefix.");
     }
     return true;
 }
@@ -391,15 +435,19 @@ static bool merge_step(struct undo *undo)
                                              .action = UNDO_DELETE,
                                              .key = current->key,
                                              .current_revision = current->mod_revision,
+                                             .growth = -undo__stored_size(current),
                                          });
 }
 
 static bool start_merge(struct undo *undo)
 {
     const struct undo_request *request = &undo->request;
+    /* In a later state, a key could be absent because of a deletion that the feed has not seen. */
+    int64_t revision = undo->feed == NULL ? 0 : change_feed_newest(undo->feed);
     cursor_open(&undo->current, &undo->options.target,
                 &(struct cursor_range){.key = request->key,
                                        .is_prefix = request->is_prefix,
+                                       .revision = revision,
                                        .keys_only = request->operation == UNDO_UNDELETE});
     undo->step = merge_step;
     return true;
@@ -413,6 +461,7 @@ static bool add_deletion(struct undo *undo, struct kv_row row, int64_t revision)
     struct spool_entry entry = {.key = row.key, .number = revision};
     row.key = SLICE_EMPTY;
     buf_reset(&undo->scratch);
+    buf_append_byte(&undo->scratch, undo->backup_end != 0);
     kv_row_encode(&row, &undo->scratch);
     entry.value = buf_slice(&undo->scratch);
     enum err err = sorter_add(undo->keys->deletions, &entry, &why);
@@ -427,8 +476,8 @@ static bool keys_on_change(void *ctx, const Mvccpb__Event *event)
     }
     if (event->prev_kv == NULL) {
         /* The feed starts after the compaction, so only a newer one can have taken the value.
-         * A backup lacks it only after a gap, of which the user has been warned. */
-        return undo__reads_backup(undo) ||
+         * A backup lacks it only at its beginning or after a gap, which report_hole() judges. */
+        return (undo__reads_backup(undo) && undo->backup_end == 0) ||
                undo__fail(
                    undo,
                    "cannot restore %s: its last value was compacted while the history was read%s",
@@ -440,6 +489,10 @@ static bool keys_on_change(void *ctx, const Mvccpb__Event *event)
 static bool sort_step(struct undo *undo)
 {
     struct errbuf why;
+    if (!undo->is_feed_over) {
+        return false;
+    }
+    undo->keys->hole = undo__hole(undo);
     enum err err = sorter_finish(undo->keys->deletions, &why);
     return err != ERR_OK ? undo__fail_spool(undo, err, &why)
                          : read_ahead(undo) && start_merge(undo);
@@ -452,7 +505,9 @@ static bool backup_keys_step(struct undo *undo)
         return false;
     }
     if (row == NULL) {
-        return sort_step(undo);
+        undo->step = sort_step;
+        return undo__continue_feed(undo, undo->request.key, undo->request.is_prefix,
+                                   keys_on_change);
     }
     cursor_next(&undo->old);
     return add_deletion(undo, *row, 0);

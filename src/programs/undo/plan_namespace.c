@@ -37,7 +37,9 @@ struct address {
 struct namespace_planner {
     struct slice key; /* of the Namespace */
     struct trail trail;
-    bool exists; /* The target has the Namespace, as `now`. */
+    struct trail target_trail; /* with a backup: the same from the target's own history */
+    bool has_opaque;           /* An object that cannot be read is restored. */
+    bool exists;               /* The target has the Namespace, as `now`. */
     bool is_terminating;
     struct kv_row now;
     int64_t target_revision;
@@ -97,14 +99,28 @@ void undo__decide_object(const struct undo *undo, struct undo_change *change,
 /* ---- the plan --------------------------------------------------------------------------------- */
 
 /* The API server keeps its allocations in keys of its own, which only it can update safely. */
-static void warn_of_addresses(struct undo *undo)
+static void note_addresses(struct undo *undo)
 {
     struct namespace_planner *planner = undo->namespace;
     if (planner->addresses.len > 0) {
-        undo__warn(undo, TOPIC_GENERAL,
-                   "The API server learns of the node ports and cluster IPs of restored Services "
-                   "only at its next repair run, by default within 3 minutes. Until then, do not "
-                   "create Services: they could get the same ones.");
+        undo__remark(undo, TOPIC_NOTE,
+                     "The API server learns of the node ports and cluster IPs of restored Services "
+                     "only at its next repair run, by default within 3 minutes. Until then, do not "
+                     "create Services: they could get the same ones.");
+    }
+}
+
+/* The garbage collector caches the UIDs of deleted owners, and no write to etcd removes one from that cache. It consults
+ * the cache when an object loses an owner, which is harmless unless the object has another one. */
+static void check_owners(struct undo *undo, const struct object_node *node,
+                         const struct undo_change *change)
+{
+    if (node->owner_count > 1 && change->action != UNDO_KEEP) {
+        undo__remark(undo, TOPIC_OWNERS,
+                     "%s has several owners, and Kubernetes remembers restored ones as deleted, so "
+                     "it would delete the object when it loses any of them. To prevent that, "
+                     "restart kube-controller-manager after the restore.",
+                     undo__show(node->key).text);
     }
 }
 
@@ -116,18 +132,24 @@ static bool emit_step(struct undo *undo)
     struct errbuf why;
     if (planner->next == object_graph_count(&planner->graph)) {
         if (undo_counts_total(&undo->summary.planned) > 0) {
-            undo__warn(undo, TOPIC_GENERAL,
-                       "Not restored: Events, volume contents, external resources such as load "
-                       "balancers, and cluster-scoped objects such as PersistentVolumes.");
-            warn_of_addresses(undo);
+            undo__remark(undo, TOPIC_NOTE,
+                         "Not restored: Events, volume contents, external resources such as load "
+                         "balancers, and cluster-scoped objects such as PersistentVolumes.");
+            note_addresses(undo);
         }
-        return undo__finish(undo);
+        if (planner->has_opaque) {
+            undo__remark(undo, TOPIC_NOTE,
+                         "The owners of encrypted objects cannot be read. If one has several, "
+                         "restart kube-controller-manager after the restore.");
+        }
+        return undo__plan_quotas(undo);
     }
     const struct object_node *node = object_graph_at(&planner->graph, planner->next++);
     if (node->is_orphan) {
-        undo__warn(undo, TOPIC_ORPHAN,
-                   "%s is skipped: its owner is not restored, so Kubernetes would delete it again.",
-                   undo__show(node->key).text);
+        undo__remark(
+            undo, TOPIC_ORPHAN,
+            "%s is skipped: its owner is not restored, so Kubernetes would delete it again.",
+            undo__show(node->key).text);
     }
     if (node->is_skipped) {
         undo->summary.skipped++;
@@ -139,6 +161,7 @@ static bool emit_step(struct undo *undo)
     if (is_added) {
         struct undo_change change = undo__decode(&entry);
         change.stage = node->stage;
+        check_owners(undo, node, &change);
         undo->summary.unchanged += change.action == UNDO_KEEP;
         /* The namespace controller may still delete an object that is intact now. */
         is_added =
@@ -161,6 +184,7 @@ static bool start_emitting(struct undo *undo)
                                                  .key = planner->key,
                                                  .create_revision = planner->now.create_revision,
                                                  .current_revision = planner->now.mod_revision,
+                                                 .growth = -undo__stored_size(&planner->now),
                                                  .stage = STAGE_STOP_DELETION});
 }
 
@@ -176,14 +200,15 @@ static bool volume_step(struct undo *undo)
         return false;
     }
     const struct object_node *node = object_graph_at(&planner->graph, planner->next++);
-    undo__warn(undo, TOPIC_VOLUME,
-               "Restoring the claim %s does not restore the data of its PersistentVolume %s. The "
-               "volume %s.",
-               undo__show(node->key).text, undo__show(node->volume).text,
-               row == NULL || kube_object_is_terminating(row->value)
-                   ? "has been deleted: recover the volume and its contents separately"
-                   : "still exists. If it was released, its reclaim policy decides whether its "
-                     "contents remain");
+    bool is_lost = row == NULL || kube_object_is_terminating(row->value);
+    undo__remark(undo, is_lost ? TOPIC_LOST_VOLUME : TOPIC_VOLUME,
+                 "Restoring the claim %s does not restore the data of its PersistentVolume %s. The "
+                 "volume %s.",
+                 undo__show(node->key).text, undo__show(node->volume).text,
+                 is_lost
+                     ? "has been deleted: recover the volume and its contents separately"
+                     : "still exists. If it was released, its reclaim policy decides whether its "
+                       "contents remain");
     return next_volume(undo);
 }
 
@@ -230,12 +255,11 @@ static bool service_step(struct undo *undo)
             taken == NULL ? NULL : object_graph_at(&planner->graph, taken->node);
         if (node != NULL && !node->is_skipped) {
             node->is_skipped = true;
-            undo->summary.lost++;
-            undo__warn(undo, TOPIC_LOST,
-                       "The Service %s cannot be restored: its %s is now used by the Service %s. "
-                       "Create the Service again.",
-                       undo__show(node->key).text, undo__show(wanted.text).text,
-                       undo__show(row->key).text);
+            undo__remark(undo, TOPIC_LOST,
+                         "The Service %s cannot be restored: its %s is now used by the Service %s. "
+                         "Create the Service again.",
+                         undo__show(node->key).text, undo__show(wanted.text).text,
+                         undo__show(row->key).text);
         }
     }
     return true;
@@ -268,19 +292,18 @@ static void judge_object(struct undo *undo, struct object_node *node,
     node->is_present = current != NULL && slice_eq(now.uid, object->uid);
     if (object->is_terminating) {
         node->is_skipped = true;
-        undo__warn(undo, TOPIC_TERMINATING,
-                   "%s is not restored: it was already terminating when the deletion of the "
-                   "namespace began.",
-                   undo__show(node->key).text);
+        undo__remark(undo, TOPIC_TERMINATING,
+                     "%s is not restored: it was already terminating when the deletion of the "
+                     "namespace began.",
+                     undo__show(node->key).text);
     } else if (current != NULL && !node->is_present) {
         node->is_skipped = true;
-        undo->summary.lost += now.is_terminating;
-        undo__warn(undo, now.is_terminating ? TOPIC_LOST : TOPIC_RECREATED,
-                   "%s is not restored, because a new object with the same name and another UID "
-                   "exists. The new object is %s.",
-                   undo__show(node->key).text,
-                   now.is_terminating ? "being deleted: run the command again when it is gone"
-                                      : "kept");
+        undo__remark(undo, now.is_terminating ? TOPIC_LOST : TOPIC_RECREATED,
+                     "%s is not restored, because a new object with the same name and another UID "
+                     "exists. The new object is %s.",
+                     undo__show(node->key).text,
+                     now.is_terminating ? "being deleted: run the command again when it is gone"
+                                        : "kept");
     }
     for (size_t i = 0; i < object->addresses.count && current == NULL && !node->is_skipped; i++) {
         struct address address = {
@@ -305,8 +328,14 @@ static bool add_object(struct undo *undo, const struct kv_row *old, const struct
                                                 slice_eq(old->key, planner->key) ? STAGE_NAMESPACE
                                                 : is_readable                    ? STAGE_UNOWNED
                                                                                  : STAGE_OPAQUE);
+    if (old->lease != 0 && current == NULL && !undo->request.includes_leased) {
+        node->is_skipped = true;
+        undo__remark(undo, TOPIC_OTHER_LEASE, "%s is skipped: it had a lease. To restore it, %s.",
+                     undo__show(old->key).text, undo->options.wording->include_leased);
+    }
     judge_object(undo, node, &object, current);
-    struct undo_change change = undo__change(old, current);
+    planner->has_opaque = planner->has_opaque || (!is_readable && current == NULL);
+    struct undo_change change = undo__change(undo, old, current);
     undo__decide_object(undo, &change, current);
     struct spool_entry entry = undo__encode(undo, &change);
     node->create_revision = old->create_revision;
@@ -361,10 +390,11 @@ static bool definition_step(struct undo *undo)
         return false;
     }
     if (row == NULL) {
-        undo__warn(undo, TOPIC_DEFINITION,
-                   "The CustomResourceDefinition %s does not exist. Its objects are restored, but "
-                   "stay invisible until it is created again.",
-                   undo__show(definition_name(undo)).text);
+        undo__remark(
+            undo, TOPIC_DEFINITION,
+            "The CustomResourceDefinition %s does not exist. Its objects are restored, but "
+            "stay invisible until it is created again.",
+            undo__show(definition_name(undo)).text);
     }
     return skip_resource(undo);
 }
@@ -456,16 +486,16 @@ static bool old_namespace_step(struct undo *undo)
                           undo->summary.revision);
     }
     if (planner->is_terminating) {
-        undo__warn(
-            undo, TOPIC_GENERAL,
+        undo__remark(
+            undo, TOPIC_NOTE,
             "Namespace %s is still terminating. To keep Kubernetes from deleting the restored "
             "objects, this command temporarily removes the Namespace object and restores it last.",
             name_of(undo).text);
     } else if (planner->exists) {
-        undo__warn(undo, TOPIC_GENERAL,
-                   "Namespace %s exists. Its current objects are kept, and only missing ones are "
-                   "restored.",
-                   name_of(undo).text);
+        undo__remark(undo, TOPIC_NOTE,
+                     "Namespace %s exists. Its current objects are kept, and only missing ones are "
+                     "restored.",
+                     name_of(undo).text);
     }
     return add_object(undo, old, undo->is_namespace_down ? NULL : &planner->now) &&
            seek_resource(undo, SLICE_EMPTY);
@@ -486,7 +516,8 @@ static bool start_objects(struct undo *undo)
 static bool namespace_on_change(void *ctx, const Mvccpb__Event *event)
 {
     struct undo *undo = ctx;
-    struct trail *trail = &undo->namespace->trail;
+    struct trail *trail =
+        undo->backup_end == 0 ? &undo->namespace->trail : &undo->namespace->target_trail;
     struct kube_object object;
     bool is_put = event->type != MVCCPB__EVENT__EVENT_TYPE__DELETE;
     arena_reset(&undo->namespace->scratch);
@@ -505,38 +536,62 @@ static bool namespace_on_change(void *ctx, const Mvccpb__Event *event)
 
 static bool fail_without_deletion(struct undo *undo)
 {
-    const struct namespace_planner *planner = undo->namespace;
-    bool is_backup = undo__reads_backup(undo);
-    if (planner->trail.is_alive) {
-        return undo__fail(undo, "namespace %s is not deleted%s", name_of(undo).text,
-                          is_backup || change_feed_compacted(undo->feed) == 0
-                              ? ""
-                              : ". If it was recreated and its deletion has been "
-                                "compacted, " UNDO_BACKUP_HINT);
+    const struct undo_wording *wording = undo->options.wording;
+    bool may_be_compacted = !undo__reads_backup(undo) && change_feed_compacted(undo->feed) > 0;
+    const char *hint = may_be_compacted ? wording->use_backup : "";
+    if (undo->namespace->trail.is_alive) {
+        return undo__fail(
+            undo, "namespace %s is not deleted%s%s", name_of(undo).text,
+            may_be_compacted ? ". If it was recreated and its deletion has been compacted, " : "",
+            hint);
     }
-    return undo__fail(undo,
-                      "namespace %s has no history under %s: check the name and --etcd-prefix%s",
+    return undo__fail(undo, "namespace %s has no history under %s: check the name and %s%s%s",
                       name_of(undo).text, undo__show(undo->request.etcd_prefix).text,
-                      is_backup ? "" : ". If its deletion has been compacted, " UNDO_BACKUP_HINT);
+                      wording->etcd_prefix,
+                      may_be_compacted ? ". If its deletion has been compacted, " : "", hint);
+}
+
+/* A backup has the right state only if no later deletion, and no change before this one, can be in a hole. */
+static void report_hole(struct undo *undo)
+{
+    struct undo_hole hole = undo__hole(undo);
+    if (undo__reads_backup(undo) && undo->summary.revision < hole.until) {
+        undo__remark(undo, TOPIC_OMISSION,
+                     "The backup lacks changes between revisions %" PRId64 " and %" PRId64
+                     ", which the cluster has compacted, so namespace %s may have changed after "
+                     "revision %" PRId64 ". To restore a known state, %s.",
+                     hole.from, hole.until, name_of(undo).text, undo->summary.revision,
+                     undo->options.wording->select_state);
+    }
+}
+
+/* Prefers the target's own history to a backup that lacks the last deletion, or the state before it. */
+static void choose_source(struct undo *undo)
+{
+    struct namespace_planner *planner = undo->namespace;
+    const struct trail *own = &planner->target_trail;
+    if (own->has_beginning &&
+        (own->deletion != planner->trail.deletion || own->deletion <= undo->options.gaps_until)) {
+        planner->trail = *own;
+        undo->options.source = undo->options.target;
+        undo->summary.needs_no_backup = true;
+    }
 }
 
 static bool trail_step(struct undo *undo)
 {
     struct namespace_planner *planner = undo->namespace;
     const struct trail *trail = &planner->trail;
-    if (!undo->is_feed_over) {
+    if (!undo->is_feed_over ||
+        undo__continue_feed(undo, planner->key, false, namespace_on_change)) {
         return false;
     }
+    choose_source(undo);
     /* The namespace is intact at the end of the backup, but was deleted or recreated later. */
     if (undo__reads_backup(undo) && trail->is_alive &&
-        (undo->is_namespace_down ||
-         planner->now.create_revision > change_feed_newest(undo->feed))) {
-        undo->summary.revision = change_feed_newest(undo->feed);
-        undo__warn(
-            undo, TOPIC_GENERAL,
-            "The backup ends at revision %" PRId64
-            ", before namespace %s was deleted. Later changes to the namespace are not restored.",
-            undo->summary.revision, name_of(undo).text);
+        (undo->is_namespace_down || planner->now.create_revision > undo->backup_end)) {
+        undo->summary.revision = undo->backup_end;
+        report_hole(undo);
         return start_objects(undo);
     }
     if (trail->deletion == 0) {
@@ -553,12 +608,13 @@ static bool trail_step(struct undo *undo)
     if (trail->is_opaque) {
         return undo__fail(undo,
                           "cannot tell when the deletion of namespace %s began, because the "
-                          "Namespace is encrypted or in an unknown format: pass an earlier state "
-                          "with --at or --rev. `etcdctl history %s` lists its changes",
-                          name_of(undo).text, undo__show(planner->key).text);
+                          "Namespace is encrypted or in an unknown format: %s. `etcdctl history "
+                          "%s` lists its changes",
+                          name_of(undo).text, undo->options.wording->select_state,
+                          undo__show(planner->key).text);
     }
     undo->summary.revision = trail->deletion - 1;
-    undo__warn_if_stale(undo);
+    report_hole(undo);
     return start_objects(undo);
 }
 

@@ -1,13 +1,14 @@
 #include "programs/undo/undo_priv.h"
 
 #include "base/text/gotext.h"
+#include "state/mvcc/keyindex.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 
 #define SHOWN_BYTES_MAX 200 /* Quoting makes at most four bytes of each. */
-#define WARNINGS_PER_TOPIC 10
+#define REMARKS_PER_TOPIC 10
 #define NAMESPACE_NAME_MAX 63
 /* The loop serves other work after this many steps, each of which handles about one key. */
 #define STEPS_PER_ITERATION 1000
@@ -36,37 +37,48 @@ format_message(struct undo *undo, const char *format, va_list args)
     return arena_printf(&undo->arena, "%s", text);
 }
 
-void undo__warn(struct undo *undo, enum undo_topic topic, const char *format, ...)
+static const struct {
+    bool is_omission;
+    const char *rest; /* describes the remarks that are not kept; NULL: all are kept */
+} topics[TOPIC_COUNT] = {
+    [TOPIC_NOTE] = {false, NULL},
+    [TOPIC_LEASE] = {false, "keys are restored without their leases"},
+    [TOPIC_NEW_LEASE] = {false, "keys keep a lease that they did not have"},
+    [TOPIC_OTHER_LEASE] = {false, "keys are skipped because of their leases"},
+    [TOPIC_TERMINATING] = {false, "objects were being deleted"},
+    [TOPIC_RECREATED] = {false, "objects were recreated and are kept"},
+    [TOPIC_ORPHAN] = {false, "objects are skipped because their owners are not restored"},
+    [TOPIC_VOLUME] = {false, "PersistentVolumeClaims still have their volumes"},
+    [TOPIC_DELETED_AGAIN] = {false, "objects were deleted again"},
+    [TOPIC_OMISSION] = {true, NULL},
+    [TOPIC_TOO_LARGE] = {true, "keys exceed the request limit"},
+    [TOPIC_LOST] = {true, "keys cannot be restored"},
+    [TOPIC_OWNERS] = {true, "objects have several owners"},
+    [TOPIC_LOST_VOLUME] = {true, "PersistentVolumeClaims have lost their volumes"},
+    [TOPIC_DEFINITION] = {true, "CustomResourceDefinitions no longer exist"},
+};
+
+void undo__remark(struct undo *undo, enum undo_topic topic, const char *format, ...)
 {
-    if (topic != TOPIC_GENERAL && ++undo->topic_counts[topic] > WARNINGS_PER_TOPIC) {
+    undo->has_omission = undo->has_omission || topics[topic].is_omission;
+    if (topics[topic].rest != NULL && ++undo->topic_counts[topic] > REMARKS_PER_TOPIC) {
         return;
     }
     va_list args;
     va_start(args, format);
-    const char *text = format_message(undo, format, args);
+    const struct undo_remark remark = {.text = format_message(undo, format, args),
+                                       .is_omission = topics[topic].is_omission};
     va_end(args);
-    buf_append(&undo->warnings, (const void *)&text, sizeof(text));
+    buf_append(&undo->remarks, &remark, sizeof(remark));
 }
 
-static void summarize_warnings(struct undo *undo)
+static void summarize_remarks(struct undo *undo)
 {
-    static const char *const rest[TOPIC_COUNT] = {
-        [TOPIC_LEASE] = "keys are restored without their leases",
-        [TOPIC_NEW_LEASE] = "keys keep a lease that they did not have",
-        [TOPIC_OTHER_LEASE] = "keys are skipped because of their leases",
-        [TOPIC_TOO_LARGE] = "keys exceed the request limit",
-        [TOPIC_TERMINATING] = "objects were being deleted",
-        [TOPIC_LOST] = "keys cannot be restored",
-        [TOPIC_RECREATED] = "objects were recreated and are kept",
-        [TOPIC_ORPHAN] = "objects are skipped because their owners are not restored",
-        [TOPIC_VOLUME] = "PersistentVolumeClaims need their volumes checked",
-        [TOPIC_DEFINITION] = "CustomResourceDefinitions no longer exist",
-        [TOPIC_DELETED_AGAIN] = "objects were deleted again",
-    };
-    for (size_t topic = TOPIC_GENERAL + 1; topic < TOPIC_COUNT; topic++) {
-        if (undo->topic_counts[topic] > WARNINGS_PER_TOPIC) {
-            undo__warn(undo, TOPIC_GENERAL, "%" PRIu64 " more %s.",
-                       undo->topic_counts[topic] - WARNINGS_PER_TOPIC, rest[topic]);
+    for (size_t topic = 0; topic < TOPIC_COUNT; topic++) {
+        if (undo->topic_counts[topic] > REMARKS_PER_TOPIC) {
+            undo__remark(undo, topics[topic].is_omission ? TOPIC_OMISSION : TOPIC_NOTE,
+                         "%" PRIu64 " more %s.", undo->topic_counts[topic] - REMARKS_PER_TOPIC,
+                         topics[topic].rest);
         }
         undo->topic_counts[topic] = 0;
     }
@@ -77,21 +89,11 @@ bool undo__reads_backup(const struct undo *undo)
     return undo->options.source.client != undo->options.target.client;
 }
 
-const char *undo__backup_hint(const struct undo *undo)
+const char *undo__backup_hint(struct undo *undo)
 {
-    return undo__reads_backup(undo) ? "" : ": " UNDO_BACKUP_HINT;
-}
-
-void undo__warn_if_stale(struct undo *undo)
-{
-    if (undo->feed != NULL && undo__reads_backup(undo) &&
-        change_feed_newest(undo->feed) < undo->summary.target_revision) {
-        undo__warn(
-            undo, TOPIC_GENERAL,
-            "The backup ends at revision %" PRId64 ", and the cluster is at revision %" PRId64
-            ". Keys or values written after the end of the backup cannot be restored from it.",
-            change_feed_newest(undo->feed), undo->summary.target_revision);
-    }
+    return undo__reads_backup(undo)
+               ? ""
+               : arena_printf(&undo->arena, ": %s", undo->options.wording->use_backup);
 }
 
 /* ---- steps ------------------------------------------------------------------------------------ */
@@ -122,6 +124,7 @@ static void stop_reading(struct undo *undo)
     cursor_init(&undo->current, undo__resume, undo);
     undo__free_keys(undo);
     undo__free_namespace(undo);
+    undo__free_quotas(undo);
 }
 
 static void undo_on_timer(struct timer *timer)
@@ -132,7 +135,7 @@ static void undo_on_timer(struct timer *timer)
         return;
     }
     stop_reading(undo);
-    summarize_warnings(undo);
+    summarize_remarks(undo);
     undo->done(undo->ctx);
 }
 
@@ -170,7 +173,7 @@ bool undo__fail_spool(struct undo *undo, enum err err, const struct errbuf *why)
 bool undo__peek(struct undo *undo, struct cursor *cursor, const struct kv_row **out)
 {
     enum cursor_state state = cursor_peek(cursor, out);
-    if (cursor == &undo->current && undo->summary.target_revision == 0) {
+    if (cursor == &undo->current && state != CURSOR_WAIT && undo->summary.target_revision == 0) {
         undo->summary.target_revision = cursor->pager.revision;
         undo->summary.target_cluster_id = cursor->cluster_id;
     }
@@ -195,10 +198,12 @@ static void undo_on_feed_end(void *ctx, const char *error)
     resume_soon(undo);
 }
 
-void undo__start_feed(struct undo *undo, struct slice key, bool is_prefix,
-                      bool (*on_change)(void *undo, const Mvccpb__Event *event))
+static void start_feed(struct undo *undo, const struct undo_store *store, struct slice key,
+                       bool is_prefix, bool (*on_change)(void *undo, const Mvccpb__Event *event))
 {
-    undo->feed = change_feed_new(&(struct change_feed_options){.store = &undo->options.source,
+    change_feed_free(&undo->feed);
+    undo->is_feed_over = false;
+    undo->feed = change_feed_new(&(struct change_feed_options){.store = store,
                                                                .key = key,
                                                                .is_prefix = is_prefix,
                                                                .with_prev = true,
@@ -207,11 +212,43 @@ void undo__start_feed(struct undo *undo, struct slice key, bool is_prefix,
                                                                .ctx = undo});
 }
 
+void undo__start_feed(struct undo *undo, struct slice key, bool is_prefix,
+                      bool (*on_change)(void *undo, const Mvccpb__Event *event))
+{
+    start_feed(undo, &undo->options.source, key, is_prefix, on_change);
+}
+
+/* The target's whole history is read, not only what follows the backup: after a restore, its revisions are not the
+ * backup's, but it still knows best what it has deleted. */
+bool undo__continue_feed(struct undo *undo, struct slice key, bool is_prefix,
+                         bool (*on_change)(void *undo, const Mvccpb__Event *event))
+{
+    if (!undo__reads_backup(undo) || undo->backup_end != 0) {
+        return false;
+    }
+    undo->backup_end = change_feed_newest(undo->feed);
+    start_feed(undo, &undo->options.target, key, is_prefix, on_change);
+    return true;
+}
+
+/* The time before a backup's beginning is no hole: whoever names a backup asks for the period that it retains. */
+struct undo_hole undo__hole(const struct undo *undo)
+{
+    const struct undo_options *options = &undo->options;
+    int64_t compacted = change_feed_compacted(undo->feed);
+    struct undo_hole hole = {
+        .from = options->gaps_from != 0 ? options->gaps_from : undo->backup_end,
+        .until = compacted <= undo->backup_end && options->gaps_until < compacted
+                     ? options->gaps_until
+                     : compacted};
+    return hole.until > hole.from ? hole : (struct undo_hole){0};
+}
+
 /* ---- the plan --------------------------------------------------------------------------------- */
 
 /* An entry's number is the change's current_revision, and its value begins with this header:
- * le64 from_revision, le64 create_revision, and a byte each for action, loses_lease and stage. */
-#define ENTRY_HEADER_LEN 19
+ * le64 from_revision, le64 create_revision, a byte each for action, loses_lease and stage, and le64 growth. */
+#define ENTRY_HEADER_LEN 27
 
 struct spool_entry undo__encode(struct undo *undo, const struct undo_change *change)
 {
@@ -222,6 +259,7 @@ struct spool_entry undo__encode(struct undo *undo, const struct undo_change *cha
     header[16] = (uint8_t)change->action;
     header[17] = change->loses_lease;
     header[18] = change->stage;
+    put_le64(header + 19, (uint64_t)change->growth);
     buf_append_slice(&undo->scratch, change->value);
     return (struct spool_entry){
         .key = change->key, .value = buf_slice(&undo->scratch), .number = change->current_revision};
@@ -238,11 +276,24 @@ struct undo_change undo__decode(const struct spool_entry *entry)
                                 .current_revision = entry->number,
                                 .action = (enum undo_action)header[16],
                                 .loses_lease = header[17] != 0,
-                                .stage = header[18]};
+                                .stage = header[18],
+                                .growth = (int64_t)get_le64(header + 19)};
 }
 
-struct undo_change undo__change(const struct kv_row *old, const struct kv_row *current)
+int64_t undo__stored_size(const struct kv_row *row)
 {
+    return (int64_t)keyindex_wire_len((uint32_t)kv_row_size(row));
+}
+
+struct undo_change undo__change(const struct undo *undo, const struct kv_row *old,
+                                const struct kv_row *current)
+{
+    /* As the server estimates it (api/limits/quotas.c), an overwritten key keeps its metadata. */
+    int64_t next = undo->summary.target_revision + 1;
+    struct kv_row written = {
+        .key = old->key, .create_revision = next, .mod_revision = next, .version = 1};
+    written = current == NULL ? written : *current;
+    written.value = old->value;
     return (struct undo_change){
         .action = current == NULL ? UNDO_CREATE : UNDO_UPDATE,
         .key = old->key,
@@ -250,6 +301,7 @@ struct undo_change undo__change(const struct kv_row *old, const struct kv_row *c
         .from_revision = old->mod_revision,
         .create_revision = old->create_revision,
         .current_revision = current == NULL ? 0 : current->mod_revision,
+        .growth = undo__stored_size(&written) - (current == NULL ? 0 : undo__stored_size(current)),
         .loses_lease = old->lease != 0 && (current == NULL || current->lease == 0),
     };
 }
@@ -265,15 +317,23 @@ bool undo__add(struct undo *undo, const struct undo_change *change)
 {
     struct errbuf why;
     struct spool_entry entry = undo__encode(undo, change);
+    uint64_t start = spool_end(&undo->plan);
     enum err err = spool_append(&undo->plan, &entry, &why);
     if (err != ERR_OK) {
         return undo__fail_spool(undo, err, &why);
     }
+    if (change->action == UNDO_CREATE || change->action == UNDO_UPDATE) {
+        undo->has_growth = undo->has_growth || change->growth > 0;
+        if (spool_end(&undo->plan) - start > undo->largest_end - undo->largest_start) {
+            undo->largest_start = start;
+            undo->largest_end = spool_end(&undo->plan);
+        }
+    }
     undo__count(&undo->summary.planned, change->action);
     if (change->loses_lease && change->action != UNDO_KEEP) {
-        undo__warn(undo, TOPIC_LEASE,
-                   "%s had a lease and is restored without it, so it will not expire.",
-                   undo__show(change->key).text);
+        undo__remark(undo, TOPIC_LEASE,
+                     "%s had a lease and is restored without it, so it will not expire.",
+                     undo__show(change->key).text);
     }
     return true;
 }
@@ -367,7 +427,7 @@ void undo_free(struct undo **undo)
     undo__free_applier(old);
     spool_fini(&old->plan);
     buf_fini(&old->scratch);
-    buf_fini(&old->warnings);
+    buf_fini(&old->remarks);
     arena_fini(&old->arena);
     mem_free(old);
     *undo = NULL;
@@ -387,6 +447,16 @@ void undo_plan(struct undo *undo, undo_done_fn *done, void *ctx)
 {
     start(undo, is_for_namespace(&undo->request) ? undo__plan_namespace : undo__plan_keys, done,
           ctx);
+}
+
+void undo_omit(struct undo *undo, const char *text)
+{
+    undo__remark(undo, TOPIC_OMISSION, "%s", text);
+}
+
+bool undo_is_refused(const struct undo *undo)
+{
+    return undo->has_omission && !undo->request.accepts_partial;
 }
 
 void undo_apply(struct undo *undo, undo_done_fn *done, void *ctx)
@@ -419,14 +489,13 @@ const struct undo_outcome *undo_outcome(const struct undo *undo)
     return &undo->outcome;
 }
 
-const char *undo_take_warning(struct undo *undo)
+bool undo_take_remark(struct undo *undo, struct undo_remark *out)
 {
-    const char *text = NULL;
-    if (undo->warnings_taken < undo->warnings.len / sizeof(text)) {
-        memcpy((void *)&text, undo->warnings.data + undo->warnings_taken++ * sizeof(text),
-               sizeof(text));
+    if (undo->remarks_taken == undo->remarks.len / sizeof(*out)) {
+        return false;
     }
-    return text;
+    memcpy(out, undo->remarks.data + undo->remarks_taken++ * sizeof(*out), sizeof(*out));
+    return true;
 }
 
 FALLIBLE undo_visit(const struct undo *undo,

@@ -6,6 +6,9 @@
  * and then writes transactions in which each key is guarded by the revision that the plan saw. A
  * plan that fits into one transaction is atomic; a namespace's plan never is.
  *
+ * The undo reports notes, which are harmless, and omissions, with which the result is incomplete or may be wrong. It
+ * writes nothing if it knows of an omission that the request does not accept.
+ *
  *     undo = undo_new(&options, &request);
  *     undo_plan(undo, done, ctx);      then undo_error(), undo_summary(), undo_visit()
  *     undo_apply(undo, done, ctx);     then undo_error(), undo_outcome()
@@ -16,7 +19,7 @@
  *            target's until undo_free().
  * Threads:   loop thread only. done() comes from the loop, and may free the undo. Only a spool with
  *            a directory blocks on the disk.
- * Failure:   a message. Messages and warnings quote stored bytes, so they are safe to print. */
+ * Failure:   a message. Messages and remarks quote stored bytes, so they are safe to print. */
 #ifndef UNDO_UNDO_H
 #define UNDO_UNDO_H
 
@@ -46,9 +49,24 @@ struct undo_request {
     /* A lease marks a key as owned by a running process, such as the holder of a lock. Unless this
      * is set, a key is skipped if its lease is not the one that it had in the restored state. */
     bool includes_leased;
+    bool accepts_partial;
+};
+
+/* Advice names the controls of the front end that shows it. */
+struct undo_wording {
+    const char *use_backup;
+    const char *use_namespace;
+    const char *include_leased;
+    const char *select_state;
+    const char *revision; /* precedes a number */
+    const char *etcd_prefix;
 };
 
 struct undo_options {
+    const struct undo_wording *wording;
+    /* A backup may lack changes after the first of these revisions, up to the second; 0: it has no gap. */
+    int64_t gaps_from;
+    int64_t gaps_until;
     struct undo_store source;
     struct undo_store target; /* has the source's client unless the source is a backup */
     struct spool_options spool;
@@ -63,6 +81,7 @@ struct undo_change {
     int64_t from_revision;    /* the mod_revision of the value */
     int64_t create_revision;  /* of the key when it had the value */
     int64_t current_revision; /* the mod_revision of the key in the target; 0: it is absent */
+    int64_t growth;           /* the bytes that it adds to the usage of a quota */
     bool loses_lease;
     uint8_t stage; /* A transaction has changes of one stage only. */
 };
@@ -79,8 +98,10 @@ struct undo_summary {
     uint64_t target_cluster_id;
     struct undo_counts planned;
     uint64_t unchanged;
-    uint64_t skipped; /* keys that the plan leaves out, for reasons that the warnings give */
-    uint64_t lost;    /* those of them that the user has to recover in another way */
+    uint64_t skipped; /* keys that the plan leaves out, for reasons that the remarks give */
+    /* Without a revision: the one that undoes only the last deletion of a prefix; 0: it would change nothing. */
+    int64_t before_last_deletion;
+    bool needs_no_backup; /* UNDO_LOCATE: `revision` is one of the target's own history. */
 };
 
 struct undo_outcome {
@@ -89,6 +110,12 @@ struct undo_outcome {
     uint64_t pending;   /* changes that were certainly not applied */
     uint64_t too_large; /* those of them that exceed the request limit, so a retry cannot help */
     bool was_interrupted;
+    bool is_over_quota;
+};
+
+struct undo_remark {
+    const char *text;
+    bool is_omission;
 };
 
 typedef void undo_done_fn(void *ctx);
@@ -105,6 +132,10 @@ struct undo *undo_new(const struct undo_options *options, const struct undo_requ
 void undo_free(struct undo **undo);
 
 void undo_plan(struct undo *undo, undo_done_fn *done, void *ctx);
+/* Adds an omission that the caller knows of. */
+void undo_omit(struct undo *undo, const char *text);
+/* Returns true if there is an omission that the request does not accept. */
+bool undo_is_refused(const struct undo *undo);
 /* May be called once, after planning has succeeded. */
 void undo_apply(struct undo *undo, undo_done_fn *done, void *ctx);
 /* Makes undo_apply() stop after the transaction in flight. */
@@ -114,13 +145,18 @@ void undo_interrupt(struct undo *undo);
 const char *undo_error(const struct undo *undo);
 const struct undo_summary *undo_summary(const struct undo *undo);
 const struct undo_outcome *undo_outcome(const struct undo *undo);
-/* Returns the next warning that has not been taken yet, or NULL. It lives as long as the undo. */
-const char *undo_take_warning(struct undo *undo);
+/* Takes the next remark, whose text lives as long as the undo. Returns false if there is none. */
+bool undo_take_remark(struct undo *undo, struct undo_remark *out);
 /* Calls `visit` with the planned changes in order, until it returns false. It fails only if the
  * temporary file cannot be read. */
 FALLIBLE undo_visit(const struct undo *undo,
                     bool (*visit)(void *ctx, const struct undo_change *change), void *ctx,
                     struct errbuf *why);
+
+static inline const char *undo_action_name(enum undo_action action)
+{
+    return action == UNDO_CREATE ? "create" : action == UNDO_UPDATE ? "update" : "delete";
+}
 
 static inline uint64_t undo_counts_total(const struct undo_counts *counts)
 {

@@ -11,9 +11,11 @@
 
 typedef bool undo_step_fn(struct undo *undo);
 
-/* Warnings that can apply to many keys. Only the first few of each topic are kept. */
+/* The topic decides whether a remark is a note or an omission (undo.c). Of those that can apply to many keys, only the
+ * first few are kept. */
 enum undo_topic {
-    TOPIC_GENERAL,
+    TOPIC_NOTE,
+    TOPIC_OMISSION,
     TOPIC_LEASE,
     TOPIC_NEW_LEASE,
     TOPIC_OTHER_LEASE,
@@ -22,10 +24,21 @@ enum undo_topic {
     TOPIC_LOST,
     TOPIC_RECREATED,
     TOPIC_ORPHAN,
+    TOPIC_OWNERS,
     TOPIC_VOLUME,
+    TOPIC_LOST_VOLUME,
     TOPIC_DEFINITION,
     TOPIC_DELETED_AGAIN,
     TOPIC_COUNT,
+};
+
+#define BATCH_KEYS_MAX 128 /* the default of --max-txn-ops */
+#define BATCH_BYTES_MAX ((size_t)1024 * 1024)
+
+/* Changes after revision `from`, up to `until`, may be in neither the backup nor the target's history. */
+struct undo_hole {
+    int64_t from;
+    int64_t until; /* 0: there is no hole */
 };
 
 struct undo {
@@ -41,17 +54,24 @@ struct undo {
     struct cursor current; /* reads the target */
     struct change_feed *feed;
     bool is_feed_over;
+    int64_t backup_end; /* known once the feed has moved on from a backup to the target */
     struct spool plan;
+    /* The offsets of the plan's largest Put. */
+    uint64_t largest_start;
+    uint64_t largest_end;
+    bool has_growth;
     struct buf scratch;
     struct undo_summary summary;
     struct undo_outcome outcome;
     bool is_interrupted;
     bool is_namespace_down; /* The namespace was absent or terminating when the plan was made. */
-    struct buf warnings;    /* an array of const char * */
-    size_t warnings_taken;
+    struct buf remarks;     /* an array of struct undo_remark */
+    size_t remarks_taken;
+    bool has_omission;
     uint64_t topic_counts[TOPIC_COUNT];
     struct key_planner *keys;
     struct namespace_planner *namespace;
+    struct quota_planner *quotas;
     struct applier *applier;
 };
 
@@ -66,11 +86,14 @@ bool undo__peek(struct undo *undo, struct cursor *cursor, const struct kv_row **
 /* Reads the source's history. undo->is_feed_over is set before the step is resumed. */
 void undo__start_feed(struct undo *undo, struct slice key, bool is_prefix,
                       bool (*on_change)(void *undo, const Mvccpb__Event *event));
+/* Once the feed of a backup is over, starts that of the target's history and returns true. */
+bool undo__continue_feed(struct undo *undo, struct slice key, bool is_prefix,
+                         bool (*on_change)(void *undo, const Mvccpb__Event *event));
+/* Call it after the last feed. */
+struct undo_hole undo__hole(const struct undo *undo);
 bool undo__reads_backup(const struct undo *undo);
 /* Returns ": use --backup ...", or "" if the source is a backup. */
-const char *undo__backup_hint(const struct undo *undo);
-/* Warns if the feed has read a backup that lacks the target's latest changes. */
-void undo__warn_if_stale(struct undo *undo);
+const char *undo__backup_hint(struct undo *undo);
 
 /* Stored bytes for a message: shortened, and quoted if necessary. undo__show(bytes).text is valid
  * until the end of the full expression. */
@@ -78,23 +101,28 @@ struct undo_text {
     char text[1024];
 };
 struct undo_text undo__show(struct slice bytes);
-__attribute__((format(printf, 3, 4))) void undo__warn(struct undo *undo, enum undo_topic topic,
-                                                      const char *format, ...);
+__attribute__((format(printf, 3, 4))) void undo__remark(struct undo *undo, enum undo_topic topic,
+                                                        const char *format, ...);
 
 /* Returns the change that gives a key the old row's value; `current` is NULL for an absent key. */
-struct undo_change undo__change(const struct kv_row *old, const struct kv_row *current);
-/* Appends a change to the plan, counts it and warns of a lost lease. Returns false on failure. */
+struct undo_change undo__change(const struct undo *undo, const struct kv_row *old,
+                                const struct kv_row *current);
+/* Returns the bytes that a quota counts for a key. */
+int64_t undo__stored_size(const struct kv_row *row);
+/* Appends a change to the plan, counts it and notes a lost lease. Returns false on failure. */
 bool undo__add(struct undo *undo, const struct undo_change *change);
 void undo__count(struct undo_counts *counts, enum undo_action action);
 /* Convert between a change and an entry of a spool. The entry is valid until the next call. */
 struct spool_entry undo__encode(struct undo *undo, const struct undo_change *change);
 struct undo_change undo__decode(const struct spool_entry *entry);
 
-/* plan_keys.c, plan_namespace.c and apply.c: the first steps, and the ends of their states. */
+/* plan_keys.c, plan_namespace.c, plan_quotas.c and apply.c: the first steps, and the ends of their states. */
 bool undo__plan_keys(struct undo *undo);
 void undo__free_keys(struct undo *undo);
 bool undo__plan_namespace(struct undo *undo);
 void undo__free_namespace(struct undo *undo);
+bool undo__plan_quotas(struct undo *undo);
+void undo__free_quotas(struct undo *undo);
 bool undo__apply(struct undo *undo);
 void undo__free_applier(struct undo *undo);
 /* Returns true while a transaction is in flight. */

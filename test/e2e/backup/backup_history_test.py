@@ -181,7 +181,7 @@ def a_namespace_proxy_among_the_endpoints_is_never_used():
             ctl(server, "del", "cfg/a")
             ctl(server, "put", "cfg/b", "v")
             done = subprocess.run([ETCDCTL, "--endpoints", endpoints, "--command-timeout=50s", "revert", "cfg/", "--prefix", "--rev=4",
-                                   "--backup", backup.folder], capture_output=True, text=True, check=False)
+                                   "--max-deletes=1", "--backup", backup.folder], capture_output=True, text=True, check=False)
             equal(done.returncode, 0, done.stderr)
             equal(keys_of(server), expected)
         for proxy in (plain, hiding):

@@ -111,20 +111,18 @@ def a_write_refuses_a_time_that_the_backup_does_not_cover():
 
 
 @test
-def a_backup_of_another_cluster_overwrites_only_on_request_and_a_stale_one_warns():
+def a_backup_of_another_cluster_changes_keys_only_on_request():
     server, folder = Server().start(), scratch("backup")
     backup_files.add_snapshot(folder, server)
     for words in ("put a old", "put b v1", "del b", "put b v2", "del b", "put a new"):
         ctl(server, *words.split())
     backup_files.add_changes(folder, server, 1, 4)
     revert = ("revert", "a", "--rev=2", "--backup", folder)
-    for flags, wanted in (((), 1), (("--dry-run",), 0)):
-        status, _, said = etcdctl(*revert, *flags, server=server)
-        equal((status, "--other-cluster" in said, ctl(server, "get", "a")[1]), (wanted, True, "a\nnew\n"), said)
-    status, _, said = etcdctl("undelete", "b", "--backup", folder, server=server)
-    equal(status, 0)
-    contains(said, "Warning: the backup is from cluster 4d,")
-    contains(said, "ends at revision 4, and the cluster is at revision 7")
+    for words in (revert, (*revert, "--dry-run"), ("undelete", "b", "--backup", folder)):
+        status, _, said = etcdctl(*words, server=server)
+        equal((status, "--other-cluster" in said, ctl(server, "get", "", "--prefix")[1]), (1, True, "a\nnew\n"), said)
+        contains(said, "the backup is from cluster 4d,")
+    equal(etcdctl("undelete", "b", "--backup", folder, "--other-cluster", server=server)[0], 0)
     equal(etcdctl(*revert, "--other-cluster", server=server), (0, "OK\n", ""))
     equal(ctl(server, "get", "a")[1], "a\nold\n")
     for words in ("user add root:r", "user grant-role root root", "user add reader:r", "role add reader", "user grant-role reader reader",

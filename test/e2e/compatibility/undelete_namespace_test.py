@@ -94,13 +94,14 @@ def recover_namespaces(binary, prefix, *flags):
         cluster.kubectl("delete", "namespace", "shop", "again")
 
         wait_until(lambda: not cluster.get("deployments", "-n", "stuck")["items"], "the deletion to get stuck")
-        contains(undelete("stuck")[2], "still terminating")
+        contains(undelete("stuck", "--accept-partial")[2], "still terminating")
         check_recovery(cluster, "stuck", stuck)
 
         backup.wait_current()
         ctl(etcd, "compaction", str(json.loads(ctl(etcd, "put", "other", "x", "-w", "json")[1])["header"]["revision"]))
+        backup.wait_current()
         contains(undelete("shop", check=False)[2], "--backup")
-        warnings = undelete("shop", "--backup", backup.folder)[2]
+        warnings = undelete("shop", "--backup", backup.folder, "--accept-partial")[2]
         contains(warnings, "PersistentVolume gone. The volume has been deleted")
         check_recovery(cluster, "shop", shop)
         contains(undelete("shop", "--backup", backup.folder)[1], "0 created, 0 updated, 0 deleted")
@@ -111,6 +112,7 @@ def recover_namespaces(binary, prefix, *flags):
         new = inventory(cluster, "again")
         status, _, warnings = undelete("again", "--backup", backup.folder, check=False)
         equal(status, 1, warnings)
+        undelete("again", "--backup", backup.folder, "--accept-partial")
         contains(warnings, f"cluster IP {taken} is now used by the Service {prefix}/services/specs/default/thief")
         found = inventory(cluster, "again")
         equal({name: found.get(name) for name in new}, new)

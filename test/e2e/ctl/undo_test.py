@@ -20,6 +20,7 @@ from ui_session import Ui, b64
 from watchlib import Stream
 
 IS_LONG = os.environ.get("ETCDC_LONG", "0") not in ("", "0")
+PARTIAL = 7
 WATCHERS = "etcd_debugging_mvcc_watcher_total"
 
 
@@ -63,6 +64,12 @@ def refused(server, *args):
     status, _, error = ctl(server, "--command-timeout=50s", *args, check=False)
     equal(status != 0, True, f"{args} must fail")
     return error
+
+
+def outcome(server, *args):
+    """Returns the exit status and the JSON outcome."""
+    status, output, _ = ctl(server, "--command-timeout=50s", *args, "-w", "json", check=False)
+    return status, json.loads(output)
 
 
 # ---- prefixes --------------------------------------------------------------------------------------------------------
@@ -119,7 +126,8 @@ def random_reverts_and_undeletes_agree_with_a_model_within_small_server_limits()
             listed = ctl(server, *words, "--dry-run")[1].splitlines()
             equal(({tuple(line.split()[:2]) for line in listed[:-1]}, revision(server)), (changes, before), words)
             counts = [sum(sign == one for one, _ in changes) for sign in "+~-"]
-            contains(ctl(server, *words)[1], "{} created, {} updated, {} deleted".format(*counts), words)
+            bound = [f"--max-deletes={counts[2]}"] if command == "revert" else []
+            contains(ctl(server, *words, *bound)[1], "{} created, {} updated, {} deleted".format(*counts), words)
             equal(state(server), wanted, words)
             after = rows(server)
             equal({key for key in after if after[key] != untouched.get(key)}, {key for sign, key in changes if sign != "-"})
@@ -135,7 +143,8 @@ def a_conflict_or_an_interrupt_is_reported_exactly_and_a_second_run_finishes():
     put_all(server, old.items())
     delete(server, "app/", True)
     with Faster(server, "value 128", lambda: put(server, "app/200", "theirs")) as way:
-        error = refused(way, "undelete", "app/", "--prefix")
+        status, _, error = ctl(way, "undelete", "app/", "--prefix", check=False)
+    equal(status, PARTIAL, error)
     for part in ("app/200 was modified concurrently", "Applied: 128 created, 0 updated, 0 deleted.", "Not applied: 172 of 300"):
         contains(error, part)
     equal(len(state(server)), 129)
@@ -147,11 +156,11 @@ def a_conflict_or_an_interrupt_is_reported_exactly_and_a_second_run_finishes():
     with Faster(server, "value 001", lambda: started.wait() and process.send_signal(signal.SIGINT)) as way:
         process = subprocess.Popen([ETCDCTL, "--endpoints", way.url, "--command-timeout=50s", "undelete", "app/", "--prefix"],
                                    stderr=subprocess.PIPE, text=True)
-        process.expect_exit(5)
+        process.expect_exit(PARTIAL)
         started.set()
         error = process.communicate(timeout=60)[1]
     done = len(state(server))
-    equal((process.returncode, 0 < done < 300), (5, True), error)
+    equal((process.returncode, 0 < done < 300), (PARTIAL, True), error)
     contains(error, f"Applied: {done} created, 0 updated, 0 deleted.\nNot applied: {300 - done} of 300")
     ctl(server, "undelete", "app/", "--prefix")
     equal(state(server), old | {"app/200": "theirs"})
@@ -159,7 +168,7 @@ def a_conflict_or_an_interrupt_is_reported_exactly_and_a_second_run_finishes():
 
 
 @test
-def values_near_the_request_limit_do_not_block_the_other_keys():
+def values_near_the_request_limit_are_left_out_only_on_request():
     for binary in (ETCD, *if_official("3.7")):
         server = Server(binary=binary, flags=["--max-request-bytes=8192"]).start()
         small = {f"app/{name}": "v" for name in "acz"}
@@ -167,11 +176,13 @@ def values_near_the_request_limit_do_not_block_the_other_keys():
         put(server, "app/b", "x" * 8160)
         put(server, "app/d", "x" * 8155)
         delete_at = delete(server, "app/", True)
-        for applied in (3, 0):
-            error = refused(server, "undelete", "app/", "--prefix")
-            for part in ("cannot write app/b", "cannot write app/d", f"Applied: {applied} created", "Not applied: 2 of"):
-                contains(error, part)
-            equal(("Run the command" in error, state(server)), (False, small), error)
+        status, result = outcome(server, "undelete", "app/", "--prefix")
+        equal((status, state(server)), (1, {}), result)
+        contains(result["accept"], "--accept-partial")
+        _, output, warnings = ctl(server, "undelete", "app/", "--prefix", "--accept-partial")
+        equal((output, state(server)), ("3 created, 0 updated, 0 deleted, 0 unchanged, 2 skipped\n", small))
+        for part in ("cannot write app/b", "cannot write app/d"):
+            contains(warnings, part)
         contains(refused(server, "revert", "app/b", f"--rev={delete_at - 1}"), "--max-request-bytes")
         server.stop()
 
@@ -225,7 +236,7 @@ def a_lost_lease_is_announced_and_a_kept_one_is_not():
     equal(ctl(server, "revert", "app/", "--prefix", f"--rev={first}")[2], "")
     equal(rows(server)["app/leader"]["lease"], lease)
     call(server, "lease/revoke", ID=lease)
-    warning = "Warning: app/leader had a lease and is restored without it, so it will not expire.\n"
+    warning = "Note: app/leader had a lease and is restored without it, so it will not expire.\n"
     equal(ctl(server, "undelete", "app/", "--prefix", "--dry-run", "--include-leased")[2], warning)
     equal(ctl(server, "undelete", "app/leader"), (0, "OK\n", warning))
     permanent, lease = revision(server), call(server, "lease/grant", TTL="600")["ID"]
@@ -261,14 +272,75 @@ def a_key_whose_lease_has_changed_is_left_alone():
         equal([ui.ask("/ui/undo/preview", request | {"include_leased": flag})[1]["counts"]["skipped"] for flag in (False, True)],
               [len(differing), 0])
     contains(ctl(server, "undelete", "app/", "--prefix", good)[1], "1 created, 0 updated, 0 deleted, 9 unchanged, 2 skipped")
-    _, out, warnings = ctl(server, "revert", "app/", "--prefix", good)
+    _, out, warnings = ctl(server, "revert", "app/", "--prefix", good, "--max-deletes=1")
     contains(out, f"{len(differing)} skipped")
     for key in differing:
         contains(warnings, f"{key} is skipped")
     equal(owned(), {key: before[key] for key in differing if key in before} | {"app/none-absent": ("old", "0")}
           | {f"app/{name}-{name}": ("old", lease) for name, lease in leases.items()})
-    ctl(server, "revert", "app/", "--prefix", good, "--include-leased")
+    ctl(server, "revert", "app/", "--prefix", good, "--include-leased", "--max-deletes=2")
     equal(state(server), {f"app/{then}-{now}": "old" for then, now in pairs if then != "absent"})
+    server.stop()
+
+
+@test
+def a_revert_deletes_only_within_a_bound_and_reports_json():
+    server = Server().start()
+    words = ("revert", "app/", "--prefix", f"--rev={put(server, 'app/a', 'old')}")
+    before = {"app/a": "new", "app/b": "new", "app/c": "new"}
+    put_all(server, before.items())
+    for bound in ((), ("--max-deletes=1",)):
+        status, result = outcome(server, *words, *bound)
+        equal((status, result["outcome"], result["deleted"], state(server)), (1, "failed", 0, before), result)
+        contains(result["accept"], "--max-deletes=2")
+    counts = {"outcome": "complete", "revision": 2, "created": 0, "updated": 1, "deleted": 2, "unchanged": 0, "skipped": 0}
+    changes = [{"action": "update", "key": "app/a", "revision": 2}, *({"action": "delete", "key": key} for key in ("app/b", "app/c"))]
+    equal(outcome(server, *words, "--dry-run"), (0, counts | {"dry_run": True, "changes": changes}))
+    equal(outcome(server, *words, "--max-deletes=2"), (0, counts | {"dry_run": False}))
+    equal(state(server), {"app/a": "old"})
+    server.stop()
+
+
+@test
+def a_revert_under_a_quota_succeeds_if_the_result_fits_and_changes_nothing_otherwise():
+    server = Server().start()
+    old = {f"q/a/{i:03}": "v" * 100 for i in range(200)} | {"q/z": "small"}
+    put_all(server, old.items())
+    words = ("revert", "q/", "--prefix", f"--rev={revision(server)}", "--max-deletes=200")
+    delete(server, "q/", True)
+    new = {f"q/b/{i:03}": "v" for i in range(200)} | {"q/z": "large" * 3000}
+    put_all(server, new.items())
+    for bounds, needed in ((("--max-keys=200",), "max-keys=201"), (("--max-keys=201", "--max-bytes=22000"), "max-bytes=")):
+        ctl(server, "quota", "set", "q/", *bounds)
+        status, result = outcome(server, *words)
+        equal((status, state(server, "q/")), (1, new), result)
+        contains(result["error"], f"the result needs {needed}")
+    ctl(server, "quota", "set", "q/", "--max-keys=201", "--max-bytes=" + result["error"].split("=")[1].split(",")[0])
+    ctl(server, *words)
+    equal(state(server, "q/"), old)
+    server.stop()
+
+
+@test
+def after_a_compaction_a_prefix_needs_a_revision_or_acceptance():
+    server = Server().start()
+    put_all(server, [(f"app/{name}", "v") for name in "abc"])
+    delete(server, "app/a")
+    ctl(server, "compaction", str(put(server, "other", "x")))
+    last = delete(server, "app/", True)
+    status, result = outcome(server, "undelete", "app/", "--prefix")
+    equal((status, state(server, "app/")), (1, {}), result)
+    contains(result["omissions"][0], f"--rev={last - 1} undoes the last deletion")
+    contains(result["accept"], "--accept-partial")
+    equal(outcome(server, "undelete", "app/", "--prefix", "--dry-run")[0], PARTIAL)
+    with Ui(server.url, "--write") as ui:
+        request = {"operation": "undelete", "key": b64("app/"), "prefix": True}
+        equal(["plan" in ui.ask("/ui/undo/preview", request | {"accept_partial": flag})[1] for flag in (False, True)], [False, True])
+    for words, wanted, keys in ((("app/", "--prefix", f"--rev={last - 1}"), "complete", "bc"), (("app/b",), "complete", "b"),
+                                (("app/", "--prefix", "--accept-partial"), "partial", "bc")):
+        status, result = outcome(server, "undelete", *words)
+        equal((status, result["outcome"], list(state(server, "app/"))), (0, wanted, [f"app/{name}" for name in keys]))
+        delete(server, "app/", True)
     server.stop()
 
 
@@ -314,11 +386,45 @@ def after_a_compaction_every_command_points_to_the_backup_and_reads_it():
         equal([member["clientURLs"] for member in ui.ask("/v3/cluster/member/list", {})[1]["members"]], [ui.ask("/ui/info")[1]["endpoints"]],
               "the temporary member advertises no other server's address")
         equal([kv["value"] for kv in ui.ask("/v3/kv/range", span(""))[1]["kvs"]], [b64("1"), b64("22")])
-    contains(ctl(server, "undelete", "app/", "--prefix", "--backup", folder)[2], "and 1 of these keys were deleted later")
+    contains(ctl(server, "undelete", "app/", "--prefix", "--backup", folder, "--accept-partial")[2], "may be missing or outdated")
     equal(state(server, "app/"), {"app/a": "changed", "app/b": "22"})
-    ctl(server, "revert", "", "--prefix", f"--rev={then}", "--backup", folder)
+    ctl(server, "revert", "", "--prefix", f"--rev={then}", "--backup", folder, "--max-deletes=1")
     equal(state(server), {"app/a": "1", "app/b": "22"})
     server.stop()
+
+
+@test
+def the_clusters_history_completes_a_backup_and_an_uncertain_value_is_refused():
+    for has_gap in (False, True):
+        server, folder = Server().start(), scratch("backup")
+        backup_files.add_snapshot(folder, server)
+        put(server, "app/leased", "v", lease=call(server, "lease/grant", TTL="600")["ID"])
+        put_all(server, [(f"app/{name}", "old") for name in "abc"])
+        recorded = delete(server, "app/", True)
+        ctl(server, "put", "app/a", "outdated")
+        backup_files.add_changes(folder, server, 1, recorded + 1, cluster=backup_files.cluster_of(server))
+        ctl(server, "compaction", "--physical", str(recorded + 1))
+        put_all(server, [("app/a", "last"), ("app/d", "last")])
+        delete(server, "app/", True)
+        if has_gap:
+            backup_files.add_snapshot(folder, server)
+        status, result = outcome(server, "undelete", "app/", "--prefix", "--backup", folder)
+        equal((status, result["outcome"], result["skipped"]), (0, "complete", 1), result)
+        equal(state(server), {"app/a": "last", "app/b": "old", "app/c": "old", "app/d": "last"})
+
+        put(server, "app/b", "unrecorded")
+        delete(server, "app/b")
+        ctl(server, "compaction", "--physical", str(put(server, "app/c", "last")))
+        if has_gap:
+            backup_files.add_snapshot(folder, server)
+        delete(server, "app/c")
+        for words in (("app/b",), ("app/", "--prefix")):
+            status, result = outcome(server, "undelete", *words, "--backup", folder)
+            equal((status, list(state(server))), (1, ["app/a", "app/d"]), result)
+            contains(result["omissions"][-1], "outdated")
+        ctl(server, "undelete", "app/c", "--backup", folder)
+        equal(state(server, "app/c"), {"app/c": "last"})
+        server.stop()
 
 
 @test
@@ -465,7 +571,7 @@ def a_terminating_namespace_comes_back_with_owners_first_and_nothing_else():
     put(server, claim, resource("PersistentVolumeClaim", "claim", deleting=True))
     # The namespace controller deletes one more object after the plan was made.
     with Faster(server, "volumeName", lambda: "/k/namespaces/shop" in state(server) or delete(server, intact)) as way:
-        _, output, warnings = ctl(way, *UNDELETE_SHOP)
+        _, output, warnings = ctl(way, *UNDELETE_SHOP, "--accept-partial")
     equal(output, "Namespace shop as of revision 2: 7 created, 1 updated, 1 deleted, 1 unchanged\n")
     equal(state(server), SHOP)
     written = {key: int(kv["mod_revision"]) for key, kv in rows(server).items()}
@@ -483,12 +589,14 @@ def the_plan_of_a_recreated_namespace_keeps_new_objects_and_reports_what_is_lost
     put_all(server, [("/k/namespaces/shop", resource("Namespace", "new")), ("/k/deployments/shop/parent", resource("Deployment", "new a")),
                      ("/k/services/specs/other/db", resource("Service", "db", clusterIPs=["10.0.0.7"]))])
     status, output, warnings = ctl(server, *UNDELETE_SHOP, "--dry-run", "--command-timeout=50s", check=False)
-    equal((status, output), (1, "+ /k/persistentvolumeclaims/shop/data  (revision 2)\n+ /k/secrets/shop/s  (revision 2)\n"
+    equal((status, output), (PARTIAL, "+ /k/persistentvolumeclaims/shop/data  (revision 2)\n+ /k/secrets/shop/s  (revision 2)\n"
                                 "Namespace shop as of revision 2: 2 created, 0 updated, 0 deleted, 0 unchanged, 6 skipped "
                                 "(dry run: nothing is written)\n"), warnings)
     for part in ("parent is not restored, because a new object", "grandchild is skipped", "cluster IP 10.0.0.7 is now used by the Service /k/services/specs/other/db",
                  "pv-1. The volume has been deleted"):
         contains(warnings, part)
+    before = revision(server)
+    equal((outcome(server, *UNDELETE_SHOP)[0], revision(server)), (1, before))
     put(server, "/k/namespaces/opaque", "k8s:enc:aescbc:v1:key1:ciphertext")
     ctl(server, "compaction", str(revision(server)))
     delete(server, "/k/namespaces/opaque")
@@ -498,17 +606,40 @@ def the_plan_of_a_recreated_namespace_keeps_new_objects_and_reports_what_is_lost
 
 
 @test
-def a_namespace_from_a_stale_backup_or_one_with_a_gap_is_announced():
+def an_object_with_several_owners_needs_acceptance_and_one_with_a_lease_is_skipped():
+    server = Server().start()
+    shared = json.loads(resource("Secret", "s"))
+    shared["metadata"]["ownerReferences"] = [{"uid": "a"}, {"uid": "b"}]
+    put_all(server, [("/k/namespaces/shop", resource("Namespace", "ns")), ("/k/secrets/shop/shared", json.dumps(shared)),
+                     *((f"/k/configmaps/shop/{uid}", resource("ConfigMap", uid)) for uid in "ab")])
+    put(server, "/k/locks/shop/l", resource("Lock", "l"), lease=call(server, "lease/grant", TTL="600")["ID"])
+    delete(server, "/k/", True)
+    status, result = outcome(server, *UNDELETE_SHOP)
+    equal((status, len(result["omissions"]), state(server)), (1, 1, {}), result)
+    contains(result["omissions"][0], "restart kube-controller-manager")
+    for flags, counts in (((), (4, 1)), (("--include-leased",), (5, 0))):
+        status, result = outcome(server, *UNDELETE_SHOP, "--accept-partial", "--dry-run", *flags)
+        equal((status, result["created"], result["skipped"]), (0, *counts))
+    server.stop()
+
+
+@test
+def a_namespace_from_a_stale_backup_is_restored_only_if_its_last_state_is_known():
     server, folder = Server().start(), scratch("backup")
     backup_files.add_snapshot(folder, server)
-    delete_shop(server)
+    put(server, "/k/namespaces/shop", resource("Namespace", "first"))
+    recorded = delete(server, "/k/namespaces/shop")
+    backup_files.add_changes(folder, server, 1, recorded, cluster=backup_files.cluster_of(server))
     alive = put(server, "/k/namespaces/shop", resource("Namespace", "second"))
-    backup_files.add_changes(folder, server, 1, alive - 1)
     delete(server, "/k/namespaces/shop")
     words = (*UNDELETE_SHOP, "--backup", folder, "--dry-run")
-    contains(ctl(server, *words)[2], f"ends at revision {alive - 1}, and the cluster is at revision {alive + 1}")
-    backup_files.add_changes(folder, server, alive - 1, alive)
+    status, result = outcome(server, *words)
+    equal((status, result["outcome"], result["revision"]), (0, "complete", alive))
+    backup_files.add_changes(folder, server, recorded, alive, cluster=backup_files.cluster_of(server))
     ctl(server, "compaction", "--physical", str(put(server, "other", "x")))
+    status, result = outcome(server, *words)
+    equal((status, result["revision"]), (PARTIAL, alive))
+    contains(result["omissions"][0], f"may have changed after revision {alive}")
     backup_files.add_snapshot(folder, server)
     contains(refused(server, *words), f"--rev={alive} selects")
     server.stop()
@@ -532,10 +663,10 @@ def the_web_ui_applies_only_what_it_has_previewed():
     with Ui(server.url, "--write") as ui:
         for change, part in (({"prefx": True}, "unknown"), ({"revision": "x"}, "positive"), ({"revision": None}, "positive"),
                              ({"key": "%"}, "base64"), ({"namespace": "a"}, "namespace"), ({"operation": "x"}, "operation"),
-                             ({"time_ms": 5}, "mutually exclusive"), ({"revision": None, "time_ms": 5}, "--backup")):
+                             ({"time_ms": 5}, "mutually exclusive"), ({"revision": None, "time_ms": 5}, "continuous backup")):
             contains(ui.ask("/ui/undo/preview", revert | change)[1]["message"], part, change)
         now = ui.ask("/ui/undo/preview", revert | {"revision": None, "time_ms": int(time.time() * 1000)})
-        equal(now[0] == 200 or "--backup" in now[1]["message"], True, now)
+        equal(now[0] == 200 or "continuous backup" in now[1]["message"], True, now)
         stale = ui.ask("/ui/undo/preview", revert)[1]
         equal([(one["action"], one["key"]) for one in stale["changes"]], [("update", b64("app/a")), ("delete", b64("app/b"))])
         put(server, "app/b", "newer")
@@ -544,7 +675,7 @@ def the_web_ui_applies_only_what_it_has_previewed():
         plan = {"plan": ui.ask("/ui/undo/preview", revert)[1]["plan"]}
         ctl(server, "compaction", str(put(server, "app/c", "after the preview")))
         equal(ui.ask("/ui/undo/apply", plan)[1], {"complete": True, "applied": {"create": 0, "update": 1, "delete": 1}, "unknown": 0,
-                                                  "not_applied": 0, "warnings": []})
+                                                  "not_applied": 0, "remarks": []})
         equal((ui.ask("/ui/undo/apply", plan)[0], state(server)), (404, {"app/a": "old", "app/c": "after the preview"}))
         put_all(server, [(f"many/{i}", "") for i in range(1003)])
         delete(server, "many/", True)

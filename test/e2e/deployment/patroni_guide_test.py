@@ -126,7 +126,7 @@ def a_revert_leaves_the_leader_key_alone_unless_it_includes_leased_keys():
         site.fail_over()
         wait_until(lambda: site.get("history"), "the timeline history")
         site.two.kill()  # It would write the keys again before the test reads them.
-        done = site.attempt(f"etcdctl revert {PREFIX} --prefix --rev {before}")
+        done = site.attempt(f"etcdctl revert {PREFIX} --prefix --rev {before} --max-deletes=10")
         equal(done.returncode, 0, done.stderr)
         contains(done.stderr, f"{PREFIX}leader")
         equal((site.get("leader"), site.get("history")), ("two", ""))

@@ -331,7 +331,7 @@ def undo_and_del_change_rules_only_if_they_name_them():
         equal([line.split()[0] for line in deleted[2].splitlines()], ["Note:"])
         contains(ctl(server, *undo, "", "--prefix")[2], RULES)
         equal(ctl(server, "get", "", "--prefix", "--keys-only")[1].split(), ["A", RULES + "user/live", "z"])
-    ctl(server, "revert", RULES, "--prefix", f"--rev={revision}")
+    ctl(server, "revert", RULES, "--prefix", f"--rev={revision}", "--max-deletes=1")
     equal([rule["name"] for rule in listed(server, "limit")], ["lifted"])
 
 

@@ -146,7 +146,8 @@ def check_tools(site):
     tool("history", "marker", at=entry, is_right=lambda output: str(site.marker) in output,
          repeats_on="has been compacted|compacted while it was read")
     site.ctl("del", "data/01", "--prefix")
-    tool("undelete", "data/01", "--prefix", repeats_on="compacted while it was read")
+    # Earlier deletions may be compacted. The export shows whether all keys are back.
+    tool("undelete", "data/01", "--prefix", "--accept-partial", repeats_on="compacted while it was read")
     tool("export", "data/", at=entry, is_right=lambda output: exported(output) == static_data())
     tool("grep", "-l", "value 123", "data/", is_right=lambda output: output == "data/123\n")
     tool("du", is_right=lambda output: re.search(r"^(?=.*data/).*\b400\b", output, re.M))

@@ -157,12 +157,43 @@ def a_prefix_is_undeleted_and_reverted_after_a_preview():
     browser.click("dialog summary", "update")
     browser.shows("two", "dialog .added")
     put(server, "undo/plain", "worse")
-    browser.click("dialog button", "Revert")
+    browser.click("dialog button", "Revert and delete 1 key")
     browser.find("dialog .error")
     browser.click("dialog button", "Preview")
     browser.click("dialog button", "Revert")
     browser.shows("1 updated", "dialog")
     equal([value_of(server, f"undo/{name}") for name in ("leased", "plain", "extra")], [b"one", b"two", None])
+
+
+@test
+def undoing_the_deletion_of_a_folder_restores_only_what_it_has_deleted():
+    browser, server = shared()[1], Server().start()
+    page = Page(server.url, "--write")
+    for name in ("earlier", "one", "two"):
+        put(server, f"regret/{name}", "v")
+    call(server, "kv/deleterange", key=encoded("regret/earlier"))
+    browser.open(page, "#/folder/regret%2F")
+    browser.click(".panel button", "Delete folder")
+    browser.click("dialog button", "Delete")
+    browser.shows("Deleted 2 keys")
+    browser.click(".panel button", "Undelete")
+    browser.shows("2 to create", "dialog")
+    browser.click("dialog button", "Undelete")
+    browser.shows("2 created", "dialog")
+    equal([value_of(server, f"regret/{name}") for name in ("earlier", "one", "two")], [None, b"v", b"v"])
+
+    call(server, "kv/compaction", revision=str(put(server, "regret/two", "w")))
+    call(server, "kv/deleterange", key=encoded("regret/one"))
+    browser.find('dialog [name="moment"]').clear()
+    browser.click("dialog button", "Preview")
+    browser.shows("is compacted", "dialog .error")
+    equal(("--" in browser.text("dialog"), "Undelete" in browser.text("dialog .actions")), (False, False), browser.text("dialog"))
+    browser.find('dialog [name="partial"]').click()
+    browser.click("dialog button", "Preview")
+    browser.click("dialog button", "Undelete")
+    browser.shows("1 created", "dialog")
+    page.stop()
+    server.stop()
 
 
 @test

@@ -10,8 +10,9 @@ import { firstRevision, get } from './store.js';
 /** @typedef {import('./bytes.js').Bytes} Bytes */
 /** @typedef {{create: number, update: number, delete: number}} Counts */
 /** @typedef {{action: keyof Counts, key: string, from_revision: string, current_revision: string, loses_lease: boolean}} Planned */
-/** @typedef {{plan?: string, revision: string, counts: Counts & {unchanged: number, skipped: number}, changes: Planned[], more: number, warnings: string[]}} Preview */
-/** @typedef {{complete: boolean, applied: Counts, unknown: number, not_applied: number, too_large?: number, error?: string, warnings: string[]}} Applied */
+/** @typedef {{omission: boolean, text: string}} Remark */
+/** @typedef {{plan?: string, refused: boolean, before_last_deletion: string, revision: string, counts: Counts & {unchanged: number, skipped: number}, changes: Planned[], more: number, remarks: Remark[]}} Preview */
+/** @typedef {{complete: boolean, applied: Counts, unknown: number, not_applied: number, too_large?: number, error?: string, remarks: Remark[]}} Applied */
 /** @typedef {{operation: 'undelete' | 'revert', scope: 'key' | 'prefix' | 'namespace', key: Bytes, revision?: number}} UndoTarget */
 
 const UNIT_MS = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
@@ -58,9 +59,14 @@ function changeRow(change, isOpen) {
   return row;
 }
 
-/** @param {string[]} warnings @returns {HTMLElement[]} */
-function warningNodes(warnings) {
-  return warnings.map((warning) => h('p', { class: 'notice' }, withDocs(warning)));
+/** @param {Remark[]} remarks @returns {HTMLElement[]} */
+function remarkNodes(remarks) {
+  return remarks.map(({ omission, text }) => (omission ? errorBox(text) : h('p', { class: 'notice' }, withDocs(text))));
+}
+
+/** @param {string} operation @param {number} deletes @returns {string} the label of the button that confirms a plan */
+function applyLabel(operation, deletes) {
+  return operation === 'undelete' ? 'Undelete' : deletes > 0 ? `Revert and delete ${counted(deletes, 'key')}` : 'Revert';
 }
 
 /** @param {HTMLSelectElement} select @param {Record<string, string>} options labels by value @param {string} chosen */
@@ -81,12 +87,13 @@ export class UndoDialog {
     this.name = h('input', { type: 'text', name: 'name', autocomplete: 'off', spellcheck: 'false', value: keyText(target.key) });
     this.moment = h('input', { type: 'text', name: 'moment', autocomplete: 'off', value: target.revision || '', placeholder: '42, 10m or 2026-01-31 14:05' });
     this.etcdPrefix = h('input', { type: 'text', name: 'etcd-prefix', autocomplete: 'off', spellcheck: 'false', value: '/registry' });
-    this.etcdPrefixField = labelled('--etcd-prefix of the API server', this.etcdPrefix);
+    this.etcdPrefixField = labelled('etcd prefix of the API server', this.etcdPrefix);
     this.leased = h('input', { type: 'checkbox' });
+    this.partial = h('input', { type: 'checkbox', name: 'partial' });
     this.fields = h('fieldset', { class: 'fields', input: () => this.discard() },
       labelled('Operation', this.operation), labelled('Scope', this.scope), labelled('Name', this.name),
       labelled('Revision, time or age', this.moment), this.etcdPrefixField,
-      h('label', {}, this.leased, ' Also keys whose lease has changed (--include-leased)'));
+      h('label', {}, this.leased, ' Also keys whose lease has changed'), h('label', {}, this.partial, ' Accept a partial result'));
     this.result = h('div', { 'aria-live': 'polite' });
     this.actions = h('div', { class: 'actions' });
     this.dialog = openDialog(h('form', {
@@ -99,7 +106,7 @@ export class UndoDialog {
     this.dialog.addEventListener('close', () => this.control.abort());
     this.discard();
     if (target.key !== '' && (target.operation === 'undelete' || target.revision)) {
-      void this.preview();
+      void this.preview(true);
     }
   }
 
@@ -121,25 +128,37 @@ export class UndoDialog {
   request() {
     const scope = this.scope.value;
     const target = scope === 'namespace' ? { namespace: this.name.value.trim(), etcd_prefix: this.etcdPrefix.value }
-      : { key: toBase64(requireKey(this.name.value)), prefix: scope === 'prefix', include_leased: this.leased.checked };
-    return { operation: this.operation.value, ...target, ...parseMoment(this.moment.value.trim()) };
+      : { key: toBase64(requireKey(this.name.value)), prefix: scope === 'prefix' };
+    return {
+      operation: this.operation.value, ...target, ...parseMoment(this.moment.value.trim()),
+      include_leased: this.leased.checked, accept_partial: this.partial.checked,
+    };
   }
 
-  async preview() {
+  /** @param {boolean} isFirst The user has not chosen a state yet, and most likely regrets only the last deletion. */
+  async preview(isFirst = false) {
     this.discard();
     const { signal } = this.control;
     replace(this.result, h('p', { class: 'quiet' }, 'Reading the history …'));
     try {
       /** @type {Preview} */
-      const { plan, revision, counts, changes, more, warnings } = await post('/ui/undo/preview', this.request(), signal);
+      let preview = await post('/ui/undo/preview', this.request(), signal);
+      const isNarrowed = isFirst && Number(preview.before_last_deletion) > 0;
+      if (isNarrowed) {
+        this.moment.value = preview.before_last_deletion;
+        preview = await post('/ui/undo/preview', this.request(), signal);
+      }
+      const { plan, refused, revision, counts, changes, more, remarks } = preview;
       replace(this.result,
-        h('p', {}, h('strong', {}, plan ? `${count(counts.create)} to create, ${count(counts.update)} to update, ${count(counts.delete)} to delete` : 'Nothing to write'),
+        h('p', {}, h('strong', {}, changes.length > 0 ? `${count(counts.create)} to create, ${count(counts.update)} to update, ${count(counts.delete)} to delete` : 'Nothing to write'),
           `; ${count(counts.unchanged)} unchanged`, counts.skipped > 0 && `, ${count(counts.skipped)} skipped`,
           Number(revision) > 0 ? `. State of revision ${revision}.` : '.'),
-        warningNodes(warnings),
+        isNarrowed && h('p', { class: 'quiet' }, 'This undoes the last deletion. To restore earlier ones too, enter another revision or none.'),
+        remarkNodes(remarks),
+        refused && changes.length > 0 && h('p', {}, 'To write these changes anyway, select "Accept a partial result" and preview again.'),
         h('div', { class: 'planned' }, changes.map((change) => changeRow(change, changes.length === 1)),
           more > 0 && h('p', { class: 'quiet' }, `${counted(more, 'more change')} not listed`)));
-      this.offer(plan ? button(this.operation.value === 'revert' ? 'Revert' : 'Undelete', () => this.apply(plan), 'danger') : null);
+      this.offer(plan ? button(applyLabel(this.operation.value, counts.delete), () => this.apply(plan), 'danger') : null);
     } catch (error) {
       if (!signal.aborted) {
         replace(this.result, errorBox(error));
@@ -161,9 +180,9 @@ export class UndoDialog {
         !result.complete && errorBox(`The change is incomplete: ${result.error}`),
         h('p', {}, `${count(applied.create)} created, ${count(applied.update)} updated, ${count(applied.delete)} deleted`,
           result.complete ? '.' : `; ${count(result.not_applied)} not applied, ${count(result.unknown)} with an unknown outcome.`,
-          !result.complete && (!result.too_large || result.not_applied + result.unknown > result.too_large) && ' Preview again to finish.'),
-        warningNodes(result.warnings));
-      if (result.complete && isSingleKey && result.warnings.length === 0) {
+          !result.complete && (result.too_large ? ' To write the other keys, select "Accept a partial result".' : ' Preview again to finish.')),
+        remarkNodes(result.remarks));
+      if (result.complete && isSingleKey && result.remarks.length === 0) {
         this.dialog.close();
       }
     } catch (error) {

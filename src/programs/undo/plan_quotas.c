@@ -1,0 +1,162 @@
+/* The last step of planning refuses a result that exceeds a prefix quota, which would otherwise stop the writes halfway.
+ *
+ * Only etcd.c has quotas, and it shows them only to the role root. If they cannot be read, the plan stands, and the
+ * server rejects the first transaction that does not fit. */
+#include "programs/undo/undo_priv.h"
+
+#include "state/rule.h"
+
+#include "etcdc.pb-c.h"
+
+#include <inttypes.h>
+
+struct usage {
+    struct slice key; /* of the rule */
+    int64_t bytes;
+    int64_t keys;
+};
+
+struct quota_planner {
+    struct client_rpc *rpc;
+    struct usage *usages;
+    size_t count;
+    size_t next;
+};
+
+struct tally {
+    struct slice prefix;
+    int64_t bytes;
+    int64_t keys;
+    bool adds_bytes; /* Some change does, whatever the sum is. */
+    bool adds_keys;
+};
+
+static bool count_change(void *ctx, const struct undo_change *change)
+{
+    struct tally *tally = ctx;
+    if (slice_starts(change->key, tally->prefix) && !rule_is_key(change->key)) {
+        tally->bytes += change->growth;
+        tally->keys += (change->action == UNDO_CREATE) - (change->action == UNDO_DELETE);
+        tally->adds_bytes = tally->adds_bytes || change->growth > 0;
+        tally->adds_keys = tally->adds_keys || change->action == UNDO_CREATE;
+    }
+    return true;
+}
+
+/* A prefix that is above its quota already still admits a transaction without net growth. */
+static bool check_bound(struct undo *undo, const struct rule *rule, enum rule_bound bound,
+                        int64_t used, int64_t growth)
+{
+    bool is_atomic = undo->request.operation != UNDO_NAMESPACE &&
+                     undo->plan.count <= BATCH_KEYS_MAX &&
+                     spool_end(&undo->plan) <= BATCH_BYTES_MAX;
+    int64_t needed = used + growth;
+    if (!rule_has(rule, bound) || needed <= 0 || (uint64_t)needed <= rule->max[bound] ||
+        (is_atomic && growth <= 0)) {
+        return true;
+    }
+    return undo__fail(undo,
+                      "the result needs %s=%" PRId64 ", but the quota of %s is %" PRIu64
+                      "; nothing was changed. Raise it with `etcdctl quota set`",
+                      rule_bound_flag(bound), needed, undo__show(rule->subject).text,
+                      rule->max[bound]);
+}
+
+static bool check_quota(struct undo *undo, const struct rule *rule, const struct usage *usage)
+{
+    struct tally tally = {.prefix = rule->subject};
+    struct errbuf why;
+    enum err err = undo_visit(undo, count_change, &tally, &why);
+    if (err != ERR_OK) {
+        return undo__fail_spool(undo, err, &why);
+    }
+    return (!tally.adds_keys || check_bound(undo, rule, RULE_MAX_KEYS, usage->keys, tally.keys)) &&
+           (!tally.adds_bytes ||
+            check_bound(undo, rule, RULE_MAX_BYTES, usage->bytes, tally.bytes));
+}
+
+static bool quota_step(struct undo *undo);
+
+static bool next_quota(struct undo *undo)
+{
+    const struct quota_planner *planner = undo->quotas;
+    if (planner->rpc != NULL) {
+        return false;
+    }
+    if (planner->next == planner->count) {
+        return undo__finish(undo);
+    }
+    cursor_open(&undo->current, &undo->options.target,
+                &(struct cursor_range){.key = planner->usages[planner->next].key});
+    undo->step = quota_step;
+    return true;
+}
+
+static bool quota_step(struct undo *undo)
+{
+    const struct kv_row *row = NULL;
+    struct rule rule;
+    struct errbuf why;
+    if (cursor_peek(&undo->current, &row) == CURSOR_WAIT) {
+        return false;
+    }
+    const struct usage *usage = &undo->quotas->usages[undo->quotas->next++];
+    undo->step = next_quota;
+    return row == NULL || rule_parse(row->key, row->value, row->lease, &rule, &why) != ERR_OK ||
+           rule.is_report_only || check_quota(undo, &rule, usage);
+}
+
+static bool may_apply(const struct undo_request *request, struct slice rule_key)
+{
+    const struct slice quotas = SLICE(RULE_PREFIX "quota/");
+    struct slice keys = request->operation == UNDO_NAMESPACE ? request->etcd_prefix : request->key;
+    if (!slice_starts(rule_key, quotas)) {
+        return false;
+    }
+    struct slice prefix = slice_skip(rule_key, quotas.len);
+    return slice_starts(keys, prefix) || slice_starts(prefix, keys);
+}
+
+static void quotas_on_rules(void *ctx, const struct client_result *result, void *reply)
+{
+    struct undo *undo = ctx;
+    struct quota_planner *planner = undo->quotas;
+    const Etcdcpb__RulesResponse *list = reply;
+    size_t count = list == NULL ? 0 : list->n_rules;
+    UNUSED(result);
+    planner->rpc = NULL;
+    planner->usages = arena_alloc(&undo->arena, count * sizeof(*planner->usages));
+    for (size_t i = 0; i < count; i++) {
+        struct slice key = pb_bytes(list->rules[i]->key);
+        if (may_apply(&undo->request, key)) {
+            planner->usages[planner->count++] =
+                (struct usage){.key = slice_of(arena_dup(&undo->arena, key.data, key.len), key.len),
+                               .bytes = (int64_t)list->rules[i]->used_bytes,
+                               .keys = (int64_t)list->rules[i]->used_keys};
+        }
+    }
+    undo__resume(undo);
+}
+
+bool undo__plan_quotas(struct undo *undo)
+{
+    const struct undo_store *target = &undo->options.target;
+    Etcdcpb__RulesRequest request = ETCDCPB__RULES_REQUEST__INIT;
+    if (!undo->has_growth || undo->plan.count == 1) {
+        return undo__finish(undo);
+    }
+    undo->quotas = NEW(struct quota_planner);
+    undo->quotas->rpc = client_rpc_start(target->client, METHOD_RULES, &request,
+                                         undo_store_deadline(target), quotas_on_rules, undo);
+    undo->step = next_quota;
+    return false;
+}
+
+void undo__free_quotas(struct undo *undo)
+{
+    if (undo->quotas != NULL) {
+        client_rpc_abort(&undo->quotas->rpc);
+        mem_free(undo->quotas);
+        undo->quotas = NULL;
+    }
+}
