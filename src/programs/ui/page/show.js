@@ -119,7 +119,8 @@ export function hasUnseen(text) {
 
 export const BAD_ESCAPE = 'A backslash starts an escape sequence, as in \\n, \\xff or \\\\.';
 
-const ESCAPE = /\\(?:x([0-9a-f]{2})|u\{([0-9a-f]{1,6})\}|([nrt\\]))|([^\\]+)|(\\)/giu;
+/** Only the digits may be uppercase: `CORP\Robert` is a mistake, not a carriage return. */
+const ESCAPE = /\\(?:x([0-9a-fA-F]{2})|u\{([0-9a-fA-F]{1,6})\}|([nrt\\]))|([^\\]+)|(\\)/gu;
 const LONG = new Map([['n', '\n'], ['r', '\r'], ['t', '\t'], ['\\', '\\']]);
 
 /**
@@ -129,11 +130,13 @@ const LONG = new Map([['n', '\n'], ['r', '\r'], ['t', '\t'], ['\\', '\\']]);
 export function parseTyped(typed) {
   let bytes = '';
   for (const [, byte, code, short, text, stray] of typed.matchAll(ESCAPE)) {
-    if (stray || (code && parseInt(code, 16) > 0x10ffff)) {
+    const point = code ? parseInt(code, 16) : 0;
+    // A surrogate has no UTF-8, and would be encoded as U+FFFD.
+    if (stray || point > 0x10ffff || (point >= 0xd800 && point <= 0xdfff)) {
       return null;
     }
     bytes += byte ? String.fromCharCode(parseInt(byte, 16))
-      : code ? fromText(String.fromCodePoint(parseInt(code, 16)))
+      : code ? fromText(String.fromCodePoint(point))
         : fromText(short ? LONG.get(short) ?? '' : text);
   }
   return bytes;
