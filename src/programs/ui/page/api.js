@@ -22,6 +22,7 @@ import { SESSION_HEADERS, sessionSecret, storedSecret } from './session.js';
 
 /** gRPC status codes. */
 export const PERMISSION_DENIED = 7;
+export const RESOURCE_EXHAUSTED = 8;
 export const UNIMPLEMENTED = 12;
 export const UNAVAILABLE = 14;
 
@@ -55,6 +56,8 @@ export class Refusal extends Error {
     super(message);
     this.name = 'Refusal';
     this.code = code;
+    /** @type {Finding[]} the diagnosis that /ui/members adds if no member responds */
+    this.findings = [];
     this.advice = advice ??
       ADVICE.find(([what]) => typeof what === 'number' ? what === code : what.test(message))?.[1] ?? '';
   }
@@ -65,7 +68,9 @@ export function toRefusal(body, status) {
   const inner = typeof body?.error === 'object' ? body.error : body;
   const message = String(inner?.message ?? inner?.error ?? `HTTP status ${status}`).replace(/^etcdserver: /, '');
   const sentence = message.charAt(0).toUpperCase() + message.slice(1) + (/[.!?]$/.test(message) ? '' : '.');
-  return new Refusal(sentence, Number(inner?.code ?? inner?.grpc_code ?? 2));
+  const refusal = new Refusal(sentence, Number(inner?.code ?? inner?.grpc_code ?? 2));
+  refusal.findings = body?.diagnosis?.findings ?? [];
+  return refusal;
 }
 
 /** The response of /ui/info that this tab was started with. */
@@ -126,6 +131,34 @@ export async function post(path, request, signal) {
 /** @template T @param {string} path below /v3/ @param {object} request @param {AbortSignal} [signal] @returns {Promise<T>} */
 export function call(path, request, signal) {
   return post(`/v3/${path}`, request, signal);
+}
+
+/** Canceled, Unknown, DeadlineExceeded, Aborted, Internal and Unavailable can follow a proposal that is committed later. */
+const INCONCLUSIVE = new Set([1, 2, 4, 10, 13, UNAVAILABLE]);
+/** Upstream's gRPC proxy reports these rejections with the code Unknown. */
+const REJECTED = /permission denied|authentication failed|lease not found|too large|too many/i;
+
+/** A write that has failed without a verdict of the cluster. */
+export class UnknownOutcome extends Refusal {
+  /** @param {Refusal} cause */
+  constructor(cause) {
+    super(`The change may have been applied, or may still be. ${cause.message}`, cause.code,
+      `Check the result when the cluster responds again. ${cause.advice}`);
+  }
+}
+
+/** Like call(), for a request that changes keys. @template T @param {string} path @param {object} request @returns {Promise<T>} */
+export async function write(path, request) {
+  try {
+    return await call(path, request);
+  } catch (error) {
+    throw error instanceof Refusal && INCONCLUSIVE.has(error.code) && !REJECTED.test(error.message) ? new UnknownOutcome(error) : error;
+  }
+}
+
+/** @param {string} sentence what has happened before the error @param {unknown} error @returns {unknown} an error that reports both */
+export function withContext(sentence, error) {
+  return error instanceof Refusal ? new Refusal(`${sentence} ${error.message}`, error.code, error.advice) : error;
 }
 
 /** @template T @param {string} path @param {AbortSignal} [signal] @returns {Promise<T>} */

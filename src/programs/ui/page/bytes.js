@@ -76,6 +76,20 @@ export function isInRange(key, start, end) {
   return end === '' ? key === start : key >= start && (end === END || key < end);
 }
 
+/** @typedef {{start: Bytes, end: Bytes}} KeyRange `end` is excluded, and may be END */
+
+/** @param {Bytes} prefix @returns {KeyRange} */
+export function rangeOfPrefix(prefix) {
+  return { start: prefix, end: prefixEnd(prefix) };
+}
+
+/** @param {KeyRange} a @param {KeyRange} b @returns {KeyRange | null} the keys that are in both; null if there can be none */
+export function intersect(a, b) {
+  const start = a.start > b.start ? a.start : b.start;
+  const end = a.end === END || (b.end !== END && b.end < a.end) ? b.end : a.end;
+  return end === END || start < end ? { start, end } : null;
+}
+
 /** @param {Bytes} bytes @returns {string} two digits for each byte */
 export function toHex(bytes) {
   return Array.from(bytes, (byte) => byte.charCodeAt(0).toString(16).padStart(2, '0')).join('');

@@ -1,7 +1,8 @@
 /** Dialogs that confirm a deletion or a rename. */
+import { withContext } from './api.js';
 import { button, errorBox, h, labelled, replace } from './dom.js';
 import { counted, keyNodes, keyText, requireKey } from './show.js';
-import { change, deletePrefix, prefixRange, range, rename } from './store.js';
+import { change, countFolder, deleteCounted, rename } from './store.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
 /** @typedef {import('./store.js').Entry} Entry */
@@ -68,23 +69,40 @@ export function confirmRename(entry, onDone) {
   });
 }
 
-/** Counts the keys with a prefix, and deletes at most those. @param {Bytes} prefix @param {(deleted: number) => void} onDone */
+/**
+ * Counts the keys with a prefix, and deletes at most those. Keys with a lease belong to its holder, so they stay unless
+ * the user includes them.
+ * @param {Bytes} prefix @param {(deleted: number, skipped: number) => void} onDone
+ */
 export async function confirmDeleteFolder(prefix, onDone) {
+  let census = await countFolder(prefix);
+  let deletedSoFar = 0;
   const question = h('p', {});
-  let revision = 0;
-  const recount = async () => {
-    const { header, count } = await range({ ...prefixRange(prefix), count_only: true });
-    revision = Number(header.revision);
-    replace(question, 'Delete ', h('strong', {}, counted(Number(count ?? 0), 'key')), ' with the prefix ', h('code', {}, keyNodes(prefix)),
+  const skipping = h('p', {});
+  const include = h('input', { type: 'checkbox', change: () => draw() });
+  const option = h('label', {}, include, ' Also delete the keys with a lease, which may be held locks');
+  const skipped = () => include.checked ? 0 : census.leased;
+  const draw = () => {
+    replace(question, 'Delete ', h('strong', {}, counted(census.total - skipped(), 'key')), ' with the prefix ', h('code', {}, keyNodes(prefix)),
       '? They can be undeleted until the next compaction.');
+    replace(skipping, census.leased > 0 && `This ${include.checked ? 'includes' : 'skips'} ${counted(census.leased, 'key')} with a lease.`);
+    option.classList.toggle('absent', census.leased === 0 && !include.checked);
   };
-  await recount();
-  confirm(question, 'Delete', async () => {
-    const deleted = await deletePrefix(prefix, revision);
-    if (deleted === null) {
-      await recount();
-      throw new Error('Keys were created in this folder meanwhile. Nothing was deleted: check the new count.');
+  draw();
+  confirm([question, skipping, option], 'Delete', async () => {
+    const kept = skipped();
+    const { deleted, isComplete } = await deleteCounted(census, include.checked);
+    deletedSoFar += deleted;
+    if (isComplete) {
+      onDone(deletedSoFar, kept);
+      return;
     }
-    onDone(deleted);
+    const report = `Keys in this folder were created or attached to a lease meanwhile. ${
+      deletedSoFar > 0 ? `Only ${counted(deletedSoFar, 'key')} could be deleted` : 'Nothing was deleted'}`;
+    census = await countFolder(prefix).catch((error) => {
+      throw withContext(`${report}.`, error);
+    });
+    draw();
+    throw new Error(`${report}: check the new count.`);
   });
 }

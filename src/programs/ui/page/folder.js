@@ -1,5 +1,6 @@
 /** A folder: the number of its keys, who may use them, and the buttons that change them all. */
 import { whoMay } from './access.js';
+import { PERMISSION_DENIED, Refusal } from './api.js';
 import { confirmDeleteFolder } from './dialogs.js';
 import { button, errorBox, h, patch, replace } from './dom.js';
 import { Follower } from './follow.js';
@@ -18,7 +19,9 @@ export function showFolder(element, prefix, revision, { info, signal, onCreate, 
   const sum = h('div', { class: 'sum' }, 'Counting …');
   const notice = h('div', { role: 'status' });
   const follower = new Follower({
-    name: 'folder', element: sum, signal, onError: (error) => replace(sum, errorBox(error)),
+    name: 'folder', element: sum, signal,
+    onError: (error) => replace(sum, error instanceof Refusal && error.code === PERMISSION_DENIED
+      ? 'The keys cannot be counted, because the user may not read the whole folder.' : errorBox(error)),
     read: whenChanged(prefix, async () => {
       const keys = await countKeys(prefix, revision);
       patch(sum, `${counted(keys, 'key')} ${keys === 1 ? 'has' : 'have'} this prefix${revision > 0 ? `, as of revision ${revision}` : ''}.`);
@@ -29,9 +32,9 @@ export function showFolder(element, prefix, revision, { info, signal, onCreate, 
     follower.refresh();
     onChanged();
   };
-  const remove = () => confirmDeleteFolder(prefix, (deleted) => {
+  const remove = () => confirmDeleteFolder(prefix, (deleted, skipped) => {
     changed();
-    replace(notice, h('p', { class: 'notice' }, `Deleted ${counted(deleted, 'key')}.`));
+    replace(notice, h('p', { class: 'notice' }, `Deleted ${counted(deleted, 'key')}.`, skipped > 0 && ` Skipped ${counted(skipped, 'key')} with a lease.`));
   }).catch((error) => replace(notice, errorBox(error)));
   /** @param {'undelete' | 'revert'} operation */
   const undo = (operation) => new UndoDialog({ operation, scope: 'prefix', key: prefix, revision }, changed);
@@ -41,5 +44,5 @@ export function showFolder(element, prefix, revision, { info, signal, onCreate, 
         info.write && [revision === 0 && [button('New key here', onCreate), button('Delete folder', remove)],
           button('Undelete', () => undo('undelete')), button('Revert', () => undo('revert'))],
         !info.fixed && h('a', { class: 'button', href: link('live', prefix) }, 'Follow changes'))),
-    notice, sum, !info.fixed && [h('h3', {}, 'Access'), whoMay(prefix, signal)]);
+    notice, sum, !info.fixed && [h('h3', {}, 'Access'), whoMay(prefix, signal, true)]);
 }

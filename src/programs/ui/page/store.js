@@ -1,9 +1,11 @@
 /** The store: keys, guarded changes, and listings that skip what lies inside folders. */
-import { END, fromBase64, prefixEnd, successor, toBase64 } from './bytes.js';
-import { call, PERMISSION_DENIED, Refusal, UNAVAILABLE } from './api.js';
+import { END, fromBase64, prefixEnd, rangeOfPrefix, successor, toBase64 } from './bytes.js';
+import { call, PERMISSION_DENIED, Refusal, RESOURCE_EXHAUSTED, UNAVAILABLE, withContext, write } from './api.js';
+import { counted } from './show.js';
 import { Watch } from './watch.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
+/** @typedef {import('./bytes.js').KeyRange} KeyRange */
 /** @typedef {import('./api.js').RangeAnswer} RangeAnswer */
 
 /**
@@ -39,9 +41,14 @@ export function range(request, signal) {
   return call('kv/range', request, signal);
 }
 
+/** @param {KeyRange} keys @returns {{key: string, range_end: string}} */
+function encodeRange({ start, end }) {
+  return { key: toBase64(start || '\0'), range_end: toBase64(end) };
+}
+
 /** @param {Bytes} prefix @returns {{key: string, range_end: string}} */
 export function prefixRange(prefix) {
-  return { key: toBase64(prefix || '\0'), range_end: toBase64(prefixEnd(prefix)) };
+  return encodeRange(rangeOfPrefix(prefix));
 }
 
 /** @param {unknown} error @returns {boolean} */
@@ -101,9 +108,14 @@ export function whenChanged(prefix, read) {
   };
 }
 
+/** @param {KeyRange} keys @param {number} revision @returns {Promise<number>} */
+export async function countRange(keys, revision) {
+  return Number((await range({ ...encodeRange(keys), count_only: true, revision: String(revision) })).count ?? 0);
+}
+
 /** @param {Bytes} prefix @param {number} revision @returns {Promise<number>} */
-export async function countKeys(prefix, revision) {
-  return Number((await range({ ...prefixRange(prefix), count_only: true, revision: String(revision) })).count ?? 0);
+export function countKeys(prefix, revision) {
+  return countRange(rangeOfPrefix(prefix), revision);
 }
 
 /** @typedef {{response_range?: RangeAnswer, response_delete_range?: {deleted?: string}}} ResponseOp */
@@ -126,7 +138,7 @@ export async function change(key, value, base, lease) {
   const encoded = toBase64(key);
   const leasing = lease ? { lease } : { ignore_lease: base !== null };
   /** @type {TxnAnswer} */
-  const answer = await call('kv/txn', {
+  const answer = await write('kv/txn', {
     compare: [isUnchanged(key, base)],
     success: [value === null ? { request_delete_range: { key: encoded } } : { request_put: { key: encoded, value: toBase64(value), ...leasing } }],
     failure: [{ request_range: { key: encoded } }],
@@ -142,10 +154,13 @@ export async function change(key, value, base, lease) {
  */
 export async function changeWithTtl(key, value, base, ttl) {
   /** @type {{ID: string}} */
-  const { ID } = await call('lease/grant', { TTL: String(ttl) });
+  const { ID } = await call('lease/grant', { TTL: String(ttl) }).catch((error) => {
+    throw withContext('The key was not written, because no lease was granted.', error);
+  });
   const result = await change(key, value, base, ID);
   if (!result.isDone) {
-    await call('lease/revoke', { ID });
+    // The conflict is what the user must see; a lease without keys expires harmlessly.
+    await call('lease/revoke', { ID }).catch(() => {});
   }
   return result;
 }
@@ -153,7 +168,7 @@ export async function changeWithTtl(key, value, base, ttl) {
 /** Moves a key with its value and lease in one transaction, or throws. @param {Entry} entry @param {Bytes} target */
 export async function rename(entry, target) {
   /** @type {TxnAnswer} */
-  const answer = await call('kv/txn', {
+  const answer = await write('kv/txn', {
     compare: [isUnchanged(entry.key, entry), isUnchanged(target, null)],
     success: [{ request_put: { key: toBase64(target), value: toBase64(entry.value), lease: entry.lease } },
       { request_delete_range: { key: toBase64(entry.key) } }],
@@ -166,16 +181,100 @@ export async function rename(entry, target) {
 }
 
 /**
- * Deletes the keys with a prefix, unless one was created after `revision`, at which they were counted.
- * @param {Bytes} prefix @param {number} revision @returns {Promise<number | null>} the number deleted; null if refused
+ * @typedef {object} Census a folder at one revision
+ * @property {KeyRange} folder
+ * @property {number} revision
+ * @property {number} total keys, including the leased ones
+ * @property {number} leased
+ * @property {KeyRange[]} unleased ranges that contain all keys without a lease, and no others
  */
-export async function deletePrefix(prefix, revision) {
+
+const PAGE_KEYS = 5000;
+/** Each range has two comparisons, and --max-txn-ops is 128 by default. */
+const RANGES_PER_TXN = 64;
+
+/** @param {KeyRange} keys @returns {object} a comparison */
+function hasNoLease(keys) {
+  return { ...encodeRange(keys), target: 'LEASE', result: 'EQUAL', lease: '0' };
+}
+
+/** @param {KeyRange} folder @param {number} revision @param {boolean} keysOnly @returns {Promise<Pick<Census, 'leased' | 'unleased'>>} */
+async function findLeased(folder, revision, keysOnly) {
+  /** @type {KeyRange[]} */
+  const unleased = [];
+  let leased = 0;
+  let isInRun = false;
+  for (let start = folder.start, limit = PAGE_KEYS, hasMore = true; hasMore;) {
+    let page;
+    try {
+      page = await range({ ...encodeRange({ start, end: folder.end }), keys_only: keysOnly, limit: String(limit), revision: String(revision) });
+    } catch (error) {
+      if (!(error instanceof Refusal && error.code === RESOURCE_EXHAUSTED) || limit === 1) {
+        throw error;
+      }
+      limit = Math.ceil(limit / 8);
+      continue;
+    }
+    for (const { key, lease } of (page.kvs ?? []).map(toEntry)) {
+      start = successor(key);
+      if (lease !== '0') {
+        leased++;
+      } else if (isInRun) {
+        unleased[unleased.length - 1].end = start;
+      } else {
+        unleased.push({ start: key, end: start });
+      }
+      isInRun = lease === '0';
+    }
+    hasMore = page.more === true;
+  }
+  return { leased, unleased };
+}
+
+/** @param {Bytes} prefix @returns {Promise<Census>} */
+export async function countFolder(prefix) {
+  const folder = rangeOfPrefix(prefix);
+  const count = [{ request_range: { ...encodeRange(folder), count_only: true } }];
   /** @type {TxnAnswer} */
-  const answer = await call('kv/txn', {
-    compare: [{ ...prefixRange(prefix), target: 'CREATE', result: 'LESS', create_revision: String(revision + 1) }],
-    success: [{ request_delete_range: prefixRange(prefix) }],
-  });
-  return answer.succeeded ? Number(answer.responses?.[0]?.response_delete_range?.deleted ?? 0) : null;
+  const answer = await call('kv/txn', { compare: [hasNoLease(folder)], success: count, failure: count });
+  const revision = Number(answer.header.revision);
+  const total = Number(answer.responses?.[0]?.response_range?.count ?? 0);
+  if (answer.succeeded) {
+    return { folder, revision, total, leased: 0, unleased: [folder] };
+  }
+  // Some key has a lease. A server that reads keys_only from its index omits the leases, and then has to send values.
+  const found = await findLeased(folder, revision, true);
+  return { folder, revision, total, ...found.leased > 0 ? found : await findLeased(folder, revision, false) };
+}
+
+/**
+ * Deletes a folder within the count that the user has confirmed. Each transaction compares the ranges that it deletes,
+ * so it cannot remove a key that was created after the count, or one that has been attached to a lease since.
+ * One transaction suffices unless many leased keys split the folder.
+ * @param {Census} census @param {boolean} includesLeased
+ * @returns {Promise<{deleted: number, isComplete: boolean}>} it is incomplete if the folder no longer matches the census
+ */
+export async function deleteCounted(census, includesLeased) {
+  const ranges = includesLeased ? [census.folder] : census.unleased;
+  let deleted = 0;
+  for (let i = 0; i < ranges.length; i += RANGES_PER_TXN) {
+    const batch = ranges.slice(i, i + RANGES_PER_TXN);
+    /** @type {TxnAnswer} */
+    const answer = await write('kv/txn', {
+      compare: [...batch.map((keys) => ({ ...encodeRange(keys), target: 'CREATE', result: 'LESS', create_revision: String(census.revision + 1) })),
+        ...includesLeased ? [] : batch.map(hasNoLease)],
+      success: batch.map((keys) => ({ request_delete_range: encodeRange(keys) })),
+    }).catch((error) => {
+      throw deleted > 0 ? withContext(`Deleted ${counted(deleted, 'key')}; the next transaction failed.`, error) : error;
+    });
+    if (!answer.succeeded) {
+      return { deleted, isComplete: false };
+    }
+    for (const response of answer.responses ?? []) {
+      deleted += Number(response.response_delete_range?.deleted ?? 0);
+    }
+  }
+  return { deleted, isComplete: true };
 }
 
 /** @typedef {{key: Bytes, isFolder: boolean}} Child a key, or the prefix that all keys of a folder share */
@@ -223,7 +322,7 @@ export async function listPage(base, separator, from, end, revision, wanted) {
     }
     page.count = page.count < 0 ? Number(answer.count ?? 0) : page.count;
     page.revision = Number(answer.header.revision);
-    page.next = answer.more && next !== END ? next : null;
+    page.next = answer.more && next !== END && (end === END || next < end) ? next : null;
     page.isDense = page.children.length - found > limit / 2;
     limit = page.isDense ? Math.min(limit * 4, LIMIT_MAX) : Math.max(limit >> 2, LIMIT_MIN);
   }
