@@ -124,7 +124,7 @@ def a_new_key_gets_a_ttl_and_keeps_its_lease_when_renamed():
     ttl.clear()
     ttl.send_keys("3600")
     browser.click("button", "Create")
-    browser.shows("min left", ".facts")
+    browser.shows(") left", ".facts")
     lease = lease_of(server, "ttl/old")
     equal(call(server, "lease/timetolive", ID=lease)["grantedTTL"], "3600")
     before = put(server, "ttl/taken", "mine")

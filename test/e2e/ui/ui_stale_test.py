@@ -132,7 +132,7 @@ class Scene:
             return [shown[0], [list(event) for event in reversed(self.events) if event[1].startswith("t/") and event[0] >= self.live_from and
                                (list(event) in shown[1] or not any(event[0] in gap for gap in gaps))][:LIVE_ROWS]]
         if name == "leases":
-            return sorted(f"{int(lease['ID']):x}" for lease in self.call("lease/leases").get("leases", []))
+            return sorted(f"{int(lease['ID']):016x}" for lease in self.call("lease/leases").get("leases", []))
         if name == "access":
             return sorted(self.call("auth/role/list").get("roles", []))
         return [member.name for member in self.running()]

@@ -104,7 +104,8 @@ export function fromHex(hex) {
   return (digits.match(/../g) ?? []).map((pair) => String.fromCharCode(parseInt(pair, 16))).join('');
 }
 
-/** @param {string | undefined} decimal an int64 of the gateway, such as a lease @returns {string} as etcdctl prints it */
+/** @param {string} decimal a lease ID of the gateway @returns {string} as `etcdctl lease list` prints it */
 export function idToHex(decimal) {
-  return BigInt.asUintN(64, BigInt(decimal ?? '0')).toString(16);
+  const hex = BigInt(decimal).toString(16);
+  return hex.startsWith('-') ? `-${hex.slice(1).padStart(15, '0')}` : hex.padStart(16, '0');
 }

@@ -8,7 +8,7 @@ import { Follower } from './follow.js';
 import { History } from './history.js';
 import { timeLeft } from './leases.js';
 import { link } from './route.js';
-import { count, duration, keyNodes, size, zonedTime } from './show.js';
+import { count, keyNodes, size, ttlText, zonedTime } from './show.js';
 import { firstRevision, get, peek } from './store.js';
 import { forgetTimes, timeOf } from './times.js';
 import { copy, download } from './transfer.js';
@@ -93,7 +93,7 @@ export class KeyPanel {
     this.drawFacts(ttl);
     if (this.edited) {
       patch(this.notice, !isSameRevision(this.edited, entry) && h('p', { class: 'notice' },
-        `Another client has ${entry ? 'changed' : 'deleted'} this key since you began editing${entry ? ` (revision ${entry.mod})` : ''}. Saving will show both.`));
+        `This key has been ${entry ? 'changed' : 'deleted'} since you began editing${entry ? ` (revision ${entry.mod})` : ''}. Saving will ask what to do.`));
     } else if (!this.isLoaded || (old === null) !== (entry === null)) {
       this.drawActions();
     }
@@ -127,7 +127,7 @@ export class KeyPanel {
       fact('Changed at revision', String(entry.mod)), fact('Version', count(entry.version)),
       fact('Created at revision', String(entry.create)), fact('Size', size(entry.value.length)),
       fact('Lease', entry.lease === '0' ? 'none' : [h('a', { href: link('leases') }, h('code', {}, idToHex(entry.lease))),
-        ttl !== null && h('span', { class: 'quiet' }, ttl < 0 ? ' expired' : ` ${duration(ttl)} left`)])));
+        ttl !== null && h('span', { class: 'quiet' }, ttl < 0 ? ' expired' : ` ${ttlText(ttl)} left`)])));
   }
 
   /** @param {Part} part */

@@ -1,16 +1,16 @@
 /**
- * Leases with their keys, and the locks and elections among them. etcd's clients and its Lock and Election
- * services make both alike: each contender has the key NAME/LEASE, the lease in hexadecimal, and the oldest
- * such key holds. An election's key has a value, a lock's is empty.
+ * Leases with their keys. Each contender for a lock or an election has the key NAME/LEASE, the lease in hexadecimal,
+ * and the oldest such key holds it. Service registries name their keys in the same way, and nothing in the store tells
+ * them apart. So the view lists such keys by age, and does not call any of them a holder.
  */
-import { fromBase64, idToHex, prefixEnd, toBase64 } from './bytes.js';
-import { call } from './api.js';
+import { fromBase64, idToHex } from './bytes.js';
+import { call, withContext, write } from './api.js';
 import { confirm } from './dialogs.js';
 import { errorBox, h, patch, replace, table } from './dom.js';
 import { Follower } from './follow.js';
 import { link } from './route.js';
-import { count, counted, duration, keyNodes, previewNodes } from './show.js';
-import { requireQuorum, toEntry } from './store.js';
+import { count, counted, keyNodes, previewNodes, ttlText } from './show.js';
+import { prefixRange, range, requireQuorum, toEntry } from './store.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
 /** @typedef {import('./store.js').Entry} Entry */
@@ -19,6 +19,7 @@ import { requireQuorum, toEntry } from './store.js';
 const SHOWN_MAX = 500;
 const AT_ONCE = 4;
 const KEYS_SHOWN = 5;
+const OLDEST_MAX = 100;
 const INTERVAL_MS = 2000;
 
 /** @param {string} id @param {boolean} hasKeys @returns {Promise<Lease>} */
@@ -33,11 +34,16 @@ export async function timeLeft(id) {
   return (await readLease(id, false)).ttl;
 }
 
-/** @param {Lease[]} leases @returns {Set<Bytes>} names of locks and elections, each with its slash */
+/** @param {string} id @returns {string} as clients write it in a key, without leading zeros */
+function idInKey(id) {
+  return BigInt(id).toString(16);
+}
+
+/** @param {Lease[]} leases @returns {Set<Bytes>} the prefixes of keys that end with their lease, each with its slash */
 function findNames(leases) {
   const names = new Set();
   for (const { id, keys } of leases) {
-    const end = `/${idToHex(id)}`;
+    const end = `/${idInKey(id)}`;
     for (const key of keys.filter((one) => one.endsWith(end))) {
       names.add(key.slice(0, key.length - end.length + 1));
     }
@@ -45,13 +51,10 @@ function findNames(leases) {
   return names;
 }
 
-/** @param {Bytes} name @returns {Promise<Entry[]>} who holds it first, then who waits, in turn */
-async function contenders(name) {
-  /** @type {import('./api.js').RangeAnswer} */
-  const answer = await call('kv/range', {
-    key: toBase64(name), range_end: toBase64(prefixEnd(name)), sort_target: 'CREATE', sort_order: 'ASCEND', limit: '100',
-  });
-  return (answer.kvs ?? []).map(toEntry).filter((entry) => entry.key === `${name}${idToHex(entry.lease)}`);
+/** @param {Bytes} name @returns {Promise<{entries: Entry[], isPartial: boolean}>} oldest first */
+async function namedAfterLease(name) {
+  const { kvs = [], more = false } = await range({ ...prefixRange(name), sort_target: 'CREATE', sort_order: 'ASCEND', limit: String(OLDEST_MAX) });
+  return { entries: kvs.map(toEntry).filter((entry) => entry.key === `${name}${idInKey(entry.lease)}`), isPartial: more };
 }
 
 export class LeasesView {
@@ -61,7 +64,7 @@ export class LeasesView {
     this.locks = h('div', {}, h('p', { class: 'quiet' }, 'Reading leases …'));
     this.leases = h('div', {});
     this.control = new AbortController();
-    const page = h('div', { class: 'page' }, h('h1', {}, 'Locks and elections'), this.locks, h('h1', {}, 'Leases'), this.leases);
+    const page = h('div', { class: 'page' }, h('h1', {}, 'Keys named after their lease'), this.locks, h('h1', {}, 'Leases'), this.leases);
     replace(element, page);
     this.follower = new Follower({
       name: 'leases', element: page, signal: this.control.signal, intervalMs: INTERVAL_MS, read: () => this.read(),
@@ -90,17 +93,18 @@ export class LeasesView {
   async drawLocks(names, isPartial) {
     const rows = [];
     for (const name of names) {
-      const [holder, ...waiting] = await contenders(name);
-      if (holder) {
-        rows.push([h('code', {}, keyNodes(name.slice(0, -1))), holder.value === '' ? 'lock' : 'election',
-          [h('a', { href: link('keys', holder.key) }, h('code', {}, idToHex(holder.lease))), holder.value !== '' && [' ', previewNodes(holder.value, 60)]],
-          waiting.length === 0 ? 'nobody' : h('ol', { class: 'plain-list' }, waiting.map((entry) =>
-            h('li', {}, h('a', { href: link('keys', entry.key) }, h('code', {}, idToHex(entry.lease))), entry.value !== '' && [' ', previewNodes(entry.value, 60)])))]);
+      const { entries, isPartial: hasMore } = await namedAfterLease(name);
+      if (entries.length > 0 || hasMore) {
+        rows.push([h('code', {}, keyNodes(name)), `${hasMore ? 'at least ' : ''}${counted(entries.length, 'leased key')}`,
+          h('ol', { class: 'plain-list' }, entries.map(({ key, lease, value }) =>
+            h('li', {}, h('a', { href: link('keys', key) }, h('code', {}, idToHex(lease))), value !== '' && [' ', previewNodes(value, 60)])),
+          hasMore && h('li', { class: 'quiet' }, `Only the oldest ${OLDEST_MAX} keys with this prefix were read.`))]);
       }
     }
-    patch(this.locks, isPartial && h('p', { class: 'notice' }, `Only the first ${SHOWN_MAX} leases were searched for locks and elections.`),
-      rows.length > 0 ? table(['Name', 'Kind', 'Held by', 'Waiting'], rows)
-        : !isPartial && h('p', { class: 'quiet' }, 'No client holds a lock or leads an election.'));
+    patch(this.locks, isPartial && h('p', { class: 'notice' }, `Only the first ${SHOWN_MAX} leases were searched for such keys.`),
+      rows.length > 0 ? [h('p', { class: 'quiet' }, 'Locks, elections and service registries create such keys. In a lock or an election, the oldest key wins.'),
+        table(['Prefix', 'Keys', 'Leases and values, oldest first'], rows)]
+        : !isPartial && h('p', { class: 'quiet' }, 'There are none, so no client holds a lock or leads an election.'));
   }
 
   /** @param {Lease[]} leases @param {number} all */
@@ -108,7 +112,7 @@ export class LeasesView {
     patch(this.leases, all > SHOWN_MAX && h('p', { class: 'notice' }, `${SHOWN_MAX} of ${count(all)} leases are shown.`),
       leases.length === 0 ? h('p', { class: 'quiet' }, 'There are no leases.')
         : table(['Lease', 'Time left', 'Of', 'Keys'].concat(this.info.write ? [''] : []), leases.map((lease) => [
-          h('code', {}, idToHex(lease.id)), duration(lease.ttl), duration(lease.granted),
+          h('code', {}, idToHex(lease.id)), ttlText(lease.ttl), ttlText(lease.granted),
           h('ul', { class: 'plain-list' }, lease.keys.slice(0, KEYS_SHOWN).map((key) => h('li', {}, h('a', { href: link('keys', key) }, h('code', {}, keyNodes(key))))),
             lease.keys.length > KEYS_SHOWN && h('li', { class: 'quiet' }, `and ${count(lease.keys.length - KEYS_SHOWN)} more`)),
         ].concat(this.info.write ? [h('button', {
@@ -116,13 +120,24 @@ export class LeasesView {
         }, 'Revoke')] : []))));
   }
 
-  /** @param {Lease} lease */
+  /** A revocation cannot be conditional, so the keys are counted again just before it. @param {Lease} lease */
   revoke(lease) {
-    confirm(h('p', {}, 'Revoke the lease ', h('code', {}, idToHex(lease.id)), `? That deletes its ${counted(lease.keys.length, 'key')} immediately.`),
-      'Revoke', async () => {
-        await call('lease/revoke', { ID: lease.id });
-        this.follower.refresh();
+    let confirmed = lease.keys.length;
+    const question = h('p', {});
+    const draw = () => replace(question, 'Revoke the lease ', h('code', {}, idToHex(lease.id)), `? That deletes its ${counted(confirmed, 'key')} immediately.`);
+    draw();
+    confirm(question, 'Revoke', async () => {
+      const { keys } = await readLease(lease.id, true).catch((error) => {
+        throw withContext('The lease was not revoked.', error);
       });
+      if (keys.length > confirmed) {
+        confirmed = keys.length;
+        draw();
+        throw new Error('Keys were attached to this lease meanwhile. It was not revoked: check the new count.');
+      }
+      await write('lease/revoke', { ID: lease.id });
+      this.follower.refresh();
+    });
   }
 
   close() {

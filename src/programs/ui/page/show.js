@@ -198,5 +198,12 @@ export function duration(seconds) {
   if (seconds < 120) {
     return `${Math.round(seconds)} s`;
   }
-  return seconds < 7200 ? `${Math.round(seconds / 60)} min` : `${Math.round(seconds / 3600)} h`;
+  const whole = Math.round(seconds);
+  const parts = { d: Math.floor(whole / 86_400), h: Math.floor(whole / 3600) % 24, min: Math.floor(whole / 60) % 60, s: whole % 60 };
+  return Object.entries(parts).filter(([, amount]) => amount > 0).map(([unit, amount]) => `${count(amount)} ${unit}`).join(' ');
+}
+
+/** @param {number} seconds of a lease @returns {string} the number that etcdctl prints, and a long time also in larger units */
+export function ttlText(seconds) {
+  return `${count(seconds)} s${seconds < 120 ? '' : ` (${duration(seconds)})`}`;
 }
