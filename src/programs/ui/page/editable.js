@@ -14,6 +14,7 @@ import { hasUnseen } from './show.js';
  * @property {string} label
  * @property {string} hint explains how the text differs from the value
  * @property {boolean} isJson
+ * @property {boolean} [isIndented] the text has line breaks that the value lacks; only valid JSON loses them again
  * @property {(text: string) => Bytes} toValue throws if the text is invalid
  */
 
@@ -65,7 +66,7 @@ export function toEditable(value) {
     ({ text: shown, label: 'Value', hint: (hint + unseen).trim(), isJson: isJson(text), toValue: (typed) => fromText(restore(typed)) });
   const indented = indent(text);
   if (indented !== null) {
-    return asText(indented, 'Saved on one line, like the original.', (typed) => isJson(typed) ? compactJson(typed) : typed);
+    return { ...asText(indented, 'Valid JSON is saved on one line, like the original.', (typed) => isJson(typed) ? compactJson(typed) : typed), isIndented: true };
   }
   if (!text.includes('\r')) {
     return asText(text, '', (typed) => typed);

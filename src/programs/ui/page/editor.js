@@ -1,10 +1,13 @@
 /** The form that edits a value or creates a key, with a diff of the changes and the resolution of conflicts. */
+import { UnknownOutcome } from './api.js';
 import { TextArea } from './area.js';
+import { idToHex } from './bytes.js';
 import { diffView } from './diff.js';
 import { button, errorBox, h, labelled, replace } from './dom.js';
 import { mayDiscardDraft, protectDraft, releaseDraft } from './draft.js';
 import { toEditable } from './editable.js';
 import { isJson } from './json.js';
+import { timeLeft } from './leases.js';
 import { keyText, requireKey } from './show.js';
 import { change, changeWithTtl } from './store.js';
 
@@ -38,6 +41,10 @@ export class Editor {
     this.editable = toEditable(base?.value ?? '');
     /** @type {ReturnType<typeof setTimeout> | undefined} */
     this.timer = undefined;
+    /** @type {Bytes | null} the value of a write that may have been applied although it failed */
+    this.unconfirmed = null;
+    /** @type {string | null} invalid JSON that the user has agreed to save with its line breaks */
+    this.acceptedText = null;
     this.name = h('input', { type: 'text', autocomplete: 'off', spellcheck: 'false', value: keyText(prefix) });
     this.ttl = h('input', { type: 'text', inputmode: 'numeric', autocomplete: 'off', placeholder: 'none' });
     this.area = new TextArea(this.editable.text, this.editable.label, this.editable.hint, () => this.onInput());
@@ -110,45 +117,76 @@ export class Editor {
     void this.write(this.options.base);
   }
 
-  /** @param {Entry | null} expected what the key must hold for the write to happen */
-  async write(expected) {
+  /**
+   * @param {Entry | null} expected what the key must hold for the write to happen
+   * @param {string} [lease] by default, an existing key keeps its lease
+   */
+  async write(expected, lease) {
     if (this.save.disabled) {
+      return;
+    }
+    const text = this.area.text();
+    if (this.editable.isIndented && text.includes('\n') && text !== this.acceptedText && !isJson(text)) {
+      this.ask('The value is not valid JSON, so it cannot be saved on one line.', 'Correct it, or save it with its line breaks and indentation.',
+        button('Save as shown', () => {
+          this.acceptedText = text;
+          void this.write(expected, lease);
+        }, 'danger'));
       return;
     }
     clearTimeout(this.timer);
     this.save.disabled = true;
     // Text that is typed while the request is in flight would be lost when the editor closes.
     this.area.setReadOnly(true);
+    let value = '';
     try {
       const key = this.options.base?.key ?? requireKey(this.name.value);
-      const value = this.editable.toValue(this.area.text());
+      value = this.editable.toValue(text);
       const ttl = parseTtl(this.ttl.value.trim());
-      const { isDone, current } = await (ttl > 0 ? changeWithTtl(key, value, expected, ttl) : change(key, value, expected));
+      const { isDone, current } = await (ttl > 0 ? changeWithTtl(key, value, expected, ttl) : change(key, value, expected, lease));
       if (!isDone) {
-        this.showConflict(key, current, value);
+        await this.showConflict(key, current, value, ttl);
       } else if (this.element.isConnected) {
         releaseDraft();
         this.options.onDone(key);
       }
     } catch (error) {
+      this.unconfirmed = error instanceof UnknownOutcome ? value : this.unconfirmed;
       replace(this.outcome, errorBox(error));
     }
     this.area.setReadOnly(false);
     this.save.disabled = false;
   }
 
-  /** @param {Bytes} key @param {Entry | null} current @param {Bytes} mine */
-  showConflict(key, current, mine) {
-    const title = !current ? 'Another client has deleted this key.' : !this.options.base ? 'This key already exists.'
-      : `Another client has changed this key, at revision ${current.mod}.`;
+  /** @param {string} title @param {import('./dom.js').Child} text @param {import('./dom.js').Child} actions @param {Node | null} [diff] */
+  ask(title, text, actions, diff) {
+    replace(this.outcome, h('div', { class: 'conflict', role: 'alert' }, h('strong', {}, title), h('p', {}, text), diff,
+      h('div', { class: 'actions' }, actions)));
+  }
+
+  /**
+   * Offers to write nevertheless. A lease that the key has lost is never dropped without a button that says so.
+   * @param {Bytes} key @param {Entry | null} current @param {Bytes} mine @param {number} ttl of a new key, or 0
+   */
+  async showConflict(key, current, mine, ttl) {
+    const { base } = this.options;
+    const before = base?.lease ?? '0';
+    const now = current?.lease ?? '0';
+    const isLost = before !== '0' && now === '0';
+    const canReattach = isLost && await timeLeft(before) > 0;
+    const title = !current ? 'This key has been deleted.'
+      : current.value === this.unconfirmed ? `The key has the value of your earlier attempt, since revision ${current.mod}.`
+        : !base ? 'This key already exists.' : `Another client has changed this key, at revision ${current.mod}.`;
+    const leaseNote = isLost ? ` The key had the lease ${idToHex(before)}, which ${canReattach ? 'still exists' : 'has ended'}. Without a lease, it never expires.`
+      : now !== before && ` The key has the lease ${idToHex(now)}, which overwriting ${ttl > 0 ? 'replaces' : 'keeps'}.`;
+    const verb = current ? 'Overwrite' : 'Create';
     replace(this.review);
-    replace(this.outcome, h('div', { class: 'conflict', role: 'alert' }, h('strong', {}, title),
-      h('p', {}, 'Your change has not been saved.', current && ' Current value (−) and your value (+):'),
-      current && diffView(key, current.value, mine),
-      h('div', { class: 'actions' }, button('Overwrite with my value', () => this.write(current), 'danger'),
-        button('Keep the current value', () => {
-          releaseDraft();
-          this.options.onCancel();
-        }))));
+    this.ask(title, [current?.value === mine ? 'Nothing was written now.' : 'Your change has not been saved.', leaseNote, current && ' Current value (−) and your value (+):'], [
+      canReattach && button(`${verb} with the lease`, () => this.write(current, before), 'danger'),
+      button(`${verb} ${isLost ? 'without a lease' : 'with my value'}`, () => this.write(current), 'danger'),
+      button(current ? 'Keep the current value' : 'Discard my value', () => {
+        releaseDraft();
+        this.options.onCancel();
+      })], current && diffView(key, current.value, mine));
   }
 }
