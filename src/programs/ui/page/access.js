@@ -1,5 +1,5 @@
 /** Users, roles, and who may do what with a key. */
-import { END, fromBase64, isInRange, prefixEnd } from './bytes.js';
+import { END, fromBase64, intersect, isInRange, prefixEnd, rangeOfPrefix, successor } from './bytes.js';
 import { call, getInfo, Refusal, UNIMPLEMENTED } from './api.js';
 import { errorBox, h, patch, replace, table, withDocs } from './dom.js';
 import { Follower } from './follow.js';
@@ -33,7 +33,8 @@ async function rolesOf(user) {
 /** @param {string} user @returns {Promise<Permission[]>} what a user may read, who asks for nobody else */
 export async function readableRanges(user) {
   const ranges = await Promise.all((await rolesOf(user)).map(permissionsOf));
-  return ranges.flat().filter((range) => range.canRead);
+  const readable = ranges.flat().filter((range) => range.canRead);
+  return readable.filter((range, i) => readable.findIndex(({ start, end }) => start === range.start && end === range.end) === i);
 }
 
 /** @returns {Promise<{enabled?: boolean, authRevision?: string}>} */
@@ -105,15 +106,32 @@ function whoMayTable(rights, key) {
   return rows.length > 0 ? table(['User', 'May', 'Granted by role'], rows) : h('p', {}, 'No user has access to this key.');
 }
 
-/** @param {Bytes} key @param {AbortSignal} signal @returns {HTMLElement} is kept current until the signal aborts */
-export function whoMay(key, signal) {
+/** @param {Rights} rights @param {Bytes} prefix @returns {Node} each grant that covers the folder or a part of it */
+function folderTable(rights, prefix) {
+  const folder = rangeOfPrefix(prefix);
+  /** @param {string} role @returns {import('./dom.js').Child[][]} */
+  const grantsOf = (role) => role === ROOT ? [['read and write', 'the whole folder', role]] : (rights.roles.get(role) ?? []).flatMap((permission) => {
+    const { start, end } = permission;
+    const common = intersect(folder, { start, end: end || successor(start) });
+    const isWhole = common?.start === folder.start && common.end === folder.end;
+    return common ? [[verbs(permission), isWhole ? 'the whole folder' : h('span', {}, end ? 'a part: ' : 'only the key ', rangeNodes(end ? common : permission)), role]] : [];
+  });
+  const assigned = new Set([...rights.users.values()].flat());
+  const rows = [...[...rights.users].flatMap(([user, roles]) => roles.flatMap(grantsOf).map((cells) => [user, ...cells])),
+    ...[...rights.roles.keys()].filter((role) => !assigned.has(role)).flatMap(grantsOf).map((cells) => [h('i', {}, 'no user'), ...cells])];
+  return rows.length > 0 ? table(['User', 'May', 'Keys', 'Granted by role'], rows) : h('p', {}, 'No user has access to this folder.');
+}
+
+/** @param {Bytes} key @param {AbortSignal} signal @param {boolean} [isFolder] @returns {HTMLElement} is kept current until the signal aborts */
+export function whoMay(key, signal, isFolder) {
   const element = h('div', {}, h('p', { class: 'quiet' }, 'Reading roles …'));
-  followRights(element, signal, (rights) => patch(element, rights.enabled ? whoMayTable(rights, key) : h('p', {}, withDocs(NO_USERS))));
+  followRights(element, signal, (rights) =>
+    patch(element, rights.enabled ? (isFolder ? folderTable : whoMayTable)(rights, key) : h('p', {}, withDocs(NO_USERS))));
   return element;
 }
 
-/** @param {Permission} permission @returns {HTMLElement} */
-function rangeNodes({ start, end }) {
+/** @param {{start: Bytes, end: Bytes}} range `end` is empty for one key @returns {HTMLElement} */
+export function rangeNodes({ start, end }) {
   if (end === END && (start === '' || start === '\0')) {
     return h('span', {}, 'all keys');
   }

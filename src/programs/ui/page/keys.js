@@ -1,7 +1,7 @@
 /** The view of keys: search, the slider over the store's revisions, the tree, and the key or folder chosen in it. */
-import { fromText, prefixEnd } from './bytes.js';
+import { fromText, prefixEnd, rangeOfPrefix } from './bytes.js';
 import { PERMISSION_DENIED, Refusal } from './api.js';
-import { readableRanges } from './access.js';
+import { rangeNodes, readableRanges } from './access.js';
 import { button, errorBox, h, patch, replace } from './dom.js';
 import { mayDiscardDraft } from './draft.js';
 import { Editor } from './editor.js';
@@ -9,7 +9,7 @@ import { showFolder } from './folder.js';
 import { KeyPanel } from './key.js';
 import { link, parseRoute } from './route.js';
 import { Search } from './search.js';
-import { BAD_ESCAPE, keyNodes, keyText, parseTyped } from './show.js';
+import { BAD_ESCAPE, keyText, parseTyped } from './show.js';
 import { Slider } from './slider.js';
 import { Tree } from './tree.js';
 import { UndoDialog } from './undo.js';
@@ -25,6 +25,8 @@ export class KeysView {
     this.info = info;
     this.separator = fromText(info.separator || '/');
     this.prefix = '';
+    /** @type {import('./bytes.js').KeyRange | null} a granted range that is listed instead of the prefix */
+    this.granted = null;
     this.revision = 0;
     /** @type {ReturnType<typeof setTimeout> | undefined} */
     this.timer = undefined;
@@ -56,8 +58,7 @@ export class KeysView {
     this.tree = new Tree(this.treeElement, {
       separator: this.separator,
       onSelect: (key, isFolder) => this.select(key, isFolder),
-      onListed: () => patch(this.message, parseTyped(this.input.value) === null ? h('p', { class: 'notice' }, BAD_ESCAPE)
-        : this.tree.rows.length === 0 && h('p', { class: 'quiet' }, this.prefix === '' ? 'The store has no keys.' : 'No key has this prefix.')),
+      onListed: () => this.describeListing(),
       onError: (error) => void this.showError(error),
     });
   }
@@ -118,7 +119,29 @@ export class KeysView {
     replace(this.message, prefix === null && h('p', { class: 'notice' }, BAD_ESCAPE));
     this.prefix = prefix ?? this.prefix;
     this.offer.classList.toggle('absent', this.input.value === '');
-    this.listed = this.tree.show(this.prefix, this.revision);
+    this.listed = this.tree.show(this.granted ?? rangeOfPrefix(this.prefix), this.prefix, this.revision);
+  }
+
+  describeListing() {
+    const isEmpty = this.tree.rows.length === 0;
+    if (this.granted) {
+      patch(this.message, h('p', { class: 'quiet' }, isEmpty ? 'No key is in the range ' : 'Showing ', rangeNodes(this.granted), '. ',
+        button('All readable ranges', () => this.openGrant({ start: '', end: prefixEnd('') }), 'plain')));
+    } else {
+      patch(this.message, parseTyped(this.input.value) === null ? h('p', { class: 'notice' }, BAD_ESCAPE)
+        : isEmpty && h('p', { class: 'quiet' }, this.prefix === '' ? 'The store has no keys.' : 'No key has this prefix.'));
+    }
+  }
+
+  /** @param {{start: Bytes, end: Bytes}} grant on one key, a prefix or any other range */
+  openGrant({ start, end }) {
+    if (end === '') {
+      this.select(start, false);
+      return;
+    }
+    this.granted = end === prefixEnd(start) ? null : { start, end };
+    this.input.value = this.granted ? '' : keyText(start);
+    this.list();
   }
 
   /** Shows an address, even if it is the current one. @param {string} target */
@@ -178,6 +201,7 @@ export class KeysView {
   }
 
   onInput() {
+    this.granted = null;
     this.search.close();
     clearTimeout(this.timer);
     this.timer = setTimeout(() => this.list(), TYPING_MS);
@@ -197,26 +221,24 @@ export class KeysView {
     } else if (event.key === 'Escape') {
       event.stopPropagation();
       this.input.value = '';
+      this.granted = null;
       this.search.close();
       this.treeElement.focus();
       this.list();
     }
   }
 
-  /** @param {unknown} error why nothing is listed; who may not read all keys gets those ranges that he may */
+  /** A user who may not read the listed keys is offered the readable ones. @param {unknown} error why nothing is listed */
   async showError(error) {
-    if (!(error instanceof Refusal && error.code === PERMISSION_DENIED && this.info.user !== '')) {
-      patch(this.message, errorBox(error));
-    } else {
-      const ranges = await readableRanges(this.info.user).catch(() => []);
-      patch(this.message, h('p', {}, `The user ${this.info.user} has no permission to read this range. Readable ranges:`),
-        h('ul', { class: 'plain-list' }, ranges.map(({ start, end }) => h('li', {}, h('button', {
-          type: 'button', title: keyText(start), click: () => {
-            this.input.value = keyText(start);
-            this.list();
-          },
-        }, keyNodes(start), end === prefixEnd(start) && ' …')))),
-        ranges.length === 0 && errorBox(error));
+    const { listed } = this;
+    const isDenied = error instanceof Refusal && error.code === PERMISSION_DENIED && this.info.user !== '';
+    const ranges = isDenied ? await readableRanges(this.info.user).catch(() => []) : [];
+    if (listed === this.listed) {
+      patch(this.message, ranges.length === 0 ? errorBox(error) : [
+        h('p', {}, `The user ${this.info.user} has no permission to read this range. Readable ranges:`),
+        h('ul', { class: 'plain-list' }, ranges.map((range) => h('li', {}, h('button', {
+          type: 'button', 'data-range': JSON.stringify([range.start, range.end]), click: () => this.openGrant(range),
+        }, rangeNodes(range)))))]);
     }
   }
 

@@ -6,14 +6,15 @@
  * To stay current at a cost that does not depend on the size of the store, the tree lists the keys in
  * view again whenever the revision has changed, and whenever other rows come into view.
  */
-import { prefixEnd, successor } from './bytes.js';
+import { intersect, prefixEnd, rangeOfPrefix, successor } from './bytes.js';
 import { h } from './dom.js';
 import { Follower } from './follow.js';
 import { VirtualList } from './list.js';
 import { count, keyNodes, keyText } from './show.js';
-import { countKeys, listPage, readPosition } from './store.js';
+import { countRange, listPage, readPosition } from './store.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
+/** @typedef {import('./bytes.js').KeyRange} KeyRange */
 
 /**
  * @typedef {object} Item
@@ -79,7 +80,7 @@ export class Tree {
     this.selected = { key: '', isFolder: false };
     this.revision = 0;
     this.root = newItem('', true, null);
-    this.prefix = '';
+    this.range = rangeOfPrefix('');
     /** @type {Span | null} the rows that the last refresh confirmed */
     this.confirmed = null;
     /** @type {Map<Bytes, Item>} open folders that have become empty; they come back open */
@@ -102,24 +103,25 @@ export class Tree {
   }
 
   /**
-   * Lists and follows the keys that begin with `prefix`. Folders that were open stay open.
-   * @param {Bytes} prefix
+   * Lists and follows the keys of a range. Folders that were open stay open.
+   * @param {KeyRange} range
+   * @param {Bytes} prefix that all its keys have; the rows begin inside its last folder
    * @param {number} revision 0 for the present
    * @returns {Promise<void>} resolves after the first successful listing
    */
-  show(prefix, revision) {
+  show(range, prefix, revision) {
     const open = new Set(this.rows.filter((row) => row.kind === 'item' && row.item.isOpen).map((row) => row.item.key));
     const cut = this.separator === '' ? -1 : prefix.lastIndexOf(this.separator);
     const root = newItem(cut < 0 ? '' : prefix.slice(0, cut + this.separator.length), true, null);
-    Object.assign(root, { isOpen: true, next: prefix });
+    Object.assign(root, { isOpen: true, next: range.start });
     this.control.abort();
     this.vanished.clear();
-    Object.assign(this, { root, prefix, revision, confirmed: null, control: new AbortController(), queue: Promise.resolve() });
+    Object.assign(this, { root, range, revision, confirmed: null, control: new AbortController(), queue: Promise.resolve() });
     setTimeout(() => this.root === root && this.layOut(), REPLACE_MS);
     let seen = 0;
     return new Promise((resolve) => {
       const read = async (/** @type {boolean} */ isFull) => {
-        const position = await readPosition(prefix);
+        const position = await readPosition(range.start);
         if (seen === 0) {
           await this.listFirst(root, open);
         }
@@ -179,7 +181,8 @@ export class Tree {
       return;
     }
     try {
-      const page = await listPage(item.key, this.separator, item.next, prefixEnd(this.startOf(item)), this.revision, wanted);
+      const { start, end } = this.rangeOf(item);
+      const page = await listPage(item.key, this.separator, item.next > start ? item.next : start, end, this.revision, wanted);
       // Closing a folder replaces its list of children.
       if (item.children === children) {
         page.children.forEach((child) => children.push(newItem(child.key, child.isFolder, item)));
@@ -196,9 +199,9 @@ export class Tree {
     }
   }
 
-  /** @param {Item} folder @returns {Bytes} the prefix of its keys */
-  startOf(folder) {
-    return folder.parent ? folder.key : this.prefix;
+  /** @param {Item} folder @returns {KeyRange} its keys within the range of the tree, which may be all that the user can read */
+  rangeOf(folder) {
+    return intersect(rangeOfPrefix(folder.key), this.range) ?? this.range;
   }
 
   /** @param {number} margin rows to include above and below @returns {Span} the rows in view */
@@ -248,24 +251,25 @@ export class Tree {
   async relist(root, folder, span) {
     const { children } = folder;
     const isObsolete = () => this.root !== root || folder.children !== children;
-    const start = this.startOf(folder);
+    const range = this.rangeOf(folder);
     const i = firstIndex(children, ({ key, isFolder }) => key >= span.from || (isFolder && span.from.startsWith(key)));
     const j = firstIndex(children, ({ key }) => span.to !== null && key > span.to);
     // After an error, the listing extends into the part that could not be read.
     const isToEnd = j === children.length && (folder.next === null || folder.error !== null);
-    const end = children[j]?.key ?? (isToEnd ? prefixEnd(start) : folder.next);
+    const end = children[j]?.key ?? (isToEnd ? range.end : folder.next);
     const old = new Map(children.slice(i, j).map((item) => [item.key, item]));
     /** @type {Item[]} */
     const fresh = [];
     /** @type {Bytes | null} */
-    let next = i === 0 ? start : keyAfter(children[i - 1]);
-    next = next === end && !isToEnd ? null : next;
+    let next = i === 0 ? range.start : keyAfter(children[i - 1]);
+    // A folder at either edge of the range extends beyond it.
+    next = (next === end && !isToEnd) || !intersect({ start: next, end: end ?? range.end }, range) ? null : next;
     while (next !== null && fresh.length < REFRESH_MAX && !isObsolete()) {
       const page = await listPage(folder.key, this.separator, next, end, this.revision, old.size + FIRST_PAGE / 4);
       fresh.push(...page.children.map(({ key, isFolder }) => old.get(key) ?? this.revive(key, folder) ?? newItem(key, isFolder, folder)));
       next = page.next;
     }
-    const total = folder.parent ? await countKeys(start, this.revision) : -1;
+    const total = folder.parent ? await countRange(range, this.revision) : -1;
     if (isObsolete()) {
       return;
     }
@@ -297,7 +301,10 @@ export class Tree {
         }
       }
       if (folder.error !== null) {
-        rows.push({ item: folder, kind: 'error' });
+        // Until the first listing succeeds, options.onError() shows the error.
+        if (folder !== this.root || this.follower?.confirmedAt !== 0) {
+          rows.push({ item: folder, kind: 'error' });
+        }
       } else if (folder.next !== null) {
         rows.push({ item: folder, kind: 'more' });
       }
