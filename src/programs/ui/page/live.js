@@ -28,9 +28,14 @@ const GAPS_MAX = 4;
 const ROW_HEIGHT = 26;
 const DRAW_MS = 150;
 
+/** It outlives close(), so that a user who opens a change and returns finds the same list. */
 export class LiveView {
-  /** @param {HTMLElement} element */
-  constructor(element) {
+  constructor() {
+    /** @type {Feed | null} */
+    this.feed = null;
+    this.isOpen = false;
+    this.isReturning = false;
+    this.scrollTop = 0;
     /** @type {Change[]} oldest first */
     this.changes = [];
     /** @type {Change[]} newest first, those that the filter lets through */
@@ -49,7 +54,8 @@ export class LiveView {
     /** @type {ReturnType<typeof setTimeout> | undefined} */
     this.timer = undefined;
 
-    const restart = () => this.start();
+    // A field that is removed with the view may still report a change.
+    const restart = () => this.isOpen && this.start();
     this.prefix = h('input', { type: 'text', id: 'search', spellcheck: 'false', autocomplete: 'off', placeholder: 'All keys, or a prefix', 'aria-label': 'Below the prefix', change: restart });
     this.from = h('input', { type: 'text', inputmode: 'numeric', size: 9, placeholder: 'now', 'aria-label': 'From revision', change: restart });
     this.filter = h('input', { type: 'text', spellcheck: 'false', autocomplete: 'off', placeholder: 'Filter by text …', 'aria-label': 'Only keys and values with this text', input: () => this.refilter() });
@@ -59,22 +65,43 @@ export class LiveView {
     this.state = h('p', { class: 'quiet state', role: 'status' });
     this.notices = h('div', { class: 'notices', role: 'status' });
     this.listElement = h('div', { class: 'live', tabindex: 0, role: 'region', 'aria-label': 'Changes' });
-    replace(element, h('div', { class: 'live-page' },
+    this.element = h('div', { class: 'live-page' },
       h('div', { class: 'bar' }, this.prefix, h('label', { class: 'inline' }, 'from revision ', this.from), this.filter, this.kind, this.pause,
         h('button', { type: 'button', click: () => this.clear() }, 'Clear')),
-      this.notices, this.state, this.listElement));
+      this.notices, this.state, this.listElement);
     this.list = new VirtualList(this.listElement, ROW_HEIGHT, (index) => this.drawRow(index));
+  }
+
+  /** @param {HTMLElement} parent @returns {LiveView} */
+  open(parent) {
+    replace(parent, this.element);
+    this.isOpen = this.isReturning = true;
+    return this;
   }
 
   /** @param {import('./route.js').Route} route */
   update(route) {
+    const { feed, isReturning } = this;
+    this.isReturning = false;
+    // The tab in the header has no prefix, and also leads back to the list.
+    if (isReturning && feed && (route.key === feed.prefix || route.key === '')) {
+      this.listElement.scrollTop = this.scrollTop;
+      this.list.update();
+      this.follow(feed.prefix, feed.next, feed);
+      this.drawSoon();
+      return;
+    }
+    if (isReturning) {
+      this.kind.selectedIndex = 0;
+      this.from.value = this.filter.value = '';
+    }
     this.prefix.value = keyText(route.key);
     this.start();
   }
 
   start() {
     this.control.abort();
-    this.control = new AbortController();
+    this.feed = null;
     this.isWatching = false;
     this.clear();
     const prefix = parseTyped(this.prefix.value);
@@ -82,12 +109,15 @@ export class LiveView {
     if (prefix === null || !Number.isSafeInteger(revision) || revision < 0) {
       replace(this.state, prefix === null ? BAD_ESCAPE : 'A revision is a number, such as 42.');
     } else {
-      this.follow(prefix, revision, this.control.signal);
+      this.follow(prefix, revision, null);
     }
   }
 
-  /** @param {Bytes} prefix @param {number} revision @param {AbortSignal} signal */
-  follow(prefix, revision, signal) {
+  /** @param {Bytes} prefix @param {number} revision @param {Feed | null} previous the feed that this one continues */
+  follow(prefix, revision, previous) {
+    this.control = new AbortController();
+    const { signal } = this.control;
+    history.replaceState(null, '', link('live', prefix));
     const feed = new Feed(prefix, revision, {
       // The arrival time is the time of a change only while the connection is known to work.
       onChange: (entry, isDeleted, isReplayed) => this.add(entry, isDeleted, isReplayed || follower.mark() === 'stale' ? undefined : new Date()),
@@ -100,6 +130,11 @@ export class LiveView {
       },
       onEnd: ({ error, compactRevision }) => compactRevision > 0 ? follower.refresh() : follower.fail(error),
     });
+    if (previous) {
+      // The feed needs these to notice a restore that has happened in between.
+      Object.assign(feed, { position: previous.position, lastPut: previous.lastPut });
+    }
+    this.feed = feed;
     const follower = new Follower({
       name: 'live changes', element: this.listElement, signal, runsHidden: true, onError: (error) => replace(this.state, errorBox(error)),
       read: async () => {
@@ -155,11 +190,20 @@ export class LiveView {
   draw() {
     // The text matches literally, and also with its escapes resolved.
     const needles = [...new Set([fromText(this.filter.value), parseTyped(this.filter.value)])].filter((needle) => needle !== null);
+    const { scrollTop } = this.listElement;
+    const top = Math.floor(scrollTop / ROW_HEIGHT);
+    const anchor = scrollTop > 0 ? this.shown[top] : undefined;
     this.shown = this.changes.filter((change) => {
       change.isMatch ??= needles.some((needle) => change.key.includes(needle) || change.value.includes(needle));
       return change.isMatch && (this.kind.selectedIndex === 0 || change.kind === this.kind.value);
     }).reverse();
     this.list.reset(this.shown.length);
+    // New changes are inserted above, and must not move the rows that a user has scrolled to.
+    const newTop = anchor ? this.shown.indexOf(anchor) : -1;
+    if (newTop >= 0) {
+      this.listElement.scrollTop = scrollTop + (newTop - top) * ROW_HEIGHT;
+      this.list.update();
+    }
     this.drawnAt = this.seen;
     this.drawState();
   }
@@ -221,8 +265,10 @@ export class LiveView {
   }
 
   close() {
+    this.isOpen = false;
     clearTimeout(this.timer);
+    this.timer = undefined;
     this.control.abort();
-    this.list.close();
+    this.scrollTop = this.listElement.scrollTop;
   }
 }

@@ -17,13 +17,16 @@ import { SpaceView } from './space.js';
 /** @typedef {import('./api.js').Members} Members */
 /** @typedef {{update?: (route: import('./route.js').Route) => void, onCluster?: (cluster: Members | null, error: unknown) => void, escape?: () => boolean, close: () => void}} View */
 
+/** @type {LiveView | undefined} */
+let live;
+
 /** @type {Record<string, (element: HTMLElement, info: Info) => View>} */
 const VIEWS = {
   keys: (element, info) => new KeysView(element, info),
-  live: (element) => new LiveView(element),
+  live: (element) => (live ??= new LiveView()).open(element),
   cluster: (element) => new ClusterView(element),
   clients: (element) => new ClientsView(element),
-  space: (element) => new SpaceView(element),
+  space: (element, info) => new SpaceView(element, info),
   leases: (element, info) => new LeasesView(element, info),
   access: (element) => new AccessView(element),
   docs: (element) => new DocsView(element),
