@@ -1,6 +1,6 @@
 /** The bytes that the database holds per prefix, with old revisions and deleted keys, as `etcdctl du --history` counts them. */
 import { call, Refusal, UNIMPLEMENTED } from './api.js';
-import { END, fromBase64, prefixEnd, toBase64 } from './bytes.js';
+import { END, fromBase64, fromText, prefixEnd, toBase64 } from './bytes.js';
 import { button, errorBox, h, replace, table } from './dom.js';
 import { link } from './route.js';
 import { count, keyNodes, size } from './show.js';
@@ -11,6 +11,8 @@ import { count, keyNodes, size } from './show.js';
 /** @typedef {{prefixes?: RowMessage[], next_key?: string, next_revision?: string, revision: string}} PrefixesAnswer */
 
 const ROWS_MAX = 100;
+/** The server groups keys only by slashes. At this depth it returns each key, to be grouped here by another separator. */
+const EVERY_KEY = 2 ** 31 - 1;
 
 /** @param {Bytes} prefix @returns {Row} */
 const emptyRow = (prefix) => ({ prefix, bytes: 0, current: 0, keys: 0, revisions: 0 });
@@ -26,8 +28,15 @@ function add(sum, message) {
 /** @param {Row[]} rows @returns {Row[]} */
 const largest = (rows) => rows.sort((a, b) => b.bytes - a.bytes).slice(0, ROWS_MAX);
 
-/** @param {Bytes} prefix @param {AbortSignal} signal @returns {Promise<{rows: Row[], total: Row, revision: string}>} */
-async function measure(prefix, signal) {
+/** @param {Bytes} key @param {number} from @param {Bytes} separator @returns {Bytes} the key up to the end of its next level */
+function nextLevel(key, from, separator) {
+  // As on the server, a level is not empty: the first level of /registry/pods is /registry/.
+  const cut = key.indexOf(separator, key.startsWith(separator, from) ? from + separator.length : from);
+  return cut < 0 ? key : key.slice(0, cut + separator.length);
+}
+
+/** @param {Bytes} prefix @param {Bytes} separator @param {AbortSignal} signal @returns {Promise<{rows: Row[], total: Row, revision: string}>} */
+async function measure(prefix, separator, signal) {
   const total = emptyRow(prefix);
   /** The last one may continue in the next response. @type {Row[]} */
   let rows = [];
@@ -35,10 +44,12 @@ async function measure(prefix, signal) {
   let answer = { next_key: toBase64(prefix || END), revision: '0' };
   while (answer.next_key) {
     answer = await call('space/prefixes', {
-      key: answer.next_key, range_end: toBase64(prefixEnd(prefix)), base_length: prefix.length, depth: 1, from_revision: answer.next_revision,
+      key: answer.next_key, range_end: toBase64(prefixEnd(prefix)), base_length: prefix.length, depth: separator === '/' ? 1 : EVERY_KEY,
+      from_revision: answer.next_revision,
     }, signal);
     for (const message of answer.prefixes ?? []) {
-      const name = fromBase64(message.prefix ?? '');
+      const reported = fromBase64(message.prefix ?? '');
+      const name = separator === '/' ? reported : nextLevel(reported, prefix.length, separator);
       if (rows[rows.length - 1]?.prefix !== name) {
         rows = rows.length < 2 * ROWS_MAX ? rows : largest(rows);
         rows.push(emptyRow(name));
@@ -50,16 +61,21 @@ async function measure(prefix, signal) {
   return { rows: largest(rows), total, revision: answer.revision };
 }
 
-/** @param {Bytes} prefix @returns {import('./dom.js').Child} links to the levels above */
-function trail(prefix) {
-  const ends = [...prefix.matchAll(/[^/]\/|.$/gs)].map((match) => match.index + match[0].length);
+/** @param {Bytes} prefix @param {Bytes} separator @returns {import('./dom.js').Child} links to the levels above */
+function trail(prefix, separator) {
+  /** @type {number[]} */
+  const ends = [];
+  for (let end = 0; end < prefix.length; ends.push(end)) {
+    end = nextLevel(prefix, end, separator).length;
+  }
   return [h('a', { href: link('space') }, 'All keys'), ends.map((end, i) =>
     [' › ', h('a', { href: link('space', prefix.slice(0, end)) }, h('code', {}, keyNodes(prefix.slice(ends[i - 1] ?? 0, end))))])];
 }
 
 export class SpaceView {
-  /** @param {HTMLElement} element */
-  constructor(element) {
+  /** @param {HTMLElement} element @param {import('./api.js').Info} info */
+  constructor(element, info) {
+    this.separator = fromText(info.separator || '/');
     this.control = new AbortController();
     this.trail = h('p', {});
     this.result = h('div', {});
@@ -68,7 +84,7 @@ export class SpaceView {
 
   /** @param {import('./route.js').Route} route its key is the prefix */
   update(route) {
-    replace(this.trail, trail(route.key));
+    replace(this.trail, trail(route.key, this.separator));
     void this.read(route.key);
   }
 
@@ -79,11 +95,11 @@ export class SpaceView {
     const { signal } = this.control;
     replace(this.result, h('p', { class: 'quiet' }, 'Measuring …'));
     try {
-      const { rows, total, revision } = await measure(prefix, signal);
+      const { rows, total, revision } = await measure(prefix, this.separator, signal);
       /** @param {import('./dom.js').Child} name @param {Row} row */
       const cells = (name, row) => [name, [h('meter', { value: row.bytes / (total.bytes || 1), 'aria-label': 'Share of the total' }), ` ${size(row.bytes)}`],
         size(row.current), size(row.bytes - row.current), count(row.keys), count(row.revisions)];
-      const target = (/** @type {Bytes} */ name) => link(name.endsWith('/') && name !== prefix ? 'space' : 'keys', name);
+      const target = (/** @type {Bytes} */ name) => link(name.endsWith(this.separator) && name !== prefix ? 'space' : 'keys', name);
       replace(this.result,
         table(['Prefix', 'Size', 'Current', 'History', 'Keys', 'Revisions'],
           [...rows.map((row) => cells(h('a', { href: target(row.prefix) }, h('code', {}, keyNodes(row.prefix))), row)), cells(h('b', {}, 'Total'), total)]),
