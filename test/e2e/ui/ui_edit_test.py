@@ -117,7 +117,7 @@ def a_new_key_gets_a_ttl_and_keeps_its_lease_when_renamed():
     server, browser = shared()
     browser.click("button", "New key")
     insert(browser, "ttl/old")
-    ttl = browser.find('input[inputmode="numeric"]')
+    ttl = browser.find('.editor input[inputmode="numeric"]')
     ttl.send_keys("1h")
     browser.click("button", "Create")
     browser.shows("The TTL must be a whole number", ".error")
