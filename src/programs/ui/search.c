@@ -6,6 +6,7 @@
 #include "client/client_rpc.h"
 #include "client/range_pager.h"
 #include "codec/json/json.h"
+#include "programs/decode/decode.h"
 #include "programs/search/search.h"
 
 #include "rpc.pb-c.h"
@@ -46,6 +47,8 @@ struct step {
     struct buf matches;
     struct buf skipped;
     size_t match_count;
+    size_t masked_count;
+    size_t encrypted_count;
     struct buf response;
     struct errbuf why;
 };
@@ -94,9 +97,24 @@ static void append_excerpt(const struct search_hit *hit, struct buf *out)
     buf_fini(&whole);
 }
 
+/* Counts a value whose contents are hidden from the search, so that "no match" is not taken for an absence. */
+static void count_hidden(struct step *step, const Mvccpb__KeyValue *kv)
+{
+    const struct decode_options options = {.show_secrets = step->search.options.show_secrets};
+    struct buf text = {0};
+    struct decode_result result =
+        decode_value(pb_bytes(kv->key), pb_bytes(kv->value), options, &text);
+    step->encrypted_count += result.kind == DECODE_ENCRYPTED;
+    step->masked_count += result.kind != DECODE_ENCRYPTED && result.is_masked;
+    buf_fini(&text);
+}
+
 static void search_key(struct step *step, const Mvccpb__KeyValue *kv)
 {
     struct search_hit hit = {0};
+    if (step->search.options.in_values) {
+        count_hidden(step, kv);
+    }
     search_begin(&step->search, pb_bytes(kv->key), pb_bytes(kv->value));
     enum err err = search_next(&step->search, &hit, NULL);
     bool in_key = err == ERR_OK && hit.line_number == 0;
@@ -150,6 +168,7 @@ static void search_page(struct step *step, const Etcdserverpb__RangeResponse *pa
     range_pager_advance_by(&step->pager, page, done);
     buf_printf(out, "{\"matches\":[%s],\"skipped\":[%s]", buf_cstr(&step->matches),
                buf_cstr(&step->skipped));
+    buf_printf(out, ",\"masked\":%zu,\"encrypted\":%zu", step->masked_count, step->encrypted_count);
     buf_printf(out, ",\"scanned\":%llu,\"total\":%llu,\"revision\":\"%lld\"",
                (unsigned long long)step->scanned + done,
                (unsigned long long)step->scanned + (unsigned long long)page->count,
@@ -282,7 +301,7 @@ static FALLIBLE check_members(const struct json *json, struct errbuf *why)
     } members[] = {
         {"pattern", JSON_STRING}, {"prefix", JSON_STRING},     {"cursor", JSON_STRING},
         {"regex", JSON_BOOL},     {"ignore_case", JSON_BOOL},  {"keys", JSON_BOOL},
-        {"values", JSON_BOOL},    {"show_secrets", JSON_BOOL},
+        {"values", JSON_BOOL},    {"show_secrets", JSON_BOOL}, {"base64", JSON_BOOL},
     };
     for (size_t i = 0; i < ARRAY_LEN(members); i++) {
         const struct json *member = json_get(json, members[i].name);
@@ -357,9 +376,13 @@ static FALLIBLE read_request(struct step *step, struct errbuf *why)
     TRY(json_parse(http_arena(step->request), http_body(step->request), &json, why));
     TRY(check_members(json, why));
     TRY(read_position(step, json, why));
+    struct slice pattern = json_get(json, "pattern")->string;
+    if (json_bool_or(json_get(json, "base64"), false)) {
+        TRY(read_base64(http_arena(step->request), json, "pattern", &pattern, why));
+    }
     bool is_regex = json_bool_or(json_get(json, "regex"), false);
     const struct search_options options = {
-        .matcher = {.patterns = &json_get(json, "pattern")->string,
+        .matcher = {.patterns = &pattern,
                     .pattern_count = 1,
                     .syntax = is_regex ? MATCHER_PERL : MATCHER_FIXED,
                     .ignores_case = json_bool_or(json_get(json, "ignore_case"), false)},

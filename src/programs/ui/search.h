@@ -2,7 +2,8 @@
  *
  * Request; all members but "pattern" are optional:
  *
- *   {"pattern": "nginx",     text, not base64
+ *   {"pattern": "nginx",     text
+ *    "base64": false,        true: the pattern is in base64, so that it can have any bytes
  *    "prefix": "L2E=",       base64; the default is all keys
  *    "regex": false,         false: a substring; true: a Perl-compatible regular expression
  *    "ignore_case": false,
@@ -24,6 +25,8 @@
  *       "binary": false}],   the value is not text, so "line" and its parts are empty
  *    "skipped": ["L2M="],    keys, in base64, whose value was not searched completely, because the
  *                            pattern exceeded its work limit; the web UI must report them
+ *    "masked": 2,            Secrets in this step whose masked data was not searched
+ *    "encrypted": 0,         values in this step that are encrypted at rest, and so cannot match
  *    "scanned": 2000,        keys searched by this step and all previous ones
  *    "total": 1000000,       keys under the prefix
  *    "revision": "42",       the revision that all steps read
