@@ -111,6 +111,22 @@ static void append_result(const struct loads *loads, const struct checkup_result
     buf_append_byte(out, '}');
 }
 
+/* The status stays an error for scripts, and the body adds the findings that explain it. */
+static void refuse_with_diagnosis(const struct query *query, const char *error,
+                                  const struct diagnosis *diagnosis)
+{
+    const struct http_field type = {SLICE("Content-Type"), SLICE("application/json")};
+    struct buf out = {0};
+    buf_printf(&out, "{\"code\":%d", GRPC_UNAVAILABLE);
+    append_text("error", error, &out);
+    append_text("message", error, &out);
+    buf_append_str(&out, ",\"diagnosis\":");
+    diagnosis_json(diagnosis, &out);
+    buf_append_byte(&out, '}');
+    ui__reply(query->ui, query->request, 503, &type, 1, buf_slice(&out));
+    buf_fini(&out);
+}
+
 static void on_checkup(void *ctx, const struct checkup_result *outcome)
 {
     struct query *query = ctx;
@@ -121,10 +137,16 @@ static void on_checkup(void *ctx, const struct checkup_result *outcome)
     if (result->health.state == HEALTH_UNKNOWN) {
         buf_append_str(&out, UI_NO_MEMBER);
         bool is_explained = client_explain_timeout(query->ui->client, &out);
-        gateway_refuse(&query->ui->gateway, query->request,
-                       result->status < GRPC_STATUS_COUNT ? (enum grpc_status)result->status
-                                                          : GRPC_UNKNOWN,
-                       is_explained ? buf_cstr(&out) : result->error);
+        const char *error = is_explained ? buf_cstr(&out) : result->error;
+        /* Any other status, such as that of a wrong password, is the response of a member. */
+        if (result->status == GRPC_UNAVAILABLE || result->status == GRPC_DEADLINE_EXCEEDED) {
+            refuse_with_diagnosis(query, error, &outcome->diagnosis);
+        } else {
+            gateway_refuse(&query->ui->gateway, query->request,
+                           result->status < GRPC_STATUS_COUNT ? (enum grpc_status)result->status
+                                                              : GRPC_UNKNOWN,
+                           error);
+        }
     } else {
         struct loads *loads = query->ui->members->loads;
         loads_record(loads, &result->health, loop_now(query->ui->options.loop));

@@ -27,8 +27,8 @@
  *    "alarms": [{"memberID": "...", "alarm": "NOSPACE"}],
  *    "failureTolerance": {"failures": 1, "reason": ""}}    only if an etcd.c leader has responded
  *
- * If no member responds, the response is an error of the gateway, usually 503. It comes within
- * MEMBERS_TIMEOUT_NS, or twice that if the member list has grown.
+ * If no member responds, the response is an error of the gateway, usually 503 with "diagnosis" added. It comes
+ * within MEMBERS_TIMEOUT_NS, or twice that if the member list has grown.
  *
  * Threads: loop thread only. */
 #ifndef UI_MEMBERS_H

@@ -1,5 +1,5 @@
 /** The cluster: what is wrong, its members, and plots of the last minutes. */
-import { getJson, getText } from './api.js';
+import { getJson, getText, Refusal } from './api.js';
 import { errorBox, h, patch, replace, table, withDocs } from './dom.js';
 import { Follower } from './follow.js';
 import { blindSpotsOf, lagOf, leaderOf, LEVELS, nameOf, titleOf } from './members.js';
@@ -136,6 +136,11 @@ function findingBox(finding, findings) {
     h('p', {}, command !== '' && ['Next: ', h('code', {}, command), '. '], withDocs(`See docs/${manual}.`)));
 }
 
+/** @param {Finding[]} findings @returns {HTMLElement[]} */
+function findingBoxes(findings) {
+  return findings.filter((one) => rootOf(one, findings) === one).map((one) => findingBox(one, findings));
+}
+
 export class ClusterView {
   /** @param {HTMLElement} element */
   constructor(element) {
@@ -154,7 +159,8 @@ export class ClusterView {
   /** @param {Members | null} cluster @param {unknown} error */
   onCluster(cluster, error) {
     if (!cluster) {
-      patch(this.signs, errorBox(error));
+      const found = error instanceof Refusal ? error.findings : [];
+      patch(this.signs, found.length > 0 ? findingBoxes(found) : errorBox(error));
       replace(this.members);
       return;
     }
@@ -164,7 +170,7 @@ export class ClusterView {
     patch(this.signs,
       status === 'healthy' && h('p', { class: 'sign good' },
         h('strong', {}, isAllSeen ? 'All members respond, a leader is elected, and no alarm is active.' : 'A leader is elected, and no failure is known.')),
-      findings.filter((one) => rootOf(one, findings) === one).map((one) => findingBox(one, findings)),
+      findingBoxes(findings),
       blindSpotsOf(cluster).map((text) => h('p', { class: 'sign quiet' }, text)),
       unchecked.map(({ rules, members, reason }) => h('p', { class: 'sign quiet', title: rules.join(', ') },
         `Not checked${members === '' ? '' : ` on ${members}`}: ${rules.length > RULES_NAMED ? `${rules.length} rules` : rules.join(', ')} (${reason}).`)));
