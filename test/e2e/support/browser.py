@@ -4,6 +4,7 @@ A program that imports this skips its tests where chromium, its driver or python
 """
 import atexit
 import base64
+import hashlib
 import os
 import select
 import signal
@@ -89,7 +90,7 @@ class Page:
         atexit.register(self.stop)
         ready, _, _ = select.select([self.process.stdout], [], [], WAIT_SECONDS)
         self.address = self.process.stdout.readline().strip() if ready else ""
-        assert self.address.startswith("http://"), f"etcdctl ui has printed {self.address!r}"
+        assert self.address.startswith(("http://", "https://")), f"etcdctl ui has printed {self.address!r}"
 
     def stop(self):
         if self.process.poll() is None:
@@ -105,7 +106,8 @@ class Page:
 class Browser:
     """A browser with one page. What find() and its like look for may come within WAIT_SECONDS."""
 
-    def __init__(self, size=DESK, is_dark=False):
+    def __init__(self, size=DESK, is_dark=False, trusted=None):
+        """`trusted` is the file of a server certificate to accept."""
         if webdriver is None:
             raise Skip("python3-selenium is not installed")
         options = webdriver.ChromeOptions()
@@ -115,6 +117,10 @@ class Browser:
                      "--disable-features=BackForwardCache",
                      "--force-prefers-reduced-motion", "--hide-scrollbars", *(["--no-sandbox"] if os.getuid() == 0 else [])):
             options.add_argument(flag)
+        if trusted:
+            key = subprocess.run(["openssl", "x509", "-in", trusted, "-noout", "-pubkey"], capture_output=True, text=True, check=True).stdout
+            digest = hashlib.sha256(base64.b64decode("".join(key.splitlines()[1:-1]))).digest()
+            options.add_argument(f"--ignore-certificate-errors-spki-list={base64.b64encode(digest).decode()}")
         options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
         self.driver = webdriver.Chrome(service=Service(which("chromedriver"), port=free_port()), options=options)
         atexit.register(self.stop)
