@@ -6,7 +6,6 @@
 #include "client/client_rpc.h"
 #include "client/range_pager.h"
 #include "codec/json/json.h"
-#include "programs/decode/decode.h"
 #include "programs/search/search.h"
 
 #include "rpc.pb-c.h"
@@ -97,24 +96,9 @@ static void append_excerpt(const struct search_hit *hit, struct buf *out)
     buf_fini(&whole);
 }
 
-/* Counts a value whose contents are hidden from the search, so that "no match" is not taken for an absence. */
-static void count_hidden(struct step *step, const Mvccpb__KeyValue *kv)
-{
-    const struct decode_options options = {.show_secrets = step->search.options.show_secrets};
-    struct buf text = {0};
-    struct decode_result result =
-        decode_value(pb_bytes(kv->key), pb_bytes(kv->value), options, &text);
-    step->encrypted_count += result.kind == DECODE_ENCRYPTED;
-    step->masked_count += result.kind != DECODE_ENCRYPTED && result.is_masked;
-    buf_fini(&text);
-}
-
 static void search_key(struct step *step, const Mvccpb__KeyValue *kv)
 {
     struct search_hit hit = {0};
-    if (step->search.options.in_values) {
-        count_hidden(step, kv);
-    }
     search_begin(&step->search, pb_bytes(kv->key), pb_bytes(kv->value));
     enum err err = search_next(&step->search, &hit, NULL);
     bool in_key = err == ERR_OK && hit.line_number == 0;
@@ -122,6 +106,9 @@ static void search_key(struct step *step, const Mvccpb__KeyValue *kv)
         hit = (struct search_hit){0};
         err = search_next(&step->search, &hit, NULL);
     }
+    /* Without these counts, "no match" would be taken for an absence. */
+    step->encrypted_count += step->search.is_encrypted;
+    step->masked_count += step->search.is_masked && !step->search.is_encrypted;
     if (err == ERR_TOO_LARGE) {
         buf_append_str(&step->skipped, step->skipped.len == 0 ? "" : ",");
         append_base64(pb_bytes(kv->key), &step->skipped);

@@ -72,11 +72,13 @@ export function confirmRename(entry, onDone) {
 /**
  * Counts the keys with a prefix, and deletes at most those. Keys with a lease belong to its holder, so they stay unless
  * the user includes them.
- * @param {Bytes} prefix @param {(deleted: number, skipped: number) => void} onDone
+ * @param {Bytes} prefix @param {(deleted: number, skipped: number, before: number) => void} onDone `before` is the revision
+ *   before the first of its transactions
  */
 export async function confirmDeleteFolder(prefix, onDone) {
   let census = await countFolder(prefix);
   let deletedSoFar = 0;
+  let beforeAll = 0;
   const question = h('p', {});
   const skipping = h('p', {});
   const include = h('input', { type: 'checkbox', change: () => draw() });
@@ -91,10 +93,11 @@ export async function confirmDeleteFolder(prefix, onDone) {
   draw();
   confirm([question, skipping, option], 'Delete', async () => {
     const kept = skipped();
-    const { deleted, isComplete } = await deleteCounted(census, include.checked);
+    const { deleted, isComplete, before } = await deleteCounted(census, include.checked);
     deletedSoFar += deleted;
+    beforeAll ||= before;
     if (isComplete) {
-      onDone(deletedSoFar, kept);
+      onDone(deletedSoFar, kept, beforeAll);
       return;
     }
     const report = `Keys in this folder were created or attached to a lease meanwhile. ${

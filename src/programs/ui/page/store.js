@@ -252,11 +252,13 @@ export async function countFolder(prefix) {
  * so it cannot remove a key that was created after the count, or one that has been attached to a lease since.
  * One transaction suffices unless many leased keys split the folder.
  * @param {Census} census @param {boolean} includesLeased
- * @returns {Promise<{deleted: number, isComplete: boolean}>} it is incomplete if the folder no longer matches the census
+ * @returns {Promise<{deleted: number, isComplete: boolean, before: number}>} it is incomplete if the folder no longer matches the
+ *   census; `before` is the revision before the first deletion, or 0
  */
 export async function deleteCounted(census, includesLeased) {
   const ranges = includesLeased ? [census.folder] : census.unleased;
   let deleted = 0;
+  let before = 0;
   for (let i = 0; i < ranges.length; i += RANGES_PER_TXN) {
     const batch = ranges.slice(i, i + RANGES_PER_TXN);
     /** @type {TxnAnswer} */
@@ -268,13 +270,14 @@ export async function deleteCounted(census, includesLeased) {
       throw deleted > 0 ? withContext(`Deleted ${counted(deleted, 'key')}; the next transaction failed.`, error) : error;
     });
     if (!answer.succeeded) {
-      return { deleted, isComplete: false };
+      return { deleted, isComplete: false, before };
     }
     for (const response of answer.responses ?? []) {
       deleted += Number(response.response_delete_range?.deleted ?? 0);
     }
+    before ||= deleted > 0 ? Number(answer.header.revision) - 1 : 0;
   }
-  return { deleted, isComplete: true };
+  return { deleted, isComplete: true, before };
 }
 
 /** @typedef {{key: Bytes, isFolder: boolean}} Child a key, or the prefix that all keys of a folder share */
