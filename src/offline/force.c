@@ -20,6 +20,7 @@ struct force {
     struct backend *backend; /* Its lock keeps servers out. */
     struct wal_summary summary;
     struct snap snap;
+    bool is_dry; /* It has stopped after the plan. */
     bool is_planned;
 };
 
@@ -119,24 +120,29 @@ static const char *describe_member(struct force *force, raft_id id)
     return text;
 }
 
-/* Forcing lifts these verdicts. */
-static void warn_of_verdicts(struct force *force)
+/* Forcing would lift these verdicts. Returns true if there is one. */
+static bool report_verdicts(struct force *force)
 {
+    const struct force_options *options = force->options;
     const size_t verdict_at =
         2 * sizeof(uint64_t); /* after the IDs of datadir/state_file.h; 0 is sound */
     struct buf standing = {0};
     struct errbuf mark;
     enum err err = side_file_read(force->disk, config_member_dir(force->config), SIDE_FILE_STANDING,
                                   COPY_STEP, &standing, NULL);
-    if (err != ERR_NOT_FOUND && (standing.len <= verdict_at || standing.data[verdict_at] != 0)) {
-        buf_append_str(force->report,
-                       "Warning: this member rejects clients, because its data differed "
-                       "from the others'. Continue only if its data is the right one.\n");
+    bool is_fenced =
+        err != ERR_NOT_FOUND && (standing.len <= verdict_at || standing.data[verdict_at] != 0);
+    bool is_marked = rollback_check(force->config, force->disk, NULL, &mark) != ERR_OK;
+    if (is_fenced) {
+        options->on_doubt(options->ctx,
+                          "this member rejects clients, because its data differed from the "
+                          "others'; continue only if its data is the right one");
     }
-    if (rollback_check(force->config, force->disk, NULL, &mark) != ERR_OK) {
-        buf_printf(force->report, "Warning: %s.\n", mark.text);
+    if (is_marked) {
+        options->on_doubt(options->ctx, mark.text);
     }
     buf_fini(&standing);
+    return is_fenced || is_marked;
 }
 
 static enum err approve(void *ctx, const struct new_cluster_plan *plan, struct errbuf *why)
@@ -153,7 +159,7 @@ static enum err approve(void *ctx, const struct new_cluster_plan *plan, struct e
                     "member/snap/db");
     }
     force->is_planned = true;
-    warn_of_verdicts(force);
+    bool is_refused = report_verdicts(force) && !force->options->accepts_doubts;
     buf_printf(force->report,
                "Keeping member %s, whose log ends in term %" PRIu64 " at index %" PRIu64 ".\n",
                describe_member(force, force->summary.member_id), plan->last_term, plan->last_index);
@@ -165,7 +171,8 @@ static enum err approve(void *ctx, const struct new_cluster_plan *plan, struct e
                    plan->removed_count == 0
                        ? "It is already the only member.\n"
                        : "Later writes, which only the removed members have, will be lost.\n");
-    if (force->options->is_dry_run) {
+    if (force->options->is_dry_run || is_refused) {
+        force->is_dry = true;
         return ERR_CANCELED;
     }
     return plan->removed_count == 0 ? ERR_OK : keep_copy(force, why);
@@ -274,5 +281,5 @@ FALLIBLE force_run(const struct force_options *options, struct buf *report, stru
     backend_close(&force.backend);
     config_free(&force.config);
     arena_fini(&force.arena);
-    return err == ERR_CANCELED && options->is_dry_run ? ERR_OK : err;
+    return err == ERR_CANCELED && force.is_dry ? ERR_OK : err;
 }

@@ -14,6 +14,10 @@ struct force_options {
     const char *wal_dir;  /* "": in data_dir */
     const char *copy_dir; /* must be missing; becomes a data directory with the WAL inside */
     bool is_dry_run;
+    /* Receives each reason to doubt the member's data. Unless they are accepted, the run is then a dry one. */
+    void (*on_doubt)(void *ctx, const char *reason);
+    void *ctx;
+    bool accepts_doubts;
 };
 
 /* Appends lines for the operator to `report`, also before an error. ERR_LOCKED: the member is running. */

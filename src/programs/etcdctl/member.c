@@ -4,6 +4,7 @@
 #include "base/text/gotext.h"
 #include "base/text/url.h"
 #include "programs/common/input/goscan.h"
+#include "programs/common/outcome.h"
 #include "programs/etcdctl/member_status.h"
 
 static const char *const consistencies[] = {"l", "s", NULL};
@@ -13,6 +14,7 @@ static const struct pflag_spec member_list_flags[] = {
      "read consistency: l (linearizable) or s (serializable, from this member's local state)",
      consistencies},
     {"status", 0, PFLAG_BOOL, "false", "query each member for its role and replication lag", NULL},
+    OUTCOME_ACCEPT_FLAG,
 };
 
 static const struct pflag_spec member_add_flags[] = {

@@ -3,6 +3,7 @@
 #include "base/replica_id.h"
 #include "codec/json/json.h"
 #include "programs/common/members.h"
+#include "programs/common/outcome.h"
 #include "programs/common/output/table.h"
 
 /* Priorities are shown once a voter has another one than this default of --leader-priority. */
@@ -204,7 +205,7 @@ static void print_survey(struct ctl *ctl, const struct members *members)
                                                    : "the leader does not report it");
     }
     if (health->note[0] != 0) {
-        buf_printf(&ctl->err, "Warning: %s\n", health->note);
+        outcome_omit(ctl, "%s.", health->note);
     }
 }
 

@@ -14,7 +14,13 @@ static const struct pflag_spec force_flags[] = {
     {"copy-dir", 0, PFLAG_NONEMPTY, "",
      "directory to create for the copy (default: before-force-TIME in the data directory)", NULL},
     {"dry-run", 0, PFLAG_BOOL, "false", "only show what would be kept and lost", NULL},
+    OUTCOME_ACCEPT_FLAG,
 };
+
+static void omit(void *ctx, const char *reason)
+{
+    outcome_omit(ctx, "%s.", reason);
+}
 
 static int force_command_run(const struct command_call *call)
 {
@@ -29,7 +35,10 @@ static int force_command_run(const struct command_call *call)
                                     .data_dir = pflag_str(call->flags, "data-dir"),
                                     .wal_dir = pflag_str(call->flags, "wal-dir"),
                                     .copy_dir = pflag_str(call->flags, "copy-dir"),
-                                    .is_dry_run = pflag_bool(call->flags, "dry-run")};
+                                    .is_dry_run = pflag_bool(call->flags, "dry-run"),
+                                    .on_doubt = omit,
+                                    .ctx = ctl,
+                                    .accepts_doubts = pflag_bool(call->flags, "accept-partial")};
     const char *member_dir = arena_printf(&ctl->arena, "%s/member", options.data_dir);
     if (posix_is_root_but_not_owner(member_dir)) {
         return ctl__fail(ctl, CTL_ERROR,
@@ -44,9 +53,13 @@ static int force_command_run(const struct command_call *call)
     if (force_run(&options, &ctl->out, &why) != ERR_OK) {
         return ctl__fail(ctl, CTL_ERROR, "%s", why.text);
     }
-    buf_append_str(&ctl->out, options.is_dry_run ? "This was a dry run.\n"
-                                                 : "Start this member with its usual settings.\n");
-    return CTL_OK;
+    code = options.is_dry_run ? CTL_OK : outcome_approve(ctl, 0);
+    if (code == CTL_OK) {
+        buf_append_str(&ctl->out, options.is_dry_run
+                                      ? "This was a dry run.\n"
+                                      : "Start this member with its usual settings.\n");
+    }
+    return code;
 }
 
 const struct command utl__force_new_cluster_command = {

@@ -99,6 +99,9 @@ def a_healthy_cluster_behind_a_proxy_is_healthy():
                 assert page["leader"] in [m["id"] for m in page["members"]], page
             if binary == proxy_binary == ETCD:
                 expect_listed_healthy(proxy)
+            else:
+                status, _, error = ctl(proxy, "member", "list", "--status", check=False)
+                equal((status, "failed members are not shown" in error), (7, True), error)
             proxy.stop()
             proxy = Proxy([follower], binary=proxy_binary).start()
             report = top(proxy, "--command-timeout=30s")

@@ -35,6 +35,7 @@ class State(NamedTuple):
     acknowledged: Contents
     in_file: Contents  # what the database has without the WAL
     start_flags: tuple[str, ...] = ()  # for a member that lacks a quorum
+    is_fenced: bool = False
 
 
 def contents(member: Server) -> Contents:
@@ -129,8 +130,13 @@ def reset_root_password(state: State, directory: str) -> None:
 
 
 def force_new_cluster(state: State, directory: str) -> None:
-    etcdutl("force-new-cluster", "--data-dir", directory, "--dry-run")
-    etcdutl("force-new-cluster", "--data-dir", directory)
+    force = ["force-new-cluster", "--data-dir", directory]
+    if state.is_fenced:
+        done = subprocess.run([f"{BUILD}/etcdutl", *force], capture_output=True, text=True)
+        equal((done.returncode, "--accept-partial" in done.stderr, glob.glob(f"{directory}/before-force*")), (1, True, []), done.stderr)
+        force.append("--accept-partial")
+    etcdutl(*force, "--dry-run")
+    etcdutl(*force)
     check_start(state, directory, state.acknowledged, is_alone=True)
 
 
@@ -248,7 +254,7 @@ def fenced():
         held = Contents(keys | {b"wrong": b"1", b"sound": b"2"}, contents(leader).revision, hash_kv(client)[0])
     member.stop()
     cluster.kill()
-    check_commands(State(member, held, held, ("--force-new-cluster",)))
+    check_commands(State(member, held, held, ("--force-new-cluster",), is_fenced=True))
 
 
 @test
