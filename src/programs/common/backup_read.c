@@ -264,17 +264,17 @@ void backup_read_want(struct ctl *ctl, const struct backup_read *wanted)
     }
 }
 
-void backup_read_omit_gaps(struct ctl *ctl, int64_t first, int64_t last)
+void backup_read_report_gaps(struct ctl *ctl, int64_t first, int64_t last, outcome_fn report)
 {
     const struct buf *gaps = ctl->source == NULL ? NULL : &reading_of(ctl)->gaps;
     for (size_t at = 0; gaps != NULL && at < gaps->len; at += sizeof(struct gap)) {
         struct gap gap;
         memcpy(&gap, gaps->data + at, sizeof(gap));
         if (gap.last >= first && (last == 0 || gap.first <= last)) {
-            outcome_omit(ctl,
-                         "the backup lacks revisions %" PRId64 " to %" PRId64
-                         ", so changes from that period may be missing.",
-                         gap.first, gap.last);
+            report(ctl,
+                   "the backup lacks revisions %" PRId64 " to %" PRId64
+                   ", so changes from that period may be missing.",
+                   gap.first, gap.last);
         }
     }
 }

@@ -9,7 +9,7 @@
 #define CTL_BACKUP_READ_H
 
 #include "backup/replay.h"
-#include "programs/common/ctl_priv.h"
+#include "programs/common/outcome.h"
 
 /* What a command that writes to a cluster has to know about the state that it has read. */
 struct backup_origin {
@@ -37,8 +37,8 @@ struct backup_read {
 void backup_read_want(struct ctl *ctl, const struct backup_read *wanted);
 /* The range of a key, or of all keys that begin with it. */
 struct backup_range backup_read_range(struct ctl *ctl, struct slice key, bool is_prefix);
-/* After connecting with `with_history`: reports each gap among these revisions as an omission. 0: there is no bound. */
-void backup_read_omit_gaps(struct ctl *ctl, int64_t first, int64_t last);
+/* After connecting with `with_history`: reports each gap among these revisions. 0: there is no bound. */
+void backup_read_report_gaps(struct ctl *ctl, int64_t first, int64_t last, outcome_fn report);
 
 /* Goes back to the cluster's endpoints: no client may be connected. Deletes the temporary folder. */
 void backup_read_end(struct ctl *ctl);

@@ -43,6 +43,9 @@
 __attribute__((format(printf, 2, 3))) void outcome_note(struct ctl *ctl, const char *format, ...);
 /* Prints what the result lacks, or why it may be wrong. The command can no longer succeed without --accept-partial. */
 __attribute__((format(printf, 2, 3))) void outcome_omit(struct ctl *ctl, const char *format, ...);
+/* One of these two. */
+typedef __attribute__((format(printf, 2, 3))) void (*outcome_fn)(struct ctl *ctl,
+                                                                 const char *format, ...);
 /* Has the effect of --accept-partial, for a command whose result turns out not to depend on the omissions. */
 void outcome_accept_omissions(struct ctl *ctl);
 

@@ -331,7 +331,7 @@ static int read_who(struct history *history, const struct pflag_set *flags)
 static void report_omissions(const struct history *history, int64_t first, int64_t compacted)
 {
     struct ctl *ctl = history->ctl;
-    backup_read_omit_gaps(ctl, first, history->until);
+    backup_read_report_gaps(ctl, first, history->until, outcome_omit);
     if (compacted > first && history->since > 0) {
         outcome_omit(ctl,
                      "the changes from revision %" PRId64 " to %" PRId64

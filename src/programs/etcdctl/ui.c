@@ -118,6 +118,9 @@ static int open_fixed(struct ctl *ctl, const struct pflag_set *flags, struct ui_
                          "--at, --rev or --backup");
     }
     code = ctl__connect(ctl);
+    if (code == CTL_OK && !has_state) {
+        backup_read_report_gaps(ctl, 0, 0, outcome_note);
+    }
     code = code == CTL_OK ? read_source_revision(ctl, flags, &fixed->revision) : code;
     code = code == CTL_OK ? confirm_revision(ctl, &fixed->revision) : code;
     /* A backup may not cover the time. The terminal has reported that, but the browser would not. */
