@@ -4,16 +4,13 @@
  * server rejects the first transaction that does not fit. */
 #include "programs/undo/undo_priv.h"
 
-#include "state/rule.h"
+#include "state/quota_forecast.h"
 
 #include "etcdc.pb-c.h"
 
-#include <inttypes.h>
-
 struct usage {
     struct slice key; /* of the rule */
-    int64_t bytes;
-    int64_t keys;
+    struct quota_usage used;
 };
 
 struct quota_planner {
@@ -23,56 +20,27 @@ struct quota_planner {
     size_t next;
 };
 
-struct tally {
-    struct slice prefix;
-    int64_t bytes;
-    int64_t keys;
-    bool adds_bytes; /* Some change does, whatever the sum is. */
-    bool adds_keys;
-};
-
 static bool count_change(void *ctx, const struct undo_change *change)
 {
-    struct tally *tally = ctx;
-    if (slice_starts(change->key, tally->prefix) && !rule_is_key(change->key)) {
-        tally->bytes += change->growth;
-        tally->keys += (change->action == UNDO_CREATE) - (change->action == UNDO_DELETE);
-        tally->adds_bytes = tally->adds_bytes || change->growth > 0;
-        tally->adds_keys = tally->adds_keys || change->action == UNDO_CREATE;
-    }
+    int64_t keys = (change->action == UNDO_CREATE) - (change->action == UNDO_DELETE);
+    quota_forecast_add(ctx, change->key, (struct quota_usage){change->growth, keys},
+                       change->growth > 0);
     return true;
-}
-
-/* A prefix that is above its quota already still admits a transaction without net growth. */
-static bool check_bound(struct undo *undo, const struct rule *rule, enum rule_bound bound,
-                        int64_t used, int64_t growth)
-{
-    bool is_atomic = undo->request.operation != UNDO_NAMESPACE &&
-                     undo->plan.count <= BATCH_KEYS_MAX &&
-                     spool_end(&undo->plan) <= BATCH_BYTES_MAX;
-    int64_t needed = used + growth;
-    if (!rule_has(rule, bound) || needed <= 0 || (uint64_t)needed <= rule->max[bound] ||
-        (is_atomic && growth <= 0)) {
-        return true;
-    }
-    return undo__fail(undo,
-                      "the result needs %s=%" PRId64 ", but the quota of %s is %" PRIu64
-                      "; nothing was changed. Raise it with `etcdctl quota set`",
-                      rule_bound_flag(bound), needed, undo__show(rule->subject).text,
-                      rule->max[bound]);
 }
 
 static bool check_quota(struct undo *undo, const struct rule *rule, const struct usage *usage)
 {
-    struct tally tally = {.prefix = rule->subject};
+    struct quota_forecast forecast = {.rule = *rule, .used = usage->used};
     struct errbuf why;
-    enum err err = undo_visit(undo, count_change, &tally, &why);
+    enum err err = undo_visit(undo, count_change, &forecast, &why);
     if (err != ERR_OK) {
         return undo__fail_spool(undo, err, &why);
     }
-    return (!tally.adds_keys || check_bound(undo, rule, RULE_MAX_KEYS, usage->keys, tally.keys)) &&
-           (!tally.adds_bytes ||
-            check_bound(undo, rule, RULE_MAX_BYTES, usage->bytes, tally.bytes));
+    bool is_atomic = undo->request.operation != UNDO_NAMESPACE &&
+                     undo->plan.count <= BATCH_KEYS_MAX &&
+                     spool_end(&undo->plan) <= BATCH_BYTES_MAX;
+    return quota_forecast_check(&forecast, is_atomic, &why) == ERR_OK ||
+           undo__fail(undo, "%s", why.text);
 }
 
 static bool quota_step(struct undo *undo);
@@ -129,10 +97,10 @@ static void quotas_on_rules(void *ctx, const struct client_result *result, void 
     for (size_t i = 0; i < count; i++) {
         struct slice key = pb_bytes(list->rules[i]->key);
         if (may_apply(&undo->request, key)) {
-            planner->usages[planner->count++] =
-                (struct usage){.key = slice_of(arena_dup(&undo->arena, key.data, key.len), key.len),
-                               .bytes = (int64_t)list->rules[i]->used_bytes,
-                               .keys = (int64_t)list->rules[i]->used_keys};
+            struct usage *usage = &planner->usages[planner->count++];
+            usage->key = slice_of(arena_dup(&undo->arena, key.data, key.len), key.len);
+            usage->used.bytes = (int64_t)list->rules[i]->used_bytes;
+            usage->used.keys = (int64_t)list->rules[i]->used_keys;
         }
     }
     undo__resume(undo);

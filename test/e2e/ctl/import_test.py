@@ -452,7 +452,7 @@ def under_a_quota_an_import_completes_or_changes_nothing():
         before = state(server)
         status, report = outcome(server, lines_of({**new, b"k/z": large * 10}), *PRUNE)
         equal((status, report["outcome"], state(server)), (1, "failed", before))
-        contains(report["error"], quota[2:])
+        contains(report["error"], f"allows {quota.split('=')[1]};")
         counted(server, lines_of(new), *PRUNE)
         equal({key: value for key, value in state(server)[0].items() if key.startswith(b"k/")}, new)
     server.stop()

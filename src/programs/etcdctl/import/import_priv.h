@@ -27,7 +27,7 @@ struct import_counts {
     uint64_t deleted;
 };
 
-struct import_quota;
+struct quota_forecast;
 
 struct import {
     struct ctl *ctl;
@@ -55,7 +55,7 @@ struct import {
     size_t txn_keys_max;
     /* From import__load_quotas(). */
     bool has_all_permissions; /* false: not known */
-    struct import_quota *quotas;
+    struct quota_forecast *quotas;
     size_t quota_count;
     int64_t last_revision; /* an estimate of the import's last one */
 };

@@ -1,24 +1,13 @@
-/* Predicts the usage of each prefix quota after an import. A member judges one transaction at a time,
- * so it would stop an import that does not fit only halfway. */
+/* Predicts the usage of each prefix quota after an import. */
 #include "programs/etcdctl/import/import_priv.h"
 
 #include "codec/proto/pb.h"
 #include "codec/proto/pbwire.h"
 #include "programs/etcdctl/rules.h"
 #include "state/mvcc/keyindex.h"
+#include "state/quota_forecast.h"
 
 #include "etcdc.pb-c.h"
-
-#include <inttypes.h>
-
-struct import_quota {
-    struct rule rule;
-    int64_t bytes; /* the usage after the changes that are planned so far */
-    int64_t keys;
-    /* A prefix that is over its quota still accepts changes that add nothing. */
-    bool gains_bytes;
-    bool gains_keys;
-};
 
 int import__load_quotas(struct import *import)
 {
@@ -48,10 +37,9 @@ int import__load_quotas(struct import *import)
         if (status != NULL &&
             rule_parse(pb_bytes(kv->key), pb_bytes(kv->value), kv->lease, &rule, &why) == ERR_OK &&
             rule.scope == RULE_QUOTA && !rule.is_report_only) {
+            struct quota_usage used = {(int64_t)status->used_bytes, (int64_t)status->used_keys};
             import->quotas[import->quota_count++] =
-                (struct import_quota){.rule = rule,
-                                      .bytes = (int64_t)status->used_bytes,
-                                      .keys = (int64_t)status->used_keys};
+                (struct quota_forecast){.rule = rule, .used = used};
         }
     }
     return CTL_OK;
@@ -81,42 +69,20 @@ void import__charge(struct import *import, enum import_part part, const struct s
         row.version += row.version < INT64_MAX;
         bytes += size_of(&row);
     }
+    struct quota_usage growth = {.bytes = bytes,
+                                 .keys = (stored == NULL) - (part == IMPORT_DELETE)};
     for (size_t i = 0; i < import->quota_count; i++) {
-        struct import_quota *quota = &import->quotas[i];
-        if (slice_starts(entry->key, quota->rule.subject)) {
-            quota->bytes += bytes;
-            quota->keys += (stored == NULL) - (part == IMPORT_DELETE);
-            quota->gains_bytes |= part == IMPORT_GROW;
-            quota->gains_keys |= stored == NULL;
-        }
+        quota_forecast_add(&import->quotas[i], entry->key, growth, part == IMPORT_GROW);
     }
-}
-
-static int check_bound(struct import *import, const struct rule *rule, enum rule_bound bound,
-                       int64_t usage)
-{
-    if (!rule_has(rule, bound) || usage <= 0 || (uint64_t)usage <= rule->max[bound]) {
-        return CTL_OK;
-    }
-    struct buf why = {0};
-    buf_printf(&why, "the result of the import would exceed %s=%" PRIu64 " (",
-               rule_bound_flag(bound), rule->max[bound]);
-    rule_write_name(rule, &why);
-    buf_printf(&why, "): it needs %" PRId64 "; raise the quota with `etcdctl quota set`", usage);
-    return ctl__fail_buf(import->ctl, CTL_ERROR, &why);
 }
 
 int import__check_quotas(struct import *import)
 {
-    int code = CTL_OK;
-    for (size_t i = 0; i < import->quota_count && code == CTL_OK; i++) {
-        const struct import_quota *quota = &import->quotas[i];
-        if (quota->gains_keys) {
-            code = check_bound(import, &quota->rule, RULE_MAX_KEYS, quota->keys);
-        }
-        if (quota->gains_bytes && code == CTL_OK) {
-            code = check_bound(import, &quota->rule, RULE_MAX_BYTES, quota->bytes);
+    struct errbuf why;
+    for (size_t i = 0; i < import->quota_count; i++) {
+        if (quota_forecast_check(&import->quotas[i], false, &why) != ERR_OK) {
+            return ctl__fail(import->ctl, CTL_ERROR, "%s", why.text);
         }
     }
-    return code;
+    return CTL_OK;
 }
