@@ -467,7 +467,7 @@ TEST(diagnosis, the_first_finding_states_the_cause)
         {"warning limit-exceeded m1", "for default", {{1, DELAYED " 0+1"}, {1, CALLS("msg_received", "Put") " 1+1"}}},
         {"", "", {{1, DELAYED " 0+1"}, {1, CALLS("msg_received", "LeaseTimeToLive") " 1+1"}}},
         {"warning requests-rejected m1", "max-request", {{1, PUT("OK") " 3"}, {1, PUT("InvalidArgument") " 1+0.6"}}},
-        {"warning watcher-ahead m2; warning cpu-starved m1; warning overloaded m1<cpu-starved", "--bump-revision",
+        {"warning watcher-ahead m2; warning cpu-starved m1; warning overloaded m1<cpu-starved", "without --from",
          {{2, "etcdc_watch_highest_start_revision 990000"}, {1, CPU_WAIT " 5+0.8"}, {1, "etcdc_loop_stall_seconds_sum 10+0.9"}}},
         {"", "", {{2, "etcdc_watch_highest_start_revision 900050+100"}}},
         {"critical data-files-lost m2", "do not restart", {{2, "etcdc_disk_files_lost 1"}}},
