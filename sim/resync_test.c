@@ -430,46 +430,61 @@ TEST(resync, the_copy_precedes_what_the_majority_did_before_the_member_returned)
     }
 }
 
-TEST(resync, without_space_for_the_copy_a_member_exits_before_it_loses_data)
+TEST(resync, without_space_for_the_copy_an_outvoted_member_exits_before_it_loses_data)
 {
-    for (unsigned is_outvoted = 0; is_outvoted < 2; is_outvoted++) {
-        struct cluster c;
-        open_with_early_starters(&c, true, LONG_LOG);
-        struct disk *disk = sim_host_disk(c.members[0].host);
-        write_keys(&c, 10);
-        if (!is_outvoted) {
-            delete_and_compact(&c, "precious");
-        }
-        for (unsigned starts = 0; starts < 2; starts++) {
-            sim_disk_fail(disk, SIM_OP_WRITE, "db.tmp", 1, UINT64_MAX, ERR_NOSPACE);
-            cluster_boot(&c, 0);
-            cluster_run(&c, 5 * NS_PER_SEC);
-            assert_false(sim_is_up(c.members[0].host));
-            assert_non_null(strstr(sim_host_fatal(c.members[0].host), "cannot keep a copy"));
-            assert_int_equal(kept_files(&c, 0), 0);
-            delete_and_compact(&c, "precious");
-        }
-        sim_disk_heal(disk);
+    struct cluster c;
+    open_with_early_starters(&c, true, LONG_LOG);
+    struct disk *disk = sim_host_disk(c.members[0].host);
+    write_keys(&c, 10);
+    for (unsigned starts = 0; starts < 2; starts++) {
+        sim_disk_fail(disk, SIM_OP_WRITE, "db.tmp", 1, UINT64_MAX, ERR_NOSPACE);
         cluster_boot(&c, 0);
         cluster_run(&c, 5 * NS_PER_SEC);
-        assert_int_equal(search_kept(&c, 0, "precious").historical, 1);
-        cluster_close(&c);
+        assert_false(sim_is_up(c.members[0].host));
+        assert_non_null(strstr(sim_host_fatal(c.members[0].host), "cannot keep a copy"));
+        assert_int_equal(kept_files(&c, 0), 0);
+        delete_and_compact(&c, "precious");
     }
+    sim_disk_heal(disk);
+    cluster_boot(&c, 0);
+    cluster_run(&c, 5 * NS_PER_SEC);
+    assert_int_equal(search_kept(&c, 0, "precious").historical, 1);
+    cluster_close(&c);
+}
+
+TEST(resync, a_member_that_passed_a_compaction_without_space_copies_its_data_later)
+{
+    struct cluster c;
+    open_with_early_starters(&c, true, LONG_LOG);
+    struct disk *disk = sim_host_disk(c.members[0].host);
+    write_keys(&c, 10);
+    delete_and_compact(&c, "precious");
+    sim_disk_fail(disk, SIM_OP_WRITE, "db.tmp", 1, UINT64_MAX, ERR_NOSPACE);
+    cluster_boot(&c, 0);
+    cluster_run(&c, 25 * NS_PER_SEC);
+    delete_and_compact(&c, "precious");
+    assert_true(sim_is_up(c.members[0].host));
+    assert_false(serves_reads(&c, 0));
+    assert_int_equal(kept_files(&c, 0), 0);
+    sim_disk_heal(disk);
+    cluster_run(&c, 15 * NS_PER_SEC);
+    assert_int_equal(search_kept(&c, 0, "precious").current, 1);
+    cluster_close(&c);
 }
 
 TEST(resync, a_forced_start_copies_the_data_before_it_replays_a_foreign_compaction)
 {
     struct cluster c;
     open_with_early_starters(&c, true, LONG_LOG);
-    struct disk *disk = sim_host_disk(c.members[0].host);
     delete_and_compact(&c, "precious");
-    sim_disk_fail(disk, SIM_OP_WRITE, "db.tmp", 1, UINT64_MAX, ERR_NOSPACE);
     cluster_boot(&c, 0);
-    cluster_run(&c, 5 * NS_PER_SEC);
-    assert_false(sim_is_up(c.members[0].host));
-    sim_disk_heal(disk);
-    sim_kill(c.members[1].host, SIM_DEATH_KILL);
-    sim_kill(c.members[2].host, SIM_DEATH_KILL);
+    for (unsigned steps = 0; kept_files(&c, 0) == 0; steps++) { /* until the copy has begun */
+        assert_true(steps < 50000);
+        cluster_run(&c, NS_PER_MS / 10);
+    }
+    for (unsigned i = 0; i < 3; i++) {
+        sim_kill(c.members[i].host, SIM_DEATH_KILL);
+    }
     sim_member_flag(&c.members[0], "--force-new-cluster");
     cluster_boot(&c, 0);
     cluster_run(&c, 5 * NS_PER_SEC);
@@ -478,7 +493,7 @@ TEST(resync, a_forced_start_copies_the_data_before_it_replays_a_foreign_compacti
     cluster_close(&c);
 }
 
-TEST(resync, an_ordinary_restore_keeps_no_copy)
+static void check_ordinary_restore(bool has_space)
 {
     struct cluster c;
     open_with_early_starters(&c, true, LONG_LOG);
@@ -493,6 +508,10 @@ TEST(resync, an_ordinary_restore_keeps_no_copy)
     cluster_boot(&c, 2);
     cluster_wait_leader(&c);
     delete_and_compact(&c, "precious");
+    if (!has_space) {
+        sim_disk_fail(sim_host_disk(c.members[0].host), SIM_OP_WRITE, "db.tmp", 1, UINT64_MAX,
+                      ERR_NOSPACE);
+    }
     cluster_boot(&c, 0);
     cluster_run(&c, 5 * NS_PER_SEC);
     for (unsigned i = 0; i < 3; i++) {
@@ -500,4 +519,10 @@ TEST(resync, an_ordinary_restore_keeps_no_copy)
         assert_int_equal(kept_files(&c, i), 0);
     }
     cluster_close(&c);
+}
+
+TEST(resync, an_ordinary_restore_keeps_no_copy_and_needs_no_space_for_one)
+{
+    check_ordinary_restore(true);
+    check_ordinary_restore(false);
 }

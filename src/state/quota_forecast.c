@@ -2,8 +2,8 @@
 
 #include <inttypes.h>
 
-void quota_forecast_add(struct quota_forecast *forecast, struct slice key, struct quota_usage growth,
-                        bool is_larger)
+void quota_forecast_add(struct quota_forecast *forecast, struct slice key,
+                        struct quota_usage growth, bool is_larger)
 {
     if (slice_starts(key, forecast->rule.subject) && !rule_is_key(key)) {
         forecast->growth.bytes += growth.bytes;

@@ -22,8 +22,8 @@ struct quota_forecast {
 };
 
 /* Counts one write or deletion, if the quota covers its key. `is_larger`: a member will take it for one that adds bytes. */
-void quota_forecast_add(struct quota_forecast *forecast, struct slice key, struct quota_usage growth,
-                        bool is_larger);
+void quota_forecast_add(struct quota_forecast *forecast, struct slice key,
+                        struct quota_usage growth, bool is_larger);
 /* `is_atomic`: the writes are one transaction, which a member admits if its sum adds nothing.
  *
  * ERR_TOO_LARGE   the result does not fit; the reason names the quota and its remedy */

@@ -10,7 +10,8 @@
  *   3. A member whose data nothing vouches for, as after a restore or a migration, holds a read transaction from before
  *      the first new entry until it is judged. Its copy thus lacks the others' deletions, and an ordinary migration
  *      copies nothing. A crash loses that transaction; the copy then has the deleted keys in its history.
- *   4. If a copy that entries wait for cannot be written, the member exits.
+ *   4. If a copy that entries wait for cannot be written, the member exits. Before it is compared, that would stop an
+ *      ordinary migration on a small disk. It then continues with only the transaction, and retries if the data differs.
  *
  * A copy that precedes the verdict is deleted if the data turns out to be the cluster's. Every other copy becomes a
  * replaced database (datadir/replaced_database.h), which only an operator deletes. */
@@ -19,6 +20,8 @@
 #include "datadir/replaced_database.h"
 #include "state/entry_form.h"
 
+#define RETRY_NS (10 * NS_PER_SEC)
+
 enum copy_step { COPY_IDLE, COPY_WRITE, COPY_KEEP, COPY_DELETE };
 
 struct safety_copy {
@@ -26,10 +29,11 @@ struct safety_copy {
     raft_index began_at; /* the last entry at the start */
     struct bolt_tx *held;
     struct backend *held_backend;
-    bool has_held;   /* Rule 3 applies once. */
-    bool has_file;   /* The unconfirmed copy exists. */
-    bool must_keep;  /* That copy may not be deleted. */
-    bool has_failed; /* No copy is tried until an entry waits for it. */
+    bool has_held;    /* Rule 3 applies once per doubt. */
+    bool has_file;    /* The unconfirmed copy exists. */
+    bool must_keep;   /* That copy may not be deleted. */
+    bool has_failed;  /* No copy is tried until an entry waits for it. */
+    mono_ns retry_at; /* not 0: a compaction has passed, so only `held` has the data */
 
     enum copy_step step;
     struct job job;
@@ -70,7 +74,8 @@ static bool waits_for_copy(const struct safety_copy *copy, enum data_doubt doubt
                            const struct raft_entry *entry)
 {
     enum config_inconsistency action = action_of(copy->server);
-    if (doubt == DOUBT_CHECKING || (copy->has_failed && action == CONFIG_INCONSISTENCY_REPORT)) {
+    if (doubt == DOUBT_CHECKING || copy->retry_at != 0 ||
+        (copy->has_failed && action == CONFIG_INCONSISTENCY_REPORT)) {
         return false;
     }
     return (doubt == DOUBT_DIFFERENT && action == CONFIG_INCONSISTENCY_FENCE) ||
@@ -82,7 +87,7 @@ static bool waits_for_copy(const struct safety_copy *copy, enum data_doubt doubt
 static bool is_copy_due(const struct safety_copy *copy, enum data_doubt doubt)
 {
     bool resyncs = action_of(copy->server) == CONFIG_INCONSISTENCY_RESYNC;
-    return !copy->has_failed &&
+    return !copy->has_failed && loop_now(copy->server->loop) >= copy->retry_at &&
            (doubt == DOUBT_DIFFERENT ? !resyncs || copy->held != NULL : doubt == DOUBT_DISPUTED);
 }
 
@@ -129,6 +134,7 @@ static bool try_hold(struct safety_copy *copy)
 static void release(struct safety_copy *copy)
 {
     ASSERT(copy->step != COPY_WRITE);
+    copy->retry_at = 0;
     if (copy->held != NULL) {
         backend_snapshot_end(copy->held_backend, &copy->held);
     }
@@ -163,6 +169,17 @@ static void on_write_failed(struct safety_copy *copy)
 {
     struct server *server = copy->server;
     enum data_doubt doubt = comparison_doubt(server);
+    bool is_unjudged = (doubt == DOUBT_UNCHECKED || doubt == DOUBT_CHECKING) && !copy->must_keep;
+    if (is_unjudged || copy->retry_at != 0) {
+        copy->retry_at = loop_now(server->loop) + (is_unjudged ? 0 : RETRY_NS);
+        LOG_WARN(&server->log,
+                 is_unjudged ? "cannot copy this member's data; continuing until it is compared"
+                             : "cannot copy this member's data, which differs from the others'; "
+                               "free disk space, and do not restart until the copy is kept",
+                 log_error(copy->why.text));
+        return;
+    }
+    release(copy);
     copy->has_failed = true;
     const struct raft_entry *entry = waiting_entry(server);
     if ((entry != NULL && waits_for_copy(copy, doubt, entry)) ||
@@ -184,11 +201,13 @@ static void safety_copy_done(struct job *job)
     server->working--;
     copy->step = COPY_IDLE;
     copy->has_file = step == COPY_WRITE && copy->err == ERR_OK;
-    release(copy);
     server__kick(server);
     if (copy->err != ERR_OK && step == COPY_WRITE) {
         on_write_failed(copy);
-    } else if (copy->err != ERR_OK) {
+        return;
+    }
+    release(copy);
+    if (copy->err != ERR_OK) {
         fatal("cannot rename or delete the copy of this member's data: %s; free disk space or "
               "repair the disk, then restart",
               copy->why.text);
@@ -241,10 +260,11 @@ static void safety_copy_turn(struct server *server)
     }
     if (doubt == DOUBT_NONE || !lacks_copy(copy)) {
         copy->has_failed = false;
+        copy->has_held &= doubt != DOUBT_NONE;
         release(copy);
         return;
     }
-    /* The dialect waits until the leader is identified. An upstream leader ends the doubt. */
+    /* The dialect waits until the leader is identified. An upstream leader suspends the doubt. */
     const struct raft_entry *entry = dialects_pause_apply(server) ? NULL : waiting_entry(server);
     bool is_due = is_copy_due(copy, doubt) || (entry != NULL && waits_for_copy(copy, doubt, entry));
     if ((is_due || entry != NULL) && try_hold(copy) && is_due) {

@@ -292,9 +292,10 @@ static void on_notice(struct comparison *comparison, raft_id leader, const struc
     follower->incarnation = notice->incarnation;
     follower->has_heartbeat = (notice->flags & NOTICE_PRESENT) != 0;
     if (!follower->has_heartbeat) {
-        /* This leader compares nothing. An etcd.c leader takes a migrated member for upstream only briefly. */
+        /* An upstream leader only suspends the doubt: it may be replaced by members with other data. An earlier release
+         * ends it, but an etcd.c leader also takes a migrated member for upstream briefly. */
         comparison->is_unvouched &=
-            !standing__is_upstream(server, leader) &&
+            standing__is_upstream(server, leader) ||
             loop_now(server->loop) - follower->session_began < server__election_ns(server);
         follower->is_verified = true;
         return;

@@ -2,12 +2,13 @@
 serves no client. With --on-inconsistency=resync it takes the leader's database over, and goes on."""
 import glob
 import os
+import shutil
 import signal
 import subprocess
 import time
 
-from harness import BUILD, ETCDCTL, RECENT, ROOT, Server, alarm_comes, contains, ctl, equal, official, run, test, wait_until
-from cluster import Cluster, Load, same_state, status
+from harness import BUILD, ETCD, ETCDCTL, RECENT, ROOT, Server, alarm_comes, contains, ctl, equal, official, run, test, wait_until
+from cluster import Cluster, Load, etcdutl, same_state, status
 from pbtiny import Client, message
 from peer_gate import PeerGate
 
@@ -161,6 +162,39 @@ def members_of_an_etcd_are_left_alone():
     for member in cluster.members:
         equal([line for line in member.logged().splitlines() if "data inconsistency detected" in line or "the database from the leader" in line], [])
     cluster.stop()
+
+
+@test
+def a_member_that_was_migrated_under_an_upstream_leader_keeps_its_data_from_empty_members():
+    cluster = Cluster(binaries=[official(RECENT) + "/etcd"] * 3).expect_damage().start()
+    survivor, *others = cluster.others(cluster.leader()) + [cluster.leader()]
+    ctl(survivor, "put", "precious", "value")
+    survivor.stop()
+    survivor.binary = ETCD
+    ctl(survivor.start(), "put", "migrated", "1")
+    time.sleep(0.5)  # for a heartbeat of the upstream leader
+    survivor.process.send_signal(signal.SIGSTOP)
+    for member in others:
+        member.kill()
+        shutil.rmtree(member.data_dir)
+        member.binary = ETCD
+    for member in others:
+        member.start(wait=False)
+    others[0].wait_healthy()
+    for number in range(30):
+        ctl(others[0], "put", "other", str(number))
+    ctl(others[0], "del", "precious")
+    ctl(others[0], "compaction", "30")
+    survivor.process.expect_exit(0, 1, -signal.SIGKILL)
+    survivor.process.send_signal(signal.SIGCONT)
+    # Both clusters have usually elected their leader in the same term. Otherwise the survivor sees the conflict, and exits.
+    wait_until(lambda: "keeping a copy" in survivor.logged() or survivor.process.poll() is not None, "a copy, or an exit")
+    cluster.kill()
+    kept = sorted(glob.glob(f"{survivor.data_dir}/member/snap/db*"))[-1]
+    rescued = Server()
+    etcdutl("snapshot", "restore", kept, "--skip-hash-check", "--data-dir", rescued.data_dir)
+    equal(ctl(rescued.start(), "get", "precious", "--print-value-only")[1], "value\n")
+    rescued.stop()
 
 
 @test
