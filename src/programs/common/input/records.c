@@ -177,11 +177,13 @@ static FALLIBLE decode(struct records *records, struct records_part *part, struc
     buf_fini(bytes);
     *bytes = decoded;
     if (err != ERR_OK) {
-        return records__fail(records, part->line, why, "invalid base64 in \"%s\"%s", part->field,
-                             records->is_consul && records->encoding == RECORDS_DETECT
-                                 ? ": a record with \"flags\" is in Consul's format; if its values "
+        const char *advice =
+            records->is_in_response ? ": for the output of `get --text`, add --encoding=text"
+            : records->is_consul ? ": a record with \"flags\" is in Consul's format; if its values "
                                    "are text, add --encoding=text"
-                                 : "");
+                                 : "";
+        return records__fail(records, part->line, why, "invalid base64 in \"%s\"%s", part->field,
+                             records->encoding == RECORDS_DETECT ? advice : "");
     }
     return ERR_OK;
 }
@@ -229,16 +231,27 @@ static void gather_evidence(struct records *records, uint64_t line)
 {
     struct records_evidence *evidence = &records->evidence;
     bool is_likely = false;
-    if (evidence->is_export || evidence->has_text_value) {
+    if (evidence->is_export || (evidence->has_text_value && evidence->has_plain_key)) {
         return;
     }
     evidence->first_line = evidence->first_line == 0 ? line : evidence->first_line;
     evidence->has_text_key |= !could_be_base64(&records->key, &is_likely);
+    evidence->has_plain_key |= !is_likely;
     evidence->has_text_value |= !could_be_base64(&records->value, &is_likely);
     evidence->has_encoded_value |= is_likely;
 }
 
-/* Returns ERR_EOF if reading the records as text was not a guess. */
+/* Looks at a part that will be decoded because of the record's layout. */
+static void check_layout(struct records *records, const struct records_part *part, uint64_t line)
+{
+    struct records_evidence *evidence = &records->evidence;
+    if (!evidence->is_layout_confirmed && part->field != NULL && !part->is_null &&
+        part->bytes.len > 0 && could_be_base64(part, &evidence->is_layout_confirmed)) {
+        evidence->assumed_line = evidence->assumed_line == 0 ? line : evidence->assumed_line;
+    }
+}
+
+/* Returns ERR_EOF if the encoding of the records was not a guess. */
 static FALLIBLE judge_evidence(struct records *records, struct errbuf *why)
 {
     const struct records_evidence *evidence = &records->evidence;
@@ -247,6 +260,18 @@ static FALLIBLE judge_evidence(struct records *records, struct errbuf *why)
             records, evidence->hex_line, why,
             "all keys and values are hexadecimal, as from `get -w json-hex`, which "
             "import cannot read. Use `get -w json`, or set --encoding");
+    }
+    if (evidence->assumed_line != 0 && !evidence->is_layout_confirmed) {
+        return records__fail(
+            records, evidence->assumed_line, why,
+            "the layout suggests base64, but nothing decodes to text, as after `get --text`. Add "
+            "--encoding=text to store the records as written, or --encoding=%s to decode them",
+            evidence->assumed == RECORDS_BASE64_VALUES ? "base64-values" : "base64");
+    }
+    if (evidence->first_line != 0 && evidence->has_text_value && !evidence->has_plain_key) {
+        return records__fail(records, evidence->first_line, why,
+                             "all keys look like base64, but the values do not. Decode the keys "
+                             "too, or add --encoding=text to store them as written");
     }
     if (evidence->first_line == 0 || evidence->has_text_value ||
         (evidence->has_text_key && !evidence->has_encoded_value)) {
@@ -271,6 +296,8 @@ static FALLIBLE apply_encoding(struct records *records, uint64_t line, struct er
     }
     if (encoding == RECORDS_DETECT && (records->is_in_response || records->is_consul)) {
         encoding = records->is_in_response ? RECORDS_BASE64 : RECORDS_BASE64_VALUES;
+        records->evidence.assumed = encoding;
+        check_layout(records, records->is_in_response ? &records->key : value, line);
     }
     if (value->field == NULL && encoding != RECORDS_BASE64) {
         bool is_likely = false;

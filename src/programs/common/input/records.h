@@ -6,9 +6,9 @@
  * range response, as `get -w json` and the gateway print it.
  *
  * Base64: "key" and "value" are base64 in a range response, and "value" is base64 next to Consul's
- * numeric "flags". Elsewhere they are text. But jq can remove those signs, so a text that could just
- * as well be base64 throughout is refused at its end, unless it has the layout of an export or the
- * caller has named the encoding.
+ * numeric "flags". Elsewhere they are text. But jq can remove those signs or decode the fields, and
+ * `get --text` has the same layout. So a text whose contents do not bear out its layout is refused at
+ * its end, unless it is an export or the caller has named the encoding.
  *
  * Truncation: a JSON array needs its closing bracket. A YAML list has no such end, so export encloses
  * it in two comment lines, and the first requires the second. Comments keep the text a plain list for

@@ -36,9 +36,13 @@ struct records_evidence {
     bool has_text_key;      /* one that is not valid base64 */
     bool has_text_value;    /* likewise */
     bool has_encoded_value; /* one that is unlikely to be valid base64 by accident */
-    uint64_t hex_line;      /* of the first record that could be from `get -w json-hex`; 0: none */
-    bool has_non_hex;       /* a record that cannot be */
-    uint64_t first_line;    /* of the first record whose encoding is not known; 0: none */
+    bool has_plain_key;     /* one that is not base64, or may be so by accident */
+    uint64_t assumed_line;  /* of the first record that is decoded only for its layout; 0: none */
+    enum records_encoding assumed; /* for the last such record */
+    bool is_layout_confirmed;      /* Such a record is unlikely to be valid base64 by accident. */
+    uint64_t hex_line;   /* of the first record that could be from `get -w json-hex`; 0: none */
+    bool has_non_hex;    /* a record that cannot be */
+    uint64_t first_line; /* of the first record whose encoding is not known; 0: none */
 };
 
 struct records {
