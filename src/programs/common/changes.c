@@ -55,6 +55,7 @@ int changes_read(struct ctl *ctl, struct changes *changes)
     }
     int code = wait.error == NULL ? CTL_OK : read_source_fail(ctl, wait.error);
     changes->compacted = change_feed_compacted(feed);
+    changes->newest = change_feed_newest(feed);
     change_feed_free(&feed);
     return code;
 }

@@ -20,6 +20,7 @@ struct changes {
     void *ctx;
     /* Out: a compaction at this revision has removed changes from `since` on; 0: none has. */
     int64_t compacted;
+    int64_t newest; /* Out: the last revision that was read. */
 };
 
 /* Describes one of the run's clients for the code in src/programs/undo. */

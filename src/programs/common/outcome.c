@@ -308,5 +308,13 @@ int outcome_end(struct ctl *ctl, int code)
             code != CTL_OK && code != CTL_PARTIAL && (has_error || !outcome->has_lines);
         print_json(ctl, has_failed, code == CTL_PARTIAL || outcome->omissions.len > 0);
     }
+    ctl__flush(ctl);
+    /* The program would exit with 1 instead, which says that nothing was changed. */
+    const struct terminal *terminal = ctl->terminal;
+    if (code == CTL_OK && outcome->has_changed && terminal->has_output_failed != NULL &&
+        terminal->has_output_failed(terminal->ctx)) {
+        code = ctl__fail(ctl, CTL_PARTIAL,
+                         "all changes were applied, but the report could not be written");
+    }
     return code;
 }

@@ -327,17 +327,23 @@ static int read_who(struct history *history, const struct pflag_set *flags)
     return code;
 }
 
-/* `first` is the earliest revision whose changes were asked for, and `compacted` is as in struct changes. */
-static void report_omissions(const struct history *history, int64_t first, int64_t compacted)
+/* `first` is the earliest revision whose changes were asked for. */
+static void report_omissions(const struct history *history, int64_t first,
+                             const struct changes *changes)
 {
     struct ctl *ctl = history->ctl;
+    int64_t compacted = changes->compacted;
+    if (ctl->source != NULL && history->until == 0 && history->since > changes->newest) {
+        outcome_omit(ctl, "the backup ends at revision %" PRId64 ", before the requested period.",
+                     changes->newest);
+    }
     backup_read_report_gaps(ctl, first, history->until, outcome_omit);
     if (compacted > first && history->since > 0) {
         outcome_omit(ctl,
                      "the changes from revision %" PRId64 " to %" PRId64
                      " are compacted, except for the last one of each key that existed then%s.",
                      first, compacted, ctl->source == NULL ? ": " UNDO_BACKUP_HINT : "");
-    } else if (compacted > first && history->limit == 0) {
+    } else if (compacted > first) {
         outcome_note(ctl, "the history before revision %" PRId64 " is compacted.", compacted);
     }
     if (history->unknown_authors > 0) {
@@ -390,7 +396,7 @@ static int read_changes(struct history *history, const struct pflag_set *flags)
     }
     heap_fini(&history->kept);
     if (code == CTL_OK) {
-        report_omissions(history, first, changes.compacted);
+        report_omissions(history, first, &changes);
     }
     return code;
 }

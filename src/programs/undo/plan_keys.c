@@ -286,7 +286,7 @@ static void report_hole(struct undo *undo)
     if (undo__reads_backup(undo)) {
         undo__remark(undo, TOPIC_OMISSION,
                      "The backup lacks changes between revisions %" PRId64 " and %" PRId64
-                     ", which the cluster has compacted, so %s. To restore a known state, %s%s.",
+                     ", so %s. To restore a known state, %s%s.",
                      hole->from, hole->until,
                      undo->request.is_prefix ? "keys may be missing or outdated"
                                              : "the value may be outdated",

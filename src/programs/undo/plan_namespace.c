@@ -558,7 +558,7 @@ static void report_hole(struct undo *undo)
     if (undo__reads_backup(undo) && undo->summary.revision < hole.until) {
         undo__remark(undo, TOPIC_OMISSION,
                      "The backup lacks changes between revisions %" PRId64 " and %" PRId64
-                     ", which the cluster has compacted, so namespace %s may have changed after "
+                     ", so namespace %s may have changed after "
                      "revision %" PRId64 ". To restore a known state, %s.",
                      hole.from, hole.until, name_of(undo).text, undo->summary.revision,
                      undo->options.wording->select_state);

@@ -231,16 +231,15 @@ bool undo__continue_feed(struct undo *undo, struct slice key, bool is_prefix,
     return true;
 }
 
-/* The time before a backup's beginning is no hole: whoever names a backup asks for the period that it retains. */
+/* The time before a backup's beginning is no hole: whoever names a backup asks for the period that it retains. A gap
+ * always is one, because a target that has not compacted that period may have another history. */
 struct undo_hole undo__hole(const struct undo *undo)
 {
     const struct undo_options *options = &undo->options;
     int64_t compacted = change_feed_compacted(undo->feed);
     struct undo_hole hole = {
         .from = options->gaps_from != 0 ? options->gaps_from : undo->backup_end,
-        .until = compacted <= undo->backup_end && options->gaps_until < compacted
-                     ? options->gaps_until
-                     : compacted};
+        .until = compacted > undo->backup_end ? compacted : options->gaps_until};
     return hole.until > hole.from ? hole : (struct undo_hole){0};
 }
 

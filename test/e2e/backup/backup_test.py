@@ -171,9 +171,9 @@ def a_compaction_that_overtakes_it_makes_a_gap_with_a_name():
             backup.wait_current()
             contains(backup_ctl("status", backup.folder)[1], "revisions 3 to 11")
             equal([span[1:] for span in spans(backup.folder)], [(1, 2), (12, 13)])
-            history = ctl(server, "history", "a", "--backup", backup.folder, "-w", "json")
+            history = ctl(server, "history", "a", "--backup", backup.folder, "-w", "json", "--accept-partial")
             contains(history[2], "the backup lacks revisions 3 to 11")
-            equal({2, 12} <= {json.loads(line)["revision"] for line in history[1].splitlines()}, True, history[1])
+            equal({2, 12} <= {json.loads(line).get("revision") for line in history[1].splitlines()}, True, history[1])
         server.stop()
 
 

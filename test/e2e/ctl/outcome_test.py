@@ -279,6 +279,25 @@ def a_script_deletes_nothing_without_a_bound():
 
 
 @test
+def a_backup_is_not_complete_for_a_cluster_with_another_history_or_beyond_its_end():
+    site = Site()
+    prepare(site, "gap")
+    site.client.close()
+    site.server.stop()
+    empty = Server().start()
+    undelete = ["undelete", "app/", "--prefix", "--other-cluster", *site.source]
+    status, _, error = ctl(empty, *undelete, check=False)
+    equal((status, "The backup lacks changes" in error, ctl(empty, "get", "app/", "--prefix")[1]), (1, True, ""), error)
+    for since, wanted in (max(site.states), 0), (max(site.states) + 1, PARTIAL):
+        equal(ctl(empty, "history", "app/", "--prefix", f"--since={since}", *site.source, check=False)[0], wanted)
+    # Status 1 would say that nothing was changed.
+    with open("/dev/full", "wb") as full:
+        done = subprocess.run([ETCDCTL, "--endpoints", empty.url, *undelete, "--accept-partial"], stdout=full, stderr=subprocess.PIPE, text=True, check=False)
+    equal((done.returncode, "all changes were applied" in done.stderr), (PARTIAL, True), done.stderr)
+    empty.stop()
+
+
+@test
 def commands_with_prose_report_it_as_json():
     site = Site()
     prepare(site, "gap")

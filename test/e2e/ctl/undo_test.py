@@ -408,8 +408,8 @@ def the_clusters_history_completes_a_backup_and_an_uncertain_value_is_refused():
         delete(server, "app/", True)
         if has_gap:
             backup_files.add_snapshot(folder, server)
-        status, result = outcome(server, "undelete", "app/", "--prefix", "--backup", folder)
-        equal((status, result["outcome"], result["skipped"]), (0, "complete", 1), result)
+        status, result = outcome(server, "undelete", "app/", "--prefix", "--backup", folder, *["--accept-partial"] * has_gap)
+        equal((status, result["outcome"], result["skipped"]), (0, "partial" if has_gap else "complete", 1), result)
         equal(state(server), {"app/a": "last", "app/b": "old", "app/c": "old", "app/d": "last"})
 
         put(server, "app/b", "unrecorded")
