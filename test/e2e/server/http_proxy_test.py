@@ -242,7 +242,8 @@ def a_read_is_retried_after_error_pages_that_mean_unavailable():
 def a_snapshot_is_retried_before_its_first_byte():
     for binary in CLIENTS:
         pages = [(502, b"text/html", b"<html>Bad Gateway</html>"), (503, b"", b""), (403, b"text/plain", b"last")]
-        status, output = call(binary, load_balancer(pages), "--dial-timeout=60s", "snapshot", "save", f"{scratch('saved')}/db")
+        flags = ["--consistency=s"] * (binary == ETCDCTL)  # Otherwise our read before the download would get the pages.
+        status, output = call(binary, load_balancer(pages), "--dial-timeout=60s", "snapshot", "save", f"{scratch('saved')}/db", *flags)
         equal((status != 0, pages), (True, []), output)
         contains(output, "403 (Forbidden)")
 
