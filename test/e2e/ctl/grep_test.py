@@ -236,7 +236,7 @@ def large_values_take_bounded_memory():
 def a_slow_pattern_is_reported_and_blocks_nothing():
     server = filled([(b"a", b"a" * 60 + b"!"), (b"b", b"a")])
     code, out, error = grep(server, "--values-only", "-E", SLOW_PATTERN)
-    equal((code, out), (2, "b:a\n"))
+    equal((code, out), (7, "b:a\n"))
     contains(error, "cannot search all of a: the regular expression needs too much backtracking")
     with Ui(server.url) as ui:
         steps = []
