@@ -54,7 +54,7 @@ def restored_hash(folder, revision, compacted):
     """The hash of a cluster that is restored from the backup, as of the same compaction."""
     server = Server()
     subprocess.run([os.path.join(BUILD, "etcdutl"), "snapshot", "restore", "--from", folder, "--to-revision", str(revision),
-                    "--data-dir", server.data_dir, "--initial-cluster", f"default={server.peer_url}",
+                    "--bump-revision=0", "--data-dir", server.data_dir, "--initial-cluster", f"default={server.peer_url}",
                     "--initial-advertise-peer-urls", server.peer_url], capture_output=True, check=True)
     server.start()
     client = Client(server)
