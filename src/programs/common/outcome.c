@@ -14,7 +14,7 @@
 #define TEXT_BYTES_MAX 8192
 
 struct outcome {
-    /* Each item of these three is JSON, and follows a comma. */
+    /* `fields`, `notes` and `omissions` hold JSON items, each preceded by a comma. */
     struct buf fields;
     struct buf notes;
     struct buf omissions;

@@ -43,16 +43,16 @@
 __attribute__((format(printf, 2, 3))) void outcome_note(struct ctl *ctl, const char *format, ...);
 /* Prints what the result lacks, or why it may be wrong. The command can no longer succeed without --accept-partial. */
 __attribute__((format(printf, 2, 3))) void outcome_omit(struct ctl *ctl, const char *format, ...);
-/* One of these two. */
+/* Points to outcome_note() or outcome_omit(). */
 typedef __attribute__((format(printf, 2, 3))) void (*outcome_fn)(struct ctl *ctl,
                                                                  const char *format, ...);
 /* Has the effect of --accept-partial, for a command whose result turns out not to depend on the omissions. */
 void outcome_accept_omissions(struct ctl *ctl);
 
-/* Decides whether a plan that deletes so many keys in bulk may be applied. It refuses omissions that were not accepted,
+/* Decides whether a plan that deletes `deletes` keys in bulk may be applied. It refuses unaccepted omissions,
  * and deletions beyond --max-deletes or the user's confirmation. Returns CTL_OK, or the code of a printed error. */
 int outcome_approve(struct ctl *ctl, uint64_t deletes);
-/* The part of that for a dry run: only a --max-deletes that was given can refuse it. */
+/* Checks a dry run: only a --max-deletes that was given can refuse it. */
 int outcome_approve_dry_run(struct ctl *ctl, uint64_t deletes);
 /* From now on, a failure means a partial result. */
 void outcome_begin_changes(struct ctl *ctl);

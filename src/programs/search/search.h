@@ -35,7 +35,7 @@ struct search_hit {
 
 struct search {
     uint64_t work; /* This is the total of all keys so far. */
-    /* These are set once the value of the current key is reached. */
+    /* Both flags are set when the search reaches the value of the current key. */
     bool is_masked;    /* show_secrets would search more of it. */
     bool is_encrypted; /* Only its ciphertext is searched. */
     /* The remaining fields are private. */

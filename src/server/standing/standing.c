@@ -89,7 +89,7 @@ void standing_on_copy(struct server *server)
     }
 }
 
-/* A crash that loses this record costs a second copy. */
+/* If a crash loses this record, the member makes a second copy. */
 void standing_on_kept_data(struct server *server)
 {
     if (comparison_doubt(server) == DOUBT_DIFFERENT) {

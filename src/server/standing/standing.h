@@ -89,9 +89,9 @@ const char *comparison_error(const struct server *server);
 bool comparison_has_doubt(const struct server *server);
 enum data_doubt {
     DOUBT_NONE,
-    /* These three are for data that nothing vouches for, as after a restore or a migration. */
+    /* The next three states describe unverified data, as after a restore or a migration. */
     DOUBT_UNCHECKED, /* No check covers the applied entries yet. */
-    DOUBT_CHECKING,  /* One does, or this member leads. */
+    DOUBT_CHECKING,  /* A check covers them, or this member leads. */
     DOUBT_DISPUTED,
     DOUBT_DIFFERENT, /* The data is outvoted, or dissents from the leader's. */
 };

@@ -51,7 +51,7 @@ struct verification {
     uint64_t total;
     unsigned findings;
     struct buf report; /* The findings of an attempt are printed only if it is the last one. */
-    /* So are these sentences, or NULL. */
+    /* `unproven` and `pending` are messages that are printed with the report, or NULL. */
     const char *unproven;
     const char *pending;
     struct buf
