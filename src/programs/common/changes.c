@@ -1,5 +1,6 @@
 #include "programs/common/changes.h"
 
+#include "programs/common/outcome.h"
 #include "programs/common/read_source.h"
 #include "programs/undo/change_feed.h"
 
@@ -54,6 +55,9 @@ int changes_read(struct ctl *ctl, struct changes *changes)
         }
     }
     int code = wait.error == NULL ? CTL_OK : read_source_fail(ctl, wait.error);
+    if (change_feed_omission(feed) != NULL) {
+        outcome_omit(ctl, "%s", change_feed_omission(feed));
+    }
     changes->compacted = change_feed_compacted(feed);
     changes->newest = change_feed_newest(feed);
     change_feed_free(&feed);

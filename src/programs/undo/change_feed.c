@@ -11,7 +11,8 @@
  *    resort: for a user who may not read all keys, for a proxy with --namespace, and for servers
  *    before 3.4.31 and 3.5.13, which respond to progress requests too early or never (etcd's pull
  *    requests 15237 and 17557). Upstream reads the whole history for each response and sends up to
- *    1000 revisions in it, so a shorter response of such a server was the last one.
+ *    1000 revisions in it, so a shorter response was the last one. Without such a response, silence
+ *    proves nothing: an old server gets the watch of way 3, and otherwise the feed ends as unconfirmed.
  *
  * After a watch's first response, upstream's proxy may merge it with another client's watch that is
  * ahead of it, and so skip events. The feed therefore confirms a jump past `newest`, and silence
@@ -52,8 +53,8 @@ enum route {
     ROUTE_UNKNOWN,
     ROUTE_DIRECT,       /* Progress requests work. */
     ROUTE_OLD_SERVER,   /* Responses to them mean nothing. */
-    ROUTE_PROXY_WIDE,   /* They are dropped, and the watch covers all keys. */
-    ROUTE_PROXY_NARROW, /* They are dropped, and a watch of all keys has failed. */
+    ROUTE_PROXY_WIDE,   /* They are of no use, and the watch covers all keys. */
+    ROUTE_PROXY_NARROW, /* They are of no use, and a watch of all keys has failed. */
 };
 
 struct stream {
@@ -86,7 +87,9 @@ struct change_feed {
     size_t revisions;        /* in the current or last response */
     bool is_in_response;     /* More fragments of the response follow. */
     bool expects_more;       /* The last response of any watch was full. */
+    bool has_short_response; /* It had events, and was not full. */
     unsigned silent_watches; /* since that response */
+    bool is_unconfirmed;
     bool has_delivered;
     /* The timer acts on these, because a watcher cannot be freed in its own callback. */
     bool wants_restart;
@@ -182,6 +185,7 @@ static void handle_events(struct change_feed *feed, const Etcdserverpb__WatchRes
     feed->responses += !response->fragment;
     if (feed->revisions > 0) {
         feed->expects_more = feed->revisions >= REVISIONS_FULL;
+        feed->has_short_response = !feed->expects_more;
         feed->silent_watches = 0;
     }
     if (!feed->is_over && !response->fragment && feed->seen == feed->newest) {
@@ -350,6 +354,17 @@ static bool suspect_limit(struct change_feed *feed)
     return is_suspected;
 }
 
+static void end_by_silence(struct change_feed *feed)
+{
+    if (feed->route == ROUTE_OLD_SERVER && !feed->has_short_response) {
+        feed->route = ROUTE_PROXY_WIDE;
+        restart_soon(feed);
+        return;
+    }
+    feed->is_unconfirmed = !feed->has_short_response;
+    end_feed(feed, NULL);
+}
+
 static void judge_silence(struct change_feed *feed, mono_ns now)
 {
     uint64_t silence = now - feed->main.heard;
@@ -375,7 +390,7 @@ static void judge_silence(struct change_feed *feed, mono_ns now)
                                "to a member instead");
             }
         } else if (feed->seen >= feed->known && !suspect_limit(feed)) {
-            end_feed(feed, NULL);
+            end_by_silence(feed);
         }
     }
 }
@@ -556,6 +571,14 @@ void change_feed_free(struct change_feed **feed)
 int64_t change_feed_newest(const struct change_feed *feed)
 {
     return feed->newest;
+}
+
+const char *change_feed_omission(const struct change_feed *feed)
+{
+    return feed->is_unconfirmed
+               ? "The server sent no changes, but did not confirm that there are none. Connect to a "
+                 "member of etcd 3.4.31, 3.5.13 or later, instead of a proxy or an older server."
+               : NULL;
 }
 
 int64_t change_feed_compacted(const struct change_feed *feed)

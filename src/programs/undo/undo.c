@@ -194,6 +194,8 @@ static void undo_on_feed_end(void *ctx, const char *error)
     undo->is_feed_over = true;
     if (error != NULL) {
         undo__fail(undo, "%s", error);
+    } else if (change_feed_omission(undo->feed) != NULL) {
+        undo__remark(undo, TOPIC_OMISSION, "%s", change_feed_omission(undo->feed));
     }
     resume_soon(undo);
 }

@@ -461,6 +461,9 @@ def the_history_is_complete_behind_upstreams_proxy():
             ctl(server, *words.split())
         equal(ctl(proxy, "--user=app:a", "undelete", "app/key")[1], "OK\n")
         equal(ctl(server, "--user=app:a", "get", "app/key")[1], "app/key\n1099\n")
+        # Silence could also be a slow watch.
+        status, _, error = ctl(proxy, "--user=app:a", "history", "app/none/", "--prefix", check=False)
+        equal((status != 0, "did not confirm" in error), (True, True))
 
         # The proxy now uses app's credentials for root's watches, so those of all keys are rejected unnoticed.
         ctl(server, "--user=root:r", "del", "app/key")

@@ -286,11 +286,23 @@ static FALLIBLE judge_evidence(struct records *records, struct errbuf *why)
         evidence->has_text_key ? "base64-values" : "base64");
 }
 
+void records__end_group(struct records *records)
+{
+    records->has_keys_only |= records->has_absent_value && !records->has_value;
+    records->has_absent_value = false;
+    records->has_value = false;
+}
+
 /* Marks the parts of the current record that are base64. */
 static FALLIBLE apply_encoding(struct records *records, uint64_t line, struct errbuf *why)
 {
     struct records_part *value = &records->value;
     enum records_encoding encoding = records->encoding;
+    /* Export writes the value directly after the key, whereas etcd's JSON has the revisions there. */
+    if (records->format == RECORDS_ARRAY &&
+        (records->field_count < 2 || !slice_starts(records->fields[1], SLICE("value")))) {
+        records->evidence.is_export = false;
+    }
     if (encoding == RECORDS_DETECT) {
         look_for_hex(records, line);
     }
@@ -396,8 +408,9 @@ const char *records_omission(const struct records *records)
     if (records->has_partial_response) {
         return "a response lacks some keys of its range, as with --limit or --count-only";
     }
-    if (records->has_absent_value && !records->has_value) {
-        return "no record has a value, as with --keys-only, so every value would become empty";
+    if (records->has_keys_only || (records->has_absent_value && !records->has_value)) {
+        return "no record of a response has a value, as with --keys-only, so its keys would become "
+               "empty";
     }
     return NULL;
 }

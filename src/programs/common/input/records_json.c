@@ -159,6 +159,7 @@ static bool enter_response(struct records *records, struct slice object)
     json_reader_fini(&reader);
     if (is_response) {
         records->has_partial_response |= has_more || total > listed;
+        records__end_group(records);
         records->is_in_response = true;
         records->response_end = object.data + object.len;
         json_reader_fini(&records->response);
@@ -275,6 +276,7 @@ FALLIBLE records__json_next(struct records *records, struct record *out, struct 
             return read_fields(records, &records->response, out, why);
         }
         if (records->is_in_response) {
+            records__end_group(records);
             records->is_in_response = false;
             consume_to(records, records->response_end);
         }

@@ -50,8 +50,10 @@ struct records {
     enum records_encoding encoding;
     struct records_evidence evidence;
     bool has_partial_response;
-    bool has_value;        /* in any record */
-    bool has_absent_value; /* in a record of etcd's JSON */
+    /* A group is a response, or the records between two responses. */
+    bool has_value;        /* in any record of the current group */
+    bool has_absent_value; /* in a record of etcd's JSON in that group */
+    bool has_keys_only;    /* An earlier group had no value. */
     struct text_input input;
     struct buf text;
     size_t at;           /* of the first byte in `text` that is not consumed */
@@ -91,6 +93,8 @@ FALLIBLE records__field(struct records *records, struct slice name, uint64_t lin
 /* Takes what any other field reveals about the record. `text` is a scalar other than null. */
 void records__attribute(struct records *records, struct slice name, struct slice text,
                         bool is_number, struct record *out);
+/* Is called before and after the records of a response. */
+void records__end_group(struct records *records);
 /* Returns true if the current record has this field already. */
 bool records__has_field(const struct records *records, struct slice name);
 
