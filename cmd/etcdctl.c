@@ -5,6 +5,7 @@
 #include "env/posix/posix_steps.h"
 #include "env/posix/posix_tty.h"
 #include "env/posix/tools/posix_hidden_disk.h"
+#include "env/posix/tools/posix_supervisor.h"
 #include "env/resolver.h"
 #include "programs/etcdctl/ctl.h"
 #include "programs/etcdctl_v2/ctl2.h"
@@ -120,6 +121,8 @@ int main(int argc, char **argv, char **environment)
         .await_input = await_input,
         .run = run,
         .stop_group = posix_stop_group,
+        .supervise = posix_supervisor_start,
+        .set_deadlines = posix_supervisor_set,
         .exit_text = posix_exit_text,
         .on_interrupt = on_interrupt,
         .on_other_signal = on_other_signal,

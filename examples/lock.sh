@@ -5,7 +5,7 @@ set -eu
 etcdctl put /examples/counter 0 >/dev/null
 
 for _ in 1 2 3 4 5 6 7 8 9 10; do
-    # ETCD_LOCK_REV grows from holder to holder: whatever is protected can refuse an older one.
+    # ETCD_LOCK_TOKEN grows from holder to holder: whatever is protected can refuse an older one.
     etcdctl lock /examples/counter-lock -- sh -c '
         n=$(etcdctl get --print-value-only /examples/counter)
         sleep 0.05

@@ -137,6 +137,7 @@
     X(watch_header_ahead, "a partial batch of events names the current revision")                  \
     X(watch_resumes_early, "a watch that goes on is told its last revision again")                 \
     X(resend_writes, "a client sends a write again that may have been done")                       \
+    X(give_up_shared, "a canceled Lock deletes a key with which another call has won")             \
     X(lock_unasked, "who waits for a lock takes it when the one before it gives up waiting")
 
 enum planted {

@@ -26,6 +26,7 @@ struct terminal_process {
     int *group_out;
 };
 
+struct posix_supervisor;
 struct resolver;
 
 struct terminal {
@@ -57,6 +58,12 @@ struct terminal {
                     struct errbuf *why);
     /* Sends SIGTERM, or SIGKILL if `is_forced`, to every process of a group. Not NULL where run is not. */
     void (*stop_group)(int group, bool is_forced);
+    /* Runs a program until a deadline; env/posix/tools/posix_supervisor.h describes both functions. Only `lock` needs them. */
+    enum err (*supervise)(struct env *env, const char *const *argv, const char *const *environment,
+                          mono_ns stop_at, mono_ns kill_at,
+                          void (*done)(void *ctx, int status, int signum, bool was_stopped),
+                          void *ctx, struct posix_supervisor **out, struct errbuf *why);
+    void (*set_deadlines)(struct posix_supervisor *supervisor, mono_ns stop_at, mono_ns kill_at);
     /* What Go says of its end: "exit status 3". */
     void (*exit_text)(int status, int signum, char *out, size_t cap);
     /* From now on interrupt(arg) is called, from the loop, instead of dying of an interrupt. NULL:

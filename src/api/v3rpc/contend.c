@@ -1,6 +1,7 @@
 #include "api/v3rpc/contend.h"
 
 #include "api/v3rpc/check.h"
+#include "base/planted.h"
 #include "net/server/admission.h"
 
 #include <inttypes.h>
@@ -308,7 +309,7 @@ static void taken_away(struct errand *errand, enum status status)
     finish(contender_of(errand));
 }
 
-/* Gives the claim up: the key goes, if this call has made it. */
+/* Deletes the key if this call has created it, and no other call has marked it. */
 static void give_up(struct contender *c)
 {
     struct arena *arena = arena_of(c);
@@ -326,6 +327,11 @@ static void give_up(struct contender *c)
         return;
     }
     Etcdserverpb__TxnRequest *txn = errand_guarded(arena, c->key, c->rev);
+    if (!PLANTED(give_up_shared)) {
+        txn->compare[0]->target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__MOD;
+        txn->compare[0]->target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_MOD_REVISION;
+        txn->compare[0]->mod_revision = c->rev;
+    }
     errand_add_delete(arena, txn, c->key);
     c->is_ours = false;
     errand_txn(&c->errand, txn, taken_away);
@@ -352,6 +358,53 @@ static void win(struct contender *c)
     rpc__lasting_end(&c->lasting);
     rpc__guard_end(&c->guard);
     c->won(c);
+}
+
+static void fail_expired(struct contender *c)
+{
+    c->is_ours = false;
+    c->failure = c->is_election ? ERRAND_NOT_LEADER : ERRAND_EXPIRED;
+    give_up(c);
+}
+
+static void enter(struct contender *c);
+
+/* Another call's key may have gone only because that call gave up. If the lease has ended, entering fails. */
+static void on_key_gone(struct contender *c)
+{
+    if (c->is_ours) {
+        fail_expired(c);
+    } else {
+        c->has_reentered = true;
+        enter(c);
+    }
+}
+
+static void marked(struct errand *errand, enum status status)
+{
+    struct contender *c = contender_of(errand);
+    if (!goes_on(c, status)) {
+        return;
+    }
+    const Etcdserverpb__TxnResponse *reply =
+        errand_reply(errand, &etcdserverpb__txn_response__descriptor);
+    if (reply->succeeded) {
+        win(c);
+    } else {
+        on_key_gone(c);
+    }
+}
+
+/* The key `kv` is the oldest. Wins as soon as no other call can delete it. */
+static void take_turn(struct contender *c, const Mvccpb__KeyValue *kv)
+{
+    if (c->is_ours || kv->mod_revision != kv->create_revision) {
+        win(c);
+        return;
+    }
+    Etcdserverpb__TxnRequest *txn = errand_guarded(arena_of(c), c->key, c->rev);
+    errand_add_put(arena_of(c), txn, c->key, c->value, c->lease);
+    errand_txn(&c->errand, txn, marked);
 }
 
 /* ---- waiting -------------------------------------------------------------------------------- */
@@ -429,15 +482,13 @@ static void checked(struct errand *errand, enum status status)
     const Etcdserverpb__RangeResponse *reply =
         errand_reply(errand, &etcdserverpb__range_response__descriptor);
     if (reply->n_kvs == 0 || reply->kvs[0]->create_revision != c->rev) {
-        c->is_ours = false;
-        c->failure = c->is_election ? ERRAND_NOT_LEADER : ERRAND_EXPIRED;
-        give_up(c);
+        on_key_gone(c);
         return;
     }
     if (!c->is_election) {
         c->header = reply->header; /* compatibility: a lock's revision is that of its turn */
     }
-    win(c);
+    take_turn(c, reply->kvs[0]);
 }
 
 static void looked(struct errand *errand, enum status status)
@@ -477,8 +528,7 @@ static void proclaimed(struct errand *errand, enum status status)
     const Etcdserverpb__TxnResponse *reply =
         errand_reply(errand, &etcdserverpb__txn_response__descriptor);
     if (!reply->succeeded) {
-        c->failure = ERRAND_NOT_LEADER;
-        give_up(c);
+        on_key_gone(c);
         return;
     }
     look(c);
@@ -503,11 +553,14 @@ static void on_old_value(struct errand *errand, enum status status)
 }
 
 /* The key was there: this lease contends already, perhaps with another value. */
-static void came_back(struct contender *c, const Mvccpb__KeyValue *kv)
+static void came_back(struct contender *c, const Mvccpb__KeyValue *kv, bool is_alone)
 {
     c->rev = kv->create_revision;
     if (c->is_election) {
+        c->errand.assured_len = 0;
         errand_range(&c->errand, range_key(arena_of(c), c->key), on_old_value);
+    } else if (is_alone) {
+        take_turn(c, kv);
     } else {
         look(c);
     }
@@ -522,18 +575,22 @@ static void entered(struct errand *errand, enum status status)
         c->header = reply->header;
         c->rev = reply->header->revision;
         c->is_ours = reply->succeeded;
+    } else if (status == STATUS_LEASE_NOT_FOUND && c->has_reentered) {
+        fail_expired(c);
+        return;
     }
     if (!goes_on(c, status)) {
         return;
     }
     const Etcdserverpb__TxnResponse *reply =
         errand_reply(errand, &etcdserverpb__txn_response__descriptor);
-    if (!c->is_election && reply->responses[1]->response_range->count == 1) {
+    bool is_alone = !c->is_election && reply->responses[1]->response_range->count == 1;
+    if (!c->is_ours) {
+        came_back(c, reply->responses[0]->response_range->kvs[0], is_alone);
+    } else if (is_alone) {
         win(c); /* An uncontended lock takes one request. */
-    } else if (c->is_ours) {
-        look(c);
     } else {
-        came_back(c, reply->responses[0]->response_range->kvs[0]);
+        look(c);
     }
 }
 

@@ -6,16 +6,21 @@
  * immediate predecessor only; when that is gone it looks again, and only one is woken.
  *
  *   grant (without a lease) -> enter -> [proclaim] -> look <-> wait for the predecessor's end
- *                                                      \-> check that its own key still stands
+ *                                                      \-> check that its own key still stands -> [mark]
  *
- * The last step is for a lease that ran out while it waited (etcd issue 11456). Like etcd's these
+ * The check is for a lease that ran out while it waited (etcd issue 11456). Like etcd's these
  * locks are advisory: a holder that is paused longer than its lease lives does not know it.
  *
  * A canceled waiter deletes its key before the call is finished; unless the server stops: then the
  * client may come again with its lease, and keeps its place.
  *
- * Lack of memory ends only a contender that has a predecessor. Once it is first, another call with the same lease
- * may have won with its key, so it must not give that up.
+ * Calls with the same lease share the key, also at different members, and a call can be canceled long after its client
+ * has repeated it elsewhere. A holder must not lose the key to such a call, so:
+ *
+ * 1. Only the call that created the key deletes it, and only if nobody has put it since.
+ * 2. Any other call marks the key, by putting it again, before it wins. If the key is gone, that call enters again.
+ *
+ * Lack of memory ends only a contender that has a predecessor.
  *
  * A waiter whose user is deleted or loses the permission fails immediately. If it may no longer delete its
  * key, the key stays until its lease expires, which that user cannot renew any more.
@@ -97,6 +102,7 @@ struct contender {
     int64_t rev;                          /* the create revision of our key */
     Etcdserverpb__ResponseHeader *header; /* as etcd reports it */
     bool is_ours;                         /* this call has made the key */
+    bool has_reentered;
     struct rpc_lasting lasting;
     struct identity who;    /* the guard's */
     struct rpc_guard guard; /* from the first wait on */

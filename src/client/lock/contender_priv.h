@@ -67,8 +67,9 @@ struct lock_key {
     struct client_watch *other_watch; /* of the predecessor */
     int64_t revision;                 /* The create revision, or 0 for no key, */
     int64_t known_at;                 /* as of this revision of the store. */
-    bool needs_read;                  /* `revision` is in doubt. */
-    bool has_strays;                  /* An abandoned attempt may still create it. */
+    int64_t created; /* the revision at which this client is known to have created it */
+    bool needs_read; /* `revision` is in doubt. */
+    bool has_strays; /* An abandoned attempt may still create it. */
 };
 
 /* session.c */

@@ -4,7 +4,8 @@
  * at a time:
  *
  *   ENTER    A new user: create the key unless it exists. The oldest key has the name, so a free name costs one request.
- *   REPLACE  The key of a candidate has another value: change it, and ENTER again.
+ *   REPLACE  The key of a candidate has another value: change it, and ENTER again. A key that the Lock or Election service
+ *            may have created is put again too, so that a canceled call there does not delete it (api/v3rpc/contend.h).
  *   LOOK     Waiting users: find the predecessor, and watch it and the key until one is deleted.
  *   DELETE   No users.
  *   READ     The key is in doubt, after a failed write or a possible restore.
@@ -178,6 +179,13 @@ static void replace_value(struct lock_key *key, int64_t mod_revision)
     arena_fini(&arena);
 }
 
+static bool needs_replacing(const struct lock_key *key, const Mvccpb__KeyValue *kv)
+{
+    return (kv->mod_revision == kv->create_revision && kv->create_revision != key->created) ||
+           (key->entrant->is_election &&
+            !slice_eq(pb_bytes(kv->value), buf_slice(&key->entrant->value)));
+}
+
 static void on_entered(void *ctx, const struct client_result *result, void *reply)
 {
     struct lock_key *key = request_ended(ctx);
@@ -194,12 +202,12 @@ static void on_entered(void *ctx, const struct client_result *result, void *repl
         return;
     }
     learn(key, txn->succeeded ? txn->header->revision : ours->kvs[0]->create_revision, txn);
+    key->created = txn->succeeded ? key->revision : key->created;
     struct client_contender *entrant = entrant_of(key);
     if (entrant == NULL) {
         return;
     }
-    if (!txn->succeeded && entrant->is_election &&
-        !slice_eq(pb_bytes(ours->kvs[0]->value), buf_slice(&entrant->value))) {
+    if (!txn->succeeded && needs_replacing(key, ours->kvs[0])) {
         replace_value(key, ours->kvs[0]->mod_revision);
     } else if (oldest->n_kvs == 0 || oldest->kvs[0]->create_revision == key->revision) {
         contender_report(entrant, CONTENDER_HOLDING, "");

@@ -120,5 +120,7 @@ const struct profile_mapping *posix_symbols_mapping(const struct profile_names *
 
 /* Closes what posix_process.c has made. */
 void posix__process_fini(struct posix_env *env);
+/* Describes, in Go's words, the libuv error with which a program could not be started. */
+FALLIBLE posix__run_error(int failed, const char *name, struct errbuf *why);
 
 #endif

@@ -74,7 +74,7 @@ static void process_ended(uv_process_t *handle, int64_t status, int signum)
     uv_close((uv_handle_t *)handle, process_closed);
 }
 
-static FALLIBLE refused(int failed, const char *name, struct errbuf *why)
+enum err posix__run_error(int failed, const char *name, struct errbuf *why)
 {
     bool is_path = strchr(name, '/') != NULL;
     if (failed == UV_ENOENT && !is_path) {
@@ -117,7 +117,7 @@ enum err posix_run_group(struct env *base, const char *const *argv, const char *
     if (failed != 0) {
         /* libuv has made the handle even so. */
         uv_close((uv_handle_t *)&process->handle, process_closed);
-        return refused(failed, argv[0], why);
+        return posix__run_error(failed, argv[0], why);
     }
     if (group_out != NULL) {
         *group_out = process->handle.pid;

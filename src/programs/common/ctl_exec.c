@@ -28,9 +28,7 @@ int ctl__exec(struct ctl *ctl, const struct ctl_exec *exec, struct errbuf *why)
         return CTL_ERROR;
     }
     ctl__flush(ctl);
-    const char **environment = exec->inherits_over
-                                   ? environment_join(exec->variables, ctl->environment)
-                                   : environment_join(ctl->environment, exec->variables);
+    const char **environment = environment_join(ctl->environment, exec->variables);
     struct terminal_process process = {
         .argv = exec->argv, .environment = environment, .done = run_over, .arg = &run};
     enum err err = terminal->run(terminal->ctx, ctl->env, &process, why);
@@ -38,12 +36,14 @@ int ctl__exec(struct ctl *ctl, const struct ctl_exec *exec, struct errbuf *why)
         ctl__wait(ctl, &run.is_over);
     }
     mem_free((void *)environment);
-    if (err != ERR_OK) {
-        return CTL_ERROR;
-    }
-    if (run.status == 0 && run.signum == 0) {
+    return err == ERR_OK ? ctl__exec_code(ctl, run.status, run.signum, why) : CTL_ERROR;
+}
+
+int ctl__exec_code(struct ctl *ctl, int status, int signum, struct errbuf *why)
+{
+    if (status == 0 && signum == 0) {
         return CTL_OK;
     }
-    terminal->exit_text(run.status, run.signum, why->text, sizeof(why->text));
-    return run.signum == 0 ? run.status : CTL_KILLED;
+    ctl->terminal->exit_text(status, signum, why->text, sizeof(why->text));
+    return signum == 0 ? status : CTL_KILLED;
 }

@@ -142,13 +142,14 @@ void ctl__wait(struct ctl *ctl, const bool *done);
 
 struct ctl_exec {
     const char *const *argv;      /* up to NULL */
-    const char *const *variables; /* "NAME=value" beside our own, up to NULL */
-    bool inherits_over;           /* ours win over `variables`, not the other way round */
+    const char *const *variables; /* "NAME=value", up to NULL; they override our own */
 };
 
 /* Runs a program to its end while the loop turns. CTL_OK, or the code to end with and Go's sentence
  * in *why. */
 int ctl__exec(struct ctl *ctl, const struct ctl_exec *exec, struct errbuf *why);
+/* Returns the same for a program that has ended in this way. */
+int ctl__exec_code(struct ctl *ctl, int status, int signum, struct errbuf *why);
 
 /* CTL_OK, or prints "<format> not supported as output format" and returns CTL_BAD_FEATURE. */
 int ctl__shown(struct ctl *ctl, enum err err);

@@ -6,21 +6,28 @@
  * left to expire (etcdctl leaves it), and with it goes a key that is still there. */
 #include "programs/etcdctl/commands.h"
 
+#include "cli/environment.h"
 #include "client/lock/contender.h"
 #include "client/lock/observer.h"
 #include "client/lock/session.h"
 #include "codec/proto/pb.h"
 
 static const struct pflag_spec lock_flags[] = {
+    {"keep-running", 0, PFLAG_BOOL, "false",
+     "let the program continue if the lock is lost, as upstream etcdctl does", NULL},
     {"ttl", 0, PFLAG_INT64, "10", "seconds after which the lock of a crashed holder is released",
      NULL},
 };
 
-static const char lock_long[] = "Acquires the lock, prints its key, and holds it until "
-                                "interrupted. If a program is given, runs it\n"
-                                "under the lock with ETCD_LOCK_KEY and ETCD_LOCK_REV in its "
-                                "environment, and exits with its exit\n"
-                                "code. Put \"--\" before a program that has flags.";
+static const char lock_long[] =
+    "Acquires the lock, prints its key, and holds it until interrupted. If a program is given,\n"
+    "runs it under the lock, and exits with its exit code. Put \"--\" before a program that has\n"
+    "flags. Its environment has ETCD_LOCK_KEY, the fencing token ETCD_LOCK_TOKEN, and\n"
+    "ETCD_LOCK_REV, the revision at which the lock was acquired.\n"
+    "\n"
+    "If the lease cannot be renewed, the program and its descendants get SIGTERM, and SIGKILL\n"
+    "before the lease can expire. If the lock is revoked or deleted, they get both immediately.\n"
+    "The exit code is then 1.";
 
 static const struct pflag_spec elect_flags[] = {
     {"listen", 'l', PFLAG_BOOL, "false", "observe the election and print each new leader", NULL},
@@ -32,6 +39,12 @@ static const char elect_long[] =
     "until interrupted. With -l, prints the key and proposal of each leader.";
 
 #define GOODBYE_NS (2 * NS_PER_SEC) /* for revoking the lease */
+/* A program has this part of the TTL between SIGTERM and SIGKILL. Renewals begin at a third of the TTL, so the program
+ * survives an outage of almost half of it. */
+#define GRACE_PARTS 5
+#define GRACE_NS_MAX (10 * NS_PER_SEC)
+/* It has only this long if the lock is gone already, because the next holder may be running. */
+#define LOST_GRACE_NS (100 * NS_PER_MS)
 
 /* What both commands wait for. */
 struct holder {
@@ -42,7 +55,12 @@ struct holder {
     struct client_contender *contender;
     bool is_ready;
     bool is_lost;
-    bool runs_program;
+    bool runs_unsupervised;
+    struct posix_supervisor *supervisor; /* while the program runs */
+    bool was_stopped;                    /* by the supervisor */
+    int program_status;
+    int program_signum;
+    int64_t ttl_s;
     bool is_interrupted;
     unsigned interrupts;
     bool is_hurried; /* interrupted again before its key was deleted */
@@ -64,11 +82,32 @@ static void session_ready(struct client_session *session, const char *error, voi
     holder->error = keep(holder, error);
 }
 
+static mono_ns stop_time(const struct holder *holder)
+{
+    uint64_t max_s = GRACE_NS_MAX * GRACE_PARTS / NS_PER_SEC;
+    uint64_t ttl_s = holder->ttl_s > 0 ? (uint64_t)holder->ttl_s : CLIENT_SESSION_TTL_S;
+    uint64_t grace = ttl_s < max_s ? ttl_s * NS_PER_SEC / GRACE_PARTS : GRACE_NS_MAX;
+    mono_ns sure_until = client_session_sure_until(holder->session);
+    return sure_until > grace ? sure_until - grace : 0;
+}
+
+static void session_renewed(struct client_session *session, void *ctx)
+{
+    struct holder *holder = ctx;
+    if (holder->supervisor != NULL && !holder->is_lost) {
+        holder->ctl->terminal->set_deadlines(holder->supervisor, stop_time(holder),
+                                             client_session_sure_until(session));
+    }
+}
+
 static void session_lost(struct client_session *session, const char *error, void *ctx)
 {
     struct holder *holder = ctx;
     (void)session;
-    if (holder->runs_program) {
+    if (holder->supervisor != NULL) {
+        holder->ctl->terminal->set_deadlines(holder->supervisor, 0,
+                                             env_now_mono(holder->ctl->env) + LOST_GRACE_NS);
+    } else if (holder->runs_unsupervised) {
         buf_printf(&holder->ctl->err, "Warning: the lock is lost, but the program continues: %s\n",
                    error);
         ctl__flush(holder->ctl);
@@ -104,7 +143,7 @@ static int holder_open(struct holder *holder, const struct command_call *call, i
     if (code != CTL_OK) {
         return code;
     }
-    *holder = (struct holder){.ctl = ctl, .error = ""};
+    *holder = (struct holder){.ctl = ctl, .ttl_s = ttl_s, .error = ""};
     holder->keeper = client_keeper_new(ctl->client);
     holder->watcher = client_watcher_new(ctl->client, false);
     struct client_session_options options = {
@@ -113,6 +152,7 @@ static int holder_open(struct holder *holder, const struct command_call *call, i
         .ttl_s = ttl_s,
         .ready = session_ready,
         .lost = session_lost,
+        .renewed = session_renewed,
         .ctx = holder,
     };
     holder->session = client_session_open(&options);
@@ -243,7 +283,64 @@ static int hold(struct holder *holder, const char *expired)
 
 /* ---- lock -------------------------------------------------------------------------------- */
 
-static int run_program(struct holder *holder, const char *const *words, size_t count)
+static void on_own_key(struct client_watch *watch, const struct client_watch_update *update,
+                       void *ctx)
+{
+    UNUSED(watch);
+    if (update->response->n_events > 0) {
+        session_lost(NULL, "", ctx);
+    }
+}
+
+static void on_program_end(void *ctx, int status, int signum, bool was_stopped)
+{
+    struct holder *holder = ctx;
+    holder->supervisor = NULL;
+    holder->program_status = status;
+    holder->program_signum = signum;
+    holder->was_stopped = was_stopped;
+    holder->wakes = true;
+}
+
+/* As ctl__exec(). If the watch of the key fails, the next renewal still notices its deletion. */
+static int run_supervised(struct holder *holder, const struct ctl_exec *exec, struct errbuf *why)
+{
+    struct ctl *ctl = holder->ctl;
+    if (ctl->terminal->supervise == NULL) {
+        errf(why, ERR_UNSUPPORTED, "this build cannot execute external commands");
+        return CTL_ERROR;
+    }
+    ctl__flush(ctl);
+    const char **environment = environment_join(ctl->environment, exec->variables);
+    enum err err = ctl->terminal->supervise(ctl->env, exec->argv, environment, stop_time(holder),
+                                            client_session_sure_until(holder->session),
+                                            on_program_end, holder, &holder->supervisor, why);
+    mem_free((void *)environment);
+    if (err != ERR_OK) {
+        return CTL_ERROR;
+    }
+    struct client_watch_options deletion = {
+        .key = client_contender_key(holder->contender),
+        .start_revision = client_contender_header_revision(holder->contender) + 1,
+        .no_put = true};
+    struct client_watch *watch = client_watch_start(holder->watcher, &deletion, on_own_key, holder);
+    while (holder->supervisor != NULL) {
+        holder->wakes = false;
+        ctl__wait(ctl, &holder->wakes);
+    }
+    client_watch_free(&watch);
+    if (holder->was_stopped) {
+        errf(
+            why, ERR_INVALID,
+            "the lock was lost or could not be renewed, so the program was stopped. A longer --ttl "
+            "outlasts longer outages; --keep-running lets a program continue without the lock");
+        return CTL_ERROR;
+    }
+    return ctl__exec_code(ctl, holder->program_status, holder->program_signum, why);
+}
+
+static int run_program(struct holder *holder, const char *const *words, size_t count,
+                       bool keeps_running)
 {
     struct ctl *ctl = holder->ctl;
     struct slice key = client_contender_key(holder->contender);
@@ -254,13 +351,15 @@ static int run_program(struct holder *holder, const char *const *words, size_t c
         arena_printf(&ctl->arena, "ETCD_LOCK_KEY=%.*s", (int)key.len, (const char *)key.data),
         arena_printf(&ctl->arena, "ETCD_LOCK_REV=%lld",
                      (long long)client_contender_header_revision(holder->contender)),
+        arena_printf(&ctl->arena, "ETCD_LOCK_TOKEN=%lld",
+                     (long long)client_contender_revision(holder->contender)),
         NULL,
     };
-    struct ctl_exec exec = {.argv = argv, .variables = variables, .inherits_over = true};
+    struct ctl_exec exec = {.argv = argv, .variables = variables};
     struct errbuf why = {{0}};
-    holder->runs_program = true;
-    int code = ctl__exec(ctl, &exec, &why);
-    holder->runs_program = false;
+    holder->runs_unsupervised = keeps_running;
+    int code = keeps_running ? ctl__exec(ctl, &exec, &why) : run_supervised(holder, &exec, &why);
+    holder->runs_unsupervised = false;
     if (code == CTL_OK) {
         return holder_leave(holder);
     }
@@ -282,7 +381,8 @@ static int lock_run(const struct command_call *call)
         code = holder_contend(&holder, pflag_arg(call->flags, 0), "", false);
     }
     if (code == CTL_OK && count > 1) {
-        code = run_program(&holder, pflag_args(call->flags) + 1, count - 1);
+        code = run_program(&holder, pflag_args(call->flags) + 1, count - 1,
+                           pflag_bool(call->flags, "keep-running"));
     } else if (code == CTL_OK) {
         code = show_own_key(&holder, "lock lost on init");
         if (code == CTL_OK) {

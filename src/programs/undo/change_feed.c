@@ -576,7 +576,8 @@ int64_t change_feed_newest(const struct change_feed *feed)
 const char *change_feed_omission(const struct change_feed *feed)
 {
     return feed->is_unconfirmed
-               ? "The server sent no changes, but did not confirm that there are none. Connect to a "
+               ? "The server sent no changes, but did not confirm that there are none. Connect to "
+                 "a "
                  "member of etcd 3.4.31, 3.5.13 or later, instead of a proxy or an older server."
                : NULL;
 }

@@ -1,9 +1,11 @@
 """etcdctl lock and elect: outputs, exit codes and environments as etcdctl's; who waits gets its turn
 also over a restart of the server; ours and Debian's contend for the same names."""
+import json
+import os
 import signal
 import time
 
-from harness import contains, equal, run, test, which
+from harness import ETCDCTL, Server, contains, equal, run, test, wait_until, which
 from client_common import Running, both, ctl, servers
 
 
@@ -61,6 +63,59 @@ def a_program_runs_in_the_lock_and_its_exit_code_is_ours():
         equal(ctl(server, "lock", "LX", "sh", "-c", "true", check=False)[2],
               "Error: unknown shorthand flag: 'c' in -c\n\n")
         equal(ctl(server, "lease", "list", check=False)[1], "found 0 leases\n", "leases left behind")
+
+
+@test
+def a_nested_lock_has_its_own_variables_and_the_token_is_the_create_revision():
+    for server in servers():
+        ctl_words = f"{ETCDCTL} --endpoints={server.url}"
+        inner = f'echo $ETCD_LOCK_KEY $ETCD_LOCK_TOKEN; {ctl_words} get $ETCD_LOCK_KEY -w json'
+        first, record = ctl(server, "lock", "outer", "--", *ctl_words.split(), "lock", "inner", "--", "sh", "-c", inner)[1].splitlines()
+        equal(first.split("/")[0], "inner")
+        equal(int(first.split()[1]), json.loads(record)["kvs"][0]["create_revision"])
+
+
+def is_running(pid):
+    return os.path.exists(f"/proc/{pid}")
+
+
+def stubborn_program(server, *flags):
+    """Returns etcdctl, and the IDs of its program and of a daemon of that, which both ignore SIGTERM."""
+    script = "trap 'echo term' TERM; (setsid sh -c 'trap \"\" TERM; echo daemon $$; exec sleep 60' &); echo main $$; " \
+             "for i in $(seq 600); do sleep 0.1; done"
+    holder = Running(server, "lock", *flags, "job", "--", "sh", "-c", script).until("daemon").until("main")
+    return holder, [int(word) for word in holder.read().split() if word.isdigit()]
+
+
+@test
+def a_program_and_its_descendants_are_gone_before_the_next_holder_runs():
+    server = Server().start()
+    for fault in (signal.SIGSTOP, signal.SIGKILL):
+        holder, pids = stubborn_program(server, "--ttl=3")
+        holder.process.send_signal(fault)
+        equal(ctl(server, "lock", "job", "--", "sh", "-c", "".join(f"ls -d /proc/{pid}; " for pid in pids) + "true")[1], "")
+        contains(holder.read(), "term")
+        holder.process.send_signal(signal.SIGCONT)
+        equal(holder.process.wait(30), 1 if fault == signal.SIGSTOP else -signal.SIGKILL)
+    server.stop()
+
+
+@test
+def a_revocation_stops_the_program_unless_it_is_to_keep_running():
+    server = Server().start()
+    holder, pids = stubborn_program(server, "--ttl=600")
+    ctl(server, "lease", "revoke", keys(server, "job/")[0][4:])
+    equal(holder.process.wait(30), 1)
+    contains(holder.errors(), "the program was stopped")
+    equal([pid for pid in pids if is_running(pid)], [])
+    holder, pids = stubborn_program(server, "--ttl=2", "--keep-running")
+    ctl(server, "lease", "revoke", keys(server, "job/")[0][4:])
+    wait_until(lambda: "the program continues" in holder.errors(), "etcdctl notices the loss")
+    equal([pid for pid in pids if is_running(pid)], pids)
+    for pid in pids:
+        os.kill(pid, signal.SIGKILL)
+    equal(holder.process.wait(30), 255)
+    server.stop()
 
 
 @test
