@@ -17,14 +17,16 @@
 
 struct audit_change {
     int64_t revision;
-    int64_t ms; /* 0: unknown; all lines then have the distance 0 */
+    bool is_put; /* for one of its keys */
+    int64_t ms;  /* 0: unknown; all lines then have the distance 0 */
     int64_t precision_ms;
     char *who;           /* of the closest line; NULL: there is none */
     int64_t distance_ms; /* of that line */
     int64_t rival_ms;    /* the distance of the closest line with another author */
 };
 
-void audit_log_want(struct audit_log *log, int64_t revision, int64_t ms, int64_t precision_ms)
+void audit_log_want(struct audit_log *log, int64_t revision, bool is_put, int64_t ms,
+                    int64_t precision_ms)
 {
     if (log->count > 0 && log->changes[log->count - 1].revision == revision) {
         return; /* a transaction that has changed several keys */
@@ -34,6 +36,7 @@ void audit_log_want(struct audit_log *log, int64_t revision, int64_t ms, int64_t
         log->changes = mem_realloc(log->changes, log->cap * sizeof(log->changes[0]));
     }
     log->changes[log->count++] = (struct audit_change){.revision = revision,
+                                                       .is_put = is_put,
                                                        .ms = ms,
                                                        .precision_ms = precision_ms,
                                                        .distance_ms = FAR_MS,
@@ -91,9 +94,9 @@ const char *audit_log_who(const struct audit_log *log, int64_t revision)
 /* A file on its way through. */
 struct reading {
     struct audit_log *log;
-    struct buf text;               /* the beginning of a line */
-    bool is_too_long;              /* the rest of the line is skipped */
-    struct buf time, user, client; /* of the line */
+    struct buf text;                       /* the beginning of a line */
+    bool is_too_long;                      /* the rest of the line is skipped */
+    struct buf time, method, user, client; /* of the line */
 };
 
 static void keep(struct buf *out, struct slice text)
@@ -122,13 +125,22 @@ static int64_t distance_of(const struct reading *reading, const struct audit_cha
     return distance <= change->precision_ms + SKEW_MS ? distance : FAR_MS;
 }
 
-static void note(struct reading *reading, int64_t revision, bool is_expiry)
+static bool can_make(struct slice method, const struct audit_change *change)
 {
+    return change->is_put
+               ? !slice_starts(method, SLICE("Lease")) && !slice_eq_str(method, "DeleteRange")
+               : !slice_eq_str(method, "Put");
+}
+
+static void note(struct reading *reading, int64_t revision)
+{
+    bool is_expiry = slice_eq_str(buf_slice(&reading->method), "LeaseExpired");
     struct audit_log *log = reading->log;
     struct audit_change *change = find(log, revision);
     struct slice who =
         reading->user.len > 0 ? buf_slice(&reading->user) : host_of(buf_slice(&reading->client));
-    if (change == NULL || (who.len == 0 && !is_expiry)) {
+    if (change == NULL || (who.len == 0 && !is_expiry) ||
+        !can_make(buf_slice(&reading->method), change)) {
         return;
     }
     int64_t distance = distance_of(reading, change);
@@ -154,11 +166,11 @@ static void take_line(struct reading *reading, struct slice line)
     struct json_reader reader;
     struct slice name;
     int64_t revision = 0;
-    bool is_expiry = false;
     if (line.len == 0 || memmem(line.data, line.len, needle, sizeof(needle) - 1) == NULL) {
         return;
     }
     buf_reset(&reading->time);
+    buf_reset(&reading->method);
     buf_reset(&reading->user);
     buf_reset(&reading->client);
     json_reader_init(&reader, line);
@@ -167,7 +179,7 @@ static void take_line(struct reading *reading, struct slice line)
         if (slice_eq_str(name, "ts")) {
             keep(&reading->time, json_reader_string(&reader));
         } else if (slice_eq_str(name, "msg")) {
-            is_expiry = slice_eq_str(json_reader_string(&reader), "LeaseExpired");
+            keep(&reading->method, json_reader_string(&reader));
         } else if (slice_eq_str(name, "user")) {
             keep(&reading->user, json_reader_string(&reader));
         } else if (slice_eq_str(name, "client")) {
@@ -179,7 +191,7 @@ static void take_line(struct reading *reading, struct slice line)
         }
     }
     if (json_reader_finish(&reader, NULL) == ERR_OK) {
-        note(reading, revision, is_expiry);
+        note(reading, revision);
     }
     json_reader_fini(&reader);
 }
@@ -269,6 +281,7 @@ int audit_log_read(struct ctl *ctl, struct audit_log *log, const char *const *pa
         file_close(&file);
         buf_fini(&reading.text);
         buf_fini(&reading.time);
+        buf_fini(&reading.method);
         buf_fini(&reading.user);
         buf_fini(&reading.client);
     }

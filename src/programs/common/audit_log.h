@@ -21,8 +21,10 @@ struct audit_log {
     size_t columns; /* that the widest name takes */
 };
 
-/* The change was made by the time `ms`, which is late by at most `precision_ms`. 0: the time is unknown. */
-void audit_log_want(struct audit_log *log, int64_t revision, int64_t ms, int64_t precision_ms);
+/* The change was made by the time `ms`, which is late by at most `precision_ms`. 0: the time is unknown, so a line of
+ * any timeline fits. */
+void audit_log_want(struct audit_log *log, int64_t revision, bool is_put, int64_t ms,
+                    int64_t precision_ms);
 /* An exit code, after the error has been printed. */
 int audit_log_read(struct ctl *ctl, struct audit_log *log, const char *const *paths, size_t count);
 /* The user, else the name in the client's certificate, else its address without the port. "": a lease has

@@ -70,7 +70,8 @@ struct history {
     uint64_t arrivals;
     size_t kept_bytes;
     bool is_too_large;
-    uint64_t unknown_authors; /* among the changes that were printed */
+    uint64_t unknown_authors;  /* among the changes that were printed */
+    uint64_t timeless_changes; /* whose authors are looked up */
 };
 
 struct kept {
@@ -299,7 +300,9 @@ static bool want_who(void *ctx, const Mvccpb__Event *event)
     int64_t now_ms = env_now_wall(history->ctl->env) / (int64_t)NS_PER_MS;
     int64_t ms = 0;
     bool has_time = revision_times_of(&history->times, event->kv->mod_revision, &ms);
-    audit_log_want(&history->who, event->kv->mod_revision, ms,
+    history->timeless_changes += !has_time;
+    audit_log_want(&history->who, event->kv->mod_revision,
+                   event->type != MVCCPB__EVENT__EVENT_TYPE__DELETE, ms,
                    has_time ? timeline_window_ms(now_ms - ms) : 0);
     return true;
 }
@@ -345,6 +348,12 @@ static void report_omissions(const struct history *history, int64_t first,
                      first, compacted, ctl->source == NULL ? ": " UNDO_BACKUP_HINT : "");
     } else if (compacted > first) {
         outcome_note(ctl, "the history before revision %" PRId64 " is compacted.", compacted);
+    }
+    if (history->timeless_changes > 0) {
+        outcome_omit(ctl,
+                     "%" PRIu64 " of these changes have no time, as after a restore, so their "
+                     "authors may be from another history of the cluster.",
+                     history->timeless_changes);
     }
     if (history->unknown_authors > 0) {
         outcome_omit(ctl,

@@ -176,17 +176,11 @@ static bool resolve_conflict(struct undo *undo, struct undo_change *change,
 static void verify_object(struct undo *undo, const struct undo_change *change,
                           const struct kv_row *current)
 {
-    struct kube_object object;
-    struct arena arena;
     if (change->action == UNDO_DELETE || bytes_of(change) >= undo->applier->refused_bytes ||
         (current != NULL && !kube_object_is_terminating(current->value))) {
         return;
     }
-    arena_init(&arena);
-    /* A controller may replace the objects that it owns at any time. */
-    kube_object_read(&arena, change->value, &object);
-    undo->applier->deleted_again += object.owners.count == 0;
-    arena_fini(&arena);
+    undo->applier->deleted_again++;
     undo__remark(undo, TOPIC_DELETED_AGAIN,
                  "%s was restored, but another client has already deleted it again.",
                  undo__show(change->key).text);

@@ -15,7 +15,7 @@ enum { ENVELOPE_TYPE = 1, ENVELOPE_RAW = 2, TYPE_KIND = 2 };
 enum { OBJECT_METADATA = 1, OBJECT_SPEC = 2 };
 enum { METADATA_UID = 5, METADATA_DELETION_TIMESTAMP = 9, METADATA_OWNER = 13, OWNER_UID = 4 };
 enum { SERVICE_PORT = 1, SERVICE_IP = 3, SERVICE_HEALTH_PORT = 12, SERVICE_IPS = 18 };
-enum { PORT_NODE_PORT = 5, CLAIM_VOLUME_NAME = 3 };
+enum { PORT_NODE_PORT = 5, CLAIM_VOLUME_NAME = 3, VOLUME_CLAIM = 4, REFERENCE_UID = 4 };
 
 #define IP_TEXT_MAX 45 /* the longest IPv6 address */
 
@@ -100,6 +100,8 @@ static bool read_protobuf(struct arena *arena, struct slice envelope, struct kub
         read_protobuf_service(arena, spec, out);
     } else if (slice_eq_str(kind, "PersistentVolumeClaim")) {
         out->volume = field_of(spec, CLAIM_VOLUME_NAME).bytes;
+    } else if (slice_eq_str(kind, "PersistentVolume")) {
+        out->claim = field_of(field_of(spec, VOLUME_CLAIM).bytes, REFERENCE_UID).bytes;
     }
     return metadata.len > 0 && fields.err == ERR_OK;
 }
@@ -156,6 +158,8 @@ static bool read_json(struct arena *arena, struct slice text, struct kube_object
         read_json_service(arena, spec, out);
     } else if (slice_eq_str(kind, "PersistentVolumeClaim")) {
         out->volume = text_of(spec, "volumeName");
+    } else if (slice_eq_str(kind, "PersistentVolume")) {
+        out->claim = text_of(json_get(spec, "claimRef"), "uid");
     }
     return kind.len > 0 && metadata != NULL && metadata->kind == JSON_OBJECT;
 }

@@ -21,6 +21,7 @@ struct kube_object {
     struct kube_list owners;    /* their UIDs */
     struct kube_list addresses; /* of a Service: "cluster IP 10.0.0.1", "node port 30080" */
     struct slice volume;        /* of a PersistentVolumeClaim: the PersistentVolume's name */
+    struct slice claim; /* of a PersistentVolume: the UID of the claim that it is bound to */
 };
 
 /* Reads an object in protobuf, JSON or CBOR. Returns false and clears *out for any other value, such as an

@@ -39,6 +39,7 @@ struct namespace_planner {
     struct trail trail;
     struct trail target_trail; /* with a backup: the same from the target's own history */
     bool has_opaque;           /* An object that cannot be read is restored. */
+    bool has_dependents;       /* An object with an owner is restored. */
     bool exists;               /* The target has the Namespace, as `now`. */
     bool is_terminating;
     struct kv_row now;
@@ -115,6 +116,7 @@ static void note_addresses(struct undo *undo)
 static void check_owners(struct undo *undo, const struct object_node *node,
                          const struct undo_change *change)
 {
+    undo->namespace->has_dependents |= node->owner_count > 0 && change->action != UNDO_KEEP;
     if (node->owner_count > 1 && change->action != UNDO_KEEP) {
         undo__remark(undo, TOPIC_OWNERS,
                      "%s has several owners, and Kubernetes remembers restored ones as deleted, so "
@@ -137,10 +139,11 @@ static bool emit_step(struct undo *undo)
                          "balancers, and cluster-scoped objects such as PersistentVolumes.");
             note_addresses(undo);
         }
-        if (planner->has_opaque) {
+        if (planner->has_opaque || planner->has_dependents) {
             undo__remark(undo, TOPIC_NOTE,
-                         "The owners of encrypted objects cannot be read. If one has several, "
-                         "restart kube-controller-manager after the restore.");
+                         "Restart kube-controller-manager after the restore. It remembers the "
+                         "restored owners as deleted, which endangers an object that gets a second "
+                         "owner later, or an encrypted one that has several.");
         }
         return undo__plan_quotas(undo);
     }
@@ -200,12 +203,19 @@ static bool volume_step(struct undo *undo)
         return false;
     }
     const struct object_node *node = object_graph_at(&planner->graph, planner->next++);
-    bool is_lost = row == NULL || kube_object_is_terminating(row->value);
+    struct kube_object volume = {0};
+    arena_reset(&planner->scratch);
+    if (row != NULL) {
+        kube_object_read(&planner->scratch, row->value, &volume);
+    }
+    bool is_taken = volume.claim.len > 0 && !slice_eq(volume.claim, node->uid);
+    bool is_lost = row == NULL || volume.is_terminating || is_taken;
     undo__remark(undo, is_lost ? TOPIC_LOST_VOLUME : TOPIC_VOLUME,
                  "Restoring the claim %s does not restore the data of its PersistentVolume %s. The "
                  "volume %s.",
                  undo__show(node->key).text, undo__show(node->volume).text,
-                 is_lost
+                 is_taken ? "is now bound to another claim"
+                 : is_lost
                      ? "has been deleted: recover the volume and its contents separately"
                      : "still exists. If it was released, its reclaim policy decides whether its "
                        "contents remain");
@@ -282,14 +292,18 @@ static bool start_checks(struct undo *undo)
 
 /* Decides whether the object is restored over `current`, which is NULL for an absent key. */
 static void judge_object(struct undo *undo, struct object_node *node,
-                         const struct kube_object *object, const struct kv_row *current)
+                         const struct kube_object *object, const struct kv_row *old,
+                         const struct kv_row *current)
 {
     struct namespace_planner *planner = undo->namespace;
     struct kube_object now = {0};
     if (current != NULL) {
         kube_object_read(&planner->scratch, current->value, &now);
     }
-    node->is_present = current != NULL && slice_eq(now.uid, object->uid);
+    /* The UID of an encrypted object cannot be read. */
+    node->is_present = current != NULL && slice_eq(now.uid, object->uid) &&
+                       (now.uid.len > 0 || current->create_revision == old->create_revision ||
+                        slice_eq(current->value, old->value));
     if (object->is_terminating) {
         node->is_skipped = true;
         undo__remark(undo, TOPIC_TERMINATING,
@@ -333,7 +347,7 @@ static bool add_object(struct undo *undo, const struct kv_row *old, const struct
         undo__remark(undo, TOPIC_OTHER_LEASE, "%s is skipped: it had a lease. To restore it, %s.",
                      undo__show(old->key).text, undo->options.wording->include_leased);
     }
-    judge_object(undo, node, &object, current);
+    judge_object(undo, node, &object, old, current);
     planner->has_opaque = planner->has_opaque || (!is_readable && current == NULL);
     struct undo_change change = undo__change(undo, old, current);
     undo__decide_object(undo, &change, current);

@@ -256,10 +256,12 @@ def history_blames_only_the_line_at_the_time_of_a_change_whose_revision_is_reuse
     for authors, wanted in (({0: None, -86400: "ann"}, {"lease_expired": True}), ({0: "ann", 30: "bob"}, {"who": "ann"}),
                             ({-30: "ann", 0: "bob"}, {"who": "bob"}), ({0: "ann", -1: "bob"}, {"who_unknown": True}),
                             ({86400: "bob"}, {"who_unknown": True}), ({-86400: "bob"}, {"who_unknown": True})):
-        path.write_text("".join(json.dumps({"ts": (when + datetime.timedelta(seconds=seconds)).isoformat(), "msg": "Put" if user else "LeaseExpired",
+        path.write_text("".join(json.dumps({"ts": (when + datetime.timedelta(seconds=seconds)).isoformat(), "msg": "Txn" if user else "LeaseExpired",
                                             "user": user or "", "revision": 3}) + "\n" for seconds, user in authors.items()))
         status, out, _ = ctl(server, "history", "leased", "--limit=1", "--audit-log", str(path), "-w", "json", check=False)
         equal((status, wanted.items() <= json.loads(out.splitlines()[0]).items()), (7 if "who_unknown" in wanted else 0, True), f"{authors}: {out}")
+    path.write_text(json.dumps({"ts": when.isoformat(), "msg": "Put", "user": "ann", "revision": 3}) + "\n")
+    equal(ctl(server, "history", "leased", "--limit=1", "--audit-log", str(path), check=False)[0], 7, "a Put cannot delete")
     server.stop()
 
 

@@ -192,6 +192,22 @@ def undoing_the_deletion_of_a_folder_restores_only_what_it_has_deleted():
     browser.click("dialog button", "Preview")
     browser.click("dialog button", "Undelete")
     browser.shows("1 created", "dialog")
+
+    # Leased keys split this deletion into several transactions, and the undo starts from another panel.
+    call(server, "lease/grant", ID="7", TTL="600")
+    for i in range(140):
+        call(server, "kv/put", key=encoded(f"split/{i:03}"), lease=str(7 * (i % 2)))
+    browser.click("dialog button", "Close")
+    browser.driver.execute_script("location.hash = '#/folder/split%2F'")
+    browser.shows("140 keys")
+    browser.click(".panel button", "Delete folder")
+    browser.click("dialog button", "Delete")
+    browser.shows("Deleted 70 keys")
+    for folder, text in (("regret", "2 keys have"), ("split", "70 keys have")):
+        browser.driver.execute_script(f"location.hash = '#/folder/{folder}%2F'")
+        browser.shows(text)
+    browser.click(".panel button", "Undelete")
+    browser.shows("70 to create", "dialog")
     page.stop()
     server.stop()
 

@@ -72,8 +72,7 @@ export function confirmRename(entry, onDone) {
 /**
  * Counts the keys with a prefix, and deletes at most those. Keys with a lease belong to its holder, so they stay unless
  * the user includes them.
- * @param {Bytes} prefix @param {(deleted: number, skipped: number, before: number) => void} onDone `before` is the revision
- *   before the first of its transactions
+ * @param {Bytes} prefix @param {(deleted: number, skipped: number) => void} onDone
  */
 export async function confirmDeleteFolder(prefix, onDone) {
   let census = await countFolder(prefix);
@@ -93,11 +92,11 @@ export async function confirmDeleteFolder(prefix, onDone) {
   draw();
   confirm([question, skipping, option], 'Delete', async () => {
     const kept = skipped();
-    const { deleted, isComplete, before } = await deleteCounted(census, include.checked);
+    const { deleted, isComplete, before } = await deleteCounted(census, include.checked, beforeAll);
     deletedSoFar += deleted;
-    beforeAll ||= before;
+    beforeAll = before;
     if (isComplete) {
-      onDone(deletedSoFar, kept, beforeAll);
+      onDone(deletedSoFar, kept);
       return;
     }
     const report = `Keys in this folder were created or attached to a lease meanwhile. ${

@@ -27,20 +27,17 @@ export function showFolder(element, prefix, revision, { info, signal, onCreate, 
       patch(sum, `${counted(keys, 'key')} ${keys === 1 ? 'has' : 'have'} this prefix${revision > 0 ? `, as of revision ${revision}` : ''}.`);
     }),
   });
-  let beforeDeletion = 0; // A deletion may take several transactions, and its undo must cover all.
   const changed = () => {
-    beforeDeletion = 0;
     replace(notice);
     follower.refresh();
     onChanged();
   };
-  const remove = () => confirmDeleteFolder(prefix, (deleted, skipped, before) => {
+  const remove = () => confirmDeleteFolder(prefix, (deleted, skipped) => {
     changed();
-    beforeDeletion = before;
     replace(notice, h('p', { class: 'notice' }, `Deleted ${counted(deleted, 'key')}.`, skipped > 0 && ` Skipped ${counted(skipped, 'key')} with a lease.`));
   }).catch((error) => replace(notice, errorBox(error)));
   /** @param {'undelete' | 'revert'} operation */
-  const undo = (operation) => new UndoDialog({ operation, scope: 'prefix', key: prefix, revision: revision || beforeDeletion }, changed);
+  const undo = (operation) => new UndoDialog({ operation, scope: 'prefix', key: prefix, revision }, changed);
   replace(element,
     h('div', { class: 'panel-head' }, h('h2', { class: 'key', tabindex: -1 }, keyNodes(prefix)),
       h('div', { class: 'actions' },

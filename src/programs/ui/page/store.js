@@ -248,17 +248,22 @@ export async function countFolder(prefix) {
 }
 
 /**
+ * Maps the revision before each transaction of a folder's deletion to the one before its first, so that an undo covers all.
+ * @type {Map<number, number>}
+ */
+export const deletionStarts = new Map();
+
+/**
  * Deletes a folder within the count that the user has confirmed. Each transaction compares the ranges that it deletes,
  * so it cannot remove a key that was created after the count, or one that has been attached to a lease since.
  * One transaction suffices unless many leased keys split the folder.
- * @param {Census} census @param {boolean} includesLeased
+ * @param {Census} census @param {boolean} includesLeased @param {number} before from an earlier attempt, or 0
  * @returns {Promise<{deleted: number, isComplete: boolean, before: number}>} it is incomplete if the folder no longer matches the
  *   census; `before` is the revision before the first deletion, or 0
  */
-export async function deleteCounted(census, includesLeased) {
+export async function deleteCounted(census, includesLeased, before) {
   const ranges = includesLeased ? [census.folder] : census.unleased;
   let deleted = 0;
-  let before = 0;
   for (let i = 0; i < ranges.length; i += RANGES_PER_TXN) {
     const batch = ranges.slice(i, i + RANGES_PER_TXN);
     /** @type {TxnAnswer} */
@@ -272,10 +277,14 @@ export async function deleteCounted(census, includesLeased) {
     if (!answer.succeeded) {
       return { deleted, isComplete: false, before };
     }
+    const earlier = deleted;
     for (const response of answer.responses ?? []) {
       deleted += Number(response.response_delete_range?.deleted ?? 0);
     }
-    before ||= deleted > 0 ? Number(answer.header.revision) - 1 : 0;
+    if (deleted > earlier) {
+      before ||= Number(answer.header.revision) - 1;
+      deletionStarts.set(Number(answer.header.revision) - 1, before);
+    }
   }
   return { deleted, isComplete: true, before };
 }

@@ -5,7 +5,7 @@ import { openDialog } from './dialogs.js';
 import { diffView } from './diff.js';
 import { button, errorBox, h, labelled, replace, withDocs } from './dom.js';
 import { count, counted, keyNodes, keyText, requireKey } from './show.js';
-import { firstRevision, get } from './store.js';
+import { deletionStarts, firstRevision, get } from './store.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
 /** @typedef {{create: number, update: number, delete: number}} Counts */
@@ -145,7 +145,7 @@ export class UndoDialog {
       let preview = await post('/ui/undo/preview', this.request(), signal);
       const isNarrowed = isFirst && Number(preview.before_last_deletion) > 0;
       if (isNarrowed) {
-        this.moment.value = preview.before_last_deletion;
+        this.moment.value = String(deletionStarts.get(Number(preview.before_last_deletion)) ?? preview.before_last_deletion);
         preview = await post('/ui/undo/preview', this.request(), signal);
       }
       const { plan, refused, revision, counts, changes, more, remarks } = preview;
