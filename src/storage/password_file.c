@@ -64,24 +64,30 @@ FALLIBLE password_file_read(struct disk *disk, const struct log *log, const char
     return err;
 }
 
-FALLIBLE password_file_hash(struct env *env, const struct log *log, const char *path, unsigned cost,
-                            struct arena *arena, const char **out, struct errbuf *why)
+FALLIBLE password_file_hash_text(struct env *env, const char *password, unsigned cost,
+                                 struct arena *arena, const char **out, struct errbuf *why)
 {
-    const char *password = "";
     uint8_t salt[PASSWORD_SALT_LEN];
     struct buf hash = {0};
-    TRY(password_file_read(env->disk, log, path, arena, &password, why));
-    if (strlen(password) > PASSWORD_LEN_MAX) {
-        return errf(why, ERR_INVALID, "the password in %s is longer than %d bytes", path,
-                    PASSWORD_LEN_MAX);
-    }
     env_random(env, salt, sizeof(salt));
     enum err err = password_hash(password, cost, salt, &hash);
     if (err == ERR_OK) {
         *out = arena_printf(arena, "%s", buf_cstr(&hash));
     }
     buf_fini(&hash);
-    return err == ERR_OK ? ERR_OK : errf(why, err, "cannot hash the password in %s", path);
+    return err == ERR_OK ? ERR_OK : errf(why, err, "cannot hash the password");
+}
+
+FALLIBLE password_file_hash(struct env *env, const struct log *log, const char *path, unsigned cost,
+                            struct arena *arena, const char **out, struct errbuf *why)
+{
+    const char *password = "";
+    TRY(password_file_read(env->disk, log, path, arena, &password, why));
+    if (strlen(password) > PASSWORD_LEN_MAX) {
+        return errf(why, ERR_INVALID, "the password in %s is longer than %d bytes", path,
+                    PASSWORD_LEN_MAX);
+    }
+    return password_file_hash_text(env, password, cost, arena, out, why);
 }
 
 FALLIBLE password_file_load_reset(struct disk *disk, const char *member_dir, struct arena *arena,

@@ -22,6 +22,10 @@ FALLIBLE password_file_read(struct disk *disk, const struct log *log, const char
 FALLIBLE password_file_hash(struct env *env, const struct log *log, const char *path, unsigned cost,
                             struct arena *arena, const char **out, struct errbuf *why);
 
+/* Returns the hash of a password that the caller has already. */
+FALLIBLE password_file_hash_text(struct env *env, const char *password, unsigned cost,
+                                 struct arena *arena, const char **out, struct errbuf *why);
+
 /* Reads member/root-password. ERR_NOT_FOUND: no reset is pending. ERR_CORRUPT: it holds no hash.
  * *replaces_out is NULL if the request does not say, and empty if root had no password. */
 FALLIBLE password_file_load_reset(struct disk *disk, const char *member_dir, struct arena *arena,

@@ -1,7 +1,9 @@
 /* Sets up the user root before this member serves clients.
  *
  *   --initial-root-password-file   in a new cluster: creates root, and enables authentication
- *   member/root-password           sets root's password once (storage/password_file.h). With that flag it also enables
+ *   --join-user=root               the same with the join password, if that flag is absent. Hosts that have all lost their
+ *                                  data would otherwise bootstrap a cluster without authentication
+ *   member/root-password           sets root's password once (storage/password_file.h). With the first flag it also enables
  *                                  authentication, which a restored cluster may lack
  *
  * Each step is an ordinary request that follows from the replicated state. So a restart continues where a crash has
@@ -31,6 +33,8 @@ struct root_user {
     char *hash; /* in base64; NULL until the setup of a new cluster, or a reset, has begun */
     const char *requested; /* the hash of the reset */
     const char *replaces;  /* root's hash when the reset was requested; NULL: unknown */
+    const char *path;      /* of the password for a new cluster, or "" */
+    const char *password;  /* that password if it has no file, or "" */
     bool is_reset;         /* member/root-password exists */
     bool is_stored;        /* This process has stored `hash`. */
     bool is_expired;       /* The reset was too old at the start. */
@@ -41,9 +45,15 @@ struct root_user {
     struct arena request_arena;
 };
 
+static bool has_password_flag(const struct server *server)
+{
+    return server->config->initial_root_password_file[0] != 0;
+}
+
 static bool lacks_authentication(const struct server *server)
 {
-    return server->config->initial_root_password_file[0] != 0 && !server_auth_is_enabled(server);
+    const struct root_user *root = server->duties->root_user;
+    return (root->path[0] != 0 || root->password[0] != 0) && !server_auth_is_enabled(server);
 }
 
 /* A cluster is new if no key was ever written, and our steps explain its auth revision. `auth disable` raises that
@@ -86,22 +96,28 @@ static bool begin_setup(struct root_user *root)
 {
     const struct server *server = root->server;
     const Authpb__User *user = auth_user(server->machine->auth, SLICE(AUTH_ROOT));
-    const char *path = server->config->initial_root_password_file;
+    unsigned cost = (unsigned)server->config->bcrypt_cost;
     struct env *env = server->options.env;
-    const char *password = NULL;
+    const char *password = root->password;
     const char *hash = NULL;
     struct errbuf why;
     if (has_v2_entries(server->machine, SLICE("/1")) ||
         has_v2_entries(server->machine, SLICE("/2"))) {
         return false;
     }
-    enum err err =
-        user == NULL
-            ? password_file_hash(env, &server->log, path, (unsigned)server->config->bcrypt_cost,
-                                 &root->arena, &hash, &why)
-            : password_file_read(env->disk, &server->log, path, &root->arena, &password, &why);
+    enum err err = ERR_OK;
+    if (root->path[0] == 0) {
+        err = password_file_hash_text(env, password, cost, &root->arena, &hash, &why);
+    } else if (user == NULL) {
+        err = password_file_hash(env, &server->log, root->path, cost, &root->arena, &hash, &why);
+    } else {
+        err =
+            password_file_read(env->disk, &server->log, root->path, &root->arena, &password, &why);
+    }
     if (err != ERR_OK) {
-        fatal("cannot use --initial-root-password-file: %s", why.text);
+        fatal("cannot use %s: %s",
+              has_password_flag(server) ? "--initial-root-password-file" : "the join password",
+              why.text);
     }
     if (user != NULL && !password_fits(password, pb_bytes(user->password))) {
         return false;
@@ -253,8 +269,11 @@ static void root_user_tick(struct server *server)
     if (root->is_reset) {
         finish_reset(root);
     } else if (lacks_authentication(server)) {
-        LOG_WARN(&server->log, "authentication is disabled; ignoring --initial-root-password-file, "
-                               "because the cluster is not new");
+        LOG_WARN(&server->log,
+                 has_password_flag(server)
+                     ? "authentication is disabled; ignoring --initial-root-password-file, "
+                       "because the cluster is not new"
+                     : "authentication is disabled, although --join-user is set");
     } else if (root->hash != NULL) {
         LOG_INFO(&server->log, "enabled authentication in the new cluster");
     }
@@ -271,11 +290,34 @@ static bool is_reset_expired(const struct server *server)
            info.written_ns + RESET_LIFETIME_NS < (uint64_t)env_now_wall(env);
 }
 
+/* A pipe has the size 0. The join may have consumed it. */
+static void use_join_password(struct root_user *root)
+{
+    const struct config *config = root->server->config;
+    struct file_info info = {0};
+    struct slice name;
+    struct slice password = slice_split(slice_str(config->join_user), ':', &name);
+    if (config->join.count == 0 || !slice_eq_str(name, AUTH_ROOT)) {
+        return;
+    }
+    if (config->join_password_file[0] == 0) {
+        root->password = config->join_password[0] != 0 ? config->join_password
+                         : password.len > 0            ? (const char *)password.data
+                                                       : "";
+    } else if (disk_stat(root->server->options.env->disk, config->join_password_file, &info,
+                         NULL) == ERR_OK &&
+               info.size > 0) {
+        root->path = config->join_password_file;
+    }
+}
+
 static void root_user_load(struct server *server)
 {
     struct root_user *root = NEW(struct root_user);
     struct errbuf why;
     root->server = server;
+    root->path = server->config->initial_root_password_file;
+    root->password = "";
     arena_init(&root->arena);
     arena_init(&root->request_arena);
     server->duties->root_user = root;
@@ -300,6 +342,9 @@ static void root_user_load(struct server *server)
         fatal("cannot reset root's password: %s; delete that file, or run `etcdutl "
               "reset-root-password` again as the owner of the data directory",
               why.text);
+    }
+    if (!root->is_reset && !has_password_flag(server)) {
+        use_join_password(root);
     }
 }
 

@@ -160,8 +160,8 @@ def static_settings(host, members):
 def upstream(version, members=FOUNDERS):
     """A cluster of upstream etcd, with the guide's certificates and data. The other founders are configured, but not installed."""
     with new_site(upstream_programs(version)) as site:
-        configuration, rest = before(sessions(read(GUIDE).replace("IP:10.99.0.3", "IP:10.99.0.3,IP:10.99.0.4")), "apt-get")
-        site.run(configuration + rest[-1:])
+        configuration, _ = before(sessions(read(GUIDE).replace("IP:10.99.0.3", "IP:10.99.0.3,IP:10.99.0.4")), "apt-get")
+        site.run(configuration)
         site.prepare(*FOUNDERS)
         for host in (site[name] for name in members):
             static_settings(host, members)
