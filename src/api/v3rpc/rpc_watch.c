@@ -44,6 +44,12 @@ _Static_assert(COPY_MAX <= GRPC_ROOM_MAX && COPY_MAX <= CONFIG_GRPC_OVERHEAD,
 /* A stream moves only this early in an outage or in its life. Later, a compaction is too likely. */
 #define MOVE_WITHIN_NS (2 * NS_PER_SEC)
 
+/* Before a compaction cancels a slow watcher, its stream may queue this many events or bytes, whichever is more. Upstream
+ * queues 128 responses of any size. Beyond these limits, or the total of all such streams, the watcher is canceled. */
+#define RESERVE_EVENTS 256
+#define RESERVE_BYTES ((size_t)2 << 20)
+#define RESERVE_TOTAL_BYTES ((size_t)192 << 20)
+
 #define COMPACTED_TEXT "etcdserver: mvcc: required revision has been compacted"
 
 struct send_times {
@@ -61,6 +67,7 @@ struct rpc_watch {
     struct list calls;
     unsigned burst_requests;
     struct list throttled; /* calls that are paused for BURST_REQUESTS */
+    struct list reserving; /* calls that have used their reserve, and may still have a full queue */
     struct task resume;
     size_t fragment_max;
     struct metric *pending;
@@ -82,6 +89,8 @@ struct watch_call {
     struct watch_stream *stream;
     struct list link; /* rpc_watch.calls */
     struct list throttled_link;
+    struct list reserving_link;
+    uint64_t reserve_events; /* sent since the stream last had room */
     mono_ns started;
     uint64_t interval_ns; /* between progress notes; 0: not chosen yet */
     struct timer tick;
@@ -128,6 +137,7 @@ static void forget(struct watch_call *w)
     watch_stream_close(&w->stream);
     list_del(&w->link);
     list_del(&w->throttled_link);
+    list_del(&w->reserving_link);
     rpc__forget_token(&w->wait);
     rpc__lasting_end(&w->lasting);
     rpc__guard_end(&w->guard);
@@ -168,7 +178,34 @@ static bool sink_writable(void *ctx)
 {
     struct watch_call *w = ctx;
     usage_charge(w->watch->api->options.loop, grpc_call_usage(w->call));
-    return grpc_call_writable(w->call) && limit_stream_may_send(&w->limit);
+    bool has_room = grpc_call_writable(w->call);
+    w->reserve_events = has_room ? 0 : w->reserve_events;
+    return has_room && limit_stream_may_send(&w->limit);
+}
+
+/* Every call on the list has a full queue, so the total bounds its length. */
+static bool watch_call_has_reserve(void *ctx)
+{
+    struct watch_call *w = ctx;
+    size_t total = 0;
+    if ((w->reserve_events >= RESERVE_EVENTS && grpc_call_queued(w->call) >= RESERVE_BYTES) ||
+        admission_is_short(w->watch->api->options.admission) || !limit_stream_may_send(&w->limit)) {
+        return false;
+    }
+    list_del(&w->reserving_link);
+    LIST_FOR_EACH (&w->watch->reserving, node) {
+        size_t queued =
+            grpc_call_queued(CONTAINER_OF(node, struct watch_call, reserving_link)->call);
+        total += queued;
+        if (queued < GRPC_SEND_HIGH) {
+            list_del(node);
+        }
+    }
+    if (total >= RESERVE_TOTAL_BYTES) {
+        return false;
+    }
+    list_add_tail(&w->watch->reserving, &w->reserving_link);
+    return total + grpc_call_queued(w->call) < RESERVE_TOTAL_BYTES;
 }
 
 static void watch_call_unthrottled(struct limit_stream *limit)
@@ -324,6 +361,7 @@ static void send_events(struct watch_call *w, const struct watch_batch *batch)
         w->resume_revision = batch->revision;
     }
     w->unsent += batch->body->event_count;
+    w->reserve_events += batch->body->event_count;
     limit_stream_charge(&w->limit, batch->body->len);
     if (send_small(w, &reply.header, batch->id, batch->body)) {
         return;
@@ -394,6 +432,7 @@ static void *sink_owner(void *ctx)
 static const struct watch_sink watch_sink = {
     .owner = sink_owner,
     .writable = sink_writable,
+    .has_reserve = watch_call_has_reserve,
     .events = sink_events,
     .canceled = sink_canceled,
     .progress = sink_progress,
@@ -738,6 +777,7 @@ static void on_start(struct grpc_call *call)
     timer_init(&w->tick, on_tick);
     list_add_tail(&watch->calls, &w->link);
     list_init(&w->throttled_link);
+    list_init(&w->reserving_link);
     grpc_call_set_data(call, w);
     grpc_call_urgency(call, WATCH_URGENCY);
     /* A watcher without a start revision would begin at this member's old one. */
@@ -833,6 +873,7 @@ struct rpc_watch *rpc_watch_new(struct api *api)
     watch->fragment_max = (size_t)api->config->max_request_bytes + CONFIG_GRPC_OVERHEAD;
     list_init(&watch->calls);
     list_init(&watch->throttled);
+    list_init(&watch->reserving);
     task_init(&watch->resume, resume_throttled);
     arena_init(&watch->arena);
     watch->pending = metrics_gauge(api->options.metrics, "etcd_debugging_mvcc_pending_events_total",

@@ -88,6 +88,7 @@ void server__compact_soon(struct server *server)
     struct history *history = server->duties->history;
     if (!server->is_stopping && !timer_running(&history->timer)) {
         history->began = loop_now(server->loop);
+        watch_hub_compacting(server_watch_hub(server));
         timer_start(server->loop, &history->timer, loop_now(server->loop));
     }
 }

@@ -452,6 +452,16 @@ bool watch_hub_has_lagging(const struct watch_hub *hub)
     return hub->behind_count > 0;
 }
 
+void watch_hub_compacting(struct watch_hub *hub)
+{
+    if (!watch_hub_has_lagging(hub)) {
+        return;
+    }
+    LIST_FOR_EACH (&hub->streams, node) {
+        stream_enqueue(CONTAINER_OF(node, struct watch_stream, link));
+    }
+}
+
 void watch_hub_stats(const struct watch_hub *hub, struct watch_stats *out)
 {
     *out = (struct watch_stats){

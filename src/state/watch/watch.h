@@ -117,6 +117,8 @@ struct watch_sink {
     /* Is there room? When not, nothing is delivered before watch_stream_writable(). NULL: always.
      * One batch may be larger than any room, for a revision is never split here. */
     bool (*writable)(void *ctx);
+    /* Is asked instead, if there is no room and a compaction is about to remove what a watcher has yet to get. NULL: no. */
+    bool (*has_reserve)(void *ctx);
     void (*events)(void *ctx, const struct watch_batch *batch);
     /* The watcher is gone: the revisions it still wanted are compacted up to `compact_revision`
      * (then `reason` is NULL), or it lacks permission or memory (compact_revision 0). */
@@ -171,6 +173,8 @@ bool watch_hub_step(struct watch_hub *hub);
 bool watch_hub_is_looking(const struct watch_hub *hub);
 /* True if a watcher has yet to read history. It survives a compaction until the next mvcc_compact_step(). */
 bool watch_hub_has_lagging(const struct watch_hub *hub);
+/* A compaction has been applied: the streams without room are asked for their reserve. */
+void watch_hub_compacting(struct watch_hub *hub);
 /* False if no synced watcher wants the prev_kv of `key`; true may also be a guess. */
 bool watch_hub_may_want_prev(const struct watch_hub *hub, struct slice key);
 /* The store was replaced (a snapshot was installed): every watcher goes on from its cursor. */

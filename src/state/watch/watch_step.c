@@ -325,6 +325,16 @@ static bool is_compacted(const struct watch_hub *hub, const struct watcher *watc
            watcher->next < mvcc_history_floor(hub->store);
 }
 
+/* As is_writable(), for a lagging watcher. */
+static bool takes_history(const struct watcher *watcher)
+{
+    const struct watch_stream *stream = watcher->stream;
+    return is_writable(stream) ||
+           (watcher->next < mvcc_compact_revision(stream->hub->store) &&
+            !is_compacted(stream->hub, watcher) && stream->sink->has_reserve != NULL &&
+            stream->sink->has_reserve(stream->ctx));
+}
+
 /* The first watcher of the queue that needs history; the others are put where they belong. Its stream
  * goes to the end of the queue. */
 static struct watcher *next_behind(struct watch_hub *hub)
@@ -333,7 +343,7 @@ static struct watcher *next_behind(struct watch_hub *hub)
         struct watch_stream *stream =
             CONTAINER_OF(list_pop(&hub->queue), struct watch_stream, queue_link);
         hub->cost_left -= TOUCH_COST;
-        if (!is_writable(stream)) {
+        if (!takes_history(first_lagging(stream))) {
             continue; /* until watch_stream_writable() */
         }
         list_add_tail(&hub->queue, &stream->queue_link);
@@ -467,7 +477,7 @@ static void fill_window(struct watch_hub *hub)
 static bool serve_member(struct watch_hub *hub, struct watcher *watcher)
 {
     struct watch_body *body = NULL;
-    if (watcher->stream->is_closed || !is_writable(watcher->stream)) {
+    if (watcher->stream->is_closed || !takes_history(watcher)) {
         watch__set_state(watcher, WATCHER_BEHIND);
     } else if (watch__body_get(hub, &hub->history, watcher, hub->cost_left, &body)) {
         deliver(watcher, body, body == NULL ? hub->history.last : watch__body_last(hub, watcher));
