@@ -1,5 +1,6 @@
 /* benchmark: joins bench_main() to the process. */
 #include "base/digest.h"
+#include "cli/secret_args.h"
 #include "env/posix/posix.h"
 #include "env/posix/posix_process.h"
 #include "env/posix/posix_tty.h"
@@ -23,14 +24,18 @@ static enum err read_password(void *ctx, struct buf *out, struct errbuf *why)
 
 int main(int argc, char **argv, char **environment)
 {
+    struct arena arena;
+    arena_init(&arena);
+    const char *const *args = secret_args_take(&arena, argc, argv);
     posix_open_standard_descriptors();
     crypto_skip_exit_cleanup();
     static const struct terminal terminal = {.write = write_stream, .read_password = read_password};
     posix_raise_fd_limit();
     struct env *env = posix_env_new();
-    int code = bench_main(argc, (const char *const *)argv, env, &terminal,
-                          (const char *const *)environment, posix_tty_is_watched());
+    int code = bench_main(argc, args, env, &terminal, (const char *const *)environment,
+                          posix_tty_is_watched());
     posix_env_free(&env);
+    arena_fini(&arena);
     /* A full disk or a closed pipe must not look like success. */
     if (ferror(stdout) != 0 && code == 0) {
         code = 1;

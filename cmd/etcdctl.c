@@ -1,6 +1,7 @@
 /* etcdctl: joins ctl_main(), or with ETCDCTL_API=2 ctl2_main(), to the process. */
 #include "base/digest.h"
 #include "cli/environment.h"
+#include "cli/secret_args.h"
 #include "env/posix/posix_process.h"
 #include "env/posix/posix_steps.h"
 #include "env/posix/posix_tty.h"
@@ -104,6 +105,9 @@ static size_t rows(void *ctx)
 
 int main(int argc, char **argv, char **environment)
 {
+    struct arena arena;
+    arena_init(&arena);
+    const char *const *args = secret_args_take(&arena, argc, argv);
     posix_open_standard_descriptors();
     crypto_skip_exit_cleanup();
     struct own_member member = {0};
@@ -141,11 +145,11 @@ int main(int argc, char **argv, char **environment)
     struct env *env = posix_env_new();
     struct disk *disk = posix_hidden_disk_new();
     env->disk = disk;
-    int code =
-        (is_v2 ? ctl2_main : ctl_main)(argc, (const char *const *)argv, variables, env, &terminal);
+    int code = (is_v2 ? ctl2_main : ctl_main)(argc, args, variables, env, &terminal);
     posix_env_free(&env);
     posix_hidden_disk_free(&disk);
     posix_steps_finish();
+    arena_fini(&arena);
     /* A full disk or a closed pipe must not look like success. */
     if (ferror(stdout) != 0 && code == 0) {
         code = 1;

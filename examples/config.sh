@@ -3,7 +3,7 @@
 # from then on: the watch begins at the revision behind the one that was loaded, so that no change
 # falls in between.
 set -eu
-config=/config/app
+config=/examples/config/app
 seen="${TMPDIR:-/tmp}/config.$$"
 
 etcdctl put $config/workers 4 >/dev/null

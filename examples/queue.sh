@@ -3,7 +3,7 @@
 # only holds if the key is not there). A consumer takes the oldest: it deletes the key in a
 # transaction that only holds if nobody has deleted it before, so that a job has one taker.
 set -eu
-queue=/queue/jobs
+queue=/examples/queue/jobs
 taken="${TMPDIR:-/tmp}/queue.$$"
 trap 'rm -f "$taken"' EXIT
 : >"$taken"

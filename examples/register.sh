@@ -3,7 +3,7 @@
 # service, with a lease that it keeps alive: when the instance dies, its key goes by itself. Who
 # wants to know looks once, then watches from the revision behind that look.
 set -eu
-service=/services/web
+service=/examples/services/web
 
 register() { # id address
     lease=$(etcdctl lease grant 5 | cut -d' ' -f2)

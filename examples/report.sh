@@ -2,7 +2,7 @@
 # Work report. Each task has a key of its own with a short lease and writes its progress there; a
 # controller reads all of them with one request. A task that dies is missing after its lease.
 set -eu
-jobs=/jobs/build
+jobs=/examples/jobs/build
 
 task() { # name, steps; a task that is to die is killed from outside
     lease=$(etcdctl lease grant 3 | cut -d' ' -f2)

@@ -76,7 +76,7 @@ static void check_redirect(struct testbed *bed, const struct testbed_http *http)
     buf_append_slice(&head, to);
     /* /v3beta becomes /v3 before a path is cleaned, so the second request may be redirected once more. */
     ASSERT(slice_starts(to, SLICE("/v3beta/")) ||
-           testbed_http(bed, 0, "2379", buf_slice(&head), SLICE_EMPTY)->status != 301);
+           testbed_http(bed, 0, "2379", buf_slice(&head), SLICE_EMPTY)->status != 307);
     buf_fini(&head);
 }
 
@@ -111,11 +111,11 @@ static void exchange(struct testbed *bed, struct slice head, struct slice body)
         return;
     }
     check_route(head, http);
-    if (http->status == 301) {
+    if (http->status == 307) {
         check_redirect(bed, http);
     }
     /* Other failures may come after a write, as with a lock whose deadline passes. */
-    if (http->status == 301 || http->status == 405 || http->status == 501) {
+    if (http->status == 307 || http->status == 405 || http->status == 501) {
         ASSERT(mvcc_revision(server->machine->mvcc) == before);
     }
 }

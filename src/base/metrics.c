@@ -393,7 +393,30 @@ static const char *kind_name(enum metric_kind kind)
     UNREACHABLE();
 }
 
+/* The series are sorted, so those that agree up to the label are adjacent. Returns the index of the last one. */
+static size_t merged_write(struct buf *out, const struct family *family, size_t at,
+                           const char *label)
+{
+    const char *first = family->series[at]->labels;
+    size_t kept = (size_t)(strstr(first, label) - first);
+    double value = family->series[at]->metric.value;
+    while (at + 1 < family->count &&
+           strncmp(family->series[at + 1]->labels, first, kept + strlen(label)) == 0) {
+        double next = family->series[++at]->metric.value;
+        value = family->kind == METRIC_COUNTER ? value + next : next > value ? next : value;
+    }
+    char *labels = mem_printf("%.*s", (int)kept, first);
+    sample_write(out, family->name, "", labels, "", value);
+    mem_free(labels);
+    return at;
+}
+
 void metrics_write(struct metrics *metrics, struct buf *out)
+{
+    metrics_write_without(metrics, NULL, out);
+}
+
+void metrics_write_without(struct metrics *metrics, const char *label, struct buf *out)
 {
     for (size_t i = 0; i < metrics->collector_count; i++) {
         metrics->collectors[i].fn(metrics->collectors[i].ctx);
@@ -406,6 +429,8 @@ void metrics_write(struct metrics *metrics, struct buf *out)
             const struct series *series = family->series[k];
             if (family->kind == METRIC_HISTOGRAM) {
                 histogram_write(out, family, series);
+            } else if (label != NULL && strstr(series->labels, label) != NULL) {
+                k = merged_write(out, family, k, label);
             } else {
                 sample_write(out, family->name, "", series->labels, "", series->metric.value);
             }

@@ -73,6 +73,9 @@ void histogram_observe(struct histogram *histogram, double value);
 
 /* The whole registry as text. */
 void metrics_write(struct metrics *metrics, struct buf *out);
+/* The same without a label, given as `,name="`, that comes last in its series. Series that differ only in it become one: the sum
+ * of counters, or the maximum of gauges. NULL omits nothing. */
+void metrics_write_without(struct metrics *metrics, const char *label, struct buf *out);
 
 /* Appends `text` with backslash, quote and newline escaped, for a label's value. */
 void metrics_escape(struct slice text, struct buf *out);

@@ -4,10 +4,12 @@
 
 #include <crypt.h>
 
-/* crypt_r() needs 32 KiB of it. */
+/* bcrypt uses only the first 72 bytes of a password, but crypt_r() refuses one of 512. `data` takes 32 KiB. */
 static const char *run(const char *password, const char *setting, struct crypt_data *data)
 {
-    const char *out = crypt_r(password, setting, data);
+    char used[PASSWORD_LEN_MAX + 1] = {0};
+    memcpy(used, password, strnlen(password, PASSWORD_LEN_MAX));
+    const char *out = crypt_r(used, setting, data);
     return out == NULL || out[0] == '*' ? NULL : out;
 }
 

@@ -87,8 +87,16 @@ static bool has_certificate(const struct config_tls *tls)
 }
 
 static FALLIBLE new_server(struct env *env, struct loop *loop, struct tls_options *options,
-                           const struct config_tls *tls, struct tls **out, struct errbuf *why)
+                           const struct config_tls *tls, const char *flag_prefix, struct tls **out,
+                           struct errbuf *why)
 {
+    if (tls->client_cert_auth && !has(tls->trusted_ca_file)) {
+        return errf(why, ERR_INVALID,
+                    "--%sclient-cert-auth requires --%strusted-ca-file, because it would otherwise "
+                    "accept a certificate of any public CA. If you mean that, name the system's CA "
+                    "bundle",
+                    flag_prefix, flag_prefix);
+    }
     /* A check generates no certificate. A client context needs none, and loads the other files. */
     options->is_server = has(options->cert_file);
     options->wants_cert = tls->client_cert_auth || has(tls->trusted_ca_file);
@@ -128,7 +136,7 @@ FALLIBLE tls_for_clients(struct env *env, struct loop *loop, const struct config
                    "HTTPS scheme",
                    secure->text);
     }
-    err = err == ERR_OK ? new_server(env, loop, &options, tls, out, why) : err;
+    err = err == ERR_OK ? new_server(env, loop, &options, tls, "", out, why) : err;
     arena_fini(&arena);
     return err;
 }
@@ -166,7 +174,7 @@ FALLIBLE tls_for_peers(struct env *env, struct loop *loop, const struct config *
     if (err == ERR_OK) {
         options.rejected = "rejected connection on peer endpoint";
         options.checks_origin = !tls->skip_client_san_verify;
-        err = new_server(env, loop, &options, tls, out, why);
+        err = new_server(env, loop, &options, tls, "peer-", out, why);
     }
     arena_fini(&arena);
     return err;

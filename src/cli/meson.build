@@ -8,6 +8,7 @@ cli_lib = static_library('cli', files(
   'humanize.c',
   'manual.c',
   'pflag.c',
+  'secret_args.c',
   'srv_endpoints.c',
   'staged_file.c',
   'urfave.c',

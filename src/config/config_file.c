@@ -63,26 +63,31 @@ static const struct yaml_node *find_merged(const struct yaml_node *merged, const
     return NULL;
 }
 
-/* The key as it is, else in any case: encoding/json takes "Name" for name. */
+/* The key as it is, else in any case: encoding/json takes "Name" for name.
+ * Compatibility: go-yaml applies a map's keys in order, so a merge key overrides the keys before it. */
 static const struct yaml_node *find_key(const struct yaml_node *map, const char *key)
 {
     const struct yaml_node *exact = yaml_find(map, key);
-    if (exact != NULL || map->kind != YAML_KIND_MAP) {
+    if (map->kind != YAML_KIND_MAP) {
         return exact;
     }
     for (size_t i = map->count; i > 0; i--) {
-        if (is_folded(map->pairs[i - 1].key->text, key)) {
-            return map->pairs[i - 1].value;
+        const struct yaml_pair *pair = &map->pairs[i - 1];
+        const struct yaml_node *merged =
+            slice_eq_str(pair->key->text, "<<") ? find_merged(pair->value, key) : NULL;
+        if (merged != NULL) {
+            return merged;
+        }
+        if (exact != NULL ? slice_eq_str(pair->key->text, key) : is_folded(pair->key->text, key)) {
+            return pair->value;
         }
     }
-    /* go-yaml applies every merge key of a map, in order. */
-    const struct yaml_node *found = NULL;
-    for (size_t i = map->count; i > 0 && found == NULL; i--) {
-        if (slice_eq_str(map->pairs[i - 1].key->text, "<<")) {
-            found = find_merged(map->pairs[i - 1].value, key);
-        }
-    }
-    return found;
+    return NULL;
+}
+
+bool config__merges_key(const struct yaml_pair *pair, const char *key)
+{
+    return slice_eq_str(pair->key->text, "<<") && find_merged(pair->value, key) != NULL;
 }
 
 /* Follows "a.b.c" from the top. */
@@ -230,7 +235,7 @@ static enum err set_row(struct config *config, const struct config_row *row,
     if (node == NULL || (row->kind == CONFIG_KIND_FALLBACK && is_empty(node))) {
         return ERR_OK;
     }
-    /* Compatibility: upstream adds the map CORS to its default, which allows every origin. */
+    /* Compatibility: upstream accepts a map here, but it restricts nothing. */
     if (row->kind == CONFIG_KIND_CORS && node->kind == YAML_KIND_MAP) {
         warn_of_ignored(priv, key, "give the origins as comma-separated text, not as a map");
         return ERR_OK;

@@ -541,8 +541,9 @@ const struct config_row config__rows[] = {
      .guard = CONFIG_GUARD_CHECK,
      .kind = CONFIG_KIND_CORS,
      AT(cors),
-     .initial = "*",
-     .help = "Comma-separated origins allowed for cross-origin requests (CORS); * allows all."},
+     .shown = "",
+     .help =
+         "Comma-separated origins of the web pages that may send requests (CORS); * allows all."},
     {.name = "host-whitelist",
      .guard = CONFIG_GUARD_CHECK,
      .kind = CONFIG_KIND_SET,

@@ -6,6 +6,7 @@
 
 #include "base/edits.h"
 #include "base/text/utf8.h"
+#include "config/env_file.h"
 
 #include <strings.h>
 
@@ -192,6 +193,22 @@ static void check_value(const struct log *log, const char *path, const struct ya
     }
 }
 
+/* Nothing expands a value, so a member would start empty in a directory with that literal name. */
+static void check_expansion(const struct config *config, const char *path,
+                            const struct yaml_node *node)
+{
+    for (size_t i = 0; node->kind == YAML_KIND_LIST && i < node->count; i++) {
+        check_expansion(config, path, node->items[i]);
+    }
+    if (node->kind == YAML_KIND_STRING && env_file_has_expansion(node->text) &&
+        ++config->priv->lost_settings <= TOLD_MAX) {
+        struct log log = config_log(config);
+        LOG_WARN(&log,
+                 "the configuration file expands no variable, command, ~ or %H; write the result",
+                 log_str("key", path), log_u64("line", node->line));
+    }
+}
+
 /* Compatibility: a plain number is nanoseconds, as in etcd; who writes 5 means another unit. */
 static void check_duration(const struct config *config, const struct config_row *row,
                            const struct yaml_node *node)
@@ -237,15 +254,21 @@ static void check_repeated(const struct config *config, const struct yaml_node *
     const struct yaml_node *key = map->pairs[index].key;
     for (size_t i = index + 1; i < map->count; i++) {
         const struct yaml_node *other = map->pairs[i].key;
-        if (strcasecmp((const char *)key->text.data, (const char *)other->text.data) != 0) {
+        bool is_merged = config__merges_key(&map->pairs[i], (const char *)key->text.data);
+        if (!is_merged &&
+            strcasecmp((const char *)key->text.data, (const char *)other->text.data) != 0) {
             continue;
         }
         if (++config->priv->lost_settings <= TOLD_MAX) {
             struct log log = config_log(config);
-            LOG_WARN(&log,
-                     "duplicate key in the configuration file; only one of its values is used",
-                     log_str("key", path), log_u64("line", key->line),
-                     log_u64("repeated-at-line", other->line));
+            LOG_WARN(
+                &log,
+                is_merged
+                    ? "a later merge key (<<) overrides a key in the configuration file; put the "
+                      "merge key first, or remove the key"
+                    : "duplicate key in the configuration file; only one of its values is used",
+                log_str("key", path), log_u64("line", key->line),
+                log_u64("repeated-at-line", other->line));
         }
         return;
     }
@@ -254,7 +277,7 @@ static void check_repeated(const struct config *config, const struct yaml_node *
 static void check_map(const struct config *config, const struct yaml_node *map, const char *section,
                       unsigned depth, size_t *unknown);
 
-/* The value of "<<" is a map or a list of maps. Overriding a merged key is no duplicate. */
+/* The value of "<<" is a map or a list of maps. Overriding a merged key after it is no duplicate. */
 static void check_merged(const struct config *config, const struct yaml_node *merged,
                          const char *section, unsigned depth, size_t *unknown)
 {
@@ -294,6 +317,10 @@ static void check_map(const struct config *config, const struct yaml_node *map, 
         } else if (kind == KEY_SETTING) {
             check_value(&log, path, pair->value);
             check_duration(config, row, pair->value);
+            /* A password may contain any character. */
+            if (row != NULL && !config__is_secret(slice_str(row->name))) {
+                check_expansion(config, path, pair->value);
+            }
         } else {
             *unknown += kind == KEY_UNKNOWN;
             if (*unknown <= TOLD_MAX) {

@@ -301,6 +301,8 @@ FALLIBLE config__derive(struct config *config, struct errbuf *why);
 const char *config__default_host(struct disk *disk, struct arena *arena, struct errbuf *why);
 /* Is the value of the flag of this name a secret? */
 bool config__is_secret(struct slice flag);
+/* Returns true if the pair is a merge key whose maps have this key. */
+bool config__merges_key(const struct yaml_pair *pair, const char *key);
 /* Sets config->redacted_args. */
 void config__redact_args(struct config *config);
 /* The host's name, in `arena`, or NULL. */

@@ -19,9 +19,19 @@ bool config__is_secret(struct slice flag)
     return false;
 }
 
+/* The server log shows these tokens, but the command line and the list of settings leave the host. A discovery URL ends
+ * with one. */
+static bool is_private(struct slice flag)
+{
+    return config__is_secret(flag) || slice_eq_str(flag, "initial-cluster-token") ||
+           slice_eq_str(flag, "discovery-token") || slice_eq_str(flag, "discovery") ||
+           slice_eq_str(flag, "auth-token");
+}
+
 /* Returns the offset in `arg` at which a secret value begins, or its length if it has none. Call it for the
  * arguments in order: *is_value_next carries over that a secret flag has its value in the next one. */
-static size_t secret_offset(const char *arg, bool *is_value_next)
+static size_t secret_offset(const char *arg, bool (*is_secret)(struct slice flag),
+                            bool *is_value_next)
 {
     size_t dashes = strspn(arg, "-");
     size_t name_len = strcspn(arg + dashes, "=");
@@ -29,7 +39,7 @@ static size_t secret_offset(const char *arg, bool *is_value_next)
         *is_value_next = false;
         return 0;
     }
-    if (dashes == 0 || !config__is_secret(slice_of(arg + dashes, name_len))) {
+    if (dashes == 0 || !is_secret(slice_of(arg + dashes, name_len))) {
         return strlen(arg);
     }
     *is_value_next = arg[dashes + name_len] == 0;
@@ -45,7 +55,7 @@ void config__redact_args(struct config *config)
     struct buf text = {0};
     bool is_value_next = false;
     for (size_t i = 0; i < count; i++) {
-        size_t offset = secret_offset(in->argv[i], &is_value_next);
+        size_t offset = secret_offset(in->argv[i], is_private, &is_value_next);
         buf_reset(&text);
         redact_urls(slice_of(in->argv[i], offset), &text);
         buf_append_str(&text, in->argv[i][offset] == 0 ? "" : REDACTED);
@@ -60,21 +70,10 @@ void config_blank_secrets(int argc, char **argv)
     bool is_value_next = false;
     for (int i = 0; i < argc; i++) {
         char *arg = argv[i];
-        size_t offset = secret_offset(arg, &is_value_next);
+        size_t offset = secret_offset(arg, config__is_secret, &is_value_next);
         memset(arg + offset, '*', strlen(arg + offset));
-        for (struct slice found = redact_find_userinfo(slice_str(arg)); found.len > 0;
-             found = redact_find_userinfo(slice_str(arg))) {
-            arg += found.data - (const uint8_t *)arg;
-            memset(arg, '*', found.len);
-        }
+        redact_blank_urls(arg);
     }
-}
-
-/* The server log shows these tokens, but a list of settings leaves the host. A discovery URL ends with one. */
-static bool has_token(const struct config_row *row)
-{
-    return row->kind == CONFIG_KIND_STRING &&
-           (strstr(row->name, "token") != NULL || strcmp(row->name, "discovery") == 0);
 }
 
 char **config_list_settings(const struct config *config, struct arena *arena, size_t *count_out)
@@ -90,8 +89,7 @@ char **config_list_settings(const struct config *config, struct arena *arena, si
         const char *value = config__show_in(config, row, arena);
         char safe[1024];
         log_recent_sanitize(slice_str(value == NULL ? "" : value), safe, sizeof(safe));
-        bool is_hidden =
-            safe[0] != 0 && (config__is_secret(slice_str(row->name)) || has_token(row));
+        bool is_hidden = safe[0] != 0 && is_private(slice_str(row->name));
         lines[count++] = arena_printf(arena, "--%s=%s", row->name, is_hidden ? REDACTED : safe);
     }
     *count_out = count;

@@ -42,6 +42,20 @@ static unsigned expansion_at(struct slice text)
     return is_expansion ? ENV_FILE_EXPANSION : 0;
 }
 
+static bool begins_with_home(struct slice value)
+{
+    return slice_starts(value, SLICE("~/"));
+}
+
+bool env_file_has_expansion(struct slice value)
+{
+    bool has_expansion = begins_with_home(value);
+    for (; value.len > 0 && !has_expansion; value = slice_skip(value, 1)) {
+        has_expansion = expansion_at(value) != 0;
+    }
+    return has_expansion;
+}
+
 /* Returns the pitfalls at the front of unquoted text. */
 static unsigned pitfalls_at(struct slice text, bool follows_blank)
 {
@@ -79,7 +93,7 @@ static unsigned read_quoted(struct slice *text, struct buf *out)
 /* Reads what follows the '=', and returns the pitfalls. Quotes count only at the beginning, and a '#' is part of the value. */
 static unsigned read_value(struct slice *text, struct buf *out)
 {
-    unsigned pitfalls = slice_starts(*text, SLICE("~/")) ? ENV_FILE_EXPANSION : 0;
+    unsigned pitfalls = begins_with_home(*text) ? ENV_FILE_EXPANSION : 0;
     for (skip_all(text, BLANKS); is_at(*text, "'\""); skip_all(text, BLANKS)) {
         pitfalls |= read_quoted(text, out);
     }

@@ -29,6 +29,9 @@ struct env_file_line {
  * ERR_INVALID   the line is no assignment, like "export A=b", so systemd ignores it; *text has moved past it */
 FALLIBLE env_file_next(struct slice *text, struct env_file_line *line, struct buf *out);
 
+/* Returns true if this value, without quotes, would have the pitfall ENV_FILE_EXPANSION. */
+bool env_file_has_expansion(struct slice value);
+
 /* Appends the line for "NAME=value". A shell reads it in the same way. */
 void env_file_print(const char *assignment, struct buf *out);
 

@@ -116,7 +116,7 @@ TEST(startup_log, the_settings_are_all_shown)
               "\"snapshot-count\":10000,\"max-wals\":5,\"max-snapshots\":5,"
               "\"snapshot-catchup-entries\":5000,"));
     assert_non_null(strstr(
-        line, "\"listen-metrics-urls\":[],\"experimental-local-address\":\"\",\"cors\":[\"*\"],"
+        line, "\"listen-metrics-urls\":[],\"experimental-local-address\":\"\",\"cors\":[],"
               "\"host-whitelist\":[\"*\"],\"initial-cluster\":\"m1=http://localhost:2380\","
               "\"initial-cluster-state\":\"new\",\"initial-cluster-token\":\"etcd-cluster\","
               "\"quota-backend-bytes\":2147483648,\"max-request-bytes\":1572864,"

@@ -12,6 +12,7 @@ net_lib = static_library('net', files(
   'server/http.c',
   'client/http_client.c',
   'client/http_fetch.c',
+  'server/http_cors.c',
   'server/http_gate.c',
   'server/http_h1.c',
   'server/http_h2.c',

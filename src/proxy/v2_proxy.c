@@ -3,6 +3,7 @@
 #include "base/metrics.h"
 #include "codec/json/json.h"
 #include "net/client/http_client.h"
+#include "net/server/http_cors.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -133,38 +134,16 @@ static void count_handled(struct passage *passage)
         (double)(loop_now(proxy->options.members.loop) - passage->began_at) / (double)NS_PER_SEC);
 }
 
-static bool list_has(const struct v2_proxy_options *options, struct slice origin)
+static struct http_cors cors_of(const struct v2_proxy *proxy)
 {
-    for (size_t i = 0; i < options->cors_count; i++) {
-        if (slice_eq_str(origin, options->cors[i])) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* The proxy's own fields, and how many. */
-static size_t cors_fields(const struct v2_proxy *proxy, const struct http_request *request,
-                          struct http_field *out)
-{
-    struct slice origin = SLICE("*");
-    if (!list_has(&proxy->options, origin) &&
-        (!http_header(request, "Origin", &origin) || !list_has(&proxy->options, origin))) {
-        return 0;
-    }
-    out[0] = (struct http_field){SLICE("Access-Control-Allow-Headers"),
-                                 SLICE("accept, content-type, authorization")};
-    out[1] = (struct http_field){SLICE("Access-Control-Allow-Methods"),
-                                 SLICE("POST, GET, OPTIONS, PUT, DELETE")};
-    out[2] = (struct http_field){SLICE("Access-Control-Allow-Origin"), origin};
-    return 3;
+    return (struct http_cors){proxy->options.cors, proxy->options.cors_count};
 }
 
 static void reply(const struct v2_proxy *proxy, struct http_request *request, unsigned status,
                   const char *type, struct slice body)
 {
     struct http_field fields[4];
-    size_t count = cors_fields(proxy, request, fields);
+    size_t count = http_cors_fields(cors_of(proxy), request, fields);
     if (type != NULL) {
         fields[count++] = (struct http_field){SLICE("Content-Type"), slice_str(type)};
     }
@@ -275,7 +254,7 @@ static size_t answer_fields(const struct passage *passage, struct http_field *ou
                                        "Access-Control-Allow-Origin"};
     struct slice connection = SLICE_EMPTY;
     struct http_field field;
-    size_t count = cors_fields(passage->proxy, passage->request, out);
+    size_t count = http_cors_fields(cors_of(passage->proxy), passage->request, out);
     http_call_field(passage->call, "Connection", &connection);
     for (size_t i = 0; count < ANSWER_FIELDS_MAX && http_call_field_at(passage->call, i, &field);
          i++) {
@@ -508,7 +487,7 @@ static void reply_endpoints(struct v2_proxy *proxy, struct http_request *request
     struct buf text = {0};
     if (!slice_eq_str(http_method(request), "GET")) {
         struct http_field fields[6];
-        size_t own = cors_fields(proxy, request, fields);
+        size_t own = http_cors_fields(cors_of(proxy), request, fields);
         fields[own++] = (struct http_field){SLICE("Allow"), SLICE("GET")};
         fields[own++] =
             (struct http_field){SLICE("Content-Type"), SLICE("text/plain; charset=utf-8")};
@@ -530,6 +509,9 @@ static void on_request(struct http_request *request, void *ctx)
 {
     struct v2_proxy *proxy = ctx;
     struct slice path = http_path(request);
+    if (http_cors_refuse(cors_of(proxy), request)) {
+        return;
+    }
     if (slice_eq_str(path, "/metrics")) {
         reply_metrics(proxy, request);
     } else if (proxy->options.is_readonly && !slice_eq_str(http_method(request), "GET")) {

@@ -1,13 +1,14 @@
 /* HTTP/1 endpoints of a member: routing, CORS, the Host check, and the short answers.
  *
- * Order as in etcd: the Host header is checked (DNS rebinding, CVE-2018-5702), CORS fields are
- * added, OPTIONS ends there, then the path decides. */
+ * Foreign web pages are refused first. The rest is in upstream's order: the Host header is checked (DNS rebinding,
+ * CVE-2018-5702), CORS fields are added, OPTIONS ends there, then the path decides. */
 #include "api/api_priv.h"
 
 #include "codec/gzip.h"
 #include "codec/json/json.h"
 #include "codec/proto/pb.h"
 #include "env/posix/posix.h"
+#include "net/server/http_cors.h"
 #include "peer/peers.h"
 
 /* ---- answering ------------------------------------------------------------------------------- */
@@ -22,17 +23,10 @@ static bool list_has(const struct config_strings *list, struct slice text)
     return false;
 }
 
-/* The origin to allow: "*", the request's own when it is listed, or none. */
-static struct slice allowed_origin(const struct api *api, const struct http_request *request)
+static struct http_cors cors_of(const struct web *web)
 {
-    struct slice origin;
-    if (list_has(&api->config->cors, SLICE("*"))) {
-        return SLICE("*");
-    }
-    if (http_header(request, "Origin", &origin) && list_has(&api->config->cors, origin)) {
-        return origin;
-    }
-    return SLICE_EMPTY;
+    const struct config_strings *origins = &web->api->config->cors;
+    return (struct http_cors){origins->items, origins->count};
 }
 
 #define FIELDS_MAX 8
@@ -41,15 +35,7 @@ static struct slice allowed_origin(const struct api *api, const struct http_requ
 static size_t gather_fields(const struct web *web, struct http_request *request,
                             const struct http_field *fields, size_t count, struct http_field *all)
 {
-    size_t n = 0;
-    struct slice origin = web->is_client ? allowed_origin(web->api, request) : SLICE_EMPTY;
-    if (origin.len > 0) {
-        all[n++] = (struct http_field){SLICE("Access-Control-Allow-Headers"),
-                                       SLICE("accept, content-type, authorization")};
-        all[n++] = (struct http_field){SLICE("Access-Control-Allow-Methods"),
-                                       SLICE("POST, GET, OPTIONS, PUT, DELETE")};
-        all[n++] = (struct http_field){SLICE("Access-Control-Allow-Origin"), origin};
-    }
+    size_t n = web->is_client ? http_cors_fields(cors_of(web), request, all) : 0;
     ASSERT(n + count <= FIELDS_MAX);
     for (size_t i = 0; i < count; i++) {
         all[n++] = fields[i];
@@ -169,6 +155,7 @@ static void append_query(struct slice query, struct buf *out)
     }
 }
 
+/* After a 301, clients repeat a POST without its body, and an empty Txn reports success. */
 static void redirect(const struct web *web, struct http_request *request, struct slice path)
 {
     struct buf to = {0};
@@ -180,13 +167,13 @@ static void redirect(const struct web *web, struct http_request *request, struct
     if (is_get) {
         buf_append_str(&body, "<a href=\"");
         append_html(buf_slice(&to), &body);
-        buf_append_str(&body, "\">Moved Permanently</a>.\n\n");
+        buf_append_str(&body, "\">Temporary Redirect</a>.\n\n");
     }
     const struct http_field fields[] = {
         {SLICE("Location"), buf_slice(&to)},
         {SLICE("Content-Type"), SLICE("text/html; charset=utf-8")},
     };
-    web__reply_fields(web, request, 301, fields, has_type ? 2 : 1, buf_slice(&body));
+    web__reply_fields(web, request, 307, fields, has_type ? 2 : 1, buf_slice(&body));
     buf_fini(&body);
     buf_fini(&to);
 }
@@ -248,7 +235,8 @@ static void metrics(const struct web *web, struct http_request *request)
     struct buf text = {0};
     struct buf packed = {0};
     usage_charge(web->api->options.loop, NULL); /* An observer must not rank as a heavy client. */
-    metrics_write(web->api->options.metrics, &text);
+    /* The client port needs no login for this, and a rule's name has a user or a key prefix. */
+    metrics_write_without(web->api->options.metrics, web->is_client ? ",rule=\"" : NULL, &text);
     const struct http_field fields[] = {
         {SLICE("Content-Type"), SLICE("text/plain; version=0.0.4; charset=utf-8")},
         {SLICE("Content-Encoding"), SLICE("gzip")},
@@ -404,7 +392,8 @@ static void route(const struct web *web, struct http_request *request)
 void web__on_request(struct http_request *request, void *ctx)
 {
     const struct web *web = ctx;
-    if (web->is_peer && peers_serve(server_peers(web->api->server), request)) {
+    if (http_cors_refuse(cors_of(web), request) ||
+        (web->is_peer && peers_serve(server_peers(web->api->server), request))) {
         return;
     }
     if (web->is_client && !http_is_secure(request) && !host_is_allowed(web->api, request)) {

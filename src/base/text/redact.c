@@ -69,6 +69,15 @@ void redact_urls(struct slice text, struct buf *out)
     buf_append_slice(out, text);
 }
 
+void redact_blank_urls(char *text)
+{
+    for (struct slice found = redact_find_userinfo(slice_str(text)); found.len > 0;
+         found = redact_find_userinfo(slice_str(text))) {
+        text += found.data - (const uint8_t *)text;
+        memset(text, '*', found.len);
+    }
+}
+
 bool redact_userinfo_has_comma(struct slice list)
 {
     for (struct slice found = redact_find_userinfo(list); found.len > 0;

@@ -16,6 +16,8 @@
 struct slice redact_find_userinfo(struct slice text);
 /* Appends `text` with REDACTED in place of each userinfo. */
 void redact_urls(struct slice text, struct buf *out);
+/* Overwrites each userinfo with asterisks. */
+void redact_blank_urls(char *text);
 /* Returns true if a URL's password contains a comma. Check this before splitting a list of URLs: in the parts, the
  * pieces of the password can no longer be recognized. */
 bool redact_userinfo_has_comma(struct slice list);

@@ -219,6 +219,11 @@ static uint64_t opened_unacked_ns(struct sock *base)
     return sock_unacked_ns(opened_of(base)->inner);
 }
 
+static void opened_local_addr(const struct sock *base, struct sock_addr *out)
+{
+    sock_local_addr(CONTAINER_OF_CONST(base, struct opened, sock)->inner, out);
+}
+
 static struct sock *opened_wrapped(struct sock *base)
 {
     struct opened *opened = opened_of(base);
@@ -312,6 +317,7 @@ static const struct net_ops opened_ops = {
     .stop_reading = opened_stop_reading,
     .unsent = opened_unsent,
     .unacked_ns = opened_unacked_ns,
+    .local_addr = opened_local_addr,
     .close = opened_end,
     .wrapped = opened_wrapped,
 };

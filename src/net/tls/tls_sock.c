@@ -659,6 +659,11 @@ static uint64_t net_unacked_ns(struct sock *base)
     return sock_unacked_ns(sock_of(base)->inner);
 }
 
+static void net_local_addr(const struct sock *base, struct sock_addr *out)
+{
+    sock_local_addr(CONTAINER_OF_CONST(base, struct tls_sock, sock)->inner, out);
+}
+
 static void net_close(struct sock *base)
 {
     struct tls_sock *sock = sock_of(base);
@@ -797,6 +802,7 @@ static const struct net_ops tls_net_ops = {
     .shutdown = net_shutdown,
     .unsent = net_unsent,
     .unacked_ns = net_unacked_ns,
+    .local_addr = net_local_addr,
     .close = net_close,
     .wrapped = net_wrapped,
 };

@@ -6,6 +6,7 @@
 #include "codec/proto/pb.h"
 #include "programs/common/backup_read.h"
 #include "programs/common/read_source.h"
+#include "programs/common/scratch.h"
 #include "programs/ui/ui.h"
 
 static const struct pflag_spec ui_flags[] = {
@@ -38,6 +39,20 @@ static bool has_display(const struct ctl *ctl)
            environment_get(ctl->environment, "WAYLAND_DISPLAY")[0] != 0;
 }
 
+/* Every local user can read a browser's arguments, so it gets a private file that leads to the address. */
+static FALLIBLE write_launcher(struct ctl *ctl, const char *address, const char **out,
+                               struct errbuf *why)
+{
+    const char *directory = NULL;
+    TRY(scratch_make_beside(ctl, arena_printf(&ctl->arena, "%s/etcdctl-ui", scratch_parent(ctl)),
+                            &directory, why));
+    *out = arena_printf(&ctl->arena, "%s/open.html", directory);
+    const char *page = arena_printf(
+        &ctl->arena, "<!DOCTYPE html>\n<meta http-equiv=\"refresh\" content=\"0; url=%s\">\n",
+        address);
+    return disk_write_file(ctl->env->disk, *out, slice_str(page), why);
+}
+
 /* In a session of its own, so that the browser outlives Ctrl-C here. */
 static void open_browser(struct ctl *ctl, const char *address)
 {
@@ -45,11 +60,12 @@ static void open_browser(struct ctl *ctl, const char *address)
     const char *wanted = environment_get(ctl->environment, "BROWSER");
     /* xdg-open understands lists and patterns of commands. */
     bool is_command = wanted[0] != 0 && strpbrk(wanted, ": %") == NULL;
-    const char *const argv[] = {"setsid", is_command ? wanted : "xdg-open", address, NULL};
+    const char *argv[] = {"setsid", is_command ? wanted : "xdg-open", NULL, NULL};
     const struct terminal_process process = {
         .argv = argv, .environment = ctl->environment, .done = browser_ended};
     struct errbuf why = {{0}};
-    if (terminal->run == NULL || terminal->run(terminal->ctx, ctl->env, &process, &why) != ERR_OK) {
+    if (terminal->run == NULL || write_launcher(ctl, address, &argv[2], &why) != ERR_OK ||
+        terminal->run(terminal->ctx, ctl->env, &process, &why) != ERR_OK) {
         buf_printf(&ctl->err, "No browser was started: %s\n", why.text);
     }
 }

@@ -64,7 +64,7 @@ static int ask_once(struct ctl *ctl, const char *prompt, char **out)
 }
 
 /* Reads the first line of standard input; blanks belong to the password, unlike in etcdctl, which ends it
- * at the first one. Compatibility: an empty input is an empty password. */
+ * at the first one. */
 static int read_new_password(struct ctl *ctl, char **out)
 {
     struct buf line = {0};
@@ -149,6 +149,11 @@ static int user_add_run(const struct command_call *call)
         code = request.name[0] == 0 ? ctl__fail(ctl, CTL_BAD_ARGS, "empty user name is not allowed")
                                     : CTL_OK;
     }
+    if (code == CTL_OK && !options.no_password && request.password[0] == 0) {
+        return ctl__fail(ctl, CTL_BAD_ARGS,
+                         "the password is empty, so anybody could log in; for a user who "
+                         "authenticates by certificate, use --no-password");
+    }
     /* An argument is taken byte for byte, as in --password, so "$(cat file)" works for both. */
     if (code == CTL_OK && password_has_mark(slice_str(request.password))) {
         buf_append_str(&ctl->err, "Warning: the password begins with an invisible byte order mark, "
@@ -181,6 +186,10 @@ static int user_passwd_run(const struct command_call *call)
     }
     request.name = auth__argument(call, 0);
     code = new_password(call, request.name, &request.password);
+    if (code == CTL_OK && request.password[0] == 0) {
+        return ctl__fail(ctl_of(call), CTL_BAD_ARGS,
+                         "the password is empty, so anybody could log in");
+    }
     return code != CTL_OK ? code
                           : AUTH_CHANGE(call, METHOD_USER_PASSWORD, &request, "Password updated");
 }

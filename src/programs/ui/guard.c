@@ -92,6 +92,9 @@ enum guard_verdict guard_judge(struct guard *guard, const struct guard_request *
     if (!is_own_host(guard, request->host)) {
         return GUARD_WRONG_HOST;
     }
+    /* The file with which etcdctl starts the browser counts as another site. No other site knows the token. */
+    is_own_site = is_own_site || (request->is_entry && !guard->is_token_used &&
+                                  is_secret(request->token, guard->token));
     if (!is_own_site ||
         (request->origin.len > 0 && !is_own_origin(guard, request->origin, request->host))) {
         return GUARD_OTHER_SITE;

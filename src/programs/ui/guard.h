@@ -13,7 +13,7 @@
  * Every request must also pass these checks:
  *   Host            is the server's own, so that no other site's name leads here (DNS rebinding)
  *   Origin          is the server's own, or is absent
- *   Sec-Fetch-Site  names neither another site nor another port of this host
+ *   Sec-Fetch-Site  names neither another site nor another port of this host, except with the unused token
  *
  * Ownership: strings of the guard live as long as it does.
  * Threads:   pure functions. */

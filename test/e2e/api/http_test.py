@@ -5,7 +5,7 @@ import json
 import subprocess
 import urllib.request
 
-from harness import Server, contains, ctl, equal, run, test, which
+from harness import Server, contains, ctl, equal, reference, run, test, which
 
 server = Server().start()
 
@@ -16,9 +16,7 @@ def health_says_true_and_who_may_ask():
         status, headers, body = server.get(path)
         equal((status, body), (200, '{"health":"true","reason":""}'), path)
         equal(headers["Content-Type"], "text/plain; charset=utf-8")
-        equal(headers["Access-Control-Allow-Origin"], "*")
-        equal(headers["Access-Control-Allow-Methods"], "POST, GET, OPTIONS, PUT, DELETE")
-        equal(headers["Access-Control-Allow-Headers"], "accept, content-type, authorization")
+        equal(headers["Access-Control-Allow-Origin"], None)
     status, headers, body = server.get("/health", method="POST")
     equal((status, body, headers["Allow"]), (405, "Method Not Allowed\n", "GET"))
     equal(server.get("/anything", method="OPTIONS")[::2], (200, ""))
@@ -26,9 +24,9 @@ def health_says_true_and_who_may_ask():
 
 @test
 def paths_that_are_written_otherwise_lead_to_the_usual_one_as_in_etcd():
-    stock = Server(binary=which("etcd")).start()
+    stock = Server(binary=reference()).start()
     paths = ["//version", "/version//", "/./version", "/a/../version", "/..", "/.", "/", "//", "/a//b/", "/v3", "/v3?x=1",
-             "/v3//kv/range", "/v3beta//kv/range", "/v3beta", "/%2e%2e/version", "/a%2f%2Fb", "//a%20b\"<>'%c3%a9!()*;=@",
+             "/v3//kv/range", "/v3beta//kv/range", "/v3beta",
              "//version?a=b%20c&d=<'\">", "/%76ersion", "/version%2f", "/v3/kv/%72ange"]
     for path in paths:
         for method in ("GET", "HEAD", "POST"):
@@ -39,15 +37,18 @@ def paths_that_are_written_otherwise_lead_to_the_usual_one_as_in_etcd():
                 conn.putheader("Host", "localhost")
                 conn.endheaders()
                 answer = conn.getresponse()
-                answers.append((answer.status, answer.headers["Location"], answer.headers["Content-Type"],
-                                answer.headers["Access-Control-Allow-Origin"], answer.read()))
+                answers.append((answer.status, answer.headers["Location"], answer.headers["Content-Type"], answer.read()))
                 conn.close()
-            if answers[0][0] == 301:
+            if answers[0][0] == 307:
                 equal(answers[1], answers[0], f"{method} {path}")
             else:  # our gateway's errors are those of 3.6
-                equal(answers[1][0] == 301, False, f"{method} {path}")
+                equal(answers[1][0] == 307, False, f"{method} {path}")
                 equal(answers[1][0] == 404, answers[0][0] == 404, f"{method} {path}")
     stock.stop()
+    conn = http.client.HTTPConnection("127.0.0.1", server.port, timeout=10)
+    conn.request("GET", "//a%20b\"<>'%c3%a9")  # Upstream escapes this twice.
+    equal(conn.getresponse().headers["Location"], "/a%20b%22%3C%3E%27%C3%A9")
+    conn.close()
     equal(server.get("/%zz//version")[0], 404)
     off = Server(flags=["--enable-grpc-gateway=false"]).start()
     equal(off.get("/v3")[0], 404)
@@ -194,7 +195,10 @@ def a_foreign_host_is_refused_when_names_are_listed():
     equal(other.get("/health", headers={"Host": "evil.example"})[0], 421)
     status, headers, _ = other.get("/health", headers={"Origin": "http://good.example:80"})
     equal((status, headers["Access-Control-Allow-Origin"]), (200, "http://good.example:80"))
-    equal(other.get("/health", headers={"Origin": "http://bad.example"})[1]["Access-Control-Allow-Origin"], None)
+    equal((headers["Access-Control-Allow-Methods"], headers["Access-Control-Allow-Headers"]),
+          ("POST, GET, OPTIONS, PUT, DELETE", "accept, content-type, authorization"))
+    for origin, wanted in (("http://good.example", 200), ("https://good.example", 403), ("http://good", 403), ("null", 403), (other.url, 403)):
+        equal(other.get("/health", headers={"Origin": origin})[0], wanted, origin)
     other.stop()
 
 

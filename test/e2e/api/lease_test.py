@@ -10,7 +10,7 @@ import time
 
 os.environ.setdefault("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
 
-from harness import ETCD, ETCDCTL, LONG_ONLY, Server, Skip, contains, ctl, equal, long_tier, run, test, wait_until, which  # noqa: E402
+from harness import ETCD, ETCDCTL, LONG_ONLY, Server, Skip, contains, ctl, equal, long_tier, reference, run, test, wait_until, which  # noqa: E402
 
 try:
     import grpc
@@ -170,7 +170,7 @@ def session(at):
 
 @test
 def a_session_is_answered_as_a_real_etcd_answers_it():
-    real = Server(binary=which("etcd")).start()
+    real = Server(binary=reference()).start()
     ours = Server().start()
     theirs = session(real)
     for number, (got, want) in enumerate(zip(session(ours), theirs)):
@@ -209,7 +209,7 @@ def stock_session(at):
 
 @test
 def the_stock_etcdctl_hears_from_us_what_it_hears_from_a_real_etcd():
-    real = Server(binary=which("etcd")).start()
+    real = Server(binary=reference()).start()
     ours = Server().start()
     theirs = stock_session(real)
     for got, want in zip(stock_session(ours), theirs):
@@ -418,7 +418,7 @@ def the_metrics_are_etcds():
         Leases(at).revoke(ident)
         return [line for line in at.get("/metrics")[2].splitlines() if "_lease_" in line]
 
-    real = Server(binary=which("etcd")).start()
+    real = Server(binary=reference()).start()
     ours = Server().start()
     got = series(ours)
     for line in series(real):

@@ -11,7 +11,7 @@ import time
 import grpc
 import hpack
 
-from harness import Server, equal, long_tier, memory_within, run, test, wait_until, which
+from harness import Server, equal, long_tier, memory_within, reference, run, test, wait_until
 from h2raw import reset
 import hostile
 from pbtiny import (Client, delete_request, op, parse, put_request, range_request, txn_request,
@@ -119,7 +119,7 @@ def requests(revision):
 @long_tier
 def large_replies_are_those_of_a_real_etcd():
     """One put a revision where order by revision is asked for, so that nothing ties."""
-    other = Server(binary=which("etcd"), flags=["--max-txn-ops=1000"]).start()
+    other = Server(binary=reference(), flags=["--max-txn-ops=1000"]).start()
     ours = Server().start()
     clients = [Client(ours), Client(other)]
 

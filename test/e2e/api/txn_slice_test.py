@@ -4,7 +4,7 @@ import re
 import subprocess
 import threading
 
-from harness import Server, equal, long_tier, memory_within, run, test, which
+from harness import Server, equal, long_tier, memory_within, reference, run, test, which
 from hostile import memory_mib
 from pbtiny import (Client, compare, delete_request, op, parse, put_request, range_request, txn_request,
                     without_identity)
@@ -136,7 +136,7 @@ def both(clients, method, request, what):
 
 @test
 def large_nested_transactions_are_answered_as_a_real_etcd_does():
-    other = Server(binary=which("etcd"), flags=[f"--max-txn-ops={OPS}"]).start()
+    other = Server(binary=reference(), flags=[f"--max-txn-ops={OPS}"]).start()
     ours = Server(flags=[f"--max-txn-ops={OPS}"]).start()
     clients = [Client(ours), Client(other)]
     for client in clients:

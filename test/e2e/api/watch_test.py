@@ -6,7 +6,7 @@ import time
 
 os.environ.setdefault("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
 
-from harness import ETCD, Server, Skip, contains, equal, long_tier, memory_within, pick_seed, run, test, wait_until, which  # noqa: E402
+from harness import ETCD, Server, Skip, contains, equal, long_tier, memory_within, pick_seed, reference, run, test, wait_until, which  # noqa: E402
 from pbtiny import Client, delete_request, put_request  # noqa: E402
 from watch_history import FLAGS, LONG, SMALL_WINDOW, check_metrics, history  # noqa: E402
 from watchlib import Stream, create_request, progress_request  # noqa: E402
@@ -160,8 +160,8 @@ def has_prompt_notes(server):
 
 @test
 def the_first_progress_note_comes_after_one_interval_of_the_stream():
-    flag = "--experimental-watch-progress-notify-interval=1s"
-    for binary in (which("etcd"), ETCD):
+    flag = "--watch-progress-notify-interval=1s"
+    for binary in (reference(), ETCD):
         server = Server(binary=binary, flags=[flag]).start()
         # Load can only delay a note, so one prompt stream proves the upper bounds.
         wait_until(lambda: has_prompt_notes(server), f"{binary}: notes at the intervals of the stream")

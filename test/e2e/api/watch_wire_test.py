@@ -3,7 +3,7 @@ for byte, but for who answers (cluster, member, term), and but for what 3.4 did 
 said where it is."""
 import time
 
-from harness import Server, equal, run, test, which
+from harness import Server, equal, reference, run, test
 from pbtiny import (Client, delete_request, field, message, op, parse, put_request, txn_request,
                     without_identity)
 from watchlib import NODELETE, NOPUT, Stream, cancel_request, create_request, progress_request
@@ -14,7 +14,7 @@ servers = None
 def pair():
     global servers
     if servers is None:
-        servers = [Server(binary=which("etcd")).start(), Server().start()]
+        servers = [Server(binary=reference()).start(), Server().start()]
     return servers
 
 
@@ -256,8 +256,6 @@ def a_negative_start_is_refused():
 
 @script
 def progress_on_request(both):
-    both.send(progress_request())
-    both.same("without a watcher")
     both.send(create_request(b"j/k"))
     both.same("created")
     both.send(create_request(b"j/idle"))

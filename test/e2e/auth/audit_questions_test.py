@@ -235,10 +235,10 @@ def v2_deletes_name_their_key_and_recursion():
 def a_redirect_is_no_delete_and_a_members_url_has_no_password():
     server = Server(flags=[*AUDIT, "--enable-v2"]).start()
     with request(server.url, "DELETE", "/v2/keys/dir//?recursive=true") as response:
-        equal(response.status, 301)
+        equal(response.status, 307)
     ctl(server, "member", "add", "new", "--learner", f"--peer-urls=http://ann:{VALUE.decode()}@127.0.0.1:{free_port()}")
     contains(await_events(server, "MemberAdd")[0]["request"], "http://(hidden)@127.0.0.1")
-    contains(events(server, "DELETE")[0]["error"], "301")
+    contains(events(server, "DELETE")[0]["error"], "307")
     server.stop()
 
 

@@ -23,12 +23,12 @@ def output(server, name):
 def services_register_are_discovered_and_vanish():
     for server in servers():
         lines = output(server, "register.sh").split("\n")
-        equal(lines[:5], ["Instances of /services/web:", "/services/web/one", "10.0.0.1:80",
-                          "/services/web/two", "10.0.0.2:80"])
-        equal(lines[6:8], ["/services/web/two", "10.0.0.2:80"])
-        equal(sorted(lines[9:11]), ['discovered: "PUT" "/services/web/one" "10.0.0.1:80"',
-                                    'discovered: "PUT" "/services/web/two" "10.0.0.2:80"'])
-        equal(lines[11], 'discovered: "DELETE" "/services/web/one" ""')
+        equal(lines[:5], ["Instances of /examples/services/web:", "/examples/services/web/one", "10.0.0.1:80",
+                          "/examples/services/web/two", "10.0.0.2:80"])
+        equal(lines[6:8], ["/examples/services/web/two", "10.0.0.2:80"])
+        equal(sorted(lines[9:11]), ['discovered: "PUT" "/examples/services/web/one" "10.0.0.1:80"',
+                                    'discovered: "PUT" "/examples/services/web/two" "10.0.0.2:80"'])
+        equal(lines[11], 'discovered: "DELETE" "/examples/services/web/one" ""')
 
 
 @test
@@ -36,8 +36,8 @@ def configuration_is_pushed():
     for server in servers():
         lines = output(server, "config.sh").split("\n")
         equal(lines[0], "Loaded at revision 3:")
-        equal(lines[5:8], ['reload: "/config/app/workers" is now "8"', 'reload: "/config/app/workers" is now "16"',
-                           'reload: "/config/app/level" is now "debug"'])
+        equal(lines[5:8], ['reload: "/examples/config/app/workers" is now "8"', 'reload: "/examples/config/app/workers" is now "16"',
+                           'reload: "/examples/config/app/level" is now "debug"'])
 
 
 @test
@@ -69,7 +69,7 @@ def another_leads_when_the_leader_goes():
 def tasks_report_and_the_dead_are_missed():
     for server in servers():
         equal(output(server, "report.sh"),
-              "Reported:\n/jobs/build/compile\n/jobs/build/link\nThe linker dies.\nLeft:\n/jobs/build/compile\ndone\n")
+              "Reported:\n/examples/jobs/build/compile\n/examples/jobs/build/link\nThe linker dies.\nLeft:\n/examples/jobs/build/compile\ndone\n")
 
 
 @test

@@ -8,6 +8,7 @@ import socket
 import subprocess
 
 from harness import ETCD, ETCDCTL, Server, alarm_comes, contains, ctl, equal, long_tier, official, run, scratch, test, wait_until
+from metrics_port import ServerWithMetricsPort
 from auth_clients import FAST_LOGINS, GrpcCall, WebSocketCall, add_role, add_user, b64, basic, first, post, request, token_of
 from certificates import Authority, SecureServer
 from cluster import Cluster, same_state
@@ -53,7 +54,7 @@ def with_users(*flags):
 
 @test
 def no_entry_point_bypasses_a_limit_and_vital_requests_are_exempt():
-    server = Server(flags=["--enable-v2"]).start()
+    server = ServerWithMetricsPort(flags=["--enable-v2"]).start()
     client = Client(server)
     for lease in (5, 6):
         equal(rpc(client, "Lease/LeaseGrant", message(f1=1000, f2=lease)), "OK")
@@ -110,7 +111,7 @@ def no_entry_point_bypasses_a_limit_and_vital_requests_are_exempt():
 
 @test
 def report_only_counts_and_rejects_nothing():
-    server = Server().start()
+    server = ServerWithMetricsPort().start()
     ctl(server, "limit", "set", "default", "--write-bytes-per-second=0", "--read-bytes-per-second=0", "--report-only")
     ctl(server, "quota", "set", "k", "--max-keys=0", "--report-only")
     call, outcome = watch(Client(server))
@@ -260,7 +261,7 @@ def a_write_holds_its_space_until_its_outcome_is_known():
 
 @test
 def a_full_tenant_reads_shrinks_and_deletes():
-    server = Server(flags=["--quota-backend-bytes=200000"]).start()
+    server = ServerWithMetricsPort(flags=["--quota-backend-bytes=200000"]).start()
     client = Client(server)
     ctl(server, "put", "a/1", "x" * 100)
     ctl(server, "put", "a/2", "x" * 100)
@@ -363,7 +364,7 @@ def a_rule_that_probably_matches_nobody_is_noted_or_refused():
 
 @test
 def tools_wait_for_a_rate_and_report_a_limit_of_zero():
-    server = Server().start()
+    server = ServerWithMetricsPort().start()
     ctl(server, "put", "k", "v" * 2000)
     ctl(server, "limit", "set", "default", "--read-bytes-per-second=1")
     ctl(server, "get", "k")
@@ -452,7 +453,7 @@ def a_throttled_history_is_complete_or_fails_when_a_stalled_member_gets_its_stat
 @test
 @long_tier
 def v2_requests_and_observers_are_delayed():
-    server = Server(flags=["--enable-v2"]).start()
+    server = ServerWithMetricsPort(flags=["--enable-v2"]).start()
     client = Client(server)
     equal(rpc(client, "Election/Campaign", message(f1=b"e")), "OK")
     ctl(server, "limit", "set", "default", "--requests-per-second=2")
@@ -493,7 +494,7 @@ def rules_survive_a_period_on_upstream_and_invalid_ones_are_ignored():
 
 @test
 def rules_and_their_series_are_bounded():
-    server = Server().start()
+    server = ServerWithMetricsPort().start()
     client = Client(server)
     client.put_all((f"{RULES}quota/{i:04}/".encode(), b'{"max_keys":0}') for i in range(1005))
     equal([server.metric(f'etcdc_rules{{state="{state}"}}') for state in ("active", "ignored")], [1000, 5])

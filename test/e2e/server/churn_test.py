@@ -2,6 +2,7 @@
 import json
 
 from harness import IS_LONG, Server, equal, free_port, run, test
+from metrics_port import ServerWithMetricsPort
 from pbtiny import Client, delete_request, message, parse, put_request
 
 # The short form also passes the caps of 512 series of rules and of 64 followers.
@@ -25,7 +26,7 @@ def add_user(client, user, role, token=None):
 
 @test
 def replaced_members_users_and_rules_leave_no_series():
-    server = Server(flags=["--unsafe-no-fsync", "--bcrypt-cost=4", "--enable-v2"]).start()
+    server = ServerWithMetricsPort(flags=["--unsafe-no-fsync", "--bcrypt-cost=4", "--enable-v2"]).start()
     client, port = Client(server), free_port()
     call(client, "Auth/RoleAdd", message(f1=b"app"))
     call(client, "Auth/RoleGrantPermission", message(f1=b"app", f2=message(f1=2, f2=b"u", f3=b"v")))

@@ -446,6 +446,11 @@ def if_official(version, program="etcd"):
         return []
 
 
+def reference():
+    """The server whose behavior we match. which("etcd") is whatever release the host has, and only serves as an old one."""
+    return official("3.7") + "/etcd"
+
+
 def binaries():
     """Each kind of server that can be had here: ours, Debian's etcd 3.4 and Go's etcd 3.7."""
     yield ETCD

@@ -333,7 +333,10 @@ def a_browser_is_started_where_there_is_a_display() -> None:
             equal(os.path.exists(seen), is_started)
             if is_started:
                 with open(seen, encoding="utf-8") as file:
-                    equal(file.read(), f"1 {ui.address}\n")
+                    count, launcher = file.read().split()
+                equal((count, os.stat(os.path.dirname(launcher)).st_mode & 0o777), ("1", 0o700))
+                with open(launcher, encoding="utf-8") as file:
+                    contains(file.read(), ui.address)
                 os.unlink(seen)
             status, errors = ui.stop()
             equal(status, 0, errors)

@@ -66,7 +66,7 @@ def answers(proxy, folder):
         ("GET", "/version", None, None),
         ("GET", "/health", None, None),
         ("GET", "/nothing", None, None),
-        ("OPTIONS", "/v2/keys/", None, {"Origin": "http://x"}),
+        ("OPTIONS", "/v2/keys/", None, None),
         ("GET", "/v2/config/local/proxy", None, None),
         ("PUT", "/v2/config/local/proxy", {"a": "b"}, None),
         ("GET", "/v2/members", None, None),
@@ -74,7 +74,7 @@ def answers(proxy, folder):
     told = []
     for request in requests:
         answer = client.call(*request)
-        text = json.dumps((request[:2], plain(answer), answer[1].get_all("Access-Control-Allow-Origin")[0]))
+        text = json.dumps((request[:2], plain(answer)))
         text = re.sub(r'([Ii]ndex\\*"): ?(\\*"?)\d+', r"\1:N", re.sub(r"/queue/\d+", "/queue/N", text))
         told.append(text.replace(folder, "FOLDER"))
     client.close()
@@ -87,6 +87,7 @@ def clients_see_what_they_see_through_the_stock_proxy():
     ours, theirs = Proxy(cluster.members).start(), Proxy(cluster.members, ours=False).start()
     for got, want in zip(answers(ours, "mine"), answers(theirs, "theirs"), strict=True):
         equal(got, want)
+    equal(ours.get("/v2/keys/", headers={"Origin": "http://page.example"})[0], 403)
     series = [{line.split("{")[0] for line in proxy.get("/metrics")[2].splitlines() if line.startswith("etcd_proxy_")}
               for proxy in (ours, theirs)]
     equal(series[0], series[1])
