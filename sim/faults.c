@@ -113,8 +113,29 @@ static void slow_links(struct world *world)
         (unsigned long long)(delay / NS_PER_MS));
 }
 
+/* The others take the member for dead, while it notices nothing until it sends. */
+static void reset_one_side(struct world *world)
+{
+    const struct sim_host *victim = faults__some_member(world)->member.host;
+    for (unsigned i = 0; i < world->options.hosts; i++) {
+        const struct sim_host *other = world->members[i].member.host;
+        if (other != victim && chance(world, 90)) {
+            sim_net_break_one_side(sim_network(world->sim), sim_host_number(other),
+                                   sim_host_number(victim));
+            faults__link(world, other, victim)->is_refusing = true;
+            faults__link(world, victim, other)->is_refusing = true;
+        }
+    }
+    SAY(world, "fault", "only the others see a reset of their connections with %s",
+        sim_host_name(victim));
+}
+
 static void reset_connections(struct world *world)
 {
+    if (chance(world, 40)) {
+        reset_one_side(world);
+        return;
+    }
     const struct sim_host *a = faults__some_member(world)->member.host;
     const struct sim_host *b = chance(world, 50) ? faults__any_member(world)->member.host
                                                  : world->client_hosts[below(world, CLIENT_HOSTS)];

@@ -112,7 +112,8 @@
     X(reader_holds_pages, "no freed page is reused while an older reader is open")                 \
     X(reader_holds_history, "compaction waits for a slow client")                                  \
     X(busy_is_hung, "a leader hands over although all disks are equally busy")                     \
-    X(hasty_election, "followers campaign as soon as connections to the leader break")             \
+    X(hasty_election, "followers campaign without dialing the leader again")                       \
+    X(renewal_unconfirmed, "a leader renews leases without confirming that it still leads")        \
     /* The order of a client's writes: sim/write_order_test.c finds these. */                      \
     X(stale_served_late, "under overload, stale proposals are served after newer ones")            \
     X(writes_by_arrival, "competing proposals are served in the order of their arrival")           \

@@ -115,6 +115,11 @@ static void on_head(struct http_call *call, unsigned status, void *ctx)
         http_call_field(call, PEER_UPSTREAM_FIELD, &upstream);
         peer__identify(peer, PEER_UNIDENTIFIED, version, upstream);
     }
+    struct slice protocol;
+    if (!http_call_field(call, PEER_PROTOCOL_FIELD, &protocol) ||
+        slice_to_u64(protocol, &in->protocol) != ERR_OK) {
+        in->protocol = 0;
+    }
     in->has_failed_dial = false;
     peer__activate(peer);
     if (in->kind == PEER_STREAM_MESSAGE) {

@@ -188,10 +188,12 @@ void peer_out__attach(struct peer_out *out, struct http_request *request)
     struct peer *peer = out->peer;
     struct peers *peers = peer->peers;
     const char *name = peers__stream_name(out->encoder.kind);
+    const char *protocol = arena_printf(http_arena(request), "%d", PEER_PROTOCOL);
     const struct http_field fields[] = {
         {SLICE("X-Etcd-Cluster-Id"), slice_str(peers->cluster_text)},
         {SLICE("X-Server-Version"), slice_str(peers->options.version)},
         peers__upstream_field(peers),
+        {SLICE(PEER_PROTOCOL_FIELD), slice_str(protocol)},
     };
     if (out->request != NULL) {
         http_reply_end(detach(out));

@@ -417,7 +417,15 @@ struct peer_streams peers_streams(const struct peers *peers, raft_id id)
         return (struct peer_streams){0};
     }
     const struct peer_in *in = &peer->in[PEER_STREAM_MESSAGE];
+    bool are_all_closed = true;
+    for (size_t i = 0; i < PEER_STREAM_COUNT; i++) {
+        are_all_closed = are_all_closed && peer->out[i].request == NULL &&
+                         (peer->in[i].call == NULL || peer->in[i].status != 200);
+    }
     return (struct peer_streams){.is_dialed = in->call != NULL && in->status == 200,
+                                 .are_all_closed = are_all_closed,
+                                 .protocol = in->protocol,
+                                 .round_trip_ns = peer->probe.round_trip_ns,
                                  .cannot_dial = in->has_failed_dial,
                                  .is_accepted = peer->out[PEER_STREAM_MESSAGE].request != NULL};
 }

@@ -140,11 +140,23 @@ bool peers_is_early(const struct peers *peers, const struct http_request *reques
 /* Gives the time since which messages reach this peer; false: they do not. */
 bool peers_active_since(const struct peers *peers, raft_id id, mono_ns *since_out);
 
+/* A member states this number in the response to each stream. It rises with each change that peers may rely on.
+ * Upstream etcd and 0.5 state none, which counts as 0. */
+enum peer_protocol {
+    PEER_PROTOCOL_EARLY_ELECTION =
+        1, /* As the leader, it is correct however soon it is replaced. */
+    PEER_PROTOCOL = PEER_PROTOCOL_EARLY_ELECTION,
+};
+
 /* The open message streams between this member and a peer. */
 struct peer_streams {
     bool is_dialed;   /* This member has connected to the peer. */
     bool is_accepted; /* The peer has connected to this member. */
     bool cannot_dial; /* The last attempt to connect to the peer has failed. */
+    bool
+        are_all_closed; /* Neither member has a stream to the other, for messages or for entries. */
+    uint64_t protocol;  /* of the last stream that this member has dialed */
+    uint64_t round_trip_ns; /* smoothed; 0: not measured yet */
 };
 struct peer_streams peers_streams(const struct peers *peers, raft_id id);
 

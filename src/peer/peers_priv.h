@@ -76,6 +76,7 @@ struct peer_in {
     struct timer redial;
     mono_ns dialed_at;
     bool has_failed_dial; /* since the stream was last open */
+    uint64_t protocol;    /* of the peer, then */
     size_t url;           /* that was dialed */
     unsigned status;
     struct buf refusal;       /* the body of another status than 200 */
@@ -180,6 +181,8 @@ size_t peers__fields(struct peers *peers, struct http_field out[PEER_FIELDS_MAX]
 #define PEER_PRIORITY_FIELD "X-Leader-Priority"
 /* The presence of this field announces PEER_ETCDC. */
 #define PEER_DIALECTS_FIELD "X-Dialects"
+/* This field of a stream's response carries PEER_PROTOCOL in decimal. */
+#define PEER_PROTOCOL_FIELD "X-Peer-Protocol"
 /* This field carries peers_hooks.upstream_dialect in decimal, in requests and in the responses of streams. */
 #define PEER_UPSTREAM_FIELD "X-Upstream-Dialect"
 struct http_field peers__upstream_field(struct peers *peers);

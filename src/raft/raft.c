@@ -99,6 +99,7 @@ static void reset(struct raft *raft, raft_term term)
         raft->vote = RAFT_NONE;
     }
     raft->lead = RAFT_NONE;
+    raft_set_leader_lost(raft, false);
     raft->lead_transferee = RAFT_NONE;
     raft->acknowledged = 0;
     raft->received = 0;
@@ -141,6 +142,7 @@ void raft__become_pre_candidate(struct raft *raft)
     /* Nothing but the state changes, the term and the vote least of all. */
     tracker_reset_votes(&raft->tracker);
     raft->lead = RAFT_NONE;
+    raft_set_leader_lost(raft, false);
     state_set(raft, RAFT_PRE_CANDIDATE);
     TRACE(raft, RAFT_INFO, "%" PX " became pre-candidate at term %" PU, raft->config.id,
           raft->term);
@@ -178,7 +180,7 @@ static bool ignores_vote_within_lease(const struct raft *raft, const struct raft
     if (m->type != RAFT_MSG_VOTE && m->type != RAFT_MSG_PRE_VOTE) {
         return false;
     }
-    if (!raft->config.check_quorum || raft->lead == RAFT_NONE ||
+    if (!raft->config.check_quorum || raft->lead == RAFT_NONE || raft->is_lead_lost ||
         raft->election_elapsed >= raft->config.election_ticks || raft__is_transfer_vote(m)) {
         return false;
     }

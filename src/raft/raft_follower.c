@@ -242,6 +242,7 @@ static void hear_leader(struct raft *raft, raft_id from)
     raft->election_elapsed = 0;
     raft->leaderless_ticks = 0;
     raft->lead = from;
+    raft_set_leader_lost(raft, false);
 }
 
 FALLIBLE raft__step_follower(struct raft *raft, const struct raft_message *m)
@@ -269,6 +270,8 @@ FALLIBLE raft__step_follower(struct raft *raft, const struct raft_message *m)
         forward(raft, m, "index reading");
     } else if (m->type == RAFT_MSG_READ_INDEX_RESP) {
         raft__read_state_add(raft, m->index, raft_payload_slice(m->entries[0].payload));
+    } else if (m->type == RAFT_MSG_PRE_VOTE_RESP) {
+        raft__handle_poll_resp(raft, m);
     } else if (m->type == RAFT_MSG_FORGET_LEADER) {
         forget_leader(raft);
     } else if (m->type == RAFT_MSG_TIMEOUT_NOW) {

@@ -111,6 +111,10 @@ struct raft {
     uint32_t
         leaderless_ticks; /* since a leader was heard; unlike election_elapsed, not reset by terms */
     uint32_t election_timeout; /* drawn anew from [election_ticks, 2*election_ticks) */
+    /* Of a follower, until it hears its leader or changes its state; see raft_set_leader_lost(). */
+    bool is_lead_lost;
+    bool is_polling;  /* `tracker` counts the responses to its last raft_poll(). */
+    bool has_yielded; /* It has granted a pre-vote since then. */
 
     struct raftlog log;
     struct tracker tracker;
@@ -171,6 +175,7 @@ enum raft_campaign {
     RAFT_CAMPAIGN_TRANSFER,
 };
 
+void raft__handle_poll_resp(struct raft *raft, const struct raft_message *m);
 void raft__hup(struct raft *raft, enum raft_campaign kind);
 void raft__handle_vote(struct raft *raft, const struct raft_message *m);
 void raft__handle_vote_resp(struct raft *raft, const struct raft_message *m);

@@ -84,6 +84,60 @@ void raft__hup(struct raft *raft, enum raft_campaign kind)
     campaign(raft, kind);
 }
 
+void raft_set_leader_lost(struct raft *raft, bool is_lost)
+{
+    raft->is_lead_lost = is_lost && raft->state == RAFT_FOLLOWER;
+    raft->is_polling = false;
+    raft->has_yielded = false;
+}
+
+static bool may_campaign(const struct raft *raft)
+{
+    return raft__is_promotable(raft) && !raftlog_has_unapplied_conf_change(&raft->log);
+}
+
+void raft_poll(struct raft *raft)
+{
+    raft->is_polling = raft->is_lead_lost && !raft->has_yielded && may_campaign(raft);
+    raft->has_yielded = false;
+    if (!raft->is_polling) {
+        return;
+    }
+    tracker_reset_votes(&raft->tracker);
+    tracker_record_vote(&raft->tracker, raft->config.id, true);
+    struct raft_id_set voters = quorum_ids(&raft->tracker.config.voters);
+    for (uint32_t i = 0; i < voters.count; i++) {
+        if (voters.ids[i] != raft->config.id) {
+            request_vote(raft, voters.ids[i], raft->term + 1, RAFT_CAMPAIGN_PRE_ELECTION);
+        }
+    }
+}
+
+void raft__handle_poll_resp(struct raft *raft, const struct raft_message *m)
+{
+    uint32_t granted;
+    uint32_t rejected;
+    if (!raft->is_polling || m->reject || m->term != raft->term + 1) {
+        return;
+    }
+    tracker_record_vote(&raft->tracker, m->from, true);
+    if (tracker_tally(&raft->tracker, &granted, &rejected) == QUORUM_WON && may_campaign(raft)) {
+        TRACE(raft, RAFT_INFO,
+              "%" PX " and a quorum have lost leader %" PX "; starting a new election at term %" PU,
+              raft->config.id, raft->lead, raft->term);
+        raft__become_pre_candidate(raft);
+        campaign(raft, RAFT_CAMPAIGN_ELECTION);
+    }
+}
+
+/* Two polls that cross would both win, and split the votes. So the one with the shorter log, or else the higher ID, ends. */
+static void yield_to(struct raft *raft, const struct raft_message *m)
+{
+    bool has_same_log = m->index == raft->log.last && m->log_term == raftlog_last_term(&raft->log);
+    raft->has_yielded = raft->is_lead_lost;
+    raft->is_polling = raft->is_polling && has_same_log && raft->config.id < m->from;
+}
+
 static void trace_verdict(const struct raft *raft, const struct raft_message *m,
                           const char *verdict, const char *preposition)
 {
@@ -157,7 +211,9 @@ void raft__handle_vote(struct raft *raft, const struct raft_message *m)
      * answers of lower terms. */
     answer.term = m->term;
     raft__send(raft, answer);
-    if (!is_pre_vote) {
+    if (is_pre_vote) {
+        yield_to(raft, m);
+    } else {
         raft->election_elapsed = 0;
         raft->vote = m->from;
     }

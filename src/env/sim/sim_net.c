@@ -755,6 +755,25 @@ void sim_net_break(struct sim_net *net, unsigned a, unsigned b)
     mem_scope_enter(scope);
 }
 
+void sim_net_break_one_side(struct sim_net *net, unsigned seeing, unsigned other)
+{
+    struct mem_scope *scope = outside();
+    LIST_FOR_EACH (&net->hosts, node) {
+        struct net_host *host = CONTAINER_OF(node, struct net_host, link);
+        LIST_FOR_EACH (&host->socks, link) {
+            struct sim_sock *sock = CONTAINER_OF(link, struct sim_sock, link);
+            if (host->place == seeing && sock->far == other && !sock->is_reset &&
+                sock->peer != NULL) {
+                sock->peer->is_orphan = true;
+                sock->peer->peer = NULL;
+                sock->peer = NULL;
+                refuse_orphan(sock, 0);
+            }
+        }
+    }
+    mem_scope_enter(scope);
+}
+
 void sim_net_place(struct env *env, unsigned place)
 {
     struct net_host *host = host_of(env->net);

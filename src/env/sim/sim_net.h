@@ -57,6 +57,8 @@ void sim_net_uplink(struct sim_net *net, unsigned from, uint64_t bytes_per_secon
 uint64_t sim_net_sent_bytes(const struct sim_net *net, unsigned from, unsigned to);
 /* Resets every connection between two places. */
 void sim_net_break(struct sim_net *net, unsigned a, unsigned b);
+/* Resets only the ends at `seeing`, as a firewall can. The other ends learn it when they send. */
+void sim_net_break_one_side(struct sim_net *net, unsigned seeing, unsigned other);
 
 /* Returns the address that `name` has for the host at `place`, or `name` itself. */
 typedef const char *sim_names_fn(void *ctx, unsigned place, const char *name);

@@ -6,8 +6,9 @@ static bool is_listed(struct http_cors cors, struct slice origin)
     const char *default_port = slice_starts(origin, SLICE("https:")) ? ":443" : ":80";
     for (size_t i = 0; i < cors.count; i++) {
         struct slice listed = slice_str(cors.origins[i]);
-        if (slice_eq(origin, listed) || (slice_starts(listed, origin) &&
-                                         slice_eq_str(slice_skip(listed, origin.len), default_port))) {
+        if (slice_eq(origin, listed) ||
+            (slice_starts(listed, origin) &&
+             slice_eq_str(slice_skip(listed, origin.len), default_port))) {
             return true;
         }
     }

@@ -240,6 +240,13 @@ void server__transfer(struct server *server, raft_id target);
 /* Returns true once server_hand_over() has been called, which precedes a stop. */
 bool server__is_handing_over(const struct server *server);
 
+/* ---- --leader-priority: priority.c ------------------------------------------------------------ */
+
+/* Returns a voter's priority, which is the same for all while priorities are not in effect. */
+uint64_t priority_in_effect(const struct server *server, member_id id);
+/* Returns false if this member was unfit to lead at its last tick: fenced, stalled, lagging or short of space. */
+bool priority_can_lead(const struct server *server);
+
 /* ---- the leader's view of all links: links.c -------------------------------------------------- */
 
 /* Returns a member that reaches member `id`, or RAFT_NONE. The leader is preferred. */

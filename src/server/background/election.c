@@ -3,9 +3,13 @@
  *
  *   after its start      once it is connected to the others, it skips all but two ticks, which are left
  *                        for the heartbeat of a leader (--initial-election-tick-advance)
- *   after a dead leader  when the connections to the leader have broken, as those of a process that has
- *                        exited do, and stay down for a grace period. If the others still hear the
- *                        leader they refuse the pre-vote, which changes nothing: so only with --pre-vote
+ *   after a lost leader  when all its streams with the leader have closed and dialing again has failed, as after the
+ *                        exit of a process. The voters then poll each other in a fixed order (raft_poll()), which
+ *                        changes nothing unless a quorum has lost the leader too
+ *   after a grace period if the leader stays unreachable, but may rely on the election timeout, as upstream etcd and 0.5
+ *                        do, or if dialing it hangs
+ *
+ * The last two need --pre-vote. Nothing that a leader does may assume that it has no successor yet.
  *
  * Compatibility: etcd does the first. */
 #include "server/background/duties.h"
@@ -19,6 +23,13 @@ struct elections {
     mono_ns started_at;  /* the first tick among others */
     raft_term down_term; /* of the leader that `down_ticks` is about */
     uint64_t down_ticks; /* consecutive ticks at which it was unreachable */
+    struct server *server;
+    raft_term
+        streamed_term; /* Its leader had an open stream to this member, and allows early elections. */
+    raft_term lost_term; /* whose leader is lost; 0: none is */
+    struct timer poll;
+    uint64_t round_ns;  /* between this member's polls */
+    mono_ns calm_until; /* No leader counts as lost before then. */
 };
 
 #define FIRST_NS (5 * NS_PER_SEC)
@@ -26,6 +37,10 @@ struct elections {
 /* Part of the election timeout for which the leader may be unreachable, as while a proxy restarts:
  * half of it, plus the time to redial. */
 #define GRACE_PERCENT 60
+/* The first voter waits this long before it polls, so that the others have noticed the loss too. */
+#define FIRST_POLL_NS (3 * NS_PER_MS)
+/* The next voter follows after two round trips and this time, in which its predecessor can ask for its vote. */
+#define STEP_NS (15 * NS_PER_MS)
 
 static uint32_t ticks_to_skip(const struct server *server)
 {
@@ -78,13 +93,97 @@ static void hasten_without_leader(struct server *server)
     uint64_t ticks = server->config->election_ticks;
     uint64_t grace = ticks * GRACE_PERCENT / 100 + 1; /* the first tick may come immediately */
     elections->down_ticks++;
-    if (PLANTED(hasty_election) && elections->down_ticks == 1) {
-        node_advance(server->node, ticks_to_skip(server));
-    }
     if (elections->down_ticks == grace) {
         node_advance(server->node, (uint32_t)(ticks - grace));
     }
 }
+
+/* ---- a lost leader ---------------------------------------------------------------------------- */
+
+static bool precedes(const struct server *server, member_id a, member_id b)
+{
+    uint64_t priority = priority_in_effect(server, a);
+    return priority != priority_in_effect(server, b) ? priority > priority_in_effect(server, b)
+                                                     : a < b;
+}
+
+/* Voters that this member cannot reach take no step. The others cannot know that it is unfit, so it takes a later step. */
+static void schedule_first_poll(struct elections *elections)
+{
+    struct server *server = elections->server;
+    const struct raft_id_set *voters = &server->machine->conf_state.voters;
+    member_id self = server->machine->member_id;
+    uint64_t round_trip_ns = 0;
+    uint64_t count = 1;
+    uint64_t rank = 0;
+    for (size_t i = 0; i < voters->count; i++) {
+        member_id id = voters->ids[i];
+        if (id != self && id != server->leader && server__reaches(server, id)) {
+            uint64_t ns = peers_streams(server->peers, id).round_trip_ns;
+            round_trip_ns = ns > round_trip_ns ? ns : round_trip_ns;
+            rank += precedes(server, id, self);
+            count++;
+        }
+    }
+    uint64_t step_ns = STEP_NS + 2 * round_trip_ns;
+    rank += priority_can_lead(server) ? 0 : count;
+    elections->round_ns = count * step_ns;
+    timer_start(server->loop, &elections->poll,
+                loop_now(server->loop) + FIRST_POLL_NS + rank * step_ns);
+}
+
+/* The rounds get longer, because a leader that only this member has lost stays for any time. */
+static void election_on_poll(struct timer *timer)
+{
+    struct elections *elections = CONTAINER_OF(timer, struct elections, poll);
+    struct server *server = elections->server;
+    raft_poll(node_raft(server->node));
+    server__kick(server);
+    if (elections->round_ns < server__election_ns(server)) {
+        timer_start(server->loop, timer, loop_now(server->loop) + elections->round_ns);
+        elections->round_ns += elections->round_ns / 2;
+    }
+}
+
+/* One closed stream proves nothing, and neither does a failed dial while the leader's own connections work. */
+static bool is_leader_lost(struct elections *elections, raft_term term)
+{
+    const struct server *server = elections->server;
+    if (server->leader == RAFT_NONE || server->is_leader || !server->config->pre_vote ||
+        raft_leader(node_raft(server->node)) != server->leader) {
+        return false;
+    }
+    struct peer_streams streams = peers_streams(server->peers, server->leader);
+    if (streams.is_dialed) {
+        elections->streamed_term = streams.protocol >= PEER_PROTOCOL_EARLY_ELECTION ? term : 0;
+    }
+    return elections->streamed_term == term && streams.are_all_closed &&
+           (streams.cannot_dial || PLANTED(hasty_election));
+}
+
+/* A proxy that keeps resetting connections causes at most one early election per election timeout. */
+static void follow_leader_loss(struct elections *elections)
+{
+    struct server *server = elections->server;
+    struct raft *raft = node_raft(server->node);
+    raft_term term = raft_current_term(raft);
+    bool is_lost = is_leader_lost(elections, term);
+    if (elections->lost_term != 0 && (!is_lost || elections->lost_term != term)) {
+        if (elections->lost_term != term) {
+            elections->calm_until = loop_now(server->loop) + server__election_ns(server);
+        }
+        elections->lost_term = 0;
+        raft_set_leader_lost(raft, false);
+        timer_stop(server->loop, &elections->poll);
+    }
+    if (elections->lost_term == 0 && is_lost && loop_now(server->loop) >= elections->calm_until) {
+        elections->lost_term = term;
+        raft_set_leader_lost(raft, true);
+        schedule_first_poll(elections);
+    }
+}
+
+/* ---- the duty --------------------------------------------------------------------------------- */
 
 static void tick(struct server *server)
 {
@@ -107,6 +206,7 @@ static void turn(struct server *server)
     const struct machine *machine = server->machine;
     const struct raft_id_set *voters = &machine->conf_state.voters;
     struct raft_status raft;
+    follow_leader_loss(server->duties->elections);
     if (server->duties->elections->has_campaigned) {
         return;
     }
@@ -122,10 +222,15 @@ static void turn(struct server *server)
 static void load(struct server *server)
 {
     server->duties->elections = NEW(struct elections);
+    server->duties->elections->server = server;
+    timer_init(&server->duties->elections->poll, election_on_poll);
 }
 
 static void free_elections(struct server *server)
 {
+    if (server->duties->elections != NULL) {
+        timer_stop(server->loop, &server->duties->elections->poll);
+    }
     mem_free(server->duties->elections);
     server->duties->elections = NULL;
 }

@@ -172,6 +172,17 @@ static void survey_voters(struct server *server)
     state->is_active = differ && unsupported_by == 0;
 }
 
+uint64_t priority_in_effect(const struct server *server, member_id id)
+{
+    return server->duties->priorities->is_active ? priority_of(server, id)
+                                                 : CONFIG_LEADER_PRIORITY_DEFAULT;
+}
+
+bool priority_can_lead(const struct server *server)
+{
+    return server->duties->priorities->health.can_lead;
+}
+
 /* ---- health ---------------------------------------------------------------------------------- */
 
 /* Returns the time for which `index` has been below an earlier value of `leading`. */
