@@ -133,10 +133,12 @@ static void delay_disks(struct slow *slow, uint64_t ns)
 static void refuse_leader(struct slow *slow)
 {
     struct sim_net *net = sim_network(slow->world->sim);
-    SAY(slow->world, "event", "the leader's connections are refused");
-    for (unsigned i = 0; i < slow->world->options.members; i++) {
-        sim_net_link(net, slow->leader, i)->is_refusing = true;
-        sim_net_link(net, i, slow->leader)->is_refusing = true;
+    unsigned members = slow->world->options.members;
+    SAY(slow->world, "event", "the leader's connections are reset, and a minority's are refused");
+    for (unsigned i = 0; i < members; i++) {
+        bool is_refusing = (i + members - slow->leader) % members <= members / 2;
+        sim_net_link(net, slow->leader, i)->is_refusing = is_refusing;
+        sim_net_link(net, i, slow->leader)->is_refusing = is_refusing;
         sim_net_break(net, slow->leader, i);
     }
     /* Redialing takes two round trips, which count as part of the outage. */

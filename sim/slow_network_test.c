@@ -249,7 +249,8 @@ TEST(slow_network, a_paused_leader_serves_leases_again_when_a_read_index_is_slow
     cluster_run(&c, 600 * NS_PER_MS);
     cluster_renew(&c, c.leader, 1, &calls);
     cluster_wait_ok(&c, &calls);
-    assert_in_range(calls.slowest_ns, 500 * NS_PER_MS, 800 * NS_PER_MS);
+    /* The renewal waits for the round in progress, and then for one that begins after it. */
+    assert_in_range(calls.slowest_ns, 700 * NS_PER_MS, 1400 * NS_PER_MS);
     cluster_close(&c);
 }
 

@@ -138,7 +138,6 @@ TEST(leases, connections_to_the_leader_grow_with_the_queues_age_and_start_over_a
     stage_ticks(290);
     assert_int_equal(burst(ANN, 50), 50);
     stage_elect(BOB);
-    stage_ticks(1);
     assert_int_equal(burst(BOB, 0), 32);
     answer_all(BOB);
     stage_ticks(301);

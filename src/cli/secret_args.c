@@ -37,6 +37,8 @@ const char *const *secret_args_take(struct arena *arena, int argc, char **argv)
     for (int i = 0; i < argc; i++) {
         char *arg = argv[i];
         size_t dashes = next == SECRET_NONE ? strspn(arg, "-") : 0;
+        /* No flag has a colon in its name, but a user's name may begin with a dash. */
+        dashes = strcspn(arg, ":") < strcspn(arg, "=") ? 0 : dashes;
         size_t end = strcspn(arg, "=");
         copy[i] = arena_strndup(arena, arg, strlen(arg));
         if (dashes == 0) {

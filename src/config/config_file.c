@@ -46,16 +46,31 @@ static bool is_folded(struct slice text, const char *key)
     return text.len == strlen(key) && strncasecmp((const char *)text.data, key, text.len) == 0;
 }
 
-static const struct yaml_node *find_key(const struct yaml_node *map, const char *key);
+static const struct yaml_node *find_in_map(const struct yaml_node *map, const char *key,
+                                           bool folds);
 
 /* YAML 1.1's merge key: `<<: *defaults`, or a list of such maps, of which the first counts. */
-static const struct yaml_node *find_merged(const struct yaml_node *merged, const char *key)
+static const struct yaml_node *find_merged(const struct yaml_pair *pair, const char *key,
+                                           bool folds)
 {
-    if (merged->kind != YAML_KIND_LIST) {
-        return find_key(merged, key);
+    const struct yaml_node *merged = pair->value;
+    if (!slice_eq_str(pair->key->text, "<<")) {
+        return NULL;
     }
-    for (size_t i = 0; i < merged->count; i++) {
-        const struct yaml_node *found = find_key(merged->items[i], key);
+    const struct yaml_node *found = find_in_map(merged, key, folds);
+    for (size_t i = 0; merged->kind == YAML_KIND_LIST && i < merged->count && found == NULL; i++) {
+        found = find_in_map(merged->items[i], key, folds);
+    }
+    return found;
+}
+
+/* Compatibility: go-yaml applies a map's keys in order, so a merge key overrides the keys before it. */
+static const struct yaml_node *find_in_map(const struct yaml_node *map, const char *key, bool folds)
+{
+    for (size_t i = map->kind == YAML_KIND_MAP ? map->count : 0; i > 0; i--) {
+        const struct yaml_pair *pair = &map->pairs[i - 1];
+        bool is_key = folds ? is_folded(pair->key->text, key) : slice_eq_str(pair->key->text, key);
+        const struct yaml_node *found = is_key ? pair->value : find_merged(pair, key, folds);
         if (found != NULL) {
             return found;
         }
@@ -63,31 +78,16 @@ static const struct yaml_node *find_merged(const struct yaml_node *merged, const
     return NULL;
 }
 
-/* The key as it is, else in any case: encoding/json takes "Name" for name.
- * Compatibility: go-yaml applies a map's keys in order, so a merge key overrides the keys before it. */
+/* The key as it is, else in any case: encoding/json takes "Name" for name. */
 static const struct yaml_node *find_key(const struct yaml_node *map, const char *key)
 {
-    const struct yaml_node *exact = yaml_find(map, key);
-    if (map->kind != YAML_KIND_MAP) {
-        return exact;
-    }
-    for (size_t i = map->count; i > 0; i--) {
-        const struct yaml_pair *pair = &map->pairs[i - 1];
-        const struct yaml_node *merged =
-            slice_eq_str(pair->key->text, "<<") ? find_merged(pair->value, key) : NULL;
-        if (merged != NULL) {
-            return merged;
-        }
-        if (exact != NULL ? slice_eq_str(pair->key->text, key) : is_folded(pair->key->text, key)) {
-            return pair->value;
-        }
-    }
-    return NULL;
+    const struct yaml_node *exact = find_in_map(map, key, false);
+    return exact != NULL ? exact : find_in_map(map, key, true);
 }
 
 bool config__merges_key(const struct yaml_pair *pair, const char *key)
 {
-    return slice_eq_str(pair->key->text, "<<") && find_merged(pair->value, key) != NULL;
+    return find_merged(pair, key, true) != NULL;
 }
 
 /* Follows "a.b.c" from the top. */

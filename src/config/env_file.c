@@ -44,7 +44,7 @@ static unsigned expansion_at(struct slice text)
 
 static bool begins_with_home(struct slice value)
 {
-    return slice_starts(value, SLICE("~/"));
+    return slice_starts(value, SLICE("~"));
 }
 
 bool env_file_has_expansion(struct slice value)

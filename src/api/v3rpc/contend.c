@@ -231,7 +231,7 @@ Etcdserverpb__TxnRequest *errand_guarded(struct arena *arena, struct slice key, 
     compare->key = pb_binary(key);
     compare->target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_CREATE_REVISION;
     compare->create_revision = rev;
-    txn->compare = arena_alloc(arena, sizeof(txn->compare[0]));
+    txn->compare = arena_alloc(arena, OPS_MAX * sizeof(txn->compare[0]));
     txn->compare[0] = compare;
     txn->n_compare = 1;
     txn->success = arena_alloc(arena, OPS_MAX * sizeof(txn->success[0]));
@@ -309,6 +309,25 @@ static void taken_away(struct errand *errand, enum status status)
     finish(contender_of(errand));
 }
 
+/* A repeated Campaign with another value puts the key while it still waits. */
+static void delete_if_waiting(struct errand *errand, enum status status)
+{
+    struct contender *c = contender_of(errand);
+    struct arena *arena = arena_of(c);
+    const Etcdserverpb__TxnResponse *reply =
+        status == STATUS_OK ? errand_reply(errand, &etcdserverpb__txn_response__descriptor) : NULL;
+    if (reply == NULL || reply->succeeded || c->predecessor == NULL) {
+        finish(c);
+        return;
+    }
+    Etcdserverpb__TxnRequest *txn = errand_guarded(arena, c->key, c->rev);
+    txn->compare[txn->n_compare++] =
+        errand_guarded(arena, pb_bytes(c->predecessor->key), c->predecessor->create_revision)
+            ->compare[0];
+    errand_add_delete(arena, txn, c->key);
+    errand_txn(errand, txn, taken_away);
+}
+
 /* Deletes the key if this call has created it, and no other call has marked it. */
 static void give_up(struct contender *c)
 {
@@ -334,7 +353,7 @@ static void give_up(struct contender *c)
     }
     errand_add_delete(arena, txn, c->key);
     c->is_ours = false;
-    errand_txn(&c->errand, txn, taken_away);
+    errand_txn(&c->errand, txn, delete_if_waiting);
 }
 
 /* What the server answers: false when it does not go on, and has been seen to. */
@@ -376,6 +395,7 @@ static void on_key_gone(struct contender *c)
         fail_expired(c);
     } else {
         c->has_reentered = true;
+        c->predecessor = NULL;
         enter(c);
     }
 }
@@ -503,6 +523,7 @@ static void looked(struct errand *errand, enum status status)
     if (reply->n_kvs == 0) {
         errand_range(errand, without_values(range_key(arena_of(c), c->key)), checked);
     } else if (admission_has_memory(errand->api->options.admission, ADMISSION_READ, &why)) {
+        c->predecessor = reply->kvs[0];
         wait_for(c, pb_bytes(reply->kvs[0]->key), reply->header->revision);
     } else { /* The call keeps every reply, and there can be any number of predecessors. */
         c->is_limited = true;
@@ -644,7 +665,7 @@ static void contender_abandon(struct contender *c, enum status why)
     if (!errand->is_out) {
         give_up(c);
     } else if (!limits_cancel(&errand->request, why) && errand->next != taken_away &&
-               server_request_is_revocable(&errand->request)) {
+               errand->next != delete_if_waiting && server_request_is_revocable(&errand->request)) {
         server_cancel(errand->api->server, &errand->request, why);
     }
 }

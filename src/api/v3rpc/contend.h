@@ -17,7 +17,8 @@
  * Calls with the same lease share the key, also at different members, and a call can be canceled long after its client
  * has repeated it elsewhere. A holder must not lose the key to such a call, so:
  *
- * 1. Only the call that created the key deletes it, and only if nobody has put it since.
+ * 1. Only the call that created the key deletes it, and only if nobody has put it since, or if its predecessor still
+ *    stands, so that no call can have won.
  * 2. Any other call marks the key, by putting it again, before it wins. If the key is gone, that call enters again.
  *
  * Lack of memory ends only a contender that has a predecessor.
@@ -103,6 +104,7 @@ struct contender {
     Etcdserverpb__ResponseHeader *header; /* as etcd reports it */
     bool is_ours;                         /* this call has made the key */
     bool has_reentered;
+    const Mvccpb__KeyValue *predecessor; /* the last one that it has waited for, or NULL */
     struct rpc_lasting lasting;
     struct identity who;    /* the guard's */
     struct rpc_guard guard; /* from the first wait on */

@@ -47,7 +47,7 @@ _Static_assert(COPY_MAX <= GRPC_ROOM_MAX && COPY_MAX <= CONFIG_GRPC_OVERHEAD,
 /* Before a compaction cancels a slow watcher, its stream may queue this many events or bytes, whichever is more. Upstream
  * queues 128 responses of any size. Beyond these limits, or the total of all such streams, the watcher is canceled. */
 #define RESERVE_EVENTS 256
-#define RESERVE_BYTES ((size_t)2 << 20)
+#define RESERVE_BYTES ((size_t)16 << 20)
 #define RESERVE_TOTAL_BYTES ((size_t)192 << 20)
 
 #define COMPACTED_TEXT "etcdserver: mvcc: required revision has been compacted"

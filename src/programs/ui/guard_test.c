@@ -155,16 +155,17 @@ TEST(guard, requests_that_other_pages_make_are_refused)
     }
 }
 
-TEST(guard, another_site_does_not_use_up_the_token)
+TEST(guard, another_site_enters_only_with_the_unused_token)
 {
     struct guard guard = guard_at("127.0.0.1", "8080", false);
     struct guard_request request = {.host = SLICE("127.0.0.1:8080"),
                                     .site = SLICE("cross-site"),
-                                    .token = slice_str(guard.token),
+                                    .token = SLICE("guessed"),
                                     .is_entry = true};
     assert_int_equal(guard_judge(&guard, &request), GUARD_OTHER_SITE);
-    request.site = SLICE("none");
+    request.token = slice_str(guard.token);
     assert_int_equal(guard_judge(&guard, &request), GUARD_BEGIN_SESSION);
+    assert_int_equal(guard_judge(&guard, &request), GUARD_OTHER_SITE);
 }
 
 TEST(guard, a_server_at_all_addresses_takes_any_name_with_its_port)

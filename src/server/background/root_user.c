@@ -34,7 +34,7 @@ struct root_user {
     const char *requested; /* the hash of the reset */
     const char *replaces;  /* root's hash when the reset was requested; NULL: unknown */
     const char *path;      /* of the password for a new cluster, or "" */
-    const char *password;  /* that password if it has no file, or "" */
+    const char *password;  /* that password if it has no file, or NULL */
     bool is_reset;         /* member/root-password exists */
     bool is_stored;        /* This process has stored `hash`. */
     bool is_expired;       /* The reset was too old at the start. */
@@ -53,7 +53,7 @@ static bool has_password_flag(const struct server *server)
 static bool lacks_authentication(const struct server *server)
 {
     const struct root_user *root = server->duties->root_user;
-    return (root->path[0] != 0 || root->password[0] != 0) && !server_auth_is_enabled(server);
+    return (root->path[0] != 0 || root->password != NULL) && !server_auth_is_enabled(server);
 }
 
 /* A cluster is new if no key was ever written, and our steps explain its auth revision. `auth disable` raises that
@@ -106,7 +106,11 @@ static bool begin_setup(struct root_user *root)
         return false;
     }
     enum err err = ERR_OK;
-    if (root->path[0] == 0) {
+    if (root->path[0] == 0 && password[0] == 0) {
+        err = errf(&why, ERR_INVALID,
+                   "it is empty or in a pipe, so the new cluster would have no authentication; "
+                   "set it, or remove --join-user");
+    } else if (root->path[0] == 0) {
         err = password_file_hash_text(env, password, cost, &root->arena, &hash, &why);
     } else if (user == NULL) {
         err = password_file_hash(env, &server->log, root->path, cost, &root->arena, &hash, &why);
@@ -308,6 +312,8 @@ static void use_join_password(struct root_user *root)
                          NULL) == ERR_OK &&
                info.size > 0) {
         root->path = config->join_password_file;
+    } else {
+        root->password = "";
     }
 }
 
@@ -317,7 +323,6 @@ static void root_user_load(struct server *server)
     struct errbuf why;
     root->server = server;
     root->path = server->config->initial_root_password_file;
-    root->password = "";
     arena_init(&root->arena);
     arena_init(&root->request_arena);
     server->duties->root_user = root;

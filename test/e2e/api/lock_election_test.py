@@ -5,7 +5,7 @@ import json
 import signal
 import time
 
-from harness import Server, contains, equal, reference, run, test
+from harness import Server, contains, ctl, equal, reference, run, test, wait_until
 
 try:
     import grpc
@@ -280,6 +280,20 @@ def who_gives_up_in_any_state_leaves_nothing_behind():
     again = c0.start("Lock/Lock", lock(b"up", 401))
     equal(c0.result(again)[0], "OK")
     c0.wait_keys(1, b"up/", b"up0")  # the last one that was given up may have come to the server only now
+
+
+@test
+def a_candidate_whose_campaigns_are_all_canceled_leaves_although_it_has_changed_its_value():
+    c0.grant(451)
+    c0.grant(452)
+    equal(c0.call("Election/Campaign", campaign(b"ghost", 451, b"a"))[0], "OK")
+    first = c0.start("Election/Campaign", campaign(b"ghost", 452, b"b"))
+    c0.wait_keys(2, b"ghost/", b"ghost0")
+    second = c0.start("Election/Campaign", campaign(b"ghost", 452, b"changed"))
+    wait_until(lambda: "changed" in ctl(server, "get", "ghost/1c4")[1], "the second call has put its value")
+    second.cancel()
+    first.cancel()
+    c0.wait_keys(1, b"ghost/", b"ghost0")
 
 
 @test

@@ -97,6 +97,10 @@ def a_program_and_its_descendants_are_gone_before_the_next_holder_runs():
         contains(holder.read(), "term")
         holder.process.send_signal(signal.SIGCONT)
         equal(holder.process.wait(30), 1 if fault == signal.SIGSTOP else -signal.SIGKILL)
+    holder, pids = stubborn_program(server, "--ttl=600")
+    with open(f"/proc/{holder.process.pid}/task/{holder.process.pid}/children", encoding="ascii") as supervisor:
+        os.kill(int(supervisor.read()), signal.SIGKILL)
+    equal((holder.process.wait(30), [pid for pid in pids if is_running(pid)]), (1, []))
     server.stop()
 
 

@@ -40,7 +40,7 @@ struct posix_supervisor {
     void *ctx;
 };
 
-/* ---- in the supervisor's process -------------------------------------------------------------- */
+/* ---- mostly in the supervisor's process ---------------------------------------------------------- */
 
 /* Returns 0 if the process has gone. */
 static long parent_of(long pid)
@@ -94,9 +94,14 @@ static pid_t start_program(const char *const *argv, const char *const *environme
     if (pid == 0) {
         sigset_t none;
         sigemptyset(&none);
+        /* A signal that the user has ignored, as with nohup, stays ignored. */
         for (int signum = 1; signum <= SIGSYS; signum++) {
-            (void)signal(signum, SIG_DFL);
+            if (signal(signum, SIG_DFL) == SIG_IGN && signum != SIGPIPE) {
+                (void)signal(signum, SIG_IGN);
+            }
         }
+        (void)prctl(PR_SET_PDEATHSIG,
+                    SIGKILL); /* for the case that owner and supervisor are both killed */
         sigprocmask(SIG_SETMASK, &none, NULL);
         if (dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO) == STDIN_FILENO) {
             execvpe(argv[0], (char **)(uintptr_t)argv, (char **)(uintptr_t)environment);
@@ -145,14 +150,18 @@ static struct ending supervise(pid_t program, int socket, int children, struct d
     struct pollfd inputs[] = {{.fd = children, .events = POLLIN}, {.fd = socket, .events = POLLIN}};
     struct ending ending = {0};
     struct signalfd_siginfo ignored;
-    while (reap(&program, &ending) && (program != 0 || ending.was_stopped)) {
-        bool has_owner = receive_deadlines(socket, ending.was_stopped, &deadlines);
+    bool is_stopping = false;
+    /* A program that a signal has ended had no chance to stop its children. */
+    while (reap(&program, &ending) &&
+           (program != 0 || is_stopping || WIFSIGNALED(ending.wait_status))) {
+        bool has_owner = receive_deadlines(socket, is_stopping, &deadlines);
         mono_ns now = posix__now();
-        if (!ending.was_stopped && (now >= deadlines.stop_at || !has_owner)) {
-            ending.was_stopped = true;
+        if (!is_stopping && (now >= deadlines.stop_at || !has_owner || program == 0)) {
+            is_stopping = true;
+            ending.was_stopped = program != 0;
             signal_descendants(program, SIGTERM);
         }
-        mono_ns next = ending.was_stopped ? deadlines.kill_at : deadlines.stop_at;
+        mono_ns next = is_stopping ? deadlines.kill_at : deadlines.stop_at;
         uint64_t wait_ms = next > now ? (next - now) / NS_PER_MS + 1 : KILL_INTERVAL_MS;
         if (next <= now) {
             signal_descendants(program, SIGKILL);
@@ -172,6 +181,7 @@ static _Noreturn void run_supervisor(int socket, const char *const *argv,
     sigemptyset(&child_signal);
     sigaddset(&child_signal, SIGCHLD);
     (void)signal(SIGCHLD, SIG_DFL);
+    (void)prctl(PR_SET_NAME, "lock-supervisor"); /* so that killing the owner by name spares it */
     int children = signalfd(-1, &child_signal, SFD_NONBLOCK | SFD_CLOEXEC);
     int error = children < 0 || prctl(PR_SET_CHILD_SUBREAPER, 1) != 0 ? errno : 0;
     pid_t program = error == 0 ? start_program(argv, environment, &error) : -1;
@@ -203,7 +213,7 @@ static void supervisor_on_closed(uv_handle_t *handle)
 static void supervisor_on_ending(uv_poll_t *poll, int status, int events)
 {
     struct posix_supervisor *supervisor = CONTAINER_OF(poll, struct posix_supervisor, poll);
-    struct ending ending = {.wait_status = SIGKILL}; /* if the supervisor itself was killed */
+    struct ending ending = {.wait_status = SIGKILL, .was_stopped = true};
     UNUSED(status);
     UNUSED(events);
     posix__awake(supervisor->env);
@@ -211,7 +221,15 @@ static void supervisor_on_ending(uv_poll_t *poll, int status, int events)
     while (recv(supervisor->socket, &ending, sizeof(ending), 0) < 0 &&
            (errno == EINTR || errno == ECONNRESET)) {
     }
-    (void)waitpid(supervisor->pid, NULL, 0);
+    int own_status = 0;
+    /* The descendants of a killed supervisor have become this process's. */
+    if (waitpid(supervisor->pid, &own_status, 0) > 0 && WIFSIGNALED(own_status)) {
+        pid_t none = 0;
+        while (reap(&none, &ending)) {
+            signal_descendants(0, SIGKILL);
+            posix_sleep_ms(KILL_INTERVAL_MS);
+        }
+    }
     uv_close((uv_handle_t *)poll, supervisor_on_closed);
     int wait_status = ending.wait_status;
     supervisor->done(supervisor->ctx, WIFEXITED(wait_status) ? WEXITSTATUS(wait_status) : 0,
@@ -226,7 +244,8 @@ enum err posix_supervisor_start(struct env *env, const char *const *argv,
     int ends[2];
     sigset_t all;
     sigset_t before;
-    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
+    if (prctl(PR_SET_CHILD_SUBREAPER, 1) != 0 ||
+        socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
         return posix__run_error(-errno, argv[0], why);
     }
     sigfillset(&all);

@@ -17,7 +17,8 @@ struct posix_supervisor;
 
 /* Starts a program as posix_run() does. At `stop_at`, or when this process ends, the program and its descendants get
  * SIGTERM. Those that remain at `kill_at` get SIGKILL. done() is called when the program has ended, and after
- * such a signal when all of them have. */
+ * such a signal when all of them have. They are stopped in the same way if a signal ends the program. The owner must have
+ * no other children. */
 FALLIBLE posix_supervisor_start(struct env *env, const char *const *argv,
                                 const char *const *environment, mono_ns stop_at, mono_ns kill_at,
                                 void (*done)(void *ctx, int status, int signum, bool was_stopped),
