@@ -39,7 +39,7 @@ static const char elect_long[] =
     "until interrupted. With -l, prints the key and proposal of each leader.";
 
 #define GOODBYE_NS (2 * NS_PER_SEC) /* for revoking the lease */
-/* A program has this part of the TTL between SIGTERM and SIGKILL. Renewals begin at a third of the TTL, so the program
+/* A program gets SIGTERM this part of the TTL before the lease can expire. Renewals begin at a third of the TTL, so the program
  * survives an outage of almost half of it. */
 #define GRACE_PARTS 5
 #define GRACE_NS_MAX (10 * NS_PER_SEC)
@@ -91,12 +91,19 @@ static mono_ns stop_time(const struct holder *holder)
     return sure_until > grace ? sure_until - grace : 0;
 }
 
+/* The other half of the grace period is for a loaded host to deliver SIGKILL. */
+static mono_ns kill_time(const struct holder *holder)
+{
+    return stop_time(holder) / 2 + client_session_sure_until(holder->session) / 2;
+}
+
 static void session_renewed(struct client_session *session, void *ctx)
 {
+    UNUSED(session);
     struct holder *holder = ctx;
     if (holder->supervisor != NULL && !holder->is_lost) {
         holder->ctl->terminal->set_deadlines(holder->supervisor, stop_time(holder),
-                                             client_session_sure_until(session));
+                                             kill_time(holder));
     }
 }
 
@@ -313,8 +320,8 @@ static int run_supervised(struct holder *holder, const struct ctl_exec *exec, st
     ctl__flush(ctl);
     const char **environment = environment_join(ctl->environment, exec->variables);
     enum err err = ctl->terminal->supervise(ctl->env, exec->argv, environment, stop_time(holder),
-                                            client_session_sure_until(holder->session),
-                                            on_program_end, holder, &holder->supervisor, why);
+                                            kill_time(holder), on_program_end, holder,
+                                            &holder->supervisor, why);
     mem_free((void *)environment);
     if (err != ERR_OK) {
         return CTL_ERROR;

@@ -91,7 +91,7 @@ def stubborn_program(server, *flags):
 def a_program_and_its_descendants_are_gone_before_the_next_holder_runs():
     server = Server().start()
     for fault in (signal.SIGSTOP, signal.SIGKILL):
-        holder, pids = stubborn_program(server, "--ttl=3")
+        holder, pids = stubborn_program(server, "--ttl=6")
         holder.process.send_signal(fault)
         equal(ctl(server, "lock", "job", "--", "sh", "-c", "".join(f"ls -d /proc/{pid}; " for pid in pids) + "true")[1], "")
         contains(holder.read(), "term")
