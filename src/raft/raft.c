@@ -100,6 +100,7 @@ static void reset(struct raft *raft, raft_term term)
     }
     raft->lead = RAFT_NONE;
     raft_set_leader_lost(raft, false);
+    raft->promised_ticks = 0;
     raft->lead_transferee = RAFT_NONE;
     raft->acknowledged = 0;
     raft->received = 0;
@@ -316,6 +317,7 @@ static void step_local(struct raft *raft, struct raft_message m)
 static void tick_election(struct raft *raft)
 {
     raft->election_elapsed++;
+    raft->promised_ticks -= raft->promised_ticks > 0;
     raft->leaderless_ticks += raft->leaderless_ticks < UINT32_MAX;
     /* The delay does not lengthen every timeout: without PreVote, the failed campaigns of members with
      * shorter logs would then restart the timeout forever. */

@@ -205,8 +205,10 @@ void raft_campaign(struct raft *raft);
  * timeout. It keeps its leader, because it may be the only one that cannot reach it. A message of the leader ends this. */
 void raft_set_leader_lost(struct raft *raft, bool is_lost);
 /* Such a follower requests pre-votes, and changes nothing unless a quorum grants them; then it campaigns. It skips the
- * call if it has granted another member's pre-vote since the last one. */
-void raft_poll(struct raft *raft);
+ * call if it has granted another member's pre-vote since the last one. With `is_last_resort`, it also does unless it has
+ * refused one. */
+void raft_poll(struct raft *raft, bool is_last_resort);
+bool raft_is_leader_lost(const struct raft *raft);
 
 /* Asks the leader (us or another) to hand over to `target`. Given up after an election timeout. */
 void raft_transfer_leader(struct raft *raft, raft_id target);

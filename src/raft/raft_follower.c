@@ -250,6 +250,9 @@ FALLIBLE raft__step_follower(struct raft *raft, const struct raft_message *m)
     if (m->type == RAFT_MSG_PROP) {
         return forward_proposal(raft, m);
     }
+    if (raft->promised_ticks > 0 && (m->type == RAFT_MSG_APP || m->type == RAFT_MSG_HEARTBEAT)) {
+        return ERR_OK;
+    }
     if (m->type == RAFT_MSG_APP) {
         hear_leader(raft, m->from);
         return handle_append(raft, m);

@@ -115,6 +115,10 @@ struct raft {
     bool is_lead_lost;
     bool is_polling;  /* `tracker` counts the responses to its last raft_poll(). */
     bool has_yielded; /* It has granted a pre-vote since then. */
+    bool has_refused; /* It has refused one, because its own log is longer. */
+    /* After granting a poll, it ignores its leader for this many ticks. If the leader returned and lengthened its log, the
+     * poll's winner would depose the leader, and then lose the election. */
+    uint32_t promised_ticks;
 
     struct raftlog log;
     struct tracker tracker;

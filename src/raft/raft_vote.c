@@ -7,6 +7,9 @@
 
 static const char transfer_mark[] = "CampaignTransfer"; /* upstream's, on the wire */
 
+/* Heartbeat intervals in which the winner of a poll requests its votes: a round trip and an fsync. */
+#define PROMISE_HEARTBEATS 3
+
 bool raft__is_transfer_vote(const struct raft_message *m)
 {
     return slice_eq_str(m->context, transfer_mark);
@@ -89,6 +92,12 @@ void raft_set_leader_lost(struct raft *raft, bool is_lost)
     raft->is_lead_lost = is_lost && raft->state == RAFT_FOLLOWER;
     raft->is_polling = false;
     raft->has_yielded = false;
+    raft->has_refused = false;
+}
+
+bool raft_is_leader_lost(const struct raft *raft)
+{
+    return raft->is_lead_lost;
 }
 
 static bool may_campaign(const struct raft *raft)
@@ -96,9 +105,10 @@ static bool may_campaign(const struct raft *raft)
     return raft__is_promotable(raft) && !raftlog_has_unapplied_conf_change(&raft->log);
 }
 
-void raft_poll(struct raft *raft)
+void raft_poll(struct raft *raft, bool is_last_resort)
 {
-    raft->is_polling = raft->is_lead_lost && !raft->has_yielded && may_campaign(raft);
+    raft->is_polling = raft->is_lead_lost && !raft->has_yielded && may_campaign(raft) &&
+                       (!is_last_resort || raft->has_refused);
     raft->has_yielded = false;
     if (!raft->is_polling) {
         return;
@@ -126,7 +136,8 @@ void raft__handle_poll_resp(struct raft *raft, const struct raft_message *m)
               "%" PX " and a quorum have lost leader %" PX "; starting a new election at term %" PU,
               raft->config.id, raft->lead, raft->term);
         raft__become_pre_candidate(raft);
-        campaign(raft, RAFT_CAMPAIGN_ELECTION);
+        /* The new term deposes the leader in any case, so a voter that hears it again must not ignore this. */
+        campaign(raft, RAFT_CAMPAIGN_TRANSFER);
     }
 }
 
@@ -135,6 +146,9 @@ static void yield_to(struct raft *raft, const struct raft_message *m)
 {
     bool has_same_log = m->index == raft->log.last && m->log_term == raftlog_last_term(&raft->log);
     raft->has_yielded = raft->is_lead_lost;
+    if (raft->is_lead_lost) {
+        raft->promised_ticks = PROMISE_HEARTBEATS * raft->config.heartbeat_ticks;
+    }
     raft->is_polling = raft->is_polling && has_same_log && raft->config.id < m->from;
 }
 
@@ -202,6 +216,7 @@ void raft__handle_vote(struct raft *raft, const struct raft_message *m)
      * the others may not reach a majority. */
     if (!is_granted) {
         trace_verdict(raft, m, "rejected", "from");
+        raft->has_refused = raft->is_lead_lost;
         raft__refuse_vote(raft, m);
         return;
     }

@@ -27,9 +27,12 @@ struct elections {
     raft_term
         streamed_term; /* Its leader had an open stream to this member, and allows early elections. */
     raft_term lost_term; /* whose leader is lost; 0: none is */
+    raft_term
+        heard_term; /* Its leader has sent a message while it counted as lost, as it can without streams. */
     struct timer poll;
-    uint64_t round_ns;  /* between this member's polls */
-    mono_ns calm_until; /* No leader counts as lost before then. */
+    bool is_last_resort; /* This member has priority 0, and reaches a voter with a higher one. */
+    uint64_t round_ns;   /* between this member's polls */
+    mono_ns calm_until;  /* No leader counts as lost before then. */
 };
 
 #define FIRST_NS (5 * NS_PER_SEC)
@@ -116,6 +119,7 @@ static void schedule_first_poll(struct elections *elections)
     uint64_t round_trip_ns = 0;
     uint64_t count = 1;
     uint64_t rank = 0;
+    elections->is_last_resort = false;
     for (size_t i = 0; i < voters->count; i++) {
         member_id id = voters->ids[i];
         if (id != self && id != server->leader && server__reaches(server, id)) {
@@ -123,6 +127,8 @@ static void schedule_first_poll(struct elections *elections)
             round_trip_ns = ns > round_trip_ns ? ns : round_trip_ns;
             rank += precedes(server, id, self);
             count++;
+            elections->is_last_resort |=
+                priority_in_effect(server, self) == 0 && priority_in_effect(server, id) > 0;
         }
     }
     uint64_t step_ns = STEP_NS + 2 * round_trip_ns;
@@ -137,7 +143,7 @@ static void election_on_poll(struct timer *timer)
 {
     struct elections *elections = CONTAINER_OF(timer, struct elections, poll);
     struct server *server = elections->server;
-    raft_poll(node_raft(server->node));
+    raft_poll(node_raft(server->node), elections->is_last_resort);
     server__kick(server);
     if (elections->round_ns < server__election_ns(server)) {
         timer_start(server->loop, timer, loop_now(server->loop) + elections->round_ns);
@@ -155,6 +161,7 @@ static bool is_leader_lost(struct elections *elections, raft_term term)
     }
     struct peer_streams streams = peers_streams(server->peers, server->leader);
     if (streams.is_dialed) {
+        elections->heard_term = 0;
         elections->streamed_term = streams.protocol >= PEER_PROTOCOL_EARLY_ELECTION ? term : 0;
     }
     return elections->streamed_term == term && streams.are_all_closed &&
@@ -167,7 +174,11 @@ static void follow_leader_loss(struct elections *elections)
     struct server *server = elections->server;
     struct raft *raft = node_raft(server->node);
     raft_term term = raft_current_term(raft);
-    bool is_lost = is_leader_lost(elections, term);
+    if (elections->lost_term == term && !raft_is_leader_lost(raft)) {
+        elections->heard_term = term;
+    }
+    bool is_lost = is_leader_lost(elections, term) &&
+                   (elections->heard_term != term || raft_leaderless_ticks(raft) >= TICKS_LEFT);
     if (elections->lost_term != 0 && (!is_lost || elections->lost_term != term)) {
         if (elections->lost_term != term) {
             elections->calm_until = loop_now(server->loop) + server__election_ns(server);
