@@ -11,9 +11,16 @@ static struct chunk *chunk_new(size_t len, uint32_t cap)
     return chunk;
 }
 
+static struct chunk *chunk_map(void)
+{
+    struct chunk *chunk = mem_pages_alloc(CHUNK_LEN);
+    *chunk = (struct chunk){.refs = 1, .cap = CHUNK_LEN - sizeof(*chunk), .is_mapped = true};
+    return chunk;
+}
+
 void chunk_pool_init(struct chunk_pool *pool)
 {
-    pool->newest = NULL;
+    *pool = (struct chunk_pool){0};
 }
 
 void chunk_pool_cut(struct chunk_pool *pool)
@@ -36,8 +43,8 @@ uint8_t *chunk_alloc(struct chunk_pool *pool, size_t len, struct chunk **out)
     struct chunk *chunk = pool->newest;
     if (chunk == NULL || chunk->cap - chunk->used < len) {
         chunk_pool_cut(pool);
-        chunk = chunk_new(CHUNK_LEN, CHUNK_LEN);
-        POISON(chunk->data, CHUNK_LEN);
+        chunk = pool->is_burst ? chunk_map() : chunk_new(CHUNK_LEN, CHUNK_LEN);
+        POISON(chunk->data, chunk->cap);
         pool->newest = chunk;
     }
     uint8_t *data = chunk->data + chunk->used;
@@ -53,7 +60,13 @@ void chunk_unref(struct chunk *chunk)
         return;
     }
     ASSERT(chunk->refs > 0);
-    if (--chunk->refs == 0) {
+    if (--chunk->refs > 0) {
+        return;
+    }
+    if (chunk->is_mapped) {
+        UNPOISON(chunk->data, chunk->cap);
+        mem_pages_free(chunk, CHUNK_LEN);
+    } else {
         mem_free(chunk);
     }
 }

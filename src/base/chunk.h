@@ -9,6 +9,7 @@
 #ifndef BASE_CHUNK_H
 #define BASE_CHUNK_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -21,12 +22,15 @@ struct chunk {
     uint32_t refs;
     uint32_t cap; /* bytes of data; 0 for a chunk of one long string */
     uint32_t used;
-    uint32_t pad;
+    uint32_t is_mapped;
     uint8_t data[];
 };
 
 struct chunk_pool {
     struct chunk *newest; /* NULL before the first string */
+    /* The owner sets it during a burst. New chunks are then mappings, which are slower to get than heap memory, but
+     * return to the system as soon as they are freed. */
+    bool is_burst;
 };
 
 void chunk_pool_init(struct chunk_pool *pool);

@@ -628,6 +628,19 @@ TEST(server_lease, expiry_waits_while_65536_leases_and_keys_are_in_flight)
     teardown(&w);
 }
 
+static bool expect_next_key(void *ctx, struct revision rev, bool is_delete, struct slice raw)
+{
+    size_t *count = ctx;
+    struct mvcc_row row;
+    char key[16];
+    snprintf(key, sizeof(key), "k%05zu", *count);
+    assert_int_equal(rev.sub, (*count)++);
+    assert_true(is_delete);
+    assert_int_equal(mvcc_row_parse(raw, &row), ERR_OK);
+    assert_true(slice_eq_str(row.key, key));
+    return true;
+}
+
 /* Its keys are deleted over many turns, and nobody sees a part of it. */
 TEST(server_lease, d4_a_lease_with_very_many_keys_goes_in_slices_and_in_one_revision)
 {
@@ -694,12 +707,9 @@ TEST(server_lease, d4_a_lease_with_very_many_keys_goes_in_slices_and_in_one_revi
     call_free(times[1]);
     assert_non_null(renewal);
     assert_int_equal(renewed(&w, renewal), 0);
-    size_t count;
-    const struct mvcc_change *changes = mvcc_changes(w.server->machine->mvcc, &count);
+    size_t count = 0;
+    mvcc_history(w.server->machine->mvcc, revision + 1, expect_next_key, &count);
     assert_int_equal(count, COUNT);
-    for (size_t i = 1; i < count; i++) {
-        assert_true(slice_cmp(changes[i - 1].key, changes[i].key) < 0);
-    }
     assert_int_equal(mvcc_revision(w.server->machine->mvcc), revision + 1);
     world_restart(&w);
     assert_string_equal(world_get(&w, "k19999", false), "");

@@ -376,8 +376,7 @@ static void place_advance(struct keyindex *index, struct keyindex_place *place, 
     struct keyindex_record *record = keyindex__place_record(place);
     struct key_count before = record_count(record);
     ASSERT(revision_cmp(rev, (struct revision){record->mod, record->sub}) > 0);
-    keyindex__record_push(index, record);
-    keyindex__record_set(index, record, rev, create, version, row_len);
+    keyindex__record_advance(index, record, rev, create, version, row_len);
     index->stats.revisions++;
     place_set_live(place, row_len > 0);
     place_count(index, place, rev.main, before, record_count(record));

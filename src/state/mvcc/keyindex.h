@@ -23,6 +23,9 @@ struct keyindex;
 struct keyindex_node;
 struct keyindex_record;
 
+/* Bytes. No protobuf message and no value of the database is longer. */
+#define KEYINDEX_KEY_MAX 0x7fffffffu
+
 /* What is known of a key at some revision. */
 struct key_version {
     struct slice key;

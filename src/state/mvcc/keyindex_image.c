@@ -70,7 +70,7 @@ static FALLIBLE read_record(struct keyindex *index, struct reader *reader, int64
     uint64_t version = reader_varint(reader);
     uint64_t count = reader_varint(reader);
     struct revision rev = {0};
-    if (key.len == 0 || key.len > UINT32_MAX || count == 0 || !is_behind_all(index, key)) {
+    if (key.len == 0 || key.len > KEYINDEX_KEY_MAX || count == 0 || !is_behind_all(index, key)) {
         return ERR_CORRUPT;
     }
     for (; count > 0; count--) {

@@ -164,7 +164,7 @@ static void iter_prefetch(const struct keyindex_iter *iter)
         record_prefetch(far);
     }
     if (near != NULL) {
-        __builtin_prefetch(near->history);
+        __builtin_prefetch(record_history(near));
     }
 }
 

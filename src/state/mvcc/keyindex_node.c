@@ -156,7 +156,7 @@ static int64_t node_deleted(const struct keyindex_node *node)
         int64_t bound = 0;
         if (!node->is_leaf) {
             bound = inner_of_const(node)->deleted[i];
-        } else if (record->history != NULL || !record_is_live(record)) {
+        } else if (!record_is_live(record) || record->history != NULL) {
             bound = record->mod;
         }
         latest = bound > latest ? bound : latest;

@@ -30,13 +30,23 @@ struct keyindex_history {
 };
 
 /* A key: 28 bytes and the key itself. Without a history the newest revision is the only one and
- * either the key's first, so that create is mod and version is 1, or a tombstone. */
+ * either the key's first, so that create is mod and version is 1, or a tombstone.
+ *
+ * A packed record is a tombstone and the one put before it, which takes the place of the pointer and
+ * of the tombstone's length. So deleting a key allocates nothing, unless it has older revisions. */
 struct keyindex_record {
-    struct keyindex_history *history;
+    union {
+        struct keyindex_history *history;
+        struct {
+            uint64_t age : 40; /* in main revisions before `mod` */
+            uint64_t sub : 24;
+        } put; /* if is_packed */
+    };
     int64_t mod;
     uint32_t sub;
-    uint32_t row_len; /* 0: deleted */
-    uint32_t key_len;
+    uint32_t row_len; /* 0: deleted; if is_packed, that of the put */
+    uint32_t key_len : 31;
+    uint32_t is_packed : 1;
     uint8_t key[];
 };
 _Static_assert(offsetof(struct keyindex_record, key) == 28, "the record of a key stays small");
@@ -113,22 +123,30 @@ static inline struct slice record_key(const struct keyindex_record *record)
 }
 static inline bool record_is_live(const struct keyindex_record *record)
 {
-    return record->row_len > 0;
+    return record->row_len > 0 && !record->is_packed;
+}
+/* NULL if it has none. */
+static inline struct keyindex_history *record_history(const struct keyindex_record *record)
+{
+    return record->is_packed ? NULL : record->history;
 }
 static inline int64_t record_create(const struct keyindex_record *record)
 {
-    return record->history != NULL ? record->history->create
-                                   : (record_is_live(record) ? record->mod : 0);
+    return !record_is_live(record)   ? 0
+           : record->history != NULL ? record->history->create
+                                     : record->mod;
 }
 static inline int64_t record_version(const struct keyindex_record *record)
 {
-    return record->history != NULL ? record->history->version : record_is_live(record);
+    return !record_is_live(record) ? 0 : record->history != NULL ? record->history->version : 1;
 }
 
 struct keyindex_record *keyindex__record_new(struct keyindex *index, struct slice key);
 void keyindex__record_free(struct keyindex *index, struct keyindex_record *record);
-/* Moves the newest revision to the history, to make place for another. */
-void keyindex__record_push(struct keyindex *index, struct keyindex_record *record);
+/* Keeps the newest revision as an older one, and then does what keyindex__record_set() does. */
+void keyindex__record_advance(struct keyindex *index, struct keyindex_record *record,
+                              struct revision rev, int64_t create, int64_t version,
+                              uint32_t row_len);
 /* Sets the newest revision. create and version are 0 for a tombstone, whose row_len is 0. */
 void keyindex__record_set(struct keyindex *index, struct keyindex_record *record,
                           struct revision rev, int64_t create, int64_t version, uint32_t row_len);

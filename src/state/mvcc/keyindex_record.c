@@ -4,6 +4,9 @@
 #include "base/mem.h"
 
 #define HISTORY_CAP_MIN 2
+/* The largest values of the fields of a packed put. */
+#define PACKED_AGE_MAX ((UINT64_C(1) << 40) - 1)
+#define PACKED_SUB_MAX ((1u << 24) - 1)
 
 static size_t record_len(size_t key_len)
 {
@@ -18,10 +21,10 @@ static size_t history_len(uint32_t cap)
 struct keyindex_record *keyindex__record_new(struct keyindex *index, struct slice key)
 {
     ASSERT(key.len > 0);
-    ASSERT(key.len <= UINT32_MAX);
+    ASSERT(key.len <= KEYINDEX_KEY_MAX);
     struct keyindex_record *record = slab_alloc(&index->slabs, record_len(key.len));
     memset(record, 0, offsetof(struct keyindex_record, key));
-    record->key_len = (uint32_t)key.len;
+    record->key_len = key.len & KEYINDEX_KEY_MAX;
     memcpy(record->key, key.data, key.len);
     index->stats.keys_known++;
     index->stats.bytes += slab_size(record_len(key.len));
@@ -47,7 +50,7 @@ static void history_free(struct keyindex *index, struct keyindex_history *histor
 
 void keyindex__record_free(struct keyindex *index, struct keyindex_record *record)
 {
-    history_free(index, record->history);
+    history_free(index, record_history(record));
     index->stats.keys_known--;
     index->stats.bytes -= slab_size(record_len(record->key_len));
     index->stats.key_bytes -= record->key_len;
@@ -74,14 +77,18 @@ static void history_shift(struct keyindex_history *history)
     history->first = 0;
 }
 
-void keyindex__record_push(struct keyindex *index, struct keyindex_record *record)
+/* A tombstone adds one slot instead of doubling them, so that a large delete does not double all histories. The next
+ * revision is a put, which keeps the cost amortized. */
+static void push_newest(struct keyindex *index, struct keyindex_record *record, bool is_delete)
 {
     struct keyindex_history *history = record->history;
     if (history == NULL) {
         record->history = history_new(index, HISTORY_CAP_MIN);
     } else if (history->first + history->count == history->cap) {
-        if (history->cap > 0 && history->first >= history->cap / 2) {
+        if (history->first > 0 && history->first >= history->cap / 2) {
             history_shift(history);
+        } else if (is_delete) {
+            history_resize(index, record, history->cap + 1);
         } else {
             history_resize(index, record, history->cap == 0 ? HISTORY_CAP_MIN : 2 * history->cap);
         }
@@ -101,6 +108,7 @@ static bool is_plain(int64_t mod, int64_t create, int64_t version, uint32_t row_
 void keyindex__record_set(struct keyindex *index, struct keyindex_record *record,
                           struct revision rev, int64_t create, int64_t version, uint32_t row_len)
 {
+    ASSERT(!record->is_packed);
     ASSERT(row_len > 0 || create == 0);
     ASSERT(row_len > 0 || version == 0);
     record->mod = rev.main;
@@ -115,8 +123,54 @@ void keyindex__record_set(struct keyindex *index, struct keyindex_record *record
     }
 }
 
+/* Returns false if the live record has older revisions, or its put does not fit. */
+static bool pack_tombstone(struct keyindex *index, struct keyindex_record *record,
+                           struct revision rev)
+{
+    uint64_t age = (uint64_t)(rev.main - record->mod);
+    ASSERT(record_is_live(record));
+    if (keyindex__record_revs(record) > 1 || age > PACKED_AGE_MAX || record->sub > PACKED_SUB_MAX) {
+        return false;
+    }
+    history_free(index, record->history);
+    record->put.age = age & PACKED_AGE_MAX;
+    record->put.sub = record->sub & PACKED_SUB_MAX;
+    record->is_packed = true;
+    record->mod = rev.main;
+    record->sub = rev.sub;
+    return true;
+}
+
+static void drop_packed_put(struct keyindex_record *record)
+{
+    record->is_packed = false;
+    record->history = NULL;
+    record->row_len = 0;
+}
+
+void keyindex__record_advance(struct keyindex *index, struct keyindex_record *record,
+                              struct revision rev, int64_t create, int64_t version,
+                              uint32_t row_len)
+{
+    if (row_len == 0 && pack_tombstone(index, record, rev)) {
+        return;
+    }
+    if (record->is_packed) {
+        struct keyindex_old put = keyindex__record_rev(record, 0);
+        drop_packed_put(record);
+        record->history = history_new(index, HISTORY_CAP_MIN);
+        record->history->revs[record->history->count++] = put;
+    }
+    push_newest(index, record, row_len == 0);
+    keyindex__record_set(index, record, rev, create, version, row_len);
+}
+
 void keyindex__record_shift(struct keyindex *index, struct keyindex_record *record)
 {
+    if (record->is_packed) {
+        drop_packed_put(record);
+        return;
+    }
     struct keyindex_history *history = record->history;
     ASSERT(history != NULL);
     ASSERT(history->count > 0);
@@ -135,14 +189,21 @@ void keyindex__record_shift(struct keyindex *index, struct keyindex_record *reco
 
 uint32_t keyindex__record_revs(const struct keyindex_record *record)
 {
-    return record->history == NULL ? 1 : record->history->count + 1;
+    return record->is_packed ? 2 : record->history == NULL ? 1 : record->history->count + 1;
 }
 
 struct keyindex_old keyindex__record_rev(const struct keyindex_record *record, uint32_t i)
 {
     if (i + 1 == keyindex__record_revs(record)) {
-        return (struct keyindex_old){
-            .main = record->mod, .sub = record->sub, .row_len = record->row_len};
+        return (struct keyindex_old){.main = record->mod,
+                                     .sub = record->sub,
+                                     .row_len = record->is_packed ? 0 : record->row_len};
+    }
+    if (record->is_packed) {
+        ASSERT(i == 0);
+        return (struct keyindex_old){.main = record->mod - (int64_t)record->put.age,
+                                     .sub = record->put.sub,
+                                     .row_len = record->row_len};
     }
     ASSERT(record->history != NULL);
     ASSERT(i < record->history->count);

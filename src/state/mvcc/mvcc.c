@@ -6,8 +6,6 @@
 #include "base/planted.h"
 
 #define CHANGES_CAP_MIN 16
-/* A transaction with more changes does not leave its memory behind, nor is it let go of at once. */
-#define CHANGES_KEEP 4096
 
 /* ---- rows ------------------------------------------------------------------------------------ */
 
@@ -239,37 +237,15 @@ FALLIBLE mvcc_open(const struct mvcc_options *options, struct mvcc **out, struct
     return ERR_OK;
 }
 
-static struct mvcc_change *changes_resize(struct mvcc_change *changes, size_t *cap, size_t want)
-{
-    size_t old_len = *cap * sizeof(changes[0]);
-    *cap = want;
-    return mem_resize(changes, old_len, want * sizeof(changes[0]));
-}
-
-/* The array, too, goes piece by piece: its pages are many. */
 bool mvcc_tidy(struct mvcc *store, size_t budget)
 {
-    bool has_claims = mvcc__retention_tidy(store, budget);
-    for (; store->stale_count > 0 && budget > 0; budget--) {
-        chunk_unref(store->stale[--store->stale_count].chunk);
-    }
-    store->stale = changes_resize(store->stale, &store->stale_cap, store->stale_count);
-    return store->stale_count > 0 || has_claims;
+    return mvcc__retention_tidy(store, budget);
 }
 
 static void changes_release(struct mvcc *store)
 {
-    if (store->change_count > CHANGES_KEEP) {
-        (void)mvcc_tidy(store, SIZE_MAX); /* two large ones in a row, and nobody had the time */
-        store->stale = store->changes;
-        store->stale_count = store->change_count;
-        store->stale_cap = store->change_cap;
-        store->changes = NULL;
-        store->change_cap = 0;
-        store->change_count = 0;
-        return;
-    }
-    for (size_t i = 0; i < store->change_count; i++) {
+    size_t count = budget_least(store->change_count, MVCC_CHANGES_MAX);
+    for (size_t i = 0; i < count; i++) {
         chunk_unref(store->changes[i].chunk);
     }
     store->change_count = 0;
@@ -284,7 +260,7 @@ bool mvcc_drain(struct mvcc *store, size_t count_max)
 {
     ASSERT(!mvcc_is_in_use(store));
     changes_release(store);
-    return !mvcc_tidy(store, count_max) && keyindex_drain(store->index, count_max);
+    return !mvcc__retention_tidy(store, count_max) && keyindex_drain(store->index, count_max);
 }
 
 void mvcc_close(struct mvcc **out)
@@ -297,8 +273,8 @@ void mvcc_close(struct mvcc **out)
     ASSERT(list_empty(&store->reads));
     ASSERT(store->hash_count == 0);
     changes_release(store);
-    (void)mvcc_tidy(store, SIZE_MAX);
-    store->changes = changes_resize(store->changes, &store->change_cap, 0);
+    (void)mvcc__retention_tidy(store, SIZE_MAX);
+    mem_free(store->changes);
     mvcc__compact_fini(store);
     mvcc__retention_fini(store);
     keyindex_free(&store->index);
@@ -354,22 +330,30 @@ void mvcc_begin(struct mvcc *store)
     store->operations_before = mvcc_operations(store);
 }
 
-static struct mvcc_change *change_add(struct mvcc *store)
+/* Returns the next change: in the list, or `spare` if that is full. */
+static struct mvcc_change *change_add(struct mvcc *store, struct mvcc_change *spare)
 {
+    size_t count = store->change_count++;
     ASSERT(store->is_writing);
     ASSERT(!store->is_suspended);
-    ASSERT(store->change_count < UINT32_MAX);
-    if (store->change_count == store->change_cap) {
-        size_t cap = store->change_cap == 0 ? CHANGES_CAP_MIN : 2 * store->change_cap;
-        store->changes = changes_resize(store->changes, &store->change_cap, cap);
+    ASSERT(count < UINT32_MAX);
+    if (count == store->change_cap && count < MVCC_CHANGES_MAX) {
+        store->change_cap = count == 0 ? CHANGES_CAP_MIN : 2 * count;
+        store->changes = mem_realloc(store->changes, store->change_cap * sizeof(store->changes[0]));
     }
     work_count(WORK_ROW_STEPS);
-    struct mvcc_change *change = &store->changes[store->change_count];
-    *change = (struct mvcc_change){
-        .rev = {.main = store->revision + 1, .sub = (uint32_t)store->change_count},
-    };
-    store->change_count++;
+    struct mvcc_change *change = count < MVCC_CHANGES_MAX ? &store->changes[count] : spare;
+    *change = (struct mvcc_change){.rev = {.main = store->revision + 1, .sub = (uint32_t)count}};
     return change;
+}
+
+/* Hands the row to the backend. Only a listed change keeps a reference of its own to it. */
+static void change_store(struct mvcc *store, const struct mvcc_change *change)
+{
+    backend_put_row(store->backend, change->rev, change->is_delete, change->row, change->chunk);
+    if (change->rev.sub >= MVCC_CHANGES_MAX) {
+        chunk_unref(change->chunk);
+    }
 }
 
 static void attach(struct mvcc *store, struct slice key, lease_id lease)
@@ -393,7 +377,8 @@ int64_t mvcc_put(struct mvcc *store, struct slice key, struct slice value, lease
     struct key_version before;
     ASSERT(key.len > 0);
     bool is_live = keyindex_find(store->index, key, &place, &before);
-    struct mvcc_change *change = change_add(store);
+    struct mvcc_change spare;
+    struct mvcc_change *change = change_add(store, &spare);
     struct kv_row row = {
         .key = key,
         .create_revision = is_live ? before.create : change->rev.main,
@@ -413,7 +398,7 @@ int64_t mvcc_put(struct mvcc *store, struct slice key, struct slice value, lease
     change->row = slice_of(bytes, len);
     change->kv = change->row;
     change->key = key_in_row(change->row, key.len);
-    backend_put_row(store->backend, change->rev, false, change->row, change->chunk);
+    change_store(store, change);
     keyindex_put_at(store->index, &place, change->key, change->rev, (uint32_t)len);
     attach(store, change->key, lease);
     store->stats.puts++;
@@ -426,7 +411,8 @@ int64_t mvcc_put(struct mvcc *store, struct slice key, struct slice value, lease
 static void delete_at(struct mvcc *store, struct keyindex_place *place,
                       const struct key_version *before)
 {
-    struct mvcc_change *change = change_add(store);
+    struct mvcc_change spare;
+    struct mvcc_change *change = change_add(store, &spare);
     struct kv_row row = {.key = before->key};
     size_t row_len = kv_row_size(&row);
     row.mod_revision = change->rev.main;
@@ -439,7 +425,7 @@ static void delete_at(struct mvcc *store, struct keyindex_place *place,
     change->row = slice_of(bytes, row_len);
     change->kv = slice_of(bytes, kv_len);
     change->key = key_in_row(change->row, before->key.len);
-    backend_put_row(store->backend, change->rev, true, change->row, change->chunk);
+    change_store(store, change);
     keyindex_tombstone_at(store->index, place, change->rev);
     attach(store, change->key, 0);
 }
@@ -503,7 +489,7 @@ size_t mvcc_change_count(const struct mvcc *store)
 const struct mvcc_change *mvcc_changes(const struct mvcc *store, size_t *count_out)
 {
     *count_out = store->change_count;
-    return store->changes;
+    return store->change_count <= MVCC_CHANGES_MAX ? store->changes : NULL;
 }
 
 int64_t mvcc_end(struct mvcc *store)
@@ -516,8 +502,9 @@ int64_t mvcc_end(struct mvcc *store)
         store->revision++;
         mvcc__compact_note_changes(store, store->change_count);
         if (store->options.hooks.changed != NULL) {
-            store->options.hooks.changed(store->options.hooks.ctx, store->revision, store->changes,
-                                         store->change_count);
+            size_t count;
+            const struct mvcc_change *changes = mvcc_changes(store, &count);
+            store->options.hooks.changed(store->options.hooks.ctx, store->revision, changes, count);
         }
     }
     return store->revision;

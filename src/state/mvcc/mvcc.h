@@ -25,6 +25,9 @@
 struct mvcc;
 typedef int64_t lease_id; /* 0: none */
 
+/* A transaction keeps a list of up to this many changes. A longer one would take as much memory as the index of its keys. */
+#define MVCC_CHANGES_MAX 8192
+
 /* One change of a write transaction: what watch needs. */
 struct mvcc_change {
     struct revision rev;
@@ -42,7 +45,8 @@ struct mvcc_hooks {
     /* `key` now belongs to `lease`, or to none (0). Called for every put and delete, and during
      * mvcc_open() for every row with a lease and what follows on its key. May be NULL. */
     void (*attach)(void *ctx, struct slice key, lease_id lease);
-    /* The changes of one revision, after it has become readable. May be NULL. */
+    /* The changes of one revision, after it has become readable. `changes` is NULL if there are more
+     * than MVCC_CHANGES_MAX: mvcc_history() has them. May be NULL. */
     void (*changed)(void *ctx, int64_t revision, const struct mvcc_change *changes, size_t count);
     /* A compaction has removed its last row. May be NULL. */
     void (*compacted)(void *ctx, int64_t revision);
@@ -134,11 +138,12 @@ void mvcc_resume(struct mvcc *store);
 
 /* Changes so far in this transaction. */
 size_t mvcc_change_count(const struct mvcc *store);
-/* Frees a slice of what large transactions and closed reads have left. True: there is more. */
+/* Frees a slice of what closed reads have left. True: there is more. */
 bool mvcc_tidy(struct mvcc *store, size_t budget);
 /* Makes it readable, calls hooks.changed if anything changed, and returns the newest revision. The
  * changes stay valid until the next mvcc_begin(). */
 int64_t mvcc_end(struct mvcc *store);
+/* Returns NULL if there are more than MVCC_CHANGES_MAX. */
 const struct mvcc_change *mvcc_changes(const struct mvcc *store, size_t *count_out);
 
 /* ---- reading -------------------------------------------------------------------------------- */

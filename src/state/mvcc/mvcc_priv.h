@@ -60,13 +60,11 @@ struct mvcc {
     int64_t floor;    /* mvcc_history_floor() */
 
     bool is_writing;
-    bool is_suspended;           /* writing, and nobody is to see it */
-    struct mvcc_change *changes; /* of the current or last transaction */
-    size_t change_count;
+    bool is_suspended; /* writing, and nobody is to see it */
+    struct mvcc_change
+        *changes;        /* of the current or last transaction: its first MVCC_CHANGES_MAX */
+    size_t change_count; /* of all its changes */
     size_t change_cap;
-    struct mvcc_change *stale; /* of a large one before: let go of in slices */
-    size_t stale_count;
-    size_t stale_cap;
 
     struct list reads; /* struct mvcc_read */
     uint64_t read_count;

@@ -233,7 +233,7 @@ static void look_add_credit(struct watch_hub *hub, const struct mvcc_change *cha
 {
     size_t credit_max = (size_t)hub->options.step_cost * 2 * FLUSH_SLICES;
     for (size_t i = 0; i < count && hub->look_credit < credit_max; i++) {
-        hub->look_credit += (size_t)row_cost(changes[i].row);
+        hub->look_credit += changes == NULL ? credit_max : (size_t)row_cost(changes[i].row);
     }
 }
 
@@ -252,10 +252,10 @@ void watch_hub_changed(struct watch_hub *hub, int64_t revision, const struct mvc
         look_add_credit(hub, changes, count); /* it will come by here */
     } else if (is_somebody_synced(hub)) {
         hub->turn_changes += count;
-        for (size_t i = 0; i < count && !is_too_much(hub); i++) {
+        for (size_t i = 0; changes != NULL && i < count && !is_too_much(hub); i++) {
             turn_match(hub, &changes[i]);
         }
-        if (is_too_much(hub)) {
+        if (changes == NULL || is_too_much(hub)) {
             watch__look_begin(hub);
         }
     }

@@ -203,6 +203,7 @@ bool batch__kill_row(struct batch *batch, struct revision rev)
     }
     ASSERT(!row->is_dead);
     batch->rows[row - batch->rows].is_dead = true;
+    batch->dead_count++;
     return true;
 }
 

@@ -20,7 +20,50 @@
 #define BATCHES_WAITING 100
 #define RETRY_MS 1000 /* between two tries of a commit that met a full disk */
 
-static FALLIBLE write_rows(const struct batch *batch, struct bolt_bucket *bucket,
+/* The new rows of the last batches of a commit. */
+struct row_stream {
+    struct batch *const *batch;
+    struct batch *const *end;
+    size_t row; /* the next one of *batch */
+    uint8_t key[TOMBSTONE_LEN];
+};
+
+static bool row_stream_next(void *ctx, struct slice *key_out, struct slice *value_out)
+{
+    struct row_stream *stream = ctx;
+    for (; stream->batch < stream->end; stream->batch++, stream->row = 0) {
+        while (stream->row < (*stream->batch)->row_count) {
+            const struct pending_kv *row = &(*stream->batch)->rows[stream->row++];
+            if (!row->is_dead) {
+                *key_out = revision_encode(row->rev, row->is_tombstone, stream->key);
+                *value_out = slice_of(row->data, row->len);
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* Returns the first of the batches whose rows are streamed, or `count` for none. No later batch may delete their rows. */
+static size_t first_streamed(struct batch *const *batches, size_t count)
+{
+    size_t first = count;
+    size_t rows = 0;
+    while (first > 0 && (first == count || batches[first]->gone_count == 0)) {
+        first--;
+        rows += batches[first]->row_count - batches[first]->dead_count;
+    }
+    return rows >= BURST_ROWS ? first : count;
+}
+
+static FALLIBLE write_stream(struct row_stream *stream, struct bolt_tx *tx)
+{
+    struct bolt_bucket *bucket;
+    TRY(bolt_bucket(bolt_root(tx), slice_str(backend_bucket_name(BUCKET_KEY)), &bucket));
+    return bolt_append(bucket, row_stream_next, stream);
+}
+
+static FALLIBLE write_rows(const struct batch *batch, bool is_streamed, struct bolt_bucket *bucket,
                            struct errbuf *why)
 {
     uint8_t key[TOMBSTONE_LEN];
@@ -33,7 +76,7 @@ static FALLIBLE write_rows(const struct batch *batch, struct bolt_bucket *bucket
         }
         TRY(err);
     }
-    for (size_t i = 0; i < batch->row_count; i++) {
+    for (size_t i = 0; !is_streamed && i < batch->row_count; i++) {
         const struct pending_kv *row = &batch->rows[i];
         if (!row->is_dead) {
             TRY(bolt_put_borrowed(bucket, revision_encode(row->rev, row->is_tombstone, key),
@@ -59,7 +102,8 @@ static FALLIBLE write_map(const struct pending_map *map, struct bolt_bucket *buc
 }
 
 /* Sets `why` only for an error that bolt_tx_why() does not describe. */
-static FALLIBLE write_batch(const struct batch *batch, struct bolt_tx *tx, struct errbuf *why)
+static FALLIBLE write_batch(const struct batch *batch, bool is_streamed, struct bolt_tx *tx,
+                            struct errbuf *why)
 {
     for (unsigned i = 0; i < BUCKET_COUNT; i++) {
         bool is_key = i == BUCKET_KEY;
@@ -70,7 +114,7 @@ static FALLIBLE write_batch(const struct batch *batch, struct bolt_tx *tx, struc
         TRY(bolt_bucket(bolt_root(tx), slice_str(backend_bucket_name(i)), &bucket));
         if (is_key) {
             bolt_bucket_set_fill(bucket, BACKEND_FILL_ASCENDING);
-            TRY(write_rows(batch, bucket, why));
+            TRY(write_rows(batch, is_streamed, bucket, why));
         } else {
             TRY(write_map(&batch->map[i], bucket));
         }
@@ -86,11 +130,14 @@ static FALLIBLE commit_batches(struct backend *backend, size_t count, struct err
     FAILPOINT(afterStartDBTxn);
     enum err err = ERR_OK;
     struct errbuf reason = {""};
+    struct batch *const *batches = backend->commit_batch;
+    size_t streamed = first_streamed(batches, count);
+    struct row_stream stream = {.batch = batches + streamed, .end = batches + count};
     for (size_t i = 0; i < count && err == ERR_OK; i++) {
-        err = write_batch(backend->commit_batch[i], tx, &reason);
+        err = write_batch(batches[i], i >= streamed, tx, &reason);
     }
     if (err == ERR_OK) {
-        err = backend__shrink_move(backend, tx);
+        err = streamed < count ? write_stream(&stream, tx) : backend__shrink_move(backend, tx);
     }
     if (err != ERR_OK) {
         errf(why, err, "%s", reason.text[0] != '\0' ? reason.text : bolt_tx_why(tx));

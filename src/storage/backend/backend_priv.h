@@ -62,6 +62,7 @@ struct batch {
     struct pending_kv *rows;
     size_t row_count;
     size_t row_cap;
+    size_t dead_count; /* of rows[] */
     struct row_name *gone;
     size_t gone_count;
     size_t gone_cap;
@@ -105,6 +106,10 @@ FALLIBLE backend__scan(struct bolt_tx *tree, struct batch *const *batches, size_
                        backend_each_fn *each, void *ctx, struct errbuf *why);
 
 /* ---- the backend ---------------------------------------------------------------------------- */
+
+/* From this many rows on, as in a large delete, their memory comes from the system, and their commit streams them into the
+ * file. Nodes and pages for all would take three times the memory of the tombstones. */
+#define BURST_ROWS 16384
 
 #define BATCHES_MAX 1024 /* sealed by views between two commits; a view is not begun that often */
 

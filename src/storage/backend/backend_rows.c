@@ -58,6 +58,7 @@ bool backend_get(struct backend *backend, enum backend_bucket bucket, struct sli
 
 uint8_t *backend_row_alloc(struct backend *backend, size_t len, struct chunk **chunk_out)
 {
+    backend->pool.is_burst = backend->open->row_count >= BURST_ROWS;
     return chunk_alloc(&backend->pool, len, chunk_out);
 }
 

@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "env/loop.h"
 #include "env/posix/posix.h"
+#include "env/sim/sim.h"
 #include "storage/backend/manual_env.h"
 #include "storage/bolt/bolt.h"
 #include "unit.h"
@@ -328,6 +329,87 @@ TEST(backend, a_crash_at_any_commit_leaves_rows_and_index_together)
     }
     backend_close(&backend);
     mem_free(path);
+}
+
+enum { LARGE_ROWS = 40000 };
+#define LARGE_ROW                                                                                  \
+    "a row of about the size of a tombstone with a long key, of which forty thousand fill "        \
+    "several groups"
+
+static void put_large_entry(struct backend *backend, int64_t main)
+{
+    backend_begin(backend);
+    for (uint32_t sub = 0; sub < LARGE_ROWS; sub++) {
+        put_row(backend, main, sub, false, LARGE_ROW);
+    }
+    backend_end(backend, (uint64_t)main, 1);
+}
+
+static bool count_large_row(void *ctx, struct slice key, struct slice value)
+{
+    UNUSED(key);
+    *(size_t *)ctx += slice_eq_str(value, LARGE_ROW);
+    return true;
+}
+
+static size_t large_rows(struct backend *backend)
+{
+    size_t count = 0;
+    backend_scan_rows(backend, (struct revision){0}, count_large_row, &count);
+    return count;
+}
+
+TEST(backend, streamed_rows_are_stored_with_the_deletes_around_them)
+{
+    struct manual_env manual;
+    struct slice row;
+    char *path = new_path();
+    struct backend *backend = open_at(&manual, path);
+    put_large_entry(backend, 2); /* into an empty bucket; the others wait for this commit */
+    put_large_entry(backend, 3);
+    struct backend_view *view = backend_view_begin(backend); /* seals the batch */
+    backend_view_end(&view);
+    for (uint32_t sub = 0; sub < 500; sub++) {
+        backend_delete_row(backend, (struct revision){.main = 2, .sub = LARGE_ROWS - 1 - sub},
+                           false);
+        backend_delete_row(backend, (struct revision){.main = 3, .sub = sub}, false);
+    }
+    put_large_entry(backend, 4);
+    backend_close(&backend);
+    backend = open_at(&manual, path);
+    assert_int_equal(large_rows(backend), 3 * LARGE_ROWS - 1000);
+    for (uint32_t sub = 0; sub < LARGE_ROWS; sub++) {
+        assert_int_equal(backend_get_row(backend, (struct revision){.main = 3, .sub = sub}, &row),
+                         sub >= 500);
+        assert_true(backend_get_row(backend, (struct revision){.main = 4, .sub = sub}, &row));
+    }
+    backend_close(&backend);
+    mem_free(path);
+}
+
+TEST(backend, streamed_rows_that_fill_the_disk_return_its_space_and_are_written_later)
+{
+    const uint64_t capacity = (uint64_t)24 << 20;
+    struct manual_env manual;
+    struct disk *disk = sim_disk_new();
+    struct backend *backend = open_on(&manual, disk, "/db");
+    static uint8_t other[6 << 20];
+    sim_disk_set_capacity(disk, capacity);
+    backend_begin(backend);
+    for (uint32_t sub = 0; sub < 5 * LARGE_ROWS; sub++) { /* 30 MB */
+        put_row(backend, 2, sub, false, LARGE_ROW);
+    }
+    backend_end(backend, 2, 1);
+    manual_settle(&manual);
+    assert_int_equal(backend_space(backend), BACKEND_SPACE_OUT);
+    assert_int_equal(backend_committed_index(backend), 0);
+    assert_int_equal(disk_write_file(disk, "/other", slice_of(other, sizeof(other)), NULL), ERR_OK);
+    sim_disk_set_capacity(disk, 0);
+    backend_close(&backend);
+    backend = open_on(&manual, disk, "/db");
+    assert_int_equal(large_rows(backend), 5 * LARGE_ROWS);
+    backend_close(&backend);
+    sim_disk_free(&disk);
 }
 
 TEST(backend, refuses_what_is_no_database_and_what_is_in_use)

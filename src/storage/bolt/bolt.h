@@ -143,6 +143,13 @@ FALLIBLE bolt_get(struct bolt_bucket *bucket, struct slice key, struct slice *ou
 FALLIBLE bolt_put(struct bolt_bucket *bucket, struct slice key, struct slice value);
 /* The same without a copy of the value, which must stay valid until the transaction ends. */
 FALLIBLE bolt_put_borrowed(struct bolt_bucket *bucket, struct slice key, struct slice value);
+/* Appends rows that the commit pulls from `source`, and writes a few thousand at a time. So their number does not add to
+ * the memory of the transaction. There must be at least one. They must ascend and follow all keys of the bucket, which must
+ * not be changed afterwards. No pages may be moved. Reads in the transaction see only the first. Errors as for bolt_put().
+ *
+ * `source` returns false at the end. A key is valid until the next call, a value until the transaction ends. */
+typedef bool bolt_source_fn(void *ctx, struct slice *key_out, struct slice *value_out);
+FALLIBLE bolt_append(struct bolt_bucket *bucket, bolt_source_fn *source, void *ctx);
 /* ERR_NOT_FOUND: nothing was there. ERR_INVALID: a bucket is there. */
 FALLIBLE bolt_delete(struct bolt_bucket *bucket, struct slice key);
 

@@ -592,6 +592,20 @@ FALLIBLE bolt_put(struct bolt_bucket *bucket, struct slice key, struct slice val
     return bolt_put_borrowed(bucket, key, value);
 }
 
+/* The first row brings the last leaf into memory and keeps it there, so the spill finds where the others belong. */
+FALLIBLE bolt_append(struct bolt_bucket *bucket, bolt_source_fn *source, void *ctx)
+{
+    struct slice key;
+    struct slice value;
+    bool has_row = source(ctx, &key, &value);
+    ASSERT(has_row);
+    ASSERT(bucket->source == NULL);
+    TRY(bolt_put_borrowed(bucket, key, value));
+    bucket->source = source;
+    bucket->source_ctx = ctx;
+    return ERR_OK;
+}
+
 FALLIBLE bolt_delete(struct bolt_bucket *bucket, struct slice key)
 {
     ASSERT(bucket->tx->is_writable);
@@ -611,7 +625,7 @@ static bool can_be_inline(const struct bolt_bucket *bucket)
 {
     const struct bolt_node *node = bucket->node;
     uint32_t limit = bucket->tx->db->page_size / 4;
-    if (!node->is_leaf || (uint64_t)node->count * ELEM_LEN > limit) {
+    if (!node->is_leaf || bucket->source != NULL || (uint64_t)node->count * ELEM_LEN > limit) {
         return false;
     }
     for (uint32_t i = 0; i < node->count; i++) {

@@ -552,6 +552,22 @@ FALLIBLE bolt__dirty_write(struct bolt_tx *tx, struct errbuf *why)
     return ERR_OK;
 }
 
+FALLIBLE bolt__dirty_flush(struct bolt_tx *tx)
+{
+    struct errbuf why = {0};
+    ASSERT(tx->moved_count == 0); /* The transaction reads those from their images. */
+    enum err err = bolt__grow(tx, &why);
+    if (err == ERR_OK) {
+        err = bolt__dirty_write(tx, &why);
+    }
+    if (err != ERR_OK) {
+        tx->db->is_broken = err != ERR_NOSPACE;
+        return bolt__tx_error(tx, err, "%s", why.text);
+    }
+    bolt__dirty_drop(tx);
+    return ERR_OK;
+}
+
 void bolt__dirty_drop(struct bolt_tx *tx)
 {
     struct bolt *db = tx->db;

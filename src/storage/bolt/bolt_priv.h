@@ -414,6 +414,9 @@ FALLIBLE bolt__grow(struct bolt_tx *tx, struct errbuf *why);
 /* Makes the reserve as large as there is room: a full disk is no error. */
 FALLIBLE bolt__make_reserve(struct bolt *db, struct errbuf *why);
 FALLIBLE bolt__dirty_write(struct bolt_tx *tx, struct errbuf *why);
+/* Writes the pages that have been spilled so far, and frees their images. No committed state uses those pages, so the
+ * transaction can still be rolled back. */
+FALLIBLE bolt__dirty_flush(struct bolt_tx *tx);
 /* Lowers the high-water mark: pages that are free at the end do not belong to the file any more.
  * Call it after the last allocation of a commit. */
 void bolt__hwm_lower(struct bolt_tx *tx);
@@ -501,6 +504,8 @@ struct bolt_bucket {
     struct bolt_page inline_page; /* when root is 0 and node is NULL */
     struct bolt_node *node;       /* the root in memory, once something changed */
     struct bolt_node *tail;       /* the rightmost leaf in memory, if known */
+    bolt_source_fn *source;       /* bolt_append(); NULL: no rows follow those of the tree */
+    void *source_ctx;
     uint64_t sequence;
     uint64_t version; /* counts changes, for cursors */
     unsigned fill;    /* percent */

@@ -18,6 +18,9 @@
 /* The limit for a leaf while the file cannot grow. Free runs may then all be too short for several
  * large values, and the deletions that would free longer ones are behind this commit. */
 #define SHORT_LEAF_PAGES 64
+/* Rows of bolt_append() are spilled and written in groups of this size. The last page of each is not full, which wastes
+ * less than 0.2 % of the space. */
+#define APPEND_GROUP_BYTES ((uint64_t)2 << 20)
 
 /* ---- rebalance ----------------------------------------------------------------------------- */
 
@@ -275,18 +278,91 @@ static FALLIBLE entries_check(struct bolt_bucket *bucket, const struct bolt_node
     return ERR_OK;
 }
 
-/* Spills `node` and what is below it; `parent` gets an entry for each page it became. */
-static FALLIBLE spill_node(struct bolt_bucket *bucket, const struct bolt_node *node,
+/* Adds a group of the source's rows to `inodes`, with their keys in `keys`. `last` is the key before them. */
+static FALLIBLE pull_group(struct bolt_bucket *bucket, struct buf *inodes, struct arena *keys,
+                           struct buf *last)
+{
+    struct slice key;
+    struct slice value;
+    for (uint64_t size = 0; size < APPEND_GROUP_BYTES; size += ELEM_LEN + key.len + value.len) {
+        if (!bucket->source(bucket->source_ctx, &key, &value)) {
+            bucket->source = NULL;
+            break;
+        }
+        if (slice_cmp(buf_slice(last), key) >= 0 || key.len > BOLT_KEY_MAX ||
+            value.len > BOLT_VALUE_MAX) {
+            return bolt__tx_error(
+                bucket->tx, ERR_CORRUPT,
+                "%s: the database is corrupt: an appended row is out of order or too large",
+                bucket->tx->db->path);
+        }
+        struct bolt_inode inode = {.key = arena_dup(keys, key.data, key.len),
+                                   .key_len = (uint32_t)key.len,
+                                   .value = value.data,
+                                   .value_len = (uint32_t)value.len};
+        buf_append(inodes, &inode, sizeof(inode));
+        buf_reset(last);
+        buf_append_slice(last, key);
+    }
+    return ERR_OK;
+}
+
+static FALLIBLE spill_group(struct bolt_bucket *bucket, const struct buf *inodes,
+                            struct bolt_node *parent)
+{
+    struct bolt_tx *tx = bucket->tx;
+    uint32_t count = (uint32_t)(inodes->len / sizeof(struct bolt_inode));
+    struct bolt_node leaf = {
+        .is_leaf = true, .count = count, .cap = count, .inodes = (void *)inodes->data};
+    uint32_t first = parent->count;
+    TRY(spill_parts(bucket, &leaf, parent));
+    for (uint32_t i = first; i < parent->count; i++) { /* The group's keys are about to be freed. */
+        struct bolt_inode *entry = &parent->inodes[i];
+        entry->key = arena_dup(&tx->arena, entry->key, entry->key_len);
+    }
+    return bolt__dirty_flush(tx);
+}
+
+/* Spills the bucket's last leaf, and the rows of its source after it. */
+static FALLIBLE spill_appended(struct bolt_bucket *bucket, const struct bolt_node *leaf,
+                               struct bolt_node *parent)
+{
+    struct buf inodes = {0};
+    struct buf last = {0};
+    struct arena keys;
+    enum err err = ERR_OK;
+    ASSERT(leaf->count > 0);
+    arena_init(&keys);
+    buf_append(&inodes, leaf->inodes, leaf->count * sizeof(leaf->inodes[0]));
+    buf_append_slice(&last, bolt__inode_key(&leaf->inodes[leaf->count - 1]));
+    while (err == ERR_OK && bucket->source != NULL) {
+        err = pull_group(bucket, &inodes, &keys, &last);
+        if (err == ERR_OK && inodes.len > 0) {
+            err = spill_group(bucket, &inodes, parent);
+        }
+        buf_reset(&inodes);
+        arena_reset(&keys);
+    }
+    buf_fini(&inodes);
+    buf_fini(&last);
+    arena_fini(&keys);
+    return err;
+}
+
+/* Spills `node` and what is below it; `parent` gets an entry for each page it became. `is_last`: no key of the bucket
+ * follows it. */
+static FALLIBLE spill_node(struct bolt_bucket *bucket, const struct bolt_node *node, bool is_last,
                            struct bolt_node *parent)
 {
     if (node->is_leaf) {
-        return spill_parts(bucket, node, parent);
+        return is_last && bucket->source != NULL ? spill_appended(bucket, node, parent)
+                                                 : spill_parts(bucket, node, parent);
     }
     struct bolt_node *spilled = bolt__node_new(bucket->tx, false, node->count + 8);
     for (uint32_t i = 0; i < node->count; i++) {
         const struct bolt_inode *inode = &node->inodes[i];
         if (inode->child != NULL) {
-            TRY(spill_node(bucket, inode->child, spilled));
+            TRY(spill_node(bucket, inode->child, is_last && i + 1 == node->count, spilled));
         } else {
             bolt__node_append(bucket->tx, spilled, inode, 1);
         }
@@ -298,7 +374,12 @@ static FALLIBLE spill_node(struct bolt_bucket *bucket, const struct bolt_node *n
 FALLIBLE bolt__spill_tree(struct bolt_bucket *bucket, uint64_t *root_out)
 {
     struct bolt_node *entries = bolt__node_new(bucket->tx, false, 8);
-    TRY(spill_node(bucket, bucket->node, entries));
+    TRY(spill_node(bucket, bucket->node, true, entries));
+    if (bucket->source != NULL) {
+        return bolt__tx_error(bucket->tx, ERR_CORRUPT,
+                              "%s: the database is corrupt: it has keys after the appended rows",
+                              bucket->tx->db->path);
+    }
     while (entries->count > 1) {
         TRY(entries_check(bucket, entries));
         struct bolt_node *above = bolt__node_new(bucket->tx, false, 8);

@@ -11,6 +11,8 @@
  *   6. write the meta page txid % 2, sync
  *   7. publish the new state to readers
  *
+ * For the rows of bolt_append(), 1, 3 and 4 alternate.
+ *
  * Until 6 is on the disk the other meta names the old state, whose pages nobody has touched. */
 #include "storage/bolt/bolt_priv.h"
 
@@ -302,24 +304,36 @@ static FALLIBLE commit_settle(struct bolt_tx *tx, struct errbuf *why)
     return ERR_OK;
 }
 
+/* Rolls back after `err`. A transaction that met a full disk returns the space that it has taken, which the WAL may need. */
+static FALLIBLE commit_undo(struct bolt_tx **tx, enum err err, uint64_t file_size,
+                            struct errbuf *why)
+{
+    struct bolt *db = (*tx)->db;
+    bolt_rollback(tx);
+    if (err == ERR_NOSPACE && db->file_size > file_size) {
+        TRY(file_truncate(db->file, file_size, why));
+        db->file_size = file_size;
+    }
+    return err;
+}
+
 FALLIBLE bolt_commit(struct bolt_tx **tx, struct errbuf *why)
 {
     struct bolt_tx *done = *tx;
     struct bolt *db = done->db;
+    uint64_t file_size = db->file_size;
     ASSERT(done->is_writable);
     enum err err = commit_spill(done);
     if (err != ERR_OK) {
         (void)errf(why, err, "%s", done->damage.text);
-        bolt_rollback(tx);
-        return err;
+        return commit_undo(tx, err, file_size, why);
     }
     err = bolt__grow(done, why);
     if (err == ERR_OK) {
         err = bolt__dirty_write(done, why);
     }
     if (err == ERR_NOSPACE) { /* nothing that counts is written yet */
-        bolt_rollback(tx);
-        return err;
+        return commit_undo(tx, err, file_size, why);
     }
     if (err == ERR_OK) {
         err = commit_settle(done, why);
