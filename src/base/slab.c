@@ -12,8 +12,10 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/poison.h"
+#include "base/work.h"
 
 #define SLAB_BYTES ((size_t)65536)
+#define SPARSE_BYTES_MIN ((size_t)1 << 20)
 #define SLAB_MAGIC 0x736c6162u
 
 struct slab {
@@ -25,6 +27,13 @@ struct slab {
     struct list link;
 };
 _Static_assert(sizeof(struct slab) % 8 == 0, "objects are aligned");
+
+static size_t class_of(size_t size)
+{
+    return (size <= SLAB_OBJECT_MAX ? size / 8
+                                    : SLAB_OBJECT_MAX / 8 + (size - SLAB_OBJECT_MAX) / 64) -
+           1;
+}
 
 static bool is_full(const struct slab *slab)
 {
@@ -43,7 +52,7 @@ static struct slab *slab_new(struct slab_pool *pool, size_t size)
     struct slab *slab = mem_pages_alloc(SLAB_BYTES);
     *slab = (struct slab){.magic = SLAB_MAGIC, .size = (uint32_t)size, .next = sizeof(*slab)};
     POISON((uint8_t *)slab + sizeof(*slab), SLAB_BYTES - sizeof(*slab));
-    list_add_head(&pool->open[size / 8 - 1], &slab->link);
+    list_add_head(&pool->open[class_of(size)], &slab->link);
     pool->slabs++;
     return slab;
 }
@@ -60,10 +69,16 @@ static void slab_drop(struct slab_pool *pool, struct slab *slab)
 
 void slab_init(struct slab_pool *pool)
 {
-    *pool = (struct slab_pool){0};
+    *pool = (struct slab_pool){.object_max = SLAB_OBJECT_MAX};
     for (size_t i = 0; i < SLAB_CLASSES; i++) {
         list_init(&pool->open[i]);
     }
+}
+
+void slab_init_movable(struct slab_pool *pool)
+{
+    slab_init(pool);
+    pool->object_max = SLAB_MOVABLE_MAX;
 }
 
 void slab_fini(struct slab_pool *pool)
@@ -79,17 +94,19 @@ void slab_fini(struct slab_pool *pool)
 
 size_t slab_size(size_t len)
 {
-    return len > SLAB_OBJECT_MAX ? len : (len + 7) & ~(size_t)7;
+    return len <= SLAB_OBJECT_MAX    ? (len + 7) & ~(size_t)7
+           : len <= SLAB_MOVABLE_MAX ? (len + 63) & ~(size_t)63
+                                     : len;
 }
 
 void *slab_alloc(struct slab_pool *pool, size_t len)
 {
     ASSERT(len > 0);
-    if (len > SLAB_OBJECT_MAX) {
+    if (len > pool->object_max) {
         return mem_alloc(len);
     }
     size_t size = slab_size(len);
-    struct list *open = &pool->open[size / 8 - 1];
+    struct list *open = &pool->open[class_of(size)];
     struct slab *slab =
         list_empty(open) ? slab_new(pool, size) : CONTAINER_OF(open->next, struct slab, link);
     uint8_t *object = slab->free;
@@ -104,6 +121,7 @@ void *slab_alloc(struct slab_pool *pool, size_t len)
     POISON(object + len, size - len);
     slab->used++;
     pool->objects++;
+    pool->bytes += size;
     if (is_full(slab)) {
         list_del(&slab->link);
     }
@@ -115,12 +133,12 @@ void slab_free(struct slab_pool *pool, void *object, size_t len)
     if (object == NULL) {
         return;
     }
-    if (len > SLAB_OBJECT_MAX) {
+    if (len > pool->object_max) {
         mem_free(object);
         return;
     }
     struct slab *slab = slab_of(object);
-    struct list *open = &pool->open[slab->size / 8 - 1];
+    struct list *open = &pool->open[class_of(slab->size)];
     ASSERT(slab->size == slab_size(len));
     ASSERT(slab->used > 0);
     bool was_full = is_full(slab);
@@ -133,11 +151,58 @@ void slab_free(struct slab_pool *pool, void *object, size_t len)
     POISON(object, slab->size);
     slab->used--;
     pool->objects--;
+    pool->bytes -= slab->size;
     if (was_full) {
         list_add_tail(open, &slab->link);
     } else if (slab->used == 0 && (open->next != &slab->link || open->prev != &slab->link)) {
         slab_drop(pool, slab);
     }
+}
+
+static size_t unused_bytes(const struct slab_pool *pool)
+{
+    return pool->slabs * SLAB_BYTES - pool->bytes;
+}
+
+bool slab_is_sparse(struct slab_pool *pool)
+{
+    size_t unused = unused_bytes(pool);
+    pool->unused_min = unused < pool->unused_min ? unused : pool->unused_min;
+    pool->bytes_before_moves = pool->bytes;
+    return unused - pool->unused_min >= SPARSE_BYTES_MIN &&
+           unused - pool->unused_min >= pool->slabs * SLAB_BYTES / 10;
+}
+
+/* Objects go to the first slab with room, which stays the first until it is full. So one walk leaves
+ * each slab empty or nearly full, except for one of each size. */
+void *slab_move(struct slab_pool *pool, void *object, size_t len)
+{
+    if (len > pool->object_max) {
+        return object;
+    }
+    const struct slab *slab = slab_of(object);
+    if (is_full(slab) || (size_t)slab->used * slab->size >= SLAB_BYTES / 16 * 15 ||
+        pool->open[class_of(slab->size)].next == &slab->link) {
+        return object;
+    }
+    void *moved = memcpy(slab_alloc(pool, len), object, len);
+    work_count_bytes(len);
+    slab_free(pool, object, len);
+    return moved;
+}
+
+void slab_end_moves(struct slab_pool *pool)
+{
+    for (size_t i = 0; i < SLAB_CLASSES; i++) {
+        struct list *open = &pool->open[i];
+        if (!list_empty(open) && CONTAINER_OF(open->next, struct slab, link)->used == 0) {
+            slab_drop(pool, CONTAINER_OF(open->next, struct slab, link));
+        }
+    }
+    /* What was freed meanwhile may lie where the walk had been already, and counts towards the next one. */
+    size_t freed =
+        pool->bytes_before_moves > pool->bytes ? pool->bytes_before_moves - pool->bytes : 0;
+    pool->unused_min = unused_bytes(pool) > freed ? unused_bytes(pool) - freed : 0;
 }
 
 void slab_check(const struct slab_pool *pool)
@@ -147,7 +212,7 @@ void slab_check(const struct slab_pool *pool)
         LIST_FOR_EACH (&pool->open[i], node) {
             const struct slab *slab = CONTAINER_OF_CONST(node, struct slab, link);
             ASSERT(slab->magic == SLAB_MAGIC);
-            ASSERT(slab->size == 8 * (i + 1));
+            ASSERT(class_of(slab->size) == i);
             ASSERT(!is_full(slab));
             ASSERT(slab->used <= (slab->next - sizeof(*slab)) / slab->size);
             empty += slab->used == 0;

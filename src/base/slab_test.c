@@ -22,7 +22,8 @@ TEST(slab, objects_of_one_size_lie_side_by_side)
     assert_int_equal(slab_size(1), 8);
     assert_int_equal(slab_size(64), 64);
     assert_int_equal(slab_size(65), 72);
-    assert_int_equal(slab_size(SLAB_OBJECT_MAX + 1), SLAB_OBJECT_MAX + 1);
+    assert_int_equal(slab_size(SLAB_OBJECT_MAX + 1), SLAB_OBJECT_MAX + 64);
+    assert_int_equal(slab_size(SLAB_MOVABLE_MAX + 1), SLAB_MOVABLE_MAX + 1);
     slab_check(&pool);
     slab_free(&pool, a, 60);
     slab_free(&pool, b, 64);

@@ -175,10 +175,16 @@ struct lessor_stats {
     uint64_t expired; /* revoked after lessor_expire() */
     uint64_t ending;  /* named by lessor_expire(), still there */
     uint64_t bytes;   /* heap used */
+    uint64_t slabs;   /* of 64 KiB, which hold most of it */
     uint64_t ttl_counts[LEASE_TTL_BUCKETS];
     uint64_t ttl_sum;
 };
 void lessor_stats(const struct lessor *lessor, struct lessor_stats *out);
+/* The memory of the leases and their keys, in O(1). */
+uint64_t lessor_bytes(const struct lessor *lessor);
+/* Returns the memory of revoked leases and detached keys to the system, by moving those that keep it in use. Slices of keys
+ * become invalid. Returns true if it has more to do; it is cheap if it has nothing. */
+bool lessor_repack(struct lessor *lessor);
 /* Leases named by lessor_expire() that are still there. */
 uint64_t lessor_ending(const struct lessor *lessor);
 /* The expiring leases plus their keys: what counts against the window of lessor_expire(). */

@@ -6,7 +6,6 @@
 #include "state/lease/lease_priv.h"
 
 #include "base/digest.h"
-#include "base/mem.h"
 #include "storage/backend/backend.h"
 
 /* ---- a map in parts -------------------------------------------------------------------------- */
@@ -88,14 +87,20 @@ static void tree_insert(struct lessor *lessor, struct lease *lease, struct lease
     lessor->ending_keys += lease__is_ending(lessor, lease);
 }
 
-static void tree_remove(struct lessor *lessor, struct lease_key *key)
+/* Returns the pointer to the key in the tree of its lease. */
+static struct lease_key **tree_link(const struct lease_key *key)
 {
     struct lease_key **link = &key->lease->keys;
     while (*link != key) {
         ASSERT(*link != NULL);
         link = &(*link)->child[slice_cmp(bytes_of(key), bytes_of(*link)) > 0];
     }
-    *link = join(key->child[0], key->child[1]);
+    return link;
+}
+
+static void tree_remove(struct lessor *lessor, struct lease_key *key)
+{
+    *tree_link(key) = join(key->child[0], key->child[1]);
     lessor->ending_keys -= lease__is_ending(lessor, key->lease);
     key->lease->key_count--;
     key->lease = NULL;
@@ -113,13 +118,13 @@ static void key_free(struct lessor *lessor, struct lease_key *key)
 {
     parts__remove(&lessor->keys, &key->node);
     lessor->key_bytes -= key->len;
-    mem_free(key);
+    slab_free(&lessor->slabs, key, lease__key_len(key));
 }
 
 static struct lease_key *key_new(struct lessor *lessor, struct slice bytes, uint64_t hash)
 {
     ASSERT(bytes.len <= UINT32_MAX);
-    struct lease_key *key = mem_alloc(sizeof(*key) + bytes.len);
+    struct lease_key *key = slab_alloc(&lessor->slabs, sizeof(*key) + bytes.len);
     *key = (struct lease_key){.len = (uint32_t)bytes.len};
     if (bytes.len > 0) {
         memcpy(key->bytes, bytes.data, bytes.len);
@@ -250,6 +255,25 @@ void lessor_keys(const struct lessor *lessor, lease_id id, struct slice after, l
 void lessor_strays(const struct lessor *lessor, lease_key_fn *each, void *ctx)
 {
     (void)visit(lessor->strays.keys, SLICE_EMPTY, each, ctx);
+}
+
+/* ---- moving ---------------------------------------------------------------------------------- */
+
+struct lease_key *lease__key_move(struct lessor *lessor, struct lease_key *key)
+{
+    struct lease_key **link = tree_link(key);
+    *link = slab_move(&lessor->slabs, key, lease__key_len(key));
+    return *link;
+}
+
+/* Recursion follows the tree's depth. */
+void lease__keys_follow(struct lease_key *tree, struct lease *lease)
+{
+    for (; tree != NULL; tree = tree->child[1]) {
+        work_count(WORK_NODE_STEPS);
+        tree->lease = lease;
+        lease__keys_follow(tree->child[0], lease);
+    }
 }
 
 /* ---- check ----------------------------------------------------------------------------------- */

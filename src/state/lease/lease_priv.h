@@ -5,6 +5,7 @@
 #include "state/lease/lease.h"
 
 #include "base/coll.h"
+#include "base/slab.h"
 
 /* Two things can be due about a lease. */
 enum due_kind {
@@ -84,6 +85,8 @@ struct lessor {
     uint64_t ending_keys;              /* of the leases named by lessor_expire() */
     uint64_t changed_by[CHANGE_SLOTS]; /* the last entry that changed a lease's keys, by lease ID */
     struct lessor_stats stats;
+    struct slab_pool slabs; /* of leases and keys */
+    size_t repacked_parts;  /* by the repacking in progress; 0: none is */
     bool is_loaded;
     uint64_t load_from;   /* the row, as a number, with which lessor_load() continues */
     size_t drained_parts; /* those below are empty */
@@ -101,6 +104,14 @@ struct map *parts__map(struct parts *parts, uint64_t hash);
 void parts__insert(struct parts *parts, struct map_node *node, uint64_t hash);
 void parts__remove(struct parts *parts, struct map_node *node);
 void lease__keys_free(struct lessor *lessor, struct lease *lease);
+/* slab_move() for the key, which is then still to be linked into its map. */
+struct lease_key *lease__key_move(struct lessor *lessor, struct lease_key *key);
+/* Points the keys of `tree` to their lease, which has moved. */
+void lease__keys_follow(struct lease_key *tree, struct lease *lease);
+static inline size_t lease__key_len(const struct lease_key *key)
+{
+    return sizeof(*key) + key->len;
+}
 void lease__keys_check(const struct lessor *lessor, const struct lease *lease);
 
 /* lease_due.c: a slot tells where a lease is; all but the first in O(log n). */

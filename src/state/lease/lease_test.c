@@ -166,6 +166,35 @@ static size_t expire_all(struct fixture *f, lease_id *out, size_t max)
 
 /* ---- grant, revoke --------------------------------------------------------------------------- */
 
+TEST(lease, scattered_leases_and_keys_do_not_keep_the_memory_of_revoked_ones)
+{
+    enum { LEASES = 10000 };
+    struct fixture f;
+    struct lessor_stats before;
+    struct lessor_stats after;
+    char key[128];
+    setup(&f);
+    lessor_promote(f.lessor, 0);
+    for (lease_id id = 1; id <= LEASES; id++) {
+        snprintf(key, sizeof(key), "%0100d", (int)id);
+        grant(&f, id, 60);
+        lessor_attach(f.lessor, slice_str(key), id);
+    }
+    lessor_stats(f.lessor, &before);
+    assert_false(lessor_repack(f.lessor));
+    for (lease_id id = 1; id <= LEASES; id++) {
+        if (id % 5 != 0) {
+            revoke(&f, id);
+        }
+    }
+    while (lessor_repack(f.lessor)) {
+    }
+    lessor_stats(f.lessor, &after);
+    assert_int_equal(after.keys, LEASES / 5);
+    assert_in_range(after.slabs, before.slabs / 5, before.slabs / 5 + 3);
+    teardown(&f); /* checks every pointer */
+}
+
 TEST(lease, a_grant_is_a_row_and_a_revoke_takes_it_away)
 {
     struct fixture f;

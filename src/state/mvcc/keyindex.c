@@ -307,7 +307,7 @@ void keyindex__place_remove(struct keyindex *index, struct keyindex_place *place
 struct keyindex *keyindex_new(void)
 {
     struct keyindex *index = NEW(struct keyindex);
-    slab_init(&index->slabs);
+    slab_init_movable(&index->slabs);
     index->root = keyindex__node_new(index, true);
     index->depth = 1;
     return index;
@@ -346,6 +346,7 @@ void keyindex_free(struct keyindex **index)
     (void)keyindex_drain(*index, SIZE_MAX);
     keyindex__node_free(*index, (*index)->root);
     mem_free((*index)->creations.ring);
+    buf_fini(&(*index)->repack_from);
     ASSERT((*index)->stats.bytes == 0);
     slab_fini(&(*index)->slabs);
     mem_free(*index);
@@ -580,6 +581,7 @@ struct key_count keyindex_count_last(const struct keyindex *index, const struct 
 void keyindex_stats(const struct keyindex *index, struct keyindex_stats *out)
 {
     *out = index->stats;
+    out->slabs = index->slabs.slabs;
 }
 
 static void record_check(const struct keyindex_record *record, struct keyindex_stats *seen)

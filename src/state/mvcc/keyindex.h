@@ -195,6 +195,9 @@ bool keyindex_search_step(const struct keyindex *index, const struct key_range *
                           struct keyindex_search *search, uint64_t *budget,
                           keyindex_change_fn *each, void *ctx);
 
+/* Returns true for a change so far into its revision that the records of that many keys take noticeable memory. */
+bool keyindex_is_bulk(struct revision rev, size_t key_len);
+
 /* A walk that forgets what compaction at main revision `compact` does not keep. It keeps of each key
  * the newest revision <= compact when that is a put, or a tombstone exactly at it. Embed it, set the
  * first two; it may be kept over changes of the index that are above `compact`. */
@@ -208,6 +211,8 @@ struct keyindex_compaction {
     /* Called with keyindex_compact()'s ctx before a put is forgotten, with the revision that replaced
      * it. False ends the step; the next one asks again. May be NULL. */
     bool (*may_forget)(void *ctx, const struct key_version *put, struct revision replaced);
+    /* If not NULL, the tombstones at `compact` that are keyindex_is_bulk() are forgotten too, and reported here instead of to gone(). */
+    void (*unindexed)(void *ctx, struct revision rev);
 };
 void keyindex_compaction_fini(struct keyindex_compaction *walk);
 /* Goes on until it is done or `budget` is used up: a key looked at and a revision forgotten take
@@ -216,6 +221,10 @@ void keyindex_compaction_fini(struct keyindex_compaction *walk);
 typedef void keyindex_gone_fn(void *ctx, struct revision rev, uint32_t row_len);
 void keyindex_compact(struct keyindex *index, struct keyindex_compaction *walk, uint32_t budget,
                       keyindex_gone_fn *gone, void *ctx);
+
+/* Returns the memory of forgotten keys to the system, by moving those that keep it in use. It visits about `budget` keys,
+ * and is a change of the index. Returns true if it has more to do; it is cheap if it has nothing. */
+bool keyindex_repack(struct keyindex *index, size_t budget);
 
 /* Restoring: rows of bucket `key` in the order of their revisions. create and version as stored in
  * the row; for a tombstone, row_len 0. A tombstone of an unknown key is remembered, as etcd since
@@ -238,6 +247,7 @@ struct keyindex_stats {
     uint64_t revisions;  /* all that are known */
     uint64_t bytes;      /* heap used, keys included */
     uint64_t key_bytes;  /* of that, the keys themselves */
+    uint64_t slabs;      /* of 64 KiB, which hold most of it */
 };
 void keyindex_stats(const struct keyindex *index, struct keyindex_stats *out);
 

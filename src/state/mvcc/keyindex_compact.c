@@ -6,6 +6,18 @@
 
 /* A key of this many bytes takes twice the budget of a short one: it is compared and copied. */
 #define LONG_KEY 1024
+/* For keyindex_is_bulk(): some 2,000 short keys. Fewer where tests are to reach it. */
+#ifdef SLOW_CHECKS
+#define BULK_BYTES 160
+#else
+#define BULK_BYTES (256 << 10)
+#endif
+#define RECORD_OVERHEAD 64
+
+bool keyindex_is_bulk(struct revision rev, size_t key_len)
+{
+    return ((uint64_t)rev.sub + 1) * (key_len + RECORD_OVERHEAD) > BULK_BYTES;
+}
 
 void keyindex_compaction_fini(struct keyindex_compaction *walk)
 {
@@ -22,6 +34,14 @@ static bool loses_oldest(const struct keyindex_record *record, int64_t compact)
         return true;
     }
     return oldest.row_len == 0 && (oldest.main < compact || PLANTED(compact_tombstone));
+}
+
+static bool unindexes_oldest(const struct keyindex_compaction *walk,
+                             const struct keyindex_record *record)
+{
+    struct keyindex_old oldest = keyindex__record_rev(record, 0);
+    return walk->unindexed != NULL && oldest.row_len == 0 && oldest.main == walk->compact &&
+           keyindex_is_bulk((struct revision){oldest.main, oldest.sub}, record->key_len);
 }
 
 /* The place is at the first key of a leaf. Moves it behind the largest part of the tree that begins
@@ -107,7 +127,8 @@ void keyindex_compact(struct keyindex *index, struct keyindex_compaction *walk, 
         }
         prefetch_ahead(&place);
         left -= 1 + record->key_len / LONG_KEY;
-        if (!loses_oldest(record, walk->compact)) {
+        bool is_removed = loses_oldest(record, walk->compact);
+        if (!is_removed && !unindexes_oldest(walk, record)) {
             (*slot)++;
             continue;
         }
@@ -116,7 +137,12 @@ void keyindex_compact(struct keyindex *index, struct keyindex_compaction *walk, 
             return;
         }
         struct keyindex_old oldest = keyindex__record_rev(record, 0);
-        gone(ctx, (struct revision){oldest.main, oldest.sub}, oldest.row_len);
+        struct revision rev = {oldest.main, oldest.sub};
+        if (is_removed) {
+            gone(ctx, rev, oldest.row_len);
+        } else {
+            walk->unindexed(ctx, rev);
+        }
         index->stats.revisions--;
         if (keyindex__record_revs(record) > 1) {
             keyindex__record_shift(index, record); /* and looks at the key again */
@@ -125,4 +151,54 @@ void keyindex_compact(struct keyindex *index, struct keyindex_compaction *walk, 
         }
     }
     walk->is_done = true;
+}
+
+/* ---- repacking ------------------------------------------------------------------------------- */
+
+/* Moves the leaf of the place and its records. Returns the budget that this has taken. */
+static size_t repack_leaf(struct keyindex *index, struct keyindex_place *place)
+{
+    unsigned level = place->depth - 1u;
+    struct keyindex_node *leaf = slab_move(&index->slabs, place->node[level], sizeof(*leaf));
+    size_t cost = 0;
+    place->node[level] = leaf;
+    if (level == 0) {
+        index->root = leaf;
+    } else {
+        inner_of(place->node[level - 1])->child[place->slot[level - 1]] = leaf;
+    }
+    for (unsigned slot = 0; slot < leaf->count; slot++) {
+        leaf->record[slot] = keyindex__record_move(index, leaf->record[slot]);
+        cost += 1 + record_key(leaf->record[slot]).len / LONG_KEY;
+        work_count(WORK_NODE_STEPS);
+    }
+    while (level-- > 0) {
+        place->node[level]->record[place->slot[level]] = leaf->record[0];
+        if (place->slot[level] != 0) {
+            break;
+        }
+    }
+    return cost;
+}
+
+bool keyindex_repack(struct keyindex *index, size_t budget)
+{
+    struct keyindex_place place;
+    if (!index->is_repacking && !slab_is_sparse(&index->slabs)) {
+        return false;
+    }
+    index->epoch++;
+    index->creations.first = index->creations.end; /* They point to records. */
+    keyindex__place_seek(index, buf_slice(&index->repack_from), &place);
+    buf_reset(&index->repack_from);
+    for (size_t cost = 0; (index->is_repacking = keyindex__place_settle(&place));) {
+        if (cost >= budget) {
+            buf_append_slice(&index->repack_from, record_key(keyindex__place_record(&place)));
+            return true;
+        }
+        cost += repack_leaf(index, &place);
+        place.slot[place.depth - 1] = NODE_CAP;
+    }
+    slab_end_moves(&index->slabs);
+    return false;
 }

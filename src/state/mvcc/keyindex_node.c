@@ -4,29 +4,28 @@
  * Searching. Keys below one node often begin alike ("/registry/pods/…"), so a node leaves out the
  * `skip` bytes that all of its keys share and holds the next eight. A search compares the shared
  * part once, bisects the prefixes, and looks at whole keys only among equal prefixes. */
-#include "base/mem.h"
 #include "state/mvcc/keyindex_priv.h"
 
-static size_t node_size(bool is_leaf)
+static size_t node_len(bool is_leaf)
 {
     return is_leaf ? sizeof(struct keyindex_node) : sizeof(struct keyindex_inner);
 }
 
 struct keyindex_node *keyindex__node_new(struct keyindex *index, bool is_leaf)
 {
-    struct keyindex_node *node = mem_alloc(node_size(is_leaf));
+    struct keyindex_node *node = slab_alloc(&index->slabs, node_len(is_leaf));
     node->count = 0;
     node->is_leaf = is_leaf;
     node->skip = 0;
     node->live = 0;
-    index->stats.bytes += node_size(is_leaf);
+    index->stats.bytes += slab_size(node_len(is_leaf));
     return node;
 }
 
 void keyindex__node_free(struct keyindex *index, struct keyindex_node *node)
 {
-    index->stats.bytes -= node_size(node->is_leaf);
-    mem_free(node);
+    index->stats.bytes -= slab_size(node_len(node->is_leaf));
+    slab_free(&index->slabs, node, node_len(node->is_leaf));
 }
 
 /* `key` is any of the node's keys, one that is about to join included. */

@@ -108,7 +108,9 @@ struct keyindex {
     int64_t newest; /* revision of all */
     struct keyindex_stats stats;
     struct creations creations;
-    struct slab_pool slabs; /* records and short histories */
+    struct slab_pool slabs; /* leaves, records and short histories */
+    bool is_repacking;
+    struct buf repack_from; /* the key with which that continues */
 };
 
 /* The last revision of transaction `main`: a read as of it sees all that the transaction has
@@ -143,6 +145,9 @@ static inline int64_t record_version(const struct keyindex_record *record)
 
 struct keyindex_record *keyindex__record_new(struct keyindex *index, struct slice key);
 void keyindex__record_free(struct keyindex *index, struct keyindex_record *record);
+/* slab_move() for the record and its history. */
+struct keyindex_record *keyindex__record_move(struct keyindex *index,
+                                              struct keyindex_record *record);
 /* Keeps the newest revision as an older one, and then does what keyindex__record_set() does. */
 void keyindex__record_advance(struct keyindex *index, struct keyindex_record *record,
                               struct revision rev, int64_t create, int64_t version,

@@ -57,6 +57,16 @@ void keyindex__record_free(struct keyindex *index, struct keyindex_record *recor
     slab_free(&index->slabs, record, record_len(record->key_len));
 }
 
+struct keyindex_record *keyindex__record_move(struct keyindex *index,
+                                              struct keyindex_record *record)
+{
+    struct keyindex_history *history = record_history(record);
+    if (history != NULL) {
+        record->history = slab_move(&index->slabs, history, history_len(history->cap));
+    }
+    return slab_move(&index->slabs, record, record_len(record->key_len));
+}
+
 static void history_resize(struct keyindex *index, struct keyindex_record *record, uint32_t cap)
 {
     struct keyindex_history *old = record->history;

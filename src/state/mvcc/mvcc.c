@@ -59,6 +59,14 @@ struct restore {
     size_t rows_left; /* of this step */
 };
 
+/* Returns true for a tombstone that the last compaction has taken out of the index. */
+static bool was_unindexed(const struct mvcc *store, struct slice key, struct revision rev)
+{
+    struct key_version covered;
+    return rev.main == store->finished && keyindex_is_bulk(rev, key.len) &&
+           !keyindex_get(store->index, key, INT64_MAX, &covered);
+}
+
 static bool restore_row(void *ctx, struct slice key, struct slice value)
 {
     struct restore *restore = ctx;
@@ -108,8 +116,11 @@ static bool restore_row(void *ctx, struct slice key, struct slice value)
                             (long long)rev.main, rev.sub);
         return false;
     }
-    if (!keyindex_restore(store->index, row.key, rev, is_tombstone ? 0 : row.create,
-                          is_tombstone ? 0 : row.version, is_tombstone ? 0 : (uint32_t)value.len)) {
+    if (is_tombstone && was_unindexed(store, row.key, rev)) {
+        mvcc__unindexed_add(store, rev);
+    } else if (!keyindex_restore(store->index, row.key, rev, is_tombstone ? 0 : row.create,
+                                 is_tombstone ? 0 : row.version,
+                                 is_tombstone ? 0 : (uint32_t)value.len)) {
         mvcc__orphan_add(store, rev, is_tombstone ? 0 : (uint32_t)value.len);
     }
     loading->last = rev;
@@ -197,7 +208,7 @@ struct mvcc *mvcc_new(const struct mvcc_options *options)
 
 bool mvcc_has_image(const struct mvcc *store)
 {
-    return store->target == -1 && store->orphans.count == 0;
+    return store->target == -1 && store->orphans.count == 0 && store->unindexed.count == 0;
 }
 
 bool mvcc_write_image(const struct mvcc *store, struct buf *last, size_t enough, struct buf *out)
@@ -239,7 +250,10 @@ FALLIBLE mvcc_open(const struct mvcc_options *options, struct mvcc **out, struct
 
 bool mvcc_tidy(struct mvcc *store, size_t budget)
 {
-    return mvcc__retention_tidy(store, budget);
+    bool has_claims = mvcc__retention_tidy(store, budget);
+    /* A walk that is still forgetting keys would make it begin again and again. */
+    bool may_repack = !store->is_writing && (store->target == -1 || store->is_removing);
+    return (may_repack && keyindex_repack(store->index, budget)) || has_claims;
 }
 
 static void changes_release(struct mvcc *store)
@@ -310,6 +324,11 @@ int64_t mvcc_history_floor(const struct mvcc *store)
     return store->floor;
 }
 
+bool mvcc_is_indexed(const struct mvcc *store, int64_t revision)
+{
+    return store->unindexed.count == 0 || revision > store->unindexed.main;
+}
+
 /* ---- writing -------------------------------------------------------------------------------- */
 
 uint64_t mvcc_operations(const struct mvcc *store)
@@ -330,8 +349,7 @@ void mvcc_begin(struct mvcc *store)
     store->operations_before = mvcc_operations(store);
 }
 
-/* Returns the next change: in the list, or `spare` if that is full. */
-static struct mvcc_change *change_add(struct mvcc *store, struct mvcc_change *spare)
+static struct mvcc_change *change_add(struct mvcc *store)
 {
     size_t count = store->change_count++;
     ASSERT(store->is_writing);
@@ -342,7 +360,8 @@ static struct mvcc_change *change_add(struct mvcc *store, struct mvcc_change *sp
         store->changes = mem_realloc(store->changes, store->change_cap * sizeof(store->changes[0]));
     }
     work_count(WORK_ROW_STEPS);
-    struct mvcc_change *change = count < MVCC_CHANGES_MAX ? &store->changes[count] : spare;
+    struct mvcc_change *change =
+        count < MVCC_CHANGES_MAX ? &store->changes[count] : &store->unlisted;
     *change = (struct mvcc_change){.rev = {.main = store->revision + 1, .sub = (uint32_t)count}};
     return change;
 }
@@ -377,8 +396,7 @@ int64_t mvcc_put(struct mvcc *store, struct slice key, struct slice value, lease
     struct key_version before;
     ASSERT(key.len > 0);
     bool is_live = keyindex_find(store->index, key, &place, &before);
-    struct mvcc_change spare;
-    struct mvcc_change *change = change_add(store, &spare);
+    struct mvcc_change *change = change_add(store);
     struct kv_row row = {
         .key = key,
         .create_revision = is_live ? before.create : change->rev.main,
@@ -411,8 +429,7 @@ int64_t mvcc_put(struct mvcc *store, struct slice key, struct slice value, lease
 static void delete_at(struct mvcc *store, struct keyindex_place *place,
                       const struct key_version *before)
 {
-    struct mvcc_change spare;
-    struct mvcc_change *change = change_add(store, &spare);
+    struct mvcc_change *change = change_add(store);
     struct kv_row row = {.key = before->key};
     size_t row_len = kv_row_size(&row);
     row.mod_revision = change->rev.main;

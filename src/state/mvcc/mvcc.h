@@ -96,6 +96,10 @@ int64_t mvcc_compact_revision(const struct mvcc *store);
 /* History is intact from this revision on. It follows the compact revision when mvcc_compact_step() begins to remove its rows. */
 int64_t mvcc_history_floor(const struct mvcc *store);
 
+/* Returns false if the key index lacks changes from `revision` on: the tombstones of a large delete at the compact
+ * revision. Only mvcc_history() and its variants find those, not the functions for one key or a range. */
+bool mvcc_is_indexed(const struct mvcc *store, int64_t revision);
+
 /* ---- rows ----------------------------------------------------------------------------------- */
 
 /* A stored row, taken apart. All slices lie in raw. */
@@ -138,7 +142,7 @@ void mvcc_resume(struct mvcc *store);
 
 /* Changes so far in this transaction. */
 size_t mvcc_change_count(const struct mvcc *store);
-/* Frees a slice of what closed reads have left. True: there is more. */
+/* Frees a slice of what closed reads and compactions have left. Reads must be paused. True: there is more. */
 bool mvcc_tidy(struct mvcc *store, size_t budget);
 /* Makes it readable, calls hooks.changed if anything changed, and returns the newest revision. The
  * changes stay valid until the next mvcc_begin(). */

@@ -31,7 +31,8 @@ static bool check_row(void *ctx, struct slice key, struct slice value)
     }
     mvcc__parse(check->store, check->rev, value, &row);
     ASSERT(check->is_tombstone || row.mod == check->rev.main);
-    check->is_known = mvcc__is_orphan(check->store, check->rev);
+    check->is_known =
+        mvcc__is_orphan(check->store, check->rev) || mvcc__is_unindexed(check->store, check->rev);
     keyindex_revisions(check->store->index, row.key, check->rev.main, is_this_revision, check);
     ASSERT(check->is_known);
     check->rows++;
@@ -45,7 +46,7 @@ void mvcc_check(struct mvcc *store)
     keyindex_check(store->index);
     keyindex_stats(store->index, &stats);
     backend_scan_rows(store->backend, (struct revision){0}, check_row, &check);
-    ASSERT(check.rows == stats.revisions + store->orphans.count);
+    ASSERT(check.rows == stats.revisions + store->orphans.count + store->unindexed.count);
     ASSERT(store->compact <= store->revision);
     ASSERT(store->finished <= store->floor);
     ASSERT(store->floor <= store->compact);

@@ -113,8 +113,48 @@ bool mvcc__is_orphan(const struct mvcc *store, struct revision rev)
     return false;
 }
 
+/* ---- unindexed tombstones -------------------------------------------------------------------- */
+
+void mvcc__unindexed_add(void *ctx, struct revision rev)
+{
+    struct unindexed *unindexed = &((struct mvcc *)ctx)->unindexed;
+    ASSERT(unindexed->count == 0 || unindexed->main == rev.main);
+    if (rev.sub / 8 >= unindexed->subs.len) {
+        size_t more = rev.sub / 8 + 1 - unindexed->subs.len;
+        memset(buf_extend(&unindexed->subs, more), 0, more);
+    }
+    unindexed->main = rev.main;
+    unindexed->subs.data[rev.sub / 8] |= (uint8_t)(1u << rev.sub % 8);
+    unindexed->count++;
+}
+
+bool mvcc__is_unindexed(const struct mvcc *store, struct revision rev)
+{
+    const struct unindexed *unindexed = &store->unindexed;
+    return rev.main == unindexed->main && rev.sub / 8 < unindexed->subs.len &&
+           (unindexed->subs.data[rev.sub / 8] >> rev.sub % 8 & 1) != 0;
+}
+
+/* Makes orphans of a slice of those that an earlier compaction has left. They cover no rows, so their order is free. */
+static void orphan_unindexed(struct mvcc *store)
+{
+    struct unindexed *unindexed = &store->unindexed;
+    for (unsigned i = 0; i < SLICE_KEYS && unindexed->count > 0; i += 8) {
+        uint32_t at = (uint32_t)--unindexed->subs.len;
+        for (unsigned bits = unindexed->subs.data[at]; bits != 0; bits &= bits - 1) {
+            struct revision rev = {unindexed->main, 8 * at + (uint32_t)__builtin_ctz(bits)};
+            mvcc__orphan_add(store, rev, 0);
+            unindexed->count--;
+        }
+    }
+    if (unindexed->count == 0) {
+        buf_fini(&unindexed->subs);
+    }
+}
+
 void mvcc__compact_fini(struct mvcc *store)
 {
+    buf_fini(&store->unindexed.subs);
     orphans_resize(&store->orphans, 0);
     keyindex_compaction_fini(&store->walk);
 }
@@ -138,6 +178,7 @@ static void removal_begin(struct mvcc *store, int64_t target)
         .compact = target,
         .clean = store->walk.is_done ? store->walk.compact : 0,
         .next = store->walk.next,
+        .unindexed = mvcc__unindexed_add,
     };
     buf_reset(&store->walk.next);
 }
@@ -310,7 +351,12 @@ int mvcc_compact_step(struct mvcc *store)
         return COMMIT_POLL_MS;
     }
     FAILPOINT(compactAfterAcquiredBatchTxLock);
-    if (!store->is_removing) {
+    if (!store->is_removing && store->unindexed.count > 0 &&
+        store->unindexed.main < store->target) {
+        orphan_unindexed(store);
+        store->debt -= WALK_STEP_ROWS;
+        store->is_removing = store->orphans.count >= ORPHANS_MAX;
+    } else if (!store->is_removing) {
         bool is_stuck = !mvcc__walk_retaining(store, SLICE_KEYS);
         store->debt -= is_stuck ? 0 : WALK_STEP_ROWS;
         if (is_stuck && !has_orphan(store)) {

@@ -31,6 +31,14 @@ struct orphans {
     size_t cap;
 };
 
+/* Tombstones at the revision of a compaction stay in the database until the next one, as upstream's do. Those of a large
+ * delete leave the index nevertheless: a member that is short of memory accepts no write that would allow a next one. */
+struct unindexed {
+    int64_t main;
+    struct buf subs; /* a bit for each sub revision */
+    size_t count;
+};
+
 /* Rows that compaction has removed and detached reads still need (mvcc_retain.c). */
 struct retention {
     struct linmap rows;   /* struct retained_row, by revision */
@@ -46,7 +54,7 @@ struct retention {
 };
 
 /* Invariants:
- *   1. Every revision in the index is a row of bucket `key`; every other row is an orphan.
+ *   1. Every revision in the index is a row of bucket `key`; every other row is an orphan or unindexed.
  *   2. compact >= target >= finished, but for target -1 when no rows are being removed.
  *   3. compact <= revision. */
 struct mvcc {
@@ -65,6 +73,7 @@ struct mvcc {
         *changes;        /* of the current or last transaction: its first MVCC_CHANGES_MAX */
     size_t change_count; /* of all its changes */
     size_t change_cap;
+    struct mvcc_change unlisted; /* the latest one beyond those */
 
     struct list reads; /* struct mvcc_read */
     uint64_t read_count;
@@ -83,6 +92,7 @@ struct mvcc {
     int64_t debt;         /* rows by which the removal lags behind the writes; negative: it leads */
     bool waits_for_reads; /* as the last step found */
     struct orphans orphans;
+    struct unindexed unindexed;
     struct keyindex_compaction walk; /* finds them */
     struct retention retention;
 
@@ -111,6 +121,8 @@ void mvcc__compact_resume(struct mvcc *store, int64_t scheduled);
 void mvcc__compact_note_changes(struct mvcc *store, size_t count);
 void mvcc__orphan_add(void *store, struct revision rev, uint32_t row_len);
 bool mvcc__is_orphan(const struct mvcc *store, struct revision rev); /* slow: for checks */
+void mvcc__unindexed_add(void *store, struct revision rev);
+bool mvcc__is_unindexed(const struct mvcc *store, struct revision rev);
 void mvcc__compact_fini(struct mvcc *store);
 /* True if the removal in progress may take a row of the read's revision. */
 bool mvcc__read_is_compacted(const struct mvcc_read *read);

@@ -408,6 +408,109 @@ TEST(mvcc, rows_retained_for_a_detached_read_are_freed_as_it_advances_and_in_sli
     teardown(&f);
 }
 
+enum { MANY_KEYS = 20000 };
+
+/* Keys of `len` bytes; one in five begins with "a" if `has_survivors`, and the others with "b". */
+static void put_interleaved(struct fixture *f, unsigned count, int len, bool has_survivors)
+{
+    begin(f);
+    for (unsigned i = 0; i < count; i++) {
+        char *key = mem_printf("%c%0*u", has_survivors && i % 5 == 0 ? 'a' : 'b', len - 1, i);
+        mvcc_put(f->store, slice_str(key), SLICE("v"), 0);
+        mem_free(key);
+    }
+    end(f);
+}
+
+static int64_t delete_b(struct fixture *f)
+{
+    struct key_range range = key_range_of(SLICE("b"), SLICE("c"));
+    begin(f);
+    mvcc_delete(f->store, &range);
+    return end(f);
+}
+
+static void compact_and_tidy(struct fixture *f, int64_t at)
+{
+    assert_int_equal(mvcc_compact(f->store, at), ERR_OK);
+    while (mvcc_compact_step(f->store) >= 0) {
+        manual_settle(&f->manual);
+    }
+    while (mvcc_tidy(f->store, 100)) {
+    }
+}
+
+TEST(mvcc, a_delete_takes_no_memory_in_the_index)
+{
+    struct fixture f;
+    size_t count;
+    setup(&f);
+    put_interleaved(&f, MANY_KEYS, 8, false);
+    uint64_t before = stats_of(&f).index.bytes;
+    delete_b(&f);
+    assert_int_equal(stats_of(&f).index.bytes, before);
+    assert_null(mvcc_changes(f.store, &count));
+    assert_int_equal(count, MANY_KEYS);
+    assert_true(value_is(&f, "b0019999", 2, "v"));
+    put(&f, "b0019999", "again");
+    assert_true(value_is(&f, "b0019999", 2, "v"));
+    assert_true(value_is(&f, "b0019999", 3, NULL));
+    assert_true(value_is(&f, "b0019999", 4, "again"));
+    teardown(&f);
+}
+
+TEST(mvcc, scattered_keys_do_not_keep_the_memory_of_deleted_ones)
+{
+    static const int lens[] = {150, 1500};
+    for (size_t i = 0; i < ARRAY_LEN(lens); i++) {
+        struct fixture f;
+        setup(&f);
+        put_interleaved(&f, 2000000 / (unsigned)lens[i], lens[i], true);
+        uint64_t before = stats_of(&f).index.slabs;
+        delete_b(&f);
+        compact_and_tidy(&f, put(&f, "later", "v"));
+        assert_in_range(stats_of(&f).index.slabs, before / 5, before / 5 + 4);
+        mvcc_check(f.store);
+        teardown(&f);
+    }
+}
+
+static bool count_tombstone(void *ctx, struct revision rev, bool is_delete, struct slice row)
+{
+    UNUSED(rev);
+    UNUSED(row);
+    *(unsigned *)ctx += is_delete;
+    return true;
+}
+
+static unsigned stored_tombstones(struct fixture *f)
+{
+    unsigned count = 0;
+    mvcc_history(f->store, 1, count_tombstone, &count);
+    return count;
+}
+
+TEST(mvcc, a_large_delete_at_the_compact_revision_leaves_the_index_but_not_the_database)
+{
+    enum { KEYS = 3000, LEN = 1000 };
+    struct fixture f;
+    setup(&f);
+    put_interleaved(&f, KEYS, LEN, false);
+    compact_and_tidy(&f, delete_b(&f));
+    for (int restarts = 0; restarts < 2; restarts++) {
+        assert_in_range(stats_of(&f).index.keys_known, 0, KEYS / 10);
+        assert_int_equal(stored_tombstones(&f), KEYS);
+        mvcc_check(f.store);
+        close_all(&f);
+        open_all(&f);
+    }
+    compact_and_tidy(&f, put(&f, "later", "v"));
+    assert_int_equal(stored_tombstones(&f), 0);
+    assert_true(mvcc_has_image(f.store));
+    mvcc_check(f.store);
+    teardown(&f);
+}
+
 /* etcd issue 17780: the head is a tombstone, compaction removes it, the process dies before the end
  * of the compaction is noted: the revision must not go back. */
 static void assert_row(struct mvcc_read *read, const char *key, const char *value)

@@ -220,6 +220,30 @@ TEST(watch, compaction_cancels_those_who_want_what_is_gone_and_no_others)
     world_free(w);
 }
 
+TEST(watch, a_large_delete_at_the_compact_revision_is_still_delivered)
+{
+    struct watch_world *w = world_new();
+    char key[8];
+    watch_world_begin(w);
+    for (unsigned i = 0; i < 5000; i++) {
+        snprintf(key, sizeof(key), "k%04u", i);
+        mvcc_put(w->store, slice_str(key), SLICE("v"), 0);
+    }
+    watch_world_end(w);              /* 2 */
+    watch_world_delete(w, "k", "l"); /* 3 */
+    watch_world_compact(w, 3);
+    while (mvcc_compact_step(w->store) >= 0) {
+        manual_settle(&w->manual);
+    }
+    assert_false(mvcc_is_indexed(w->store, 3));
+    watch_world_put(w, "k4999", "1"); /* 4 */
+    watch_world_watch(w, 1, "k4999", "", 3, 0);
+    expect_settled(w, "1: 0 @4 DELETE k4999(3) PUT k4999=1(4,4,1)\n");
+    watch_world_watch(w, 2, "k4998", "l", 3, 0);
+    expect_settled(w, "2: 0 @4 DELETE k4998(3) DELETE k4999(3) PUT k4999=1(4,4,1)\n");
+    world_free(w);
+}
+
 TEST(watch, compaction_that_overtakes_a_slow_watcher_cancels_it)
 {
     struct watch_world *w = world_new();

@@ -465,12 +465,13 @@ static void read_rows(struct fill *fill, bool must_scan, struct read_list *cold)
 {
     struct watch_hub *hub = fill->hub;
     const struct watch_backlog *backlog = hub->backlog;
-    bool is_scan = !fill->group->is_exact && backlog == NULL;
+    bool is_indexed = mvcc_is_indexed(hub->store, hub->history.first);
+    bool is_scan = !is_indexed || (!fill->group->is_exact && backlog == NULL);
     fill->seek_cost = is_scan ? 0 : ROW_COST - SCAN_COST;
     fill->rows_max =
         cold == NULL ? 1 : 1 + (unsigned)((hub->cost_left - 1) / (fill->seek_cost + SCAN_COST));
-    fill->may_be_sparse = is_scan && !must_scan;
-    if (fill->group->is_exact) {
+    fill->may_be_sparse = is_scan && !must_scan && is_indexed;
+    if (fill->group->is_exact && is_indexed) {
         mvcc_try_key_history(hub->store, fill->range.from, hub->resume.main, key_row, fill, cold);
     } else if (backlog != NULL) {
         size_t at = watch__backlog_seek(backlog, hub->resume);
@@ -495,6 +496,10 @@ enum fill_result watch__window_fill(struct watch_hub *hub, bool must_scan)
     bool must_wait = hub->prefetches >= PREFETCHES_MAX;
     struct watch_group *group = hub->history.groups[0].group;
     struct fill fill = {.hub = hub, .group = group, .range = watch__group_range(group)};
+    if (!mvcc_is_indexed(hub->store, hub->history.first)) {
+        watch__backlog_unref(hub, hub->backlog); /* Its search may have missed tombstones. */
+        hub->backlog = NULL;
+    }
     read_rows(&fill, must_scan, must_wait ? NULL : &cold);
     hub->cost_left--;
     hub->row_count += fill.rows;
