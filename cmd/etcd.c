@@ -25,6 +25,7 @@
 #include "env/posix/posix_tty.h"
 #include "env/profiler.h"
 #include "env/resolver.h"
+#include "net/server/memory_bounds.h"
 #include "offline/incomplete.h"
 #include "proxy/proxy.h"
 #include "state/membership/member.h"
@@ -505,7 +506,7 @@ int main(int argc, char **argv)
     if (!p.config->is_check) {
         confine(&p);
     }
-    if (p.config->max_memory_bytes > 0 && p.config->max_memory_bytes < CONFIG_MEMORY_AMPLE) {
+    if (memory_bounds_of(p.config->max_memory_bytes).ample < MEMORY_AMPLE) {
         posix_trim_large_blocks();
     }
     posix_steps_start(); /* A stop does not wait for the steps, which would delay a restart. */

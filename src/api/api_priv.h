@@ -91,7 +91,8 @@ void api__add_services(struct api *api, struct http_server *server);
 void api__tables_free(struct api *api);
 /* The method behind a path of the JSON gateway; NULL: there is none. */
 const struct method_spec *api__find_http(struct slice path);
-enum admission_class api__admission_of(const struct grpc_method *method);
+enum admission_class api__admission_of(const struct grpc_method *method,
+                                       const struct slice *message);
 
 /* rpc_auth.c */
 void api__passwords_init(struct api *api);

@@ -13,8 +13,12 @@
 #include <string.h>
 #include <sys/mman.h>
 
+_Thread_local uint64_t mem__allocated WORK__TLS;
+
+/* Every allocation of `len` bytes passes here. */
 static void *must(void *ptr, size_t len)
 {
+    mem__allocated += len;
     if (__builtin_expect(ptr == NULL, 0)) {
         fatal("out of memory: %zu more bytes were needed; give the process more memory", len);
     }
@@ -282,7 +286,7 @@ char *mem_printf(const char *format, ...)
     va_start(args, format);
     int len = vasprintf(&text, format, args);
     va_end(args);
-    return owned(must(len < 0 ? NULL : text, 0), 0);
+    return owned(must(len < 0 ? NULL : text, len < 0 ? 0 : (size_t)len), 0);
 }
 
 void mem_trim(void)

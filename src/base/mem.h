@@ -8,6 +8,8 @@
 #ifndef BASE_MEM_H
 #define BASE_MEM_H
 
+#include "base/work.h"
+
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -36,6 +38,13 @@ __attribute__((malloc, returns_nonnull)) char *mem_strdup(const char *text);
 __attribute__((malloc, returns_nonnull)) void *mem_dup(const void *data, size_t len);
 __attribute__((malloc, returns_nonnull, format(printf, 1, 2))) char *mem_printf(const char *format,
                                                                                 ...);
+
+/* Returns the bytes that this thread has allocated, whether or not they were freed since. Only differences are meaningful. */
+extern _Thread_local uint64_t mem__allocated WORK__TLS;
+static inline uint64_t mem_allocated(void)
+{
+    return mem__allocated;
+}
 
 /* Hands free heap pages back to the system; after a restore or a large compaction. */
 void mem_trim(void);

@@ -368,8 +368,6 @@ const struct logging_options *config_logging_options(const struct config *config
 #define CONFIG_GRPC_OVERHEAD ((uint64_t)512 << 10)
 /* A member without data takes a sixth of it. */
 #define CONFIG_MEMORY_LEAST ((uint64_t)64 << 20)
-/* With a lower memory limit, a member gives up throughput to stay within it. */
-#define CONFIG_MEMORY_AMPLE ((uint64_t)512 << 20)
 
 /* Bytes the database may grow to; INT64_MAX when there is no quota. */
 int64_t config_quota(const struct config *config);

@@ -210,6 +210,7 @@ struct mvcc *machine__new_store(struct machine *machine, struct backend *backend
         .compact_batch_limit = machine->options.compact_batch_limit,
         .compact_sleep_ms = machine->options.compact_sleep_ms,
         .retained_bytes_max = machine->options.retained_bytes_max,
+        .hash_bytes_max = machine->options.hash_bytes_max,
     };
     return mvcc_new(&store);
 }

@@ -93,6 +93,7 @@ struct machine_options {
     uint32_t compact_batch_limit;
     uint32_t compact_sleep_ms;
     uint64_t retained_bytes_max; /* see mvcc_options */
+    uint64_t hash_bytes_max;
     struct log log;
     struct machine_hooks hooks;
     /* The learner limit for a new entry of upstream etcd or an older release, which states none. A

@@ -1,6 +1,7 @@
 # net: sockets joined to protocols.
 net_lib = static_library('net', files(
   'server/admission.c',
+  'server/memory_bounds.c',
   'json_gateway/gateway.c',
   'json_gateway/gateway_ws.c',
   'server/grpc_call.c',

@@ -14,6 +14,7 @@ void server__init(struct server *server, const struct server_options *options)
 {
     server->options = *options;
     server->config = options->config;
+    server->memory = memory_bounds_of(options->config->max_memory_bytes);
     server->loop = options->loop;
     server->log = options->log;
     task_init(&server->kick_task, kicked);

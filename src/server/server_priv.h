@@ -9,6 +9,7 @@
 #ifndef SERVER_SERVER_PRIV_H
 #define SERVER_SERVER_PRIV_H
 
+#include "net/server/memory_bounds.h"
 #include "server/observer.h"
 
 #include "base/budget.h"
@@ -99,6 +100,7 @@ struct standing;
 struct server {
     struct server_options options;
     const struct config *config;
+    struct memory_bounds memory;
     struct loop *loop;
     struct log log;
     struct id_generator ids;

@@ -83,7 +83,6 @@ void v2__reply_listing(const struct v2_access *access, const struct http_field *
     const struct web *web = access->web;
     struct http_request *request = access->http;
     struct errbuf why;
-    admission_took(web->api->options.admission, 2 * PIECE_BYTES);
     if (!admission_has_memory(web->api->options.admission, ADMISSION_READ, &why)) {
         v2_image_free(&image);
         v2__reply_error(web, request, V2_RAFT_INTERNAL, why.text, 0);

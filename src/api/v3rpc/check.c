@@ -11,6 +11,7 @@
 #include "base/coll.h"
 #include "base/digest.h"
 #include "base/mem.h"
+#include "codec/proto/pbwire.h"
 
 typedef Etcdserverpb__RequestOp RequestOp;
 
@@ -365,4 +366,63 @@ bool txn_is_serializable(const Etcdserverpb__TxnRequest *request)
         }
     }
     return true;
+}
+
+/* ---- before decoding ------------------------------------------------------------------------- */
+
+/* Field numbers of TxnRequest, RequestOp and RangeRequest. */
+enum { TXN_SUCCESS = 2, TXN_FAILURE = 3 };
+enum { OP_RANGE = 1, OP_DELETE = 3, OP_TXN = 4 };
+enum { RANGE_END = 2 };
+/* Deeper than any Txn that is decoded. */
+#define NESTING_MAX 64
+
+static bool has_range_end(struct slice range)
+{
+    struct pbwire_iter fields = pbwire_iter_init(range);
+    struct pbwire_field field;
+    while (pbwire_next(&fields, &field)) {
+        if (field.number == RANGE_END && field.type == PBWIRE_BYTES && field.bytes.len > 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool txn_adds_nothing(struct slice txn, unsigned depth, bool *deletes);
+
+static bool op_adds_nothing(struct slice op, unsigned depth, bool *deletes)
+{
+    struct pbwire_iter fields = pbwire_iter_init(op);
+    struct pbwire_field field;
+    while (pbwire_next(&fields, &field)) {
+        if (field.type != PBWIRE_BYTES ||
+            !(field.number == OP_DELETE ||
+              (field.number == OP_RANGE && !has_range_end(field.bytes)) ||
+              (field.number == OP_TXN && txn_adds_nothing(field.bytes, depth + 1, deletes)))) {
+            return false;
+        }
+        *deletes = *deletes || field.number == OP_DELETE;
+    }
+    return fields.err == ERR_OK;
+}
+
+static bool txn_adds_nothing(struct slice txn, unsigned depth, bool *deletes)
+{
+    struct pbwire_iter fields = pbwire_iter_init(txn);
+    struct pbwire_field field;
+    while (depth < NESTING_MAX && pbwire_next(&fields, &field)) {
+        bool is_op = field.number == TXN_SUCCESS || field.number == TXN_FAILURE;
+        if (is_op &&
+            (field.type != PBWIRE_BYTES || !op_adds_nothing(field.bytes, depth, deletes))) {
+            return false;
+        }
+    }
+    return depth < NESTING_MAX && fields.err == ERR_OK;
+}
+
+bool txn_only_deletes(struct slice encoded)
+{
+    bool deletes = false;
+    return txn_adds_nothing(encoded, 0, &deletes) && deletes;
 }

@@ -4,6 +4,7 @@
 #ifndef API_CHECK_H
 #define API_CHECK_H
 
+#include "base/bytes.h"
 #include "machine/status.h"
 
 #include "rpc.pb-c.h"
@@ -18,5 +19,8 @@ enum status check_txn(const Etcdserverpb__TxnRequest *request, size_t ops_max);
 bool txn_is_write(const Etcdserverpb__TxnRequest *request);
 /* Whether every Range inside is serializable, so that no read index is needed. */
 bool txn_is_serializable(const Etcdserverpb__TxnRequest *request);
+/* Whether an encoded TxnRequest deletes keys, and otherwise at most reads single keys. That is how clients delete
+ * conditionally or resign. It allocates nothing, so it can precede admission. */
+bool txn_only_deletes(struct slice encoded);
 
 #endif

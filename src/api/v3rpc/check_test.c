@@ -96,6 +96,25 @@ static enum status check(const char *text, size_t ops_max)
     return status;
 }
 
+TEST(check, a_txn_that_only_deletes_is_recognized_before_it_is_decoded)
+{
+    static const struct {
+        const char *txn;
+        bool only_deletes;
+    } cases[] = {
+        {"da", true}, {"da-c|gb", true}, {"((|da))", true}, {"da e", true},
+        {"", false},  {"ga", false},     {"da|pb", false},  {"da (|(pb))", false},
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct parser p = {.at = cases[i].txn};
+        arena_init(&p.arena);
+        struct slice encoded = pb_encode_arena(parse_txn(&p, '\0'), &p.arena);
+        assert_int_equal(txn_only_deletes(encoded), cases[i].only_deletes);
+        assert_false(encoded.len > 0 && txn_only_deletes(slice_of(encoded.data, encoded.len - 1)));
+        arena_fini(&p.arena);
+    }
+}
+
 TEST(check, a_key_is_put_once_in_a_branch)
 {
     static const struct {

@@ -9,8 +9,8 @@
 
 /* Compatibility: of a lease that is made for a caller without one. */
 #define SESSION_TTL_S 60
-/* A contender holds about 24 copies of its name, because its first Txn has seven. Admission reserves memory for twice
- * the size of a request. */
+/* A contender holds about 24 copies of its name, because its first Txn has seven. Most come after the commit, when it
+ * can no longer be refused, so the allocator counts them too late. Admission reserves twice the size of a request. */
 #define NAME_COST 12
 /* A reply that has one key and no value is at most so much longer than the key. */
 #define REPLY_OVERHEAD 256
@@ -20,16 +20,6 @@
 void errand_init(struct errand *errand, struct grpc_call *call)
 {
     *errand = (struct errand){.call = call, .api = rpc__api(call)};
-}
-
-bool errand_admit(struct grpc_call *call, uint64_t bytes)
-{
-    struct errbuf why;
-    if (grpc_call_admit_more(call, bytes, &why)) {
-        return true;
-    }
-    rpc__finish(call, GRPC_RESOURCE_EXHAUSTED, why.text);
-    return false;
 }
 
 static void on_done(struct server_request *request)
@@ -76,7 +66,6 @@ static void submit(struct errand *errand, enum request_kind kind, const void *me
         /* The status must not wait for a leader, because it is how clients learn that there is none. */
         .is_serializable = request_type(kind)->way == REQUEST_AT_ONCE,
     };
-    admission_took(errand->api->options.admission, arena->used + errand->request.encoded.len);
     struct caller caller = rpc__caller(errand->call, &who);
     caller.is_prepaid = errand->is_prepaid;
     caller.is_counted = errand->has_granted;
@@ -657,7 +646,9 @@ static void on_stop(struct rpc_lasting *lasting, enum status why)
 void contend(struct contender *c, struct grpc_call *call, struct slice name, int64_t lease)
 {
     struct arena *arena = grpc_call_arena(call);
-    if (!errand_admit(call, NAME_COST * (uint64_t)name.len)) {
+    struct errbuf why;
+    if (!grpc_call_admit_more(call, NAME_COST * (uint64_t)name.len, &why)) {
+        rpc__finish(call, GRPC_RESOURCE_EXHAUSTED, why.text);
         return;
     }
     errand_init(&c->errand, call);

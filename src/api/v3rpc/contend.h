@@ -57,9 +57,6 @@ struct errand {
 };
 
 void errand_init(struct errand *errand, struct grpc_call *call);
-/* A call was admitted by the size of its own request, but its errands repeat parts of that, and those that clean up
- * cannot be rejected. This admits `bytes` more before the first errand. Returns false if the call has been finished. */
-bool errand_admit(struct grpc_call *call, uint64_t bytes);
 /* The message is a generated struct in the call's arena. */
 typedef void errand_next_fn(struct errand *errand, enum status status);
 void errand_range(struct errand *errand, const Etcdserverpb__RangeRequest *range,

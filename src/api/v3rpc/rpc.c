@@ -344,7 +344,7 @@ bool rpc__decode(struct grpc_call *call, struct arena *arena,
         return false;
     }
     /* Many small operations take twenty times the size by which they were admitted. */
-    if (!admission_may_keep(rpc__api(call)->options.admission, arena->used - before, &why)) {
+    if (!grpc_call_admit_decoded(call, arena->used - before, &why)) {
         rpc__finish(call, GRPC_RESOURCE_EXHAUSTED, why.text);
         return false;
     }
@@ -705,9 +705,13 @@ static struct rpc_tables *tables_new(struct api *api)
     return tables;
 }
 
-enum admission_class api__admission_of(const struct grpc_method *method)
+enum admission_class api__admission_of(const struct grpc_method *method,
+                                       const struct slice *message)
 {
-    return ((const struct rpc_binding *)method->tag)->row.spec.admission;
+    const struct rpc_method *row = &((const struct rpc_binding *)method->tag)->row;
+    bool may_only_delete =
+        row->request == REQUEST_TXN && (message == NULL || txn_only_deletes(*message));
+    return may_only_delete ? ADMISSION_VITAL : row->spec.admission;
 }
 
 void api__add_services(struct api *api, struct http_server *server)

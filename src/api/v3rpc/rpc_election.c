@@ -60,7 +60,7 @@ static bool admit_leader(struct grpc_call *call, const V3electionpb__LeaderKey *
         rpc__finish(call, GRPC_UNKNOWN, ERRAND_NO_LEADER_FIELD);
         return false;
     }
-    return errand_admit(call, leader->key.len); /* The Txn has the key twice. */
+    return true;
 }
 
 static struct errand *errand_new(struct grpc_call *call)

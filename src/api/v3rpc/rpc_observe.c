@@ -333,10 +333,6 @@ static void on_message(struct grpc_call *call, struct slice bytes)
         rpc__finish_status(call, status);
         return;
     }
-    /* The range, the guard and the watcher each copy the name. */
-    if (!errand_admit(call, 2 * (uint64_t)request->name.len)) {
-        return;
-    }
     struct observer *o = NEW(struct observer);
     o->call = call;
     o->api = rpc__api(call);

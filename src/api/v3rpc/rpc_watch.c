@@ -521,7 +521,6 @@ static void create(struct watch_call *w, const Etcdserverpb__WatchCreateRequest 
             w->resume_revision = from;
         }
         limit_stream_add_watcher(&w->limit);
-        admission_took(w->watch->api->options.admission, request.key.len + request.range_end.len);
         if (request.start_revision > w->highest_start) {
             w->highest_start = request.start_revision;
             w->highest_start_id = reply.id;
@@ -727,7 +726,7 @@ static void on_start(struct grpc_call *call)
     w->call = call;
     w->started = loop_now(watch->api->options.loop);
     w->stream = watch_stream_open(server_watch_hub(watch->api->server), &watch_sink, w);
-    if (watch->api->config->max_memory_bytes > 0) {
+    if (admission_bounds(watch->api->options.admission).has_limit) {
         watch_stream_limit(w->stream, may_take);
     }
     rpc__lasting_begin(call, &w->lasting, on_stop);

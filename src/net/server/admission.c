@@ -4,20 +4,17 @@
 
 #include <inttypes.h>
 
-/* Memory is measured again after so long, or when a 64th of the ceiling may have been taken. */
+/* Memory is measured again after so long, for what other threads and libraries allocate. */
 #define MEASURE_NS (10 * NS_PER_MS)
-#define MEASURE_PARTS 64
 /* Memory of a request under way, in multiples of its bytes: as a log entry, and on its way to the disk. */
 #define REQUEST_COST 2
-/* Tenths of the ceiling from which on free pages of the heap are given back to the system. That
- * takes time: at most a hundredth of all. */
-#define TRIM_TENTHS 7
+/* Returning free pages of the heap to the system takes at most a hundredth of the time. */
 #define TRIM_REST 100
 #define TRIM_LEAST_NS (200 * NS_PER_MS)
-/* A response may always take this much at a time, so that renewals and small events continue. */
-#define TAKE_ALWAYS_MAX ((uint64_t)16 * 1024)
 /* Larger requests count as writes, so that many unfinished ones cannot exceed a limit. */
 #define VITAL_BYTES_MAX ((uint64_t)8 * 1024)
+/* A vital request of this size is no larger than its stream, and the number of streams is limited. */
+#define VITAL_ALWAYS_MAX ((uint64_t)1024)
 /* Between two lines of the log. */
 #define SAY_NS (10 * NS_PER_SEC)
 /* A message that arrives at less than 4 kbit/s has stalled. */
@@ -32,9 +29,11 @@ enum limit {
 
 struct admission {
     struct admission_options options;
-    uint64_t held;     /* bytes of all requests under way */
-    uint64_t measured; /* bytes of memory */
-    uint64_t taken;    /* since then */
+    struct memory_bounds bounds;
+    uint64_t held;      /* bytes of all requests under way */
+    uint64_t measured;  /* bytes of memory */
+    uint64_t allocated; /* mem_allocated() then */
+    uint64_t granted;   /* since then, for output that other threads or libraries may allocate */
     mono_ns measured_at;
     mono_ns trim_at;
     mono_ns said_at[LIMIT_COUNT];        /* 0: never */
@@ -48,15 +47,14 @@ struct admission {
 
 static bool has_ceiling(const struct admission *admission)
 {
-    return admission->options.memory_max > 0 && admission->options.memory != NULL;
+    return admission->bounds.has_limit;
 }
 
 static void measure(struct admission *admission, mono_ns now)
 {
     const struct admission_options *options = &admission->options;
     admission->measured = options->memory();
-    if (admission->measured >= options->memory_max / 10 * TRIM_TENTHS &&
-        now >= admission->trim_at) {
+    if (admission->measured >= admission->bounds.trim && now >= admission->trim_at) {
         uint64_t began = loop_turn_ns(options->loop);
         mem_trim();
         uint64_t rest = (loop_turn_ns(options->loop) - began) * TRIM_REST;
@@ -64,22 +62,28 @@ static void measure(struct admission *admission, mono_ns now)
         admission->measured = options->memory();
     }
     admission->measured_at = now;
-    admission->taken = 0;
+    admission->allocated = mem_allocated();
+    admission->granted = 0;
+}
+
+static uint64_t unmeasured(const struct admission *admission)
+{
+    return mem_allocated() - admission->allocated + admission->granted;
 }
 
 static uint64_t memory_now(struct admission *admission)
 {
     mono_ns now = loop_now(admission->options.loop);
     if (admission->measured_at == 0 || now - admission->measured_at >= MEASURE_NS ||
-        admission->taken >= admission->options.memory_max / MEASURE_PARTS) {
+        unmeasured(admission) >= admission->bounds.measure) {
         measure(admission, now);
     }
-    return admission->measured + admission->taken + REQUEST_COST * admission->held;
+    return admission->measured + unmeasured(admission) + REQUEST_COST * admission->held;
 }
 
 /* ---- refusals -------------------------------------------------------------------------------- */
 
-/* How much of a limit the class may use up. */
+/* How much of --max-request-bytes-in-flight the class may use up. */
 static uint64_t share(uint64_t limit, enum admission_class class)
 {
     switch (class) {
@@ -119,56 +123,77 @@ static void refused(struct admission *admission, enum limit limit, uint64_t used
 bool admission_is_short(struct admission *admission)
 {
     return admission != NULL && has_ceiling(admission) &&
-           memory_now(admission) >= share(admission->options.memory_max, ADMISSION_READ);
+           memory_now(admission) >= admission->bounds.read;
 }
 
-uint64_t admission_cache_max(const struct admission *admission)
+static bool refuse_memory(struct admission *admission, uint64_t used, uint64_t bound,
+                          struct errbuf *why)
 {
-    return admission != NULL && has_ceiling(admission) ? admission->options.memory_max / 16
-                                                       : UINT64_MAX;
-}
-
-static bool has_memory_for(struct admission *admission, enum admission_class class, uint64_t bytes,
-                           struct errbuf *why)
-{
-    if (admission == NULL || !has_ceiling(admission) || class == ADMISSION_VITAL) {
-        return true;
-    }
     uint64_t max = admission->options.memory_max;
-    uint64_t used = memory_now(admission) + bytes;
-    if (used < share(max, class)) {
-        return true;
-    }
     refused(admission, LIMIT_MEMORY, used, max);
     errf(why, ERR_TOO_LARGE,
          "etcdserver: memory is short: %" PRIu64
          " bytes are in use or reserved, and the limit for this type of request is %" PRIu64
          " (--max-memory-bytes=%" PRIu64 ")",
-         used, share(max, class), max);
+         used, bound, max);
     return false;
+}
+
+static bool stays_below(struct admission *admission, uint64_t bound, uint64_t bytes,
+                        struct errbuf *why)
+{
+    uint64_t used = memory_now(admission) + bytes;
+    return used < bound || refuse_memory(admission, used, bound, why);
 }
 
 bool admission_has_memory(struct admission *admission, enum admission_class class,
                           struct errbuf *why)
 {
-    return has_memory_for(admission, class, 0, why);
+    if (admission == NULL || !has_ceiling(admission) || class == ADMISSION_VITAL) {
+        return true;
+    }
+    const struct memory_bounds *bounds = &admission->bounds;
+    return stays_below(admission,
+                       class == ADMISSION_WRITE  ? bounds->write
+                       : class == ADMISSION_READ ? bounds->read
+                                                 : bounds->bulk,
+                       0, why);
+}
+
+bool admission_may_store(struct admission *admission, uint64_t stored, struct errbuf *why)
+{
+    return admission == NULL || stored < admission->bounds.stored ||
+           refuse_memory(admission, stored, admission->bounds.stored, why);
 }
 
 bool admission_may_take(struct admission *admission, uint64_t bytes, struct errbuf *why)
 {
-    if (bytes > TAKE_ALWAYS_MAX && !has_memory_for(admission, ADMISSION_WRITE, bytes, why)) {
+    if (admission == NULL || !has_ceiling(admission) || bytes <= ADMISSION_ALWAYS_MAX) {
+        return true;
+    }
+    if (!stays_below(admission, admission->bounds.write, bytes, why)) {
         return false;
     }
-    admission_took(admission, bytes);
+    admission->granted += bytes;
     return true;
 }
 
 bool admission_may_keep(struct admission *admission, uint64_t bytes, struct errbuf *why)
 {
-    admission_took(admission, bytes);
-    return bytes <= TAKE_ALWAYS_MAX || admission == NULL || !has_ceiling(admission) ||
-           memory_now(admission) < admission->options.memory_max + bytes ||
-           has_memory_for(admission, ADMISSION_WRITE, 0, why);
+    return bytes <= ADMISSION_ALWAYS_MAX || admission == NULL || !has_ceiling(admission) ||
+           memory_now(admission) < admission->bounds.write + bytes ||
+           admission_has_memory(admission, ADMISSION_WRITE, why);
+}
+
+/* `class` is that of its size, and `held` includes the request. */
+static bool has_memory_for_vital(struct admission *admission, enum admission_class class,
+                                 uint64_t bytes, uint64_t held, struct errbuf *why)
+{
+    if (bytes <= VITAL_ALWAYS_MAX || held <= admission->bounds.reserve) {
+        return true;
+    }
+    return class == ADMISSION_VITAL ? stays_below(admission, admission->bounds.vital, 0, why)
+                                    : admission_has_memory(admission, class, why);
 }
 
 bool admission_hold(struct admission *admission, enum admission_class class, uint64_t old,
@@ -178,7 +203,8 @@ bool admission_hold(struct admission *admission, enum admission_class class, uin
         return true;
     }
     ASSERT(admission->held >= old);
-    class = class == ADMISSION_VITAL && bytes > VITAL_BYTES_MAX ? ADMISSION_WRITE : class;
+    bool is_vital = class == ADMISSION_VITAL;
+    class = is_vital && bytes > VITAL_BYTES_MAX ? ADMISSION_WRITE : class;
     class = bytes >= ADMISSION_REQUEST_BULK ? ADMISSION_BULK : class;
     uint64_t max = admission->options.requests_max;
     uint64_t held = admission->held - old + bytes;
@@ -191,21 +217,17 @@ bool admission_hold(struct admission *admission, enum admission_class class, uin
              admission->held, share(max, class), max);
         return false;
     }
-    if (bytes > old && !admission_has_memory(admission, class, why)) {
+    if (bytes > old && !(is_vital ? has_memory_for_vital(admission, class, bytes, held, why)
+                                  : admission_has_memory(admission, class, why))) {
         return false;
     }
     admission->held = held;
     return true;
 }
 
-bool admission_admits_head(struct admission *admission, uint64_t len, uint64_t added,
-                           struct errbuf *why)
+bool admission_admits_head(struct admission *admission, uint64_t len, struct errbuf *why)
 {
-    if (len <= VITAL_BYTES_MAX) {
-        return true;
-    }
-    admission_took(admission, added);
-    return admission_has_memory(admission, ADMISSION_BULK, why);
+    return len <= VITAL_BYTES_MAX || admission_has_memory(admission, ADMISSION_BULK, why);
 }
 
 void admission_release(struct admission *admission, uint64_t bytes)
@@ -216,11 +238,9 @@ void admission_release(struct admission *admission, uint64_t bytes)
     }
 }
 
-void admission_took(struct admission *admission, uint64_t bytes)
+struct memory_bounds admission_bounds(const struct admission *admission)
 {
-    if (admission != NULL) {
-        admission->taken += bytes;
-    }
+    return admission == NULL ? memory_bounds_of(0) : admission->bounds;
 }
 
 /* ---- unfinished messages --------------------------------------------------------------------- */
@@ -231,7 +251,7 @@ static void stall_guard_on_timer(struct timer *timer)
     struct admission *admission = guard->admission;
     const struct admission_options *options = &admission->options;
     if (admission->held >= options->requests_max / 2 ||
-        (has_ceiling(admission) && memory_now(admission) >= options->memory_max / 2)) {
+        (has_ceiling(admission) && memory_now(admission) >= admission->bounds.stall)) {
         guard->stalled(guard);
     } else {
         timer_start(options->loop, timer, loop_now(options->loop) + STALL_NS);
@@ -298,6 +318,7 @@ struct admission *admission_new(const struct admission_options *options)
 {
     struct admission *admission = NEW(struct admission);
     admission->options = *options;
+    admission->bounds = memory_bounds_of(options->memory == NULL ? 0 : options->memory_max);
     if (options->metrics != NULL) {
         series_add(admission, options->metrics);
     }

@@ -4,16 +4,18 @@
  * What is asked for belongs to a class, and each class may use up a part of either limit, so that
  * those that keep the cluster alive go on when the others are refused:
  *
- *   VITAL   all, and never refused: renewals, revocations, deletions, compaction, maintenance
- *   WRITE   all: small writes
- *   READ    9/10: reads, new watchers
- *   BULK    8/10: large requests and large replies
+ *   VITAL   what keeps leases alive, frees memory, releases a lock or inspects the member
+ *   WRITE   small writes
+ *   READ    reads, new watchers
+ *   BULK    large requests and large replies
  *
- * Messages of other members do not come by here at all.
+ * net/server/memory_bounds.h has their bounds. Messages of other members do not come by here at all.
  *
  * Memory is what the process has to itself: pages of the database file, which the system takes back
- * when it needs them, are not counted. It is measured when it may have grown, and to it is added
- * what the requests under way may still come to.
+ * when it needs them, are not counted. To the last measurement are added what the allocator has
+ * counted since, and what the requests in flight may still come to. So no caller reports what it
+ * allocates. It only asks, at one of three moments: when input grows, between the steps of a read, and
+ * before output is queued.
  *
  * Ownership: the loop, the log and the metrics are borrowed. All functions but admission_new() take
  *            NULL for no limits.
@@ -25,11 +27,15 @@
 #include "base/metrics.h"
 #include "codec/proto/method_spec.h"
 #include "env/loop.h"
+#include "net/server/memory_bounds.h"
 
 /* A request from here on is BULK, whatever it asks for. */
 #define ADMISSION_REQUEST_BULK ((uint64_t)64 * 1024)
 /* A reply of this size or larger is BULK, too. */
 #define ADMISSION_REPLY_BULK ((uint64_t)1024 * 1024)
+
+/* A message may always take this much at a time, so that renewals and small events continue. */
+#define ADMISSION_ALWAYS_MAX ((uint64_t)16 * 1024)
 
 struct admission_options {
     struct loop *loop;
@@ -44,32 +50,42 @@ struct admission;
 struct admission *admission_new(const struct admission_options *options);
 void admission_free(struct admission **admission); /* nothing is taken; safe on NULL */
 
+/* ---- when input grows ------------------------------------------------------------------------- */
+
 /* A request that holds `old` bytes is to hold `bytes`. False: it is refused, `why` has the sentence for
  * its client, and it holds what it held. Less is never refused. */
 bool admission_hold(struct admission *admission, enum admission_class class, uint64_t old,
                     uint64_t bytes, struct errbuf *why);
 
-/* A request's header fields have grown by `added` to `len` bytes. A stream keeps them for life, so large ones are BULK. */
-bool admission_admits_head(struct admission *admission, uint64_t len, uint64_t added,
-                           struct errbuf *why);
+/* A request's header fields have grown to `len` bytes. A stream keeps them for life, so large ones are BULK. */
+bool admission_admits_head(struct admission *admission, uint64_t len, struct errbuf *why);
 
 /* The request is over. */
 void admission_release(struct admission *admission, uint64_t bytes);
 
-/* Something that takes memory and is no request: is there any for its class? */
+/* A write is to add to the key index and the leases, which take `stored` bytes. */
+bool admission_may_store(struct admission *admission, uint64_t stored, struct errbuf *why);
+
+/* ---- between steps ---------------------------------------------------------------------------- */
+
+/* Returns false if work of this class must not begin or continue. */
 bool admission_has_memory(struct admission *admission, enum admission_class class,
                           struct errbuf *why);
-/* Memory is short for READ: nothing is refused by asking. */
-bool admission_is_short(struct admission *admission);
-/* Returns how many bytes a cache of free objects may keep. */
-uint64_t admission_cache_max(const struct admission *admission);
-/* Notes that a request took `bytes` of memory: they count until memory is next measured. */
-void admission_took(struct admission *admission, uint64_t bytes);
-/* The same for a response that grows after its request was admitted. False: `bytes` would exceed the memory limit, and
- * the call has to fail. */
+
+/* ---- before output is queued ------------------------------------------------------------------ */
+
+/* False: `bytes` more would exceed the memory limit, and the call has to fail. */
 bool admission_may_take(struct admission *admission, uint64_t bytes, struct errbuf *why);
 /* The same for bytes that are already allocated and cannot be split: any size passes if the limit held without them. */
 bool admission_may_keep(struct admission *admission, uint64_t bytes, struct errbuf *why);
+
+/* ---- observers -------------------------------------------------------------------------------- */
+
+/* Memory is short for READ: nothing is refused by asking. */
+bool admission_is_short(struct admission *admission);
+struct memory_bounds admission_bounds(const struct admission *admission);
+
+/* ---- unfinished messages ---------------------------------------------------------------------- */
 
 /* Bounds the time for which an unfinished message keeps other requests out. stalled() is called if the message has not
  * grown by 16 KiB in 30 s while half of a limit is in use. Otherwise it may take any time, as with upstream etcd. */

@@ -1,5 +1,6 @@
 #include "net/server/admission.h"
 
+#include "base/mem.h"
 #include "env/sim/sim.h"
 
 #include "unit.h"
@@ -130,7 +131,38 @@ TEST(admission, large_requests_are_refused_first_when_memory_is_short)
     world_fini(&world);
 }
 
-TEST(admission, what_was_taken_counts_before_memory_is_measured_again)
+TEST(admission, vital_requests_of_any_size_pass_while_few_are_in_flight)
+{
+    struct world world = world_new(UINT64_MAX, 64 * MIB);
+    struct errbuf why;
+    memory = 120 * MIB;
+    assert_false(admission_hold(world.admission, ADMISSION_WRITE, 0, 100, &why));
+    assert_true(admission_hold(world.admission, ADMISSION_VITAL, 0, 2 * MIB, &why));
+    assert_false(admission_hold(world.admission, ADMISSION_VITAL, 0, 8000, &why));
+    assert_true(admission_hold(world.admission, ADMISSION_VITAL, 0, 1000, &why));
+    memory = 70 * MIB;
+    wait_ms(&world, 11);
+    assert_false(admission_hold(world.admission, ADMISSION_VITAL, 0, 9000, &why));
+    assert_true(admission_hold(world.admission, ADMISSION_VITAL, 0, 8000, &why));
+    admission_release(world.admission, 2 * MIB + 9000);
+    world_fini(&world);
+}
+
+TEST(admission, stored_keys_leave_a_fifth_of_the_limit)
+{
+    struct world world = world_new(UINT64_MAX, 1000 * MIB);
+    struct errbuf why;
+    assert_true(admission_may_store(world.admission, 799 * MIB, &why));
+    assert_false(admission_may_store(world.admission, 800 * MIB, &why));
+    world_fini(&world);
+}
+
+static void allocate(size_t len)
+{
+    mem_free(mem_alloc(len));
+}
+
+TEST(admission, what_was_allocated_counts_before_memory_is_measured_again)
 {
     struct world world = world_new(UINT64_MAX, 1000 * MIB);
     struct errbuf why;
@@ -146,10 +178,10 @@ TEST(admission, what_was_taken_counts_before_memory_is_measured_again)
                   "limit for this type of request is 838860800 (--max-memory-bytes=1048576000)");
     admission_release(world.admission, 150 * MIB);
     assert_int_equal(measured, 1);
-    admission_took(world.admission, 15 * MIB);
+    allocate(15 * MIB);
     assert_true(has_memory(&world, ADMISSION_BULK));
     assert_int_equal(measured, 1);
-    admission_took(world.admission, MIB);
+    allocate(MIB);
     assert_true(has_memory(&world, ADMISSION_BULK));
     assert_int_equal(measured, 2);
     world_fini(&world);

@@ -52,7 +52,7 @@ static void call_recycle(struct outq_owner *owner)
         mem_secret_end();
     }
     if (server->spare_count > CALLS_SPARE_MAX ||
-        server->spare_count * SPARE_BYTES > admission_cache_max(server->options.admission)) {
+        server->spare_count * SPARE_BYTES > server->memory.share) {
         server->spare_count--;
         list_del(&call->link);
         arena_fini(&call->arena);

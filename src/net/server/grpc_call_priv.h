@@ -73,12 +73,13 @@ struct grpc_call {
     struct timer timer;
     struct grpc_deframer deframer;
     struct buf inflated;
-    struct buf paused;        /* input that came while paused */
-    size_t paused_at;         /* The bytes of `paused` before this offset have been delivered. */
-    size_t unconsumed;        /* bytes of it for which the client's window is still shut */
-    uint64_t held;            /* bytes of ours in conn->held: incomplete or paused input */
-    struct list held_link;    /* conn->receiving */
-    uint64_t held_at;         /* The value of conn->stream.bytes_in when `held` last changed. */
+    struct buf paused;     /* input that came while paused */
+    size_t paused_at;      /* The bytes of `paused` before this offset have been delivered. */
+    size_t unconsumed;     /* bytes of it for which the client's window is still shut */
+    uint64_t held;         /* bytes of ours in conn->held: incomplete or paused input */
+    struct list held_link; /* conn->receiving */
+    uint64_t held_at;      /* The value of conn->stream.bytes_in when `held` last changed. */
+    enum admission_class admission; /* with which its input was last admitted */
     uint64_t admitted;        /* bytes of our requests that server->options.admission counts */
     struct stall_guard stall; /* of its unfinished message or body */
     bool is_gzip;

@@ -106,7 +106,7 @@ static bool admit_field(struct grpc_call *call, size_t len)
     EMPTY_ERRBUF(why);
     call->head_len += len;
     if (call->head_refusal == NULL &&
-        !admission_admits_head(call->server->options.admission, call->head_len, len, &why)) {
+        !admission_admits_head(call->server->options.admission, call->head_len, &why)) {
         call->head_refusal = arena_printf(&call->arena, "%s", why.text);
     }
     return call->head_refusal == NULL;
@@ -327,12 +327,10 @@ static bool inflate_message(struct grpc_call *call, struct grpc_frame *frame)
     return true;
 }
 
-static bool try_admit(struct grpc_call *call, uint64_t bytes, struct errbuf *why)
+static bool hold_input(struct grpc_call *call, uint64_t bytes, struct errbuf *why)
 {
-    const struct http_options *options = &call->server->options;
-    enum admission_class class =
-        options->admission_of == NULL ? ADMISSION_VITAL : options->admission_of(call->method);
-    if (!admission_hold(options->admission, class, call->admitted, bytes, why)) {
+    if (!admission_hold(call->server->options.admission, call->admission, call->admitted, bytes,
+                        why)) {
         return false;
     }
     call->admitted = bytes;
@@ -342,14 +340,32 @@ static bool try_admit(struct grpc_call *call, uint64_t bytes, struct errbuf *why
 bool grpc_call_admit_more(struct grpc_call *call, uint64_t bytes, struct errbuf *why)
 {
     ASSERT(call->has_message && !is_streaming_in(call));
-    return try_admit(call, call->admitted + bytes, why);
+    return hold_input(call, call->admitted + bytes, why);
 }
 
-/* Counts `bytes` for the call's requests. False: refused. */
-static bool admit(struct grpc_call *call, uint64_t bytes)
+bool grpc_call_admit_decoded(struct grpc_call *call, uint64_t bytes, struct errbuf *why)
+{
+    if (bytes <= ADMISSION_ALWAYS_MAX) {
+        return true;
+    }
+    bool may_use_reserve =
+        call->has_message && call->admission == ADMISSION_VITAL && call->server->memory.has_limit;
+    return may_use_reserve ? grpc_call_admit_more(call, bytes, why)
+                           : admission_may_keep(call->server->options.admission, bytes, why);
+}
+
+/* Counts `bytes` for the call's requests. `message` is its only one, if that is complete. False: refused. */
+static bool admit(struct grpc_call *call, const struct slice *message, uint64_t bytes)
 {
     EMPTY_ERRBUF(why);
-    if (try_admit(call, bytes, &why)) {
+    const struct http_options *options = &call->server->options;
+    call->admission = options->admission_of == NULL ? ADMISSION_VITAL
+                                                    : options->admission_of(call->method, message);
+    if (message != NULL && call->admitted > 0) { /* Its parts may have had another class. */
+        admission_release(options->admission, call->admitted);
+        call->admitted = 0;
+    }
+    if (hold_input(call, bytes, &why)) {
         return true;
     }
     refuse(call, 0, GRPC_RESOURCE_EXHAUSTED, "%s", why.text);
@@ -459,7 +475,7 @@ static void on_message(struct grpc_call *call, struct grpc_frame frame)
         }
         return;
     }
-    if (!admit(call, frame.data.len)) {
+    if (!admit(call, &frame.data, frame.data.len)) {
         return;
     }
     /* One message, which must live as long as the call. */
@@ -540,7 +556,7 @@ static void held_update(struct grpc_call *call)
         grpc_call__hold(call, 0);
         grpc_deframer_reset(&call->deframer, 0);
     }
-    if (takes_input(call) && held != call->admitted && !admit(call, held)) {
+    if (takes_input(call) && held != call->admitted && !admit(call, NULL, held)) {
         grpc_call__hold(call, 0);
         grpc_deframer_reset(&call->deframer, 0);
     }
@@ -564,7 +580,7 @@ void grpc_call__on_stall(struct stall_guard *guard)
     } else {
         grpc_call__hold(call, 0);
         grpc_deframer_reset(&call->deframer, 0);
-        (void)admit(call, 0);
+        (void)admit(call, NULL, 0);
         refuse(call, 0, GRPC_RESOURCE_EXHAUSTED, STALL_GUARD_TEXT);
     }
 }

@@ -27,10 +27,10 @@ static void count_queued(struct grpc_call *call, uint64_t len)
     }
 }
 
-/* Compression takes three more copies of a message. gRPC lets any message be plain. */
+/* gRPC lets any message be plain. */
 static bool compresses(const struct grpc_call *call, uint64_t len)
 {
-    return call->is_gzip && len <= admission_cache_max(call->server->options.admission) / 4;
+    return call->is_gzip && len <= call->server->memory.gzip;
 }
 
 static void count_sent(struct grpc_call *call, uint64_t len)
@@ -45,7 +45,6 @@ bool grpc_call_admit_report(struct grpc_call *call, uint64_t len, struct errbuf 
     if (len <= REPORT_ALWAYS_BYTES) {
         return true;
     }
-    admission_took(server->options.admission, len);
     if (!admission_is_short(server->options.admission)) {
         return true;
     }
@@ -396,8 +395,7 @@ void grpc_call_send_source(struct grpc_call *call, const struct grpc_source *sou
     call->has_source = true;
     /* Sources take turns, so all compressed copies grow before the first is sent. */
     if (call->is_gzip && source->len <= SOURCE_GZIP_MAX &&
-        call->server->packer_count <
-            admission_cache_max(call->server->options.admission) / SOURCE_GZIP_MAX) {
+        call->server->packer_count < call->server->memory.share / SOURCE_GZIP_MAX) {
         call->server->packer_count++;
         call->packer = gzip_writer_new(GZIP_SMALL);
         grpc_call__queued_update(call);

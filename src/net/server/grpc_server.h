@@ -176,6 +176,8 @@ bool grpc_call_compresses(const struct grpc_call *call);
 /* Counts a call's only request as `bytes` larger until the call is over. Returns false if a limit refuses that; the
  * call then has to fail. */
 bool grpc_call_admit_more(struct grpc_call *call, uint64_t bytes, struct errbuf *why);
+/* Decoding a request has taken `bytes`. Returns false if a limit refuses that; the call then has to fail. */
+bool grpc_call_admit_decoded(struct grpc_call *call, uint64_t bytes, struct errbuf *why);
 /* Counts a report of `len` bytes until the call is over. A report is the response to a read that operators need above
  * the memory limit too. Returns false if memory is short and many reports are unread; the call then has to fail. */
 bool grpc_call_admit_report(struct grpc_call *call, uint64_t len, struct errbuf *why);

@@ -264,7 +264,7 @@ static void play(struct loop *loop, struct env *env, struct http_server *server,
     }
 }
 
-static enum admission_class class_of(const struct grpc_method *method)
+static enum admission_class class_of(const struct grpc_method *method, const struct slice *message)
 {
     return ADMISSION_WRITE;
 }

@@ -268,6 +268,7 @@ struct http_server *http_server_new(struct env *env, struct loop *loop,
     server->env = env;
     server->loop = loop;
     server->options = *options;
+    server->memory = admission_bounds(options->admission);
     options_default(&server->options);
     if (options->body_refusal != NULL) {
         server->body_refusal = http__h1_refusal(options->body_refusal);

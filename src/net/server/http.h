@@ -57,8 +57,10 @@ struct http_options {
     const struct log *log;         /* connections at debug level; borrowed; NULL: silent */
     struct admission *admission;   /* counts requests; borrowed; NULL: none is refused */
     struct usage_book *usage;      /* accounts for clients; borrowed; may be NULL */
-    /* Admission class of the requests of a method; NULL: all are ADMISSION_VITAL. */
-    enum admission_class (*admission_of)(const struct grpc_method *method);
+    /* Admission class of the requests of a method; NULL: all are ADMISSION_VITAL. `message` is the
+     * call's only one, or NULL until that is complete. */
+    enum admission_class (*admission_of)(const struct grpc_method *method,
+                                         const struct slice *message);
 };
 
 struct http_server *http_server_new(struct env *env, struct loop *loop,

@@ -192,8 +192,7 @@ static bool admit_head(struct http_conn *conn, size_t before)
 {
     EMPTY_ERRBUF(why);
     size_t len = http1_head_len(conn->http1);
-    if (len > before &&
-        !admission_admits_head(conn->server->options.admission, len, len - before, &why)) {
+    if (len > before && !admission_admits_head(conn->server->options.admission, len, &why)) {
         refuse_busy(conn, why.text);
         return false;
     }

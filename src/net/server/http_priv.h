@@ -116,7 +116,8 @@ struct http_server {
     struct env *env;
     struct loop *loop;
     struct http_options options;
-    char *body_refusal; /* over HTTP/1; or NULL */
+    struct memory_bounds memory; /* of options.admission */
+    char *body_refusal;          /* over HTTP/1; or NULL */
     struct stream_group group;
     struct list conns;
     struct listener **listeners;

@@ -32,9 +32,6 @@
 /* This is the same limit for read replicas, and --max-memory-bytes lowers it. A replica that exceeds it
  * needs another snapshot. */
 #define KEPT_REPLICA_MAX ((uint64_t)256 << 20)
-/* With --max-memory-bytes, entries behind the newest snapshot take up to this part of it, and so do those
- * that are kept before it. */
-#define MEMORY_PARTS 16
 /* Entries dropped from memory per iteration of the loop, in about 2 ms; the rest follow in the next. */
 #define COMPACT_MAX KNOB(log_compaction_step, 50000)
 /* Until a leader has applied this much, all payloads stay, so that new members of a small cluster need no snapshot. */
@@ -114,18 +111,11 @@ static raft_index held_by_all(const struct server *server, bool with_replicas)
     return held;
 }
 
-/* UINT64_MAX: no limit. */
-static uint64_t entry_bytes_max(const struct server *server)
-{
-    uint64_t ceiling = server->config->max_memory_bytes;
-    return ceiling == 0 ? UINT64_MAX : ceiling / MEMORY_PARTS;
-}
-
 /* Other members keep accepting writes, so rejecting this one's clients would not stop the log's growth. */
 static uint64_t delivered_bytes_max(const struct server *server)
 {
     return admission_is_short(server->options.admission)
-               ? budget_least(KEPT_DELIVERED_MAX, entry_bytes_max(server))
+               ? budget_least(KEPT_DELIVERED_MAX, server->memory.share)
                : KEPT_DELIVERED_MAX;
 }
 
@@ -184,9 +174,9 @@ static void compact_log(struct snapshotter *s)
     /* After a short absence entries are cheaper than a snapshot. */
     uint64_t kept_max = server->options.log_kept_bytes;
     kept_max = kept_max == 0 ? server->config->snapshot_catchup_bytes : kept_max;
-    kept_max = budget_least(kept_max, entry_bytes_max(server));
+    kept_max = budget_least(kept_max, server->memory.share);
     raft_index to = s->record.index > keep ? s->record.index - keep : 1;
-    to = forget_to(server, to, s->record.index, entry_bytes_max(server));
+    to = forget_to(server, to, s->record.index, server->memory.share);
     /* Large entries are kept for catching up only while a member may lack them. */
     raft_index spare =
         budget_least(forget_to(server, to, s->record.index, server->duties->log_bytes_max / 2),
@@ -202,7 +192,7 @@ static void compact_log(struct snapshotter *s)
             /* A replica may have used up the limit, which must not cost a voter its entries. */
             held_bytes = bytes_of(raft, held > first ? held : first, s->record.index);
         }
-        uint64_t replica_max = budget_least(KEPT_REPLICA_MAX, entry_bytes_max(server));
+        uint64_t replica_max = budget_least(KEPT_REPLICA_MAX, server->memory.share);
         raft_index delivered = server__delivered_from(server, to, s->kept_bytes <= replica_max);
         to = kept_max > 0 && held_bytes <= kept_max && held < to ? held : to;
         to = s->kept_bytes <= delivered_bytes_max(server) && delivered < to ? delivered : to;
@@ -410,7 +400,7 @@ static void prepare(struct snapshotter *s, raft_index index, raft_term term, boo
 /* Whether entries behind the newest snapshot take more memory than they may. */
 static bool is_heavy(struct snapshotter *s)
 {
-    uint64_t max = budget_least(entry_bytes_max(s->server), s->server->duties->log_bytes_max);
+    uint64_t max = budget_least(s->server->memory.share, s->server->duties->log_bytes_max);
     raft_index applied = s->server->machine->applied;
     uint64_t bytes = bytes_of(node_raft(s->server->node), s->counted, applied);
     s->fresh_bytes += bytes;

@@ -14,7 +14,6 @@
 #include "base/knob.h"
 #include "base/planted.h"
 #include "codec/proto/pb.h"
-#include "net/server/admission.h"
 
 #include "lease.pb-c.h"
 
@@ -91,7 +90,6 @@ static void on_time(struct lease_question *question, struct slice body)
     struct server_request *request = question->request;
     const Etcdserverpb__LeaseTimeToLiveRequest *asked = request->message;
     void *decoded = NULL;
-    admission_took(question->server->options.admission, body.len);
     if (asked->keys && server__lacks_memory(question->server, request, body.len)) {
         server__finish(question->server, request, STATUS_MEMORY_SHORT);
         return;

@@ -5,8 +5,6 @@
  * with keys. */
 #include "server/request/requests_priv.h"
 
-#include "net/server/admission.h"
-
 #include <stdlib.h>
 
 /* A shorter list is sorted on the loop. */
@@ -198,9 +196,7 @@ static bool step_keys(struct server *server, struct server_request *request, uin
         return false;
     }
     keys->budget = budget;
-    size_t before = keys->body.len;
     lessor_keys(server->machine->lessor, message->id, buf_slice(&keys->last), add_key, keys);
-    admission_took(server->options.admission, keys->body.len - before);
     return *budget > 0;
 }
 
@@ -240,7 +236,6 @@ static void answer_keys(struct server *server, struct server_request *request,
     if (body_len > 0) {
         memcpy(reply + head.len, keys->body.data, body_len);
         work_count_bytes(body_len);
-        admission_took(server->options.admission, body_len);
     }
     request->reply = slice_of(reply, head.len + body_len);
     buf_fini(&head);

@@ -4,7 +4,6 @@
 
 #include "base/budget.h"
 #include "machine/prefetch.h"
-#include "net/server/admission.h"
 
 struct range_read {
     struct server_read read;
@@ -43,7 +42,6 @@ static void answer_with_stream(struct server *server, struct server_request *req
         return;
     }
     server__answer_stream(server, request, stream);
-    admission_took(server->options.admission, request->reply.len);
 }
 
 static struct range *range_of(struct server_read *read)
@@ -102,11 +100,8 @@ static struct txn_exec *exec_of(struct server_read *read)
 
 static bool step_txn(struct server *server, struct server_request *request, uint64_t *budget)
 {
-    struct txn_read *own = CONTAINER_OF(request->read, struct txn_read, read);
-    size_t before = request->arena->used + own->exec.out.len;
-    bool is_done = txn_exec_step(&own->exec, budget);
-    admission_took(server->options.admission, request->arena->used + own->exec.out.len - before);
-    return is_done;
+    UNUSED(server);
+    return txn_exec_step(exec_of(request->read), budget);
 }
 
 static void answer_txn(struct server *server, struct server_request *request,

@@ -111,9 +111,6 @@ static void admit_and_run(struct server *server, struct server_request *request)
         return;
     }
     server->requests->hooks.run_read(server, request);
-    if (request->state == REQUEST_DONE) {
-        admission_took(server->options.admission, request->arena->used);
-    }
 }
 
 static void run_metered(struct server *server, struct server_request *request)

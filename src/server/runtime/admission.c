@@ -3,6 +3,7 @@
 #include "server/runtime/runtime.h"
 
 #include "codec/proto/pb.h"
+#include "net/server/admission.h"
 #include "server/background/releases.h"
 #include "server/request/precheck.h"
 #include "state/rule.h"
@@ -15,8 +16,22 @@ static bool may_use_reserve(const struct server *server, const struct server_req
            rule_is_valid(pb_bytes(put->key), pb_bytes(put->value), put->lease);
 }
 
+/* Deleting the keys or installing them from a snapshot takes as much memory again, and cannot be refused. */
+static bool may_store_more(struct server *server, struct server_request *request)
+{
+    struct mvcc_stats stats;
+    struct errbuf why;
+    mvcc_stats(server->machine->mvcc, &stats);
+    if (admission_may_store(server->options.admission,
+                            stats.index.bytes + lessor_bytes(server->machine->lessor), &why)) {
+        return true;
+    }
+    request->text = arena_strndup(request->arena, why.text, strlen(why.text));
+    return false;
+}
+
 /* What refuses a write before it costs anything. */
-static enum status refuses(struct server *server, const struct server_request *request)
+static enum status refuses(struct server *server, struct server_request *request)
 {
     if (request->kind == REQUEST_V2 && !releases_accept(server, ENTRY_V2_DATA)) {
         return STATUS_NOT_CAPABLE;
@@ -30,6 +45,9 @@ static enum status refuses(struct server *server, const struct server_request *r
     }
     const struct request_type *type = request_type(request->kind);
     uint64_t cost = type->cost == NULL ? 0 : type->cost(request->message);
+    if (cost > 0 && server->memory.has_limit && !may_store_more(server, request)) {
+        return STATUS_MEMORY_SHORT;
+    }
     bool fits_quota = server_space_fits_quota(server, cost);
     if (fits_quota && server_space_allows(server, request->kind, cost)) {
         return STATUS_OK;

@@ -6,6 +6,7 @@
 #include "base/budget.h"
 #include "base/text/key_prefix.h"
 #include "codec/proto/pb.h"
+#include "net/server/admission.h"
 #include "state/mvcc/mvcc_space.h"
 
 #include "etcdc.pb-c.h"
@@ -13,6 +14,8 @@
 /* A response ends at either limit, and the client continues. */
 #define PREFIX_ROWS_MAX ((size_t)1000)
 #define PREFIX_NAME_BYTES_MAX ((size_t)256 * 1024)
+/* Operators need it while memory is short, too. Both limits are then divided by this. */
+#define SHORT_PAGE_DIVISOR 16
 /* Allocating and encoding one row. */
 #define PREFIX_ROW_UNITS 4
 
@@ -21,6 +24,7 @@ struct prefix_page {
     Etcdcpb__PrefixesResponse *response;
     struct arena *arena;
     size_t name_bytes;
+    size_t divisor;
 };
 
 static ProtobufCBinaryData copy_bytes(struct arena *arena, struct slice bytes)
@@ -38,7 +42,8 @@ static bool count_key(void *ctx, struct slice key, const struct key_space *space
                               : prefixes_part(key, base_len, page->request->depth);
     Etcdcpb__PrefixSpace *row = out->n_prefixes == 0 ? NULL : out->prefixes[out->n_prefixes - 1];
     if (row == NULL || !slice_eq(pb_bytes(row->prefix), prefix)) {
-        if (out->n_prefixes == PREFIX_ROWS_MAX || page->name_bytes >= PREFIX_NAME_BYTES_MAX) {
+        if (out->n_prefixes == PREFIX_ROWS_MAX / page->divisor ||
+            page->name_bytes >= PREFIX_NAME_BYTES_MAX / page->divisor) {
             return false;
         }
         row = pb_new(page->arena, &etcdcpb__prefix_space__descriptor);
@@ -59,12 +64,13 @@ void server__run_prefixes(struct server *server, struct server_request *request)
     struct arena *arena = request->arena;
     Etcdcpb__PrefixesResponse *out = pb_new(arena, &etcdcpb__prefixes_response__descriptor);
     struct prefix_page page = {.request = message, .response = out, .arena = arena};
+    page.divisor = admission_is_short(server->options.admission) ? SHORT_PAGE_DIVISOR : 1;
     struct mvcc_space_walk walk = {
         .range = key_range_of(pb_bytes(message->key), pb_bytes(message->range_end)),
         .revision = message->from_revision,
     };
     uint64_t units = server->per_turn.reads;
-    out->prefixes = arena_alloc(arena, PREFIX_ROWS_MAX * sizeof(*out->prefixes));
+    out->prefixes = arena_alloc(arena, PREFIX_ROWS_MAX / page.divisor * sizeof(*out->prefixes));
     if (!mvcc_space_step(server->machine->mvcc, &walk, &units, count_key, &page)) {
         out->next_key = copy_bytes(arena, walk.range.from);
         out->next_revision = walk.revision;

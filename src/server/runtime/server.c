@@ -121,7 +121,8 @@ static struct machine *new_machine(struct server *server)
         .compact_batch_limit = (uint32_t)config_compaction_batch_limit(server->config),
         .compact_sleep_ms =
             (uint32_t)(config_compaction_sleep_ns(server->config) / (int64_t)NS_PER_MS),
-        .retained_bytes_max = server->config->max_memory_bytes / 16,
+        .retained_bytes_max = server->memory.has_limit ? server->memory.share : 0,
+        .hash_bytes_max = server->memory.share,
         .log = server->log,
         .unstated_learner_limit = server->config->max_learners,
         .joined_members = server->options.joined == NULL ? NULL : server->options.joined->members,

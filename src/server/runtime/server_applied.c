@@ -118,8 +118,5 @@ void server__applied(void *ctx, const struct machine_done *done)
     follow_up(server, done->kind, done->message, done->status);
     if (request != NULL) {
         answer(server, request, done);
-        if (request->takes_source) { /* Its reply may hold rows. */
-            admission_took(server->options.admission, request->arena->used);
-        }
     }
 }

@@ -290,18 +290,11 @@ static FALLIBLE open_database(struct boot *boot, const struct backend_options *o
     return ERR_OK;
 }
 
-/* Returns the bound of a queue of the write path. Writes through other members fill these queues, and rejecting this
- * member's clients does not stop them. So a small memory limit lowers all bounds in proportion. */
-static uint64_t queue_bytes_max(const struct server *server, uint64_t usual)
-{
-    uint64_t limit = server->config->max_memory_bytes;
-    return limit == 0 || limit >= CONFIG_MEMORY_AMPLE ? usual : usual * limit / CONFIG_MEMORY_AMPLE;
-}
-
 static uint64_t pending_bytes_max(const struct server *server)
 {
     uint64_t for_tests = server->options.pending_bytes_max;
-    return for_tests != 0 ? for_tests : queue_bytes_max(server, BACKEND_PENDING_BYTES_MAX);
+    return for_tests != 0 ? for_tests
+                          : memory_bounds_queue(&server->memory, BACKEND_PENDING_BYTES_MAX);
 }
 
 static FALLIBLE open_backend(struct boot *boot)
@@ -334,7 +327,7 @@ static FALLIBLE open_backend(struct boot *boot)
             (uint32_t)(config_batch_interval_ns(boot->config) / (int64_t)NS_PER_MS),
         .batch_limit = (uint32_t)config_batch_limit(boot->config),
         .pending_bytes_max = pending_bytes_max(server),
-        .saves_memory = server->config->max_memory_bytes > 0,
+        .saves_memory = server->memory.has_limit,
         .no_sync = boot->config->unsafe_no_fsync,
         .lock_memory = boot->config->memory_mlock,
         .scrub_interval_ns = scrub_interval(boot->config),
@@ -573,7 +566,9 @@ static FALLIBLE make_raft(struct boot *boot, struct raft **out)
     config.pre_vote = boot->config->pre_vote;
     config.message_bytes_max = KNOB(message_bytes, config.message_bytes_max);
     config.inflight_bytes_max =
-        PLANTED(unbounded_inflight) ? 0 : queue_bytes_max(server, SERVER_INFLIGHT_BYTES_MAX);
+        PLANTED(unbounded_inflight)
+            ? 0
+            : memory_bounds_queue(&server->memory, SERVER_INFLIGHT_BYTES_MAX);
     config.repeats_probes_empty = !PLANTED(probe_resent);
     config.persists_max = (uint32_t)KNOB(wal_writes, 256);
     config.saves_messages = true;
@@ -797,9 +792,10 @@ static FALLIBLE boot_member(struct boot *boot)
         .wal = boot->wal,
         .tick_ms = boot->config->heartbeat_ms,
         .stall_ns = server__election_ns(boot->server),
-        .unapplied_bytes_max = queue_bytes_max(boot->server, 2 * SERVER_INFLIGHT_BYTES_MAX),
-        .window_cost_max = queue_bytes_max(boot->server, WINDOW_COST_MAX),
-        .backlog_bytes_max = queue_bytes_max(boot->server, NODE_BACKLOG_BYTES_MAX),
+        .unapplied_bytes_max =
+            memory_bounds_queue(&boot->server->memory, 2 * SERVER_INFLIGHT_BYTES_MAX),
+        .window_cost_max = memory_bounds_queue(&boot->server->memory, WINDOW_COST_MAX),
+        .backlog_bytes_max = memory_bounds_queue(&boot->server->memory, NODE_BACKLOG_BYTES_MAX),
         .forwarded_ns = (uint64_t)config_request_timeout_ns(boot->config),
         .forward_sequence = (uint64_t)env_now_wall(boot->server->options.env),
         .is_held = boot->server->runtime->founders != NULL &&

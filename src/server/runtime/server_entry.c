@@ -35,12 +35,9 @@ static bool step_entry(struct server *server, uint64_t *budget)
     uint64_t before = txn_exec_kept_bytes(exec);
     bool is_done = machine_step(server->machine, budget);
     uint64_t kept = txn_exec_kept_bytes(exec);
-    if (!is_done && kept > before) {
-        admission_took(server->options.admission, kept - before);
-        if (kept > REPLY_ALWAYS_BYTES &&
-            !admission_has_memory(server->options.admission, ADMISSION_READ, NULL)) {
-            txn_exec_drop_reply(exec);
-        }
+    if (!is_done && kept > before && kept > REPLY_ALWAYS_BYTES &&
+        !admission_has_memory(server->options.admission, ADMISSION_READ, NULL)) {
+        txn_exec_drop_reply(exec);
     }
     return is_done;
 }

@@ -180,7 +180,7 @@ struct lessor_stats {
     uint64_t ttl_sum;
 };
 void lessor_stats(const struct lessor *lessor, struct lessor_stats *out);
-/* The memory of the leases and their keys, in O(1). */
+/* Estimates the memory of the leases and their keys in O(1), equally on all members. */
 uint64_t lessor_bytes(const struct lessor *lessor);
 /* Returns the memory of revoked leases and detached keys to the system, by moving those that keep it in use. Slices of keys
  * become invalid. Returns true if it has more to do; it is cheap if it has nothing. */

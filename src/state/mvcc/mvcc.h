@@ -58,7 +58,8 @@ struct mvcc_options {
     uint32_t compact_batch_limit; /* rows removed between two sleeps; 0: 1000 */
     uint32_t compact_sleep_ms;    /* 0: 10 */
     uint64_t retained_bytes_max; /* of rows that compaction copies for detached reads; 0: 256 MiB */
-    uint64_t hash_seed;          /* random: so that nobody can choose colliding keys for HashKV */
+    uint64_t hash_bytes_max; /* of the map of one HashKV, which scans more often instead; 0: any */
+    uint64_t hash_seed;      /* random: so that nobody can choose colliding keys for HashKV */
 };
 
 /* Reads bucket `key` and rebuilds the index; takes up a compaction that was under way.

@@ -17,7 +17,11 @@
  *
  * The hash that a compaction leaves is of the same kind, over the rows as they were before it. The
  * compaction before that one is over, so an old row is left out only if its key has a newer one:
- * the map then has the keys that changed in between, not all. */
+ * the map then has the keys that changed in between, not all.
+ *
+ * The map can take twice the memory of the key index. If it would exceed its limit, the keys are
+ * divided into parts by their hashes. Each part fills the map in turn, and all but the last leave a
+ * bit for each old row that is not to be hashed. */
 #include "state/mvcc/mvcc_priv.h"
 
 #include "base/digest.h"
@@ -39,6 +43,7 @@ struct newest_map {
     size_t count;
     size_t live; /* not tombstones */
 };
+#define MAP_CAP_MIN 1024
 
 struct mvcc_hash {
     struct mvcc *store;
@@ -48,7 +53,14 @@ struct mvcc_hash {
     bool is_swept; /* rows that the compaction at `compact` removes are gone */
     int64_t revision;
     int64_t compact;
-    struct newest_map map;
+    struct newest_map map; /* of the keys of `part` */
+    uint64_t map_bytes_max;
+    uint32_t parts; /* a power of two */
+    uint32_t part;
+    struct buf replaced; /* by earlier parts: a bit for each put at or below `compact` */
+    size_t old_puts;     /* that the scan in progress has passed */
+    size_t keys;         /* in all parts */
+    size_t live;         /* of those, not deleted */
     int64_t newest_bump; /* of those that were scanned */
     size_t bumps;
     struct mvcc_hash_result result;
@@ -71,7 +83,7 @@ static struct newest *newest_slot(const struct newest_map *map, uint32_t hash, s
 static void newest_grow(struct newest_map *map)
 {
     struct newest_map old = *map;
-    map->cap = old.cap == 0 ? 1024 : 2 * old.cap;
+    map->cap = old.cap == 0 ? MAP_CAP_MIN : 2 * old.cap;
     map->slots = mem_array(map->cap, sizeof(map->slots[0]));
     for (size_t i = 0; i < old.cap; i++) {
         const struct newest *slot = &old.slots[i];
@@ -82,10 +94,15 @@ static void newest_grow(struct newest_map *map)
     mem_free(old.slots);
 }
 
+static bool newest_is_full(const struct newest_map *map)
+{
+    return map->count >= map->cap / 4 * 3;
+}
+
 static void newest_set(struct newest_map *map, uint32_t hash, struct slice key, struct revision rev,
                        bool is_tombstone)
 {
-    if (map->count >= map->cap / 4 * 3) {
+    if (newest_is_full(map)) {
         newest_grow(map);
     }
     struct newest *slot = newest_slot(map, hash, key);
@@ -127,56 +144,126 @@ static bool row_open(struct mvcc_hash *hash, struct slice key, struct slice valu
     return true;
 }
 
-static uint32_t key_hash(const struct mvcc_hash *hash, struct slice key)
+/* Returns false if the key belongs to another part. */
+static bool key_hash(const struct mvcc_hash *hash, struct slice key, uint32_t *out)
 {
-    return (uint32_t)hash64(hash->seed, key);
+    uint64_t both = hash64(hash->seed, key);
+    *out = (uint32_t)both;
+    return ((both >> 32) & (hash->parts - 1)) == hash->part;
 }
 
-struct find_newest {
-    struct mvcc_hash *hash;
-    int64_t at;
-    size_t old_live; /* rows at or below the compact revision that stay */
-};
-
-static bool find_newest(void *ctx, struct slice key, struct slice value)
+static FALLIBLE scan_all(struct mvcc_hash *hash, backend_each_fn *each, void *ctx)
 {
-    struct find_newest *find = ctx;
-    struct revision rev;
-    bool is_tombstone;
-    struct mvcc_row row;
-    if (!row_open(find->hash, key, value, &rev, &is_tombstone, &row) || rev.main > find->at) {
-        return false;
-    }
-    if (mvcc__is_bump(value, is_tombstone)) {
-        find->hash->map.live++;
-        return true;
-    }
-    newest_set(&find->hash->map, key_hash(find->hash, row.key), row.key, rev, is_tombstone);
-    return true;
-}
-
-static FALLIBLE newest_fill(struct mvcc_hash *hash, int64_t at)
-{
-    struct find_newest find = {.hash = hash, .at = at};
-    TRY(backend_view_scan(hash->view, BUCKET_KEY, SLICE_EMPTY, SLICE_EMPTY, find_newest, &find,
-                          &hash->why));
+    hash->old_puts = 0;
+    TRY(backend_view_scan(hash->view, BUCKET_KEY, SLICE_EMPTY, SLICE_EMPTY, each, ctx, &hash->why));
     return hash->err;
 }
 
-static bool is_hashed(const struct mvcc_hash *hash, struct revision rev, bool is_tombstone,
+/* Call it for each row of scan_all() that is no bump. */
+static bool is_hashed(struct mvcc_hash *hash, struct revision rev, bool is_tombstone,
                       struct slice key)
 {
+    uint32_t bits;
     if (rev.main > hash->compact) {
         return true;
     }
     if (is_tombstone) {
         return false; /* below the compact revision it is removed, at it never hashed */
     }
-    if (hash->map.cap == 0) {
+    size_t at = hash->old_puts++;
+    if (at / 8 < hash->replaced.len && (hash->replaced.data[at / 8] >> at % 8 & 1) != 0) {
+        return false;
+    }
+    if (hash->map.cap == 0 || !key_hash(hash, key, &bits)) {
         return true;
     }
-    const struct newest *slot = newest_slot(&hash->map, key_hash(hash, key), key);
-    return slot->key_len == 0 ? hash->is_swept : slot->main == rev.main && slot->sub == rev.sub;
+    const struct newest *slot = newest_slot(&hash->map, bits, key);
+    return slot->key_len == 0 || (slot->main == rev.main && slot->sub == rev.sub);
+}
+
+static bool mark_replaced(void *ctx, struct slice key, struct slice value)
+{
+    struct mvcc_hash *hash = ctx;
+    struct revision rev;
+    bool is_tombstone;
+    struct mvcc_row row;
+    size_t at = hash->old_puts;
+    if (!row_open(hash, key, value, &rev, &is_tombstone, &row) || rev.main > hash->compact) {
+        return false;
+    }
+    if (at / 8 == hash->replaced.len) {
+        buf_append_byte(&hash->replaced, 0);
+    }
+    if (!is_tombstone && !mvcc__is_bump(value, false) && !is_hashed(hash, rev, false, row.key)) {
+        hash->replaced.data[at / 8] |= (uint8_t)(1u << at % 8);
+    }
+    return true;
+}
+
+struct find_newest {
+    struct mvcc_hash *hash;
+    int64_t at;
+    bool is_full;    /* the part has too many keys */
+    size_t old_live; /* rows at or below the compact revision that stay */
+};
+
+static bool find_newest(void *ctx, struct slice key, struct slice value)
+{
+    struct find_newest *find = ctx;
+    struct newest_map *map = &find->hash->map;
+    struct revision rev;
+    bool is_tombstone;
+    struct mvcc_row row;
+    uint32_t bits;
+    if (!row_open(find->hash, key, value, &rev, &is_tombstone, &row) || rev.main > find->at) {
+        return false;
+    }
+    if (mvcc__is_bump(value, is_tombstone)) {
+        map->live++;
+    } else if (key_hash(find->hash, row.key, &bits)) {
+        find->is_full =
+            newest_is_full(map) && 2 * map->cap * sizeof(map->slots[0]) > find->hash->map_bytes_max;
+        if (!find->is_full) {
+            newest_set(map, bits, row.key, rev, is_tombstone);
+        }
+    }
+    return !find->is_full;
+}
+
+static void forget_newest(struct mvcc_hash *hash)
+{
+    newest_fini(&hash->map);
+    buf_fini(&hash->replaced);
+    hash->part = 0;
+    hash->keys = 0;
+    hash->live = 0;
+}
+
+/* Finds the newest row of each key among the revisions from `first` to `at`. */
+static FALLIBLE newest_fill(struct mvcc_hash *hash, int64_t first, int64_t at)
+{
+    uint8_t bytes[TOMBSTONE_LEN];
+    struct slice from = revision_encode((struct revision){.main = first}, false, bytes);
+    forget_newest(hash);
+    for (;;) {
+        struct find_newest find = {.hash = hash, .at = at};
+        TRY(backend_view_scan(hash->view, BUCKET_KEY, first == 0 ? SLICE_EMPTY : from, SLICE_EMPTY,
+                              find_newest, &find, &hash->why));
+        TRY(hash->err);
+        if (find.is_full) {
+            forget_newest(hash);
+            hash->parts *= 2;
+            continue;
+        }
+        hash->keys += hash->map.count;
+        hash->live += hash->map.live;
+        if (hash->part + 1 == hash->parts) {
+            return ERR_OK;
+        }
+        TRY(scan_all(hash, mark_replaced, hash));
+        newest_fini(&hash->map);
+        hash->part++;
+    }
 }
 
 /* Stops at the first row that was there before the last compaction and is still the newest. */
@@ -198,20 +285,15 @@ static bool find_old_live(void *ctx, struct slice key, struct slice value)
 /* Fills the map for a hash whose older rows need not be looked at: each of them was kept. */
 static FALLIBLE changed_fill(struct mvcc_hash *hash)
 {
-    uint8_t from[TOMBSTONE_LEN];
-    struct find_newest find = {.hash = hash, .at = hash->revision};
-    struct revision first = {.main = hash->compact + 1};
-    TRY(backend_view_scan(hash->view, BUCKET_KEY, revision_encode(first, false, from), SLICE_EMPTY,
-                          find_newest, &find, &hash->why));
-    TRY(hash->err);
-    if (hash->map.live == 0 && hash->map.count > 0) {
-        TRY(backend_view_scan(hash->view, BUCKET_KEY, SLICE_EMPTY, SLICE_EMPTY, find_old_live,
-                              &find, &hash->why));
+    struct find_newest find = {.hash = hash};
+    TRY(newest_fill(hash, hash->compact + 1, hash->revision));
+    if (hash->live == 0 && hash->keys > 0) {
+        TRY(scan_all(hash, find_old_live, &find));
         if (find.old_live == 0) {
-            newest_fini(&hash->map);
+            forget_newest(hash);
         }
     }
-    return hash->err;
+    return ERR_OK;
 }
 
 static bool hash_row(void *ctx, struct slice key, struct slice value)
@@ -239,9 +321,7 @@ static bool hash_row(void *ctx, struct slice key, struct slice value)
 static FALLIBLE hash_rows(struct mvcc_hash *hash)
 {
     hash->crc = crc32c(0, "key", 3);
-    TRY(backend_view_scan(hash->view, BUCKET_KEY, SLICE_EMPTY, SLICE_EMPTY, hash_row, hash,
-                          &hash->why));
-    return hash->err;
+    return scan_all(hash, hash_row, hash);
 }
 
 static FALLIBLE hash_kv(struct mvcc_hash *hash)
@@ -249,13 +329,9 @@ static FALLIBLE hash_kv(struct mvcc_hash *hash)
     if (hash->compact > 0 && hash->is_swept) {
         TRY(changed_fill(hash));
     } else if (hash->compact > 0) {
-        TRY(newest_fill(hash, hash->revision));
-        if (hash->map.live == 0) {
-            newest_fini(&hash->map);
-            TRY(newest_fill(hash, hash->compact));
-        }
-        if (hash->map.cap == 0) {
-            newest_grow(&hash->map);
+        TRY(newest_fill(hash, 0, hash->revision));
+        if (hash->live == 0) {
+            TRY(newest_fill(hash, 0, hash->compact));
         }
     }
     TRY(hash_rows(hash));
@@ -267,7 +343,7 @@ void mvcc_hash_run(struct mvcc_hash *hash)
 {
     hash->err =
         hash->is_all ? backend_view_hash(hash->view, &hash->crc, &hash->why) : hash_kv(hash);
-    newest_fini(&hash->map);
+    forget_newest(hash);
 }
 
 static struct mvcc_hash *hash_new(struct mvcc *store, int64_t revision)
@@ -276,6 +352,9 @@ static struct mvcc_hash *hash_new(struct mvcc *store, int64_t revision)
     struct mvcc_hash *hash = NEW(struct mvcc_hash);
     hash->store = store;
     hash->seed = store->options.hash_seed;
+    hash->map_bytes_max =
+        store->options.hash_bytes_max == 0 ? UINT64_MAX : store->options.hash_bytes_max;
+    hash->parts = 1;
     hash->view = backend_view_begin(store->backend);
     hash->revision = revision;
     hash->compact = store->compact;

@@ -2,6 +2,7 @@
 
 #include "base/mem.h"
 #include "codec/proto/pbwire.h"
+#include "state/mvcc/mvcc_priv.h"
 #include "state/mvcc/mvcc_space.h"
 #include "storage/backend/manual_env.h"
 #include "unit.h"
@@ -471,6 +472,38 @@ TEST(mvcc, scattered_keys_do_not_keep_the_memory_of_deleted_ones)
         compact_and_tidy(&f, put(&f, "later", "v"));
         assert_in_range(stats_of(&f).index.slabs, before / 5, before / 5 + 4);
         mvcc_check(f.store);
+        teardown(&f);
+    }
+}
+
+static uint32_t hash_within(struct fixture *f, uint64_t bytes_max, bool is_of_compaction)
+{
+    struct mvcc_hash *hash;
+    struct mvcc_hash_result result;
+    f->store->options.hash_bytes_max = bytes_max;
+    f->store->is_compaction_hash_due = is_of_compaction;
+    if (is_of_compaction) {
+        mvcc_hash_compaction_begin(f->store, &hash);
+    } else {
+        assert_int_equal(mvcc_hash_begin(f->store, 0, &hash), ERR_OK);
+    }
+    mvcc_hash_run(hash);
+    mvcc_hash_end(&hash, &result);
+    return result.hash;
+}
+
+TEST(mvcc, a_hash_in_parts_equals_the_hash_in_one)
+{
+    for (int has_survivors = 0; has_survivors < 2; has_survivors++) {
+        struct fixture f;
+        setup(&f);
+        put_interleaved(&f, 5000, 8, has_survivors);
+        compact_and_tidy(&f, 2);
+        put_interleaved(&f, 2000, 8, has_survivors);
+        assert_int_equal(hash_within(&f, 1, false), hash_within(&f, 0, false));
+        assert_int_equal(mvcc_compact(f.store, delete_b(&f)), ERR_OK);
+        assert_int_equal(hash_within(&f, 1, true), hash_within(&f, 0, true));
+        assert_int_equal(hash_within(&f, 1, false), hash_within(&f, 0, false));
         teardown(&f);
     }
 }

@@ -182,7 +182,7 @@ void watch_hub_restored(struct watch_hub *hub, struct mvcc *store);
 struct watch_stream *watch_stream_open(struct watch_hub *hub, const struct watch_sink *sink,
                                        void *ctx);
 /* Bounds the prev_kvs of a batch, which small deletes can make arbitrarily large. After 1 MiB of them, a batch ends with
- * its revision. If one revision has over 4 MiB, may_take() gets the sink's context and must allow each further step, or the
+ * its revision. If one revision has over 4 MiB of them, or of events, may_take() gets the sink's context and must allow each further step, or the
  * watcher is canceled. */
 void watch_stream_limit(struct watch_stream *stream, bool (*may_take)(void *ctx, uint64_t bytes));
 /* No callback comes any more; its watchers go in steps. *stream becomes NULL; safe on NULL. */

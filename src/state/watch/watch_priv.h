@@ -69,6 +69,8 @@
 /* A window of history ends with the first whole revision behind either of these. */
 #define WINDOW_ROWS ((int64_t)KNOB(watch_window_rows, 1024))
 #define WINDOW_BYTES ((size_t)512 * 1024)
+/* A larger one needs the consent of watch_stream_limit(). */
+#define WINDOW_BYTES_ALWAYS ((size_t)4 << 20)
 /* Watchers that one window of history serves. The search for them ends at so many streams in a row
  * whose first lagging watcher wants something else. */
 #define WINDOW_MEMBERS 256

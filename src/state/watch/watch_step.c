@@ -441,12 +441,26 @@ void watch__give_up_window(struct watch_hub *hub)
     }
 }
 
+/* A revision is delivered whole, and the events of a large delete take more memory than the delete. The window's size is
+ * asked for again, because the body will be a copy. */
+static bool window_may_grow(const struct watch_hub *hub, const struct watch_stream *stream)
+{
+    size_t bytes = hub->history.bytes + hub->history.event_count * sizeof(struct window_event);
+    return stream->may_take == NULL || bytes <= WINDOW_BYTES_ALWAYS ||
+           stream->may_take(stream->ctx, hub->history.bytes);
+}
+
 /* Until it is whole, the window has one member. */
 static void fill_window(struct watch_hub *hub)
 {
     struct watcher *watcher = first_member(hub);
     if (mvcc_history_floor(hub->store) > hub->history.first) {
         watch__set_state(watcher, WATCHER_BEHIND); /* rows of it may be gone */
+        return;
+    }
+    if (!window_may_grow(hub, watcher->stream)) {
+        cancel(watcher, 0,
+               "etcdserver: memory is short for the events of one revision (--max-memory-bytes)");
         return;
     }
     switch (watch__window_fill(hub, (watcher->flags & WATCHER_MUST_SCAN) != 0)) {

@@ -202,7 +202,7 @@ def locks_behind_a_long_key():
 
 @test
 def only_a_waiter_with_a_predecessor_fails_for_lack_of_memory():
-    member = Member()  # It never recovers, because the key index takes the memory.
+    member = Member()  # It never recovers, because the v2 store takes the memory. Keys would stop at 80 %.
     member.is_over.set()
     client, waiters = member.client, {}
 
@@ -211,7 +211,7 @@ def only_a_waiter_with_a_predecessor_fails_for_lack_of_memory():
 
     def is_full():
         for _ in range(50):
-            client.kv("Put", put_request(b"z" + os.urandom(30000)))
+            member.server.get(f"/v2/keys/{os.urandom(8).hex()}?noValueOnSuccess=true", "PUT", data=b"value=" + b"v" * 30000)
         time.sleep(0.1)
         return client.kv("Range", range_request(b"none"))[0] == "RESOURCE_EXHAUSTED"
 

@@ -1,0 +1,53 @@
+/* Every bound that depends on --max-memory-bytes. No other code computes with the limit.
+ *
+ * Why a member stays within twice its limit:
+ *
+ *   1. Requests are refused at `write`, so clients take it only slightly beyond the limit.
+ *   2. Two kinds of work are large and cannot be refused: deleting keys, also those of an expired lease, and installing
+ *      a snapshot. A delete takes about as much memory as the index of its keys, and a snapshot as much as the sender's
+ *      index and leases. Both are at most `stored`, and they do not run concurrently.
+ *   3. Everything else that cannot be refused has a small share.
+ *
+ * Threads: a pure function. */
+#ifndef NET_MEMORY_BOUNDS_H
+#define NET_MEMORY_BOUNDS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/* With a lower limit, a member gives up throughput to stay within it. */
+#define MEMORY_AMPLE ((uint64_t)512 << 20)
+
+/* All in bytes. Without a limit they are UINT64_MAX, except for `ample`. */
+struct memory_bounds {
+    bool has_limit;
+
+    /* Memory usage from which on: */
+    uint64_t stall; /* messages that have stalled are discarded */
+    uint64_t trim;  /* free heap pages return to the system */
+    uint64_t bulk;  /* large requests and responses are refused */
+    uint64_t read;  /* reads are refused, and queues shrink */
+    uint64_t write; /* writes are refused; this is the limit */
+    uint64_t
+        vital; /* of the vital requests, only very small ones and those within `reserve` pass */
+
+    uint64_t stored; /* of the key index and the leases; writes that add to them are then refused */
+    uint64_t reserve; /* while all requests in flight have less, a vital one of any size passes */
+    uint64_t
+        share; /* each of: a cache, the Raft log's parts, rows kept for slow readers, the map of a hash */
+    uint64_t gzip; /* of a message that is compressed in one step, which takes three more copies */
+    uint64_t measure; /* allocated between two measurements */
+    uint64_t ample;   /* the limit, but at most MEMORY_AMPLE */
+};
+
+/* `limit` 0: none. */
+struct memory_bounds memory_bounds_of(uint64_t limit);
+
+/* Returns the bound of a queue of the write path. Writes through other members fill these queues, and refusing this
+ * member's clients does not stop them. So a small limit lowers their `usual` bounds in proportion. */
+static inline uint64_t memory_bounds_queue(const struct memory_bounds *bounds, uint64_t usual)
+{
+    return usual * bounds->ample / MEMORY_AMPLE;
+}
+
+#endif
