@@ -155,16 +155,21 @@ static const char *path_of_backup(struct backups *backups, const char *base)
                         dir.len == 0 ? "" : (const char *)dir.data, base);
 }
 
+static const struct log *warnings_of(const struct output *output)
+{
+    const struct logging *logging = output->logging;
+    const struct log *warnings = &logging->options.warnings;
+    return warnings->core == NULL && logging->options.is_queued ? &logging->log : warnings;
+}
+
 /* Returns false if the compressor is closing. */
 static bool compress_backup(struct output *output, struct log_compressor *compressor,
                             const char *path)
 {
-    const struct logging *logging = output->logging;
     struct errbuf why = {""};
     enum err err = log_compress_file(compressor, path, &why);
     if (err != ERR_OK && err != ERR_CANCELED) {
-        const struct log *warnings = &logging->options.warnings;
-        LOG_WARN(warnings->core == NULL && logging->options.is_queued ? &logging->log : warnings,
+        LOG_WARN(warnings_of(output),
                  "failed to compress a rotated log file; retrying after the next rotation",
                  log_str("path", path), log_error(why.text));
     }
@@ -200,8 +205,12 @@ static void sweep_backups(struct output *output, struct log_compressor *compress
         rank += i == 0 || strncmp(base, backups->names[i - 1], plain_len) != 0;
         if ((rotation->backups_max > 0 && rank > rotation->backups_max) ||
             strcmp(base, limit) < 0) {
-            enum err err = disk_unlink(disk, path, NULL);
-            UNUSED(err); /* failing to is no reason to stop logging */
+            struct errbuf why = {""};
+            enum err err = disk_unlink(disk, path, &why);
+            if (err != ERR_OK && err != ERR_NOT_FOUND) {
+                LOG_WARN(warnings_of(output), "failed to delete a rotated log file",
+                         log_error(why.text));
+            }
         } else if (compressor != NULL && strlen(base) == plain_len) {
             is_open = compress_backup(output, compressor, path);
         }
@@ -233,12 +242,31 @@ static enum err open_file(struct output *output, struct errbuf *why)
     return file_size(output->file, &output->size, why);
 }
 
+/* Whoever could read the old file, such as a log shipper's group, can read the new one. */
+static void copy_permissions(struct output *output, const char *old_path)
+{
+    struct disk *disk = output->logging->options.disk;
+    struct file_info old = {0};
+    struct errbuf why = {""};
+    enum err err = disk_stat(disk, old_path, &old, &why);
+    if (err == ERR_OK) {
+        enum err owner_err =
+            disk == posix_disk() ? posix_log_copy_owner(old_path, output->path, &why) : ERR_OK;
+        err = disk_chmod(disk, output->path, old.mode, &why);
+        err = err != ERR_OK ? err : owner_err;
+    }
+    if (err != ERR_OK) {
+        LOG_WARN(warnings_of(output),
+                 "failed to give a new log file the group and mode of the rotated one",
+                 log_error(why.text));
+    }
+}
+
 /* Names the full file after the time and begins a new one. */
 static enum err rotate(struct output *output, int64_t now_ns)
 {
     struct disk *disk = output->logging->options.disk;
     struct buf path = {0};
-    struct file_info old = {0};
     enum err err = ERR_OK;
     file_close(&output->file);
     if (output->size > 0) {
@@ -246,14 +274,8 @@ static enum err rotate(struct output *output, int64_t now_ns)
         err = disk_rename(disk, output->path, buf_cstr(&path), NULL);
     }
     err = err == ERR_OK ? open_file(output, NULL) : err;
-    /* Whoever could read the old file, such as a log shipper's group, can read the new one. */
-    if (err == ERR_OK && path.len > 0 && disk_stat(disk, buf_cstr(&path), &old, NULL) == ERR_OK) {
-        if (disk == posix_disk()) {
-            posix_log_copy_owner(buf_cstr(&path), output->path);
-        }
-        enum err ignored =
-            disk_chmod(disk, output->path, old.mode, NULL); /* Not every file system can. */
-        UNUSED(ignored);
+    if (err == ERR_OK && path.len > 0) {
+        copy_permissions(output, buf_cstr(&path));
     }
     buf_fini(&path);
     TRY(err);

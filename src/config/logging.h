@@ -30,7 +30,7 @@ struct logging_options {
     bool is_check;             /* every line goes to standard error; files are judged, not made */
     bool is_queued;      /* a blocked output does not block the caller (env/posix/posix_log.h) */
     bool defers_threads; /* until logging_start_threads(); lines are written directly meanwhile */
-    struct log warnings; /* takes compression errors; no core: this log, if it is queued */
+    struct log warnings; /* takes errors of rotation; no core: this log, if it is queued */
     struct disk *disk;
     log_clock_fn *clock;
     void *clock_ctx;

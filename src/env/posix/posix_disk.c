@@ -620,7 +620,7 @@ static void fetch_map(struct file *file, const uint8_t *base, uint64_t len)
 }
 
 /* Unlike a read with RWF_NOWAIT, mincore() works on every file system, FUSE included. If it fails,
- * the caller just reads on its own thread. */
+ * the caller reads on its own thread; sandbox_enter() warns of a filter that denies it. */
 static uint64_t cached_units(struct file *file, struct slice map, uint64_t offset)
 {
     unsigned char pages[64] = {0};

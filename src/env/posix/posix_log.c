@@ -357,11 +357,15 @@ bool posix_log_queue_close(struct log_queue **queue_ptr)
     return true;
 }
 
-void posix_log_copy_owner(const char *from, const char *to)
+FALLIBLE posix_log_copy_owner(const char *from, const char *to, struct errbuf *why)
 {
     struct stat old;
-    if (stat(from, &old) == 0) {
-        int failed = chown(to, old.st_uid, old.st_gid); /* It may be a group that we are not in. */
-        UNUSED(failed);
+    if (stat(from, &old) != 0) {
+        return errf(why, ERR_IO, "stat %s: %s", from, strerror(errno));
     }
+    /* Only root can give a file away. */
+    if (chown(to, old.st_uid, old.st_gid) != 0 && chown(to, (uid_t)-1, old.st_gid) != 0) {
+        return errf(why, ERR_IO, "chown %s: %s", to, strerror(errno));
+    }
+    return ERR_OK;
 }

@@ -31,7 +31,9 @@ uint64_t posix_log_dropped(void);
 /* Sinks that block until the line is written. They bypass stdio, whose locks exit() may need. */
 void posix_log_stdout(void *ctx, enum log_level level, struct slice line);
 void posix_log_stderr(void *ctx, enum log_level level, struct slice line);
-/* Gives a new log file the owner and group of the rotated one, if the process may do that. */
-void posix_log_copy_owner(const char *from, const char *to);
+/* Gives a new log file the group of the rotated one, and its owner if the process may do that.
+ *
+ * ERR_IO   the group could not be set */
+FALLIBLE posix_log_copy_owner(const char *from, const char *to, struct errbuf *why);
 
 #endif

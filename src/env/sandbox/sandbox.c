@@ -7,8 +7,12 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <sched.h>
 #include <stdio.h>
+#include <sys/mman.h>
 #include <sys/prctl.h>
+#include <sys/resource.h>
+#include <sys/vfs.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -126,6 +130,62 @@ static FALLIBLE try_in_child(const struct sandbox *sandbox, mechanism_fn *apply,
                : errf(why, ERR_PERM, "an inherited seccomp filter forbids its system calls");
 }
 
+static void report_denial(const struct log *log, const char *call, int error, const char *effect)
+{
+    if (log != NULL && (error == EPERM || error == EACCES || error == ENOSYS)) {
+        LOG_WARN(log, "a system call is denied; continuing without it", log_str("call", call),
+                 log_error(strerror(error)), log_str("effect", effect),
+                 log_str("remedy", "allow it in SystemCallFilter= or in the seccomp profile"));
+    }
+}
+
+static int error_of(int result)
+{
+    return result == 0 ? 0 : errno;
+}
+
+/* The callers of these system calls have no log and fall back silently, so each is tried once here, with arguments
+ * that change nothing. `log` may be NULL. */
+static void probe_calls(const struct log *log)
+{
+    unsigned char page = 0;
+    struct statfs system;
+    struct rusage usage;
+    cpu_set_t cpus;
+    report_denial(log, "mincore", error_of(mincore(NULL, 0, &page)),
+                  "reads of uncached rows block the event loop");
+    report_denial(log, "madvise", error_of(madvise(NULL, 0, MADV_NORMAL)),
+                  "freed memory stays resident, and nothing is read ahead");
+    report_denial(log, "fadvise64", posix_fadvise(-1, 0, 0, POSIX_FADV_NORMAL),
+                  "a start after a failed fsync may read data that is not on the disk");
+    report_denial(log, "sync_file_range", error_of(sync_file_range(-1, 0, 0, 0)),
+                  "large files are flushed at once, which delays WAL fsyncs");
+    report_denial(log, "fstatfs", error_of(fstatfs(-1, &system)),
+                  "large files are freed at once, which delays WAL fsyncs");
+    report_denial(log, "sched_getaffinity", error_of(sched_getaffinity(0, sizeof(cpus), &cpus)),
+                  "threads are sized for one CPU");
+    report_denial(log, "getrusage", error_of(getrusage(RUSAGE_SELF, &usage)),
+                  "a long start does not extend systemd's timeout");
+}
+
+static FALLIBLE probe_silently(const struct sandbox *sandbox, struct errbuf *why)
+{
+    UNUSED(sandbox);
+    UNUSED(why);
+    probe_calls(NULL);
+    return ERR_OK;
+}
+
+static void check_inherited_filter(const struct sandbox *sandbox, const struct log *log)
+{
+    struct errbuf why = {""};
+    if (try_in_child(sandbox, probe_silently, &why) == ERR_OK) {
+        probe_calls(log);
+    } else {
+        LOG_WARN(log, "cannot check which system calls are denied", log_error(why.text));
+    }
+}
+
 static void log_result(struct sandbox *sandbox, const struct log *log)
 {
     const char *active[MECHANISM_COUNT];
@@ -161,6 +221,9 @@ FALLIBLE sandbox_enter(struct sandbox *sandbox, const struct log *log, struct er
     TRY(sandbox__resolve(sandbox, why));
     tzset(); /* This reads the time zone, wherever $TZ points. */
     bool has_filter = prctl(PR_GET_SECCOMP, 0, 0, 0, 0) > 0;
+    if (has_filter) {
+        check_inherited_filter(sandbox, log);
+    }
     for (size_t i = 0; i < MECHANISM_COUNT; i++) {
         struct errbuf cause = {""};
         enum err err = has_filter ? try_in_child(sandbox, mechanisms[i].apply, &cause) : ERR_OK;

@@ -310,6 +310,36 @@ def an_inherited_filter_costs_only_the_mechanisms_that_it_forbids():
 
 
 @test
+def a_denied_call_that_only_degrades_the_member_is_logged():
+    if platform.machine() != "x86_64":
+        raise Unsupported("the numbers of the calls are those of x86_64")
+    numbers = {"mincore": 27, "madvise": 28, "fadvise64": 221, "sync_file_range": 277, "fstatfs": 138, "sched_getaffinity": 204, "getrusage": 98}
+    for denied in ({}, numbers):
+        server = Server()
+        start_under_filter(server, list(denied.values()), 0x50000 | errno.EPERM)
+        server.stop()
+        lines = [json.loads(line) for line in server.logged().splitlines() if "a system call is denied" in line]
+        equal({line["call"] for line in lines if line["level"] == "warn"}, set(denied))
+
+
+@test
+def a_rotated_log_keeps_its_group_or_the_loss_is_logged():
+    need_root()
+    if platform.machine() != "x86_64":
+        raise Unsupported("the numbers of the calls are those of x86_64")
+    for denied in ((), (92, 260)):  # chown and fchownat
+        path = os.path.join(scratch("logs"), "etcd.log")
+        with open(path, "wb") as full:
+            full.truncate(1 << 20)
+        os.chown(path, 0, NOBODY)
+        server = Server(flags=[f"--log-outputs={path}", "--enable-log-rotation", '--log-rotation-config-json={"maxsize":1}', "--sandbox=off"])
+        start_under_filter(server, denied, 0x50000 | errno.EPERM)
+        server.stop()
+        with open(path, encoding="utf-8") as log:
+            equal((os.stat(path).st_gid, "of the rotated one" in log.read()), (0, True) if denied else (NOBODY, False))
+
+
+@test
 def root_keeps_only_the_capabilities_that_it_needs():
     need_root()
     server = Server().start()
