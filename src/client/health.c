@@ -67,9 +67,6 @@ enum link { LINK_UNKNOWN, LINK_UP, LINK_LOST };
 static enum link link_to(const struct health_probe *witness, uint64_t id)
 {
     const Etcdcpb__ReportResponse *report = witness->report;
-    if (witness->status != NULL && witness->status->leader == id) {
-        return LINK_UP;
-    }
     if (report != NULL && report->n_members > 0) {
         return has_id(report->connected, report->n_connected, id)         ? LINK_UP
                : has_id(report->disconnected, report->n_disconnected, id) ? LINK_LOST
@@ -95,9 +92,28 @@ static bool has_responded(const struct evidence *evidence, const struct health_p
            !is_foreign(evidence, probe);
 }
 
-static bool has_leader(const struct health_probe *probe)
+static bool has_stepped_down(const struct evidence *evidence, uint64_t id, uint64_t term)
 {
-    return probe->status != NULL ? probe->status->leader != 0 : !probe->is_leaderless;
+    for (size_t i = 0; i < evidence->probe_count; i++) {
+        const struct health_probe *probe = evidence->probes[i];
+        if (probe->member_id == id && has_responded(evidence, probe) &&
+            (probe->status != NULL ? probe->status->leader == 0 && probe->status->raftterm >= term
+                                   : probe->is_leaderless)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool has_leader(const struct evidence *evidence, const struct health_probe *probe)
+{
+    const Etcdserverpb__StatusResponse *status = probe->status;
+    if (status == NULL) {
+        return !probe->is_leaderless;
+    }
+    return status->leader != 0 &&
+           !(status->islearner && (link_to(probe, status->leader) == LINK_LOST ||
+                                   has_stepped_down(evidence, status->leader, status->raftterm)));
 }
 
 static bool advertises(const Etcdserverpb__Member *member, const char *endpoint)
@@ -143,9 +159,9 @@ static struct health_member *add_row(struct evidence *evidence, const Etcdserver
     struct health_member *row = &evidence->health.members[evidence->health.count++];
     is_running = is_running && probe != NULL;
     *row = (struct health_member){.member = member,
-                                  .state = !is_running         ? HEALTH_MEMBER_UNREACHABLE
-                                           : has_leader(probe) ? HEALTH_MEMBER_OK
-                                                               : HEALTH_MEMBER_NO_LEADER,
+                                  .state = !is_running                   ? HEALTH_MEMBER_UNREACHABLE
+                                           : has_leader(evidence, probe) ? HEALTH_MEMBER_OK
+                                                                         : HEALTH_MEMBER_NO_LEADER,
                                   .probe = probe,
                                   .status = is_running ? probe->status : NULL};
     row->is_foreign = probe != NULL && is_foreign(evidence, probe);
@@ -254,7 +270,9 @@ static bool is_down(const struct evidence *evidence, const struct health_member 
     for (size_t i = 0; i < health->count; i++) {
         const struct health_member *witness = &health->members[i];
         enum link link = is_running(witness) ? link_to(witness->probe, id) : LINK_UNKNOWN;
-        if (link == LINK_UP) {
+        bool is_follower = witness->state == HEALTH_MEMBER_OK && witness->status != NULL &&
+                           witness->status->leader == id;
+        if (link == LINK_UP || is_follower) {
             return false;
         }
         if (link == LINK_LOST) {
@@ -280,10 +298,11 @@ static void find_leader(struct evidence *evidence)
         if (!has_responded(evidence, probe)) {
             continue;
         }
-        if (has_leader(probe) || health->state == HEALTH_UNKNOWN) {
-            health->state = has_leader(probe) ? HEALTH_HEALTHY : HEALTH_NO_LEADER;
+        if (has_leader(evidence, probe) || health->state == HEALTH_UNKNOWN) {
+            health->state = has_leader(evidence, probe) ? HEALTH_HEALTHY : HEALTH_NO_LEADER;
         }
-        if (probe->status != NULL && has_leader(probe) && probe->status->raftterm >= term) {
+        if (probe->status != NULL && has_leader(evidence, probe) &&
+            probe->status->raftterm >= term) {
             term = probe->status->raftterm;
             health->leader = probe->status->leader;
         }

@@ -8,6 +8,9 @@
  * 3. The same, but the witness has no leader and may itself be cut off. Then the witness must be
  *    reachable at its advertised URL, and the member must refuse connections at its own.
  *
+ * A learner never campaigns, so it keeps naming its last leader. That claim does not count if the learner has lost
+ * its connection to that member, or if that member has no leader.
+ *
  * Ownership: the result is in the caller's arena, and borrows from the input.
  * Threads:   pure functions. */
 #ifndef CLIENT_HEALTH_H

@@ -142,6 +142,43 @@ TEST(health, every_combination_of_failures_and_routes_is_classified_truthfully)
     }
 }
 
+/* Member 1 is a learner that still names `leader`, member 0 is a voter without a leader, and member 2 is dead. */
+static void check_stale_learner(bool is_upstream, uint64_t leader)
+{
+    struct world world = {.running = 3, .is_upstream = is_upstream};
+    const struct health_probe *probes[SIZE];
+    arena_init(&world.arena);
+    struct health health = observe(&world);
+    for (unsigned i = 0; i < SIZE; i++) {
+        struct health_probe *probe = ARENA_NEW(&world.arena, struct health_probe);
+        *probe = *health.members[i].probe;
+        probes[i] = probe;
+        if (probe->status != NULL) {
+            Etcdserverpb__StatusResponse *status =
+                ARENA_NEW(&world.arena, Etcdserverpb__StatusResponse);
+            *status = *probe->status;
+            status->islearner = i == 1;
+            status->leader = i == 1 ? leader : 0;
+            probe->status = status;
+        }
+    }
+    world.list->members[1]->islearner = true;
+    health = health_classify(&world.arena, world.list, probes, SIZE);
+    assert_int_equal(health.state, HEALTH_NO_LEADER);
+    assert_int_equal(health.leader, 0);
+    assert_int_equal(health.members[1].state, HEALTH_MEMBER_NO_LEADER);
+    assert_int_equal(health.members[2].state, HEALTH_MEMBER_DOWN);
+    assert_true(health.is_quorum_lost);
+    arena_fini(&world.arena);
+}
+
+TEST(health, a_learner_that_names_a_dead_or_deposed_leader_hides_no_quorum_loss)
+{
+    for (unsigned n = 0; n < 4; n++) {
+        check_stale_learner((n & 1) != 0, (n & 2) != 0 ? 3 : 1);
+    }
+}
+
 TEST(health, metrics_without_links_are_no_evidence)
 {
     static const char *const pages[] = {

@@ -15,7 +15,8 @@
 /* Older warnings are information, up to this age. */
 #define PAST_AGE_NS ((uint64_t)PAST_SECONDS * NS_PER_SEC)
 
-#define READ_WARNINGS "journalctl -u etcd -p warning -n 50"
+/* The journal gives all of standard error one priority. Without -r, older releases search only the last 50 lines. */
+#define READ_WARNINGS "journalctl -u etcd -r -n 50 -g '(level...|\\t)(warn|error)'"
 
 /* A higher kind is quoted first. */
 enum warning_kind {

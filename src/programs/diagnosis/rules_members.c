@@ -31,15 +31,21 @@ static bool is_silent(const struct sample *sample, const struct member_sample *u
     return true;
 }
 
+/* Without its status, nothing shows if a learner's leader is stale, so any voter that responds overrules it. */
 static bool is_leaderless(const struct sample *sample, const struct member_sample *unused)
 {
+    bool has_voter = false;
+    bool has_led_learner = false;
     UNUSED(unused);
     FOR_EACH_MEMBER (sample, member) {
-        if (member_has_leader(member)) {
+        if (member_has_leader(member) &&
+            (member_is_voter(member) || member->health->status != NULL)) {
             return false;
         }
+        has_voter = has_voter || (member_is_running(member) && member_is_voter(member));
+        has_led_learner = has_led_learner || member_has_leader(member);
     }
-    return true;
+    return has_voter || !has_led_learner;
 }
 
 /* Upstream members stay connected to one that hangs. But it no longer acknowledges the leader's heartbeats. */

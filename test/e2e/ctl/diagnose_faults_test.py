@@ -364,6 +364,25 @@ def the_data_directory_of_another_cluster_is_ignored():
 
 
 @both_ways()
+def a_learner_hides_no_quorum_loss():
+    """It never campaigns, so it keeps naming its last leader, whether that has died or stepped down."""
+    for does_leader_survive in (False, True):
+        cluster, (learner,) = sick_cluster().start(), sick_cluster(members=[Server(name="m4")]).members
+        added(cluster.members[0], learner, "--learner").start(wait=False)
+        wait_until(lambda learner=learner: "ready to serve client requests" in learner.logged(), learner.logged)
+        survivor = next(one for one in cluster.members if one.metric("etcd_server_is_leader") == does_leader_survive)
+        for member in cluster.members:
+            if member is not survivor:
+                member.kill()
+        wait_until(lambda survivor=survivor: survivor.metric("etcd_server_has_leader") == 0, "the loss of the leader")
+        endpoints = ",".join(one.url for one in (*cluster.members, learner))
+        code, output, error = ctl(survivor, "diagnose", f"--endpoints={endpoints}", env={"ETCD_DATA_DIR": survivor.data_dir}, check=False)
+        equal((code, "[quorum-lost]" in output), (2, True), output + error)
+        learner.kill()
+        cluster.kill()
+
+
+@both_ways()
 def a_healthy_learner_trial_is_no_warning():
     cluster = sick_cluster(which("etcd")).start()
     first, (learner,) = cluster.members[0], sick_cluster(members=[Server(name="m4")]).members
