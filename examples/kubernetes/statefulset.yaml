@@ -49,8 +49,6 @@ spec:
   replicas: 3
   # The pods start concurrently, because none becomes ready before all three have confirmed that they are empty.
   podManagementPolicy: Parallel
-  # DNS caches have to drop a restarted pod's old address before the next pod stops.
-  minReadySeconds: 30
   updateStrategy:
     type: RollingUpdate
     rollingUpdate:
@@ -132,6 +130,9 @@ spec:
           httpGet:
             path: /readyz
             port: metrics
+          # DNS caches have to drop a restarted pod's old address before the next pod stops. With parallel pods, minReadySeconds
+          # is ignored before Kubernetes 1.34, and from 1.37 on lets an update stop several pods together.
+          initialDelaySeconds: 30
           timeoutSeconds: 15
         resources:
           requests:

@@ -19,7 +19,8 @@ extraArgs: []
 # chart 0.2 has created. In extraArgs, --auto-compaction-retention or --auto-compaction-mode=revision takes precedence.
 autoCompactionRetention: ""
 
-# The pause between two pods of a rolling update, in which DNS caches drop a pod's old address.
+# The pause between two pods of a rolling update, in which DNS caches drop a pod's old address. A member that has
+# started is not ready for this long.
 minReadySeconds: 30
 updateStrategy:
   # With OnDelete, an upgrade restarts no pod, and you delete them in an order of your choice.

@@ -202,6 +202,14 @@ def essence(objects):
 
 
 @test
+def the_pause_between_members_does_not_depend_on_the_controller():
+    for values, pause in (({}, 30), ({"minReadySeconds": 5}, 5), ({"replicaCount": 1}, 0)):
+        members = render(OWN | values)["StatefulSet", "etcd"]
+        container, = pod_of(members)["spec"]["containers"]
+        equal((members["spec"].get("minReadySeconds", 0), container["readinessProbe"].get("initialDelaySeconds", 0)), (0, pause))
+
+
+@test
 def the_example_is_the_chart_without_tls_and_authentication():
     equal(essence(by_name(Path(ROOT, "examples/kubernetes/statefulset.yaml").read_text())), essence(render(PLAIN)))
 

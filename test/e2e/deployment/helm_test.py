@@ -385,6 +385,23 @@ def a_rolling_restart_waits_for_cached_dns_records():
 
 
 @test
+def the_shipped_values_pause_between_members():
+    """The update follows the installation immediately, when no pod has been ready for long."""
+    with Release("pause") as release:
+        Path(release.dir, "my-values.yaml").write_text(release.yaml())
+        release.follow("Install")
+        old = [release.pod(f"etcd-{ordinal}") for ordinal in range(3)]
+        with Writer(release) as writer:
+            release.run("kubectl rollout restart statefulset/etcd")
+            release.await_pod("etcd-2", lambda pod: pod not in old and pod.runs)
+            wait_until(lambda: old[1].is_stopping, "the second restart", SECONDS)
+            assert time.monotonic() - release.pod("etcd-2").started >= 30
+            equal(old[0].is_stopping, False)
+            release.run("kubectl rollout status statefulset/etcd")
+            writer.check(3)
+
+
+@test
 def a_rollback_stops_no_voter():
     for version in (HELM_3, HELM_4):
         with Release(f"rollback-{version[0]}", version) as release:

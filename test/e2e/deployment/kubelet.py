@@ -47,7 +47,7 @@ class Pod:
         self.spec, = manifest["spec"]["containers"]
         self.path = f"namespaces/{self.namespace}/pods/{self.name}"
         self.runs: list[Container] = []
-        self.next_start = 0.0
+        self.started = self.next_start = 0.0
         self.is_stopping = self.is_ready = False
         self.reported: Object = {}
 
@@ -63,6 +63,8 @@ class Pod:
     def passes(self, kind: str) -> bool:
         if kind not in self.spec:
             return True
+        if time.monotonic() < self.started + self.spec[kind].get("initialDelaySeconds", 0):
+            return False
         probe = self.spec[kind]["httpGet"]
         port, = (port["containerPort"] for port in self.spec["ports"] if port["name"] == probe["port"])
         try:
@@ -206,7 +208,8 @@ class Kubelet(threading.Thread):
             pod.is_ready = False
             self._report(pod, "Running" if pod.runs else "Pending")
             if time.monotonic() >= pod.next_start:
-                pod.next_start = time.monotonic() + RESTART_SECONDS
+                pod.started = time.monotonic()
+                pod.next_start = pod.started + RESTART_SECONDS
                 self._start(pod)
 
     def _publish_names(self) -> None:

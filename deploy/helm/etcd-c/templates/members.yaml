@@ -19,7 +19,6 @@ spec:
   {{- end }}
   {{- /* No pod becomes ready before a quorum runs, so they have to start concurrently. */}}
   podManagementPolicy: Parallel
-  minReadySeconds: {{ hasKey .Values "minReadySeconds" | ternary .Values.minReadySeconds 30 }}
   updateStrategy:
     type: {{ include "etcd-c.updateStrategy" . }}
     {{- /* OnDelete forbids this field, and Helm removes it only if the chart has set it. */}}
@@ -142,6 +141,11 @@ spec:
         {{- end }}
         readinessProbe:
           httpGet: {path: /readyz, port: metrics}
+          {{- /* The StatefulSet's own minReadySeconds cannot pace parallel pods. Kubernetes ignores it before 1.34, and from 1.37 on
+                 deletes together all pods that have been ready for less. A single member has no successor to delay. */}}
+          {{- if and (gt (int .Values.replicaCount) 1) (not (include "etcd-c.isForced" .)) }}
+          initialDelaySeconds: {{ hasKey .Values "minReadySeconds" | ternary .Values.minReadySeconds 30 }}
+          {{- end }}
           timeoutSeconds: 15
         resources: {{ toJson .Values.resources }}
         volumeMounts:
