@@ -1,7 +1,7 @@
-# Alerts for clusters whose scrape job has "etcd" in its name, one job for each cluster.
+# Alerts for clusters whose scrape job has "etcd" in its name, one job for each cluster. Scrape at least once a minute.
 # Each corresponds to a rule of `etcdctl diagnose`, which docs/operations/troubleshooting.md#findings lists.
 # An alert lasts as long as its fault. EtcdDatabaseReplaced and EtcdBackupNewTimeline report events, for an hour.
-# Tests: monitoring/etcd.rules.test.yml, monitoring/etcd.rules.days.test.yml
+# Tests: monitoring/etcd.rules.test.yml, monitoring/etcd.rules.days.test.yml, test/e2e/server/scrape_intervals_test.py
 groups:
   - name: etcd
     rules:
@@ -31,12 +31,18 @@ groups:
           summary: "{{ $labels.job }} has a leader, but completes no writes"
       - alert: EtcdWritesFail
         # This covers any cause, and upstream members. A single failure leaves the range before the alert fires.
+        # With scrapes every minute, that range has too few samples, so irate() compares the last two of a member that is up.
         expr: |
-          sum by (job) (rate(etcd_server_proposals_failed_total{job=~".*etcd.*"}[1m])) > 0
-            unless sum by (job) (changes(etcd_server_proposals_applied_total[1m])) > 0
-          or sum by (job) (rate(grpc_server_handled_total{job=~".*etcd.*", grpc_method=~"Put|Txn", grpc_code=~"ResourceExhausted|Unavailable|DataLoss"}[1m])
+          sum by (job) (rate(etcd_server_proposals_failed_total{job=~".*etcd.*"}[1m])
+                        or irate(etcd_server_proposals_failed_total{job=~".*etcd.*"}[3m])
+                          and changes(etcd_server_proposals_failed_total[3m]) > 1 and etcd_server_proposals_failed_total) > 0
+            unless sum by (job) (rate(etcd_server_proposals_applied_total[1m])
+                                 or irate(etcd_server_proposals_applied_total[3m]) and etcd_server_proposals_applied_total) > 0
+          or sum by (job) ((rate(grpc_server_handled_total{job=~".*etcd.*", grpc_method=~"Put|Txn", grpc_code=~"ResourceExhausted|Unavailable|DataLoss"}[1m])
+                            or irate(grpc_server_handled_total{job=~".*etcd.*", grpc_method=~"Put|Txn", grpc_code=~"ResourceExhausted|Unavailable|DataLoss"}[3m])
+                              and changes(grpc_server_handled_total{grpc_method=~"Put|Txn"}[3m]) > 1 and grpc_server_handled_total{grpc_method=~"Put|Txn"})
                            unless on (job, instance) etcdc_server_is_read_replica == 1) > 0
-            unless sum by (job) (rate(etcd_mvcc_put_total[1m])) > 0
+            unless sum by (job) (rate(etcd_mvcc_put_total[1m]) or irate(etcd_mvcc_put_total[3m]) and etcd_mvcc_put_total) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
