@@ -42,7 +42,7 @@ def try_slips(text, incident):
     for title, correct, rest in variants(text):
         with contextlib.contextmanager(incident)() as (site, check_goal):
             for host in site.values():
-                host.output("sed -i 's/SECONDS + 60/SECONDS + 20/' /root/etcd-shell; . /root/etcd-shell")
+                host.output("sed -i 's/SECONDS + 120/SECONDS + 20/' /root/etcd-shell; . /root/etcd-shell")
             had_data = holders(site)
             assert had_data
             equal(first_failure(site, correct), None, "a failure before the slip")

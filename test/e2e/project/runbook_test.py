@@ -43,7 +43,7 @@ def a_restore_takes_at_most_16_commands():
 
 @test
 def a_wait_that_times_out_prints_the_error():
-    function = re.search(r"^    wait_for\(\).*?^    }", page("README.md"), re.M | re.S)[0].replace("+ 60", "+ 1")
+    function = re.search(r"^    wait_for\(\).*?^    }", page("README.md"), re.M | re.S)[0].replace("+ 120", "+ 1")
     done = subprocess.run(["bash", "-c", f"{function}\nwait_for missing ls /missing"], capture_output=True, text=True, timeout=60, check=False)
     equal((done.returncode, done.stdout), (1, ""))
     contains(done.stderr, "Timed out: ls: ")
