@@ -1,7 +1,7 @@
 """The recipe for an external etcd in docs/deployment/kubeadm.md, on the cluster of three-member-cluster.md.
 
 The hosts share one directory for /etc. This program takes the place of the packages and systemd, which
-three_hosts_test.py covers."""
+systemd_test.py covers."""
 import functools
 import os
 import re

@@ -7,14 +7,14 @@ import os
 import re
 import shlex
 import shutil
-import signal
 import socket
 import subprocess
 
-from harness import ROOT, Unsupported, contains, equal, scratch
+from harness import ROOT, Unsupported, equal, scratch
 
 UNIT = "lib/systemd/system/etcd.service"
 DEBS = os.path.join(ROOT, "build/deb")
+PREVIOUS = "4049a2a5"  # 0.5.0
 QUIET = {"DEBIAN_FRONTEND": "noninteractive", "PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "LC_ALL": "C"}
 
 
@@ -39,7 +39,6 @@ class Machine:
         subprocess.run(["mount", "--bind", "/dev", f"{self.root}/dev"], check=True)
         self.write("usr/sbin/policy-rc.d", "#!/bin/sh\nexit 101\n", 0o755)
         shutil.rmtree(self.path("var/lib/man-db"), ignore_errors=True)  # else each installation reads all manuals
-        self.service = None
 
     @staticmethod
     def mount(kind, what, where, options=None):
@@ -87,45 +86,6 @@ class Machine:
                    for word in (variables.get(part[1:], "").split() if part[0] == "$" else [part])]
         return [*self.inside, "chroot", f"--userspec={user}:{user}", self.root, *command], variables
 
-    def start(self):
-        """Starts etcd.service, and waits until it is ready."""
-        command, variables = self.service_of()
-        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
-            manager.bind(self.path("run/notify"))
-            os.chmod(self.path("run/notify"), 0o777)
-            manager.settimeout(90)
-            with open(f"{self.place}/log", "ab") as log:
-                self.service = subprocess.Popen(
-                    command, stdout=log, stderr=log, env=dict(variables, NOTIFY_SOCKET="/run/notify", PATH=QUIET["PATH"]))
-            atexit.register(self.service.kill)  # a test that fails does not stop it
-            try:
-                while (state := manager.recv(1000)).startswith(b"EXTEND_TIMEOUT_USEC="):
-                    pass
-                contains(state, b"READY=1")
-            except TimeoutError as late:
-                raise AssertionError(f"not ready: {self.log()}") from late
-        os.remove(self.path("run/notify"))
-
-    def log(self):
-        with open(f"{self.place}/log", encoding="utf-8", errors="replace") as file:
-            return file.read()[-3000:]
-
-    def stop(self):
-        self.service.send_signal(signal.SIGTERM)
-        self.service.wait(30)
-
-    def ctl(self, *args):
-        return self.run("env", "ETCDCTL_API=3", "etcdctl", *args, errors=False)
-
-    def visit(self, key, *older):
-        """One day of the service: all keys of the days before are there, and a new one is written."""
-        self.start()
-        equal(self.ctl("get", "", "--prefix", "--keys-only").split(), sorted(older))
-        equal(self.ctl("put", key, "value"), "OK\n")
-        version = self.run("etcdctl", "version") + self.run("/usr/bin/etcd", "--version")
-        self.stop()
-        return version
-
 
 def make_packages():
     """Those of build/release, unless they are there; only one test makes them, others wait for it."""
@@ -137,6 +97,17 @@ def make_packages():
         if not made or min(made) < max(map(os.path.getmtime, made_of)):
             subprocess.run([f"{ROOT}/tools/make-deb"], check=True, stdout=subprocess.DEVNULL,
                            env=dict(os.environ, DPKG_DEB_COMPRESSOR_LEVEL="1"))
+
+
+def make_previous_packages() -> str:
+    """Returns the directory with the packages of the previous release. Its build may install packages, and so needs the network."""
+    tree = f"{ROOT}/build/packages-{PREVIOUS}"
+    with open(f"{tree}.lock", "wb") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not os.path.isdir(tree):
+            script = f'git clone -q "$0" .; git checkout -q {PREVIOUS}; make deb LTO=false; install -D -t "$1.new" build/deb/*.deb; mv "$1.new" "$1"'
+            subprocess.run(["sh", "-ec", script, ROOT, tree], cwd=scratch("previous"), stdout=subprocess.DEVNULL, check=True)
+    return tree
 
 
 def ours(*names):

@@ -1,12 +1,13 @@
 """The hosts of docs/deployment/three-member-cluster.md and of the runbooks, on which a test types those pages.
 
-Each host has its own root directory, network namespace and root shell. The pages' 10.0.0.N is 10.99.0.N here. Three programs
-are stand-ins, which hand their arguments to this process:
+Each host has its own root directory, network namespace and root shell. The pages' 10.0.0.N is 10.99.0.N here. booted_hosts.py
+has hosts with systemd and the real packages. Those of this file start at once, and can run any release of upstream etcd, because three
+programs are stand-ins, which hand their arguments to this process:
 
     systemctl  runs the command of the packaged unit, as its user and with its environment file, and waits for READY=1.
                It never restarts a service, and a service that fails makes the test fail
     scp        copies between the root directories
-    apt-get    installs the build's programs and the units of debian/, unless the host gets the real packages
+    apt-get    installs the build's programs and the units of debian/
 
 Every command must exit with 0, and none is retried or delayed: a page has to wait for itself."""
 import functools
@@ -22,7 +23,7 @@ from pathlib import Path
 
 from harness import BUILD, ROOT, STOP_SECONDS, WAIT_SECONDS, equal, wait_until
 from docs_session import Shell, sessions
-from machine import QUIET, Machine, ours
+from machine import QUIET, Machine
 from netns import Network
 
 NAMES = ("m1", "m2", "m3", "m4", "backup", "m5")
@@ -110,46 +111,21 @@ class Service:
 
 
 class Host(Shell):
-    """A machine, and root's shell on it."""
+    """A machine, and root's shell on it. Subclasses provide inside(), path(), tail(), is_running(), kill(), failures() and close()."""
     command_seconds = 200
 
-    def __init__(self, site, name):
+    def __init__(self, site, name):  # pylint: disable=super-init-not-called
         self.site, self.name = site, name
-        self.address = network().address(NAMES.index(name))
-        self.machine = Machine()
-        self.machine.name, self.machine.inside = name, network().inside(NAMES.index(name))
-        super().__init__(self.machine.path("root"))
-        self.ids = site.ids
-        self.etcd = Service(self.machine, "etcd", "notify")
-        self.backup = Service(self.machine, "etcd-backup", "exec")
-        self.last = None
-        stand_ins = ["systemctl", "scp"]
-        if site.has_real_packages:
-            for deb in ours("etcd.c-server", "etcd.c-client"):
-                shutil.copy(deb, self.folder)
-            self.machine.run("dpkg", "--purge", "etcd-server", "etcd-client")
-        else:
-            stand_ins.append("apt-get")
-        self.machine.run("sh", "-c", "rm -rf /etc/etcd /var/lib/etcd /etc/default/etcd /usr/bin/etcd*; userdel etcd; groupdel etcd", check=False)
-        os.mkdir(self.path("run/bin"))
-        for program in stand_ins:
-            self.machine.write(f"run/bin/{program}", STAND_IN, 0o755)
-        self.listener = socket.socket(socket.AF_UNIX)
-        self.listener.bind(self.machine.path("run/manager"))
-        self.listener.listen()
-        threading.Thread(target=self.manage, daemon=True).start()
+        self.address, self.on_network = network().address(NAMES.index(name)), network().inside(NAMES.index(name))
 
-    def path(self, name):
-        return Path(self.machine.path(name.lstrip("/")))
-
-    # ---- the shell ----
+    def open_shell(self):
+        super().__init__(self.path("root"))
+        self.ids = self.site.ids
 
     def start(self, command, stdout):
         script = f"hostname {self.name}; cd; _initial=$(compgen -v); . ./.state\n{command}\n{SAVE_STATE}"
-        self.last = subprocess.Popen([*self.machine.inside, "unshare", "--uts", "chroot", self.machine.root, "bash", "-c", script],
-                                     env=dict(QUIET, PATH=f"/run/bin:{QUIET['PATH']}"), stdin=subprocess.PIPE, stdout=stdout,
-                                     stderr=subprocess.STDOUT, start_new_session=True)
-        return self.last
+        return subprocess.Popen([*self.inside(), "bash", "-c", script], env=dict(QUIET, PATH=f"/run/bin:{QUIET['PATH']}"),
+                                stdin=subprocess.PIPE, stdout=stdout, stderr=subprocess.STDOUT, start_new_session=True)
 
     def converse(self, process, lines, is_interactive, is_endless):
         got = super().converse(process, lines, None, None)
@@ -160,12 +136,47 @@ class Host(Shell):
         try:
             super().type(command, list(lines))
         except AssertionError as difference:
-            raise AssertionError(f"on {self.name}: {difference}\n{self.etcd.tail()}{self.backup.tail()}") from None
+            raise AssertionError(f"on {self.name}: {difference}\n{self.tail()}") from None
 
     def output(self, command):
         """What a command of the test's own prints."""
         with self.start(command, subprocess.PIPE) as process:
             return "\n".join(self.converse(process, [], None, None))
+
+    def configure(self, *lines, without=None):
+        """Adds settings, and removes those whose names match a pattern."""
+        kept = [line for line in self.path(SETTINGS).read_text().splitlines() if not (without and re.match(without, line))]
+        self.path(SETTINGS).write_text("".join(f"{line}\n" for line in [*kept, *lines]))
+
+    def lose_data(self):
+        self.kill()
+        shutil.rmtree(self.path("var/lib/etcd/default"))
+
+
+class StandInHost(Host):
+    """A host whose systemctl, scp and apt-get are this process."""
+
+    def __init__(self, site, name):
+        super().__init__(site, name)
+        self.machine = Machine()
+        self.machine.name, self.machine.inside = name, self.on_network
+        self.open_shell()
+        self.etcd = Service(self.machine, "etcd", "notify")
+        self.backup = Service(self.machine, "etcd-backup", "exec")
+        self.machine.run("sh", "-c", "rm -rf /etc/etcd /var/lib/etcd /etc/default/etcd /usr/bin/etcd*; userdel etcd; groupdel etcd", check=False)
+        os.mkdir(self.path("run/bin"))
+        for program in ("systemctl", "scp", "apt-get"):
+            self.machine.write(f"run/bin/{program}", STAND_IN, 0o755)
+        self.listener = socket.socket(socket.AF_UNIX)
+        self.listener.bind(self.machine.path("run/manager"))
+        self.listener.listen()
+        threading.Thread(target=self.manage, daemon=True).start()
+
+    def inside(self):
+        return [*self.on_network, "unshare", "--uts", "chroot", self.machine.root]
+
+    def path(self, name):
+        return Path(self.machine.path(name.lstrip("/")))
 
     # ---- the stand-ins ----
 
@@ -226,19 +237,22 @@ class Host(Shell):
 
     # ---- for tests ----
 
-    def configure(self, *lines, without=None):
-        """Adds settings, and removes those whose names match a pattern."""
-        kept = [line for line in self.path(SETTINGS).read_text().splitlines() if not (without and re.match(without, line))]
-        self.path(SETTINGS).write_text("".join(f"{line}\n" for line in [*kept, *lines]))
+    def tail(self):
+        return self.etcd.tail() + self.backup.tail()
+
+    def is_running(self):
+        return self.etcd.process is not None
 
     def kill(self):
         self.etcd.stop(signal.SIGKILL)
 
-    def lose_data(self):
-        self.kill()
-        shutil.rmtree(self.path("var/lib/etcd/default"))
+    def failures(self):
+        return [f"{self.name}: {service.tail()}" for service in (self.backup, self.etcd) if service.process and service.process.poll()]
 
     def close(self):
+        for process in filter(None, (self.backup.process, self.etcd.process)):
+            process.kill()
+            process.wait()
         self.listener.shutdown(socket.SHUT_RDWR)
         self.listener.close()
         subprocess.run(["umount", "--lazy", self.machine.place], check=True)
@@ -247,15 +261,15 @@ class Host(Shell):
 class Site(dict):
     """The hosts by name. Each is created when it is first used."""
 
-    def __init__(self, upstream=None, has_real_packages=False):
+    def __init__(self, upstream=None, new_host=StandInHost):
         """`upstream`: the directory with the programs of the packages etcd-server and etcd-client."""
         super().__init__()
-        self.upstream, self.has_real_packages = upstream, has_real_packages
+        self.upstream, self.new_host = upstream, new_host
         self.ids = {}
         network()
 
     def __missing__(self, name):
-        self[name] = Host(self, name)
+        self[name] = self.new_host(self, name)
         return self[name]
 
     def type(self, text, each=FOUNDERS):
@@ -265,14 +279,12 @@ class Site(dict):
         for name, command, lines in steps:
             for host in [self[one] for one in (each if name == "each" else [name])]:
                 host.type(command, lines)
-                if self.has_real_packages and re.search("apt-get install .*-server", command):
-                    host.systemctl("restart", "--no-block", "etcd")  # as the package does where systemd runs
 
     def deploy(self):
         """Follows the guide and the checklist, and prepares the shells for the runbooks."""
         for step in sessions(read(GUIDE)):
             if "--status" in step[1]:  # the guide's "a few seconds later"
-                wait_until(lambda: self["m1"].output(step[1]).endswith(step[2][0]), self["m1"].etcd.tail)
+                wait_until(lambda: self["m1"].output(step[1]).endswith(step[2][0]), self["m1"].tail)
             self.run([step])
         self.type(read(CHECKLIST))
         self.prepare(*FOUNDERS, "backup")
@@ -291,11 +303,7 @@ class Site(dict):
         return self
 
     def __exit__(self, *_error):
-        services = [service for host in self.values() for service in (host.backup, host.etcd) if service.process]
-        failed = [f"{service.machine.name}: {service.tail()}" for service in services if service.process.poll()]
-        for service in services:
-            service.process.kill()
-            service.process.wait()
+        failed = [failure for host in self.values() for failure in host.failures()]
         for host in self.values():
             host.close()
         equal(failed, [], "services that have failed")

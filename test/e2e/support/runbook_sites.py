@@ -156,29 +156,39 @@ def static_settings(host, members):
     host.configure(*urls, f"ETCD_INITIAL_CLUSTER={cluster}", without="ETCD_JOIN|ETCD_CLUSTER_SIZE")
 
 
+def configure_upstream(site, members):
+    """All founders get the guide's certificates and settings, and the members static ones instead of --join."""
+    configuration, _ = before(sessions(read(GUIDE).replace("IP:10.99.0.3", "IP:10.99.0.3,IP:10.99.0.4")), "apt-get")
+    site.run(configuration)
+    site.prepare(*FOUNDERS)
+    for name in members:
+        static_settings(site[name], members)
+
+
+def populate_upstream(site):
+    # A member that joins before the cluster has decided on its version may exit.
+    site["m1"].type("wait_for 'etcdcluster\":\"3.[4-7]' curl -sS --cacert $ETCDCTL_CACERT https://10.99.0.1:2379/version", ["..."])
+    site["m1"].type("(unset ETCDCTL_USER; export ETCDCTL_ENDPOINTS=https://10.99.0.1:2379; "
+                    "etcdctl user add root:top-secret && etcdctl auth enable)", ["..."])
+    add_rows(site)
+
+
 @contextlib.contextmanager
 def upstream(version, members=FOUNDERS):
     """A cluster of upstream etcd, with the guide's certificates and data. The other founders are configured, but not installed."""
     with new_site(upstream_programs(version)) as site:
-        configuration, _ = before(sessions(read(GUIDE).replace("IP:10.99.0.3", "IP:10.99.0.3,IP:10.99.0.4")), "apt-get")
-        site.run(configuration)
-        site.prepare(*FOUNDERS)
-        for host in (site[name] for name in members):
-            static_settings(host, members)
-            host.apt_get("install", "-y", "etcd-server", "etcd-client")
+        configure_upstream(site, members)
+        for name in members:
+            site[name].apt_get("install", "-y", "etcd-server", "etcd-client")
         for name in members:
             site[name].etcd.wait_ready()
-        # A member that joins before the cluster has decided on its version may exit.
-        site["m1"].type("wait_for 'etcdcluster\":\"3.[4-7]' curl -sS --cacert $ETCDCTL_CACERT https://10.99.0.1:2379/version", ["..."])
-        site["m1"].type("(unset ETCDCTL_USER; export ETCDCTL_ENDPOINTS=https://10.99.0.1:2379; "
-                        "etcdctl user add root:top-secret && etcdctl auth enable)", ["..."])
-        add_rows(site)
+        populate_upstream(site)
         yield site
 
 
 def check(site, names=FOUNDERS):
     """These are the cluster, all of them vote, and each has all of the data."""
-    equal(sorted(name for name, host in site.items() if host.etcd.process), list(names))
+    equal(sorted(name for name, host in site.items() if host.is_running()), list(names))
     site.check_result()
     for host in (site[name] for name in names):
         listed = host.output(f"ETCDCTL_ENDPOINTS=https://{host.address}:2379 etcdctl member list")
