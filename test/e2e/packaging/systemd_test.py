@@ -287,8 +287,10 @@ def the_guides_and_runbooks_follow_each_other(site):
 def install_debians(site, members):
     """Debian's package waits for a quorum, so the hosts install it concurrently."""
     configure_upstream(site, members)
+    for name in members:  # The package does this only if it creates the user.
+        site[name].output("install -d -o etcd -g etcd /var/lib/etcd")
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        list(pool.map(lambda name: site[name].output(DEBIANS), members))
+        list(pool.map(lambda name: site[name].output(f"{DEBIANS} -o Dpkg::Options::=--force-confold"), members))
     populate_upstream(site)
 
 

@@ -128,6 +128,7 @@ class Host(Shell):
                                 stdin=subprocess.PIPE, stdout=stdout, stderr=subprocess.STDOUT, start_new_session=True)
 
     def converse(self, process, lines, is_interactive, is_endless):
+        process.stdin.close()  # A command that asks a question fails.
         got = super().converse(process, lines, None, None)
         equal(process.wait(WAIT_SECONDS), 0, "\n".join([process.args[-1].splitlines()[1], *got, "exit status"]))
         return got
