@@ -9,9 +9,9 @@
 #include <fcntl.h>
 #include <sched.h>
 #include <stdio.h>
-#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
+#include <sys/syscall.h>
 #include <sys/vfs.h>
 #include <sys/wait.h>
 #include <time.h>
@@ -139,7 +139,7 @@ static void report_denial(const struct log *log, const char *call, int error, co
     }
 }
 
-static int error_of(int result)
+static int error_of(long result)
 {
     return result == 0 ? 0 : errno;
 }
@@ -152,9 +152,9 @@ static void probe_calls(const struct log *log)
     struct statfs system;
     struct rusage usage;
     cpu_set_t cpus;
-    report_denial(log, "mincore", error_of(mincore(NULL, 0, &page)),
+    report_denial(log, "mincore", error_of(syscall(SYS_mincore, NULL, 0UL, &page)),
                   "reads of uncached rows block the event loop");
-    report_denial(log, "madvise", error_of(madvise(NULL, 0, MADV_NORMAL)),
+    report_denial(log, "madvise", error_of(syscall(SYS_madvise, NULL, 0UL, 0)),
                   "freed memory stays resident, and nothing is read ahead");
     report_denial(log, "fadvise64", posix_fadvise(-1, 0, 0, POSIX_FADV_NORMAL),
                   "a start after a failed fsync may read data that is not on the disk");
