@@ -19,6 +19,7 @@ from containers import Engine
 from guides import Guide
 from kubelet import Kubelet
 from kubernetes_cluster import Kubernetes, programs
+from previous_release import release_0_2
 
 INSTALL = "helm install etcd deploy/helm/etcd-c -f my-values.yaml --wait"
 UPGRADE = INSTALL.replace("install", "upgrade")
@@ -436,8 +437,8 @@ def an_upgrade_with_a_pending_pod_keeps_the_quorum():
 
 @test
 def a_release_of_chart_0_2_upgrades_in_place():
-    """Its pods run the programs in $ETCDC_PREVIOUS, or else those under test."""
-    kubelet.images["registry.example.com/etcd.c:previous"] = os.environ.get("ETCDC_PREVIOUS", "")
+    """Its pods run the programs of 0.2, because its hook fails if the members have created root."""
+    kubelet.images["registry.example.com/etcd.c:previous"] = os.path.dirname(release_0_2())
     with Release("previous") as release:
         if release.attempt(f"mkdir old; git -C {ROOT} archive {RELEASE_0_2} deploy/helm monitoring | tar -xC old").returncode != 0:
             raise Skip("the checkout lacks the history of 0.2")
@@ -530,7 +531,7 @@ def own_secrets_give_mutual_tls_and_keep_clients_off_the_peer_port():
 
 if __name__ == "__main__":
     try:
-        helm(HELM_3), helm(HELM_4), programs()  # They need the network, which the engine leaves.
+        helm(HELM_3), helm(HELM_4), programs(), release_0_2()  # They need the network, which the engine leaves.
         engine = Engine(24)
     except Skip as why:
         print(f"1..0 # SKIP {why}")
