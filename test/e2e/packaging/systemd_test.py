@@ -92,6 +92,17 @@ def debians_packages_are_replaced_purged_and_brought_back(site):
 
 
 @on_each_release
+def a_migration_with_dpkg_survives_a_purge_before_it_is_configured(site):
+    host = site["m1"]
+    life = Life(host)
+    life.step(DEBIANS, False)
+    host.configure("ETCD_SNAPSHOT_COUNT=5000")
+    life.step("apt-get satisfy -y \"$(dpkg-deb -f /root/etcd.c-server_*.deb Depends)\" && "
+              "dpkg --unpack /root/etcd.c-server_*.deb && dpkg -P etcd-server && dpkg --configure -a", True)
+    contains(host.path(SETTINGS).read_text(), "ETCD_SNAPSHOT_COUNT=5000")
+
+
+@on_each_release
 def a_first_installation_is_removed_and_purged_without_its_data(site):
     host = site["m1"]
     life = Life(host)
