@@ -92,12 +92,13 @@ static bool has_responded(const struct evidence *evidence, const struct health_p
            !is_foreign(evidence, probe);
 }
 
-static bool has_stepped_down(const struct evidence *evidence, uint64_t id, uint64_t term)
+static bool has_leaderless_voter(const struct evidence *evidence, uint64_t term)
 {
     for (size_t i = 0; i < evidence->probe_count; i++) {
         const struct health_probe *probe = evidence->probes[i];
-        if (probe->member_id == id && has_responded(evidence, probe) &&
-            (probe->status != NULL ? probe->status->leader == 0 && probe->status->raftterm >= term
+        if (has_responded(evidence, probe) &&
+            (probe->status != NULL ? !probe->status->islearner && probe->status->leader == 0 &&
+                                         probe->status->raftterm >= term
                                    : probe->is_leaderless)) {
             return true;
         }
@@ -113,7 +114,7 @@ static bool has_leader(const struct evidence *evidence, const struct health_prob
     }
     return status->leader != 0 &&
            !(status->islearner && (link_to(probe, status->leader) == LINK_LOST ||
-                                   has_stepped_down(evidence, status->leader, status->raftterm)));
+                                   has_leaderless_voter(evidence, status->raftterm)));
 }
 
 static bool advertises(const Etcdserverpb__Member *member, const char *endpoint)

@@ -9,7 +9,7 @@
  *    reachable at its advertised URL, and the member must refuse connections at its own.
  *
  * A learner never campaigns, so it keeps naming its last leader. That claim does not count if the learner has lost
- * its connection to that member, or if that member has no leader.
+ * its connection to that member, or if a voter has no leader.
  *
  * Ownership: the result is in the caller's arena, and borrows from the input.
  * Threads:   pure functions. */
