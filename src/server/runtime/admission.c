@@ -8,6 +8,8 @@
 #include "server/request/precheck.h"
 #include "state/rule.h"
 
+#define COMPACTION_TXN_BYTES_MAX 256
+
 /* A limit or a quota may use the reserves as a delete does, because it stops the client that takes the space. */
 static bool may_use_reserve(const struct server *server, const struct server_request *request)
 {
@@ -16,13 +18,25 @@ static bool may_use_reserve(const struct server *server, const struct server_req
            rule_is_valid(pb_bytes(put->key), pb_bytes(put->value), put->lease);
 }
 
+/* Kubernetes compacts only after it has put this key. */
+static bool precedes_compaction(const struct server_request *request)
+{
+    const Etcdserverpb__TxnRequest *txn = request->message;
+    return request->kind == REQUEST_TXN && request->encoded.len <= COMPACTION_TXN_BYTES_MAX &&
+           txn->n_success == 1 && txn->n_failure == 1 &&
+           txn->success[0]->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT &&
+           txn->failure[0]->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE &&
+           slice_eq_str(pb_bytes(txn->success[0]->request_put->key), "compact_rev_key");
+}
+
 /* Deleting the keys or installing them from a snapshot takes as much memory again, and cannot be refused. */
 static bool may_store_more(struct server *server, struct server_request *request)
 {
     struct mvcc_stats stats;
     struct errbuf why;
     mvcc_stats(server->machine->mvcc, &stats);
-    if (admission_may_store(server->options.admission,
+    if (precedes_compaction(request) ||
+        admission_may_store(server->options.admission,
                             stats.index.bytes + lessor_bytes(server->machine->lessor), &why)) {
         return true;
     }

@@ -220,12 +220,12 @@ static size_t model_keep(const struct model *model, int64_t at, bool *kept)
 }
 
 /* HashKV (docs/internals/formats/db.md), in the plainest way. */
-static uint32_t model_hash(const struct model *model, int64_t at)
+static uint32_t model_hash(const struct model *model, int64_t at, bool is_of_compaction)
 {
     bool *kept = mem_array(ROWS_MAX, sizeof(*kept));
     uint8_t key[TOMBSTONE_LEN];
     uint32_t crc = crc32c(0, "key", 3);
-    if (model_keep(model, at, kept) == 0) {
+    if (model_keep(model, at, kept) == 0 && !is_of_compaction) {
         model_keep(model, model->compact, kept);
     }
     for (size_t i = 0; i < model->row_count; i++) {
@@ -261,7 +261,7 @@ static void check_hash(struct world *world, int64_t at)
     ASSERT(result.hash_revision == revision);
     ASSERT(result.current_revision == world->model.revision);
     ASSERT(result.compact_revision == world->model.compact);
-    ASSERT(result.hash == model_hash(&world->model, revision));
+    ASSERT(result.hash == model_hash(&world->model, revision, false));
 }
 
 /* The hash that a compaction leaves is the one that was there before it. */
@@ -443,7 +443,7 @@ static void do_compact(struct world *world, int64_t at)
         return;
     }
     int64_t compact = model->compact;
-    uint32_t before = at > compact && at <= model->revision ? model_hash(model, at) : 0;
+    uint32_t before = at > compact && at <= model->revision ? model_hash(model, at, true) : 0;
     backend_begin(world->backend);
     enum err err = mvcc_compact(world->store, at);
     if (at <= model->compact) {

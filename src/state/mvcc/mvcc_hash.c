@@ -17,7 +17,8 @@
  *
  * The hash that a compaction leaves is of the same kind, over the rows as they were before it. The
  * compaction before that one is over, so an old row is left out only if its key has a newer one:
- * the map then has the keys that changed in between, not all.
+ * the map then has the keys that changed in between, not all. Upstream's set is never empty there, because a
+ * compaction keeps the tombstones at its revision.
  *
  * The map can take twice the memory of the key index. If it would exceed its limit, the keys are
  * divided into parts by their hashes. Each part fills the map in turn, and all but the last leave a
@@ -59,8 +60,7 @@ struct mvcc_hash {
     uint32_t part;
     struct buf replaced; /* by earlier parts: a bit for each put at or below `compact` */
     size_t old_puts;     /* that the scan in progress has passed */
-    size_t keys;         /* in all parts */
-    size_t live;         /* of those, not deleted */
+    size_t live;         /* keys in all parts that are not deleted */
     int64_t newest_bump; /* of those that were scanned */
     size_t bumps;
     struct mvcc_hash_result result;
@@ -203,8 +203,7 @@ static bool mark_replaced(void *ctx, struct slice key, struct slice value)
 struct find_newest {
     struct mvcc_hash *hash;
     int64_t at;
-    bool is_full;    /* the part has too many keys */
-    size_t old_live; /* rows at or below the compact revision that stay */
+    bool is_full; /* the part has too many keys */
 };
 
 static bool find_newest(void *ctx, struct slice key, struct slice value)
@@ -235,7 +234,6 @@ static void forget_newest(struct mvcc_hash *hash)
     newest_fini(&hash->map);
     buf_fini(&hash->replaced);
     hash->part = 0;
-    hash->keys = 0;
     hash->live = 0;
 }
 
@@ -255,7 +253,6 @@ static FALLIBLE newest_fill(struct mvcc_hash *hash, int64_t first, int64_t at)
             hash->parts *= 2;
             continue;
         }
-        hash->keys += hash->map.count;
         hash->live += hash->map.live;
         if (hash->part + 1 == hash->parts) {
             return ERR_OK;
@@ -264,36 +261,6 @@ static FALLIBLE newest_fill(struct mvcc_hash *hash, int64_t first, int64_t at)
         newest_fini(&hash->map);
         hash->part++;
     }
-}
-
-/* Stops at the first row that was there before the last compaction and is still the newest. */
-static bool find_old_live(void *ctx, struct slice key, struct slice value)
-{
-    struct find_newest *find = ctx;
-    struct revision rev;
-    bool is_tombstone;
-    struct mvcc_row row;
-    if (!row_open(find->hash, key, value, &rev, &is_tombstone, &row) ||
-        rev.main > find->hash->compact) {
-        return false;
-    }
-    find->old_live +=
-        mvcc__is_bump(value, is_tombstone) || is_hashed(find->hash, rev, is_tombstone, row.key);
-    return find->old_live == 0;
-}
-
-/* Fills the map for a hash whose older rows need not be looked at: each of them was kept. */
-static FALLIBLE changed_fill(struct mvcc_hash *hash)
-{
-    struct find_newest find = {.hash = hash};
-    TRY(newest_fill(hash, hash->compact + 1, hash->revision));
-    if (hash->live == 0 && hash->keys > 0) {
-        TRY(scan_all(hash, find_old_live, &find));
-        if (find.old_live == 0) {
-            forget_newest(hash);
-        }
-    }
-    return ERR_OK;
 }
 
 static bool hash_row(void *ctx, struct slice key, struct slice value)
@@ -327,7 +294,7 @@ static FALLIBLE hash_rows(struct mvcc_hash *hash)
 static FALLIBLE hash_kv(struct mvcc_hash *hash)
 {
     if (hash->compact > 0 && hash->is_swept) {
-        TRY(changed_fill(hash));
+        TRY(newest_fill(hash, hash->compact + 1, hash->revision));
     } else if (hash->compact > 0) {
         TRY(newest_fill(hash, 0, hash->revision));
         if (hash->live == 0) {

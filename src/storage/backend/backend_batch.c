@@ -165,6 +165,7 @@ void batch__put_row(struct batch *batch, struct revision rev, bool is_tombstone,
         .is_tombstone = is_tombstone,
     };
     batch->bytes += row.len;
+    batch->tombstone_bytes += is_tombstone ? row.len : 0;
     batch->weight += OP_WEIGHT + row.len;
     batch->ops++;
 }

@@ -49,11 +49,13 @@ static size_t first_streamed(struct batch *const *batches, size_t count)
 {
     size_t first = count;
     size_t rows = 0;
+    size_t tombstone_bytes = 0;
     while (first > 0 && (first == count || batches[first]->gone_count == 0)) {
         first--;
         rows += batches[first]->row_count - batches[first]->dead_count;
+        tombstone_bytes += batches[first]->tombstone_bytes;
     }
-    return rows >= BURST_ROWS ? first : count;
+    return backend__is_burst(rows, tombstone_bytes) ? first : count;
 }
 
 static FALLIBLE write_stream(struct row_stream *stream, struct bolt_tx *tx)

@@ -62,7 +62,8 @@ struct batch {
     struct pending_kv *rows;
     size_t row_count;
     size_t row_cap;
-    size_t dead_count; /* of rows[] */
+    size_t dead_count;      /* of rows[] */
+    size_t tombstone_bytes; /* of rows[] */
     struct row_name *gone;
     size_t gone_count;
     size_t gone_cap;
@@ -110,6 +111,13 @@ FALLIBLE backend__scan(struct bolt_tx *tree, struct batch *const *batches, size_
 /* From this many rows on, as in a large delete, their memory comes from the system, and their commit streams them into the
  * file. Nodes and pages for all would take three times the memory of the tombstones. */
 #define BURST_ROWS 16384
+/* The same from this many bytes of tombstones on. Nothing else bounds them, whereas puts pause for a commit. */
+#define BURST_TOMBSTONE_BYTES ((size_t)2 << 20)
+
+static inline bool backend__is_burst(size_t rows, size_t tombstone_bytes)
+{
+    return rows >= BURST_ROWS || (rows > 0 && tombstone_bytes >= BURST_TOMBSTONE_BYTES);
+}
 
 #define BATCHES_MAX 1024 /* sealed by views between two commits; a view is not begun that often */
 

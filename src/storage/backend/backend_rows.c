@@ -58,7 +58,8 @@ bool backend_get(struct backend *backend, enum backend_bucket bucket, struct sli
 
 uint8_t *backend_row_alloc(struct backend *backend, size_t len, struct chunk **chunk_out)
 {
-    backend->pool.is_burst = backend->open->row_count >= BURST_ROWS;
+    backend->pool.is_burst =
+        backend__is_burst(backend->open->row_count, backend->open->tombstone_bytes);
     return chunk_alloc(&backend->pool, len, chunk_out);
 }
 

@@ -51,10 +51,11 @@ def fill(server, key_len, lease=0, kept=0, count=None):
     """Puts `count` keys, or as many as the limit allows, and returns their number. Of five, `kept` are in app/ and the others in bad/."""
     if IS_SANITIZED:
         raise Unsupported("a sanitizer's own memory exceeds the limit")
-    puts = [op(put=put_request(b"%s/######%0*d" % (b"app" if i % 5 < kept else b"bad", key_len - 10, i), lease=lease)) for i in range(BATCH)]
-    template = txn_request(success=[op(txn=txn_request(success=puts[i:i + 64])) for i in range(0, BATCH, 64)])
+    batch = BATCH if key_len * BATCH < 1 << 20 else 128  # fits in a request
+    puts = [op(put=put_request(b"%s/######%0*d" % (b"app" if i % 5 < kept else b"bad", key_len - 10, i), lease=lease)) for i in range(batch)]
+    template = txn_request(success=[op(txn=txn_request(success=puts[i:i + 64])) for i in range(0, batch, 64)])
     client, batches, refusals = Client(server), 0, 0
-    while refusals < 3 and (count is None or batches * BATCH < count):
+    while refusals < 3 and (count is None or batches * batch < count):
         code, text, _ = client.kv("Txn", template.replace(b"######", b"%06d" % batches))
         if code == "OK":
             batches, refusals = batches + 1, 0
@@ -63,7 +64,7 @@ def fill(server, key_len, lease=0, kept=0, count=None):
             refusals += 1
             time.sleep(0.25)  # Buffers return to the system.
     client.close()
-    return batches * BATCH
+    return batches * batch
 
 
 def reads_work(server):
@@ -84,7 +85,7 @@ def await_commit(server, keys):
     wait_until(lambda: server.metric("etcd_debugging_mvcc_keys_total") == keys and server.metric("etcdc_backend_pending_bytes") == 0, "the commit")
 
 
-def delete_and_recover(key_len, kept):
+def delete_and_recover(key_len, kept, left=None):
     server = Server(flags=FLAGS).start()
     watcher = Stream(server)
     fill(server, key_len, kept=kept, count=1)
@@ -93,11 +94,12 @@ def delete_and_recover(key_len, kept):
     count = fill(server, key_len, kept=kept)
     with Peak(f"{count} keys of {key_len} bytes", [server]):
         ctl(server, "endpoint", "hashkv")
+        ctl(server, "txn", stdin='version("compact_rev_key") = "0"\n\nput compact_rev_key 1\n\nget compact_rev_key\n\n')
         deleted = int(ctl(server, "del", "--prefix", "bad/")[1])
         contains(repr(watcher.next()), "memory is short for the events of one revision")
-        await_commit(server, count - deleted)
+        await_commit(server, count - deleted + 1)
         compact(server)
-        wait_until(lambda: reads_work(server) and heap(server) < LIMIT * (2 + kept) // 5, "the recovery")
+        wait_until(lambda: reads_work(server) and heap(server) < (left or LIMIT * (2 + kept) // 5), "the recovery")
     ctl(server, "put", "k", "v")
     watcher.close()
     equal(server.stop(), -15)
@@ -106,6 +108,11 @@ def delete_and_recover(key_len, kept):
 @test
 def deleting_most_keys_and_compacting_at_that_revision_ends_a_shortage():
     delete_and_recover(900, kept=1)
+
+
+@test
+def so_does_deleting_few_long_keys():
+    delete_and_recover(4100, kept=0, left=LIMIT * 4 // 5)
 
 
 @test

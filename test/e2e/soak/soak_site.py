@@ -179,7 +179,8 @@ class Site:
         """Writes the present membership into the settings of the members, for their next start."""
         members = self.members + list(newcomers)
         voters = [member for member in members if not member.is_replica]
-        join = ["--join=" + ",".join(member.url for member in voters)] + [f"--join-user={ROOT_USER}"] * self.has("passwords")
+        # At the bootstrap, root's join password would enable authentication before the data is imported.
+        join = ["--join=" + ",".join(member.url for member in voters)] + [f"--join-user={ROOT_USER}"] * (self.has("passwords") and state != "new")
         # Upstream etcd cannot take part in a bootstrap with --join.
         joins = self.has("join") and not (state == "new" and self.has("upstream"))
         for member in members:

@@ -121,7 +121,7 @@ def check_config_names_a_missing_usage_only_if_it_is_needed():
                            (files("peer-", issued) + verifies, ["clientAuth"]),
                            (files("peer-", alone) + [f"--peer-trusted-ca-file={limited.ca}"], ["clientAuth"]),
                            (files("peer-", both) + verifies, []),
-                           (["--peer-auto-tls", "--client-cert-auth"], []),
+                           (["--peer-auto-tls", "--client-cert-auth", f"--trusted-ca-file={limited.ca}"], []),
                            (["--peer-auto-tls", *files("", client)], ["serverAuth"])):
         member = with_peer_tls("m1")
         member.url, member.flags = member.url.replace("http:", "https:"), files("", server) + flags
