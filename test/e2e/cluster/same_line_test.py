@@ -81,10 +81,9 @@ class Hosts(Cluster):
         wait_until(lambda: f"{third.url} has not confirmed that it has no data" in first.logged(), first.logged)
         equal(self.ctl(first, "--command-timeout=300ms", "put", "early", "1", check=False)[0] != 0, True)
         third.start(wait=False)
-        self.wait_whole()
-        for words in (f"user add root:{PASSWORD}", "user grant-role root root", "auth enable"):
-            self.ctl(first, *words.split())
+        wait_until(lambda: "user name is empty" in self.ctl(first, "put", "early", "1", check=False)[2], first.logged, PATIENCE_SECONDS)
         self.credentials += ["--user", f"root:{PASSWORD}"]
+        self.wait_whole()
         self.check_writes()
 
     def lose_disk(self, member):
