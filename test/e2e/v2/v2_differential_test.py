@@ -26,6 +26,8 @@ class Pair:
 
     def same(self, what, *request, is_sorted=True, **more):
         got = [plain(client.call(*request, **more), is_sorted) for client in self.clients]
+        if got[0][0] == 301:  # We redirect as 3.7 does, so that a write keeps its body.
+            got[0] = (307, got[0][1], got[0][2].replace("Moved Permanently", "Temporary Redirect"))
         equal(got[1], got[0], f"{what}: {request}")
         return got[0]
 
@@ -108,7 +110,7 @@ def odd_requests():
         ("PUT", "/v2/keys/a", "value=%zz"), ("PUT", "/v2/keys/a", "value=a;b=c"), ("GET", "/v2/keys/a?x=%z", None),
         ("PUT", "/v2/keys/a", b"value=\xff\xfe"), ("GET", "/v2/keys/a", None), ("PUT", "/v2/keys/nul%00key", "value=%00"),
         ("GET", "/v2/keys/nul%00key", None), ("PUT", "/v2/keys/a?value=query", "value=body"), ("GET", "/v2/keysfoo", None),
-        ("PUT", "/v2/keys/a?value=query", None), ("DELETE", "/v2/keys/a", "prevValue=no"),
+        ("PUT", "/v2/keys/a?value=query", None), ("DELETE", "/v2/keys/a", "prevValue=no"), ("GET", "/v2/keys//a", None),
         ("GET", "/v2/nosuch", None), ("GET", "/v2/", None), ("GET", "/v2/stats/nosuch", None), ("PUT", "/v2/stats/store", ""),
         ("PUT", "/v2/keys/t", "value=v&ttl=18446744073709551616"), ("PUT", "/v2/keys/t", "value=v&ttl=9223372036"),
         ("PUT", "/v2/keys/a/../b", "value=v"), ("POST", "/v2/keys/", "value=v"), ("POST", "/v2/keys/t", "value=v"),
@@ -120,7 +122,6 @@ def odd_requests():
     ]
     for request in table:
         pair.same("table", *request)
-    equal(pair.clients[1].call("GET", "/v2/keys//a", None)[0], 307, "as upstream 3.7; releases with the v2 API send 301")
     json_type = {"Content-Type": "application/json"}
     for body in ('{"peerURLs":[]}', "{", '{"peerURLs":["http://a/b"]}', '{"peerURLs":["x"]}'):
         answers = [client.call("POST", "/v2/members", body, json_type)[0] for client in pair.clients]
