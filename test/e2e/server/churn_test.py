@@ -1,7 +1,7 @@
 """What a member keeps follows the present members, users and rules, however many there have been."""
 import json
 
-from harness import IS_LONG, Server, equal, free_port, run, test
+from harness import IS_LONG, equal, free_port, run, test
 from metrics_port import ServerWithMetricsPort
 from pbtiny import Client, delete_request, message, parse, put_request
 
