@@ -112,7 +112,9 @@ def recover_namespaces(binary, prefix, *flags):
         new = inventory(cluster, "again")
         status, _, warnings = undelete("again", "--backup", backup.folder, check=False)
         equal(status, 1, warnings)
-        undelete("again", "--backup", backup.folder, "--accept-partial")
+        # The namespace is active, so a controller can recreate the ReplicaSet first. The restored Pods then lack their owner.
+        status, _, notes = undelete("again", "--backup", backup.folder, "--accept-partial", check=False)
+        equal(status, 7 if "has already deleted it again" in notes else 0, notes)
         contains(warnings, f"cluster IP {taken} is now used by the Service {prefix}/services/specs/default/thief")
         found = inventory(cluster, "again")
         equal({name: found.get(name) for name in new}, new)
