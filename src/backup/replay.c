@@ -252,6 +252,14 @@ static FALLIBLE on_record(struct replay *r, const struct changefile_record *reco
     UNREACHABLE();
 }
 
+static void show_record(const struct replay *r, const struct backup_file *file,
+                        const struct changefile_record *record)
+{
+    if (r->options->record != NULL) {
+        r->options->record(r->options->ctx, file, record);
+    }
+}
+
 /* Reads the whole file, also behind the wanted revision: its leases may be told there. */
 static FALLIBLE read_file(struct replay *r, const struct backup_file *file)
 {
@@ -261,6 +269,7 @@ static FALLIBLE read_file(struct replay *r, const struct backup_file *file)
     TRY(changefile_reader_open(r->folder->disk, r->name, &reader, r->why));
     enum err err = ERR_OK;
     while (err == ERR_OK && (err = changefile_reader_next(reader, &record, r->why)) == ERR_OK) {
+        show_record(r, file, &record);
         err = on_record(r, &record);
     }
     changefile_reader_free(&reader);
@@ -269,6 +278,7 @@ static FALLIBLE read_file(struct replay *r, const struct backup_file *file)
         err = ERR_OK;
     }
     if (err == ERR_EOF) {
+        show_record(r, file, NULL);
         bool is_short = r->last.main < file->last && r->last.main < r->options->revision;
         err = is_short ? damaged(r, "ends before the revision in its file name") : ERR_OK;
     }

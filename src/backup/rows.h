@@ -56,7 +56,7 @@ FALLIBLE backup_rows_check_versions(const struct backup_rows *rows, int64_t last
 
 /* The results that HashKV can have. They are usually equal. */
 struct backup_hash {
-    /* These two differ after a second --bump-revision by an etcdutl that leaves the row of the first bump: upstream etcd
+    /* `upstream` and `own` differ after a second --bump-revision by an etcdutl that leaves the row of the first bump: upstream etcd
      * compacts that row, and etcd.c keeps it. */
     uint32_t upstream;
     uint32_t own;

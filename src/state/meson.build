@@ -49,11 +49,11 @@ state_dep = declare_dependency(link_with: state_lib, dependencies: [base_dep, co
 units += [
   ['auth', files('auth/auth_test.c', '../storage/backend/manual_env.c'), state_dep],
   ['mvcc_crash', files('mvcc/mvcc_crash_test.c', '../storage/backend/manual_env.c'), state_dep],
-  ['mvcc', files('mvcc/mvcc_test.c', 'mvcc/mvcc_fuzz.c', '../storage/backend/manual_env.c'), state_dep],
+  ['mvcc', files('mvcc/mvcc_test.c', 'mvcc/mvcc_damage_test.c', 'mvcc/mvcc_fuzz.c', '../storage/backend/manual_env.c'), state_dep],
   ['keyindex', files('mvcc/keyindex_test.c', 'mvcc/keyindex_fuzz.c'), state_dep],
   ['mvcc_read', files('mvcc/mvcc_read_test.c', '../storage/backend/manual_env.c'), state_dep],
   ['keyindex_select', files('mvcc/keyindex_select_test.c'), state_dep],
-  ['lease', files('lease/lease_test.c', 'lease/lease_fuzz.c', '../storage/backend/manual_env.c'), state_dep],
+  ['lease', files('lease/lease_test.c', 'lease/lease_checkpoint_test.c', 'lease/lease_fuzz.c', '../storage/backend/manual_env.c'), state_dep],
   ['member', files('membership/member_test.c'), state_dep],
   ['gosort', files('auth/gosort_test.c'), state_dep],
   ['permission_tree', files('auth/permission_tree_test.c'), state_dep],
@@ -61,7 +61,7 @@ units += [
   ['rule', files('rule_test.c'), state_dep],
   ['timeline', files('timeline_test.c'), state_dep],
   ['v2store', files('v2store/v2store_test.c'), state_dep],
-  ['watch', files('watch/watch_test.c', 'watch/watch_backlog_test.c', 'watch/watch_recent_test.c', 'watch/watch_window_test.c', 'watch/watch_fuzz.c', 'watch/watch_fixture.c', '../storage/backend/manual_env.c'), state_dep],
+  ['watch', files('watch/watch_test.c', 'watch/watch_progress_test.c', 'watch/watch_backlog_test.c', 'watch/watch_recent_test.c', 'watch/watch_window_test.c', 'watch/watch_fuzz.c', 'watch/watch_fixture.c', '../storage/backend/manual_env.c'), state_dep],
 ]
 
 fuzzers += [

@@ -116,6 +116,10 @@ static bool restore_row(void *ctx, struct slice key, struct slice value)
                             (long long)rev.main, rev.sub);
         return false;
     }
+    loading->last = rev;
+    if (loading->is_trial) {
+        return true; /* Nothing below can fail. */
+    }
     if (is_tombstone && was_unindexed(store, row.key, rev)) {
         mvcc__unindexed_add(store, rev, row.key);
     } else if (!keyindex_restore(store->index, row.key, rev, is_tombstone ? 0 : row.create,
@@ -123,7 +127,6 @@ static bool restore_row(void *ctx, struct slice key, struct slice value)
                                  is_tombstone ? 0 : (uint32_t)value.len)) {
         mvcc__orphan_add(store, rev, is_tombstone ? 0 : (uint32_t)value.len);
     }
-    loading->last = rev;
     loading->has_leases = loading->has_leases || row.lease != 0;
     if (loading->has_leases && store->options.hooks.attach != NULL) {
         store->options.hooks.attach(store->options.hooks.ctx, row.key,
@@ -246,6 +249,15 @@ FALLIBLE mvcc_open(const struct mvcc_options *options, struct mvcc **out, struct
     }
     *out = store;
     return ERR_OK;
+}
+
+FALLIBLE mvcc_try_open(struct backend *backend, struct errbuf *why)
+{
+    struct mvcc *store = mvcc_new(&(struct mvcc_options){.backend = backend});
+    store->loading.is_trial = true;
+    enum err err = mvcc_load(store, SIZE_MAX, why);
+    mvcc_close(&store);
+    return err;
 }
 
 bool mvcc_tidy(struct mvcc *store, size_t budget)

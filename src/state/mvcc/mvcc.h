@@ -73,6 +73,8 @@ FALLIBLE mvcc_load(struct mvcc *store, size_t rows_max, struct errbuf *why);
  * mvcc_drain() and mvcc_close() may follow. */
 bool mvcc_drain(struct mvcc *store, size_t count_max);
 void mvcc_close(struct mvcc **store); /* no read or hash may be open; safe on NULL */
+/* Fails if mvcc_open() would, without the time and memory for an index. */
+FALLIBLE mvcc_try_open(struct backend *backend, struct errbuf *why);
 
 /* The key index as bytes, so that a later mvcc_load() need not read all rows: keyindex_write_image().
  * Not while rows are being removed: mvcc_has_image(). */

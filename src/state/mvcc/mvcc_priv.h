@@ -15,6 +15,7 @@
 struct mvcc_loading {
     struct revision last; /* row seen; {1, 0} before the first, {0} before the first step */
     bool has_leases;
+    bool is_trial; /* see mvcc_try_open() */
 };
 
 /* A row of bucket `key` that the index has forgotten, or never knew: compaction removes it. */

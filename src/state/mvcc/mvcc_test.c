@@ -3,124 +3,15 @@
 #include "base/mem.h"
 #include "codec/proto/pbwire.h"
 #include "state/mvcc/mvcc_check_fixture.h"
+#include "state/mvcc/mvcc_fixture.h"
 #include "state/mvcc/mvcc_priv.h"
 #include "state/mvcc/mvcc_space.h"
-#include "storage/backend/manual_env.h"
 #include "unit.h"
 
 #include <stdio.h>
 
 /* mvcc_fuzz.c: random operations against a list of maps. */
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
-
-struct fixture {
-    struct manual_env manual;
-    struct backend *backend;
-    struct mvcc *store;
-    char *path;
-    uint64_t index;
-    int64_t compacted; /* by the hook */
-};
-
-static void on_compacted(void *ctx, int64_t revision)
-{
-    ((struct fixture *)ctx)->compacted = revision;
-}
-
-static FALLIBLE try_open(struct fixture *f, struct errbuf *why)
-{
-    manual_env_init(&f->manual, NULL);
-    struct backend_options backend = {.env = &f->manual.env, .path = f->path, .no_sync = true};
-    TRY(backend_open(&backend, &f->backend, why));
-    struct mvcc_options options = {
-        .backend = f->backend,
-        .hooks = {.ctx = f, .compacted = on_compacted},
-        .compact_batch_limit = 4,
-    };
-    enum err err = mvcc_open(&options, &f->store, why);
-    if (err != ERR_OK) {
-        backend_close(&f->backend);
-    }
-    return err;
-}
-
-static void open_all(struct fixture *f)
-{
-    struct errbuf why = {.text = ""};
-    if (try_open(f, &why) != ERR_OK) {
-        fail_msg("%s", why.text);
-    }
-}
-
-static void close_all(struct fixture *f)
-{
-    mvcc_close(&f->store);
-    backend_close(&f->backend);
-}
-
-static void setup(struct fixture *f)
-{
-    *f = (struct fixture){.path = mem_printf("%s/db", test_dir())};
-    open_all(f);
-}
-
-static void teardown(struct fixture *f)
-{
-    close_all(f);
-    mem_free(f->path);
-}
-
-static void begin(struct fixture *f)
-{
-    backend_begin(f->backend);
-    mvcc_begin(f->store);
-}
-
-static int64_t end(struct fixture *f)
-{
-    int64_t revision = mvcc_end(f->store);
-    backend_end(f->backend, ++f->index, 1);
-    return revision;
-}
-
-static int64_t put(struct fixture *f, const char *key, const char *value)
-{
-    begin(f);
-    mvcc_put(f->store, slice_str(key), slice_str(value), 0);
-    return end(f);
-}
-
-static int64_t delete (struct fixture *f, const char *key)
-{
-    struct key_range range = key_range_of(slice_str(key), SLICE_EMPTY);
-    begin(f);
-    mvcc_delete(f->store, &range);
-    return end(f);
-}
-
-static bool value_is(struct fixture *f, const char *key, int64_t at, const char *want)
-{
-    struct key_range range = key_range_of(slice_str(key), SLICE_EMPTY);
-    struct mvcc_read read;
-    struct mvcc_row row;
-    struct slice raw;
-    assert_int_equal(mvcc_read_open(f->store, &range, at, &read), ERR_OK);
-    bool is_there = mvcc_read_next(&read, &raw);
-    bool is_same = is_there == (want != NULL);
-    if (is_there && is_same) {
-        assert_int_equal(mvcc_row_parse(raw, &row), ERR_OK);
-        is_same = slice_eq_str(row.value, want);
-    }
-    mvcc_read_close(&read);
-    return is_same;
-}
-
-static void compact(struct fixture *f, int64_t at)
-{
-    assert_int_equal(mvcc_compact(f->store, at), ERR_OK);
-    while (mvcc_compact_step(f->store) >= 0) {
-    }
-}
 
 TEST(mvcc, an_empty_store_has_revision_one_and_the_first_write_makes_two)
 {
@@ -767,24 +658,6 @@ TEST(mvcc, a_commit_removes_few_large_rows_if_their_neighbors_stay)
     assert_int_equal(large_rows_of_first_commit(200, false), 200);
 }
 
-struct counted {
-    struct revision last;
-    size_t rows;
-    size_t deletes;
-    size_t stop_after;
-};
-
-static bool count_row(void *ctx, struct revision rev, bool is_delete, struct slice row)
-{
-    struct counted *counted = ctx;
-    assert_true(revision_cmp(rev, counted->last) > 0);
-    assert_true(row.len > 0);
-    counted->last = rev;
-    counted->rows++;
-    counted->deletes += is_delete;
-    return counted->rows != counted->stop_after;
-}
-
 TEST(mvcc, history_comes_in_order_over_committed_and_pending_rows)
 {
     struct fixture f;
@@ -851,128 +724,6 @@ TEST(mvcc, hashes_do_not_depend_on_how_far_commits_and_removals_are)
     mvcc_hash_end(&hash, &result);
     assert_int_not_equal(result.hash, 0);
     teardown(&f);
-}
-
-/* ---- damage --------------------------------------------------------------------------------- */
-
-static void put_raw_as(struct fixture *f, int64_t main, bool is_tombstone, struct slice row)
-{
-    struct chunk *chunk;
-    uint8_t *bytes = backend_row_alloc(f->backend, row.len, &chunk);
-    memcpy(bytes, row.data, row.len);
-    backend_put_row(f->backend, (struct revision){.main = main}, is_tombstone,
-                    slice_of(bytes, row.len), chunk);
-    chunk_unref(chunk);
-}
-
-static void put_raw(struct fixture *f, int64_t main, struct slice row)
-{
-    put_raw_as(f, main, false, row);
-}
-
-static size_t rows_left(struct fixture *f)
-{
-    struct counted counted = {0};
-    mvcc_history(f->store, 0, count_row, &counted);
-    return counted.rows;
-}
-
-/* Some versions of etcd have left such rows. The index does not know them. */
-TEST(mvcc, a_second_tombstone_in_a_row_goes_with_the_compaction_that_reaches_it)
-{
-    struct fixture f;
-    setup(&f);
-    put(&f, "a", "x");
-    delete (&f, "a"); /* 3 */
-    put_raw_as(&f, 4, true,
-               SLICE("\x0a\x01"
-                     "a"));
-    put_raw_as(&f, 5, true,
-               SLICE("\x0a\x01"
-                     "a"));
-    close_all(&f);
-    open_all(&f);
-    mvcc_check(f.store);
-    compact(&f, 4);
-    mvcc_check(f.store);
-    assert_int_equal(rows_left(&f), 1);
-    compact(&f, 5);
-    mvcc_check(f.store);
-    assert_int_equal(rows_left(&f), 0);
-    teardown(&f);
-}
-
-TEST(mvcc, refuses_to_open_over_damaged_rows_and_markers)
-{
-    static const struct {
-        struct slice row;
-        struct slice marker;
-        const char *says;
-    } cases[] = {
-        {SLICE("\x0a\x05k"), SLICE_EMPTY, "revision 2.0"},
-        {SLICE("\x10\x02"), SLICE_EMPTY, "revision 2.0"}, /* no key */
-        /* create 2, mod 3, version 1: a row of another revision; then version 0; create 3, mod 2 */
-        {SLICE("\x0a\x01k\x10\x02\x18\x03\x20\x01"), SLICE_EMPTY, "revision 2.0 is out of order"},
-        {SLICE("\x0a\x01k\x10\x02\x18\x02"), SLICE_EMPTY, "revision 2.0 is out of order"},
-        {SLICE("\x0a\x01k\x10\x03\x18\x02\x20\x01"), SLICE_EMPTY, "revision 2.0 is out of order"},
-        {SLICE_EMPTY, SLICE("short"), "scheduledCompactRev"},
-        {SLICE_EMPTY, SLICE("\xff\xff\xff\xff\xff\xff\xff\xff_\0\0\0\0\0\0\0\0"),
-         "scheduledCompactRev"},
-        /* Nobody could count on from there. */
-        {SLICE_EMPTY, SLICE("\x7f\xff\xff\xff\xff\xff\xff\xff_\0\0\0\0\0\0\0\0"),
-         "scheduledCompactRev"},
-    };
-    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct fixture f;
-        struct errbuf why = {.text = ""};
-        setup(&f);
-        if (cases[i].row.len > 0) {
-            put_raw(&f, 2, cases[i].row);
-        }
-        if (cases[i].marker.len > 0) {
-            backend_put(f.backend, BUCKET_META, SLICE("scheduledCompactRev"), cases[i].marker);
-        }
-        close_all(&f);
-        assert_int_equal(try_open(&f, &why), ERR_CORRUPT);
-        assert_non_null(strstr(why.text, cases[i].says));
-        assert_non_null(strstr(why.text, f.path));
-        mem_free(f.path);
-    }
-}
-
-TEST(mvcc, refuses_revisions_that_nobody_could_count_on_from)
-{
-    static const struct revision revs[] = {
-        {.main = INT64_MAX},
-        {.main = REVISION_MAIN_MAX + 1},
-        {.main = 2, .sub = UINT32_MAX},
-    };
-    for (size_t i = 0; i < ARRAY_LEN(revs); i++) {
-        struct fixture f;
-        struct errbuf why = {.text = ""};
-        struct chunk *chunk;
-        setup(&f);
-        (void)backend_row_alloc(f.backend, 1, &chunk);
-        backend_put_row(f.backend, revs[i], false, SLICE_EMPTY, chunk); /* as bumping does */
-        chunk_unref(chunk);
-        close_all(&f);
-        assert_int_equal(try_open(&f, &why), ERR_CORRUPT);
-        assert_non_null(strstr(why.text, "is invalid"));
-        mem_free(f.path);
-    }
-}
-
-TEST(mvcc, rows_of_other_encoders_are_understood)
-{
-    /* mod before create, a field nobody knows, an explicit zero. */
-    static const uint8_t odd[] = {0x18, 9, 0x10, 8, 0x0a, 1, 'k', 0x78, 1, 0x20, 0, 0x2a, 1, 'v'};
-    struct mvcc_row row;
-    assert_int_equal(mvcc_row_parse(slice_of(odd, sizeof(odd)), &row), ERR_OK);
-    assert_int_equal(row.mod, 9);
-    assert_int_equal(row.create, 8);
-    assert_int_equal(row.version, 0);
-    assert_true(slice_eq_str(row.value, "v"));
-    assert_int_equal(mvcc_row_parse(slice_of(odd, 5), &row), ERR_CORRUPT);
 }
 
 TEST(mvcc, random_operations_restarts_and_crashes_equal_a_list_of_maps)

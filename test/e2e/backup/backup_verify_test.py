@@ -123,6 +123,32 @@ def lost_oldest_changes_are_told_from_expired_ones():
 
 
 @test
+def every_hash_inside_a_file_is_compared():
+    server, folder = Server().start(), scratch("backup")
+    first = backup_files.add_snapshot(folder, server)
+    client, records = Client(server), []
+    for revision in range(first + 1, first + 5):
+        ctl(server, "put", "k", str(revision))
+        value, compacted = backup_files.hash_kv(client, revision)
+        records += backup_files.changes(backup_files.events(server, revision - 1, revision))
+        records.append(backup_files.kv_hash(revision, compacted, value ^ (revision == first + 2)))
+    path = backup_files.write_file(folder, first, first + 4, records)
+    status, said = verify(folder)
+    equal((status, len(said.splitlines())), (1, 1))
+    contains(said, f"revision {first + 2} does not match the cluster's history")
+
+    os.unlink(path)
+    path = backup_files.write_file(folder, first, first + 4, records[:2] + records[4:5] + records[2:3])
+    contains(verify(folder)[1], "a change is out of order")
+    os.unlink(path)
+    path = backup_files.write_file(folder, first, first + 3, records[:6:2])
+    os.rename(path, path.replace(f"-{first + 3:012}_", f"-{first + 2:012}_"))
+    contains(verify(folder)[1], "the file name does not match its contents")
+    client.close()
+    server.stop()
+
+
+@test
 def what_is_wrong_is_named():
     server = Server().start()
     folder, last = filled(server, parts=3)

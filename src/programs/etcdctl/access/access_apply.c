@@ -139,7 +139,7 @@ static int narrow_permission(struct ctl *ctl, const struct access *cluster,
 
 /* ---- users ----------------------------------------------------------------------------------- */
 
-/* UserAdd takes no hash, and would let the user log in with an empty password. So it gets one that nobody knows. */
+/* UserAdd takes no hash, and upstream would let the user log in with an empty password. So it gets one that nobody knows. */
 static int add_user(struct ctl *ctl, const struct access_item *user)
 {
     Etcdserverpb__AuthUserAddRequest *request = NEW_REQUEST(ctl, auth_user_add);

@@ -41,6 +41,13 @@ struct link {
     const struct backup_file *file;
 };
 
+/* The revisions that a change file holds. */
+struct extent {
+    int64_t after;
+    int64_t last;
+};
+#define NO_EXTENT ((struct extent){.after = INT64_MAX})
+
 struct verification {
     struct ctl *ctl;
     struct backup_folder folder;
@@ -65,9 +72,10 @@ struct verification {
     size_t hash_checked;
     struct changefile_hash live; /* from --cluster; revision 0: none */
     struct buf links;            /* of struct link, from the files that overlap others */
+    struct extent extent;        /* of the file that is being read */
     const char *scratch;
     const char *database;             /* the copy */
-    const struct backup_file *copied; /* the snapshot that step 1 has left there, or NULL */
+    const struct backup_file *copied; /* the first snapshot of the span that is there, or NULL */
 };
 
 __attribute__((format(printf, 2, 3))) static void found(struct verification *v, const char *format,
@@ -100,34 +108,44 @@ static void add_hash(struct verification *v, const struct changefile_hash *hash)
     *ARRAY_PUSH(v->hashes, v->hash_count, v->hash_cap) = *hash;
 }
 
+static void note_record(struct verification *v, const struct changefile_record *record)
+{
+    if (record->kind == CHANGEFILE_BEGIN && record->point.revision < v->extent.after) {
+        v->extent.after = record->point.revision;
+    } else if (record->kind == CHANGEFILE_END && record->point.revision > v->extent.last) {
+        v->extent.last = record->point.revision;
+    } else if (record->kind == CHANGEFILE_HASH) {
+        add_hash(v, &record->hash);
+    }
+}
+
+static bool is_named_right(const struct verification *v, const struct backup_file *file)
+{
+    return v->extent.after == file->after && v->extent.last == file->last;
+}
+
 static FALLIBLE read_changes(struct verification *v, const struct backup_file *file,
                              const char *path, bool overlaps, struct errbuf *why)
 {
     struct changefile_reader *reader = NULL;
     struct changefile_record record;
-    int64_t first = INT64_MAX;
-    int64_t last = 0;
+    v->extent = NO_EXTENT;
     TRY(changefile_reader_open(v->folder.disk, path, &reader, why));
     enum err err;
     while ((err = changefile_reader_next(reader, &record, why)) == ERR_OK) {
-        if (record.kind == CHANGEFILE_BEGIN && record.point.revision < first) {
-            first = record.point.revision;
-        } else if (record.kind == CHANGEFILE_END && record.point.revision > last) {
-            last = record.point.revision;
-        } else if (record.kind == CHANGEFILE_HASH) {
-            add_hash(v, &record.hash);
-        } else if (record.kind == CHANGEFILE_CHANGE && overlaps && record.revision.sub == 0) {
+        note_record(v, &record);
+        if (record.kind == CHANGEFILE_CHANGE && overlaps && record.revision.sub == 0) {
             const struct link link = {
                 .revision = record.revision.main, .checksum = record.checksum, .file = file};
             buf_append(&v->links, &link, sizeof(link));
         }
     }
     changefile_reader_free(&reader);
-    if (err == ERR_EOF && (first != file->after || last != file->last)) {
+    if (err == ERR_EOF && !is_named_right(v, file)) {
         return errf(why, ERR_CORRUPT,
                     "%s: the file name does not match its contents, which are revisions %" PRId64
                     " to %" PRId64,
-                    path, first + 1, last);
+                    path, v->extent.after + 1, v->extent.last);
     }
     return err == ERR_EOF ? ERR_OK : err;
 }
@@ -190,46 +208,72 @@ static void show_checked(void *ctx, uint64_t done, uint64_t total)
     show_progress(v, v->done + done < v->total ? v->done + done : v->total, v->total);
 }
 
-/* The bytes that are hashed are the bytes that are copied. */
-static FALLIBLE copy_snapshot(struct verification *v, const struct backup_file *file,
-                              void (*show)(void *ctx, uint64_t done, uint64_t total),
-                              struct errbuf *why)
+static void pass_replayed(void *ctx, const struct backup_file *file,
+                          const struct changefile_record *record)
 {
+    struct verification *v = ctx;
+    if (record != NULL) {
+        note_record(v, record);
+        return;
+    }
+    if (is_named_right(v, file)) {
+        buf_append(&v->passed, file, sizeof(*file));
+    }
+    v->extent = NO_EXTENT;
+}
+
+static void show_bytes(void *ctx, uint64_t done, uint64_t total)
+{
+    struct verification *v = ctx;
+    v->progress.unit = NULL;
+    show_progress(v, done, total);
+}
+
+/* Makes the copy. With `is_checking`, the change files that it reads pass step 1. */
+static FALLIBLE restore_span(struct verification *v, const struct backup_span *span,
+                             bool is_checking, struct errbuf *why)
+{
+    struct backup_chain chain;
+    struct backup_findings findings = {0};
     const struct snapshot_copy copy = {.disk = v->folder.disk,
-                                       .source = backup_folder_path(&v->folder, file),
+                                       .source = backup_folder_path(&v->folder, span->first),
                                        .target = v->database,
-                                       .progress = show,
+                                       .progress = show_bytes,
                                        .ctx = v};
-    return snapshot_file_copy(&copy, why);
+    const struct backup_replay replay = {.folder = &v->folder,
+                                         .chain = &chain,
+                                         .revision = span->last,
+                                         .database = v->database,
+                                         .progress = show_bytes,
+                                         .record = is_checking ? pass_replayed : NULL,
+                                         .ctx = v};
+    TRY(snapshot_file_copy(&copy, why));
+    backup_chain_on(&v->folder, span->first->last, span->last, &chain);
+    v->extent = NO_EXTENT;
+    enum err err =
+        span->first->last == span->last ? ERR_OK : backup_replay_run(&replay, &findings, why);
+    buf_fini(&findings.guessed_leases);
+    return err;
 }
 
-/* Returns the snapshot that check_spans() restores first, or NULL. */
-static const struct backup_file *first_restored(struct verification *v)
+/* Restoring the first span now saves a pass over its files. If that fails, step 1 names a fault of a file, and step 3 any other. */
+static void restore_early(struct verification *v)
 {
-    const struct backup_file *first = NULL;
     struct backup_span span = {.last = -1};
-    while (span.changes == 0 && backup_span_behind(&v->folder, span.last, &span)) {
-        first = span.first;
+    struct backup_span next;
+    while (span.changes == 0 && backup_span_behind(&v->folder, span.last, &next)) {
+        span = next;
     }
-    return first;
-}
-
-/* Copying it now saves step 3 a pass. If the copy fails, the check names a fault of the file, and step 3 any other. */
-static FALLIBLE check_snapshot(struct verification *v, const struct backup_file *file,
-                               bool is_restored, struct errbuf *why)
-{
-    const struct bolt_progress progress = {.show = show_checked, .ctx = v};
-    if (is_restored && copy_snapshot(v, file, show_checked, why) == ERR_OK) {
-        v->copied = file;
-        return ERR_OK;
+    v->copied = NULL;
+    if (span.first != NULL && restore_span(v, &span, true, NULL) == ERR_OK) {
+        v->copied = span.first;
+        buf_append(&v->passed, span.first, sizeof(*span.first));
     }
-    return backup_snapshot_check(v->folder.disk, backup_folder_path(&v->folder, file), &progress,
-                                 why);
 }
 
 static void check_files(struct verification *v)
 {
-    const struct backup_file *restored = first_restored(v);
+    const struct bolt_progress progress = {.show = show_checked, .ctx = v};
     size_t passed_before = v->passed.len / sizeof(struct backup_file);
     int64_t reached = 0;
     for (size_t i = 0; i < v->folder.count; i++) {
@@ -239,10 +283,12 @@ static void check_files(struct verification *v)
         bool is_overlapping = !file->is_snapshot && overlaps(&v->folder, i, reached);
         reached = !file->is_snapshot && file->last > reached ? file->last : reached;
         if (!is_overlapping && has_passed(v, passed_before, file)) {
+            v->done = v->done + file->size < v->total ? v->done + file->size : v->total;
             continue;
         }
-        enum err err = file->is_snapshot ? check_snapshot(v, file, file == restored, &why)
-                                         : read_changes(v, file, path, is_overlapping, &why);
+        enum err err = file->is_snapshot
+                           ? backup_snapshot_check(v->folder.disk, path, &progress, &why)
+                           : read_changes(v, file, path, is_overlapping, &why);
         if (err == ERR_OK) {
             buf_append(&v->passed, file, sizeof(*file));
         } else {
@@ -265,30 +311,6 @@ static int compare(const void *left, const void *right)
         return a->revision < b->revision ? -1 : 1;
     }
     return THREE_WAY(a->compact_revision, b->compact_revision);
-}
-
-static void show_bytes(void *ctx, uint64_t done, uint64_t total)
-{
-    struct verification *v = ctx;
-    v->progress.unit = NULL;
-    show_progress(v, done, total);
-}
-
-/* Brings the copy from one revision to another. */
-static FALLIBLE advance(struct verification *v, int64_t from, int64_t to, struct errbuf *why)
-{
-    struct backup_chain chain;
-    struct backup_findings findings = {0};
-    backup_chain_on(&v->folder, from, to, &chain);
-    const struct backup_replay replay = {.folder = &v->folder,
-                                         .chain = &chain,
-                                         .revision = to,
-                                         .database = v->database,
-                                         .progress = show_bytes,
-                                         .ctx = v};
-    enum err err = from == to ? ERR_OK : backup_replay_run(&replay, &findings, why);
-    buf_fini(&findings.guessed_leases);
-    return err;
 }
 
 static FALLIBLE check_hash(struct verification *v, const struct changefile_hash *want,
@@ -327,12 +349,10 @@ static FALLIBLE check_hash(struct verification *v, const struct changefile_hash 
 static FALLIBLE check_start(struct verification *v, struct errbuf *why)
 {
     struct backend_options options = {.env = v->ctl->env, .path = v->database, .no_sync = true};
-    struct mvcc_options store_options = {.hash_seed = env_random_u64(v->ctl->env)};
-    struct mvcc *store = NULL;
-    TRY(backend_open(&options, &store_options.backend, why));
-    enum err err = mvcc_open(&store_options, &store, why);
-    mvcc_close(&store);
-    backend_close(&store_options.backend);
+    struct backend *backend = NULL;
+    TRY(backend_open(&options, &backend, why));
+    enum err err = mvcc_try_open(backend, why);
+    backend_close(&backend);
     return err == ERR_OK ? err
                          : err_wrap(why, err,
                                     "verification failed: a trial restore of the backup's latest "
@@ -399,26 +419,22 @@ static FALLIBLE check_span(struct verification *v, const struct backup_span *spa
                            struct errbuf *why)
 {
     int64_t first = span->first->last;
-    int64_t at = first;
     v->confirmed = first;
     bool is_copied = v->copied == span->first;
     v->copied = NULL;
-    TRY(is_copied ? ERR_OK : copy_snapshot(v, span->first, show_bytes, why));
+    TRY(is_copied ? ERR_OK : restore_span(v, span, false, why));
     for (size_t i = 0; i < v->hash_count; i++) {
         const struct changefile_hash *hash = &v->hashes[i];
         /* Files may overlap. */
         bool is_repeated =
             i > 0 && compare(&v->hashes[i - 1], hash) == 0 && v->hashes[i - 1].hash == hash->hash;
-        if (hash->revision < at || hash->revision > span->last || is_repeated) {
+        if (hash->revision < first || hash->revision > span->last || is_repeated) {
             continue;
         }
-        TRY(advance(v, at, hash->revision, why));
-        at = hash->revision;
         TRY(check_hash(v, hash, why));
         v->progress.unit = "revisions";
-        show_progress(v, (uint64_t)(at - first), (uint64_t)(span->last - first));
+        show_progress(v, (uint64_t)(hash->revision - first), (uint64_t)(span->last - first));
     }
-    TRY(advance(v, at, span->last, why));
     TRY(check_start(v, why));
     TRY(check_newest_snapshot(v, span, why));
     return v->folder.timeline == 0 ? check_splices(v, span, why) : ERR_OK;
@@ -548,7 +564,7 @@ static void check_listed(struct verification *v, bool is_newest)
     unsigned before = v->findings;
     v->progress.unit = NULL;
     v->has_vanished = v->is_live_compared = false;
-    v->copied = NULL;
+    restore_early(v);
     check_files(v);
     progress_end(&v->progress);
     if (v->hash_count > 0) {
