@@ -44,6 +44,11 @@ atexit.register(backup.kill)
 for step in range(2, 5):
     time.sleep(1.5)  # The revisions get different times, and the backup gets several files.
     run(f"put app/a {step}", f"put app/leased{step} x --lease={LEASE:x}", "put app/deleted x", "del app/deleted")
+if number >= (0, 6):
+    run("role add late")  # The following change files name the snapshot that this causes.
+    time.sleep(3)
+    etcdctl("put", "app/alone", stdin="its own leaf\n" * 12_000)
+    Path("access.json").write_text(etcdctl("export", "--access"), encoding="utf-8")
 run("put full/a 1")
 etcdctl("put", "app/large", stdin="several pages\n" * 1000)
 etcdctl("txn", stdin='\nput app/binary "\\x01\\xff"\nput app/empty ""\ndel app/leased2\n\n\n')

@@ -85,11 +85,13 @@ def check_backups(release):
         equal(contents(server), expected_in(directory)["saved"], source[0])
         if release != "0.1":
             check_rules(server)
+        if release not in RELEASES[:5]:
+            ctl(server, LOGIN, "import", "--access", "--dry-run", "--exit-code", f"{directory}/access.json")
         server.stop()
 
 
 def for_each_release(check):
-    equal(RELEASES[:5], ["0.1", "0.2", "0.3", "0.4", "0.5"])
+    equal(RELEASES[:6], ["0.1", "0.2", "0.3", "0.4", "0.5", "0.6"])
     with ThreadPoolExecutor(len(RELEASES)) as pool:
         results = {release: pool.submit(check, release) for release in RELEASES}
     for release, result in results.items():
