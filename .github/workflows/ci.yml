@@ -95,6 +95,17 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - if: matrix.job == 'parity'
+        uses: actions/setup-java@v4
+        with:
+          distribution: temurin
+          java-version: 25
+      - if: matrix.job == 'parity'
+        name: Install Maven and Rust
+        run: |
+          curl -fsS https://repo.maven.apache.org/maven2/org/apache/maven/apache-maven/3.10.3/apache-maven-3.10.3-bin.tar.gz | tar -xzC /opt
+          curl -fsS https://sh.rustup.rs | sh -s -- -y --no-modify-path --profile minimal --default-toolchain 1.100
+          printf '%s\n' /opt/apache-maven-3.10.3/bin "$HOME/.cargo/bin" >>"$GITHUB_PATH"
       - run: make test-long J=${{ matrix.job }} WERROR=true
       - if: failure()
         uses: actions/upload-artifact@v4
