@@ -39,15 +39,6 @@ bool key_range_has(const struct key_range *range, struct slice key)
     UNREACHABLE();
 }
 
-uint64_t keyindex_wire_len(uint32_t row_len)
-{
-    uint64_t varint = 1;
-    for (uint32_t rest = row_len; rest >= 0x80; rest >>= 7) {
-        varint++;
-    }
-    return 1 + varint + row_len;
-}
-
 /* ---- paths ---------------------------------------------------------------------------------- */
 
 /* Asks for all that a search of the node may touch at once: bisecting cold memory would wait for

@@ -17,6 +17,7 @@
 #define STATE_KEYINDEX_H
 
 #include "base/bytes.h"
+#include "codec/proto/pbwire.h"
 #include "storage/revision.h"
 
 struct keyindex;
@@ -160,7 +161,10 @@ struct key_count keyindex_count_first(const struct keyindex *index, const struct
 struct key_count keyindex_count_last(const struct keyindex *index, const struct key_range *range,
                                      uint64_t limit);
 /* What one row of that length takes on the wire. */
-uint64_t keyindex_wire_len(uint32_t row_len);
+static inline uint64_t keyindex_wire_len(uint32_t row_len)
+{
+    return 1 + pbwire_varint_size(row_len) + row_len;
+}
 
 /* Calls each(ctx, rev, is_tombstone) for the revisions of `key` with main >= from, ascending, as
  * long as it returns true. */

@@ -252,6 +252,9 @@ static inline uint32_t common_len(struct slice a, struct slice b)
 {
     size_t len = a.len < b.len ? a.len : b.len;
     size_t i = 0;
+    while (i + 8 <= len && memcmp(a.data + i, b.data + i, 8) == 0) {
+        i += 8;
+    }
     while (i < len && a.data[i] == b.data[i]) {
         i++;
     }

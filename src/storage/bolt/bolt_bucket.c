@@ -180,13 +180,14 @@ FALLIBLE bolt__bucket_load(struct bolt_bucket *bucket)
 }
 
 /* Adding a key after all those of a large leaf would only rewrite its values. If child *index of `branch` is such a
- * leaf, and still a page, this inserts an empty leaf for the key, and moves *index to it. */
+ * leaf, and still a page, this inserts an empty leaf for the key, and moves *index to it. Only the last child is
+ * examined, which saves other puts a checksum: large values are rows of bucket `key`, and those are appended. */
 static FALLIBLE spare_large_leaf(struct bolt_tx *tx, struct bolt_node *branch, struct slice key,
                                  uint32_t *index)
 {
     struct bolt_page page;
     struct slice last = SLICE_EMPTY;
-    if (branch->inodes[*index].child != NULL) {
+    if (*index + 1 < branch->count || branch->inodes[*index].child != NULL) {
         return ERR_OK;
     }
     TRY(bolt__page_get(tx, branch->inodes[*index].pgno, EXTENT_ELEMENTS, &page));
