@@ -136,7 +136,7 @@ static const struct command snapshot_commands[] = {
      .use = "restore <filename> --data-dir {output dir} [options]",
      .summary = "Restores a snapshot to a new data directory",
      .example =
-         "etcdutl snapshot restore backup.db --data-dir new.etcd\n"
+         "etcdutl snapshot restore --from backup.db --data-dir new.etcd\n"
          "etcdutl snapshot restore --from /var/lib/etcd-backup --to-time '2026-12-23 10:41'\n"
          "cat backups/*.db backups/*.gz | etcdutl snapshot restore --from - --to-revision 1234",
      .long_text = utl__restore_long,

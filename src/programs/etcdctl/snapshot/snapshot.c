@@ -293,7 +293,7 @@ static const struct command snapshot_commands[] = {
      .use = "restore <filename> [options]",
      .summary =
          "Restores a snapshot to a new data directory (deprecated: use etcdutl snapshot restore)",
-     .example = "etcdctl snapshot restore backup.db --data-dir new.etcd",
+     .example = "etcdctl snapshot restore --from backup.db --data-dir new.etcd",
      .long_text = utl__restore_long,
      .flags = utl__restore_flags,
      .flag_count = UTL_RESTORE_FLAGS,
