@@ -300,7 +300,7 @@ static void reverse_name(const struct addrinfo *address, struct buf *out)
 
 void posix__read_names(struct arena *arena, const uint8_t *bytes, int len, struct resolved *out)
 {
-    struct answer answer;
+    struct answer answer = {0};
     struct dns_record record;
     char name[NS_MAXDNAME];
     enum err err = answer_open(&answer, bytes, len);
