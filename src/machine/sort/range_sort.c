@@ -12,7 +12,8 @@
  * With the pivot "item-5", "item" < "item-3" < "item-5" < "item-7" < "j" have the ranks 4, 5, 6, 8 and 13.
  * Different orders compare as their values do, however long the common prefix is. Rows with the same
  * partial order are tied: they are read once more, and sorted with a pivot of their own. A random
- * pivot bounds the expected number of reads of a row by log n, and one or two are typical. */
+ * pivot bounds the expected number of reads of a row by log n. A run of tied rows that is small enough is
+ * copied instead, and sorted by its whole values, because each pivot may separate only a few of them. */
 #include "machine/sort/range_sort.h"
 
 #include "base/budget.h"
@@ -23,6 +24,7 @@
 #define SIFT_UNITS 4
 #define UNIT_REFS 16   /* passed in the search for ties */
 #define UNIT_BYTES 256 /* compared or copied */
+#define COPIES_MAX ((uint64_t)16 << 20)
 #define COUNT_BITS 3
 #define PARTIAL 7u
 
@@ -100,6 +102,7 @@ void range_sort_fini(struct range_sort *sort)
 {
     mem_free(sort->refs);
     buf_fini(&sort->pivot);
+    buf_fini(&sort->copies);
 }
 
 /* Each run makes room for at least as many rows as it keeps, so all runs together take O(n log limit). */
@@ -131,9 +134,19 @@ bool range_sort_is_full(const struct range_sort *sort)
 
 /* ---- the heap -------------------------------------------------------------------------------- */
 
-/* The operators do not short-circuit, because the processor cannot predict the result. */
-static bool is_before(const struct range_ref *a, const struct range_ref *b)
+static struct slice copy_of(const struct range_sort *sort, const struct range_ref *ref)
 {
+    return slice_of(sort->copies.data + (ref->order >> 32), (uint32_t)ref->order);
+}
+
+static bool is_before(const struct range_sort *sort, const struct range_ref *a,
+                      const struct range_ref *b)
+{
+    if (sort->copies.len > 0) {
+        int order = slice_cmp(copy_of(sort, a), copy_of(sort, b));
+        return order == 0 ? a->at < b->at : (order < 0) != sort->is_descending;
+    }
+    /* The operators do not short-circuit, because the processor cannot predict the result. */
     unsigned is_lower = a->order < b->order;
     unsigned is_equal = a->order == b->order;
     unsigned is_earlier = a->at < b->at;
@@ -142,15 +155,19 @@ static bool is_before(const struct range_ref *a, const struct range_ref *b)
 
 /* Puts `ref` into the hole at `top` of a heap whose root is the last in order. Most refs belong near the
  * leaves, so the hole first moves all the way down, which halves the comparisons. */
-static void sift(struct range_ref *heap, size_t len, size_t top, struct range_ref ref)
+static void sift(struct range_sort *sort, size_t len, size_t top, struct range_ref ref,
+                 uint64_t *budget)
 {
+    struct range_ref *heap = sort->refs + sort->begin;
+    size_t compared = sort->copies.len / (sort->end - sort->begin);
+    budget_spend(budget, SIFT_UNITS * (1 + compared / UNIT_BYTES));
     size_t hole = top;
     for (size_t child; (child = 2 * hole + 1) < len; hole = child) {
-        child += child + 1 < len && is_before(&heap[child], &heap[child + 1]);
+        child += child + 1 < len && is_before(sort, &heap[child], &heap[child + 1]);
         heap[hole] = heap[child];
         work_count(1);
     }
-    while (hole > top && is_before(&heap[(hole - 1) / 2], &ref)) {
+    while (hole > top && is_before(sort, &heap[(hole - 1) / 2], &ref)) {
         heap[hole] = heap[(hole - 1) / 2];
         hole = (hole - 1) / 2;
     }
@@ -172,8 +189,7 @@ static void heapify_step(struct range_sort *sort, uint64_t *budget)
         return;
     }
     sort->next--;
-    sift(heap, sort->end - sort->begin, sort->next, heap[sort->next]);
-    budget_spend(budget, SIFT_UNITS);
+    sift(sort, sort->end - sort->begin, sort->next, heap[sort->next], budget);
 }
 
 static void pop_step(struct range_sort *sort, uint64_t *budget)
@@ -181,11 +197,10 @@ static void pop_step(struct range_sort *sort, uint64_t *budget)
     struct range_ref *heap = sort->refs + sort->begin;
     struct range_ref last = heap[0];
     size_t len = --sort->next;
-    sift(heap, len, 0, heap[len]);
-    budget_spend(budget, SIFT_UNITS);
+    sift(sort, len, 0, heap[len], budget);
     last.is_tied = false;
     heap[len] = last;
-    if (sort->has_pivot && sort->begin + len + 1 < sort->end) {
+    if (sort->has_pivot && sort->copies.len == 0 && sort->begin + len + 1 < sort->end) {
         heap[len + 1].is_tied =
             heap[len + 1].order == last.order && (directed(sort, last.order) & PARTIAL) == PARTIAL;
     }
@@ -193,6 +208,8 @@ static void pop_step(struct range_sort *sort, uint64_t *budget)
         sort->stage = RANGE_SORT_FIND_TIE;
         sort->begin = sort->has_pivot ? sort->begin : sort->count;
         sort->end = sort->begin + 1;
+        sort->tied_len = 0;
+        buf_reset(&sort->copies);
     }
 }
 
@@ -220,6 +237,17 @@ static bool recode_step(struct range_sort *sort, const struct value_source *sour
     return sort->next == sort->end;
 }
 
+/* Returns true when the values of refs[begin, end) are copied. Tied values are never empty. */
+static bool copy_step(struct range_sort *sort, const struct value_source *source, uint64_t *budget)
+{
+    struct range_ref *ref = &sort->refs[sort->next++];
+    struct slice value = source->value_of(source->ctx, ref, budget);
+    ref->order = (uint64_t)sort->copies.len << 32 | value.len;
+    buf_append_slice(&sort->copies, value);
+    budget_spend(budget, value.len / UNIT_BYTES);
+    return sort->next == sort->end;
+}
+
 /* Extends [begin, end) to a whole run of tied refs. Ties after the limit do not matter. */
 static void find_tie_step(struct range_sort *sort, const struct value_source *source,
                           uint64_t *budget)
@@ -229,10 +257,16 @@ static void find_tie_step(struct range_sort *sort, const struct value_source *so
     for (unsigned i = 0; i < UNIT_REFS && sort->begin < budget_least(sort->count, sort->limit);
          i++) {
         size_t len = sort->end - sort->begin;
+        uint64_t bytes = sort->refs[sort->begin].row_len + sort->tied_len;
         if (sort->end < sort->count && sort->refs[sort->end].is_tied) {
-            sort->end++;
+            sort->tied_len += sort->refs[sort->end++].row_len;
         } else if (len == 1) {
             sort->begin = sort->end++;
+        } else if (bytes <= budget_least(sort->count * sizeof(sort->refs[0]), COPIES_MAX)) {
+            buf_reserve(&sort->copies, (size_t)bytes);
+            sort->stage = RANGE_SORT_COPY_TIE;
+            sort->next = sort->begin;
+            return;
         } else {
             sort->random = sort->random * 6364136223846793005u + 1442695040888963407u;
             recode_begin(sort, RANGE_SORT_RECODE_TIE, sort->begin + (sort->random >> 33) % len,
@@ -251,6 +285,7 @@ static void cut(struct range_sort *sort, bool is_last, const struct value_source
     sort->stage = RANGE_SORT_ADD;
     if (is_last) {
         buf_fini(&sort->pivot);
+        buf_fini(&sort->copies);
     } else if (sort->has_pivot) {
         sort->begin = 0;
         sort->end = sort->count;
@@ -286,6 +321,11 @@ bool range_sort_run(struct range_sort *sort, bool is_last, range_value_fn *value
                 find_tie_step(sort, &source, budget);
             } else {
                 cut(sort, is_last, &source, budget);
+            }
+            break;
+        case RANGE_SORT_COPY_TIE:
+            if (copy_step(sort, &source, budget)) {
+                heapify_begin(sort);
             }
             break;
         case RANGE_SORT_RECODE_TIE:

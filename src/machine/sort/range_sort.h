@@ -2,8 +2,8 @@
  *
  *   init -> add … add -> [is_full: run … run -> add … add]… -> run … run -> refs -> fini
  *
- * It keeps 32 bytes for each row, for at most twice the limit or 64 rows more, and a copy of one
- * value. Ties keep the order in which they were added, also when the order is descending.
+ * It keeps 32 bytes for each row, for at most twice the limit or 64 rows more. A sort by value also copies one
+ * value, and further ones of at most that much memory again. Ties keep the order in which they were added, also when the order is descending.
  *
  * Threads: no shared state. */
 #ifndef MACHINE_SORT_RANGE_SORT_H
@@ -30,6 +30,7 @@ enum range_sort_stage {
     RANGE_SORT_HEAPIFY,
     RANGE_SORT_POP,
     RANGE_SORT_FIND_TIE,
+    RANGE_SORT_COPY_TIE,
     RANGE_SORT_RECODE_TIE,
     RANGE_SORT_RECODE_KEPT,
 };
@@ -49,7 +50,9 @@ struct range_sort {
     size_t next;    /* the position of the current stage */
     bool has_pivot; /* The rows are sorted by value. */
     struct buf pivot;
-    uint64_t random; /* Chooses the pivots. */
+    uint64_t tied_len; /* The rows of refs(begin, end) have this many bytes. */
+    struct buf copies; /* While it is not empty, the orders of refs[begin, end) point into it. */
+    uint64_t random;   /* Chooses the pivots. */
 };
 
 /* `limit` is at least 1. */

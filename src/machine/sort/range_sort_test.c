@@ -47,6 +47,7 @@ static void run_in_steps(struct range_sort *sort, bool is_last, struct rows *row
 {
     for (uint64_t budget = 7; !range_sort_run(sort, is_last, value_of, rows, &budget); budget = 7) {
         assert_int_equal(budget, 0);
+        assert_true(sort->copies.len <= sort->count * sizeof(struct range_ref));
     }
 }
 
@@ -63,6 +64,7 @@ static void expect_sorted(struct rows *rows, uint64_t limit, bool is_descending)
             run_in_steps(&sort, false, rows);
         }
         struct range_ref ref = {.order = range_sort_value(&sort, model[i].value, &budget),
+                                .row_len = (uint32_t)model[i].value.len,
                                 .at = (uint32_t)i & INT32_MAX};
         if (range_sort_wants(&sort, ref.order)) {
             range_sort_add(&sort, &ref);
@@ -139,6 +141,25 @@ TEST(range_sort, nested_prefixes_need_a_logarithmic_number_of_reads)
     }
     expect_sorted(rows, UINT64_MAX, false);
     assert_true(rows->reads < 11 * ROWS);
+    rows_clear(rows);
+    mem_free(rows);
+}
+
+TEST(range_sort, values_with_many_fields_of_two_states_are_read_about_twice)
+{
+    struct rows *rows = NEW(struct rows);
+    uint32_t seed = 1;
+    rows->count = ROWS;
+    for (size_t i = 0; i < ROWS; i++) {
+        for (unsigned field = 0; field < 12; field++) {
+            buf_printf(&rows->values[i], "\"field%u\":%u,", field, next_random(&seed) >> 8 & 1);
+        }
+    }
+    for (uint64_t limit = 100; limit < 10 * ROWS; limit *= 4) {
+        expect_sorted(rows, limit, true);
+        expect_sorted(rows, limit, false);
+    }
+    assert_true(rows->reads < 2 * ROWS);
     rows_clear(rows);
     mem_free(rows);
 }
