@@ -252,12 +252,10 @@ static FALLIBLE on_record(struct replay *r, const struct changefile_record *reco
     UNREACHABLE();
 }
 
-static void show_record(const struct replay *r, const struct backup_file *file,
-                        const struct changefile_record *record)
+static FALLIBLE show_record(const struct replay *r, const struct backup_file *file,
+                            const struct changefile_record *record)
 {
-    if (r->options->record != NULL) {
-        r->options->record(r->options->ctx, file, record);
-    }
+    return r->options->record == NULL ? ERR_OK : r->options->record(r->options->ctx, file, record);
 }
 
 /* Reads the whole file, also behind the wanted revision: its leases may be told there. */
@@ -269,18 +267,18 @@ static FALLIBLE read_file(struct replay *r, const struct backup_file *file)
     TRY(changefile_reader_open(r->folder->disk, r->name, &reader, r->why));
     enum err err = ERR_OK;
     while (err == ERR_OK && (err = changefile_reader_next(reader, &record, r->why)) == ERR_OK) {
-        show_record(r, file, &record);
         err = on_record(r, &record);
+        err = err == ERR_OK ? show_record(r, file, &record) : err;
     }
     changefile_reader_free(&reader);
     /* A merged file consists of parts with their own checksums. */
-    if (err == ERR_CORRUPT && r->verified >= r->options->revision) {
+    if (err == ERR_CORRUPT && r->verified >= r->options->revision && r->options->record == NULL) {
         err = ERR_OK;
     }
     if (err == ERR_EOF) {
-        show_record(r, file, NULL);
         bool is_short = r->last.main < file->last && r->last.main < r->options->revision;
-        err = is_short ? damaged(r, "ends before the revision in its file name") : ERR_OK;
+        err = is_short ? damaged(r, "ends before the revision in its file name")
+                       : show_record(r, file, NULL);
     }
     r->folder->unreadable = err == ERR_CORRUPT ? file : NULL;
     return err;

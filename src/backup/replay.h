@@ -48,9 +48,10 @@ struct backup_replay {
     void (*point)(void *ctx, const struct changefile_point *point);
     /* Gets the number of bytes read from change files, now and then. May be NULL. */
     void (*progress)(void *ctx, uint64_t done, uint64_t total);
-    /* Gets each record that is read, and NULL at the end of a file that was intact. May be NULL. */
-    void (*record)(void *ctx, const struct backup_file *file,
-                   const struct changefile_record *record);
+    /* Gets each record that is read, and NULL at the end of each file. Its error ends the replay, and so does damage
+     * after the wanted revision. May be NULL. */
+    enum err (*record)(void *ctx, const struct backup_file *file,
+                       const struct changefile_record *record);
     void *ctx;
     int64_t now_ms;
 };

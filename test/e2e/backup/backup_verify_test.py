@@ -1,5 +1,6 @@
 """`etcdctl backup verify`: a good backup passes, and each thing that is wrong is named."""
 import glob
+import gzip
 import json
 import os
 import random
@@ -145,6 +146,21 @@ def every_hash_inside_a_file_is_compared():
     os.rename(path, path.replace(f"-{first + 3:012}_", f"-{first + 2:012}_"))
     contains(verify(folder)[1], "the file name does not match its contents")
     client.close()
+    server.stop()
+
+
+@test
+def a_damaged_second_copy_of_a_file_is_named():
+    server = Server().start()
+    folder, _ = filled(server, parts=1)
+    for path in glob.glob(f"{folder}/*"):
+        copy = path + ".gz" if path.endswith(".db") else path.replace("/000", "/00")
+        with open(path, "rb") as file, open(copy, "wb") as damaged:
+            damaged.write((gzip.compress(file.read()) if path.endswith(".db") else file.read())[:-9])
+        status, said = verify(folder)
+        equal(status, 1, said)
+        contains(said, f"{copy}: ")
+        os.unlink(copy)
     server.stop()
 
 

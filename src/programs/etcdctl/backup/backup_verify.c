@@ -62,7 +62,8 @@ struct verification {
     const char *pending;
     struct buf
         passed; /* These are the struct backup_file of the timeline that have passed step 1. */
-    bool has_vanished; /* A listed file was gone in this attempt. */
+    size_t passed_before; /* So many of them did so in earlier attempts. */
+    bool has_vanished;    /* A listed file was gone in this attempt. */
     size_t file_count;
     int64_t confirmed; /* The last hash that matched in the current span has this revision. */
     bool is_live_compared;
@@ -190,10 +191,10 @@ static void check_links(struct verification *v)
     buf_fini(&v->links);
 }
 
-static bool has_passed(const struct verification *v, size_t count, const struct backup_file *file)
+static bool has_passed(const struct verification *v, const struct backup_file *file)
 {
     const struct backup_file *passed = (const struct backup_file *)(const void *)v->passed.data;
-    for (size_t i = 0; i < count; i++) {
+    for (size_t i = 0; i < v->passed_before; i++) {
         if (backup_file_is_same(&passed[i], file)) {
             return true;
         }
@@ -208,18 +209,17 @@ static void show_checked(void *ctx, uint64_t done, uint64_t total)
     show_progress(v, v->done + done < v->total ? v->done + done : v->total, v->total);
 }
 
-static void pass_replayed(void *ctx, const struct backup_file *file,
-                          const struct changefile_record *record)
+static enum err check_replayed(void *ctx, const struct backup_file *file,
+                               const struct changefile_record *record)
 {
     struct verification *v = ctx;
     if (record != NULL) {
         note_record(v, record);
-        return;
+        return ERR_OK;
     }
-    if (is_named_right(v, file)) {
-        buf_append(&v->passed, file, sizeof(*file));
-    }
+    bool is_right = is_named_right(v, file);
     v->extent = NO_EXTENT;
+    return is_right ? ERR_OK : ERR_CORRUPT;
 }
 
 static void show_bytes(void *ctx, uint64_t done, uint64_t total)
@@ -229,7 +229,7 @@ static void show_bytes(void *ctx, uint64_t done, uint64_t total)
     show_progress(v, done, total);
 }
 
-/* Makes the copy. With `is_checking`, the change files that it reads pass step 1. */
+/* Makes the copy. With `is_checking`, it fails unless the change files that it reads pass step 1. */
 static FALLIBLE restore_span(struct verification *v, const struct backup_span *span,
                              bool is_checking, struct errbuf *why)
 {
@@ -245,7 +245,7 @@ static FALLIBLE restore_span(struct verification *v, const struct backup_span *s
                                          .revision = span->last,
                                          .database = v->database,
                                          .progress = show_bytes,
-                                         .record = is_checking ? pass_replayed : NULL,
+                                         .record = is_checking ? check_replayed : NULL,
                                          .ctx = v};
     TRY(snapshot_file_copy(&copy, why));
     backup_chain_on(&v->folder, span->first->last, span->last, &chain);
@@ -256,25 +256,19 @@ static FALLIBLE restore_span(struct verification *v, const struct backup_span *s
     return err;
 }
 
-/* Restoring the first span now saves a pass over its files. If that fails, step 1 names a fault of a file, and step 3 any other. */
-static void restore_early(struct verification *v)
+/* Returns true if a restore of the span must read the file: no other one has its changes. */
+static bool is_needed_by(const struct backup_span *span, const struct backup_file *file,
+                         bool is_overlapping)
 {
-    struct backup_span span = {.last = -1};
-    struct backup_span next;
-    while (span.changes == 0 && backup_span_behind(&v->folder, span.last, &next)) {
-        span = next;
-    }
-    v->copied = NULL;
-    if (span.first != NULL && restore_span(v, &span, true, NULL) == ERR_OK) {
-        v->copied = span.first;
-        buf_append(&v->passed, span.first, sizeof(*span.first));
-    }
+    return span->first != NULL &&
+           (file == span->first || (!is_overlapping && file->after < file->last &&
+                                    file->last > span->first->last && file->last <= span->last));
 }
 
-static void check_files(struct verification *v)
+/* Checks the files that the span needs, or the others. */
+static void check_some(struct verification *v, const struct backup_span *span, bool is_needed)
 {
     const struct bolt_progress progress = {.show = show_checked, .ctx = v};
-    size_t passed_before = v->passed.len / sizeof(struct backup_file);
     int64_t reached = 0;
     for (size_t i = 0; i < v->folder.count; i++) {
         const struct backup_file *file = &v->folder.files[i];
@@ -282,8 +276,8 @@ static void check_files(struct verification *v)
         struct errbuf why = {{0}};
         bool is_overlapping = !file->is_snapshot && overlaps(&v->folder, i, reached);
         reached = !file->is_snapshot && file->last > reached ? file->last : reached;
-        if (!is_overlapping && has_passed(v, passed_before, file)) {
-            v->done = v->done + file->size < v->total ? v->done + file->size : v->total;
+        if (is_needed_by(span, file, is_overlapping) != is_needed ||
+            (!is_overlapping && has_passed(v, file))) {
             continue;
         }
         enum err err = file->is_snapshot
@@ -298,7 +292,29 @@ static void check_files(struct verification *v)
         v->done = v->done + file->size < v->total ? v->done + file->size : v->total;
         show_progress(v, v->done, v->total);
     }
+}
+
+/* Restoring the first span checks its files too, which saves a pass. The other files come first, because only a
+ * restore can follow a merge. If it fails, step 1 names a fault of a file, and step 3 any other. */
+static void check_files(struct verification *v)
+{
+    struct backup_span span = {.last = -1};
+    struct backup_span next;
+    unsigned before = v->findings;
+    while (span.changes == 0 && backup_span_behind(&v->folder, span.last, &next)) {
+        span = next;
+    }
+    v->passed_before = v->passed.len / sizeof(struct backup_file);
+    v->copied = NULL;
+    check_some(v, &span, false);
     check_links(v);
+    progress_end(&v->progress);
+    if (v->findings == before && span.first != NULL &&
+        restore_span(v, &span, true, NULL) == ERR_OK) {
+        v->copied = span.first;
+    } else {
+        check_some(v, &span, true);
+    }
 }
 
 /* ---- 2. and 3.: spans ------------------------------------------------------------------------------- */
@@ -564,7 +580,6 @@ static void check_listed(struct verification *v, bool is_newest)
     unsigned before = v->findings;
     v->progress.unit = NULL;
     v->has_vanished = v->is_live_compared = false;
-    restore_early(v);
     check_files(v);
     progress_end(&v->progress);
     if (v->hash_count > 0) {
