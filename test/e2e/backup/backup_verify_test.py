@@ -152,8 +152,16 @@ def every_hash_inside_a_file_is_compared():
 @test
 def a_damaged_second_copy_of_a_file_is_named():
     server = Server().start()
-    folder, _ = filled(server, parts=1)
-    for path in glob.glob(f"{folder}/*"):
+    with Backup(server.url) as backup:
+        first, folder = backup.wait_current()["covered"]["revision"], backup.folder
+        ctl(server, "put", "k", "v")
+        backup.wait_current()
+        ctl(server, "role", "add", "role")  # This causes a snapshot.
+        backup.wait(lambda: read_status(folder)["snapshot"]["revision"], first + 1)
+        equal(backup.stop(), 0)
+    paths = glob.glob(f"{folder}/0*")
+    equal(len(paths), 3)
+    for path in paths:
         copy = path + ".gz" if path.endswith(".db") else path.replace("/000", "/00")
         with open(path, "rb") as file, open(copy, "wb") as damaged:
             damaged.write((gzip.compress(file.read()) if path.endswith(".db") else file.read())[:-9])
