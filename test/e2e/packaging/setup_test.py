@@ -27,6 +27,7 @@ esac
 
 BEFORE_AND_AFTER = r"""set -e
 mount -t overlay overlay -o "lowerdir=/etc,upperdir=$1/etc,workdir=$1/etc-work" /etc
+mknod "$1/sbin/policy-rc.d.kept-by-etcd.c" c 0 0 # This whiteout hides the file of a real installation that runs meanwhile.
 mount -t overlay overlay -o "lowerdir=/usr/sbin,upperdir=$1/sbin,workdir=$1/sbin-work" /usr/sbin
 printf '#!/bin/sh\nexit 7\n' >/usr/sbin/policy-rc.d
 chmod 755 /usr/sbin/policy-rc.d
