@@ -200,6 +200,8 @@ def survive(tokens, logins, hold_seconds=0):
             give_work()
             member.restart()
         site.limit("--requests-per-second=0")
+        # The time counts from here, because a waiter of libetcdclient leaves its queue after about a minute of rejections.
+        limit_ends = time.monotonic() + hold_seconds
         give_work()
         are_rejected(program for one in applications for program in (one.reader, one.writer, one.leader))
 
@@ -214,7 +216,7 @@ def survive(tokens, logins, hold_seconds=0):
                     del lowest[lease]
             return not lowest
         wait_until(are_renewed, lambda: f"renewals of {[pair.key for pair in held if pair.lease in lowest]}", SESSION_TTL)
-        time.sleep(hold_seconds)
+        time.sleep(max(0, limit_ends - time.monotonic()))
         site.limit(USUAL_LIMIT)
         finish_work()
         equal(session_keys(), held)
