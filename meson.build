@@ -79,7 +79,8 @@ linkage = get_option('prefer_static') ? {'static': true} : {}
 wslay_dep = cc.find_library('wslay', has_headers: ['wslay/wslay.h'], required: get_option('websocket'), kwargs: linkage)
 seccomp_dep = dependency('libseccomp', version: '>=2.5', required: get_option('seccomp'))
 yaml_dep = dependency('yaml-0.1')
-utf8proc_dep = dependency('libutf8proc')
+# The shared library has another name in Debian 13, where the packages of Debian 12 must install too.
+utf8proc_dep = dependency('libutf8proc', static: true)
 pcre2_dep = dependency('libpcre2-8', version: '>=10.34')
 zlib_dep = dependency('zlib')
 xxhash_dep = dependency('libxxhash')
