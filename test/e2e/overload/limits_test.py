@@ -412,7 +412,7 @@ def a_throttled_history_is_complete_or_fails_behind_a_proxy_with_an_upstream_mem
         client.kv("Put", put_request(b"k%d" % i, b"x" * 20000))
         client.kv("DeleteRange", delete_request(b"k%d" % i))
     ctl(server, "put", "z", "1")
-    ctl(server, "limit", "set", "default", "--read-bytes-per-second=100000")
+    ctl(server, "limit", "set", "default", "--read-bytes-per-second=100000", "--accept-partial")
     proxy = Proxy([server, upstream]).start()
     for _ in range(5):
         status, output, error = ctl(proxy, "history", "k", "--prefix", "-w", "json", check=False)
