@@ -82,7 +82,7 @@ def shout(server, data, seconds=None):
 def cut_off(server, name, data, code="ENHANCE_YOUR_CALM"):
     """The server hangs up in the middle, and says why to one who listens."""
     equal(shout(server, data), True, f"cut off: {name}")
-    peer = Peer(server.port, data[:400000])
+    peer = Peer(server.port, data)
     try:
         equal((peer.goaway() or (None,))[0], code, name)
     finally:
