@@ -352,10 +352,13 @@ TEST(http_raw, a_preface_that_trickles_in_is_understood)
     for (size_t i = 0; i < sizeof(bytes) - 1; i++) {
         peer_send(&peer, slice_of(bytes + i, 1));
     }
-    turn_some(world, 100); /* the answer to a PING waits for other output, 50 ms */
-    static const char ack[] = "\0\0\x8\6\1\0\0\0\0pingpong";
-    assert_true(peer.got.len >= sizeof(ack) - 1);
-    assert_memory_equal(peer.got.data + peer.got.len - (sizeof(ack) - 1), ack, sizeof(ack) - 1);
+    struct slice ack = SLICE("\0\0\x8\6\1\0\0\0\0pingpong");
+    mono_ns limit = env_now_mono(world->env) + 20 * NS_PER_SEC;
+    while (peer.got.len < ack.len ||
+           !slice_eq(slice_skip(buf_slice(&peer.got), peer.got.len - ack.len), ack)) {
+        assert_true(env_now_mono(world->env) < limit);
+        loop_turn(world->loop, false);
+    }
     peer_free(&peer);
     world_free(world);
 }
