@@ -35,8 +35,10 @@
 
 #define RESTORE_TERM 1
 #define SHORT_LOG_BYTES ((uint64_t)64 << 10)
-/* In the bucket `meta`: the cluster ID that a restore has avoided, and the seed of the IDs that it gave instead. */
+/* In the bucket `meta`: the cluster ID that the token alone gives, and the seed of the IDs that the restore gave. */
 #define DERIVED_IDS_KEY "restoreDerivedIDs"
+/* In the bucket `meta`: when a restore last took the revision from the clock, in milliseconds since 1970. */
+#define CHOSEN_AT_KEY "restoreChosenAt"
 
 struct restore {
     const struct restore_options *options;
@@ -103,33 +105,11 @@ static FALLIBLE found_cluster(struct restore *r)
     return add_members(r, r->options->initial_cluster_token);
 }
 
-/* Sets *found if the bucket has a row for one of the new members. */
-static FALLIBLE find_old_ids(struct restore *r, struct bolt_tx *tx, enum backend_bucket which,
-                             bool *found)
-{
-    struct bolt_bucket *bucket = NULL;
-    struct bolt_cursor cursor;
-    struct bolt_item item;
-    enum err err = bolt_bucket(bolt_root(tx), slice_str(backend_bucket_name(which)), &bucket);
-    if (err == ERR_OK) {
-        bolt_cursor_init(&cursor, bucket);
-        err = bolt_cursor_first(&cursor, &item);
-    }
-    for (; err == ERR_OK; err = bolt_cursor_next(&cursor, &item)) {
-        uint64_t id = 0;
-        *found |=
-            slice_hex_to_u64(item.key, &id) == ERR_OK && member_set_find(r->members, id) != NULL;
-    }
-    return err == ERR_NOT_FOUND ? ERR_OK : err;
-}
-
-/* Gives the members other IDs if `token` has given one that the snapshot has. The hosts restore independently, perhaps
- * from the snapshots of different members, so the new IDs depend only on `position` and on replicated rows.
- *
- * A snapshot of the new cluster no longer lists the old members, and the same token would give their IDs once more.
- * The record prevents that, and its seed keeps successive restores of one revision apart. */
-static FALLIBLE avoid_old_ids(struct restore *r, struct bolt_tx *tx, struct bolt_bucket *meta,
-                              const char *token, uint64_t position)
+/* Gives the members IDs that depend on `position`, so that hosts which have restored different revisions refuse each
+ * other. The hosts restore independently, perhaps from the snapshots of different members, so only replicated rows may
+ * count besides. The seed of the previous restore keeps successive restores of one revision apart. */
+static FALLIBLE derive_ids(struct restore *r, struct bolt_bucket *meta, const char *token,
+                           uint64_t position)
 {
     uint8_t record[16] = {0};
     struct slice stored = SLICE_EMPTY;
@@ -138,20 +118,13 @@ static FALLIBLE avoid_old_ids(struct restore *r, struct bolt_tx *tx, struct bolt
     if (stored.len == sizeof(record)) {
         memcpy(record, stored.data, sizeof(record));
     }
-    bool repeats = get_be64(record) == r->cluster_id;
-    TRY(find_old_ids(r, tx, BUCKET_MEMBERS, &repeats));
-    TRY(find_old_ids(r, tx, BUCKET_MEMBERS_REMOVED, &repeats));
-    if (!repeats || r->options->keeps_old_ids) {
+    if (r->options->keeps_old_ids) {
         return ERR_OK;
     }
     uint64_t seed = hash64(position, slice_of(record, sizeof(record)));
     put_be64(record, r->cluster_id);
     put_be64(record + 8, seed);
     TRY(add_members(r, arena_printf(&r->arena, "%s/%" PRIx64, token, seed)));
-    LOG_INFO(
-        r->options->log,
-        "derived new IDs from the data, because the cluster token gives those of the old cluster",
-        log_hex("cluster-id", r->cluster_id));
     return bolt_put(meta, SLICE(DERIVED_IDS_KEY), slice_of(record, sizeof(record)));
 }
 
@@ -175,7 +148,7 @@ static FALLIBLE identify(struct restore *r, struct bolt_tx *tx, struct bolt_buck
     const char *token = arena_printf(&r->arena, "%s/%" PRIx64 "/%" PRIx64,
                                      options->initial_cluster_token, id->generation, state);
     TRY(add_members(r, token));
-    TRY(avoid_old_ids(r, tx, meta, token, state));
+    TRY(derive_ids(r, meta, token, state));
     if (options->repeats_id && r->cluster_id != id->cluster_id) {
         return errf(r->why, ERR_INVALID,
                     "this member would be in another cluster than the host that printed this "
@@ -392,7 +365,7 @@ static FALLIBLE read_last_row(struct bolt_tx *tx, struct bolt_bucket **keys_out,
     return revision_decode(item.key, &out->revision, &out->is_tombstone);
 }
 
-/* Hashes the revision, the bump and the last write. That is the same in all snapshots of one revision, however far
+/* Hashes the old and the new revision, and the last write. That is the same in all snapshots of one revision, however far
  * they are compacted, unless the write is a deletion, whose row compaction may have removed. */
 static FALLIBLE hash_position(const struct restore *r, struct bolt_tx *tx, uint64_t *out)
 {
@@ -400,30 +373,45 @@ static FALLIBLE hash_position(const struct restore *r, struct bolt_tx *tx, uint6
     struct bolt_bucket *keys = NULL;
     struct last_row last;
     TRY(read_last_row(tx, &keys, &last));
+    uint64_t bump = r->options->revision_bump;
     bool is_put = !last.is_tombstone && last.revision.main == r->revision;
     put_be64(numbers, (uint64_t)r->revision);
-    put_be64(numbers + 8, r->options->revision_bump);
+    put_be64(numbers + 8, bump == 0 ? 0 : (uint64_t)r->revision + bump);
     *out = hash64(hash64(0, slice_of(numbers, sizeof(numbers))), is_put ? last.value : SLICE_EMPTY);
     return ERR_OK;
 }
 
-static FALLIBLE find_bump(const struct restore *r, int64_t base, uint64_t *out)
+static FALLIBLE choose_revision(const struct restore *r, struct bolt_bucket *meta, int64_t highest,
+                                int64_t *out)
+{
+    struct slice stored = SLICE_EMPTY;
+    enum err err = bolt_get(meta, SLICE(CHOSEN_AT_KEY), &stored);
+    TRY(err == ERR_NOT_FOUND ? ERR_OK : err);
+    int64_t previous_ms = stored.len == sizeof(int64_t) ? (int64_t)get_be64(stored.data) : 0;
+    r->options->id->chosen_ms = env_now_wall(r->options->env) / (int64_t)NS_PER_MS;
+    int64_t revision = restore_id_choose_revision(highest, previous_ms, r->options->id->chosen_ms);
+    if (revision >= RESTORE_REVISION_LIMIT) {
+        return errf(r->why, ERR_INVALID,
+                    "the next revision would exceed 2^53, which many clients cannot represent; "
+                    "choose the revision with `etcdutl snapshot restore --bump-revision=N "
+                    "--mark-compacted`");
+    }
+    *out = revision;
+    return ERR_OK;
+}
+
+static FALLIBLE find_bump(const struct restore *r, struct bolt_bucket *meta, int64_t base,
+                          uint64_t *out)
 {
     const struct restore_options *options = r->options;
+    int64_t revision = 0;
     if (!options->chooses_revision) {
         *out = options->revision_bump;
         return base > REVISION_MAIN_MAX || *out > (uint64_t)(REVISION_MAIN_MAX - base)
                    ? errf(r->why, ERR_INVALID, "--bump-revision %" PRIu64 " is too large", *out)
                    : ERR_OK;
     }
-    int64_t revision = restore_id_choose_revision(base > r->revision ? base : r->revision,
-                                                  env_now_wall(options->env));
-    if (revision >= RESTORE_REVISION_LIMIT) {
-        return errf(r->why, ERR_INVALID,
-                    "the next revision would exceed 2^53, which many clients cannot represent; "
-                    "correct this host's clock, or choose the revision with `etcdutl snapshot "
-                    "restore --bump-revision=N --mark-compacted`");
-    }
+    TRY(choose_revision(r, meta, base, &revision));
     *out = (uint64_t)(revision - base);
     return ERR_OK;
 }
@@ -433,12 +421,16 @@ static FALLIBLE bump_revision(struct restore *r, struct bolt_tx *tx, struct bolt
 {
     uint8_t name[TOMBSTONE_LEN];
     struct bolt_bucket *keys = NULL;
-    struct last_row last;
     uint64_t bump = 0;
-    TRY(read_last_row(tx, &keys, &last));
-    int64_t base =
-        r->options->bump_base > last.revision.main ? r->options->bump_base : last.revision.main;
-    TRY(find_bump(r, base, &bump));
+    TRY(bolt_bucket_ensure(bolt_root(tx), slice_str(backend_bucket_name(BUCKET_KEY)), &keys));
+    /* Upstream counts from the last row, which differs between snapshots if a compaction removes a final deletion. */
+    int64_t base = r->options->bump_base > r->revision ? r->options->bump_base : r->revision;
+    TRY(find_bump(r, meta, base, &bump));
+    if (r->options->id != NULL && r->options->id->chosen_ms != 0) {
+        uint8_t time[8];
+        put_be64(time, (uint64_t)r->options->id->chosen_ms);
+        TRY(bolt_put(meta, SLICE(CHOSEN_AT_KEY), slice_of(time, sizeof(time))));
+    }
     struct revision bumped = {.main = base + (int64_t)bump};
     LOG_INFO(r->options->log, "bumping latest revision", log_i64("latest-revision", base),
              log_u64("bump-amount", bump), log_i64("new-latest-revision", bumped.main));
@@ -503,7 +495,7 @@ static FALLIBLE change_rows(struct restore *r, struct bolt_tx *tx)
     }
     TRY(r->options->id != NULL
             ? identify(r, tx, meta)
-            : avoid_old_ids(r, tx, meta, r->options->initial_cluster_token, position));
+            : derive_ids(r, meta, r->options->initial_cluster_token, position));
     log_members(r);
     TRY(put_members(r, tx));
     return put_meta(r, meta);
@@ -710,7 +702,7 @@ static void log_paths(const struct restore *r, const char *message)
 FALLIBLE restore_run(const struct restore_options *options, struct errbuf *why)
 {
     struct restore r = {.options = options, .disk = options->env->disk, .why = why};
-    ASSERT(options->id != NULL || !options->repeats_id);
+    ASSERT(options->id != NULL || !(options->repeats_id || options->chooses_revision));
     arena_init(&r.arena);
     r.snap_dir = arena_printf(&r.arena, "%s/member/snap", options->data_dir);
     r.db_path = arena_printf(&r.arena, "%s/db", r.snap_dir);

@@ -5,8 +5,8 @@
  * the same --initial-cluster, and they find each other. What is written is what etcdutl writes,
  * so a Go etcd starts from the directory as well.
  *
- * The new members never get an ID that the snapshot has, because a machine of the old cluster could then join them and
- * overwrite the restored data.
+ * Unlike upstream's, the IDs depend on the restored revision. That keeps out machines of the old cluster, which could
+ * overwrite the restored data, and hosts that have restored another revision.
  *
  * An interrupted restore leaves the data directory empty, or marked so that no server starts from it.
  *
@@ -27,8 +27,8 @@ struct restore_report {
     int64_t revision;       /* of the restored data */
     int64_t new_revision;   /* after the bump; 0: there was none */
     uint64_t revision_bump; /* With the same bump_base, this repeats new_revision. */
-    /* The snapshot's alarms, as text. With a chain they are cleared. Otherwise they stay, as on the members that
-     * upstream's etcdutl restores from the same file. */
+    /* The snapshot's alarms, as text. With a chain they are cleared. Otherwise they stay, as with upstream's
+     * etcdutl. */
     struct buf alarms;
 };
 
@@ -46,7 +46,7 @@ struct restore_options {
     bool needs_users;
     int64_t users_ms;
     /* The IDs depend on this, and on the data. The caller sets the generation, and receives the compact revision, the
-     * state and the cluster ID. NULL: the IDs are those that upstream's etcdutl gives, if they are new. */
+     * state and the cluster ID. NULL: they depend only on the token, the members and the revision. */
     struct restore_id *id;
     bool
         repeats_id; /* `id` is complete, and the restore fails unless it gives that state and cluster. */

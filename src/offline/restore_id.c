@@ -5,17 +5,20 @@
 
 #include <inttypes.h>
 
-#define SIGNED_FIELDS 4
-#define FIELDS 7
-/* The margin for writes after the end of a backup, as upstream's guide recommends it. */
-#define UNSEEN_WRITES INT64_C(1000000000)
+#define SIGNED_FIELDS 5
+#define FIELDS 8
+#define REVISIONS_PER_MS 10
+/* Release 0.6 counted microseconds. A store that it has restored stays on that clock. */
+#define LONG_REVISION INT64_C(100000000000000)
+#define LONG_REVISIONS_PER_MS 1000
 
 void restore_id_print(const struct restore_id *id, struct buf *out)
 {
-    buf_printf(out, "%" PRIx64 ".%" PRIx64 ".%" PRIx64 ".%" PRIx64 ".%" PRIx64 ".%016" PRIx64,
+    buf_printf(out, "%" PRIx64 ".%" PRIx64 ".%" PRIx64 ".%" PRIx64 ".%" PRIx64,
                (uint64_t)id->snapshot_revision, (uint64_t)id->snapshot_s,
-               (uint64_t)id->compact_revision, (uint64_t)id->bump_base, id->generation, id->state);
-    buf_printf(out, ".%" PRIx64, id->cluster_id);
+               (uint64_t)id->compact_revision, (uint64_t)id->bump_base, (uint64_t)id->chosen_ms);
+    buf_printf(out, ".%" PRIx64 ".%016" PRIx64 ".%" PRIx64, id->generation, id->state,
+               id->cluster_id);
 }
 
 bool restore_id_parse(struct slice text, struct restore_id *out)
@@ -35,9 +38,10 @@ bool restore_id_parse(struct slice text, struct restore_id *out)
                                .snapshot_s = (int64_t)fields[1],
                                .compact_revision = (int64_t)fields[2],
                                .bump_base = (int64_t)fields[3],
-                               .generation = fields[4],
-                               .state = fields[5],
-                               .cluster_id = fields[6]};
+                               .chosen_ms = (int64_t)fields[4],
+                               .generation = fields[5],
+                               .state = fields[6],
+                               .cluster_id = fields[7]};
     return true;
 }
 
@@ -75,13 +79,13 @@ FALLIBLE restore_id_hash_state(struct bolt_tx *tx, uint64_t *out)
     return ERR_OK;
 }
 
-int64_t restore_id_choose_revision(int64_t highest, wall_ns now)
+int64_t restore_id_choose_revision(int64_t highest, int64_t previous_ms, int64_t now_ms)
 {
-    int64_t now_us = now < 0 ? 0 : now / (int64_t)NS_PER_US;
-    if (now_us > highest) {
-        return now_us;
+    if (highest >= RESTORE_REVISION_LIMIT) {
+        return highest;
     }
-    /* A clock is or was wrong, or an operator has bumped further. The result still rises with time, at a pace that
-     * leaves room for thousands of such restores. */
-    return highest >= RESTORE_REVISION_LIMIT ? highest : highest + UNSEEN_WRITES + now_us / 1000;
+    int64_t clock = now_ms * (highest < LONG_REVISION ? REVISIONS_PER_MS : LONG_REVISIONS_PER_MS);
+    int64_t elapsed_ms = previous_ms > 0 && previous_ms < now_ms ? now_ms - previous_ms : 0;
+    int64_t above = highest + RESTORE_UNSEEN_WRITES + elapsed_ms * REVISIONS_PER_MS;
+    return clock > above ? clock : above;
 }

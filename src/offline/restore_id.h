@@ -23,6 +23,7 @@ struct restore_id {
     int64_t snapshot_s; /* the time in the snapshot's name, in seconds since 1970 */
     int64_t compact_revision;
     int64_t bump_base;
+    int64_t chosen_ms; /* when the revision was taken from the clock, since 1970; 0: it was not */
     uint64_t generation;
     uint64_t state;
     uint64_t cluster_id; /* the result, which also depends on the members and the token */
@@ -35,11 +36,17 @@ bool restore_id_parse(struct slice text, struct restore_id *out);
 /* Hashes all that a client can observe of a database: keys and their history, leases, users and roles. */
 FALLIBLE restore_id_hash_state(struct bolt_tx *tx, uint64_t *out);
 
-/* Returns the revision at which a restored cluster starts, given the highest one that the backup knows. It is above
- * every revision that clients may have seen, also of earlier restores that left no trace: it counts the microseconds
- * since 1970, and no cluster averages a million writes per second. */
-int64_t restore_id_choose_revision(int64_t highest, wall_ns now);
-/* Clients in JavaScript, and jq, keep revisions in doubles. The clock gets here in the year 2255. */
+/* The margin for writes after the end of a backup, as upstream's guide recommends it. */
+#define RESTORE_UNSEEN_WRITES INT64_C(1000000000)
+
+/* Returns the revision at which a restored cluster starts: the larger of the clock in units of 100 microseconds, and
+ * `highest` plus the margin. The clock covers earlier restores that left no trace in the source. Its unit keeps the
+ * result below 10^14 until the year 2286, because Lua clients print numbers with 14 digits.
+ *
+ * A store that was restored at `previous_ms` (0: never) may be ahead of the clock. The time since then is added to
+ * its margin, so that a second restore of the same file also starts above the first. */
+int64_t restore_id_choose_revision(int64_t highest, int64_t previous_ms, int64_t now_ms);
+/* Clients in JavaScript, and jq, keep revisions in doubles. */
 #define RESTORE_REVISION_LIMIT (INT64_C(1) << 53)
 
 #endif

@@ -17,12 +17,12 @@
 #define LEASES_SHOWN 10
 
 const char utl__restore_long[] =
-    "A file given as the argument keeps its revision. With --from, the cluster starts above every\n"
-    "revision that clients have seen, so that those that watch or cache notice the restore. "
-    "Restore\n"
-    "one member first: it prints the arguments for the others. In both cases, the cluster gets "
-    "IDs\n"
-    "that the snapshot does not have, which keeps old machines out.\n"
+    "The restored cluster starts at a higher revision, with its history compacted, so that clients\n"
+    "that watch or cache notice the restore. It also gets new IDs, which keep old machines out.\n"
+    "\n"
+    "For a file given as the argument, the revision rises by 1000000000, so hosts that restore the\n"
+    "same file agree. With --from, it also rises above those of earlier restores. Restore one member\n"
+    "first in that case: it prints the arguments for the others.\n"
     "\n"
     "From a backup directory, the command restores exactly the keys of the wanted revision or "
     "time,\n"
@@ -45,12 +45,13 @@ const struct pflag_spec utl__restore_flags[UTL_RESTORE_FLAGS] = {
      "skip the integrity check; required for a file copied from a data directory", NULL},
     {"initial-memory-map-size", 0, PFLAG_UINT64, "0",
      "has no effect: a restore needs no memory map", NULL},
-    {"bump-revision", 0, PFLAG_UINT64, "0",
-     "amount to add to the latest revision after the restore. With --from, it replaces the "
-     "automatic choice; 0 keeps the revision and the history, for a copy that serves no clients",
+    {"bump-revision", 0, PFLAG_UINT64, "1000000000",
+     "amount to add to the latest revision; with --from, the default depends on the clock. 0 keeps "
+     "the revision and the history, for a copy that serves no clients",
      NULL},
     {"mark-compacted", 0, PFLAG_BOOL, "false",
-     "mark the bumped revision as compacted (required with --bump-revision)", NULL},
+     "mark the bumped revision as compacted (required with --bump-revision, and implied without it)",
+     NULL},
     {"from", 0, PFLAG_NONEMPTY, "",
      "restore this continuous backup directory or snapshot file at a new revision; '-' reads the "
      "concatenated backup files from standard input",
@@ -110,6 +111,18 @@ static void show_arguments(struct ctl *ctl, const struct restore_options *option
     buf_append_byte(out, '\n');
 }
 
+static void show_revision(const struct restore_report *report, struct buf *out)
+{
+    if (report->new_revision != 0) {
+        buf_printf(out, "The cluster will start at revision %" PRId64 ".\n", report->new_revision);
+    } else {
+        buf_printf(out,
+                   "The cluster keeps revision %" PRId64 " and its history, so clients that watch "
+                   "or cache will not notice the restore: restart them.\n",
+                   report->revision);
+    }
+}
+
 /* Reports a restore with --from. `when` introduces the time `ms`, unless that is 0. */
 static void show_restored(struct ctl *ctl, const struct restore_options *options, const char *when,
                           int64_t ms)
@@ -118,10 +131,7 @@ static void show_restored(struct ctl *ctl, const struct restore_options *options
     outcome_count(ctl, "revision", (uint64_t)report->revision);
     outcome_count(ctl, "new_revision",
                   (uint64_t)(report->new_revision != 0 ? report->new_revision : report->revision));
-    if (options->chooses_revision) {
-        buf_printf(&ctl->out, "The cluster will start at revision %" PRId64 ".\n",
-                   report->new_revision);
-    }
+    show_revision(report, &ctl->out);
     buf_printf(&ctl->out, "Restored revision %" PRId64, report->revision);
     if (ms != 0) {
         buf_append_str(&ctl->out, when);
@@ -338,6 +348,8 @@ static int restore_file(struct ctl *ctl, const char *path, const struct restore_
     }
     if (code == CTL_OK && options.id != NULL) {
         show_restored(ctl, &options, "", 0);
+    } else if (code == CTL_OK) {
+        show_revision(&report, &ctl->err); /* Upstream prints nothing on standard output. */
     }
     buf_fini(&report.alarms);
     return code;
@@ -350,10 +362,16 @@ static bool is_from_file(struct ctl *ctl, const char *from)
            !info.is_dir;
 }
 
-static bool chooses_revision(const struct pflag_set *flags)
+/* --mark-compacted=false asks for the history, as --bump-revision=0 does. */
+static bool bumps_by_default(const struct pflag_set *flags)
 {
-    return pflag_changed(flags, "from") && !pflag_changed(flags, "restore-id") &&
-           !pflag_changed(flags, "bump-revision");
+    return !pflag_changed(flags, "bump-revision") && !pflag_changed(flags, "restore-id") &&
+           (!pflag_changed(flags, "mark-compacted") || pflag_bool(flags, "mark-compacted"));
+}
+
+static uint64_t given_bump(const struct pflag_set *flags)
+{
+    return pflag_changed(flags, "bump-revision") ? pflag_u64(flags, "bump-revision") : 0;
 }
 
 static int check_restore(struct ctl *ctl, const struct pflag_set *flags)
@@ -384,8 +402,7 @@ static int check_restore(struct ctl *ctl, const struct pflag_set *flags)
         return ctl__fail(ctl, CTL_BAD_ARGS,
                          "specify either a positive --to-revision or a --to-time, not both");
     }
-    if (!chooses_revision(flags) &&
-        (pflag_u64(flags, "bump-revision") > 0) != pflag_bool(flags, "mark-compacted")) {
+    if (!bumps_by_default(flags) && (given_bump(flags) > 0) != pflag_bool(flags, "mark-compacted")) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "--mark-compacted required if --revision-bump > 0");
     }
     return CTL_OK;
@@ -428,9 +445,9 @@ int utl__restore(struct ctl *ctl, const struct command_call *call)
         .initial_cluster_token = pflag_str(flags, "initial-cluster-token"),
         .has_own_token = pflag_changed(flags, "initial-cluster-token"),
         .skip_hash_check = pflag_bool(flags, "skip-hash-check"),
-        .revision_bump = pflag_u64(flags, "bump-revision"),
-        .chooses_revision = chooses_revision(flags),
-        .mark_compacted = chooses_revision(flags) || pflag_bool(flags, "mark-compacted"),
+        .revision_bump = bumps_by_default(flags) && from[0] == '\0' ? RESTORE_UNSEEN_WRITES : given_bump(flags),
+        .chooses_revision = bumps_by_default(flags) && from[0] != '\0',
+        .mark_compacted = bumps_by_default(flags) || pflag_bool(flags, "mark-compacted"),
         .progress = utl__show_progress,
         .ctx = &progress,
     };
