@@ -7,9 +7,9 @@
 #include "bootstrap/ids.h"
 #include "bootstrap/join_match.h"
 #include "bootstrap/join_record.h"
+#include "bootstrap/peer_members.h"
 #include "bootstrap/restore_match.h"
 #include "bootstrap/tls_settings.h"
-#include "codec/json/json.h"
 #include "codec/proto/pb.h"
 #include "config/join.h"
 #include "net/client/http_fetch.h"
@@ -253,60 +253,14 @@ static FALLIBLE poll_hosts(struct bootstrap *bootstrap, struct errbuf *why)
     return ERR_OK;
 }
 
-static FALLIBLE read_listed_urls(const struct json *row, const char *name, struct member_urls *out)
-{
-    const struct json *urls = json_get(row, name);
-    if (urls == NULL || urls->kind != JSON_ARRAY) {
-        return ERR_OK;
-    }
-    if (urls->children.count > MEMBER_URLS_MAX) {
-        return ERR_TOO_LARGE;
-    }
-    for (const struct json *url = urls->children.first; url != NULL; url = url->next) {
-        member_urls_add(out, json_string_or(url, SLICE_EMPTY));
-    }
-    return ERR_OK;
-}
-
-static FALLIBLE read_member_list(struct arena *arena, struct slice body, struct member_set *out)
-{
-    struct json *list = NULL;
-    TRY(json_parse(arena, body, &list, NULL));
-    if (list->kind != JSON_ARRAY || list->children.count == 0 ||
-        list->children.count > RAFT_MEMBERS_MAX) {
-        return ERR_INVALID;
-    }
-    for (const struct json *row = list->children.first; row != NULL; row = row->next) {
-        struct slice name = json_string_or(json_get(row, "name"), SLICE(""));
-        struct member member = {.name = mem_printf("%.*s", (int)name.len, (const char *)name.data),
-                                .is_learner = json_bool_or(json_get(row, "isLearner"), false)};
-        enum err err = json_to_u64(json_get(row, "id"), &member.id);
-        err = err == ERR_OK ? read_listed_urls(row, "peerURLs", &member.peer_urls) : err;
-        err = err == ERR_OK ? read_listed_urls(row, "clientURLs", &member.client_urls) : err;
-        err = err == ERR_OK ? member_set_add(out, &member) : err;
-        member_fini(&member);
-        TRY(err);
-    }
-    return ERR_OK;
-}
-
 static void on_peer_response(struct http_fetch *fetch, const struct http_fetch_answer *answer,
                              void *ctx)
 {
     struct peer_poll *poll = ctx;
     struct arena *arena = &poll->bootstrap->arena;
-    struct joined *cluster = &poll->cluster;
-    struct slice id = SLICE_EMPTY;
     poll->fetch = NULL;
     poll->error = arena_printf(arena, "%s", answer->err == ERR_OK ? "no member list" : answer->why);
-    if (answer->err == ERR_OK && answer->status == 200 &&
-        http_fetch_field(fetch, "X-Etcd-Cluster-ID", &id) &&
-        slice_hex_to_u64(id, &cluster->cluster_id) == ERR_OK) {
-        cluster->members = member_set_new(cluster->cluster_id);
-        if (read_member_list(arena, answer->body, cluster->members) != ERR_OK) {
-            member_set_free(&cluster->members);
-        }
-    }
+    poll->cluster.members = peer_members_read(fetch, answer, arena, &poll->cluster.cluster_id);
     count_response(poll->bootstrap);
 }
 

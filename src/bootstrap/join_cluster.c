@@ -52,6 +52,7 @@ struct join_cluster {
     struct bootstrap *bootstrap;
     bool may_bootstrap; /* The flags allow it, and no cluster has been seen. */
     struct errbuf refusal;
+    struct errbuf obstacle;                   /* This is the reason for the last pause. */
     struct timer timer;                       /* a pause, or the patience with `dial` */
     void (*due)(struct join_cluster *join);   /* when the timer is */
     void (*again)(struct join_cluster *join); /* the beginning of this part */
@@ -178,6 +179,7 @@ static void refuse(struct join_cluster *join)
 
 static void wait_for(struct join_cluster *join, const char *what, const char *error)
 {
+    errf(&join->obstacle, ERR_AGAIN, "cannot %s: %s", what, error);
     LOG_WARN(&join->log, "waiting for the cluster to accept this member", log_str("step", what),
              log_error(error), log_duration("backoff", (int64_t)join->pause_ns));
     after(join, join->pause_ns, join->again);
@@ -842,6 +844,11 @@ void join_cluster_find_host(struct join_cluster *join, join_cluster_done_fn *don
 void join_cluster_add(struct join_cluster *join, join_cluster_done_fn *done, void *ctx)
 {
     begin(join, add, done, ctx);
+}
+
+const char *join_cluster_obstacle(const struct join_cluster *join)
+{
+    return join->obstacle.text;
 }
 
 bool join_cluster_must_restore(const struct join_cluster *join)

@@ -39,6 +39,8 @@ typedef void join_cluster_done_fn(void *ctx, const char *why);
 struct join_cluster *join_cluster_new(struct env *env, struct loop *loop, struct config *config);
 void join_cluster_find_host(struct join_cluster *join, join_cluster_done_fn *done, void *ctx);
 void join_cluster_add(struct join_cluster *join, join_cluster_done_fn *done, void *ctx);
+/* Returns why the join last had to wait, or "". */
+const char *join_cluster_obstacle(const struct join_cluster *join);
 /* Returns true if join_cluster_find_host() has found no cluster, and this host has to restore one instead. */
 bool join_cluster_must_restore(const struct join_cluster *join);
 /* Who this member is. The caller owns the set of members. */

@@ -21,6 +21,7 @@ static FALLIBLE parse_record(struct slice text, struct joined *record)
     line = slice_split(line, ' ', &word);
     TRY(slice_hex_to_u64(word, &record->cluster_id));
     record->is_founder = slice_eq_str(line, "founder");
+    record->is_recorded = true;
     record->members = member_set_new(record->cluster_id);
     while (text.len > 0) {
         struct member member = {0};

@@ -20,6 +20,8 @@ struct joined {
     struct member_set *members; /* all of them, this one too; who keeps the answer frees the set */
     bool
         is_founder; /* The cluster is new, and this member writes the initial entries for `members`. */
+    bool
+        is_recorded; /* It comes from join_record.h, so --join or `etcdutl recover` has added the member. */
     bool must_restore; /* This host has to carry out --restore-from, and to discard the rest. */
 };
 

@@ -14,6 +14,7 @@ founding_lib = static_library('founding', files(
   'join_survey.c',
   'joining.c',
   'own_host.c',
+  'peer_members.c',
   'restore_match.c',
   'startup_log.c',
   'tls_settings.c',

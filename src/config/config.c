@@ -588,7 +588,7 @@ static enum config_verdict run(struct config *config, int *status)
     }
     config__check_slips(config);
     /* What a server only warns of must not prevent a rollback. */
-    bool is_strict = config->is_check && !priv->prints_upstream;
+    bool is_strict = config->is_check && !priv->prints_upstream && !in->is_lenient;
     if (is_strict && priv->unknown_keys > 0) {
         LOG_FATAL(&log, "the configuration file has unknown keys",
                   log_u64("count", priv->unknown_keys));

@@ -45,6 +45,9 @@
 /* The release of etcd.c. meson.build and tools/version read it from here. */
 #define CONFIG_OWN_VERSION "0.6.0"
 
+/* The environment file of the packaged service. */
+#define CONFIG_PACKAGED_ENV_FILE "/etc/default/etcd"
+
 #define CONFIG_LEADER_PRIORITY_DEFAULT 1
 #define CONFIG_LEADER_PRIORITY_MAX 1000
 #define CONFIG_MOVE_LEADER_HOLD_MAX_S (30 * 24 * 3600)
@@ -321,6 +324,7 @@ struct config_input {
     struct disk *disk;          /* for the configuration file, log files, default host */
     log_clock_fn *clock;
     void *clock_ctx;
+    bool is_lenient; /* --check-config accepts every configuration that a server starts with. */
     bool local_time; /* log stamps in the local zone, as etcd */
     bool queues_log; /* as logging_options.is_queued, from config_start_log_threads() on */
     /* Where text and log lines go; NULL fn: the process's own standard streams. */

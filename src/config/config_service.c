@@ -5,7 +5,6 @@
 #include "config/env_file.h"
 
 #define ENV_FILE_MAX ((size_t)1 << 20)
-#define PACKAGED_FILE "/etc/default/etcd"
 
 /* The last assignment of a name wins. `variables` has room for another one and the final NULL. */
 static void assign(const char **variables, const char *assignment)
@@ -94,7 +93,7 @@ static const char **service_environment(struct config_priv *priv)
     }
     const char **variables = (const char **)arena_zalloc(&priv->arena, count * sizeof(char *));
     /* The packaged unit sets these two, as Debian's does. */
-    if (strcmp(priv->env_file, PACKAGED_FILE) == 0) {
+    if (strcmp(priv->env_file, CONFIG_PACKAGED_ENV_FILE) == 0) {
         const char *host = config__host_name(priv->in->disk, &priv->arena);
         assign(variables, arena_printf(&priv->arena, "ETCD_NAME=%s", host == NULL ? "" : host));
         assign(variables, "ETCD_DATA_DIR=/var/lib/etcd/default");

@@ -6,6 +6,7 @@ datadir_lib = static_library('datadir', files(
   'replaced_database.c',
   'rollback.c',
   'state_file.c',
+  'stored_dialects.c',
   'wal_summary.c',
 ), include_directories: inc, dependencies: [proto_dep])
 

@@ -26,7 +26,7 @@ struct candidate {
 
 struct forced {
     const struct new_cluster_options *options;
-    struct wal *wal; /* NULL in a preview */
+    struct wal *wal;
     struct wal_contents contents;
     raft_id self;
     struct candidate *members; /* as of the last entry */
@@ -248,26 +248,6 @@ static void adopt_last_term(struct wal_contents *contents)
     }
 }
 
-static FALLIBLE ask_approval(const struct forced *forced, const struct snap *snap,
-                             struct errbuf *why)
-{
-    size_t count = forced->contents.entry_count;
-    uint64_t *removed = mem_array(forced->member_count + 1, sizeof(*removed));
-    struct new_cluster_plan plan = {
-        .is_listed = find_member(forced, forced->self) != NULL,
-        .last_index = snap->index + count,
-        .last_term = count == 0 ? snap->term : forced->contents.entries[count - 1].term,
-        .removed = removed};
-    for (size_t i = 0; i < forced->member_count; i++) {
-        if (forced->members[i].id != forced->self) {
-            removed[plan.removed_count++] = forced->members[i].id;
-        }
-    }
-    enum err err = forced->options->approve(forced->options->ctx, &plan, why);
-    mem_free(removed);
-    return err;
-}
-
 static FALLIBLE force(struct forced *forced, const struct snap *snap, struct errbuf *why)
 {
     struct raftpb_metadata metadata;
@@ -280,9 +260,6 @@ static FALLIBLE force(struct forced *forced, const struct snap *snap, struct err
     TRY(find_members(forced, snap, why));
     if (forced->is_removed || is_removed_in(snap, forced->self)) {
         return refuse_removed(forced->options->config, why);
-    }
-    if (forced->wal == NULL) {
-        return ask_approval(forced, snap, why);
     }
     adopt_last_term(&forced->contents);
     make_entries(forced, last);
@@ -298,8 +275,8 @@ static FALLIBLE force(struct forced *forced, const struct snap *snap, struct err
     return ERR_OK;
 }
 
-static FALLIBLE run_pass(const struct new_cluster_options *options, const struct snap *snap,
-                         bool is_preview, struct errbuf *why)
+FALLIBLE new_cluster_force(const struct new_cluster_options *options, const struct snap *snap,
+                           struct errbuf *why)
 {
     struct forced *forced = NEW(struct forced);
     struct wal_config config = {
@@ -311,9 +288,7 @@ static FALLIBLE run_pass(const struct new_cluster_options *options, const struct
     };
     struct wal_position start = {.index = snap->index, .term = snap->term};
     forced->options = options;
-    enum err err = is_preview
-                       ? wal_read(options->env->disk, config.dir, start, &forced->contents, why)
-                       : wal_open(&config, start, &forced->wal, &forced->contents, why);
+    enum err err = wal_open(&config, start, &forced->wal, &forced->contents, why);
     if (err == ERR_OK) {
         err = force(forced, snap, why);
     }
@@ -326,11 +301,4 @@ static FALLIBLE run_pass(const struct new_cluster_options *options, const struct
     mem_free(forced->members);
     mem_free(forced);
     return err;
-}
-
-FALLIBLE new_cluster_force(const struct new_cluster_options *options, const struct snap *snap,
-                           struct errbuf *why)
-{
-    TRY(options->approve != NULL ? run_pass(options, snap, true, why) : ERR_OK);
-    return run_pass(options, snap, false, why);
 }

@@ -11,23 +11,12 @@
 struct config;
 struct snap;
 
-struct new_cluster_plan {
-    bool is_listed; /* If not, the member is added with the configured peer URLs. */
-    uint64_t last_index;
-    uint64_t last_term;
-    const uint64_t *removed;
-    size_t removed_count;
-};
-
 struct new_cluster_options {
     struct env *env;
     const struct config *config;
     const struct log *log;
     uint64_t wal_segment_bytes; /* 0: etcd's */
     uint64_t least_index;       /* a WAL that ends before this entry is left as it is: ERR_EOF */
-    /* Called before any change, even the repair of a torn tail, which its error prevents. May be NULL. */
-    enum err (*approve)(void *ctx, const struct new_cluster_plan *plan, struct errbuf *why);
-    void *ctx;
 };
 
 /* Removes every other member by entries at the end of the log, before it is opened to run. `snap` is

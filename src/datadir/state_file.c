@@ -169,24 +169,48 @@ static FALLIBLE check_binding(struct state_file *file, struct wal_point point, s
     return file->outlived_binding ? ERR_OK : err;
 }
 
+/* Leaves the contents and the binding in *bytes. */
+static FALLIBLE strip_frame(struct slice *bytes, uint64_t cluster_id, uint64_t member_id,
+                            struct errbuf *why)
+{
+    if (bytes->len < HEAD_BYTES + CRC_BYTES || get_le32(bytes->data + bytes->len - CRC_BYTES) !=
+                                                   crc32c(0, bytes->data, bytes->len - CRC_BYTES)) {
+        return errf(why, ERR_CORRUPT, "its length or checksum is wrong");
+    }
+    if (get_le64(bytes->data) != cluster_id || get_le64(bytes->data + 8) != member_id) {
+        return errf(why, ERR_EXISTS, "it belongs to another member");
+    }
+    *bytes = slice_of(bytes->data + HEAD_BYTES, bytes->len - HEAD_BYTES - CRC_BYTES);
+    return ERR_OK;
+}
+
 static FALLIBLE unwrap(struct state_file *file, struct slice bytes, struct buf *contents,
                        struct errbuf *why)
 {
-    if (bytes.len < HEAD_BYTES + CRC_BYTES || get_le32(bytes.data + bytes.len - CRC_BYTES) !=
-                                                  crc32c(0, bytes.data, bytes.len - CRC_BYTES)) {
-        return errf(why, ERR_CORRUPT, "its length or checksum is wrong");
-    }
-    if (get_le64(bytes.data) != file->options.cluster_id ||
-        get_le64(bytes.data + 8) != file->options.member_id) {
-        return errf(why, ERR_EXISTS, "it belongs to another member");
-    }
-    struct slice body = slice_of(bytes.data + HEAD_BYTES, bytes.len - HEAD_BYTES - CRC_BYTES);
     struct wal_point point;
-    if (take_binding(&body, &point)) {
+    TRY(strip_frame(&bytes, file->options.cluster_id, file->options.member_id, why));
+    if (take_binding(&bytes, &point)) {
         TRY(check_binding(file, point, why));
     }
-    buf_append_slice(contents, body);
+    buf_append_slice(contents, bytes);
     return ERR_OK;
+}
+
+FALLIBLE state_file_read(const struct state_file_options *options, struct buf *contents,
+                         struct errbuf *why)
+{
+    struct buf bytes = {0};
+    struct wal_point point;
+    enum err err = side_file_read(options->env->disk, options->dir, options->which,
+                                  STATE_FILE_BYTES_MAX, &bytes, why);
+    struct slice body = buf_slice(&bytes);
+    err = err == ERR_OK ? strip_frame(&body, options->cluster_id, options->member_id, why) : err;
+    if (err == ERR_OK) {
+        (void)take_binding(&body, &point);
+        buf_append_slice(contents, body);
+    }
+    buf_fini(&bytes);
+    return err == ERR_NOT_FOUND || err == ERR_EXISTS ? ERR_OK : err;
 }
 
 struct state_file *state_file_open(const struct state_file_options *options, struct buf *contents)

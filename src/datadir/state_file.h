@@ -35,6 +35,11 @@ struct state_file_options {
     const char *wal_dir;
 };
 
+/* For tools: appends the contents, if this member has such a file. It uses only the env, the directory, the name and
+ * the IDs of the options, and does not check the binding. */
+FALLIBLE state_file_read(const struct state_file_options *options, struct buf *contents,
+                         struct errbuf *why);
+
 /* Appends the stored contents to `contents`. It blocks, so call it before the member starts. */
 struct state_file *state_file_open(const struct state_file_options *options, struct buf *contents);
 /* Returns true if the file existed at that time, and was corrupt or could not be read. */

@@ -31,6 +31,7 @@ env_lib = static_library('env', files(
   'posix/posix_tty.c',
   'posix/tools/posix_hidden_disk.c',
   'posix/tools/posix_output.c',
+  'posix/tools/posix_owner.c',
   'posix/tools/posix_supervisor.c',
   'process_metrics.c',
   'sim/sim_crash.c',

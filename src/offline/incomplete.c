@@ -4,7 +4,7 @@
 
 #define MARK_PATH "%s/proxy"
 
-static bool is_marked(struct disk *disk, const char *data_dir)
+bool incomplete_is_marked(struct disk *disk, const char *data_dir)
 {
     struct file_info info;
     char *path = mem_printf(MARK_PATH, data_dir);
@@ -32,7 +32,7 @@ FALLIBLE incomplete_mark(struct disk *disk, const char *data_dir, struct errbuf 
 
 FALLIBLE incomplete_clear(struct disk *disk, const char *data_dir, struct errbuf *why)
 {
-    if (!is_marked(disk, data_dir)) {
+    if (!incomplete_is_marked(disk, data_dir)) {
         return ERR_OK;
     }
     TRY(disk_sync_dir(disk, data_dir, why));
@@ -44,8 +44,18 @@ FALLIBLE incomplete_clear(struct disk *disk, const char *data_dir, struct errbuf
 
 FALLIBLE incomplete_refuse(struct disk *disk, const char *data_dir, struct errbuf *why)
 {
-    if (!is_marked(disk, data_dir)) {
+    if (!incomplete_is_marked(disk, data_dir)) {
         return ERR_OK;
+    }
+    char *path = mem_printf("%s/" INCOMPLETE_RECOVERY_DIR, data_dir);
+    bool is_recovery = disk_exists(disk, path);
+    mem_free(path);
+    if (is_recovery) {
+        return errf(
+            why, ERR_INVALID,
+            "`etcdutl recover` or `etcdutl force-new-cluster` was interrupted in %s; delete "
+            "nothing, and run that command again",
+            data_dir);
     }
     return errf(why, ERR_INVALID,
                 "a restore or backup into %s did not complete; unless it is still running, empty "

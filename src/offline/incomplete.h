@@ -10,6 +10,10 @@
 
 #include "env/env.h"
 
+/* A marked directory with this subdirectory still has the old data (offline/data_swap.h). */
+#define INCOMPLETE_RECOVERY_DIR "recovery.tmp"
+
+bool incomplete_is_marked(struct disk *disk, const char *data_dir);
 /* Creates the directory if necessary. Call it before writing anything else there.
  * ERR_EXISTS: another run has marked it. One may also have finished since the caller found the directory empty. */
 FALLIBLE incomplete_mark(struct disk *disk, const char *data_dir, struct errbuf *why);

@@ -190,6 +190,9 @@ static FALLIBLE check_folders(struct restore *r)
 static FALLIBLE copy_database(struct restore *r)
 {
     const struct restore_options *options = r->options;
+    if (options->takes_snapshot) {
+        return disk_rename(r->disk, options->snapshot_path, r->temporary, r->why);
+    }
     const struct snapshot_copy copy = {.disk = r->disk,
                                        .source = options->snapshot_path,
                                        .target = r->temporary,
@@ -479,7 +482,7 @@ static FALLIBLE change_rows(struct restore *r, struct bolt_tx *tx)
         r->options->report->revision = r->revision;
         TRY(list_alarms(tx, &r->options->report->alarms));
     }
-    if (r->options->chain != NULL) {
+    if (r->options->chain != NULL || r->options->clears_alarms) {
         struct bolt_bucket *alarms = NULL;
         TRY(fresh_bucket(tx, backend_bucket_name(BUCKET_ALARM), &alarms));
     }
@@ -493,9 +496,8 @@ static FALLIBLE change_rows(struct restore *r, struct bolt_tx *tx)
     if (r->options->revision_bump > 0 || r->options->chooses_revision) {
         TRY(bump_revision(r, tx, meta));
     }
-    TRY(r->options->id != NULL
-            ? identify(r, tx, meta)
-            : derive_ids(r, meta, r->options->initial_cluster_token, position));
+    TRY(r->options->id != NULL ? identify(r, tx, meta)
+                               : derive_ids(r, meta, r->options->initial_cluster_token, position));
     log_members(r);
     TRY(put_members(r, tx));
     return put_meta(r, meta);
@@ -591,7 +593,12 @@ static FALLIBLE append_snapshot(struct restore *r, struct wal *wal)
         .term = RESTORE_TERM,
         .conf_state = r->conf_state,
     };
-    member_set_encode_v2(r->members, &document);
+    if (r->options->v2 == NULL) {
+        member_set_encode_v2(r->members, &document);
+    } else {
+        member_set_write_v2(r->members, r->options->v2);
+        v2store_save(r->options->v2, &document);
+    }
     struct snap snap = {
         .index = record.index,
         .term = record.term,

@@ -21,14 +21,16 @@
 #include "offline/restore_id.h"
 #include "state/timeline.h"
 
+struct v2store;
+
 /* The caller zeroes this, and frees `alarms`. */
 struct restore_report {
     size_t member_count;
     int64_t revision;       /* of the restored data */
     int64_t new_revision;   /* after the bump; 0: there was none */
     uint64_t revision_bump; /* With the same bump_base, this repeats new_revision. */
-    /* The snapshot's alarms, as text. With a chain they are cleared. Otherwise they stay, as with upstream's
-     * etcdutl. */
+    /* The snapshot's alarms, as text. With a chain or `clears_alarms` they are cleared. Otherwise they stay, as with
+     * upstream's etcdutl. */
     struct buf alarms;
 };
 
@@ -36,6 +38,11 @@ struct restore_options {
     struct env *env;
     const struct log *log;
     const char *snapshot_path;
+    bool
+        takes_snapshot; /* The file is a database in the data directory's file system, and is moved. */
+    struct v2store
+        *v2; /* The keys and users of the v2 API, whose membership is replaced; NULL: none. */
+    bool clears_alarms;
     /* The snapshot is this chain's, and its changes up to `revision` are added. NULL: none. */
     struct backup_folder *folder;
     const struct backup_chain *chain;

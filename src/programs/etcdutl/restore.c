@@ -17,11 +17,14 @@
 #define LEASES_SHOWN 10
 
 const char utl__restore_long[] =
-    "The restored cluster starts at a higher revision, with its history compacted, so that clients\n"
+    "The restored cluster starts at a higher revision, with its history compacted, so that "
+    "clients\n"
     "that watch or cache notice the restore. It also gets new IDs, which keep old machines out.\n"
     "\n"
-    "For a file given as the argument, the revision rises by 1000000000, so hosts that restore the\n"
-    "same file agree. With --from, it also rises above those of earlier restores. Restore one member\n"
+    "For a file given as the argument, the revision rises by 1000000000, so hosts that restore "
+    "the\n"
+    "same file agree. With --from, it also rises above those of earlier restores. Restore one "
+    "member\n"
     "first in that case: it prints the arguments for the others.\n"
     "\n"
     "From a backup directory, the command restores exactly the keys of the wanted revision or "
@@ -50,7 +53,8 @@ const struct pflag_spec utl__restore_flags[UTL_RESTORE_FLAGS] = {
      "the revision and the history, for a copy that serves no clients",
      NULL},
     {"mark-compacted", 0, PFLAG_BOOL, "false",
-     "mark the bumped revision as compacted (required with --bump-revision, and implied without it)",
+     "mark the bumped revision as compacted (required with --bump-revision, and implied without "
+     "it)",
      NULL},
     {"from", 0, PFLAG_NONEMPTY, "",
      "restore this continuous backup directory or snapshot file at a new revision; '-' reads the "
@@ -181,12 +185,12 @@ static int64_t bump_base(const struct restore_point *moment, uint64_t bump)
 static struct restore_id new_id(const struct restore_point *moment,
                                 const struct restore_options *options)
 {
-    uint64_t bump = options->revision_bump;
+    int64_t base = options->mark_compacted ? bump_base(moment, options->revision_bump) : 0;
     const struct backup_folder *folder = &moment->folder;
     ASSERT(folder->all_count > 0);
     return (struct restore_id){.snapshot_revision = moment->chain.snapshot->last,
                                .snapshot_s = moment->chain.snapshot->ms / 1000,
-                               .bump_base = options->mark_compacted ? bump_base(moment, bump) : 0,
+                               .bump_base = base > options->bump_base ? base : options->bump_base,
                                .generation = folder->all[folder->all_count - 1].timeline};
 }
 
@@ -270,17 +274,22 @@ static void mention_older_timelines(struct ctl *ctl, const struct restore_point_
     }
 }
 
+struct restore_point_wish utl__restore_wish(const struct pflag_set *flags, const char *directory)
+{
+    return (struct restore_point_wish){.use = RESTORE_POINT_RESTORE,
+                                       .directory = directory,
+                                       .timeline = pflag_str(flags, "timeline"),
+                                       .revision = pflag_i64(flags, "to-revision"),
+                                       .time = pflag_str(flags, "to-time"),
+                                       .needs_users = !pflag_bool(flags, "accept-older-users")};
+}
+
 static int restore_folder(struct ctl *ctl, const struct command_call *call, const char *dir,
                           const struct restore_options *options)
 {
+    struct restore_point_wish wish = utl__restore_wish(call->flags, dir);
     /* With --restore-id, the users must be those that the first host has restored. */
-    const struct restore_point_wish wish = {
-        .use = RESTORE_POINT_RESTORE,
-        .directory = dir,
-        .timeline = pflag_str(call->flags, "timeline"),
-        .revision = pflag_i64(call->flags, "to-revision"),
-        .time = pflag_str(call->flags, "to-time"),
-        .needs_users = !options->repeats_id && !pflag_bool(call->flags, "accept-older-users")};
+    wish.needs_users &= !options->repeats_id;
     struct errbuf why = {{0}};
     struct restore_point moment;
     enum err err = ERR_OK;
@@ -340,7 +349,10 @@ static int restore_file(struct ctl *ctl, const char *path, const struct restore_
     options.snapshot_path = path;
     options.report = &report;
     int code = restore_run(&options, &why) == ERR_OK ? CTL_OK : fail(&options, ctl, &why);
-    if (code == CTL_OK && report.alarms.len > 0) {
+    if (code == CTL_OK && report.alarms.len > 0 && options.clears_alarms) {
+        outcome_note(ctl, "the data had active alarms, which were cleared: %s.",
+                     buf_cstr(&report.alarms));
+    } else if (code == CTL_OK && report.alarms.len > 0) {
         outcome_note(ctl,
                      "the snapshot has active alarms: %s. The restored cluster rejects "
                      "writes until you run `etcdctl alarm disarm`.",
@@ -360,6 +372,14 @@ static bool is_from_file(struct ctl *ctl, const char *from)
     struct file_info info;
     return strcmp(from, "-") != 0 && disk_stat(ctl->env->disk, from, &info, NULL) == ERR_OK &&
            !info.is_dir;
+}
+
+int utl__restore_from(struct ctl *ctl, const struct command_call *call, const char *source,
+                      const struct restore_options *options)
+{
+    return is_from_file(ctl, source)  ? restore_file(ctl, source, options)
+           : strcmp(source, "-") == 0 ? restore_input(ctl, call, options)
+                                      : restore_folder(ctl, call, source, options);
 }
 
 /* --mark-compacted=false asks for the history, as --bump-revision=0 does. */
@@ -402,7 +422,8 @@ static int check_restore(struct ctl *ctl, const struct pflag_set *flags)
         return ctl__fail(ctl, CTL_BAD_ARGS,
                          "specify either a positive --to-revision or a --to-time, not both");
     }
-    if (!bumps_by_default(flags) && (given_bump(flags) > 0) != pflag_bool(flags, "mark-compacted")) {
+    if (!bumps_by_default(flags) &&
+        (given_bump(flags) > 0) != pflag_bool(flags, "mark-compacted")) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "--mark-compacted required if --revision-bump > 0");
     }
     return CTL_OK;
@@ -445,14 +466,13 @@ int utl__restore(struct ctl *ctl, const struct command_call *call)
         .initial_cluster_token = pflag_str(flags, "initial-cluster-token"),
         .has_own_token = pflag_changed(flags, "initial-cluster-token"),
         .skip_hash_check = pflag_bool(flags, "skip-hash-check"),
-        .revision_bump = bumps_by_default(flags) && from[0] == '\0' ? RESTORE_UNSEEN_WRITES : given_bump(flags),
+        .revision_bump =
+            bumps_by_default(flags) && from[0] == '\0' ? RESTORE_UNSEEN_WRITES : given_bump(flags),
         .chooses_revision = bumps_by_default(flags) && from[0] != '\0',
         .mark_compacted = bumps_by_default(flags) || pflag_bool(flags, "mark-compacted"),
         .progress = utl__show_progress,
         .ctx = &progress,
     };
-    return from[0] == '\0'           ? restore_file(ctl, pflag_arg(flags, 0), &options)
-           : is_from_file(ctl, from) ? restore_file(ctl, from, &options)
-           : strcmp(from, "-") == 0  ? restore_input(ctl, call, &options)
-                                     : restore_folder(ctl, call, from, &options);
+    return from[0] == '\0' ? restore_file(ctl, pflag_arg(flags, 0), &options)
+                           : utl__restore_from(ctl, call, from, &options);
 }

@@ -3,6 +3,7 @@
 #define CTL_UTL_UTL_PRIV_H
 
 #include "programs/common/ctl.h"
+#include "programs/common/restore_point.h"
 
 /* etcdutl's only global flag into the printer; the loggers as etcdutl's. CTL_OK, or an exit code
  * after the error has been printed. */
@@ -13,6 +14,12 @@ extern const struct pflag_spec utl__restore_flags[UTL_RESTORE_FLAGS];
 extern const char utl__restore_long[];
 /* The work of `snapshot restore`, of both programs. */
 int utl__restore(struct ctl *ctl, const struct command_call *call);
+/* Restores a snapshot file or a backup directory, and reports the result. */
+struct restore_options;
+int utl__restore_from(struct ctl *ctl, const struct command_call *call, const char *source,
+                      const struct restore_options *options);
+/* Returns the state of a backup that --timeline, --to-revision, --to-time and --accept-older-users select. */
+struct restore_point_wish utl__restore_wish(const struct pflag_set *flags, const char *directory);
 /* The work of `snapshot status`; etcdutl 3.6 tells the storage version too. */
 int utl__status(struct ctl *ctl, const struct command_call *call, bool with_version);
 

@@ -113,6 +113,8 @@ void member_v2_version(struct v2store *store, struct slice version);
 /* Fills an empty set from the store. ERR_CORRUPT with a sentence. */
 FALLIBLE member_set_read_v2(struct member_set *set, const struct v2store *store,
                             struct errbuf *why);
+/* Replaces the store's membership, and keeps its keys and users. */
+void member_set_write_v2(const struct member_set *set, struct v2store *store);
 /* The document of a store that has this membership and nothing else: for a new cluster's first .snap
  * file. Appends. */
 void member_set_encode_v2(const struct member_set *set, struct buf *out);

@@ -87,9 +87,8 @@ void member_v2_version(struct v2store *store, struct slice version)
 
 /* ---- whole sets ------------------------------------------------------------------------------ */
 
-void member_set_encode_v2(const struct member_set *set, struct buf *out)
+static void add_set(const struct member_set *set, struct v2store *store)
 {
-    struct v2store *store = v2store_new(0);
     const char *version = member_set_cluster_version(set);
     for (size_t i = 0; i < member_set_count(set); i++) {
         const struct member *member = member_set_at(set, i);
@@ -104,6 +103,20 @@ void member_set_encode_v2(const struct member_set *set, struct buf *out)
     if (version[0] != '\0') {
         member_v2_version(store, slice_str(version));
     }
+}
+
+void member_set_write_v2(const struct member_set *set, struct v2store *store)
+{
+    change(store, v2store_delete, "/0/members", SLICE_EMPTY);
+    change(store, v2store_delete, "/0/removed_members", SLICE_EMPTY);
+    change(store, v2store_delete, "/0/version", SLICE_EMPTY);
+    add_set(set, store);
+}
+
+void member_set_encode_v2(const struct member_set *set, struct buf *out)
+{
+    struct v2store *store = v2store_new(0);
+    add_set(set, store);
     v2store_save(store, out);
     v2store_free(&store);
 }

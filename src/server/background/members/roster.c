@@ -536,6 +536,12 @@ static void warn_if_alone(const struct server *server)
     arena_fini(&arena);
 }
 
+static bool wants_vote(const struct server *server)
+{
+    const struct joined *joined = server->options.joined;
+    return server->config->join.count > 0 || (joined != NULL && joined->is_recorded);
+}
+
 static void tick(struct server *server)
 {
     struct roster *roster = server->duties->roster;
@@ -556,7 +562,7 @@ static void tick(struct server *server)
     }
     if (server->is_leader) {
         lead(roster);
-    } else if (self->is_learner && !member_is_replica(self) && server->config->join.count > 0 &&
+    } else if (self->is_learner && !member_is_replica(self) && wants_vote(server) &&
                server->has_published && !server__is_replacing(server)) {
         /* What it has published came back through the log: so it has caught up. */
         promote_self(roster, self);

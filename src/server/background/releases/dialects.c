@@ -13,17 +13,12 @@
 #include "server/background/duties.h"
 
 #include "datadir/state_file.h"
+#include "datadir/stored_dialects.h"
 #include "server/background/releases/releases.h"
 #include "server/background/snapshots/snapshots.h"
 #include "server/cluster_releases.h"
 
 #include <stdio.h>
-
-/* A database names no patch release. For 3.5 and later, assume the latest. For 3.4, assume that of Debian 12, which
- * refuses the fewest entries, as most releases of 3.4 do. */
-#define PATCH_LATEST (UINT32_MAX - 1)
-#define PATCH_3_4 23
-#define STORED_BYTES 16
 
 struct dialect_choice {
     struct server *server;
@@ -40,35 +35,25 @@ bool dialects_follow_upstream(const struct server *server)
     return server->machine->dialects.unstated_until == UINT64_MAX;
 }
 
-/* The upstream member that proposes an entry checks its reads, and its client gets that result. */
-static struct dialects beside_upstream(dialect_flags dialect)
-{
-    return (struct dialects){.own = dialect,
-                             .unstated = dialect & ~(dialect_flags)DIALECT_UNCHECKED_READS,
-                             .unstated_until = UINT64_MAX};
-}
-
 /* Returns true if they have changed. */
 static bool set_dialects(struct server *server, struct dialects dialects)
 {
     struct dialects *current = &server->machine->dialects;
-    uint8_t bytes[STORED_BYTES];
+    uint8_t bytes[STORED_DIALECTS_LEN];
     if (dialects.own == current->own && dialects.unstated == current->unstated &&
         dialects.unstated_until == current->unstated_until) {
         return false;
     }
     *current = dialects;
-    put_le32(bytes, dialects.own);
-    put_le32(bytes + 4, dialects.unstated);
-    put_le64(bytes + 8, dialects.unstated_until);
+    stored_dialects_encode(dialects, bytes);
     state_file_store(server->duties->dialect_choice->file, slice_of(bytes, sizeof(bytes)));
     return true;
 }
 
 static void follow_upstream(struct server *server, struct peer_release release)
 {
-    if (set_dialects(server,
-                     beside_upstream(dialect_of_upstream(release.version, release.patch)))) {
+    if (set_dialects(server, dialects_beside_upstream(
+                                 dialect_of_upstream(release.version, release.patch)))) {
         char text[2 * VERSION_TEXT];
         snprintf(text, sizeof(text), "%u.%u.%u", release.version.major, release.version.minor,
                  release.patch);
@@ -87,7 +72,7 @@ static struct version recorded_version(const struct server *server)
 
 static void follow_absent(struct server *server, dialect_flags dialect, const char *evidence)
 {
-    (void)set_dialects(server, beside_upstream(dialect));
+    (void)set_dialects(server, dialects_beside_upstream(dialect));
     LOG_INFO(&server->log, "applying entries by the rules of the upstream members",
              log_str("evidence", evidence));
 }
@@ -102,7 +87,8 @@ static void follow_peers(struct server *server, const struct cluster_releases *a
     if (all->has_upstream) {
         follow_upstream(server, all->oldest);
     } else if (!dialects_follow_upstream(server) && all->may_have_upstream && records_upstream) {
-        follow_absent(server, dialect_of_upstream(recorded, PATCH_LATEST), "the cluster version");
+        follow_absent(server, dialect_of_upstream(recorded, DIALECT_PATCH_LATEST),
+                      "the cluster version");
     }
 }
 
@@ -206,27 +192,6 @@ static void dialects_tick(struct server *server)
     }
 }
 
-/* Recognizes a database from a cluster with upstream members. Only those record a cluster version above 3.4, and only
- * etcd 3.4 stores an index without its term. */
-static bool infer_upstream(struct backend *backend, struct dialects *out)
-{
-    struct version version = {0};
-    struct slice row;
-    if (!backend_get(backend, BUCKET_CLUSTER, SLICE("clusterVersion"), &row) ||
-        version_read(row, &version) != ERR_OK) {
-        return false;
-    }
-    if (version_cmp(version, v3_4) > 0) {
-        *out = beside_upstream(dialect_of_upstream(version, PATCH_LATEST));
-        return true;
-    }
-    if (!backend_get(backend, BUCKET_META, SLICE("term"), &row)) {
-        *out = beside_upstream(dialect_of_upstream(v3_4, PATCH_3_4));
-        return true;
-    }
-    return false;
-}
-
 static void dialects_load(struct server *server)
 {
     struct buf stored = {0};
@@ -235,18 +200,15 @@ static void dialects_load(struct server *server)
     choice->server = server;
     duty_arena_init(server, &choice->arena);
     choice->file = server__open_state_file(server, SIDE_FILE_DIALECT, &stored);
-    if (stored.len >= STORED_BYTES) {
-        server->machine->dialects = (struct dialects){.own = get_le32(stored.data),
-                                                      .unstated = get_le32(stored.data + 4),
-                                                      .unstated_until = get_le64(stored.data + 8)};
-    }
+    stored_dialects_decode(buf_slice(&stored), &server->machine->dialects);
     buf_fini(&stored);
 }
 
 static void dialects_start(struct server *server)
 {
     struct dialects inferred;
-    if (!dialects_follow_upstream(server) && infer_upstream(server->machine->backend, &inferred)) {
+    if (!dialects_follow_upstream(server) &&
+        stored_dialects_infer(server->machine->backend, &inferred)) {
         (void)set_dialects(server, inferred);
     }
 }

@@ -1,0 +1,401 @@
+/* A commit has these steps, each of which is durable before the next:
+ *
+ *   1. write the name of the directory for the old member to recovery.tmp/journal, and mark the data directory
+ *   2. move the files of a separate WAL directory to its subdirectory NAME
+ *   3. move member to NAME/member. An empty directory stands in for a missing one
+ *   4. move the new files into a separate WAL directory
+ *   5. move the new member into place
+ *   6. remove the mark
+ *
+ * NAME/member tells whether the files in the WAL directory are old or new, so the steps can be undone from any point.
+ * They are never completed instead, because the reasons for the swap may no longer hold. The temporary directories never
+ * contain old data. */
+#include "offline/data_swap.h"
+
+#include "env/posix/tools/posix_owner.h"
+#include "offline/incomplete.h"
+#include "storage/side_file.h"
+#include "storage/wal/wal.h"
+
+#define NEW_WAL_DIR "recovery-wal.tmp"
+#define COPY_STEP ((size_t)1 << 20)
+#define NAME_LEN_MAX 255
+
+static const char *path_in(struct data_swap *swap, const char *dir, const char *name)
+{
+    return arena_printf(&swap->arena, "%s/%s", dir, name);
+}
+
+static const char *parent_of(struct data_swap *swap, const char *path)
+{
+    const char *slash = strrchr(path, '/');
+    return slash == NULL   ? "."
+           : slash == path ? "/"
+                           : arena_strndup(&swap->arena, path, (size_t)(slash - path));
+}
+
+static const char *without_final_slashes(struct data_swap *swap, const char *path)
+{
+    size_t len = strlen(path);
+    while (len > 1 && path[len - 1] == '/') {
+        len--;
+    }
+    return arena_strndup(&swap->arena, path, len);
+}
+
+/* ---- files ----------------------------------------------------------------------------------- */
+
+/* Each missing directory gets the owner of its parent. */
+static FALLIBLE make_dir(struct data_swap *swap, const char *path, struct errbuf *why)
+{
+    struct file_info info;
+    enum err err = disk_stat(swap->disk, path, &info, why);
+    if (err != ERR_NOT_FOUND) {
+        return err;
+    }
+    const char *parent = parent_of(swap, path);
+    TRY(strcmp(parent, path) == 0 ? err : make_dir(swap, parent, why));
+    TRY(disk_mkdir(swap->disk, path, 0700, why));
+    TRY(posix_copy_owner(parent, path, why));
+    return disk_sync_dir(swap->disk, parent, why);
+}
+
+static FALLIBLE move_entry(struct data_swap *swap, const char *from, const char *to,
+                           struct errbuf *why)
+{
+    TRY(disk_rename(swap->disk, from, to, why));
+    TRY(disk_sync_dir(swap->disk, parent_of(swap, to), why));
+    return disk_sync_dir(swap->disk, parent_of(swap, from), why);
+}
+
+static FALLIBLE copy_file(struct data_swap *swap, const char *from, const char *to,
+                          struct errbuf *why)
+{
+    struct file *source = NULL;
+    struct file *target = NULL;
+    uint8_t *data = mem_alloc(COPY_STEP);
+    size_t len = COPY_STEP;
+    enum err err = disk_open(swap->disk, from, FILE_READ, &source, why);
+    err = err == ERR_OK ? disk_open(swap->disk, to, FILE_WRITE | FILE_CREATE, &target, why) : err;
+    for (uint64_t at = 0; err == ERR_OK && len == COPY_STEP; at += len) {
+        err = file_pread(source, data, COPY_STEP, at, &len, why);
+        err = err == ERR_OK ? file_pwrite(target, data, len, at, why) : err;
+    }
+    err = err == ERR_OK ? file_sync(target, why) : err;
+    file_close(&source);
+    file_close(&target);
+    mem_free(data);
+    return err;
+}
+
+static bool has_suffix(const char *name, const char *suffix)
+{
+    const char *dot = strrchr(name, '.');
+    return dot != NULL && strcmp(dot, suffix) == 0;
+}
+
+/* These two append the name with its NUL to a buffer, if it is wanted. */
+static void collect_wal_file(const char *name, void *ctx)
+{
+    if (has_suffix(name, ".wal") || has_suffix(name, ".tmp") || has_suffix(name, ".broken") ||
+        strcmp(name, side_file_name(SIDE_FILE_JOIN)) == 0) {
+        buf_append(ctx, name, strlen(name) + 1);
+    }
+}
+
+static void collect_lasting_file(const char *name, void *ctx)
+{
+    if (strstr(name, ".tmp") == NULL) {
+        buf_append(ctx, name, strlen(name) + 1);
+    }
+}
+
+typedef enum err transfer_fn(struct data_swap *swap, const char *from, const char *to,
+                             struct errbuf *why);
+
+/* Subdirectories are left out. A missing source is empty, and the target is created for the first file. */
+static FALLIBLE transfer_files(struct data_swap *swap, const char *from, const char *to,
+                               void (*collect)(const char *name, void *ctx), transfer_fn *transfer,
+                               struct errbuf *why)
+{
+    struct buf names = {0};
+    enum err err = disk_list(swap->disk, from, collect, &names, why);
+    err = err == ERR_NOT_FOUND ? ERR_OK : err;
+    for (size_t at = 0; err == ERR_OK && at < names.len;) {
+        const char *name = (const char *)names.data + at;
+        const char *path = path_in(swap, from, name);
+        struct file_info info;
+        err = disk_stat(swap->disk, path, &info, why);
+        if (err == ERR_OK && !info.is_dir) {
+            err = make_dir(swap, to, why);
+            err = err == ERR_OK ? transfer(swap, path, path_in(swap, to, name), why) : err;
+        }
+        at += strlen(name) + 1;
+    }
+    buf_fini(&names);
+    return err == ERR_OK && disk_exists(swap->disk, to) ? disk_sync_dir(swap->disk, to, why) : err;
+}
+
+static FALLIBLE move_wal(struct data_swap *swap, const char *from, const char *to,
+                         struct errbuf *why)
+{
+    return transfer_files(swap, from, to, collect_wal_file, move_entry, why);
+}
+
+static FALLIBLE copy_files(struct data_swap *swap, const char *from, const char *to,
+                           struct errbuf *why)
+{
+    return transfer_files(swap, from, to, collect_lasting_file, copy_file, why);
+}
+
+/* Returns NULL if the directory is missing, or was empty and has been removed. */
+static const char *keep_unless_empty(struct data_swap *swap, const char *path)
+{
+    bool is_gone = disk_rmdir(swap->disk, path, NULL) == ERR_OK || !disk_exists(swap->disk, path);
+    return is_gone ? NULL : path;
+}
+
+/* ---- the commit ------------------------------------------------------------------------------ */
+
+static FALLIBLE undo(struct data_swap *swap, const char *name, struct errbuf *why)
+{
+    const char *old_dir = path_in(swap, swap->data_dir, name);
+    const char *old_member = path_in(swap, old_dir, "member");
+    struct file_info info;
+    enum err err = disk_stat(swap->disk, old_member, &info, why);
+    TRY(err == ERR_NOT_FOUND ? ERR_OK : err);
+    if (err == ERR_OK) {
+        if (disk_exists(swap->disk, swap->member_dir)) {
+            TRY(move_entry(swap, swap->member_dir, path_in(swap, swap->new_data_dir, "member"),
+                           why));
+        }
+        TRY(swap->wal_dir == NULL ? ERR_OK : move_wal(swap, swap->wal_dir, swap->new_wal_dir, why));
+        TRY(move_entry(swap, old_member, swap->member_dir, why));
+    }
+    if (swap->wal_dir != NULL) {
+        TRY(move_wal(swap, path_in(swap, swap->wal_dir, name), swap->wal_dir, why));
+        (void)keep_unless_empty(swap, path_in(swap, swap->wal_dir, name));
+    }
+    (void)keep_unless_empty(swap, old_dir);
+    return incomplete_clear(swap->disk, swap->data_dir, why);
+}
+
+static FALLIBLE undo_interrupted(struct data_swap *swap, struct errbuf *why)
+{
+    struct buf name = {0};
+    const char *journal = path_in(swap, swap->work_dir, "journal");
+    if (!disk_exists(swap->disk, swap->work_dir)) {
+        return incomplete_refuse(swap->disk, swap->data_dir, why); /* A restore has marked it. */
+    }
+    enum err err = disk_read_file(swap->disk, journal, NAME_LEN_MAX, &name, why);
+    if (err == ERR_OK && (name.len == 0 || strpbrk(buf_cstr(&name), "./") != NULL)) {
+        err = errf(why, ERR_CORRUPT, "%s is corrupt", journal);
+    }
+    err = err == ERR_OK ? undo(swap, buf_cstr(&name), why) : err;
+    buf_fini(&name);
+    swap->was_interrupted = true;
+    return err == ERR_OK ? ERR_OK : err_wrap(why, err, "cannot undo an interrupted recovery");
+}
+
+static FALLIBLE prepare_commit(struct data_swap *swap, const char *name, struct errbuf *why)
+{
+    const char *old_dir = path_in(swap, swap->data_dir, name);
+    const char *journal = path_in(swap, swap->work_dir, "journal");
+    if (disk_exists(swap->disk, old_dir) ||
+        (swap->wal_dir != NULL && disk_exists(swap->disk, path_in(swap, swap->wal_dir, name)))) {
+        return errf(why, ERR_EXISTS, "%s already exists; run the command again", old_dir);
+    }
+    TRY(data_swap_lock_member(swap, why)); /* A server may have started on an empty directory. */
+    TRY(make_dir(swap, swap->member_dir, why));
+    TRY(posix_copy_owner(swap->member_dir, path_in(swap, swap->new_data_dir, "member"), why));
+    if (swap->wal_dir != NULL) {
+        TRY(posix_copy_owner(swap->member_dir, swap->new_wal_dir, why));
+    }
+    TRY(disk_write_file(swap->disk, journal, slice_str(name), why));
+    TRY(disk_sync_dir(swap->disk, swap->work_dir, why));
+    return disk_sync_dir(swap->disk, swap->data_dir, why);
+}
+
+static FALLIBLE exchange(struct data_swap *swap, const char *name, struct errbuf *why)
+{
+    const char *old_dir = path_in(swap, swap->data_dir, name);
+    const char *wal_dir = swap->wal_dir;
+    TRY(incomplete_mark(swap->disk, swap->data_dir, why));
+    TRY(wal_dir == NULL ? ERR_OK : move_wal(swap, wal_dir, path_in(swap, wal_dir, name), why));
+    TRY(make_dir(swap, old_dir, why));
+    TRY(move_entry(swap, swap->member_dir, path_in(swap, old_dir, "member"), why));
+    TRY(wal_dir == NULL ? ERR_OK : move_wal(swap, swap->new_wal_dir, wal_dir, why));
+    TRY(move_entry(swap, path_in(swap, swap->new_data_dir, "member"), swap->member_dir, why));
+    return incomplete_clear(swap->disk, swap->data_dir, why);
+}
+
+FALLIBLE data_swap_commit(struct data_swap *swap, const char *name, struct errbuf *why)
+{
+    ASSERT(swap->directory_lock != NULL);
+    ASSERT(strpbrk(name, "./") == NULL);
+    TRY(prepare_commit(swap, name, why));
+    enum err err = exchange(swap, name, why);
+    if (err != ERR_OK) {
+        /* The mark may be gone already, and the steps must not be undone without it. */
+        struct errbuf cause;
+        enum err marked = incomplete_mark(swap->disk, swap->data_dir, &cause);
+        if ((marked != ERR_OK && marked != ERR_EXISTS) || undo(swap, name, &cause) != ERR_OK) {
+            const struct errbuf first = *why;
+            errf(why, err, "%s; putting the old data back failed too: %s", first.text, cause.text);
+        }
+        return err;
+    }
+    const char *old_dir = path_in(swap, swap->data_dir, name);
+    (void)keep_unless_empty(swap, path_in(swap, old_dir, "member"));
+    swap->old_data_dir = keep_unless_empty(swap, old_dir);
+    swap->old_wal_dir =
+        swap->wal_dir == NULL ? NULL : keep_unless_empty(swap, path_in(swap, swap->wal_dir, name));
+    return ERR_OK;
+}
+
+bool data_swap_is_pending(const struct data_swap *swap)
+{
+    return incomplete_is_marked(swap->disk, swap->data_dir);
+}
+
+/* ---- copies ---------------------------------------------------------------------------------- */
+
+FALLIBLE data_swap_gather(struct data_swap *swap, struct errbuf *why)
+{
+    if (swap->old_wal_dir == NULL || swap->old_data_dir == NULL) {
+        return ERR_OK;
+    }
+    const char *copy = path_in(swap, swap->work_dir, "old-wal");
+    const char *target = path_in(swap, swap->old_data_dir, "member/wal");
+    TRY(make_dir(swap, copy, why));
+    TRY(copy_files(swap, swap->old_wal_dir, copy, why));
+    TRY(posix_copy_owner(swap->member_dir, copy, why));
+    TRY(move_entry(swap, copy, target, why));
+    disk_remove_tree(swap->disk, swap->old_wal_dir);
+    swap->old_wal_dir = NULL;
+    return ERR_OK;
+}
+
+static FALLIBLE copy_member(struct data_swap *swap, const char *target, struct errbuf *why)
+{
+    const char *member = path_in(swap, target, "member");
+    const char *wal_dir =
+        swap->wal_dir != NULL ? swap->wal_dir : path_in(swap, swap->member_dir, "wal");
+    TRY(incomplete_mark(swap->disk, target, why));
+    TRY(copy_files(swap, swap->member_dir, member, why));
+    TRY(copy_files(swap, path_in(swap, swap->member_dir, "snap"), path_in(swap, member, "snap"),
+                   why));
+    TRY(copy_files(swap, wal_dir, path_in(swap, member, "wal"), why));
+    TRY(incomplete_clear(swap->disk, target, why));
+    TRY(posix_copy_owner(swap->member_dir, target, why));
+    return disk_sync_dir(swap->disk, parent_of(swap, without_final_slashes(swap, target)), why);
+}
+
+FALLIBLE data_swap_copy(struct data_swap *swap, const char *target, struct errbuf *why)
+{
+    /* Only a directory that this call has created may be removed. */
+    TRY(disk_mkdir(swap->disk, target, 0700, why));
+    enum err err = copy_member(swap, target, why);
+    if (err != ERR_OK) {
+        disk_remove_tree(swap->disk, target);
+    }
+    swap->has_copy = err == ERR_OK;
+    return err;
+}
+
+void data_swap_delete_old(struct data_swap *swap)
+{
+    ASSERT(swap->has_copy);
+    if (swap->old_data_dir != NULL) {
+        disk_remove_tree(swap->disk, swap->old_data_dir);
+    }
+    if (swap->old_wal_dir != NULL) {
+        disk_remove_tree(swap->disk, swap->old_wal_dir);
+    }
+    swap->old_data_dir = swap->old_wal_dir = NULL;
+}
+
+FALLIBLE data_swap_keep_address(struct data_swap *swap, struct errbuf *why)
+{
+    struct buf host = {0};
+    enum err err =
+        side_file_read(swap->disk, swap->member_dir, SIDE_FILE_HOST, NAME_LEN_MAX, &host, why);
+    if (err == ERR_OK) {
+        err = side_file_write(swap->disk, path_in(swap, swap->new_data_dir, "member"),
+                              SIDE_FILE_HOST, buf_slice(&host), why);
+    }
+    buf_fini(&host);
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+/* ---- life cycle ------------------------------------------------------------------------------ */
+
+static FALLIBLE lock_file(struct data_swap *swap, const char *path, enum file_lock kind,
+                          struct file **out, struct errbuf *why)
+{
+    TRY(disk_open(swap->disk, path, FILE_READ, out, why));
+    enum err err = file_lock(*out, kind, why);
+    if (err != ERR_OK) {
+        file_close(out);
+    }
+    return err;
+}
+
+FALLIBLE data_swap_lock_member(struct data_swap *swap, struct errbuf *why)
+{
+    if (swap->database_lock != NULL) {
+        return ERR_OK;
+    }
+    enum err err = lock_file(swap, path_in(swap, swap->member_dir, "snap/db"),
+                             FILE_LOCK_FLOCK_SHARED, &swap->database_lock, why);
+    return err == ERR_LOCKED      ? errf(why, err, "the member is running; stop it first")
+           : err == ERR_NOT_FOUND ? ERR_OK
+                                  : err;
+}
+
+static void remove_temporary_files(struct data_swap *swap)
+{
+    ASSERT(swap->directory_lock != NULL);
+    if (swap->new_wal_dir != NULL) {
+        disk_remove_tree(swap->disk, swap->new_wal_dir);
+    }
+    disk_remove_tree(swap->disk, swap->work_dir);
+}
+
+FALLIBLE data_swap_open(struct data_swap *swap, struct disk *disk, const char *data_dir,
+                        const char *wal_dir, struct errbuf *why)
+{
+    *swap = (struct data_swap){.disk = disk};
+    arena_init(&swap->arena);
+    swap->data_dir = without_final_slashes(swap, data_dir);
+    swap->member_dir = path_in(swap, swap->data_dir, "member");
+    swap->work_dir = path_in(swap, swap->data_dir, INCOMPLETE_RECOVERY_DIR);
+    swap->new_data_dir = path_in(swap, swap->work_dir, "new");
+    wal_dir = without_final_slashes(swap, wal_dir);
+    if (wal_dir[0] != 0 && strcmp(wal_dir, path_in(swap, swap->member_dir, "wal")) != 0) {
+        swap->wal_dir = wal_dir;
+        swap->new_wal_dir = path_in(swap, wal_dir, NEW_WAL_DIR);
+    }
+    TRY(make_dir(swap, swap->data_dir, why));
+    enum err err =
+        lock_file(swap, swap->data_dir, FILE_LOCK_FLOCK_EXCLUSIVE, &swap->directory_lock, why);
+    TRY(err == ERR_LOCKED ? errf(why, err, "another recovery of %s is running", data_dir) : err);
+    TRY(data_swap_is_pending(swap) ? undo_interrupted(swap, why) : ERR_OK);
+    remove_temporary_files(swap);
+    TRY(swap->wal_dir == NULL ? ERR_OK : make_dir(swap, swap->wal_dir, why));
+    return disk_mkdir(disk, swap->work_dir, 0700, why);
+}
+
+void data_swap_close(struct data_swap *swap)
+{
+    if (swap->disk == NULL) {
+        return;
+    }
+    if (swap->directory_lock != NULL && !data_swap_is_pending(swap)) {
+        remove_temporary_files(swap);
+    }
+    file_close(&swap->database_lock);
+    file_close(&swap->directory_lock);
+    arena_fini(&swap->arena);
+    *swap = (struct data_swap){0};
+}

@@ -1,0 +1,96 @@
+#include "programs/recovery/host.h"
+
+#include "bootstrap/own_host.h"
+#include "config/join.h"
+
+static void host_on_log(void *ctx, enum log_level level, struct slice line)
+{
+    struct recovery_host *host = ctx;
+    if (!host->is_loaded && level >= LOG_LEVEL_WARN) {
+        buf_append_slice(&host->log, line);
+    }
+}
+
+static int64_t host_wall_clock(void *ctx)
+{
+    return env_now_wall(ctx);
+}
+
+FALLIBLE recovery_host_open(struct recovery_host *host, struct env *env,
+                            const char *const *arguments, struct errbuf *why)
+{
+    static const char *const no_variables[] = {NULL};
+    *host = (struct recovery_host){.argv = {"etcd", "--check-config"}};
+    struct config_input input = {.argc = 2,
+                                 .argv = host->argv,
+                                 .environ = no_variables,
+                                 .disk = env->disk,
+                                 .clock = host_wall_clock,
+                                 .clock_ctx = env,
+                                 .is_lenient = true,
+                                 .standard_out = {host_on_log, host},
+                                 .standard_error = {host_on_log, host}};
+    for (; *arguments != NULL; arguments++) {
+        ASSERT((size_t)input.argc < ARRAY_LEN(host->argv));
+        host->argv[input.argc++] = *arguments;
+    }
+    int status = 0;
+    enum config_verdict verdict = config_load(&input, &host->config, &status);
+    host->is_loaded = true;
+    return verdict == CONFIG_RUN
+               ? ERR_OK
+               : errf(why, ERR_INVALID, "cannot use the member's settings, for the reason above");
+}
+
+void recovery_host_close(struct recovery_host *host)
+{
+    config_free(&host->config);
+    buf_fini(&host->log);
+}
+
+/* The address in --join comes first, because the recorded one is outdated if the host has moved. */
+FALLIBLE recovery_host_find_address(struct recovery_host *host, struct env *env, struct errbuf *why)
+{
+    struct config *config = host->config;
+    bool needs_host = config->join.count > 0 && config_needs_host(config);
+    const char *address = NULL;
+    struct arena arena;
+    struct errbuf unlisted = {""};
+    arena_init(&arena);
+    enum err err =
+        needs_host && own_host_find_listed(config, env, &arena, &address, &unlisted) == ERR_OK
+            ? config_set_host(config, address, why)
+            : own_host_recall(config, env, why);
+    arena_fini(&arena);
+    TRY(err);
+    if (needs_host &&
+        strcmp(config->initial_advertise_peer_urls.items[0].hostname, "localhost") == 0 &&
+        address == NULL) {
+        return errf(why, ERR_INVALID, "cannot find this host's address: %s", unlisted.text);
+    }
+    return ERR_OK;
+}
+
+static FALLIBLE check_urls(const struct url_list *urls, struct env *env, struct errbuf *why)
+{
+    const struct listen_options options = {0};
+    for (size_t i = 0; i < urls->count; i++) {
+        const struct url *url = &urls->items[i];
+        struct listener *probe = NULL;
+        /* Other errors are the server's to report: it may have privileges or addresses that this process lacks. */
+        if (strncmp(url->scheme, "http", 4) == 0 &&
+            net_listen(env->net, url->hostname, url->port, &options, NULL, NULL, &probe, NULL) ==
+                ERR_EXISTS) {
+            return errf(why, ERR_LOCKED, "a server is running at %s; stop it first", url->text);
+        }
+        listener_close(&probe);
+    }
+    return ERR_OK;
+}
+
+FALLIBLE recovery_host_check_ports(const struct recovery_host *host, struct env *env,
+                                   struct errbuf *why)
+{
+    TRY(check_urls(&host->config->listen_client_urls, env, why));
+    return check_urls(&host->config->listen_peer_urls, env, why);
+}

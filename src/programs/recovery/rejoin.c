@@ -1,0 +1,93 @@
+#include "programs/recovery/rejoin.h"
+
+#include "bootstrap/join_cluster.h"
+#include "codec/proto/raftpb.h"
+#include "storage/wal/wal.h"
+
+/* A server would wait forever, but an operator has to learn why the command cannot finish. It can be repeated. */
+#define PATIENCE_NS (60 * NS_PER_SEC)
+
+struct rejoin {
+    const struct rejoin_options *options;
+    struct join_cluster *join;
+    struct timer deadline;
+    bool is_late;
+    bool is_done;
+    struct errbuf refusal;
+    struct errbuf reported; /* the last reason to wait */
+};
+
+static void rejoin_on_deadline(struct timer *timer)
+{
+    CONTAINER_OF(timer, struct rejoin, deadline)->is_late = true;
+}
+
+static void rejoin_on_done(void *ctx, const char *why)
+{
+    struct rejoin *rejoin = ctx;
+    rejoin->is_done = true;
+    errf(&rejoin->refusal, ERR_INVALID, "%s", why == NULL ? "" : why);
+}
+
+static FALLIBLE run_part(struct rejoin *rejoin,
+                         void (*part)(struct join_cluster *, join_cluster_done_fn *, void *),
+                         struct errbuf *why)
+{
+    const struct rejoin_options *options = rejoin->options;
+    rejoin->is_done = false;
+    part(rejoin->join, rejoin_on_done, rejoin);
+    while (!rejoin->is_done && !rejoin->is_late) {
+        loop_turn(options->loop, true);
+        const char *reason = join_cluster_obstacle(rejoin->join);
+        if (strcmp(reason, rejoin->reported.text) != 0) {
+            errf(&rejoin->reported, ERR_AGAIN, "%s", reason);
+            options->on_wait(options->ctx, reason);
+        }
+    }
+    if (!rejoin->is_done) {
+        return errf(why, ERR_TIMEOUT,
+                    "the cluster has not accepted this host within a minute; remove the cause "
+                    "above, and run the command again");
+    }
+    return rejoin->refusal.text[0] == 0 ? ERR_OK
+                                        : errf(why, ERR_INVALID, "%s", rejoin->refusal.text);
+}
+
+static FALLIBLE write_wal(const struct rejoin_options *options, const struct joined *joined,
+                          struct errbuf *why)
+{
+    const struct raftpb_metadata metadata = {.node_id = joined->member_id,
+                                             .cluster_id = joined->cluster_id};
+    struct disk *disk = options->env->disk;
+    struct buf bytes = {0};
+    TRY(wal_create_dir(disk, config_snap_dir(options->config), why));
+    raftpb_metadata_put(buf_extend(&bytes, raftpb_metadata_size(&metadata)), &metadata);
+    enum err err = wal_create(disk, config_wal_dir(options->config), buf_slice(&bytes), 0, why);
+    buf_fini(&bytes);
+    return err;
+}
+
+FALLIBLE rejoin_run(const struct rejoin_options *options, struct rejoin_result *out,
+                    struct errbuf *why)
+{
+    struct config *config = options->config;
+    config->is_check = false;
+    config->join = options->endpoints;
+    config->initial_cluster_state = "existing";
+    config->data_dir = options->data_dir;
+    config->wal_dir = options->wal_dir == NULL ? "" : options->wal_dir;
+    struct rejoin rejoin = {.options = options,
+                            .join = join_cluster_new(options->env, options->loop, config)};
+    timer_init(&rejoin.deadline, rejoin_on_deadline);
+    timer_start(options->loop, &rejoin.deadline, env_now_mono(options->env) + PATIENCE_NS);
+    enum err err = run_part(&rejoin, join_cluster_find_host, why);
+    *out = (struct rejoin_result){.has_changed_cluster = err == ERR_OK};
+    err = err == ERR_OK ? run_part(&rejoin, join_cluster_add, why) : err;
+    struct joined joined = join_cluster_result(rejoin.join);
+    err = err == ERR_OK ? write_wal(options, &joined, why) : err;
+    out->member_id = joined.member_id;
+    member_set_free(&joined.members);
+    timer_stop(options->loop, &rejoin.deadline);
+    join_cluster_free(&rejoin.join);
+    return err;
+}
