@@ -69,7 +69,7 @@ static const char *const advice[CONN_ERROR_NONE + 1] = {
                                     "use http://, or check the target of a forwarded port",
     [CONN_ERROR_CLOSED_TLS] = "the server closes the connection after the TLS handshake; check @cert and @key, and read its log",
     [CONN_ERROR_NO_QUORUM] = "there is no leader, so probably no quorum; start or reconnect a majority of the members "
-                             "(if they are lost, see etcdctl diagnose and etcdutl force-new-cluster --help)",
+                             "(if they are lost, see etcdctl diagnose and etcdutl recover --help)",
     [CONN_ERROR_NEEDS_LOGIN] = "the cluster requires a login; pass @user NAME, with a password that is not empty",
     [CONN_ERROR_SLOW] = "connected, but the response is late; raise --command-timeout (for a login, --dial-timeout), "
                         "or run etcdctl diagnose",

@@ -115,7 +115,7 @@ enum err rollback_explain(const struct config *config, enum side_file mark, cons
             why, ERR_CORRUPT,
             "this member's data has diverged from the cluster after a restore or a disk "
             "rollback. Back up %s, which may hold the only copy "
-            "of acknowledged writes. Then replace this member, or use --force-new-cluster "
+            "of acknowledged writes. Then replace this member, or use `etcdutl recover` "
             "to discard the cluster's data. If the cluster is back on this member's history, "
             "delete member/diverged to lift the mark (%s)",
             config->data_dir, evidence);
@@ -123,7 +123,7 @@ enum err rollback_explain(const struct config *config, enum side_file mark, cons
     return errf(
         why, ERR_CORRUPT,
         "the data directory %s was rolled back or has lost acknowledged writes; move it "
-        "aside and replace the member. If it is the last copy, use --force-new-cluster. If "
+        "aside and replace the member. If it is the last copy, use `etcdutl recover`. If "
         "all members were reverted or restored, delete member/rolled-back to lift the mark (%s)",
         config->data_dir, evidence);
 }

@@ -292,6 +292,17 @@ static FALLIBLE replay(struct replayer *r)
     return ERR_OK;
 }
 
+raft_index member_replay_last_index(const struct config *config, struct disk *disk)
+{
+    struct wal_summary summary = {0};
+    struct errbuf why;
+    /* The summary has the records before an error. */
+    (void)!wal_dump(disk, config_wal_dir(config), wal_summary_add, &summary, &why);
+    raft_index last = summary.last_entry;
+    wal_summary_fini(&summary);
+    return last;
+}
+
 FALLIBLE member_replay_run(const struct member_replay_options *options, struct member_replay *out,
                            struct errbuf *why)
 {

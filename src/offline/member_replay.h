@@ -44,6 +44,9 @@ struct member_replay {
     size_t doubt_count;
 };
 
+/* Returns the index of the WAL's last readable entry, or 0. */
+raft_index member_replay_last_index(const struct config *config, struct disk *disk);
+
 /* Call member_replay_fini() also after an error. */
 FALLIBLE member_replay_run(const struct member_replay_options *options, struct member_replay *out,
                            struct errbuf *why);

@@ -8,6 +8,8 @@
 /* A failover takes at most two election timeouts, unless the vote splits. */
 #define OUTAGE_ELECTION_TIMEOUTS 4
 
+#define IF_LOST "if they are lost for good, run `etcdutl recover` on a survivor"
+
 #define RECEIVED_BYTES "etcd_network_peer_received_bytes_total"
 
 double outage_seconds(const struct evaluation *e)
@@ -314,14 +316,46 @@ static void check_unlisted_quorum(struct evaluation *e)
         }
         return;
     }
-    rule_report(
-        e, SEVERITY_CRITICAL, NULL, "the quorum is lost",
-        arena_printf(
-            e->arena,
-            "%zu of %zu members are down%s, so writes, linearizable reads and logins fail; %s%s%s",
-            unlisted.lost, all, down < unlisted.lost ? " or cut off" : "", unlisted.links,
-            unlisted.silent == 0 ? "" : "; no response from ", unlisted.endpoints),
-        down < unlisted.lost ? "etcdctl diagnose --data-dir=DIR" : READ_LOG);
+    rule_report(e, SEVERITY_CRITICAL, NULL, "the quorum is lost",
+                arena_printf(e->arena,
+                             "%zu of %zu members are down%s, so writes, linearizable reads and "
+                             "logins fail; %s%s%s; " IF_LOST,
+                             unlisted.lost, all, down < unlisted.lost ? " or cut off" : "",
+                             unlisted.links, unlisted.silent == 0 ? "" : "; no response from ",
+                             unlisted.endpoints),
+                down < unlisted.lost ? "etcdctl diagnose --data-dir=DIR" : READ_LOG);
+}
+
+/* A host without power refuses nothing, so nothing proves it down. Its silence counts if its endpoint was given, or if
+ * another member responds at its advertised URL, which shows that no forwarded port is in between. */
+static void check_silent_majority(struct evaluation *e)
+{
+    const char *names = "";
+    size_t voters = 0;
+    size_t silent = 0;
+    bool is_direct = false;
+    FOR_EACH_MEMBER (e->now, member) {
+        is_direct = is_direct || member->health->is_direct;
+    }
+    FOR_EACH_MEMBER (e->now, member) {
+        voters += member_is_voter(member);
+        if (member_is_voter(member) && !member_is_running(member) &&
+            (is_direct || member->is_given || member->id == 0)) {
+            silent++;
+            names = text_list(e, names, member->name);
+        }
+    }
+    if (silent == 0 || silent == voters || 2 * silent < voters ||
+        sample_lasted(e, is_leaderless, NULL) < outage_seconds(e)) {
+        return;
+    }
+    rule_report(e, SEVERITY_CRITICAL, NULL, "too few voters respond for a quorum",
+                arena_printf(e->arena,
+                             "%zu of %zu voters are silent (%s), and no other has a leader, so "
+                             "writes and linearizable reads fail here; start or reconnect them; "
+                             "if they are lost for good, recover on a survivor",
+                             silent, voters, names),
+                "etcdutl recover --dry-run");
 }
 
 void rule_quorum(struct evaluation *e)
@@ -337,13 +371,17 @@ void rule_quorum(struct evaluation *e)
             e, SEVERITY_CRITICAL, NULL, "the quorum is lost",
             arena_printf(
                 e->arena,
-                "%zu of %zu voters are down (%s), so writes and linearizable reads fail; %s",
+                "%zu of %zu voters are down (%s), so writes and linearizable reads fail; "
+                "%s; " IF_LOST,
                 voters.failed, voters.all, voters.failed_names,
                 text_clauses(e, voters.reasons,
                              2 * voters.failed == voters.all
                                  ? "half of an even number of voters is no majority, so start them"
                                  : "start them")),
             command_without_leader(e));
+    }
+    if (!rule_has_reported(e, "quorum-lost")) {
+        check_silent_majority(e);
     }
 }
 

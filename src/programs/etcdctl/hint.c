@@ -74,6 +74,7 @@ static const struct advice_hint word_hints[] = {
     {"etcdctl", "--version -v -V", "Did you mean 'etcdctl version'?"},
     {"etcdctl", "restore", "Did you mean 'etcdutl snapshot restore'?"},
     {"etcdctl", "verify", "Did you mean 'etcdutl verify' or 'etcdctl backup verify'?"},
+    {"etcdctl", "recover", "Did you mean 'etcdutl recover'?"},
     {"etcdctl", "force-new-cluster", "Did you mean 'etcdutl force-new-cluster'?"},
     {"etcdctl", "reset-root-password", "Did you mean 'etcdutl reset-root-password'?"},
     {"etcdctl backup", "--data-dir --backup-dir",

@@ -46,19 +46,34 @@ static int find_cluster(struct recovery *recovery, const struct recovery_peers *
         "start its member");
 }
 
-/* The wrong host, or an empty cluster at the old addresses, must not put the best data aside. Data that cannot be read is
- * a reason to join. */
+/* Returns the revision of this host's data if that is above `limit`, and otherwise some number that is not. Data that
+ * cannot be read counts as none, because that is a reason to join. */
+static int64_t find_revision_above(struct recovery *recovery, int64_t limit)
+{
+    struct disk *disk = recovery->ctl->env->disk;
+    const struct config *config = recovery->host.config;
+    struct backup_snapshot_info database;
+    struct errbuf why;
+    if (backup_snapshot_read_info(disk, config_backend_path(config), &database, &why) != ERR_OK) {
+        return 0;
+    }
+    /* After a crash, the database lacks the last entries. Each adds at most one revision. */
+    raft_index last = member_replay_last_index(config, disk);
+    bool may_exceed = database.revision <= limit && last > database.index &&
+                      last - database.index > (uint64_t)(limit - database.revision);
+    return may_exceed && recovery_replay(recovery, &why) == ERR_OK ? recovery->local.revision
+                                                                   : database.revision;
+}
+
+/* A command on the wrong host, or an empty cluster at the old addresses, must not put the best data aside. */
 static int check_is_older(struct recovery *recovery, const struct recovery_peer *cluster)
 {
     struct ctl *ctl = recovery->ctl;
-    const struct config *config = recovery->host.config;
-    const char *label = recovery_label(recovery, config->name, 0);
-    struct backup_snapshot_info own;
-    struct errbuf why;
-    if (recovery_flag_has(recovery, "ignore", label) ||
-        backup_snapshot_read_info(ctl->env->disk, config_backend_path(config), &own, &why) !=
-            ERR_OK ||
-        own.revision <= cluster->revision) {
+    const char *label = recovery_label(recovery, recovery->host.config->name, 0);
+    int64_t revision = recovery_flag_has(recovery, "ignore", label)
+                           ? 0
+                           : find_revision_above(recovery, cluster->revision);
+    if (revision <= cluster->revision) {
         return CTL_OK;
     }
     ctl__offer(ctl, (const char *const[]){"ignore", NULL},
@@ -67,7 +82,7 @@ static int check_is_older(struct recovery *recovery, const struct recovery_peer 
         ctl, CTL_ERROR,
         "this host has revision %" PRId64 ", but the cluster at %s %s; it may be empty, "
         "or not the recovered one",
-        own.revision, cluster->url,
+        revision, cluster->url,
         cluster->revision == 0 ? "does not report its own"
                                : arena_printf(&ctl->arena, "has only %" PRId64, cluster->revision));
 }
@@ -142,7 +157,8 @@ static int add_host(struct recovery *recovery, struct config_strings endpoints)
     return code;
 }
 
-static int join_surveyed(struct recovery *recovery, const struct recovery_peers *peers)
+static int join_surveyed(struct recovery *recovery, const struct recovery_peers *peers,
+                         bool is_running)
 {
     struct ctl *ctl = recovery->ctl;
     const struct recovery_peer *cluster = NULL;
@@ -157,7 +173,7 @@ static int join_surveyed(struct recovery *recovery, const struct recovery_peers 
             "the member at %s is still starting; run the command again when it is ready",
             cluster->url);
     }
-    code = check_is_older(recovery, cluster);
+    code = is_running ? CTL_OK : check_is_older(recovery, cluster);
     if (code != CTL_OK) {
         return code;
     }
@@ -184,7 +200,7 @@ int recover_join(struct recovery *recovery, const char *running)
     (void)!stored_members_read(ctl->env->disk, config_backend_path(config), known, &why);
     borrow_credentials(ctl, config);
     int code = recovery_peers_survey(ctl->env, ctl->loop, config, known, &peers, &why) == ERR_OK
-                   ? join_surveyed(recovery, &peers)
+                   ? join_surveyed(recovery, &peers, running != NULL)
                    : ctl__fail(ctl, CTL_ERROR, "%s", why.text);
     recovery_peers_fini(&peers);
     member_set_free(&known);

@@ -73,7 +73,7 @@ static void log_verdict(const struct server *server)
     } else if (verdict == DATA_DISSENTING) {
         remedy =
             log_str("remedy", "start all voters; if still no majority agrees, rebuild the cluster "
-                              "from the right member with `etcdutl force-new-cluster`");
+                              "from the right member with `etcdutl recover`");
     }
     metric_set(server->standing->outvoted_metric, verdict == DATA_OUTVOTED);
     LOG_AT(&server->log, verdict == DATA_SOUND ? LOG_LEVEL_INFO : LOG_LEVEL_ERROR,

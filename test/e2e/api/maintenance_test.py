@@ -410,7 +410,7 @@ def restored(path, restorer, starter, hashed, seen):
     server = Server(binary=starter)
     tool(restorer, "snapshot", "restore", path, "--data-dir", server.data_dir, "--name", server.name,
          "--initial-cluster", f"{server.name}={server.peer_url}",
-         "--initial-advertise-peer-urls", server.peer_url)
+         "--initial-advertise-peer-urls", server.peer_url, *["--bump-revision=0"] * (restorer in (ETCDCTL, ETCDUTL)))
     server.start(wait=False)
     serving(server)
     client = Client(server)
@@ -440,7 +440,7 @@ def etcdutl_counts_keys_and_tells_what_it_does_as_the_official_one():
         log = tool(binary, "snapshot", "restore", path, "--data-dir", data_dir, "--bump-revision", "100",
                    "--mark-compacted")[2]
         lines = [line.split("\t") for line in log.replace(name, "it").splitlines()]
-        seen.append([(level, message, json.loads(fields)["added-peer-id"] if message == "added member" else "")
+        seen.append([(level, message, json.loads(fields)["added-peer-peer-urls"] if message == "added member" else "")
                      for stamp, level, *_, message, fields in (line for line in lines if len(line) == 5)
                      if re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(Z|[+-]\d\d:\d\d)", stamp) and message in SAID])
         for file in (path, os.path.join(data_dir, "member/snap/db")):
@@ -532,7 +532,7 @@ def a_restore_refuses_what_it_must():
         ([where + "/none.db", "--data-dir", out + "5"], 1, "no such file or directory"),
         ([full, "--data-dir", out + "9"], 1, f"read {full}: is a directory"),
         ([], 128, "snapshot restore requires exactly one argument"),
-        ([path, "--data-dir", out + "6", "--mark-compacted"], 128, "--mark-compacted required"),
+        ([path, "--data-dir", out + "6", "--mark-compacted", "--bump-revision=0"], 128, "--mark-compacted required"),
     ]
     for args, code, said in cases:
         status, _, err = tool(ETCDUTL, "snapshot", "restore", *args, check=False)

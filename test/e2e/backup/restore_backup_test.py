@@ -417,7 +417,7 @@ def a_snapshot_may_be_a_pipe_and_other_input_is_named():
     whole = Path(path).read_bytes()
     for data, args in ((whole, ()), (gzip.compress(whole), ()), (whole, ("--skip-hash-check",)), (whole[:-32], ("--skip-hash-check",))):
         other = Server()
-        equal(restore_file(other, "/dev/stdin", *args, data=data).returncode, 0)
+        equal(restore_file(other, "/dev/stdin", "--bump-revision=0", *args, data=data).returncode, 0)
         equal(rows(db_path(other), "key"), rows(db_path(server), "key"))
     cuts = [random.Random(pick_seed()).randrange(100, len(whole) - 32), 40, 4096, 8192 + 32, 1 << 20, len(whole) - 33]
     foreign = whole[:-32].replace(b"key", b"kez")

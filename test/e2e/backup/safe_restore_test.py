@@ -5,6 +5,7 @@ import os
 import shlex
 import shutil
 import subprocess
+import time
 
 from harness import BUILD, Server, contains, ctl, equal, if_official, run, scratch, test
 import backup_files
@@ -173,7 +174,7 @@ def no_restore_of_ours_reuses_a_revision():
         if not is_first_start:
             succeeds(restore(server, "--from", source))
         now = header(server.start())
-        assert seen["revision"] < now["revision"] < 2**53 and seen["cluster_id"] != now["cluster_id"], (source, seen, now)
+        assert seen["revision"] < now["revision"] < 10**14 and seen["cluster_id"] != now["cluster_id"], (source, seen, now)
         equal(value(server), "saved")
         code, out, err = ctl(server, "watch", "k", f"--rev={seen['revision'] + 1}", check=False)
         equal((code != 0, "compacted" in err), (True, True), out + err)
@@ -181,23 +182,44 @@ def no_restore_of_ours_reuses_a_revision():
     server.stop()
     server.flags = []
     clock = Clock()
-    for offset in -86400, -86399:  # The revision of this snapshot is in the future of the host that restores it.
+    for offset in -86400, 60, 61:  # The revision of this snapshot plus its margin is ahead of each clock.
         clock.set(offset)
         succeeds(restore(server, "--from", ahead, env=clock.env))
         seen, now = now, header(server.start())
-        assert seen["revision"] < now["revision"] < 2**53, (seen, now)
+        assert seen["revision"] + 9000 < now["revision"] < 10**14, (seen, now)
         server.stop()
     for binary in if_official("3.7"):
         server.binary = binary
         ctl(server.start(), "put", "k", "upstream")
         equal(header(server)["revision"], now["revision"] + 1)
         server.stop()
-    clock.set(230 * 366 * 86400)
-    contains(restore(server, "--from", snapshot, env=clock.env).stderr, "2^53")
-    equal(os.path.exists(server.data_dir), False)
     succeeds(restore(server, snapshot))
+    equal(header(server.start())["revision"], 2 + 10**9)
+    contains(ctl(server, "watch", "k", "--rev=3", check=False)[2], "compacted")
+    server.stop()
+    for keeps in "--bump-revision=0", "--mark-compacted=false":
+        contains(restore(server, snapshot, keeps).stderr, "keeps revision 2")
     equal(header(server.start())["revision"], 2)
     server.stop()
+
+
+@test
+def a_store_with_16_digits_keeps_rising():
+    server = Server().start()
+    snapshot = saved(server)
+    for words in ([snapshot, f"--bump-revision={time.time_ns() // 1000 - 2 * 10**9}", "--mark-compacted"], None, None):
+        seen = header(server)["revision"]
+        server.stop()
+        succeeds(restore(server, *(words or ["--from", snapshot])))
+        ctl(server.start(), "put", "k", "v")
+        assert max(seen, 10**15) < header(server)["revision"] < 2**53
+        snapshot = saved(server) if words else snapshot
+    server.stop()
+    succeeds(restore(server, snapshot, f"--bump-revision={2**53}", "--mark-compacted"))
+    snapshot = saved(server.start())
+    server.stop()
+    contains(restore(server, "--from", snapshot).stderr, "2^53")
+    equal(os.path.exists(server.data_dir), False)
 
 
 @test
@@ -233,14 +255,14 @@ def a_restore_never_repeats_the_ids_of_its_snapshot():
         snapshots.append(saved(second))
         cluster.expect_damage().stop()
         for member, snapshot in zip(cluster.members, snapshots):
-            succeeds(restore(member, snapshot, members=cluster.members))
+            succeeds(restore(member, snapshot, "--bump-revision=0", members=cluster.members))
         cluster.start()
         equal((value(first), header(second)["revision"]), ("2", 3))
     cluster.stop()
 
 
 @test
-def only_a_token_that_repeats_ids_gives_others_than_upstream():
+def restores_that_differ_in_revision_differ_in_ids():
     server = Server(flags=["--strict-reconfig-check=false"]).start()
     former = Server(name="former")
     original = header(server)
@@ -259,13 +281,14 @@ def only_a_token_that_repeats_ids_gives_others_than_upstream():
         found = header(server.start())["cluster_id"]
         server.stop()
         return found
-    derived = [cluster_id(before), cluster_id(after), cluster_id(after, "--bump-revision=9", "--mark-compacted")]
-    equal(len({original["cluster_id"], *derived}), 4)
+    for token in "etcd-cluster", "new":
+        token = f"--initial-cluster-token={token}"
+        equal(cluster_id(after, token), cluster_id(after, token, "--bump-revision=1000000000", "--mark-compacted"))
+        found = [cluster_id(source, token, *words) for source in (before, after) for words in ([], ["--bump-revision=0"])]
+        found += [cluster_id(after, token, program=program) for program in if_official("3.7", "etcdutl")]
+        equal(len(set(found)), len(found))
+        assert original["cluster_id"] not in found[:4]
     assert cluster_id(removed) != original["cluster_id"]
-    for binary in if_official("3.7"):
-        program = os.path.join(os.path.dirname(binary), "etcdutl")
-        equal(cluster_id(after, program=program), original["cluster_id"])
-        equal(cluster_id(after, "--initial-cluster-token=new"), cluster_id(after, "--initial-cluster-token=new", program=program))
 
 
 run()

@@ -1,7 +1,7 @@
 """Members whose data differ are found: restored from two snapshots that differ in one value."""
 import os
 
-from harness import STOP_SECONDS, Server, alarm_comes, contains, ctl, equal, run, scratch, test
+from harness import STOP_SECONDS, Server, alarm_comes, contains, ctl, equal, official, run, scratch, test
 from cluster import Cluster
 
 _snapshots = []
@@ -22,7 +22,9 @@ def snapshots():
 def differing(*flags):
     """A cluster whose third member has another value than the two. A resynchronization would repair it before the checks run."""
     cluster = Cluster(flags=[*flags, "--on-inconsistency=report"]).expect_damage()
-    return cluster.restore(snapshots()[0], members=cluster.members[:2]).restore(snapshots()[1], members=cluster.members[2:])
+    for snapshot, members in zip(snapshots(), (cluster.members[:2], cluster.members[2:])):
+        cluster.restore(snapshot, members=members, programs=official("3.7"))  # Ours would give the third other IDs.
+    return cluster
 
 
 @test

@@ -27,7 +27,7 @@ def compare(server, *flags):
 
 
 @test
-def forcing_keeps_a_copy_happens_once_and_suits_upstream():
+def forcing_keeps_the_old_data_and_suits_upstream():
     cluster = Cluster(flags=["--snapshot-count=5"]).start()
     survivor, other, _ = cluster.members
     ctl(survivor, "put", "a", "1")
@@ -40,14 +40,19 @@ def forcing_keeps_a_copy_happens_once_and_suits_upstream():
     torn = segment.read_bytes()[:1 << 20].rstrip(b"\0")
     torn += bytes(-len(torn) % 8) + b"\x40" + bytes(7) + b"\x08"
     segment.write_bytes(torn)
-    for flags, removals in ((["--dry-run"], 2), ([], 2), ([], 0)):
+    elsewhere = Path(scratch("copy"), "data")
+    for flags, removals in ((["--dry-run"], 2), ([], 2), ([f"--copy-dir={elsewhere}"], 0)):
         status, text, _ = force(survivor, *flags)
         equal((status, text.count("Removing member"), other.peer_url in text), (0, removals, removals > 0), text)
     copy, = Path(survivor.data_dir).glob("before-force-*")
     equal((copy / "member/wal" / segment.name).read_bytes() == torn, True, "the copy is untouched")
     for survivor.binary in (f"{official('3.7')}/etcd", ETCD):
         equal(ctl(survivor.start(), "put", "a", "1", "--prev-kv")[1], "OK\na\n1\n")
+        contains(ctl(survivor, "get", "a", "--rev=2", check=False)[2], "compacted")
         survivor.stop()
+    survivor.data_dir = str(elsewhere)
+    equal(ctl(survivor.start(), "get", "a")[1], "a\n1\n")
+    survivor.stop()
     survivor.data_dir = str(copy)
     cluster.start()
     contains(compare(other)[1], "voters: 3")

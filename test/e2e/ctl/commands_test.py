@@ -7,7 +7,7 @@ import subprocess
 from harness import BUILD, contains, equal, official, run, test
 
 # What differs on purpose: other defaults, and what Go's memory map needs.
-OTHER_DEFAULTS = {"etcdutl snapshot restore --initial-memory-map-size"}
+OTHER_DEFAULTS = {"etcdutl snapshot restore --initial-memory-map-size", "etcdutl snapshot restore --bump-revision"}
 
 
 def helped(binary, *words):

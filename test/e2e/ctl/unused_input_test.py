@@ -31,6 +31,7 @@ ARGUMENTS = {
     "etcd gateway start": [f"--listen-addr=127.0.0.1:{free_port()}"],
     "etcd grpc-proxy start": [f"--listen-addr=127.0.0.1:{free_port()}"],
     "etcdutl force-new-cluster": ["--data-dir=missing"],
+    "etcdutl recover": ["--env-file=missing"],
     "etcdutl reset-root-password": ["--data-dir=missing", "--password-file=missing"],
     "etcdutl verify": ["--data-dir=missing"],
     "benchmark range": ["a", "b"],

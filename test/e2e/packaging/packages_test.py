@@ -26,7 +26,7 @@ def the_manual_is_packaged_and_nothing_links_into_the_checkout():
     listing = "".join(subprocess.run(["dpkg-deb", "--contents", deb], capture_output=True, text=True, check=True).stdout
                       for deb in glob.glob(f"{DEBS}/*.deb"))
     equal([line for line in listing.splitlines() if f"-> {ROOT}" in line], [])
-    for name in "docs/operations/runbooks/restore-cluster.md", "monitoring/etcd.rules.yml":
+    for name in "docs/operations/runbooks/quorum-loss.md", "monitoring/etcd.rules.yml":
         contains(listing, f"/usr/share/doc/etcd.c-server/{name}")
     contains(listing, "/usr/share/doc/etcd.c-server/docs/operations/runbooks/database-space-exceeded.md")
 

@@ -137,7 +137,7 @@ def our_client_comes_and_goes_beside_debians_server(site):
     life.step(DEBIANS, False)
     theirs = host.ask("sha256sum", "/usr/bin/etcdutl")
     life.undisturbed("apt-get install -y /root/etcd.c-client_*.deb")
-    contains(host.output("etcdutl --help"), "force-new-cluster")
+    contains(host.output("etcdutl --help"), "recover")
     life.undisturbed("apt-get install -y etcd-client")
     equal(host.ask("sha256sum", "/usr/bin/etcdutl"), theirs)
 
@@ -281,10 +281,10 @@ def the_guides_and_runbooks_follow_each_other(site):
     follow(page("certificate-rotation.md"))
     m2.lose_data()
     m3.kill()
-    follow(page("quorum-loss.md"))
-    m2.lose_data()
-    m3.lose_data()
-    follow(page("restore-cluster.md"))
+    follow(section(RUNBOOKS + "quorum-loss.md"))
+    for name in FOUNDERS:
+        site[name].lose_data()
+    follow(section(RUNBOOKS + "quorum-loss.md"))
     follow(page("lost-root-password.md"))
     site.prepare("m4")
     m3.kill()

@@ -8,7 +8,7 @@ import signal
 from harness import equal, run, test
 from docs_session import sessions
 from packaged_hosts import FOUNDERS, RUNBOOKS, read, section
-from runbook_sites import ROWS, check, page, prepare_learner, recommended, runs_ours, upstream, upstream_programs
+from runbook_sites import ROWS, check, earlier_state, page, prepare_learner, recommended, runs_ours, upstream, upstream_programs
 
 
 def variants(text):
@@ -33,7 +33,7 @@ def first_failure(site, commands):
 
 def holders(site):
     """The hosts with the rows in a database that the runbook has not brought there."""
-    return {name for name in FOUNDERS for path in site[name].path("var/lib/etcd").glob("default*/member/snap/db")
+    return {name for name in FOUNDERS for path in site[name].path("var/lib/etcd").glob("default/**/member/snap/db")
             if b"row/%d" % (ROWS - 1) in path.read_bytes()}
 
 
@@ -67,10 +67,10 @@ def check_when_joined(site):
 def a_restore():
     def incident():
         with recommended(with_wal=["m1", "m3"]) as site:
-            site["backup"].output("ETCDCTL_ENDPOINTS=https://10.99.0.1:2379 etcdctl snapshot save /root/earlier.db")
+            site["m1"].output("ETCDCTL_ENDPOINTS=https://10.99.0.1:2379 etcdctl snapshot save /root/earlier.db")
             site["m1"].output("etcdctl del greeting; etcdctl del row/0")
             yield site, lambda: check_when_joined(site)
-    try_slips(page("restore-cluster.md").replace("--from $BACKUP --data", "--from /root/earlier.db --data"), incident)
+    try_slips(earlier_state(section(RUNBOOKS + "quorum-loss.md")).replace("--backup /root/etcd-backup", "--backup /root/earlier.db"), incident)
 
 
 @test
@@ -80,7 +80,7 @@ def a_lost_quorum():
             site["m2"].lose_data()
             site["m3"].kill()
             yield site, lambda: check_when_joined(site)
-    try_slips(f"{page('quorum-loss.md')}\n{section(RUNBOOKS + 'README.md', 'Comparing the members')}", incident)
+    try_slips(section(RUNBOOKS + "quorum-loss.md"), incident)
 
 
 @test

@@ -13,11 +13,12 @@ import subprocess
 from harness import IS_SHORT, ROOT, contains, equal, long_tier, run, test, wait_until
 from docs_session import sessions
 from mounts import fill, mounted
-from packaged_hosts import FOUNDERS, GUIDE, RUNBOOKS, read, section, with_passwords
-from runbook_sites import (ROWS, Gateway, before, check, close_spare, count, load, page, prepare_learner, recommended, reused, runs_ours,
-                           static_settings, upstream, upstream_programs)
+from packaged_hosts import FOUNDERS, RUNBOOKS, read, section
+from runbook_sites import (ROWS, Gateway, before, check, close_spare, count, earlier_state, load, page, prepare_learner, recommended, reused,
+                           runs_ours, static_settings, upstream, upstream_programs)
 
 PAGES = sorted(os.listdir(os.path.join(ROOT, "docs", RUNBOOKS)))
+RECOVERY = RUNBOOKS + "quorum-loss.md"
 RUNS = 1 if IS_SHORT else 2
 
 
@@ -37,8 +38,12 @@ def no_command_waits_forever_or_discards_its_errors():
 
 
 @test
-def a_restore_takes_at_most_16_commands():
-    assert sum((3 if host == "each" else 1) * len(re.split("&&|;", command)) for host, command, _ in sessions(page("restore-cluster.md"))) <= 16
+def a_recovery_takes_at_most_8_commands():
+    """New machines join when they are installed, so the commands of the other hosts count only as lines."""
+    steps = sessions(section(RECOVERY))
+    assert len(steps) <= 8
+    own = [command for host, command, _ in steps if host not in ("m2", "m3")] + [sessions(section(RECOVERY, "New addresses"))[0][1]]
+    assert sum(len(re.split("&&|;", re.sub("'.*?'", "", command))) for command in own) <= 8
 
 
 @test
@@ -58,10 +63,9 @@ def a_lost_disk():
             lose()
             site.type(section(RUNBOOKS + "replace-disk.md"))
             check(site)
-            equal((count(m3, "default.old-*/member/snap/db"), count(m3, "wal/old-*/*.wal")), (runs - 1, runs), "moved aside")
+            equal((count(m3, "default/before-recovery-*/member/wal/*.wal"), count(m3, "wal/before-recovery-*/*.wal")), (runs - 1, 1), "moved aside")
         static_settings(m3, FOUNDERS)
-        m3.type("move_data_aside")
-        site.type(section(RUNBOOKS + "replace-disk.md", "Without `--join`"))
+        site.type(section(RUNBOOKS + "replace-disk.md"))
         check(site)
 
 
@@ -159,14 +163,15 @@ def recover_from_quorum_loss(site, runs, before_the_start=lambda: None):
     """m2 has lost its disk, and m3 has kept it."""
     site["m2"].lose_data()
     site["m3"].kill()
-    preparation, recovery = before(sessions(page("quorum-loss.md")), "force-new-cluster")
-    site.run(step for step in preparation if step[0] != "backup" or "backup" in site)
+    text = section(RECOVERY) if "backup" in site else re.sub(r" --backup /\S+|    backup\$ .*\n", "", section(RECOVERY))
+    preparation, recovery = before(sessions(text), "--dry-run")
+    site.run(preparation)
     before_the_start()
     site.run(recovery)
     check(site)
-    equal(count(site["m3"], "default.old-*/member/snap/db"), runs, "databases moved aside")
-    equal(count(site["m1"], "default/before-force-*/member/snap/db"), runs, "copies")
-    equal(count(site["m1"], "default/before-force-*/member/wal/*.wal"), runs, "copies of the WAL")
+    for name in ("m1", "m3"):
+        for pattern in ("snap/db", "wal/*.wal"):
+            equal(count(site[name], f"default/before-recovery-*/member/{pattern}"), runs, f"{pattern} of {name}, moved aside")
 
 
 @test
@@ -198,13 +203,12 @@ def a_lost_majority_at_new_addresses():
         site.prepare("m4", "m5")
         site["m2"].kill()
         site["m3"].kill()
-        steps = sessions(page("quorum-loss.md"))
-        site.run(before(steps, "move_data_aside")[0], each=["m1"])
+        steps = sessions(section(RECOVERY))
+        comparison, recovery = before(before(steps, "--join")[0], "--yes")
+        site.run([*comparison, *sessions(section(RECOVERY, "New addresses")), *recovery])
+        site["m1"].type(". /root/etcd-shell")
         text = page("replace-machine.md")
         both = [sessions(text), sessions(text.replace("10.99.0.3", "10.99.0.2").replace("10.99.0.4", site["m5"].address).replace("m4$", "m5$"))]
-        for replacement in both:
-            site.run(before(replacement[1:], "scp")[0])
-        site["m1"].systemctl("restart", "etcd")
         for replacement in both:
             site.run(before(before(replacement, "getent")[1], "wait_for")[0])
         site.run(steps[-1:])
@@ -214,12 +218,11 @@ def a_lost_majority_at_new_addresses():
 
 
 def a_lost_majority(version):
-    """The directory that is left was written by upstream etcd. The hosts get our packages and the guide's settings of --join."""
+    """The directory that is left was written by upstream etcd. The hosts get our packages, and keep their static settings."""
     def switch():
         for host in (site[name] for name in FOUNDERS):
             host.install("etcd.c-server")
             host.install("etcd.c-client")
-            host.configure(*re.findall(r"ETCD_(?:JOIN\w*|CLUSTER_SIZE)=[^\s\\]+", with_passwords(read(GUIDE))))
     with upstream(version) as site:
         recover_from_quorum_loss(site, 1, switch)
 
@@ -248,9 +251,9 @@ def a_lost_majority_of_3_7():
 
 @test
 def a_lost_cluster():
-    """m1 keeps its disk. In the second run the cluster still works, and returns to the time before a mistake."""
+    """All disks are lost. In the second run the cluster still works, and returns to the time before a mistake."""
     with reused() as site:
-        m1, text = site["m1"], page("restore-cluster.md")
+        m1, text = site["m1"], section(RECOVERY)
 
         def header():
             return json.loads(m1.output("etcdctl get any-key -w json").splitlines()[-1])["header"]
@@ -260,19 +263,18 @@ def a_lost_cluster():
         for runs in range(1, 1 + RUNS):
             old, old_timelines = header(), timelines()
             if runs == 1:
-                m1.kill()
-                site["m2"].lose_data()
-                site["m3"].lose_data()
+                for name in FOUNDERS:
+                    site[name].lose_data()
                 site["m3"].configure("ETCD_INITIAL_CLUSTER_STATE=existing")  # left by a replacement
             else:
                 m1.type("etcdctl del row/ --prefix", [str(ROWS)])
                 site.check_result()
-                text = text.replace("--from", f"--to-revision={old['revision']} --from")
+                text = earlier_state(text, f"--to-revision={old['revision']}")
             site.type(text)
             check(site)
             new = header()
             assert new["cluster_id"] != old["cluster_id"] and new["revision"] > old["revision"] + 10**5, (old, new)
-            equal(count(m1, "default.old-*/member/snap/db"), runs, "databases moved aside")
+            equal(count(m1, "default/before-recovery-*/member/snap/db"), runs - 1, "databases moved aside")
             equal(timelines(), old_timelines + 1, "timelines")
 
 
@@ -287,8 +289,11 @@ def a_lost_machine():
         check(site, ("m1", "m2", "m4"))
         if RUNS > 1:
             site["m4"].kill()
-            site["m3"].type("move_data_aside")
-            site.type(re.sub("|".join(map(re.escape, swapped)), lambda found: swapped[found[0]], page("replace-machine.md")))
+            text = re.sub("|".join(map(re.escape, swapped)), lambda found: swapped[found[0]], page("replace-machine.md"))
+            installation, start = before(sessions(text), "start --no-block")
+            site.run([step for step in installation if "apt-get" not in step[1]])
+            site["m3"].output("etcdutl recover --join")
+            site.run(start)
             check(site)
 
 
@@ -350,8 +355,8 @@ def one_from_go(version, runs=1):
             if run_number > 0:  # The expansion is rolled back.
                 site["m1"].type("export ETCDCTL_ENDPOINTS=https://10.99.0.1:2379")
                 for host in (site["m2"], site["m3"]):
-                    site["m1"].type(f"wait_for removed etcdctl member remove $(member_id {host.address})", ["..."])
-                    host.type("move_data_aside")
+                    site["m1"].type(f"wait_for removed etcdctl member remove $(etcdctl member list | grep ', {host.name},' | cut -d, -f1)", ["..."])
+                    host.type("systemctl stop etcd && rm -r $DATA")
                 site["m1"].type("apt-get install -y etcd-server && systemctl start etcd")
             with load(site):
                 site.type(page("expand-upstream-member.md"))

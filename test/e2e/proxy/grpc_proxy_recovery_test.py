@@ -61,7 +61,7 @@ def after_a_restore_new_watches_deliver_old_ones_fail_and_caches_expire() -> Non
     wait_until(lambda: old.send(progress_request()) or old.next().revision > 50, "the watch passes the puts")
     server.kill()
     shutil.rmtree(server.data_dir)
-    subprocess.run([ETCDUTL, "snapshot", "restore", snapshot, f"--data-dir={server.data_dir}",
+    subprocess.run([ETCDUTL, "snapshot", "restore", snapshot, "--bump-revision=0", f"--data-dir={server.data_dir}",
                     f"--initial-cluster=default={server.peer_url}", f"--initial-advertise-peer-urls={server.peer_url}"],
                    check=True, capture_output=True)
     server.start()

@@ -95,7 +95,7 @@ def hashkv(state: State, directory: str) -> None:
 def snapshot(state: State, directory: str) -> None:
     shown = json.loads(etcdutl("snapshot", "status", f"{directory}/member/snap/db", "-w", "json"))
     equal((shown["revision"], shown["totalKey"]), (state.in_file.revision, len(state.in_file.keys)))
-    etcdutl("snapshot", "restore", f"{directory}/member/snap/db", "--skip-hash-check", "--data-dir", f"{directory}.restored")
+    etcdutl("snapshot", "restore", f"{directory}/member/snap/db", "--skip-hash-check", "--bump-revision=0", "--data-dir", f"{directory}.restored")
     check_start(state, f"{directory}.restored", state.in_file, is_alone=True)
 
 

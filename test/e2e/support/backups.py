@@ -11,7 +11,7 @@ import subprocess
 import time
 
 from datadir import db_path, rows
-from harness import BUILD, ETCDCTL, ROOT, ctl, scratch, which
+from harness import BUILD, ETCDCTL, ROOT, ctl, official, scratch, which
 from pbtiny import parse
 
 WAIT_SECONDS = 60
@@ -81,10 +81,10 @@ def restore_into(server, source, *args, stdin=None):
 
 
 def keep_ids(server, token="etcd-cluster"):
-    """Gives a restored data directory the IDs of a bootstrap with that token, as the restore of a single snapshot does.
+    """Gives a restored data directory the IDs of a bootstrap with that token, as upstream's restore does.
     The cluster ID then does not reveal the restore to the backup service."""
     database, server.data_dir = db_path(server), server.data_dir + "-same-ids"
-    subprocess.run([f"{BUILD}/etcdutl", "snapshot", "restore", database, "--skip-hash-check", "--data-dir", server.data_dir,
+    subprocess.run([f"{official('3.7')}/etcdutl", "snapshot", "restore", database, "--skip-hash-check", "--data-dir", server.data_dir,
                     "--initial-cluster", f"default={server.peer_url}", "--initial-advertise-peer-urls", server.peer_url,
                     "--initial-cluster-token", token], capture_output=True, timeout=2 * WAIT_SECONDS, check=True)
 

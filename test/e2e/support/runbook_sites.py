@@ -30,6 +30,11 @@ def before(steps, text):
     return steps[:at], steps[at:]
 
 
+def earlier_state(text, *flags):
+    """Changes the recovery runbook as it says for the return of a working cluster to an earlier state."""
+    return text.replace("m1$ systemctl stop", "each$ systemctl stop").replace("recover --backup", " ".join(["recover --ignore m1", *flags, "--backup"]))
+
+
 class Gateway:
     """A client of one member's JSON gateway, which logs in as root unless `password` is None."""
 

@@ -9,7 +9,7 @@ const PAGES = new Set([
   'authentication.md', 'configuration.md', 'database-space-exceeded.md', 'disk-space.md',
   'errors.md', 'hardware.md', 'limits.md', 'membership.md', 'monitoring.md', 'noisy-clients.md',
   'point-in-time-recovery.md', 'quorum-loss.md', 'reliability.md', 'replace-disk.md', 'replace-machine.md',
-  'restore-cluster.md', 'snapshots.md', 'tls.md', 'troubleshooting.md', 'tuning.md', 'upgrades.md',
+  'snapshots.md', 'tls.md', 'troubleshooting.md', 'tuning.md', 'upgrades.md',
 ]);
 
 const IMAGE = /!\[[^\]]*\]\([^)]+\)/g;

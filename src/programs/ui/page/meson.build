@@ -59,7 +59,6 @@ ui_page += files(
   '../../../../docs/operations/noisy-clients.md',
   '../../../../docs/reference/reliability.md',
   '../../../../docs/operations/runbooks/database-space-exceeded.md',
-  '../../../../docs/operations/runbooks/restore-cluster.md',
   '../../../../docs/operations/runbooks/replace-disk.md',
   '../../../../docs/operations/runbooks/replace-machine.md',
   '../../../../docs/operations/runbooks/quorum-loss.md',
