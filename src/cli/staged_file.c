@@ -79,13 +79,17 @@ static FALLIBLE take_name(const struct staged_file *staged, enum staged_mode mod
                           struct errbuf *why)
 {
     struct disk *disk = staged->env->disk;
-    if (mode == STAGED_EXCLUSIVE) {
+    if (mode != STAGED_REPLACE) {
         /* Unlike a rename, a link never replaces a file. Not every file system has links. */
-        if (disk_link(disk, staged->temporary, staged->path, NULL) == ERR_OK) {
+        enum err err = disk_link(disk, staged->temporary, staged->path, why);
+        if (err == ERR_OK) {
             return ERR_OK;
         }
         if (disk_exists(disk, staged->path)) {
             return errf(why, ERR_EXISTS, "%s: file exists", staged->path);
+        }
+        if (mode == STAGED_EXCLUSIVE_ATOMIC) {
+            return err;
         }
     }
     return disk_rename(disk, staged->temporary, staged->path, why);

@@ -12,7 +12,8 @@
 
 enum staged_mode {
     STAGED_REPLACE,
-    STAGED_EXCLUSIVE, /* ERR_EXISTS if the name is taken */
+    STAGED_EXCLUSIVE, /* ERR_EXISTS if the name is taken. Without hard links, the check and the rename are two steps. */
+    STAGED_EXCLUSIVE_ATOMIC, /* The same, but it fails on a file system without hard links. */
 };
 
 struct staged_file {

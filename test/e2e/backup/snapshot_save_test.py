@@ -32,6 +32,7 @@ class Replay(grpc.GenericRpcHandler):
         ctl(server, "snapshot", "save", f"{server.dir}/copy")
         self.data = pathlib.Path(server.dir, "copy").read_bytes()
         self.gate = threading.Event()
+        self.refuses_reads = False
         self.channel = grpc.insecure_channel(f"127.0.0.1:{server.port}", options=[("grpc.enable_http_proxy", 0)])
         self.server = grpc.server(concurrent.futures.ThreadPoolExecutor(16), [self], options=[("grpc.http2.max_ping_strikes", 0)])
         self.url = f"http://127.0.0.1:{self.server.add_insecure_port('127.0.0.1:0')}"
@@ -48,6 +49,8 @@ class Replay(grpc.GenericRpcHandler):
     def service(self, call):
         if call.method.endswith("/Snapshot"):
             return grpc.unary_stream_rpc_method_handler(self.send)
+        if self.refuses_reads:
+            return None
         return grpc.stream_stream_rpc_method_handler(lambda requests, _: self.channel.stream_stream(call.method)(requests))
 
     def send(self, *_):
@@ -75,6 +78,14 @@ def saved_revision(server, *flags):
     path = new_path()
     _, out, err = ctl(server, "snapshot", "save", str(path), *flags)
     equal((out.splitlines()[0], "Warning" in err), (f"Snapshot saved at {path}", False), err)
+    return revision_in(path.read_bytes())
+
+
+def unconfirmed_revision(server):
+    path = new_path()
+    _, out, err = ctl(server, "snapshot", "save", str(path), "--command-timeout=3s")
+    equal((out.splitlines()[0], os.listdir(path.parent)), (f"Snapshot saved at {path}", ["s.db"]))
+    contains(err, "Warning: the snapshot is unconfirmed")
     return revision_in(path.read_bytes())
 
 
@@ -201,7 +212,7 @@ def a_snapshot_that_lacks_an_acknowledged_revision_fails():
 
 
 @test
-def a_learner_and_a_member_without_a_quorum_save_only_on_request():
+def a_learner_and_a_member_without_a_quorum_save_only_to_a_new_file():
     cluster = Cluster(2, flags=["--strict-reconfig-check=false"]).start()
     leader = cluster.leader()
     follower, = cluster.others(leader)
@@ -214,12 +225,23 @@ def a_learner_and_a_member_without_a_quorum_save_only_on_request():
         contains(failure(member, "--command-timeout=1s"), "--consistency=s")
         done = save(member, "-", "--command-timeout=1s")
         equal((done.returncode, done.stdout), (5, b""))
-        equal(saved_revision(member, "--consistency=s"), 2)
+        equal((saved_revision(member, "--consistency=s"), unconfirmed_revision(member)), (2, 2))
     with subprocess.Popen([ETCDCTL, "--endpoints", follower.url, "snapshot", "save", new_path()], stdout=subprocess.DEVNULL,
                           stderr=subprocess.PIPE) as waiting:
         next(line for line in waiting.stderr if b"fetching snapshot" in line)
         leader.start(wait=False)
-        equal(waiting.wait(WAIT_SECONDS), 0, "The save outlasts an election.")
+        equal((b"unconfirmed" in waiting.stderr.read(), waiting.wait(WAIT_SECONDS)), (False, 0), "The save outlasts an election.")
+
+
+@test
+def an_unconfirmed_snapshot_does_not_replace_a_file_that_appears_meanwhile():
+    server, path = Server().start(), new_path()
+    with Replay(server) as replay:
+        replay.refuses_reads = True
+        process, _ = replay.half_saved(path)
+        path.write_text("other")
+        replay.gate.set()
+        equal((process.wait(WAIT_SECONDS), os.listdir(path.parent), path.read_text()), (5, ["s.db"], "other"))
 
 
 @test

@@ -157,6 +157,7 @@ class Walk(Cluster):
             self.halt([source])
             shutil.copy(f"{source.data_dir}/member/snap/db", path)
         else:
+            Path(path).touch()  # Only a current snapshot replaces a file.
             wait_until(lambda: ctl(source, "snapshot", "save", path, check=False)[0] == 0, "a snapshot")
         self.lose(self.hosts)
         self.set_members(members)

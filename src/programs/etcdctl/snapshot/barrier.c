@@ -23,6 +23,7 @@ struct read {
     struct timer limit;
     struct barrier result; /* revision 0: none yet */
     const char *error;
+    bool is_optional;
     bool was_sent;
     bool is_transient; /* Another attempt may succeed. */
     bool is_over;
@@ -32,8 +33,11 @@ static void read_on_opened(struct client_stream *stream)
 {
     struct read *read = CONTAINER_OF(stream, struct read, stream);
     if (!read->was_sent) {
+        mono_ns now = loop_now(read->ctl->loop);
+        uint64_t half_ns = stream->deadline > now ? (stream->deadline - now) / 2 : 0;
+        uint64_t limit_ns = read->is_optional && half_ns < READ_LIMIT_NS ? half_ns : READ_LIMIT_NS;
         read->was_sent = true;
-        timer_start(read->ctl->loop, &read->limit, loop_now(read->ctl->loop) + READ_LIMIT_NS);
+        timer_start(read->ctl->loop, &read->limit, now + limit_ns);
     }
 }
 
@@ -102,7 +106,8 @@ static void read_once(struct read *read)
     client_stream_cancel(&read->stream);
 }
 
-FALLIBLE barrier_pass(struct ctl *ctl, mono_ns deadline, struct barrier *out, struct errbuf *why)
+FALLIBLE barrier_pass(struct ctl *ctl, mono_ns deadline, bool is_optional, struct barrier *out,
+                      struct errbuf *why)
 {
     static const struct client_stream_handler handler = {
         .opened = read_on_opened, .message = read_on_message, .end = read_on_end};
@@ -110,7 +115,8 @@ FALLIBLE barrier_pass(struct ctl *ctl, mono_ns deadline, struct barrier *out, st
         .ctl = ctl,
         .method = METHOD_RANGE,
         .stream = {.handler = &handler, .deadline = deadline, .requires_leader = true},
-        .error = "no response"};
+        .error = "no response",
+        .is_optional = is_optional};
     timer_init(&read.limit, read_on_limit);
     read_once(&read);
     while (read.is_transient) {
@@ -128,9 +134,13 @@ FALLIBLE barrier_pass(struct ctl *ctl, mono_ns deadline, struct barrier *out, st
     if (!read.was_sent) {
         return errf(why, ERR_IO, "%s", read.error);
     }
+    if (is_optional) {
+        *out = (struct barrier){.failure = read.error};
+        return ERR_OK;
+    }
     return errf(why, ERR_AGAIN,
-                UNCONFIRMED
-                "a linearizable read failed (%s). Use a voter that has a quorum, " OVERRIDE,
+                UNCONFIRMED "a linearizable read failed (%s). Use a voter that has a quorum, save "
+                            "to a new file, " OVERRIDE,
                 read.error);
 }
 

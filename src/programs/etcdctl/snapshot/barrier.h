@@ -18,10 +18,16 @@ struct barrier {
     /* If not NULL, the user was refused the read, and both checks fail with this. The download is still attempted, so
      * that its own refusal is reported and reaches the audit log. */
     const char *denial;
+    /* If not NULL, the member was reachable but did not serve the read, for this reason. */
+    const char *failure;
 };
 
-/* Makes the read, and waits for an election if necessary. ERR_IO: the endpoint is unreachable until the deadline. */
-FALLIBLE barrier_pass(struct ctl *ctl, mono_ns deadline, struct barrier *out, struct errbuf *why);
+/* Makes the read, and waits for an election if necessary. If it `is_optional`, it leaves half of the time until the
+ * deadline for the download, and its failure is reported only in out->failure.
+ *
+ * ERR_IO   the endpoint is unreachable until the deadline */
+FALLIBLE barrier_pass(struct ctl *ctl, mono_ns deadline, bool is_optional, struct barrier *out,
+                      struct errbuf *why);
 /* Checks the revision of a downloaded snapshot. Other errors are those of reading it. */
 FALLIBLE barrier_check_file(struct ctl *ctl, const struct barrier *barrier, const char *path,
                             struct errbuf *why);

@@ -5,6 +5,7 @@
 #include "cli/staged_file.h"
 #include "client/download.h"
 #include "env/posix/tools/posix_output.h"
+#include "programs/common/outcome.h"
 #include "programs/common/output/progress.h"
 #include "programs/etcdctl/snapshot/barrier.h"
 #include "programs/etcdutl/utl_priv.h"
@@ -74,11 +75,15 @@ static FALLIBLE download_to(struct save *save, struct file *file, struct errbuf 
     return save->download.has_failed ? errf(why, ERR_IO, "%s", save->download.why.text) : ERR_OK;
 }
 
-static FALLIBLE begin_fetching(struct save *save, struct errbuf *why)
+/* A new file replaces no earlier snapshot, so it may receive an unconfirmed one. Recovery playbooks such as kubespray's
+ * rely on that: they save the surviving member's data after the quorum is lost. */
+static FALLIBLE begin_fetching(struct save *save, bool is_new_file, struct errbuf *why)
 {
     struct ctl *ctl = save->ctl;
     LOG_INFO(&ctl->log, "fetching snapshot", log_str("endpoint", ctl->options.endpoints[0]));
-    return save->must_be_current ? barrier_pass(ctl, save->deadline, &save->barrier, why) : ERR_OK;
+    return save->must_be_current
+               ? barrier_pass(ctl, save->deadline, is_new_file, &save->barrier, why)
+               : ERR_OK;
 }
 
 static void log_fetched(const struct save *save, mono_ns began)
@@ -122,13 +127,33 @@ static FALLIBLE stage(struct save *save, struct staged_file *staged, const char 
     }
     LOG_INFO(&ctl->log, "created temporary db file", log_str("path", staged->temporary));
     if (save->barrier.revision == 0) {
-        TRY(begin_fetching(save, why));
+        TRY(begin_fetching(save, !disk_exists(ctl->env->disk, path), why));
     }
     TRY(download_to(save, staged->file, why));
     TRY(staged_file_seal(staged, why));
     TRY(check_pages(ctl, staged->temporary, why));
-    return save->must_be_current ? barrier_check_file(ctl, &save->barrier, staged->temporary, why)
-                                 : ERR_OK;
+    return save->must_be_current && save->barrier.failure == NULL
+               ? barrier_check_file(ctl, &save->barrier, staged->temporary, why)
+               : ERR_OK;
+}
+
+static FALLIBLE publish(const struct save *save, struct staged_file *staged, struct errbuf *why)
+{
+    if (save->barrier.failure == NULL) {
+        return staged_file_publish(staged, STAGED_REPLACE, why);
+    }
+    enum err err = staged_file_publish(staged, STAGED_EXCLUSIVE_ATOMIC, why);
+    if (err != ERR_OK) {
+        return err_wrap(why, err,
+                        "cannot save an unconfirmed snapshot as a new file (choose another path, "
+                        "or add --consistency=s)");
+    }
+    outcome_omit(save->ctl,
+                 "the snapshot is unconfirmed, and may lack acknowledged writes: a linearizable "
+                 "read failed (%s)",
+                 save->barrier.failure);
+    outcome_accept_omissions(save->ctl); /* Compatibility: upstream exits with 0. */
+    return ERR_OK;
 }
 
 static FALLIBLE save_to_file(struct save *save, const char *path, struct errbuf *why)
@@ -142,7 +167,7 @@ static FALLIBLE save_to_file(struct save *save, const char *path, struct errbuf 
         is_behind = err == ERR_AGAIN && save->barrier.revision != 0;
         if (err == ERR_OK) {
             log_fetched(save, began);
-            err = staged_file_publish(&staged, STAGED_REPLACE, why);
+            err = publish(save, &staged, why);
         }
         staged_file_close(&staged);
     }
@@ -152,7 +177,7 @@ static FALLIBLE save_to_file(struct save *save, const char *path, struct errbuf 
 static FALLIBLE save_to_stream(struct save *save, struct file *stream, struct errbuf *why)
 {
     mono_ns began = env_now_mono(save->ctl->env);
-    TRY(begin_fetching(save, why));
+    TRY(begin_fetching(save, false, why));
     if (save->barrier.revision != 0) {
         TRY(barrier_check_member(save->ctl, &save->barrier, why));
     }
@@ -282,8 +307,8 @@ static int snapshot_restore_run(const struct command_call *call)
 
 static const struct pflag_spec save_flags[] = {
     {"consistency", 0, PFLAG_STRING, "l",
-     "l: fail unless the snapshot is confirmed to be current; s: save whatever the member has, "
-     "also without a quorum",
+     "l: replace a file or stream only if the snapshot is confirmed to be current; s: save "
+     "whatever the member has",
      (const char *const[]){"l", "s", NULL}},
 };
 
@@ -303,12 +328,11 @@ static const struct command snapshot_commands[] = {
      .summary = "Saves a snapshot of one member's database to a file",
      .example = "etcdctl snapshot save backup.db",
      .long_text =
-         "The file is replaced only by a complete, verified and current snapshot. A pipe, a "
-         "device\n"
-         "or standard output ('-' or /dev/stdout) is written to directly, and messages then go to\n"
-         "standard error. Without --command-timeout, the command waits for a connection forever, "
-         "and\n"
-         "for data for two minutes.",
+         "The file is replaced only by a complete, verified and current snapshot. If the member\n"
+         "cannot confirm that, as without a quorum, its data is saved only to a new file, with a\n"
+         "warning. A pipe, a device or standard output ('-' or /dev/stdout) is written to\n"
+         "directly, and messages then go to standard error. Without --command-timeout, the\n"
+         "command waits for a connection forever, and for data for two minutes.",
      FLAGS(save_flags),
      .run = snapshot_save_run},
     {.name = "status",
