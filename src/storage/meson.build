@@ -57,6 +57,7 @@ units += [
   ['bolt', files('bolt/bolt_test.c', 'bolt/bolt_model.c'), storage_dep],
   ['bolt_crash', files('bolt/bolt_crash_test.c', 'bolt/bolt_model.c'), storage_dep],
   ['bolt_damage', files('bolt/bolt_damage_test.c', 'bolt/bolt_double_fixture.c'), storage_dep],
+  ['bolt_export', files('bolt/bolt_export_test.c'), storage_dep],
   ['bolt_checksum', files('bolt/bolt_checksum_test.c', 'bolt/bolt_model.c'), storage_dep],
   ['bolt_shrink', files('bolt/bolt_shrink_test.c', 'bolt/bolt_model.c'), storage_dep],
   ['bolt_sync', files('bolt/bolt_sync_test.c', 'bolt/bolt_model.c'), storage_dep],

@@ -1,6 +1,7 @@
 /* Maintenance.Snapshot: the database file as a stream.
  *
- *   message   pin the newest state, everything applied before included; fail if the disk cannot commit it
+ *   message   let a compaction in progress remove its rows, so that the snapshot has none of them
+ *   pin       the newest state, everything applied before included; fail if the disk cannot commit it
  *   piece     on the pool: SNAPSHOT_PIECE bytes of the file, as encoded messages, into the digest
  *   …         back on the loop they are queued as they are; the next piece is read when the call is
  *             writable, so a stream has one piece in the making and what the call may queue,
@@ -27,6 +28,10 @@
 #define SNAPSHOT_PIECE (8 * SNAPSHOT_BLOB)
 #define SNAPSHOT_PIECE_MIN ((size_t)512)
 #define DISK_CHECK_NS NS_PER_SEC
+/* As long as a defragmentation waits. After that, the snapshot includes the remaining compacted rows: a slow reader can
+ * delay their removal for minutes, and a backup must not time out because of it. */
+#define COMPACTION_WAIT_NS (2 * NS_PER_SEC)
+#define COMPACTION_CHECK_NS (10 * NS_PER_MS)
 #define SLOWEST_DISK_NS_PER_BYTE 1000 /* 1 MB/s */
 #define FIELD_REMAINING 2
 #define FIELD_BLOB 3
@@ -57,8 +62,11 @@ struct snapshot_stream {
     struct api *api;
     struct server_pin *pin;
     struct timer stall;
-    struct timer disk_check; /* while the pin waits for a commit */
-    struct identity who;     /* in the call's arena */
+    struct timer compaction_check; /* before the pin */
+    mono_ns compaction_deadline;
+    int64_t compact_revision; /* when the wait began; later compactions do not extend it */
+    struct timer disk_check;  /* while the pin waits for a commit */
+    struct identity who;      /* in the call's arena */
     struct rpc_guard guard;
     struct limit_waiter waiter; /* for the request, and then for each piece */
     mono_ns began;
@@ -140,6 +148,7 @@ static void stream_end(struct snapshot_stream *stream, enum grpc_status status, 
     ASSERT(stream->api->snapshot_streams > 0);
     stream->api->snapshot_streams--;
     timer_stop(stream->api->options.loop, &stream->stall);
+    timer_stop(stream->api->options.loop, &stream->compaction_check);
     timer_stop(stream->api->options.loop, &stream->disk_check);
     rpc__guard_end(&stream->guard);
     limit_waiter_cancel(&stream->waiter);
@@ -264,6 +273,24 @@ static void on_disk_check(struct timer *timer)
 
 static void on_pinned(void *ctx, struct bolt_tx *tx);
 
+static void pin_after_compaction(struct timer *timer)
+{
+    struct snapshot_stream *stream = CONTAINER_OF(timer, struct snapshot_stream, compaction_check);
+    struct server *server = stream->api->server;
+    struct loop *loop = stream->api->options.loop;
+    if (!mvcc_is_compacted(server_machine(server)->mvcc, stream->compact_revision)) {
+        if (loop_now(loop) < stream->compaction_deadline) {
+            timer_start(loop, timer, loop_now(loop) + COMPACTION_CHECK_NS);
+            return;
+        }
+        LOG_WARN(server_log(server),
+                 "a compaction is still in progress; the snapshot may contain compacted values",
+                 log_i64("compact-revision", stream->compact_revision));
+    }
+    stream->pin = server_pin_begin(server, on_pinned, stream);
+    plan_disk_check(stream);
+}
+
 static void snapshot_on_due(struct limit_waiter *waiter, const struct errbuf *rejection)
 {
     struct snapshot_stream *stream = CONTAINER_OF(waiter, struct snapshot_stream, waiter);
@@ -271,8 +298,9 @@ static void snapshot_on_due(struct limit_waiter *waiter, const struct errbuf *re
         stream_end(stream, GRPC_RESOURCE_EXHAUSTED,
                    arena_printf(grpc_call_arena(stream->call), "%s", rejection->text));
     } else if (stream->tx == NULL) {
-        stream->pin = server_pin_begin(stream->api->server, on_pinned, stream);
-        plan_disk_check(stream);
+        stream->compact_revision = mvcc_compact_revision(server_machine(stream->api->server)->mvcc);
+        stream->compaction_deadline = loop_now(stream->api->options.loop) + COMPACTION_WAIT_NS;
+        pin_after_compaction(&stream->compaction_check);
     } else {
         read_next(stream);
     }
@@ -391,6 +419,7 @@ static void on_message(struct grpc_call *call, struct slice bytes)
     stream->sha = sha256_new();
     stream->began = loop_now(api->options.loop);
     timer_init(&stream->stall, on_stall);
+    timer_init(&stream->compaction_check, pin_after_compaction);
     timer_init(&stream->disk_check, on_disk_check);
     api->snapshot_streams++;
     grpc_call_set_data(call, stream);

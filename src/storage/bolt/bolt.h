@@ -309,9 +309,10 @@ FALLIBLE bolt_truncate(struct bolt *db, bool *is_shorter_out, struct errbuf *why
 /* ---- copies -------------------------------------------------------------------------------- */
 
 /* Copies bytes [offset, offset + len) of a standalone database file holding exactly this read
- * transaction's state, which is bolt_tx_size() long: the pages as they are, behind two fresh meta
- * pages. For streaming a snapshot in pieces of any size while writes go on. The pages in use are
- * verified in `out`: after ERR_CORRUPT or a read error, discard it; every further call fails, too. */
+ * transaction's state, which is bolt_tx_size() long: two fresh meta pages, the pages in use as they
+ * are, and zeros in all unused space. For streaming a snapshot in pieces of any size while writes go
+ * on. The pages in use are verified in `out`: after ERR_CORRUPT or a read error, discard it; every
+ * further call fails, too. ERR_INVALID: a bucket inside of a top-level bucket has pages of its own. */
 FALLIBLE bolt_tx_read_at(struct bolt_tx *tx, uint64_t offset, void *out, size_t len,
                          struct errbuf *why);
 /* Writes that file to `path` (which must not exist) and syncs it, not its directory. */

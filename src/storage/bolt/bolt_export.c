@@ -3,11 +3,16 @@
  * The pieces follow the order of the file, and each is verified after it has been read, in the
  * caller's memory. Only pages that the state reaches can be verified, because the writer may be
  * reusing the others. The first read finds them from the branches alone, which are about a hundredth
- * of the file: all leaves of a tree are equally deep, so only the first one has to be read. Buckets
- * inside of top-level buckets, which etcd does not create, are therefore copied unverified. */
+ * of the file: all leaves of a tree are equally deep, so only the first one has to be read.
+ *
+ * All other space is zeros in the copy, because it holds deleted values and those of other states.
+ * The search misses the pages of buckets inside of top-level buckets, which etcd does not create.
+ * A reference to a missed page fails the copy, which would otherwise lose that page. */
 #include "storage/bolt/bolt_priv.h"
 
 #include "base/planted.h"
+
+#include <inttypes.h>
 
 #define WRITE_STEP ((size_t)1 << 20)
 
@@ -15,6 +20,7 @@ struct bolt_export {
     uint64_t *starts;    /* a bit for the first block of every page that the state reaches */
     uint64_t last_start; /* the page that was last measured with measure_page(); 0: none */
     uint64_t last_end;
+    size_t last_used; /* its used_len() */
 };
 
 /* ---- which pages are in use ------------------------------------------------------------------ */
@@ -23,6 +29,11 @@ struct tree {
     bool has_buckets;
     unsigned leaf_depth; /* 0: no leaf has been read yet */
 };
+
+static void mark_start(struct bolt_export *export, uint64_t pgno)
+{
+    export->starts[pgno / 64] |= (uint64_t)1 << (pgno % 64);
+}
 
 static FALLIBLE find_pages(struct bolt_tx *tx, struct tree *tree, uint64_t pgno, unsigned depth);
 
@@ -67,7 +78,7 @@ static FALLIBLE find_pages(struct bolt_tx *tx, struct tree *tree, uint64_t pgno,
     if (bolt__seen_has(tx->export->starts, pgno)) {
         return bolt__tx_page_error(tx, pgno, "is reached twice");
     }
-    tx->export->starts[pgno / 64] |= (uint64_t)1 << (pgno % 64);
+    mark_start(tx->export, pgno);
     if (depth == tree->leaf_depth) {
         return ERR_OK;
     }
@@ -96,6 +107,7 @@ static FALLIBLE export_begin(struct bolt_tx *tx)
     tx->export->starts = arena_zalloc(&tx->arena, (tx->meta.hwm / 64 + 1) * sizeof(uint64_t));
     if (tx->meta.freelist != BOLT_NO_FREELIST) {
         TRY(bolt__freelist_read(tx, accept_free_page, NULL));
+        mark_start(tx->export, tx->meta.freelist);
     }
     return find_pages(tx, &top, tx->meta.root, 1);
 }
@@ -115,8 +127,60 @@ static uint64_t start_before(const uint64_t *starts, uint64_t pgno)
 struct piece {
     uint64_t first;
     uint64_t end;
-    const uint8_t *data;
+    uint8_t *data;
 };
+
+/* Fails if the element refers to a page that find_pages() has missed. */
+static FALLIBLE check_reference(struct bolt_tx *tx, const struct bolt_page *page,
+                                const struct bolt_elem *elem)
+{
+    uint64_t target = elem->pgno;
+    if (page->is_leaf) {
+        bool is_bucket =
+            (elem->flags & ELEM_IS_BUCKET) != 0 && elem->value.len >= BUCKET_HEADER_LEN;
+        target = is_bucket ? get_le64(elem->value.data) : 0;
+    }
+    if (target == 0) {
+        return ERR_OK;
+    }
+    TRY(bolt__check_bounds(tx, target));
+    if (bolt__seen_has(tx->export->starts, target)) {
+        return ERR_OK;
+    }
+    if (!page->is_leaf) {
+        return bolt__tx_page_error(tx, get_le64(page->data),
+                                   "is a branch at the depth of the leaves");
+    }
+    return bolt__tx_error(tx, ERR_INVALID,
+                          "%s: cannot copy the database: page %" PRIu64
+                          " has a nested bucket, which etcd does not create",
+                          tx->db->path, get_le64(page->data));
+}
+
+/* Returns how many bytes of a verified page the copy keeps. A checksum covers the unused tail, which our writer has
+ * zeroed. The format does not require that of other writers. */
+static FALLIBLE used_len(struct bolt_tx *tx, const struct bolt_page *page, size_t *out)
+{
+    size_t elements_end = PAGE_HEADER_LEN + (size_t)page->count * ELEM_LEN;
+    size_t used = elements_end;
+    bool has_checksum = true; /* An empty page without one is all zeros. */
+    for (uint32_t i = 0; i < page->count; i++) {
+        struct bolt_elem elem;
+        if (!bolt__page_elem(page, i, &elem)) {
+            return bolt__tx_page_error(tx, get_le64(page->data),
+                                       "has an element outside of the page");
+        }
+        TRY(check_reference(tx, page, &elem));
+        size_t begin = (size_t)(elem.key.data - page->data);
+        size_t end = begin + elem.key.len + elem.value.len;
+        used = end > used ? end : used;
+        if (i == 0) {
+            has_checksum = begin != elements_end;
+        }
+    }
+    *out = has_checksum ? page->len : used;
+    return ERR_OK;
+}
 
 /* Finds the end of a page that is not wholly in a piece. That also records the sums of its blocks. */
 static FALLIBLE measure_page(struct bolt_tx *tx, uint64_t start)
@@ -128,20 +192,29 @@ static FALLIBLE measure_page(struct bolt_tx *tx, uint64_t start)
         return ERR_OK;
     }
     enum err err = bolt__page_copy(tx, start, &buffer, &cap, &page);
+    bool is_mapped = err == ERR_OK && page.data != buffer;
+    if (err == ERR_OK) {
+        err = used_len(tx, &page, &tx->export->last_used);
+    }
     if (err == ERR_OK) {
         tx->export->last_start = start;
         tx->export->last_end = start + (page.len >> tx->db->page_shift);
     }
-    if (err == ERR_OK && page.data != buffer) {
+    if (is_mapped) {
         bolt__page_forget(tx, &page);
     }
     mem_free(buffer);
     return err;
 }
 
-/* Verifies what the piece holds of the page at `start`, which may be nothing. */
-static FALLIBLE verify_part(struct bolt_tx *tx, const struct piece *piece, uint64_t start)
+/* Verifies what the piece holds of the page at `start`, which may be nothing. Returns the page's used_len(). */
+static FALLIBLE verify_part(struct bolt_tx *tx, const struct piece *piece, uint64_t start,
+                            size_t *used_out)
 {
+    if (start == tx->meta.freelist) { /* export_begin() has verified it. */
+        *used_out = tx->meta.freelist_len;
+        return ERR_OK;
+    }
     uint32_t shift = tx->db->page_shift;
     uint64_t from = start > piece->first ? start : piece->first;
     const uint8_t *data = piece->data + ((from - piece->first) << shift);
@@ -151,28 +224,47 @@ static FALLIBLE verify_part(struct bolt_tx *tx, const struct piece *piece, uint6
         size_t len = 0;
         TRY(bolt__page_length(tx, start, data, &len));
         if (start + (len >> shift) <= piece->end) {
-            return bolt__page_parse(data, len, &page, &problem)
-                       ? bolt__verify_page(tx, start, &page, EXTENT_PAGE)
-                       : bolt__tx_page_error(tx, start, problem);
+            if (!bolt__page_parse(data, len, &page, &problem)) {
+                return bolt__tx_page_error(tx, start, problem);
+            }
+            TRY(bolt__verify_page(tx, start, &page, EXTENT_PAGE));
+            return used_len(tx, &page, used_out);
         }
     }
     TRY(measure_page(tx, start));
+    *used_out = tx->export->last_used;
     uint64_t end = tx->export->last_end < piece->end ? tx->export->last_end : piece->end;
     return end > from ? bolt__verify_blocks(tx, from, end - from, data) : ERR_OK;
 }
 
-static FALLIBLE verify_piece(struct bolt_tx *tx, const struct piece *piece)
+/* Zeroes bytes [from, to) of the file, if there are any. They lie in the piece. */
+static void erase(const struct piece *piece, uint32_t shift, uint64_t from, uint64_t to)
+{
+    if (from < to) {
+        memset(piece->data + (from - (piece->first << shift)), 0, to - from);
+    }
+}
+
+/* Verifies the pages in use, and erases what lies between them. */
+static FALLIBLE prepare_piece(struct bolt_tx *tx, const struct piece *piece)
 {
     if (tx->export == NULL) {
         TRY(export_begin(tx));
     }
     const uint64_t *starts = tx->export->starts;
+    uint32_t shift = tx->db->page_shift;
+    uint64_t done = piece->first << shift; /* The bytes before this offset are final. */
     for (uint64_t pgno = piece->first; pgno < piece->end; pgno++) {
         uint64_t start = pgno == piece->first ? start_before(starts, pgno) : pgno;
         if (bolt__seen_has(starts, start)) {
-            TRY(verify_part(tx, piece, start));
+            size_t used = 0;
+            TRY(verify_part(tx, piece, start, &used));
+            erase(piece, shift, done, start << shift);
+            uint64_t used_end = (start << shift) + used;
+            done = used_end > done ? used_end : done;
         }
     }
+    erase(piece, shift, done, piece->end << shift);
     return ERR_OK;
 }
 
@@ -187,7 +279,7 @@ static FALLIBLE read_blocks(struct bolt_tx *tx, uint64_t offset, uint8_t *to, si
     if (err != ERR_OK) {
         return bolt__tx_error(tx, err, "%s", why.text);
     }
-    return PLANTED(snapshot_unverified) ? ERR_OK : verify_piece(tx, &piece);
+    return PLANTED(snapshot_unverified) ? ERR_OK : prepare_piece(tx, &piece);
 }
 
 static FALLIBLE read_pages(struct bolt_tx *tx, uint64_t offset, uint8_t *to, size_t len)
