@@ -100,10 +100,10 @@ FALLIBLE snapshot_file_check(struct disk *disk, const char *path, struct errbuf 
 struct copying {
     const struct snapshot_copy *copy;
     struct backup_reader source;
-    struct file *target;
-    struct sha256 *sha; /* NULL if the hash is not checked */
-    uint8_t *data;      /* STEP bytes */
-    uint64_t needed;    /* the length of the database, according to its meta page */
+    struct file *target; /* NULL if the source is only verified */
+    struct sha256 *sha;  /* NULL if the hash is not checked */
+    uint8_t *data;       /* STEP bytes */
+    uint64_t needed;     /* the length of the database, according to its meta page */
     uint64_t copied;
     bool has_digest;
     uint8_t digest[SHA256_LEN]; /* the one in the source */
@@ -128,7 +128,9 @@ static FALLIBLE copy_all(struct copying *c, struct errbuf *why)
         if (c->sha != NULL) {
             sha256_update(c->sha, c->data, len);
         }
-        TRY(file_pwrite(c->target, c->data, len, c->copied, why));
+        if (c->target != NULL) {
+            TRY(file_pwrite(c->target, c->data, len, c->copied, why));
+        }
         c->copied += len;
         if (c->copy->progress != NULL && done <= total) {
             c->copy->progress(c->copy->ctx, done, total);
@@ -162,6 +164,15 @@ static FALLIBLE check_digest(struct copying *c, struct errbuf *why)
     return err;
 }
 
+/* For a source without a whole digest. */
+static FALLIBLE check_end(const struct copying *c, struct errbuf *why)
+{
+    return c->copied % SECTOR == 0
+               ? ERR_OK
+               : errf(why, ERR_CORRUPT, "%s is truncated within its hash, or has trailing data",
+                      c->copy->source);
+}
+
 /* A missing digest is reported last, because its remedy is --skip-hash-check. */
 static FALLIBLE check_copy(struct copying *c, struct errbuf *why)
 {
@@ -179,10 +190,7 @@ static FALLIBLE check_copy(struct copying *c, struct errbuf *why)
     if (c->has_digest || copy->skip_hash_check) {
         return ERR_OK;
     }
-    if (c->copied % SECTOR != 0) {
-        return errf(why, ERR_CORRUPT, "%s is truncated within its hash, or has trailing data",
-                    copy->source);
-    }
+    TRY(check_end(c, why));
     return errf(why, ERR_INVALID, "snapshot missing hash but --skip-hash-check=false");
 }
 
@@ -205,6 +213,35 @@ FALLIBLE snapshot_file_copy(const struct snapshot_copy *copy, struct errbuf *why
     backup_reader_close(&c.source);
     file_close(&c.target);
     err = err == ERR_OK ? check_copy(&c, why) : err;
+    mem_free(c.data);
+    sha256_free(&c.sha);
+    return err;
+}
+
+/* ---- verifying ------------------------------------------------------------------------------- */
+
+static FALLIBLE verify_source(struct copying *c, struct errbuf *why)
+{
+    uint64_t size = 0;
+    TRY(file_size(c->source.file, &size, why));
+    if (c->source.gzip == NULL && size % SECTOR == 0) {
+        return ERR_OK; /* There is no digest, so reading the file would prove nothing. */
+    }
+    TRY(copy_all(c, why));
+    if (!c->has_digest) {
+        return check_end(c, why);
+    }
+    enum err err = check_digest(c, why);
+    return err == ERR_OK ? ERR_OK : err_wrap(why, err, "%s is corrupt", c->copy->source);
+}
+
+FALLIBLE snapshot_file_verify_hash(struct disk *disk, const char *path, struct errbuf *why)
+{
+    const struct snapshot_copy copy = {.disk = disk, .source = path};
+    struct copying c = {.copy = &copy, .sha = sha256_new(), .data = mem_alloc(STEP)};
+    enum err err = backup_reader_open(disk, path, &c.source, why);
+    err = err == ERR_OK ? verify_source(&c, why) : err;
+    backup_reader_close(&c.source);
     mem_free(c.data);
     sha256_free(&c.sha);
     return err;

@@ -27,4 +27,9 @@ FALLIBLE snapshot_file_copy(const struct snapshot_copy *copy, struct errbuf *why
  * leaves errors of the disk and of compressed data to the caller's own read. */
 FALLIBLE snapshot_file_check(struct disk *disk, const char *path, struct errbuf *why);
 
+/* Checks the digest of a regular file as snapshot_file_copy() does, but writes nothing, and accepts a file without one.
+ *
+ * ERR_CORRUPT   the digest is wrong or incomplete, or other data follows the database */
+FALLIBLE snapshot_file_verify_hash(struct disk *disk, const char *path, struct errbuf *why);
+
 #endif

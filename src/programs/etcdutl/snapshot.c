@@ -108,10 +108,13 @@ int utl__status(struct ctl *ctl, const struct command_call *call, bool with_vers
     if (pflag_narg(call->flags) != 1) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "snapshot status requires exactly one argument");
     }
-    const char *path = pflag_arg(call->flags, 0);
-    bool is_read = snapshot_file_check(ctl->env->disk, path, &why) == ERR_OK &&
+    const char *source = pflag_arg(call->flags, 0);
+    const char *path = source;
+    /* The hash is checked last, because the other checks can name what is corrupt. */
+    bool is_read = snapshot_file_check(ctl->env->disk, source, &why) == ERR_OK &&
                    utl__decompress(ctl, &path, &why) == ERR_OK &&
-                   dbstatus_read(ctl->env->disk, path, &status, &why) == ERR_OK;
+                   dbstatus_read(ctl->env->disk, path, &status, &why) == ERR_OK &&
+                   snapshot_file_verify_hash(ctl->env->disk, source, &why) == ERR_OK;
     utl__remove_decompressed(ctl);
     if (!is_read) {
         return ctl__fail(ctl, CTL_ERROR, "%s", why.text);
@@ -147,9 +150,9 @@ static const struct command snapshot_commands[] = {
      .use = "status <filename>",
      .summary = "Prints the status of a snapshot file",
      .example = "etcdutl snapshot status backup.db -w table",
-     .long_text = "The simple format prints these comma-separated fields: hash, revision, total "
-                  "keys, total size,\n"
-                  "version.",
+     .long_text =
+         "Verifies the file's pages, and its trailing SHA-256 if it has one. The simple format\n"
+         "prints these comma-separated fields: hash, revision, total keys, total size, version.",
      .run = status_run},
 };
 

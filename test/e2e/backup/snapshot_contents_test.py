@@ -1,9 +1,10 @@
-"""A snapshot has no compacted values."""
+"""A snapshot has no compacted values, and `snapshot status` verifies all of its bytes."""
+import gzip
 import os
 import pathlib
 import subprocess
 
-from harness import BUILD, ETCD, Server, ctl, equal, if_official, run, scratch, test, wait_until
+from harness import BUILD, ETCD, ETCDCTL, Server, contains, ctl, equal, if_official, run, scratch, test, wait_until
 from backups import Backup
 
 ETCDUTL = os.path.join(BUILD, "etcdutl")
@@ -66,6 +67,23 @@ def a_long_compaction_does_not_prevent_a_snapshot():
     equal(ctl(server, "snapshot", "save", f"{server.dir}/canceled.db", "--command-timeout=200ms", check=False)[0], 5)
     saved(server)
     wait_until(lambda: "the snapshot may contain compacted values" in server.logged(), "the warning")
+
+
+@test
+def the_status_verifies_the_trailing_hash_if_there_is_one():
+    path = saved(Server().start())
+    whole = path.read_bytes()
+    unused = 2000  # No checksum of the database covers the tail of a meta page.
+    cases = ((whole, None), (whole[:-32], None),
+             (whole[:unused] + b"x" + whole[unused + 1:], "is corrupt: expected sha256"),
+             (whole[:-32] + bytes(32), "is corrupt: expected sha256"),
+             (whole[:-1], "is truncated within its hash"), (whole + b"\n", "has trailing data"))
+    for data, error in cases:
+        for program, contents in ((ETCDUTL, data), (ETCDUTL, gzip.compress(data)), (ETCDCTL, data)):
+            path.write_bytes(contents)
+            done = subprocess.run([program, "snapshot", "status", path], capture_output=True, text=True, check=False)
+            equal((done.returncode, bool(done.stdout)), (1, False) if error else (0, True), done.stderr)
+            contains(done.stderr, error or "")
 
 
 run()
