@@ -148,6 +148,19 @@ TEST(diagnosis, a_missing_leader_is_critical_only_if_it_lasts)
     }
 }
 
+TEST(diagnosis, a_silent_majority_names_the_recovery)
+{
+    struct scene *scene = scene_new(NULL);
+    set_state(scene, 0, 1, HEALTH_MEMBER_NO_LEADER);
+    set_state(scene, 0, 2, HEALTH_MEMBER_UNREACHABLE);
+    set_state(scene, 0, 3, HEALTH_MEMBER_UNREACHABLE);
+    assert_non_null(strstr(findings_from(scene, 0), "critical quorum-lost"));
+    assert_string_equal(scene->diagnosis.findings[0].command, "etcdutl recover --dry-run");
+    /* An election may still succeed. */
+    assert_null(strstr(findings_from(scene, LAST), "quorum-lost"));
+    scene_free(scene);
+}
+
 TEST(diagnosis, a_member_that_is_hidden_is_unchecked_and_no_failure)
 {
     struct scene *scene = scene_new(NULL);
