@@ -64,6 +64,34 @@ void retention_keep_last_states(const struct backup_file *files, size_t count, b
     }
 }
 
+/* A change file that stays can also lead on from an hourly snapshot. Its revisions are then listed as restorable, so the
+ * snapshots with their users and roles must stay too. */
+static void keep_reachable_users(const struct backup_file *files, size_t count, bool *drops)
+{
+    const struct backup_file *base = NULL;    /* the last snapshot that stays */
+    const struct backup_file *changes = NULL; /* the last change file that stays */
+    for (size_t i = 0; i < count; i++) {
+        const struct backup_file *file = &files[i];
+        const struct backup_file *next = i + 1 < count ? &files[i + 1] : NULL;
+        if (!file->is_snapshot) {
+            changes = drops[i] ? changes : file;
+            continue;
+        }
+        /* A restore uses the last snapshot of a revision, which the changes after that revision follow directly. */
+        bool is_followed =
+            next != NULL && next->timeline == file->timeline && next->after == file->last;
+        if (is_followed && !next->is_snapshot && !drops[i + 1]) {
+            changes = next;
+        }
+        if (base != NULL && changes != NULL && base->timeline == file->timeline &&
+            changes->timeline == file->timeline && changes->after <= base->last &&
+            file->last < changes->last && !(is_followed && next->is_snapshot)) {
+            drops[i] = false;
+        }
+        base = drops[i] ? base : file;
+    }
+}
+
 const struct backup_file *retention_choose(const struct retention *retention,
                                            const struct backup_file *files, size_t count,
                                            size_t protected, struct retention_clock clock,
@@ -96,6 +124,7 @@ const struct backup_file *retention_choose(const struct retention *retention,
         drops_out[i] = !is_of_hour && !is_of_day;
     }
     retention_keep_last_states(files, count, drops_out);
+    keep_reachable_users(files, count, drops_out);
     mem_free(ages);
     return first;
 }

@@ -214,6 +214,32 @@ TEST(retention, an_older_timeline_keeps_its_changes_until_they_expire)
     assert_int_equal(count_drops(drops, 4), 1);
 }
 
+TEST(retention, revisions_that_stay_restorable_keep_their_snapshots)
+{
+    struct backup_file files[] = {
+        {.is_snapshot = true, .after = 10, .last = 10}, /* the first one of the hour */
+        {.is_snapshot = true, .after = 10, .last = 10},
+        {.is_snapshot = true, .after = 10, .last = 10},
+        {.after = 10, .last = 20},
+        {.is_snapshot = true, .after = 12, .last = 12},
+        {.is_snapshot = true, .after = 15, .last = 15},
+    };
+    struct retention retention = {.all_ms = 1, .hourly_ms = DAY, .interval_ms = HOUR};
+    bool drops[ARRAY_LEN(files)];
+    for (size_t i = 0; i < ARRAY_LEN(files); i++) {
+        files[i].ms = NOW - HOUR + (int64_t)i * 1000;
+    }
+    choose(&retention, files, ARRAY_LEN(files), NOW, drops);
+    for (size_t i = 0; i < ARRAY_LEN(files); i++) {
+        assert_int_equal(drops[i], i == 1);
+    }
+    retention.hourly_ms = 0;
+    choose(&retention, files, ARRAY_LEN(files), NOW, drops);
+    for (size_t i = 0; i < ARRAY_LEN(files); i++) {
+        assert_int_equal(drops[i], i != 3 && i != 5);
+    }
+}
+
 TEST(retention, the_last_state_of_the_newest_ended_timelines_never_expires)
 {
     enum { TIMELINES = RETENTION_ENDED_TIMELINES + 3, EACH = 5 };
