@@ -18,7 +18,6 @@ backup_lib = static_library('backup', files(
   'rows.c',
   'sent.c',
   'snapshot.c',
-  'splice.c',
   'split.c',
   'status.c',
   'store.c',

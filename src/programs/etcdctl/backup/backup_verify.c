@@ -5,7 +5,7 @@
  *   3. The first snapshot is copied, and the changes after it are replayed. Wherever the backup has a HashKV of the
  *      cluster, the copy must have the same.
  *   4. The newest snapshot, which a restore really uses, leads to the same state as that copy.
- *   5. Releases without timelines could splice two histories, so their files get further checks (backup/splice.h).
+ *   5. Releases without timelines could splice two histories, so their files get further checks (backup_splice.h).
  *
  * A running service merges and expires files meanwhile. If one vanishes, the timeline is checked again with a new
  * listing, and step 1 skips the files that have passed it. */
@@ -15,7 +15,6 @@
 #include "backup/replay.h"
 #include "backup/rows.h"
 #include "backup/snapshot.h"
-#include "backup/splice.h"
 #include "backup/status.h"
 #include "codec/proto/pb.h"
 #include "offline/snapshot_file.h"
@@ -24,6 +23,7 @@
 #include "programs/common/restore_point.h"
 #include "programs/common/scratch.h"
 #include "programs/etcdctl/backup/backup_commands.h"
+#include "programs/etcdctl/backup/backup_splice.h"
 #include "state/mvcc/mvcc.h"
 #include "storage/bolt/bolt.h"
 

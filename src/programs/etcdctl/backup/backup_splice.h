@@ -2,8 +2,8 @@
  * the cluster, if its revision had passed the recorded one.
  *
  * Threads: one at a time; blocks. */
-#ifndef BACKUP_SPLICE_H
-#define BACKUP_SPLICE_H
+#ifndef CTL_BACKUP_SPLICE_H
+#define CTL_BACKUP_SPLICE_H
 
 #include "backup/folder.h"
 

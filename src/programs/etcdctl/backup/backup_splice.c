@@ -1,4 +1,4 @@
-#include "backup/splice.h"
+#include "programs/etcdctl/backup/backup_splice.h"
 
 #include "backup/rows.h"
 
