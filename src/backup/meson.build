@@ -3,6 +3,7 @@ backup_lib = static_library('backup', files(
   'changefile.c',
   'gzip/compressed.c',
   'gzip/database.c',
+  'ends.c',
   'extract.c',
   'finish.c',
   'folder.c',

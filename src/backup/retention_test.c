@@ -1,5 +1,6 @@
 #include "backup/retention.h"
 
+#include "backup/ends.h"
 #include "unit.h"
 
 #define HOUR INT64_C(3600000)
@@ -262,4 +263,48 @@ TEST(retention, the_last_state_of_the_newest_ended_timelines_never_expires)
     for (size_t i = 0; i < ARRAY_LEN(files); i++) {
         assert_int_equal(drops[i], files[i].timeline <= 2 || i % EACH < 2);
     }
+}
+
+static struct backup_end end_of(uint64_t timeline, int64_t last, int64_t snapshot)
+{
+    return (struct backup_end){
+        .timeline = timeline, .last = last, .snapshot = {.revision = snapshot}};
+}
+
+TEST(retention, the_end_of_a_timeline_only_rises_and_needs_a_snapshot)
+{
+    struct backup_ends ends = {0};
+    backup_ends_add(&ends, end_of(1, 9, 0));
+    assert_int_equal(ends.count, 0);
+    backup_ends_add(&ends, end_of(1, 5, 3));
+    backup_ends_add(&ends, end_of(1, 7, 0));
+    backup_ends_add(&ends, end_of(1, 4, 4));
+    assert_int_equal(ends.count, 1);
+    assert_int_equal(ends.items[0].last, 7);
+    assert_int_equal(ends.items[0].snapshot.revision, 4);
+}
+
+TEST(retention, ends_are_listed_for_the_timelines_whose_last_state_is_kept)
+{
+    enum { COUNT = 13 };
+    struct backup_file files[COUNT];
+    bool drops[COUNT];
+    struct backup_ends ends = {0};
+    for (size_t i = 0; i < COUNT; i++) {
+        files[i] = (struct backup_file){.timeline = i, .is_snapshot = i != 7, .last = 1};
+        drops[i] = true;
+    }
+    /* The last timeline is the current one, and the others arrive out of order. */
+    for (size_t i = 0; i < COUNT - 1; i++) {
+        backup_ends_add(&ends, backup_end_of_file(&files[i * 5 % (COUNT - 1)]));
+    }
+    retention_keep_last_states(files, COUNT, drops);
+    size_t listed = 0;
+    for (size_t i = COUNT - 1; i-- > 0;) {
+        if (!drops[i]) {
+            assert_true(listed < ends.count);
+            assert_int_equal(ends.items[listed++].timeline, i);
+        }
+    }
+    assert_int_equal(listed, ends.count);
 }

@@ -13,7 +13,14 @@
 #define LABEL_MAGIC "etcd.c backup 1"
 /* The timeline and the time are followed by the notes: a byte for the descent, the origin, and the gap. */
 #define LABEL_NOTES (sizeof(LABEL_MAGIC) + 16)
-#define LABEL_LEN (LABEL_NOTES + 17)
+/* Then come the ends of earlier timelines: a CRC-32C of the rest, and a fixed number of slots. They have their own
+ * checksum, so that a corrupt snapshot cannot make the restore of an intact timeline fail. */
+#define LABEL_ENDS (LABEL_NOTES + 17)
+#define END_LEN ((size_t)32)
+#define ENDS_LEN (RETENTION_ENDED_TIMELINES * END_LEN)
+#define LABEL_LEN (LABEL_ENDS + 4 + ENDS_LEN)
+_Static_assert(ENDS_LEN == 256, "the number of slots is part of the format");
+_Static_assert(LABEL_AT + LABEL_LEN <= 1024, "the label must fit the smallest page");
 #define LABEL_MS_MAX ((uint64_t)INT64_MAX / 1000000)
 
 /* ---- digests --------------------------------------------------------------------------------- */
@@ -102,6 +109,36 @@ FALLIBLE backup_snapshot_check(struct disk *disk, const char *path,
 
 /* ---- labels ---------------------------------------------------------------------------------- */
 
+static void put_ends(uint8_t *out, const struct backup_ends *ends)
+{
+    for (size_t i = 0; i < ends->count; i++) {
+        const struct backup_end *end = &ends->items[i];
+        uint8_t *slot = out + 4 + i * END_LEN;
+        put_be64(slot, end->timeline);
+        put_be64(slot + 8, (uint64_t)end->last);
+        put_be64(slot + 16, (uint64_t)end->snapshot.revision);
+        /* A snapshot of timeline 0 may have no label, and then gets a guessed time in concatenated input. */
+        put_be64(slot + 24, end->timeline == 0 ? 0 : (uint64_t)end->snapshot.ms);
+    }
+    put_be32(out, crc32c(0, out + 4, ENDS_LEN));
+}
+
+static struct backup_ends get_ends(const uint8_t *in)
+{
+    struct backup_ends ends = {0};
+    if (get_be32(in) != crc32c(0, in + 4, ENDS_LEN)) {
+        return ends;
+    }
+    for (const uint8_t *slot = in + 4; slot < in + 4 + ENDS_LEN; slot += END_LEN) {
+        const struct backup_end end = {.timeline = get_be64(slot),
+                                       .last = (int64_t)get_be64(slot + 8),
+                                       .snapshot = {.revision = (int64_t)get_be64(slot + 16),
+                                                    .ms = (int64_t)get_be64(slot + 24)}};
+        backup_ends_add(&ends, end); /* It skips an unused slot, which has no snapshot. */
+    }
+    return ends;
+}
+
 FALLIBLE backup_snapshot_label(struct disk *disk, const char *path, const struct backup_file *file,
                                struct backup_notes notes, struct errbuf *why)
 {
@@ -112,6 +149,7 @@ FALLIBLE backup_snapshot_label(struct disk *disk, const char *path, const struct
     label[LABEL_NOTES] = (uint8_t)notes.descent;
     put_be64(label + LABEL_NOTES + 1, notes.origin);
     put_be64(label + LABEL_NOTES + 9, (uint64_t)notes.gap_after);
+    put_ends(label + LABEL_ENDS, &notes.ends);
     struct file *labeled = NULL;
     enum err err = backup_reader_open(disk, path, &pass.source, why);
     err = err == ERR_OK ? read_checked(&pass, why) : err;
@@ -149,6 +187,7 @@ struct backup_notes backup_snapshot_read_notes(struct disk *disk, const char *pa
         notes.descent = (enum backup_descent)label[LABEL_NOTES];
         notes.origin = get_be64(label + LABEL_NOTES + 1);
         notes.gap_after = (int64_t)get_be64(label + LABEL_NOTES + 9);
+        notes.ends = get_ends(label + LABEL_ENDS);
     }
     return notes;
 }

@@ -5,7 +5,7 @@
 #ifndef BACKUP_SNAPSHOT_H
 #define BACKUP_SNAPSHOT_H
 
-#include "backup/folder.h"
+#include "backup/ends.h"
 
 struct bolt_progress;
 
@@ -58,8 +58,9 @@ enum backup_descent {
 /* What the service knew when it stored a snapshot, and the remaining files may no longer show. All zero: nothing. */
 struct backup_notes {
     enum backup_descent descent;
-    uint64_t origin;   /* the snapshot's timeline, or its oldest ancestor */
-    int64_t gap_after; /* The changes after this revision were lost; 0: none were. */
+    uint64_t origin;         /* the snapshot's timeline, or its oldest ancestor */
+    int64_t gap_after;       /* The changes after this revision were lost; 0: none were. */
+    struct backup_ends ends; /* of the timelines before the snapshot's */
 };
 
 /* Writes file->timeline, file->ms and the notes into unused bytes of the first page, and updates the digest. A restore

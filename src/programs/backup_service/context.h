@@ -125,7 +125,9 @@ struct backup {
     int64_t needed;
     /* The changes after this revision are lost, and no snapshot's label says so yet. 0: there is no such gap. */
     int64_t gap_after;
-    uint64_t connects; /* counts the watches that the cluster has created */
+    struct backup_end end;    /* of the files that have been stored for status.timeline */
+    struct backup_ends ended; /* the same for the timelines before it */
+    uint64_t connects;        /* counts the watches that the cluster has created */
     uint64_t timelines_started;
 
     struct backup_status status;

@@ -131,8 +131,12 @@ static void on_reached(struct backup_service *service, const struct backup_event
 
 static void on_file_stored(struct backup_service *service, const struct backup_event *event)
 {
-    if (event->file->timeline == service->backup.status.timeline) {
+    struct backup *backup = &service->backup;
+    if (event->file->timeline == backup->status.timeline) {
+        backup_end_extend(&backup->end, backup_end_of_file(event->file));
         update_coverage(service);
+    } else {
+        backup_ends_add(&backup->ended, backup_end_of_file(event->file));
     }
     begin_upkeep(service);
 }
@@ -436,6 +440,8 @@ static void start_timeline(struct backup_service *service, uint64_t cluster_id)
     ASSERT(backup->state == BACKUP_IDLE);
     status->timeline =
         backup_timeline_new(backup__now(backup), env_random_u64(backup->env), status->timeline);
+    backup_ends_add(&backup->ended, backup->end);
+    backup->end = (struct backup_end){.timeline = status->timeline};
     backup_timeline_text(status->timeline, id);
     if (is_first) {
         LOG_INFO(backup->log, "starting a timeline", log_str("timeline", id),

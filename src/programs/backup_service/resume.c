@@ -122,6 +122,21 @@ static FALLIBLE read_newest(struct backup *backup, struct backup_folder *folder,
     return ERR_OK;
 }
 
+/* The status counts too, so that a new timeline does not hide files that were lost while the service was down. */
+static void find_ends(struct backup *backup, struct backup_folder *folder)
+{
+    const struct backup_end reported = backup_end_of_status(&backup->status);
+    backup->end = backup_end_of_folder(folder);
+    if (reported.timeline > folder->timeline) {
+        backup->end = reported;
+    } else if (reported.timeline == folder->timeline) {
+        backup_end_extend(&backup->end, reported);
+    } else {
+        backup_ends_add(&backup->ended, reported);
+    }
+    backup_ends_collect(&backup->ended, folder, backup->end.timeline);
+}
+
 static void plan(struct backup *backup, struct backup_folder *folder, struct backup_resume *out)
 {
     struct backup_status *status = &backup->status;
@@ -159,6 +174,7 @@ FALLIBLE backup_resume_read(struct backup *backup, struct backup_resume *out, st
     }
     TRY(disk_stat(backup->env->disk, backup->options.path, &info, why));
     TRY(backup_folder_open_with_sent(backup->env->disk, backup->options.path, &folder, why));
+    find_ends(backup, &folder);
     plan(backup, &folder, out);
     /* The original may have uploaded later revisions, of a history that the cluster has since left. */
     if (out->why_branch == NULL && backup->options.hook[0] != '\0' && folder.timeline != 0 &&

@@ -47,6 +47,7 @@ struct snapshots {
     bool is_repair; /* the file of that snapshot may be lost or outdated */
     bool deletes_sent;
     int64_t gap_after;
+    struct backup_ends ended;
     struct backup_snapshot_info info;
     struct backup_file file;
     enum err err;
@@ -131,6 +132,7 @@ static struct backup_notes make_notes(const struct snapshots *snapshots)
         backup_folder_fini(&folder);
     }
     notes.gap_after = snapshots->gap_after;
+    notes.ends = snapshots->ended;
     return notes;
 }
 
@@ -246,6 +248,7 @@ void snapshots_resume(struct snapshots *snapshots)
                            backup->gap_after != 0;
     snapshots->deletes_sent = status->deletes_sent;
     snapshots->gap_after = backup->gap_after;
+    snapshots->ended = backup->ended;
     snapshots->lowest =
         backup->needed > status->snapshot.revision ? backup->needed : status->snapshot.revision;
     if (snapshots->lowest < snapshots->covered) {

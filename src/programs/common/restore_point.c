@@ -1,5 +1,6 @@
 #include "programs/common/restore_point.h"
 
+#include "backup/ends.h"
 #include "backup/latest.h"
 #include "backup/lineage.h"
 #include "backup/lookup.h"
@@ -335,23 +336,19 @@ static FALLIBLE find_chain(struct restore_point *moment, struct errbuf *why)
     return ERR_OK;
 }
 
-/* The service reports a file in its status only after it has stored it. */
-static FALLIBLE check_is_newest(struct ctl *ctl, struct restore_point *moment, struct errbuf *why)
+/* `recorded` is the last revision of the timeline. The service reports a file only after it has stored it. */
+static FALLIBLE check_is_newest(struct ctl *ctl, struct restore_point *moment, int64_t recorded,
+                                struct errbuf *why)
 {
     char id[BACKUP_TIMELINE_LEN + 1];
     const struct backup_status *status = &moment->status;
-    int64_t recorded = status->covered.revision > status->snapshot.revision
-                           ? status->covered.revision
-                           : status->snapshot.revision;
-    if (status->timeline == moment->folder.timeline) {
-        if (recorded <= moment->revision) {
-            return ERR_OK;
-        }
+    if (recorded > moment->revision) {
         errf(why, ERR_INVALID, "%s: the files of revisions %" PRId64 " to %" PRId64 " are missing",
              moment->folder.path, moment->revision + 1, recorded);
-    } else if (moment->wish->timeline[0] != '\0') {
+    } else if (moment->wish->timeline[0] != '\0' || status->timeline == moment->folder.timeline) {
         return ERR_OK;
-    } else if (status->timeline > moment->folder.timeline && recorded > 0) {
+    } else if (status->timeline > moment->folder.timeline &&
+               backup_end_of_status(status).last > 0) {
         errf(why, ERR_INVALID, "%s: the files of the newest timeline, %s, are missing",
              moment->folder.path, backup_timeline_text(status->timeline, id));
     } else {
@@ -382,13 +379,14 @@ static FALLIBLE find(struct ctl *ctl, const struct restore_point_wish *wish,
         return offer_nearest(ctl, out, out->revision, err, why);
     }
     TRY(check_lineage(ctl, out, why));
+    const struct backup_end end = backup_end_expected(&out->folder, &out->status);
     if (out->revision == INT64_MAX) {
         out->revision = out->chain.last;
-        TRY(check_is_newest(ctl, out, why));
+        TRY(check_is_newest(ctl, out, end.last, why));
     }
-    if (out->status.timeline == out->folder.timeline && lacks_users(out, out->status.snapshot)) {
+    if (lacks_users(out, end.snapshot)) {
         errf(why, ERR_INVALID, "%s: the snapshot of revision %" PRId64 " is missing",
-             out->folder.path, out->status.snapshot.revision);
+             out->folder.path, end.snapshot.revision);
         restore_point_offer_older_users(ctl, why);
         return ERR_INVALID;
     }
@@ -450,18 +448,27 @@ bool restore_point_avoid_unreadable(struct ctl *ctl, struct restore_point *momen
     return true;
 }
 
-FALLIBLE restore_point_check(struct env *env, const struct restore_point_wish *wish,
-                             struct errbuf *why)
+/* ---- without output -------------------------------------------------------------------------- */
+
+FALLIBLE restore_point_try(struct env *env, const struct restore_point_wish *wish,
+                           restore_point_use_fn *use, const void *ctx, struct errbuf *why)
 {
     struct ctl ctl = {.env = env, .outcome = outcome_new()};
     struct restore_point moment;
     arena_init(&ctl.arena);
     enum err err = restore_point_open(&ctl, wish, &moment, why);
     if (err == ERR_OK) {
+        err = use == NULL ? ERR_OK : use(ctx, &moment, why);
         restore_point_fini(&moment);
     }
     outcome_free(&ctl.outcome);
     buf_fini(&ctl.err);
     arena_fini(&ctl.arena);
     return err;
+}
+
+FALLIBLE restore_point_check(struct env *env, const struct restore_point_wish *wish,
+                             struct errbuf *why)
+{
+    return restore_point_try(env, wish, NULL, NULL, why);
 }

@@ -47,6 +47,11 @@ FALLIBLE restore_point_open(struct ctl *ctl, const struct restore_point_wish *wi
 /* Returns what restore_point_open() would, and prints nothing. */
 FALLIBLE restore_point_check(struct env *env, const struct restore_point_wish *wish,
                              struct errbuf *why);
+/* As restore_point_check(), and then returns the result of `use`, which borrows the point. */
+typedef enum err restore_point_use_fn(const void *ctx, struct restore_point *point,
+                                      struct errbuf *why);
+FALLIBLE restore_point_try(struct env *env, const struct restore_point_wish *wish,
+                           restore_point_use_fn *use, const void *ctx, struct errbuf *why);
 /* Warns if the selected timeline began with an empty or unrelated cluster. */
 void restore_point_warn_of_lineage(struct ctl *ctl, struct backup_folder *folder);
 void restore_point_fini(struct restore_point *moment);

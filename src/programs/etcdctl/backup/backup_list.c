@@ -1,4 +1,5 @@
 /* `etcdctl backup list` and `backup status`: what there is in a backup's folder. They ask no server. */
+#include "backup/ends.h"
 #include "backup/folder.h"
 #include "backup/latest.h"
 #include "backup/status.h"
@@ -68,18 +69,18 @@ static void found_fini(struct found *found)
     ledger_fini(&found->ledger);
 }
 
-/* Only status.json can show that the newest files are lost. */
 static bool find_gap(struct found *found, const struct backup_span *span, int64_t *first_out,
                      int64_t *last_out)
 {
-    const struct backup_status *status = &found->status;
     if (backup_gap_behind(&found->folder, span, first_out, last_out)) {
         return true;
     }
+    if (span->last != backup_folder_last(&found->folder)) {
+        return false;
+    }
     *first_out = span->last + 1;
-    *last_out = status->covered.revision;
-    return status->timeline == found->folder.timeline && *first_out <= *last_out &&
-           span->last == backup_folder_last(&found->folder);
+    *last_out = backup_end_expected(&found->folder, &found->status).last;
+    return *first_out <= *last_out;
 }
 
 /* ---- list ------------------------------------------------------------------------------------ */
