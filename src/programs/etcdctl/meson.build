@@ -12,6 +12,7 @@ ctl_lib = static_library('ctl', command_sources['etcdctl'], files(
   'backup/backup_list.c',
   'backup/backup_run.c',
   'backup/backup_splice.c',
+  'backup/backup_trial.c',
   'backup/backup_verify.c',
   'commands.c',
   'diagnose/bundle.c',

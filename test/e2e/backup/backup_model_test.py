@@ -172,6 +172,11 @@ class Source:
             self.call("Auth/UserAdd", message(f1=name, f3=message(f1=True)))
 
 
+def only_requires_timeline(findings):
+    """Returns true if the one problem that `verify` has found is that a restore needs --timeline."""
+    return len(findings.splitlines()) == 1 and CHOOSE in findings
+
+
 class Copy:
     """What the model knows about the directory or the off-site copy."""
 
@@ -384,7 +389,7 @@ class Model:
             assert status is None or newest.state.revision >= status["covered"]["revision"], f"{status}: {newest.output}"
         if code == 0:
             assert abs(self.clock.now() - seconds_of(status["uploaded"])) < HOUR * 0.9, f"the upload is old: {status}"
-        assert verified == 0 or corrupt or self.local.may_have_gaps, findings + error
+        assert verified == 0 or corrupt or self.local.may_have_gaps or only_requires_timeline(findings), findings + error
         for name in corrupt:
             contains(findings, name, "verify does not name a corrupt file")
         return newest
@@ -424,7 +429,8 @@ class Model:
                       self.restore(path, f"--timeline={self.timeline}", is_piped=is_piped))
             equal((newest.state, newest.users), (self.cluster.state, users), newest.output)
             if not self.offsite.may_have_gaps:
-                backup_ctl("verify", path)
+                verified, findings, error = backup_ctl("verify", path, check=False)
+                assert verified == 0 or only_requires_timeline(findings), findings + error
         elif status["uploaded"]["revision"] > 0:
             claimed = self.restore(path, f"--timeline={status['timeline']}", f"--to-revision={status['uploaded']['revision']}")
             assert claimed.state is not None, f"{status} claims too much: {claimed.output}"

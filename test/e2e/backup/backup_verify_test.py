@@ -91,7 +91,8 @@ def changes_that_the_service_has_yet_to_store_are_not_missing():
     for covered, wanted, text in (last, 0, "are not recorded yet"), (last + 1, 1, "are missing"):
         point = {"revision": covered, "time": "2020-01-01T00:00:00.000Z"}
         with open(f"{folder}/status.json", "w", encoding="ascii") as file:
-            json.dump({"cluster_id": "1", "covered": point, "snapshot": point, "sent": point, "unsent": 0, "troubles": []}, file)
+            json.dump({"cluster_id": "1", "covered": point, "snapshot": {**point, "revision": last + 3},
+                       "sent": point, "unsent": 0, "troubles": []}, file)
         status, said = verify(folder)
         equal(status, wanted, said)
         contains(said, f"revisions {last + 1} to {last + 2} {text}")

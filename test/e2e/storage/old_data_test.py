@@ -6,7 +6,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from harness import BUILD, Server, contains, ctl, equal, run, test
-from backups import Clock
+from backups import Clock, backup_ctl
 from old_data import ARCHIVES, LOGIN, contents, members_in, start, unpack
 
 RELEASES = sorted(path.name.removesuffix(".tar.xz") for path in ARCHIVES.glob("*.tar.xz"))
@@ -80,6 +80,7 @@ def check_members(release):
 
 def check_backups(release):
     directory = unpack(release)
+    backup_ctl("verify", directory / "backup")
     for source in ["snapshot.db"], ["--from=backup"]:
         server = restored(directory, *source)
         equal(contents(server), expected_in(directory)["saved"], source[0])

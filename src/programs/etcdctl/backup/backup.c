@@ -66,11 +66,12 @@ static const struct pflag_spec backup_verify_flags[] = {
      "--endpoints",
      NULL},
 };
-static const char backup_verify_long[] = "Reads all files, restores them to a temporary directory "
-                                         "($TMPDIR or /var/tmp), and compares the result\n"
-                                         "with the HashKV values recorded from the cluster during "
-                                         "the backup. Prints one line per problem, and\n"
-                                         "exits with status 1 if there is any.";
+static const char backup_verify_long[] =
+    "Reads all files, restores every timeline and snapshot to a temporary directory ($TMPDIR or\n"
+    "/var/tmp), and compares the history with the HashKV values recorded from the cluster. Prints\n"
+    "one line per problem, and exits with status 1 if there is any. After status 0, every "
+    "revision\n"
+    "that `backup list` shows can be restored, and so can the newest state without --timeline.";
 static const struct command backup_commands[] = {
     {.name = "list",
      .use = "list <directory>",

@@ -1,5 +1,8 @@
 /* `etcdctl backup verify`: checks that every timeline can be restored, and that it holds what the cluster had.
  *
+ * Whether a restore succeeds is decided by the restore itself (backup_trial.h). The steps here find what a restore
+ * cannot notice:
+ *
  *   1. Every file is read: digests of snapshots, gzip checksums, revisions that match the names.
  *   2. No revisions are missing, between snapshots or after the last one.
  *   3. The first snapshot is copied, and the changes after it are replayed. Wherever the backup has a HashKV of the
@@ -20,10 +23,10 @@
 #include "offline/snapshot_file.h"
 #include "programs/common/outcome.h"
 #include "programs/common/output/progress.h"
-#include "programs/common/restore_point.h"
 #include "programs/common/scratch.h"
 #include "programs/etcdctl/backup/backup_commands.h"
 #include "programs/etcdctl/backup/backup_splice.h"
+#include "programs/etcdctl/backup/backup_trial.h"
 #include "state/mvcc/mvcc.h"
 #include "storage/bolt/bolt.h"
 
@@ -48,6 +51,11 @@ struct extent {
 };
 #define NO_EXTENT ((struct extent){.after = INT64_MAX})
 
+struct failure {
+    enum err err;
+    const char *message;
+};
+
 struct verification {
     struct ctl *ctl;
     struct backup_folder folder;
@@ -60,9 +68,8 @@ struct verification {
     /* `unproven` and `pending` are messages that are printed with the report, or NULL. */
     const char *unproven;
     const char *pending;
-    struct buf
-        passed; /* These are the struct backup_file of the timeline that have passed step 1. */
-    size_t passed_before; /* This many of them passed in earlier attempts. */
+    struct buf passed;    /* the names of the timeline's files that have passed step 1 */
+    size_t passed_before; /* This many of them passed in trial restores or earlier attempts. */
     bool has_vanished;    /* A listed file was gone in this attempt. */
     size_t file_count;
     int64_t confirmed; /* The last hash that matched in the current span has this revision. */
@@ -74,6 +81,8 @@ struct verification {
     struct changefile_hash live; /* from --cluster; revision 0: none */
     struct buf links;            /* of struct link, from the files that overlap others */
     struct extent extent;        /* of the file that is being read */
+    struct backup_trials trials;
+    struct buf failures; /* of struct failure, from the trial restores of the timeline */
     const char *scratch;
     const char *database;             /* the copy */
     const struct backup_file *copied; /* the first snapshot of the span that is there, or NULL */
@@ -82,16 +91,16 @@ struct verification {
 __attribute__((format(printf, 2, 3))) static void found(struct verification *v, const char *format,
                                                         ...)
 {
-    struct errbuf text = {{0}};
+    char text[2 * sizeof(struct errbuf)]; /* An error message ends with its advice. */
     char id[BACKUP_TIMELINE_LEN + 1];
     va_list args;
     va_start(args, format);
-    vsnprintf(text.text, sizeof(text.text), format, args);
+    vsnprintf(text, sizeof(text), format, args);
     va_end(args);
     if (v->folder.count < v->folder.all_count) {
         buf_printf(&v->report, "timeline %s: ", backup_timeline_text(v->folder.timeline, id));
     }
-    buf_printf(&v->report, "%s\n", text.text);
+    buf_printf(&v->report, "%s\n", text);
     v->findings++;
 }
 
@@ -193,13 +202,19 @@ static void check_links(struct verification *v)
 
 static bool has_passed(const struct verification *v, const struct backup_file *file)
 {
-    const struct backup_file *passed = (const struct backup_file *)(const void *)v->passed.data;
+    const char *const *passed = (const void *)v->passed.data;
     for (size_t i = 0; i < v->passed_before; i++) {
-        if (backup_file_is_same(&passed[i], file)) {
+        if (strcmp(passed[i], file->name) == 0) {
             return true;
         }
     }
     return false;
+}
+
+static void note_passed(struct verification *v, const struct backup_file *file)
+{
+    const char *name = arena_printf(&v->ctl->arena, "%s", file->name);
+    buf_append(&v->passed, &name, sizeof(name));
 }
 
 static void show_checked(void *ctx, uint64_t done, uint64_t total)
@@ -284,7 +299,7 @@ static void check_some(struct verification *v, const struct backup_span *span, b
                            ? backup_snapshot_check(v->folder.disk, path, &progress, &why)
                            : read_changes(v, file, path, is_overlapping, &why);
         if (err == ERR_OK) {
-            buf_append(&v->passed, file, sizeof(*file));
+            note_passed(v, file);
         } else {
             v->has_vanished = v->has_vanished || err == ERR_NOT_FOUND;
             found(v, "%s", why.text);
@@ -304,7 +319,7 @@ static void check_files(struct verification *v)
     while (span.changes == 0 && backup_span_behind(&v->folder, span.last, &next)) {
         span = next;
     }
-    v->passed_before = v->passed.len / sizeof(struct backup_file);
+    v->passed_before = v->passed.len / sizeof(const char *);
     v->copied = NULL;
     check_some(v, &span, false);
     check_links(v);
@@ -491,19 +506,15 @@ static void check_gaps(struct verification *v)
     }
 }
 
-static void check_spans(struct verification *v, bool is_newest)
+static void check_spans(struct verification *v)
 {
     struct backup_span span = {0};
     struct backup_span next = {0};
     struct errbuf why = {{0}};
     bool has_more = backup_span_behind(&v->folder, -1, &span);
-    /* An older timeline has no snapshot if it was abandoned at its start, or if it has expired. */
-    if (!has_more && is_newest) {
-        found(v, "%s: the directory contains no backup snapshot", v->folder.path);
-    }
     for (; has_more; span = next) {
         has_more = backup_span_behind(&v->folder, span.last, &next);
-        /* An older snapshot without changes behind it is not restored: its digest has been checked. */
+        /* An older snapshot without changes after it has no history to compare. */
         enum err err = span.changes > 0 || !has_more ? check_span(v, &span, &why) : ERR_OK;
         if (err != ERR_OK) {
             v->has_vanished = v->has_vanished || err == ERR_NOT_FOUND;
@@ -558,22 +569,36 @@ static int ask_cluster(struct verification *v, struct changefile_hash *out)
     return CTL_OK;
 }
 
-/* ---- the command ----------------------------------------------------------------------------- */
+/* ---- trial restores -------------------------------------------------------------------------- */
 
-/* Only status.json can show that the newest files are lost. */
-static void check_status(struct verification *v)
+static void on_trial_restored(void *ctx, const struct backup_file *snapshot)
 {
-    const struct backup_status *status = &v->status;
-    struct errbuf why = {{0}};
-    if (status->timeline > v->folder.timeline) {
-        found(v, "%s: `etcdctl backup run` has started a newer timeline, which has no files",
-              v->folder.path);
-    } else if (status->timeline == v->folder.timeline &&
-               backup_check_newest(&v->folder, status->covered.revision, status->snapshot, NULL,
-                                   &why) != ERR_OK) {
-        found(v, "%s", why.text);
-    }
+    struct verification *v = ctx;
+    note_passed(v, snapshot);
+    v->done = v->done + snapshot->size < v->total ? v->done + snapshot->size : v->total;
 }
+
+static void on_trial_failed(void *ctx, enum err err, const char *message)
+{
+    struct verification *v = ctx;
+    const struct failure failure = {.err = err, .message = message};
+    buf_append(&v->failures, &failure, sizeof(failure));
+}
+
+/* A corrupt file or a gap fails restores too, and has its own line if `has_findings`. */
+static void report_failures(struct verification *v, bool has_findings)
+{
+    for (size_t at = 0; at < v->failures.len; at += sizeof(struct failure)) {
+        struct failure failure;
+        memcpy(&failure, v->failures.data + at, sizeof(failure));
+        if (!has_findings || (failure.err != ERR_CORRUPT && failure.err != ERR_NOT_FOUND)) {
+            found(v, "%s", failure.message);
+        }
+    }
+    buf_fini(&v->failures);
+}
+
+/* ---- the command ----------------------------------------------------------------------------- */
 
 static void check_listed(struct verification *v, bool is_newest)
 {
@@ -589,11 +614,8 @@ static void check_listed(struct verification *v, bool is_newest)
     bool is_intact = v->findings == before;
     check_gaps(v);
     if (is_intact) {
-        check_spans(v, is_newest);
+        check_spans(v);
         progress_end(&v->progress);
-    }
-    if (is_newest) {
-        check_status(v);
     }
     if (v->findings == before && is_newest && v->live.revision != 0 && !v->is_live_compared) {
         found(v, "cannot compare with the cluster: revision %" PRId64 " is no longer in the backup",
@@ -620,6 +642,9 @@ static void check_timeline(struct verification *v, bool is_newest)
     size_t hash_checked = v->hash_checked;
     int tries = 0;
     v->hash_count = 0;
+    v->progress.unit = NULL;
+    disk_remove_tree(v->folder.disk, v->database); /* The trials need its space. */
+    backup_trials_run(&v->trials, v->folder.timeline);
     if (is_newest && v->live.revision != 0) {
         add_hash(v, &v->live);
     }
@@ -630,6 +655,11 @@ static void check_timeline(struct verification *v, bool is_newest)
         v->unproven = v->pending = NULL;
         check_listed(v, is_newest);
     } while (v->has_vanished && ++tries < BACKUP_READ_TRIES && list_again(v));
+    /* Any other problem of the newest timeline would only be reported twice. */
+    if (is_newest && v->findings == findings && v->failures.len == 0) {
+        backup_trials_check_default(&v->trials);
+    }
+    report_failures(v, v->findings > findings);
     v->file_count += v->folder.count;
     buf_append_slice(&v->ctl->out, buf_slice(&v->report));
     if (v->unproven != NULL) {
@@ -649,7 +679,6 @@ static int verify(struct verification *v, bool with_cluster)
     backup_select_latest(&v->folder, v->status.timeline,
                          env_now_wall(v->ctl->env) / (int64_t)NS_PER_MS);
     uint64_t newest = v->folder.timeline;
-    restore_point_warn_of_lineage(v->ctl, &v->folder);
     int code = with_cluster ? ask_cluster(v, &v->live) : CTL_OK;
     if (code != CTL_OK) {
         return code;
@@ -658,6 +687,14 @@ static int verify(struct verification *v, bool with_cluster)
         return ctl__fail(v->ctl, CTL_ERROR, "%s", why.text);
     }
     v->database = arena_printf(&v->ctl->arena, "%s/db", v->scratch);
+    v->trials =
+        (struct backup_trials){.ctl = v->ctl,
+                               .directory = arena_printf(&v->ctl->arena, "%s", v->folder.path),
+                               .data_dir = arena_printf(&v->ctl->arena, "%s/data", v->scratch),
+                               .on_restored = on_trial_restored,
+                               .on_failed = on_trial_failed,
+                               .progress = show_checked,
+                               .ctx = v};
     backup_folder_select_first(&v->folder);
     do {
         check_timeline(v, v->folder.timeline == newest);

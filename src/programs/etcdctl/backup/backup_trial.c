@@ -1,0 +1,145 @@
+#include "programs/etcdctl/backup/backup_trial.h"
+
+#include "backup/ends.h"
+#include "offline/restore.h"
+#include "programs/common/restore_point.h"
+
+#include <inttypes.h>
+
+/* As in struct restore_point_wish. */
+#define NEWEST 0
+
+static enum err restore(const void *ctx, struct restore_point *point, struct errbuf *why)
+{
+    const struct backup_trials *trials = ctx;
+    struct ctl *ctl = trials->ctl;
+    struct backup_findings findings = {0};
+    struct restore_id id = {0};
+    const struct restore_options options = {
+        .env = ctl->env,
+        .log = &ctl->log,
+        .snapshot_path = backup_folder_path(&point->folder, point->chain.snapshot),
+        .folder = &point->folder,
+        .chain = &point->chain,
+        .revision = point->revision,
+        .findings = &findings,
+        .needs_users = point->wish->needs_users,
+        .id = &id,
+        .data_dir = trials->data_dir,
+        .name = "default",
+        .peer_urls = "http://localhost:2380",
+        .initial_cluster = "default=http://localhost:2380",
+        .initial_cluster_token = "etcd-cluster",
+        .chooses_revision = true,
+        .mark_compacted = true,
+        .is_temporary = true,
+        .progress = trials->progress,
+        .ctx = trials->ctx,
+    };
+    enum log_level level = log_level_get(ctl->log_core);
+    log_level_set(ctl->log_core, LOG_LEVEL_ERROR);
+    enum err err = restore_run(&options, why);
+    log_level_set(ctl->log_core, level);
+    disk_remove_tree(ctl->env->disk, trials->data_dir);
+    buf_fini(&findings.guessed_leases);
+    if (err == ERR_OK) {
+        trials->on_restored(trials->ctx, point->chain.snapshot);
+    }
+    return err;
+}
+
+static struct restore_point_wish wish_for(const struct backup_trials *trials, const char *timeline,
+                                          int64_t revision)
+{
+    return (struct restore_point_wish){.use = RESTORE_POINT_RESTORE,
+                                       .directory = trials->directory,
+                                       .timeline = timeline,
+                                       .revision = revision,
+                                       .time = "",
+                                       .needs_users = true};
+}
+
+static void report(const struct backup_trials *trials, const char *what, enum err err,
+                   const struct errbuf *why)
+{
+    const char *message = arena_printf(&trials->ctl->arena, "%s fails: %s", what, why->text);
+    trials->on_failed(trials->ctx, err, message);
+}
+
+/* Returns the last revision that is restored from the first snapshot after `after`, or NEWEST for the last snapshot. */
+static int64_t next_revision(struct backup_folder *folder, int64_t after)
+{
+    const struct backup_file *snapshot = NULL;
+    for (const struct backup_file *file = folder->files; file < folder->files + folder->count;
+         file++) {
+        if (!file->is_snapshot || file->last <= after) {
+            continue;
+        }
+        if (snapshot != NULL && file->last > snapshot->last) {
+            struct backup_chain chain;
+            backup_chain_on(folder, snapshot->last, file->last - 1, &chain);
+            return chain.last < file->last ? chain.last : file->last - 1;
+        }
+        snapshot = file;
+    }
+    return NEWEST;
+}
+
+/* A timeline that was abandoned before its first snapshot, or whose snapshots have expired, has nothing to restore. */
+static bool has_state(struct backup_folder *folder)
+{
+    const struct backup_status none = {0};
+    return backup_folder_newest_snapshot(folder) != NULL ||
+           backup_end_expected(folder, &none).snapshot.revision != 0;
+}
+
+/* Returns false if the files have changed during a failed attempt, which then proves nothing. */
+static bool try_next(const struct backup_trials *trials, uint64_t timeline, int64_t after,
+                     bool is_last_try, int64_t *revision_out)
+{
+    char id[BACKUP_TIMELINE_LEN + 1];
+    struct errbuf why = {{0}};
+    struct backup_folder folder;
+    *revision_out = NEWEST;
+    enum err err = backup_folder_open(trials->ctl->env->disk, trials->directory, &folder, &why);
+    if (err == ERR_OK && backup_folder_select(&folder, timeline) && has_state(&folder)) {
+        *revision_out = next_revision(&folder, after);
+        const struct restore_point_wish wish =
+            wish_for(trials, backup_timeline_text(timeline, id), *revision_out);
+        err = restore_point_try(trials->ctl->env, &wish, restore, trials, &why);
+    }
+    bool is_final = err == ERR_OK || is_last_try || !backup_folder_is_outdated(&folder);
+    backup_folder_fini(&folder);
+    if (err != ERR_OK && is_final) {
+        report(trials,
+               *revision_out == NEWEST
+                   ? "the restore of the newest state"
+                   : arena_printf(&trials->ctl->arena, "the restore of revision %" PRId64,
+                                  *revision_out),
+               err, &why);
+    }
+    return is_final;
+}
+
+/* Each trial lists the directory again, because a running service merges and expires files meanwhile. */
+void backup_trials_run(const struct backup_trials *trials, uint64_t timeline)
+{
+    int64_t revision = 0;
+    do {
+        int64_t after = revision;
+        int tries = 1;
+        while (!try_next(trials, timeline, after, tries == BACKUP_READ_TRIES, &revision)) {
+            tries++;
+        }
+    } while (revision != NEWEST);
+}
+
+void backup_trials_check_default(const struct backup_trials *trials)
+{
+    struct errbuf why = {{0}};
+    const struct restore_point_wish wish = wish_for(trials, "", NEWEST);
+    enum err err = restore_point_check(trials->ctl->env, &wish, &why);
+    if (err != ERR_OK) {
+        report(trials, "a restore without --timeline", err, &why);
+    }
+}
