@@ -136,9 +136,10 @@ def verify(folder):
     return status, out + err
 
 
-def check_restores(folder, model, timelines, has_lost_end, context):
+def check_restores(folder, model, timelines, has_lost_end, unnamed, context):
     """Restores the newest state, and each state of `timelines`. With `has_lost_end`, nothing can show what the newest
-    timeline had after its remaining files."""
+    timeline had after its remaining files. `unnamed` is a snapshot that is gone with the change file that names it: its
+    revision may have the users from before it, which the cluster also had at that revision."""
     listed, newest = spans(folder), max(model)
     wanted = [((), newest, max(model[newest]))]
     wanted += [((f"--timeline={timeline}",), timeline, max(model[timeline])) for timeline in timelines if files_of(folder, timeline)]
@@ -147,8 +148,11 @@ def check_restores(folder, model, timelines, has_lost_end, context):
     for args, timeline, revision in wanted:
         done, state = restore(folder, *args)
         equal(done.returncode, 0, f"{context} {args}: {done.stderr}")
+        want = model[timeline][revision]
+        if len(args) == 2 and unnamed.startswith(f"{revision:012}_") and timeline in unnamed:
+            want = want._replace(users=model[timeline][revision - 1].users)
         if not (has_lost_end and timeline == newest):
-            equal(state, model[timeline][revision], f"{context} {args}")
+            equal(state, want, f"{context} {args}")
 
 
 def delete(path, _dice):
@@ -185,7 +189,9 @@ def a_verified_backup_restores_completely():
         assert status == 0 or damages, said
         if status == 0:
             timelines = [one for one in model if not IS_SHORT or not damages or any(one in name for _, name in damages)]
-            check_restores(copy, model, timelines, is_off_site and (delete, names[-1]) in damages, context)
+            unnamed = next((first for first, second in itertools.pairwise(names)
+                            if ".db" in first and {(delete, first), (delete, second)} == set(damages)), "")
+            check_restores(copy, model, timelines, is_off_site and (delete, names[-1]) in damages, unnamed, context)
         shutil.rmtree(copy)
 
 

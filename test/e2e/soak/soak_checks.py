@@ -118,7 +118,9 @@ def check_backup(site):
         site.journal.report("backup", f"it has {len(timelines)} timelines after {site.recoveries} recoveries")
     status, output, errors = backup_ctl("verify", site.backup_dir, check=False)
     may_have_gap = site.journal.facts & {"compaction", "compact_and_defragment", "exceed_space"}
-    if status != 0 and not (may_have_gap and re.fullmatch(r"(.*revisions \d+ to \d+ are missing\n)+", output)):
+    # Compaction can also remove the writes that show the descent of a new timeline.
+    expected = r"(.*(revisions \d+ to \d+ are missing|choose the one to restore with --timeline)\n)+"
+    if status != 0 and not (may_have_gap and re.fullmatch(expected, output)):
         site.journal.report("backup", f"verify fails: {(output + errors)[-500:]}")
     copy = Server()
     run_restore("--from", site.backup_dir, f"--to-revision={revision}", f"--timeline={read_status(site.backup_dir)['timeline']}",
