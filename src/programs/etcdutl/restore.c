@@ -115,15 +115,15 @@ static void show_arguments(struct ctl *ctl, const struct restore_options *option
     buf_append_byte(out, '\n');
 }
 
-static void show_revision(const struct restore_report *report, struct buf *out)
+static void show_revision(struct ctl *ctl, const struct restore_report *report, struct buf *out)
 {
     if (report->new_revision != 0) {
         buf_printf(out, "The cluster will start at revision %" PRId64 ".\n", report->new_revision);
     } else {
-        buf_printf(out,
-                   "The cluster keeps revision %" PRId64 " and its history, so clients that watch "
-                   "or cache will not notice the restore: restart them.\n",
-                   report->revision);
+        outcome_note(ctl,
+                     "the cluster keeps revision %" PRId64 " and its history, so clients that "
+                     "watch or cache will not notice the restore; restart them.",
+                     report->revision);
     }
 }
 
@@ -135,7 +135,7 @@ static void show_restored(struct ctl *ctl, const struct restore_options *options
     outcome_count(ctl, "revision", (uint64_t)report->revision);
     outcome_count(ctl, "new_revision",
                   (uint64_t)(report->new_revision != 0 ? report->new_revision : report->revision));
-    show_revision(report, &ctl->out);
+    show_revision(ctl, report, &ctl->out);
     buf_printf(&ctl->out, "Restored revision %" PRId64, report->revision);
     if (ms != 0) {
         buf_append_str(&ctl->out, when);
@@ -361,7 +361,7 @@ static int restore_file(struct ctl *ctl, const char *path, const struct restore_
     if (code == CTL_OK && options.id != NULL) {
         show_restored(ctl, &options, "", 0);
     } else if (code == CTL_OK) {
-        show_revision(&report, &ctl->err); /* Upstream prints nothing on standard output. */
+        show_revision(ctl, &report, &ctl->err); /* Upstream prints nothing on standard output. */
     }
     buf_fini(&report.alarms);
     return code;

@@ -55,7 +55,7 @@ def populated(member: Server) -> Server:
 
 
 def with_learner(member: Server) -> Server:
-    """Populates a single voter. Forcing a new cluster changes nothing unless there is a member to remove."""
+    """Populates a single voter. Forcing a new cluster then has a member to remove."""
     ctl(member, "member", "add", "absent", "--learner", f"--peer-urls=http://127.0.0.1:{free_port()}")
     return populated(member)
 
@@ -129,15 +129,29 @@ def reset_root_password(state: State, directory: str) -> None:
     member.kill()
 
 
-def force_new_cluster(state: State, directory: str) -> None:
-    force = ["force-new-cluster", "--data-dir", directory]
+def replace_member(state: State, directory: str, *words: str) -> None:
     if state.is_fenced:
-        done = subprocess.run([f"{BUILD}/etcdutl", *force], capture_output=True, text=True)
-        equal((done.returncode, "--accept-partial" in done.stderr, glob.glob(f"{directory}/before-force*")), (1, True, []), done.stderr)
-        force.append("--accept-partial")
-    etcdutl(*force, "--dry-run")
-    etcdutl(*force)
-    check_start(state, directory, state.acknowledged, is_alone=True)
+        done = subprocess.run([f"{BUILD}/etcdutl", *words], capture_output=True, text=True)
+        equal((done.returncode, "--accept-partial" in done.stderr, glob.glob(f"{directory}/before-*")), (1, True, []), done.stderr)
+        words = (*words, "--accept-partial")
+    etcdutl(*words, "--dry-run")
+    contains(etcdutl(*words), f"Restored revision {state.acknowledged.revision}.")
+    member = Server(data_dir=directory, name=state.member.name).start()
+    equal(contents(member).keys, state.acknowledged.keys)
+    assert contents(member).revision > state.acknowledged.revision + 10**9
+    equal(len(ctl(member, "member", "list")[1].splitlines()), 1)
+    member.kill()
+
+
+def force_new_cluster(state: State, directory: str) -> None:
+    replace_member(state, directory, "force-new-cluster", "--data-dir", directory)
+
+
+def recover(state: State, directory: str) -> None:
+    settings = Path(f"{directory}.settings")
+    settings.write_text(f'DAEMON_ARGS="{" ".join(Server(data_dir=directory, name=state.member.name).command()[1:])}"', encoding="utf-8")
+    lost = re.findall(r"--lost=\S+", etcdutl("recover", f"--env-file={settings}", "--dry-run", "--accept-partial"))
+    replace_member(state, directory, "recover", f"--env-file={settings}", *lost, "--yes")
 
 
 def force_flag(state: State, directory: str) -> None:
@@ -146,7 +160,7 @@ def force_flag(state: State, directory: str) -> None:
 
 COMMANDS: dict[str, Callable[[State, str], None]] = {
     "backup": backup, "defrag": defrag, "force-new-cluster": force_new_cluster, "hashkv": hashkv, "migrate": migrate,
-    "reset-root-password": reset_root_password, "snapshot": snapshot, "verify": verify, "etcd --force-new-cluster": force_flag,
+    "recover": recover, "reset-root-password": reset_root_password, "snapshot": snapshot, "verify": verify, "etcd --force-new-cluster": force_flag,
 }
 
 
