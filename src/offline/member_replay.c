@@ -311,7 +311,8 @@ FALLIBLE member_replay_run(const struct member_replay_options *options, struct m
                          .disk = options->env->disk,
                          .out = out,
                          .why = why};
-    *out = (struct member_replay){.database = mem_printf("%s/db", options->work_dir)};
+    *out =
+        (struct member_replay){.database = mem_printf("%s/" MEMBER_REPLAY_COPY, options->work_dir)};
     enum err err = replay(&r);
     machine_free(&r.machine);
     wal_contents_fini(&r.log);

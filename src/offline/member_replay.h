@@ -14,11 +14,12 @@
 #include "state/membership/member.h"
 
 #define MEMBER_REPLAY_DOUBTS_MAX 3
+#define MEMBER_REPLAY_COPY "db"
 
 struct member_replay_options {
     struct env *env;
     const struct config *config; /* names the directories; the caller keeps servers out of them */
-    const char *work_dir;        /* exists, and receives the copy */
+    const char *work_dir;        /* exists, and receives the file MEMBER_REPLAY_COPY */
     /* Receives the number of bytes copied so far. May be NULL. */
     void (*progress)(void *ctx, uint64_t done, uint64_t total);
     void *ctx;

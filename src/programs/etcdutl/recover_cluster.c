@@ -228,6 +228,21 @@ static int check_names(struct plan *plan)
     return CTL_OK;
 }
 
+/* Settings that were copied from another host would give the new member that host's address. */
+static int check_own_url(struct plan *plan)
+{
+    for (size_t i = 0; i < plan->peers.count; i++) {
+        const struct recovery_peer *peer = &plan->peers.items[i];
+        if (peer->is_own && peer->error == NULL) {
+            return ctl__fail(plan->ctl, CTL_ERROR,
+                             "%s runs on another host at %s, which is the peer URL in this host's "
+                             "settings; correct them",
+                             label_of(plan, peer), peer->url);
+        }
+    }
+    return CTL_OK;
+}
+
 static const char *accepting_flags(struct plan *plan)
 {
     return arena_printf(&plan->ctl->arena, "%s%s%s%s%s",
@@ -361,6 +376,7 @@ static int carry_out(struct plan *plan, const char *running)
     print_comparison(plan);
     int code = check_none_serves(plan);
     code = code == CTL_OK ? check_names(plan) : code;
+    code = code == CTL_OK && running == NULL ? check_own_url(plan) : code;
     if (code != CTL_OK) {
         return code;
     }

@@ -245,10 +245,15 @@ FALLIBLE recover_sources_read(struct recovery *recovery, bool is_running,
                    .is_ignored = recovery_flag_has(recovery, "ignore", "backup")},
         .members = member_set_new(0),
     };
-    if (read_local(recovery, !is_running && !out->local.is_ignored, out, why) != ERR_OK) {
+    enum err err = read_local(recovery, !is_running && !out->local.is_ignored, out, why);
+    /* These causes are no reason to pass over the data. */
+    if (err == ERR_NOSPACE || err == ERR_PERM) {
+        return err;
+    }
+    if (err != ERR_OK) {
         out->local.error = arena_printf(&recovery->ctl->arena, "%s", why->text);
     }
-    enum err err = choose(recovery, &selection, out, why);
+    err = choose(recovery, &selection, out, why);
     if (selection.is_directory) {
         restore_point_fini(&selection.point);
     }

@@ -39,6 +39,7 @@ int recovery_open_data(struct recovery *recovery)
 
 void recovery_close(struct recovery *recovery)
 {
+    posix_unlink_on_signal(NULL);
     member_replay_fini(&recovery->local);
     data_swap_close(&recovery->swap);
     recovery_host_close(&recovery->host);
@@ -52,9 +53,13 @@ FALLIBLE recovery_replay(struct recovery *recovery, struct errbuf *why)
                                                   .work_dir = recovery->swap.work_dir,
                                                   .progress = utl__show_progress,
                                                   .ctx = &progress};
+    posix_unlink_on_signal(
+        arena_printf(&recovery->ctl->arena, "%s/" MEMBER_REPLAY_COPY, options.work_dir));
     enum err err = member_replay_run(&options, &recovery->local, why);
     progress_end(&progress);
-    return err;
+    return err == ERR_NOSPACE
+               ? err_wrap(why, err, "the data directory needs space for a second database")
+               : err;
 }
 
 void recovery_report_doubts(struct recovery *recovery)

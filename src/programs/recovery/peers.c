@@ -284,16 +284,36 @@ static void list_peers(struct peer_survey *survey)
             continue;
         }
         peer.has_quorum = peer.error == NULL && has_quorum(survey, &peer);
-        peer.is_own |= peer.error != NULL && strcmp(peer.name, survey->config->name) == 0;
         size_t at = 0;
         while (at < out->count && out->items[at].id != peer.id) {
             at++;
         }
         if (at == out->count) {
             out->items[out->count++] = peer;
-        } else if (out->items[at].error != NULL && peer.error == NULL) {
-            out->items[at] = peer;
+            continue;
         }
+        bool is_own = out->items[at].is_own || peer.is_own;
+        out->items[at] = out->items[at].error == NULL ? out->items[at] : peer;
+        out->items[at].is_own = is_own;
+    }
+}
+
+/* A host that has moved finds its member by name, unless that is ambiguous. */
+static void find_own_by_name(struct recovery_peers *peers, const char *name)
+{
+    struct recovery_peer *namesake = NULL;
+    size_t count = 0;
+    for (size_t i = 0; i < peers->count; i++) {
+        if (peers->items[i].is_own) {
+            return;
+        }
+        if (strcmp(peers->items[i].name, name) == 0) {
+            namesake = &peers->items[i];
+            count++;
+        }
+    }
+    if (count == 1 && namesake->error != NULL) {
+        namesake->is_own = true;
     }
 }
 
@@ -334,6 +354,7 @@ FALLIBLE recovery_peers_survey(struct env *env, struct loop *loop, const struct 
     }
     await_responses(survey, loop);
     list_peers(survey);
+    find_own_by_name(out, config->name);
     return ERR_OK;
 }
 
