@@ -413,6 +413,9 @@ FALLIBLE config_bootstrap(const struct config *config, const struct resolver *re
  * copied. */
 void config_set_discovered(struct config *config, const char *cluster);
 
+/* Returns true if a warning has named a setting that has no effect or an implausible value. */
+bool config_has_doubtful_settings(const struct config *config);
+
 /* --join: puts an address of this host where the configuration has no address that others can reach: in
  * the default URLs, and in place of localhost and 0.0.0.0 among those that are advertised. A loopback
  * address means that the whole cluster is on this machine.

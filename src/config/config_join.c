@@ -205,6 +205,12 @@ bool config_has_default_peer_urls(const struct config *config)
            !config__given(config, "initial-advertise-peer-urls");
 }
 
+bool config_lacks_advertised_peer_urls(const struct config *config)
+{
+    return config->join.count == 0 && config__given(config, "listen-peer-urls") &&
+           !config__given(config, "initial-advertise-peer-urls");
+}
+
 uint64_t config_bootstrap_size(const struct config *config)
 {
     struct url_map map;

@@ -235,3 +235,8 @@ void config_log_suspects(const struct config *config, const char *error)
                  log_strs("settings", names, count));
     }
 }
+
+bool config_has_doubtful_settings(const struct config *config)
+{
+    return config->priv->lost_settings > 0 || config->priv->unknown_keys > 0;
+}

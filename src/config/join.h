@@ -19,6 +19,9 @@ bool config_needs_host(const struct config *config);
 /* Returns true if neither --listen-peer-urls nor --initial-advertise-peer-urls was given. */
 bool config_has_default_peer_urls(const struct config *config);
 
+/* Returns true if --listen-peer-urls was given, but neither --initial-advertise-peer-urls nor --join. */
+bool config_lacks_advertised_peer_urls(const struct config *config);
+
 /* Returns the host in --initial-advertise-peer-urls, or NULL if that flag names none. *is_default_listen_out is true
  * unless --listen-peer-urls was given. */
 const char *config_given_peer_host(const struct config *config, bool *is_default_listen_out);

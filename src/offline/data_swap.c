@@ -376,6 +376,8 @@ FALLIBLE data_swap_open(struct data_swap *swap, struct disk *disk, const char *d
         swap->wal_dir = wal_dir;
         swap->new_wal_dir = path_in(swap, wal_dir, NEW_WAL_DIR);
     }
+    swap->is_data_dir_new = !disk_exists(disk, swap->data_dir);
+    swap->is_wal_dir_new = swap->wal_dir != NULL && !disk_exists(disk, swap->wal_dir);
     TRY(make_dir(swap, swap->data_dir, why));
     enum err err =
         lock_file(swap, swap->data_dir, FILE_LOCK_FLOCK_EXCLUSIVE, &swap->directory_lock, why);
@@ -393,6 +395,12 @@ void data_swap_close(struct data_swap *swap)
     }
     if (swap->directory_lock != NULL && !data_swap_is_pending(swap)) {
         remove_temporary_files(swap);
+        if (swap->is_wal_dir_new) {
+            (void)keep_unless_empty(swap, swap->wal_dir);
+        }
+        if (swap->is_data_dir_new) {
+            (void)keep_unless_empty(swap, swap->data_dir);
+        }
     }
     file_close(&swap->database_lock);
     file_close(&swap->directory_lock);

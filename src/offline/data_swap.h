@@ -33,6 +33,8 @@ struct data_swap {
     const char *data_dir;
     const char *member_dir;
     const char *wal_dir; /* NULL: it is member/wal */
+    bool is_data_dir_new;
+    bool is_wal_dir_new;
     bool has_copy;
     struct file *directory_lock;
     struct file *database_lock;
@@ -44,7 +46,7 @@ struct data_swap {
  * ERR_LOCKED: another swap is in progress */
 FALLIBLE data_swap_open(struct data_swap *swap, struct disk *disk, const char *data_dir,
                         const char *wal_dir, struct errbuf *why);
-/* Deletes the temporary files. Safe on a zeroed structure. */
+/* Deletes the temporary files, and either directory if it is new and empty. Safe on a zeroed structure. */
 void data_swap_close(struct data_swap *swap);
 
 /* Keeps servers from the old database until the swap is closed. Tools may still read it.

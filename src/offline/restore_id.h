@@ -43,8 +43,8 @@ FALLIBLE restore_id_hash_state(struct bolt_tx *tx, uint64_t *out);
  * `highest` plus the margin. The clock covers earlier restores that left no trace in the source. Its unit keeps the
  * result below 10^14 until the year 2286, because Lua clients print numbers with 14 digits.
  *
- * A store that was restored at `previous_ms` (0: never) may be ahead of the clock. The time since then is added to
- * its margin, so that a second restore of the same file also starts above the first. */
+ * A store that was restored at `previous_ms` (0: never) may be ahead of the clock. Half of the time since then is added
+ * to its margin, so that a second restore of the same file also starts above the first, and the clock catches up. */
 int64_t restore_id_choose_revision(int64_t highest, int64_t previous_ms, int64_t now_ms);
 /* Clients in JavaScript, and jq, keep revisions in doubles. */
 #define RESTORE_REVISION_LIMIT (INT64_C(1) << 53)

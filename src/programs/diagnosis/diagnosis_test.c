@@ -323,9 +323,8 @@ TEST(diagnosis, a_member_that_may_be_cut_off_blames_no_other)
     scene_free(scene);
     scene = scene_without_login(alone, SIZE, HEALTH_MEMBER_NO_LEADER);
     scene->probes[LAST][1]->is_refused = true;
-    assert_string_equal(
-        findings_from(scene, 0),
-        "critical no-leader; warning member-unreachable m2; warning member-unreachable m3");
+    assert_string_equal(findings_from(scene, 0), "critical quorum-lost");
+    assert_string_equal(scene->diagnosis.findings[0].command, "etcdutl recover --dry-run");
     scene->probes[LAST][2]->is_refused = true;
     assert_string_equal(findings_from(scene, 0), "critical quorum-lost");
     assert_null(strstr(scene->diagnosis.findings[0].command, "member list"));

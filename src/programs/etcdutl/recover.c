@@ -88,7 +88,15 @@ static int recover_host(struct recovery *recovery)
 {
     struct ctl *ctl = recovery->ctl;
     bool joins = pflag_bool(recovery->flags, "join");
+    const char *data_dir = recovery->host.config->data_dir;
     struct errbuf why;
+    if (data_dir[0] != '/' && !disk_exists(ctl->env->disk, data_dir)) {
+        return ctl__fail(
+            ctl, CTL_ERROR,
+            "the data directory %s is relative and does not exist here; give its full "
+            "path in the settings, or run the command in the server's working directory",
+            data_dir);
+    }
     int code = recovery_open_data(recovery);
     if (code != CTL_OK) {
         return code;

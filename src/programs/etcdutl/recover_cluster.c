@@ -5,6 +5,7 @@
 #include "programs/etcdutl/recover_sources.h"
 
 #include "cli/command_repeat.h"
+#include "codec/json/json.h"
 #include "programs/common/input/time_text.h"
 #include "programs/common/outcome.h"
 
@@ -74,6 +75,10 @@ static void print_comparison(struct plan *plan)
 {
     const struct recover_sources *sources = &plan->sources;
     struct buf *out = &plan->ctl->out;
+    const struct config *config = plan->recovery->host.config;
+    buf_printf(out, "This host is %s at %s, with its data in %s.\n\n", sources->local.label,
+               url_list_text(&plan->ctl->arena, &config->initial_advertise_peer_urls),
+               config->data_dir);
     print_source(&sources->local,
                  arena_printf(&plan->ctl->arena, "%s (this host)", sources->local.label), out);
     for (size_t i = 0; i < plan->peers.count; i++) {
@@ -110,7 +115,12 @@ static void note_source(struct plan *plan, const struct recover_source *source, 
         plan->newer = add_label(plan, plan->newer, source->label);
     }
     int64_t lead = source->committed - plan->sources.chosen->committed;
-    if (lead > 0) {
+    if (source->is_of_other_history) {
+        buf_printf(&plan->ctl->out,
+                   "The data of %s belongs to another cluster, so the revisions do not show "
+                   "which is newer.\n",
+                   source->label);
+    } else if (lead > 0) {
         buf_printf(&plan->ctl->out, "It lacks writes that %s has, up to revision %" PRId64 ".\n",
                    source->label, source->committed);
     } else {
@@ -146,9 +156,11 @@ static void print_choice(struct plan *plan)
                chosen == local ? "this host's data" : "the backup", chosen->revision);
     /* The WAL of unusable data may have anything. */
     note_source(plan, local,
-                chosen != local &&
-                    (local->error != NULL || recover_source_is_newer(local, chosen)));
-    note_source(plan, backup, chosen != backup && recover_source_is_newer(backup, chosen));
+                chosen != local && (local->error != NULL || local->is_of_other_history ||
+                                    recover_source_is_newer(local, chosen)));
+    note_source(plan, backup,
+                chosen != backup &&
+                    (backup->is_of_other_history || recover_source_is_newer(backup, chosen)));
     for (size_t i = 0; i < plan->peers.count; i++) {
         if (!plan->peers.items[i].is_own) {
             note_peer(plan, &plan->peers.items[i]);
@@ -163,24 +175,22 @@ static void print_choice(struct plan *plan)
                    "such as Kubernetes API servers and APISIX, notice the new revision.\n");
 }
 
-/* ---- refusals -------------------------------------------------------------------------------- */
-
-static bool is_old_cluster(const struct plan *plan, const struct recovery_peer *peer)
+static void add_json_fields(struct plan *plan)
 {
-    for (size_t i = 0; i < member_set_count(peer->members); i++) {
-        if (member_set_find(plan->sources.members, member_set_at(peer->members, i)->id) != NULL) {
-            return true;
-        }
-    }
-    return false;
+    const struct recover_source *chosen = plan->sources.chosen;
+    json_append_string(outcome_field(plan->ctl, "source"), slice_str(chosen->label));
+    outcome_count(plan->ctl, "source_revision", (uint64_t)chosen->revision);
+    json_append_string(outcome_field(plan->ctl, "silent"), slice_str(plan->silent));
 }
+
+/* ---- refusals -------------------------------------------------------------------------------- */
 
 static int check_none_serves(struct plan *plan)
 {
-    const char *url = plan->peers.leader_witness;
+    const char *url = NULL;
     for (size_t i = 0; i < plan->peers.count; i++) {
         const struct recovery_peer *peer = &plan->peers.items[i];
-        if (peer->has_quorum && !is_old_cluster(plan, peer)) {
+        if (peer->has_quorum && !recover_share_member(peer->members, plan->sources.members)) {
             return ctl__fail(plan->ctl, CTL_ERROR,
                              "another host has already recovered: %s serves cluster %" PRIx64
                              " at %s; add this host to it with `etcdutl recover --join`",
@@ -189,7 +199,13 @@ static int check_none_serves(struct plan *plan)
         url = peer->has_quorum ? peer->url : url;
     }
     if (url == NULL) {
-        return CTL_OK;
+        return plan->peers.leader_witness == NULL
+                   ? CTL_OK
+                   : ctl__fail(plan->ctl, CTL_ERROR,
+                               "the member at %s reports a leader, so its cluster has a quorum; "
+                               "if that leader has just stopped, run the command again in a few "
+                               "seconds",
+                               plan->peers.leader_witness);
     }
     return ctl__fail(
         plan->ctl, CTL_ERROR,
@@ -282,7 +298,9 @@ static void print_next_command(struct plan *plan)
             plan->newer);
     }
     if (plan->silent[0] != 0) {
-        buf_printf(out, "Continue only if %s will never start again with the old data.\n",
+        buf_printf(out,
+                   "Continue only if %s will never start again with the old data, and if no other "
+                   "host has recovered the cluster.\n",
                    plan->silent);
     }
     buf_append_str(out, "This was a dry run. To recover, run: ");
@@ -309,7 +327,8 @@ static int check_accepted(struct plan *plan)
                    arena_printf(&ctl->arena, "--lost=%s", plan->silent));
         return ctl__fail(ctl, CTL_ERROR,
                          "silent members that return could form a second cluster; make sure that "
-                         "%s will never start again with the old data, and name each in --lost",
+                         "%s will never start again with the old data and that no other host has "
+                         "recovered the cluster, and name each in --lost",
                          plan->silent);
     }
     return outcome_approve(ctl, 0);
@@ -386,6 +405,7 @@ static int carry_out(struct plan *plan, const char *running)
                          "run the command on a host that has data");
     }
     print_choice(plan);
+    add_json_fields(plan);
     ctl__flush(ctl);
     mention_quorum(plan);
     if (plan->sources.chosen == &plan->sources.local) {
@@ -406,6 +426,10 @@ int recover_cluster(struct recovery *recovery, const char *running)
     struct plan plan = {.recovery = recovery, .ctl = ctl, .silent = "", .newer = "", .passed = ""};
     struct errbuf why;
     enum err err = recover_sources_read(recovery, running != NULL, &plan.sources, &why);
+    if (err == ERR_OK) {
+        err = recovery_host_recall_peer_urls(&recovery->host, plan.sources.members,
+                                             recovery->local.member_id, &why);
+    }
     if (err == ERR_OK) {
         err = recovery_peers_survey(ctl->env, ctl->loop, recovery->host.config,
                                     plan.sources.members, &plan.peers, &why);

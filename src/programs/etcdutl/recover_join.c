@@ -146,13 +146,20 @@ static int add_host(struct recovery *recovery, struct config_strings endpoints)
         outcome_begin_changes(ctl);
     }
     if (err != ERR_OK) {
-        return ctl__fail(ctl, CTL_ERROR, "%s", why.text);
+        const struct config *config = recovery->host.config;
+        bool is_anonymous = config->join_user[0] == 0 && config->join_cert[0] == 0;
+        return ctl__fail(
+            ctl, CTL_ERROR, "%s%s", why.text,
+            is_anonymous ? "; if the cluster needs a login, set ETCDCTL_USER or ETCDCTL_CERT" : "");
     }
     int code = recovery_commit(recovery, "before-recovery");
     if (code == CTL_OK) {
         recovery_report_old_data(recovery);
-        buf_printf(&ctl->out, "Added this host as member %" PRIx64 ". Start it now.\n",
-                   result.member_id);
+        buf_printf(&ctl->out,
+                   "Added this host as member %" PRIx64
+                   ". Start it now. With upstream etcd, also run `etcdctl member promote %" PRIx64
+                   "`.\n",
+                   result.member_id, result.member_id);
     }
     return code;
 }

@@ -8,9 +8,13 @@
 #include "offline/stored_members.h"
 #include "programs/common/restore_point.h"
 
+/* The times of two sources come from different clocks, and are recorded at intervals. */
+#define TIME_MARGIN_MS 60000
+
 /* The state of the backup that the flags select. */
 struct selection {
     const char *snapshot;
+    struct member_set *members; /* of the snapshot */
     struct restore_point_wish wish;
     struct restore_point point;
     bool is_directory; /* `point` is open. */
@@ -28,10 +32,10 @@ bool recover_source_is_newer(const struct recover_source *source,
 
 /* ---- this host ------------------------------------------------------------------------------- */
 
-static void add_replayed_members(const struct member_set *replayed, struct member_set *out)
+static void add_members(const struct member_set *members, struct member_set *out)
 {
-    for (size_t i = 0; i < member_set_count(replayed); i++) {
-        enum err err = member_set_add(out, member_set_at(replayed, i));
+    for (size_t i = 0; i < member_set_count(members); i++) {
+        enum err err = member_set_add(out, member_set_at(members, i));
         ASSERT(err == ERR_OK || err == ERR_EXISTS);
     }
 }
@@ -58,7 +62,7 @@ static FALLIBLE read_local(struct recovery *recovery, bool reads_wal, struct rec
         return ERR_OK;
     }
     TRY(recovery_replay(recovery, why));
-    add_replayed_members(replay->members, out->members);
+    add_members(replay->members, out->members);
     local->revision = replay->revision;
     local->committed = replay->committed_revision;
     local->auth_revision = replay->committed_auth_revision;
@@ -122,7 +126,7 @@ static FALLIBLE read_backup(struct recovery *recovery, struct selection *selecti
     out->exists = true;
     out->committed = out->revision = file.is_dir ? out->revision : info.revision;
     out->auth_revision = info.auth.revision;
-    return ERR_OK;
+    return stored_members_read(disk, selection->snapshot, selection->members, why);
 }
 
 /* ---- entries that may not be committed ------------------------------------------------------- */
@@ -212,6 +216,36 @@ static bool is_candidate(const struct recover_source *source)
     return source->exists && !source->is_ignored && source->error == NULL;
 }
 
+bool recover_share_member(const struct member_set *some, const struct member_set *others)
+{
+    for (size_t i = 0; i < member_set_count(some); i++) {
+        if (member_set_find(others, member_set_at(some, i)->id) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool is_later(const struct recover_source *source, const struct recover_source *other)
+{
+    return other->current_ms != 0 && source->current_ms > other->current_ms + TIME_MARGIN_MS;
+}
+
+/* Revisions do not order the data of different clusters. Those have no member in common, unless one was bootstrapped
+ * with the other's settings. Then only the times show it. */
+static void compare_histories(const struct selection *selection, struct recover_sources *sources)
+{
+    struct recover_source *local = &sources->local;
+    struct recover_source *backup = &sources->backup;
+    if (!backup->exists || local->revision <= 1) {
+        return;
+    }
+    bool is_related = recover_share_member(sources->members, selection->members);
+    local->is_of_other_history =
+        !is_related || (local->revision < backup->revision && is_later(local, backup));
+    backup->is_of_other_history = !is_related && is_later(backup, local);
+}
+
 static FALLIBLE choose(struct recovery *recovery, struct selection *selection,
                        struct recover_sources *out, struct errbuf *why)
 {
@@ -225,10 +259,11 @@ static FALLIBLE choose(struct recovery *recovery, struct selection *selection,
         backup->revision <= local->revision) {
         TRY(confirm_by_backup(recovery, selection, out, why));
     }
+    compare_histories(selection, out);
     if (is_candidate(backup) && (!may_use_local || recover_source_is_newer(backup, local))) {
         out->chosen = backup;
-        return stored_members_read(recovery->ctl->env->disk, selection->snapshot, out->members,
-                                   why);
+        add_members(selection->members, out->members);
+        return ERR_OK;
     }
     out->chosen = may_use_local ? local : NULL;
     return ERR_OK;
@@ -253,7 +288,9 @@ FALLIBLE recover_sources_read(struct recovery *recovery, bool is_running,
     if (err != ERR_OK) {
         out->local.error = arena_printf(&recovery->ctl->arena, "%s", why->text);
     }
+    selection.members = member_set_new(0);
     err = choose(recovery, &selection, out, why);
+    member_set_free(&selection.members);
     if (selection.is_directory) {
         restore_point_fini(&selection.point);
     }

@@ -19,6 +19,8 @@ struct recover_source {
     uint64_t auth_revision;
     int64_t current_ms; /* when it last had all writes, since 1970; 0: unknown */
     bool has_v2_keys;   /* The cluster had some. Only this host's data restores them. */
+    bool
+        is_of_other_history; /* It may be the wanted one, although the other has a higher revision. */
 };
 
 struct recover_sources {
@@ -37,5 +39,7 @@ FALLIBLE recover_sources_read(struct recovery *recovery, bool is_running,
 /* Returns true if `source` has, or may have, a write that `other` lacks. */
 bool recover_source_is_newer(const struct recover_source *source,
                              const struct recover_source *other);
+
+bool recover_share_member(const struct member_set *some, const struct member_set *others);
 
 #endif

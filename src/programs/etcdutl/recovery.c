@@ -19,6 +19,9 @@ int recovery_open(struct recovery *recovery, const struct command_call *call,
         buf_append_slice(&ctl->err, buf_slice(&recovery->host.log));
         return ctl__fail(ctl, CTL_ERROR, "%s", why.text);
     }
+    if (config_has_doubtful_settings(recovery->host.config)) {
+        buf_append_slice(&ctl->err, buf_slice(&recovery->host.log));
+    }
     return CTL_OK;
 }
 

@@ -21,6 +21,7 @@ FALLIBLE recovery_host_open(struct recovery_host *host, struct env *env,
 {
     static const char *const no_variables[] = {NULL};
     *host = (struct recovery_host){.argv = {"etcd", "--check-config"}};
+    arena_init(&host->arena);
     struct config_input input = {.argc = 2,
                                  .argv = host->argv,
                                  .environ = no_variables,
@@ -46,6 +47,7 @@ void recovery_host_close(struct recovery_host *host)
 {
     config_free(&host->config);
     buf_fini(&host->log);
+    arena_fini(&host->arena);
 }
 
 /* The address in --join comes first, because the recorded one is outdated if the host has moved. */
@@ -69,6 +71,36 @@ FALLIBLE recovery_host_find_address(struct recovery_host *host, struct env *env,
         return errf(why, ERR_INVALID, "cannot find this host's address: %s", unlisted.text);
     }
     return ERR_OK;
+}
+
+FALLIBLE recovery_host_recall_peer_urls(struct recovery_host *host,
+                                        const struct member_set *members, member_id id,
+                                        struct errbuf *why)
+{
+    const struct member *own = NULL;
+    size_t count = 0;
+    if (!config_lacks_advertised_peer_urls(host->config)) {
+        return ERR_OK;
+    }
+    for (size_t i = 0; i < member_set_count(members); i++) {
+        const struct member *member = member_set_at(members, i);
+        if (id != 0 ? member->id == id : strcmp(member->name, host->config->name) == 0) {
+            own = member;
+            count++;
+        }
+    }
+    if (count != 1) {
+        return errf(why, ERR_INVALID,
+                    "cannot find this host's peer URL; add --initial-advertise-peer-urls "
+                    "(ETCD_INITIAL_ADVERTISE_PEER_URLS) to its settings");
+    }
+    const char *urls = "";
+    for (size_t i = 0; i < own->peer_urls.count; i++) {
+        urls =
+            arena_printf(&host->arena, "%s%s%s", urls, i == 0 ? "" : ",", own->peer_urls.urls[i]);
+    }
+    return url_list_parse(&host->arena, slice_str(urls), &host->config->initial_advertise_peer_urls,
+                          why);
 }
 
 static FALLIBLE check_urls(const struct url_list *urls, struct env *env, struct errbuf *why)

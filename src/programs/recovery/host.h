@@ -5,6 +5,7 @@
 #define RECOVERY_HOST_H
 
 #include "config/config.h"
+#include "state/membership/member.h"
 
 /* It must not move while it is open. */
 struct recovery_host {
@@ -12,6 +13,7 @@ struct recovery_host {
     struct buf
         log; /* the warnings and errors of reading the settings, as lines of the server log */
     /* Private. */
+    struct arena arena;
     const char *argv[8];
     bool is_loaded;
 };
@@ -25,6 +27,12 @@ void recovery_host_close(struct recovery_host *host);
 /* Completes the URLs that the settings leave to --join. */
 FALLIBLE recovery_host_find_address(struct recovery_host *host, struct env *env,
                                     struct errbuf *why);
+
+/* A member with data needs no --initial-advertise-peer-urls, so its settings may lack it. In that case, takes the URLs of
+ * the member with this ID, or with this host's name if the ID is 0. */
+FALLIBLE recovery_host_recall_peer_urls(struct recovery_host *host,
+                                        const struct member_set *members, member_id id,
+                                        struct errbuf *why);
 
 /* Fails with ERR_LOCKED if a process listens at one of the member's addresses. A member that waits to join has no database
  * whose lock would show it. */

@@ -298,25 +298,6 @@ static void list_peers(struct peer_survey *survey)
     }
 }
 
-/* A host that has moved finds its member by name, unless that is ambiguous. */
-static void find_own_by_name(struct recovery_peers *peers, const char *name)
-{
-    struct recovery_peer *namesake = NULL;
-    size_t count = 0;
-    for (size_t i = 0; i < peers->count; i++) {
-        if (peers->items[i].is_own) {
-            return;
-        }
-        if (strcmp(peers->items[i].name, name) == 0) {
-            namesake = &peers->items[i];
-            count++;
-        }
-    }
-    if (count == 1 && namesake->error != NULL) {
-        namesake->is_own = true;
-    }
-}
-
 static void await_responses(struct peer_survey *survey, struct loop *loop)
 {
     while (survey->pending > 0) {
@@ -354,7 +335,6 @@ FALLIBLE recovery_peers_survey(struct env *env, struct loop *loop, const struct 
     }
     await_responses(survey, loop);
     list_peers(survey);
-    find_own_by_name(out, config->name);
     return ERR_OK;
 }
 

@@ -18,7 +18,7 @@ struct recovery_peer {
     member_id id;
     const char *name;  /* "" if it has never started */
     const char *url;   /* a peer URL */
-    bool is_own;       /* It is the member of this host. */
+    bool is_own;       /* It has a peer URL of this host. */
     bool is_replica;   /* It can never vote. */
     const char *error; /* why it is silent; NULL: it has responded, and the following are set */
     uint64_t cluster_id;

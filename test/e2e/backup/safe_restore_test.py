@@ -182,7 +182,7 @@ def no_restore_of_ours_reuses_a_revision():
     server.stop()
     server.flags = []
     clock = Clock()
-    for offset in -86400, 60, 61:  # The revision of this snapshot plus its margin is ahead of each clock.
+    for offset in -86400, 60, 62:  # The revision of this snapshot plus its margin is ahead of each clock.
         clock.set(offset)
         succeeds(restore(server, "--from", ahead, env=clock.env))
         seen, now = now, header(server.start())

@@ -180,6 +180,36 @@ def a_point_in_time_needs_the_newer_data_to_be_passed_over():
 
 
 @test
+def the_backup_of_another_cluster_does_not_replace_the_data():
+    other, server = Server(name="other").start(), Server(name="m1").start()
+    for text in "123":
+        ctl(other, "put", "k", text)
+    ctl(server, "put", "k", "mine")
+    foreign = saved(other)
+    other.stop()
+    server.stop()
+    equal(refused(server, "that of m1", f"--backup={foreign}", "--lost=other", "--yes")[-1], "--ignore=m1")
+
+
+@test
+def incomplete_settings_are_completed_from_the_data_or_refused():
+    server = Server(name="m1").start()
+    ctl(server, "put", "k", "old")
+    server.stop()
+    snapshot, path = Path(server.data_dir, "member/snap/db"), Path(server.dir, "settings")
+    ports = f"ETCD_NAME=m1\nETCD_LISTEN_PEER_URLS={server.peer_url}\nETCD_LISTEN_CLIENT_URLS={server.url}\nETCD_ADVERTISE_CLIENT_URLS={server.url}\n"
+    for line, reasons in ((f"export ETCD_DATA_DIR={server.data_dir}", ["export", "m1.etcd is relative"]),
+                          (f"ETCD_DATA_DIR={server.dir}/none\nETCD_NAME=new", ["ETCD_INITIAL_ADVERTISE_PEER_URLS"])):
+        path.write_text(f"{ports}{line}\n", encoding="utf-8")
+        done = tool("etcdutl", "recover", f"--env-file={path}", f"--backup={snapshot}", "--skip-hash-check", "--yes")
+        equal((done.returncode, [reason for reason in reasons if reason not in done.stderr]), (1, []), done.stderr)
+    assert not Path(server.dir, "none").exists()
+    path.write_text(f"{ports}ETCD_DATA_DIR={server.data_dir}\n", encoding="utf-8")
+    succeeds(tool("etcdutl", "recover", f"--env-file={path}", "--yes"))
+    contains(ctl(server.start(), "member", "list")[1], server.peer_url)
+
+
+@test
 def uncommitted_entries_count_only_if_the_backup_has_the_same():
     for is_same in (True, False):
         cluster = started(flags=["--election-timeout=4000"])  # The leader has to outlast its followers.
