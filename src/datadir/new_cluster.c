@@ -110,9 +110,10 @@ static bool is_removed_in(const struct snap *snap, raft_id id)
 /* A removed ID can never be a member again, so the data needs another one. */
 static FALLIBLE refuse_removed(struct errbuf *why)
 {
-    return errf(why, ERR_INVALID,
-                "--force-new-cluster cannot use the ID of a member that was removed from its "
-                "cluster. The data directory is unchanged; `etcdutl recover` gives it a new ID");
+    return errf(
+        why, ERR_INVALID,
+        "--force-new-cluster cannot use the ID of a member that was removed from its "
+        "cluster. The data directory is unchanged; `etcdutl force-new-cluster` gives it a new ID");
 }
 
 /* Finds the members as they are once the whole log is applied. */

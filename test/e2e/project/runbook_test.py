@@ -253,7 +253,7 @@ def a_lost_majority_of_3_7():
 def a_lost_cluster():
     """All disks are lost. In the second run the cluster still works, and returns to the time before a mistake."""
     with reused() as site:
-        m1, text = site["m1"], section(RECOVERY)
+        m1 = site["m1"]
 
         def header():
             return json.loads(m1.output("etcdctl get any-key -w json").splitlines()[-1])["header"]
@@ -263,13 +263,16 @@ def a_lost_cluster():
         for runs in range(1, 1 + RUNS):
             old, old_timelines = header(), timelines()
             if runs == 1:
+                # The backup's snapshot may be from before a member had started and published its name.
+                ids = [line.partition(",")[0] for line in m1.output("etcdctl member list").splitlines() if ", started, " in line]
+                text = section(RECOVERY).replace("--lost m2,m3", ",".join(["--lost m2,m3", *ids]))
                 for name in FOUNDERS:
                     site[name].lose_data()
                 site["m3"].configure("ETCD_INITIAL_CLUSTER_STATE=existing")  # left by a replacement
             else:
                 m1.type("etcdctl del row/ --prefix", [str(ROWS)])
                 site.check_result()
-                text = earlier_state(text, f"--to-revision={old['revision']}")
+                text = earlier_state(section(RECOVERY), f"--to-revision={old['revision']}")
             site.type(text)
             check(site)
             new = header()
