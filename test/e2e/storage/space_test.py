@@ -276,7 +276,8 @@ def a_disk_full_of_the_member_s_own_data_has_a_way_out_from_inside():
     waits_for("a delete", lambda: ctl(server, "del", "", "--from-key", check=False)[0] == 0)
     revision = json.loads(ctl(server, "endpoint", "status", "-w", "json")[1])[0]["Status"]["header"]["revision"]
     ctl(server, "compact", str(revision), "--physical")
-    equal(ctl(server, "--command-timeout=60s", "defrag")[1][:8], "Finished")
+    # The disk can be full again until the restarted member has taken a snapshot and deleted its old WAL.
+    waits_for("a defragmentation", lambda: ctl(server, "--command-timeout=60s", "defrag", check=False)[1].startswith("Finished"))
     equal(server.stop(), -15)
     check_db(os.path.join(server.data_dir, "member/snap/db"))
     unmount(point)
