@@ -108,12 +108,16 @@ static bool is_removed_in(const struct snap *snap, raft_id id)
 }
 
 /* A removed ID can never be a member again, so the data needs another one. */
-static FALLIBLE refuse_removed(struct errbuf *why)
+static FALLIBLE refuse_removed(const struct config *config, struct errbuf *why)
 {
-    return errf(
-        why, ERR_INVALID,
-        "--force-new-cluster cannot use the ID of a member that was removed from its "
-        "cluster. The data directory is unchanged; `etcdutl force-new-cluster` gives it a new ID");
+    bool has_wal_dir = config->wal_dir[0] != '\0';
+    return errf(why, ERR_INVALID,
+                "--force-new-cluster cannot use the ID of a member that was removed from its "
+                "cluster. Keep the data directory, which is unchanged. Copy it under a new ID with "
+                "`etcdutl backup --data-dir %s%s%s --backup-dir NEW`, and start with "
+                "--force-new-cluster --data-dir NEW%s",
+                config->data_dir, has_wal_dir ? " --wal-dir " : "", config->wal_dir,
+                has_wal_dir ? " and without --wal-dir" : "");
 }
 
 /* Finds the members as they are once the whole log is applied. */
@@ -255,7 +259,7 @@ static FALLIBLE force(struct forced *forced, const struct snap *snap, struct err
     forced->self = metadata.node_id;
     TRY(find_members(forced, snap, why));
     if (forced->is_removed || is_removed_in(snap, forced->self)) {
-        return refuse_removed(why);
+        return refuse_removed(forced->options->config, why);
     }
     adopt_last_term(&forced->contents);
     make_entries(forced, last);

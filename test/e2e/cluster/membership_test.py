@@ -420,8 +420,9 @@ def a_removed_member_that_is_forced_serves_or_names_a_remedy_that_works():
             removed.start()  # The others still run, and tell it that it was removed.
         except AssertionError:
             equal((knows, removed.process.returncode), (True, 1), removed.logged()[-3000:])
-            remedy = re.search("`(etcdutl .*)`", removed.logged()[logged:])[1].split()
-            subprocess.run([f"{BUILD}/{remedy[0]}", *remedy[1:], "--data-dir", removed.data_dir], capture_output=True, check=True)
+            removed.data_dir += "-new"
+            remedy = re.search("`(etcdutl .*) NEW`", removed.logged()[logged:])[1].split()
+            subprocess.run([f"{BUILD}/{remedy[0]}", *remedy[1:], removed.data_dir], capture_output=True, check=True)
             removed.start()
         for removed.flags in (["--force-new-cluster"], []):
             removed.restart()

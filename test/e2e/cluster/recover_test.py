@@ -198,7 +198,7 @@ def incomplete_settings_are_completed_from_the_data_or_refused():
     server.stop()
     snapshot, path = Path(server.data_dir, "member/snap/db"), Path(server.dir, "settings")
     ports = f"ETCD_NAME=m1\nETCD_LISTEN_PEER_URLS={server.peer_url}\nETCD_LISTEN_CLIENT_URLS={server.url}\nETCD_ADVERTISE_CLIENT_URLS={server.url}\n"
-    for line, reasons in ((f"export ETCD_DATA_DIR={server.data_dir}", ["export", "m1.etcd is relative"]),
+    for line, reasons in ((f"export ETCD_DATA_DIR={server.data_dir}", ["not NAME=VALUE", "m1.etcd is relative"]),
                           (f"ETCD_DATA_DIR={server.dir}/none\nETCD_NAME=new", ["ETCD_INITIAL_ADVERTISE_PEER_URLS"])):
         path.write_text(f"{ports}{line}\n", encoding="utf-8")
         done = tool("etcdutl", "recover", f"--env-file={path}", f"--backup={snapshot}", "--skip-hash-check", "--yes")
