@@ -1,8 +1,12 @@
-/* An acknowledged membership change survives a crash of all members at the moment of the response. */
+/* An acknowledged membership change survives a crash of all members at the moment of the response, and
+ * changes that pass --strict-reconfig-check keep the quorum in any order. */
 #include "cluster_fixture.h"
 
 #include "rpc.pb-c.h"
 #include "unit.h"
+
+#include <inttypes.h>
+#include <stdio.h>
 
 /* Longer than a heartbeat interval, so that a heartbeat is sent during the sync. */
 #define SLOW_SYNC_NS (250 * NS_PER_MS)
@@ -160,4 +164,196 @@ TEST(reconfig, the_member_that_acknowledged_a_change_recovers_it_without_peers)
         assert_int_equal(machine_at(&c, at)->applied, index);
         cluster_close(&c);
     }
+}
+
+/* ---- concurrent changes ---------------------------------------------------------------------- */
+
+#define CONCURRENT_MAX 6
+
+/* The test's view of a member. A voter that the test adds never starts. */
+struct model_member {
+    member_id id;
+    bool is_up;
+};
+
+struct concurrent_change {
+    struct tally tally;
+    enum request_kind kind;
+    member_id id; /* of the member to remove or promote */
+    char url[32]; /* of the member to add */
+};
+
+static void submit_concurrent(struct cluster *c, unsigned at, struct concurrent_change *change)
+{
+    char *urls[] = {change->url};
+    Etcdserverpb__MemberAddRequest add = ETCDSERVERPB__MEMBER_ADD_REQUEST__INIT;
+    Etcdserverpb__MemberPromoteRequest promote = ETCDSERVERPB__MEMBER_PROMOTE_REQUEST__INIT;
+    add.peerurls = urls;
+    add.n_peerurls = 1;
+    promote.id = change->id;
+    if (change->kind == REQUEST_MEMBER_REMOVE) {
+        cluster_remove(c, at, change->id, &change->tally);
+    } else {
+        cluster_submit(c, at, change->kind,
+                       change->kind == REQUEST_MEMBER_ADD ? &add.base : &promote.base,
+                       &change->tally);
+    }
+}
+
+static bool has_effect(const struct member_set *members, const struct concurrent_change *change)
+{
+    for (size_t i = 0; i < member_set_count(members); i++) {
+        if (strcmp(member_set_at(members, i)->peer_urls.urls[0], change->url) == 0) {
+            return true;
+        }
+    }
+    return change->kind == REQUEST_MEMBER_REMOVE && member_set_is_removed(members, change->id);
+}
+
+static unsigned pick_running(const struct cluster *c, const struct model_member *model,
+                             struct sim_rng *rng)
+{
+    unsigned at = 0;
+    do {
+        at = (unsigned)sim_rng_below(rng, c->count);
+    } while (!model[at].is_up);
+    return at;
+}
+
+/* Returns the number of changes that have succeeded. Two running voters always stay, because the check lets
+ * a single voter add one that has not started. */
+static unsigned run_concurrent_changes(uint64_t seed)
+{
+    struct cluster c;
+    struct sim_rng rng;
+    struct model_member model[CLUSTER_MEMBERS_MAX];
+    struct concurrent_change changes[CONCURRENT_MAX] = {0};
+    struct tally write = {0};
+    unsigned succeeded = 0;
+    sim_rng_init(&rng, seed);
+    cluster_open(&c, seed, 3 + (unsigned)sim_rng_below(&rng, 3), NULL);
+    cluster_run(&c, NS_PER_SEC);
+    for (unsigned at = 0; at < c.count; at++) {
+        model[at] = (struct model_member){machine_at(&c, at)->member_id, true};
+    }
+    for (uint64_t down = sim_rng_below(&rng, (c.count + 1) / 2); down > 0; down--) {
+        model[c.followers[c.count - 1 - down]].is_up = false;
+    }
+    for (unsigned at = 0; at < c.count; at++) {
+        if (!model[at].is_up) {
+            sim_kill(c.members[at].host, SIM_DEATH_KILL);
+        } else if (sim_rng_chance(&rng, 30)) { /* so that its membership lags */
+            sim_host_delay(c.members[at].host, sim_rng_below(&rng, 50 * NS_PER_MS));
+        }
+    }
+    cluster_run(&c, 6 * NS_PER_SEC); /* The check requires connections of 5 s. */
+    bool is_one_endpoint = sim_rng_chance(&rng, 30);
+    unsigned at = pick_running(&c, model, &rng);
+    bool may_remove_leader = model[c.followers[1]].is_up && sim_rng_chance(&rng, 50);
+    unsigned kept[2] = {c.followers[0], may_remove_leader ? c.followers[1] : c.leader};
+    unsigned percent_added = 50 * (unsigned)sim_rng_below(&rng, 3);
+    for (unsigned i = 0; i < CONCURRENT_MAX; i++) {
+        unsigned target = (unsigned)sim_rng_below(&rng, c.count);
+        bool adds = sim_rng_chance(&rng, percent_added) || target == kept[0] || target == kept[1];
+        changes[i].kind = adds ? REQUEST_MEMBER_ADD : REQUEST_MEMBER_REMOVE;
+        changes[i].id = model[target].id;
+        snprintf(changes[i].url, sizeof(changes[i].url), "http://10.0.1.%u:2380", i + 1);
+        at = is_one_endpoint ? at : pick_running(&c, model, &rng);
+        submit_concurrent(&c, at, &changes[i]);
+        cluster_run(&c, sim_rng_chance(&rng, 70) ? 0 : sim_rng_below(&rng, 20 * NS_PER_MS));
+    }
+    cluster_run(&c, 15 * NS_PER_SEC);
+    cluster_put(&c, kept[0], "k", 8, 0, &write);
+    cluster_wait(&c, &write);
+    if (write.failed > 0) {
+        fail_msg("SEED=%" PRIu64 ": changes that passed the check have cost the quorum", seed);
+    }
+    for (unsigned i = 0; i < CONCURRENT_MAX; i++) {
+        const struct tally *tally = &changes[i].tally;
+        bool is_done = has_effect(machine_at(&c, kept[0])->members, &changes[i]);
+        bool is_rejected = tally->last_failure == STATUS_UNHEALTHY ||
+                           tally->last_failure == STATUS_MEMBER_NOT_ENOUGH_STARTED;
+        assert_int_equal(tally->pending, 0);
+        assert_true(is_done || tally->succeeded == 0);
+        assert_false(is_done && is_rejected && changes[i].kind == REQUEST_MEMBER_ADD);
+        succeeded += tally->succeeded;
+    }
+    cluster_close(&c);
+    return succeeded;
+}
+
+TEST(reconfig, concurrent_changes_that_pass_the_check_keep_the_quorum)
+{
+    uint64_t count = test_number("SEEDS", test_is_long() ? 300 : 20);
+    unsigned succeeded = 0;
+    for (uint64_t i = 0; i < count; i++) {
+        succeeded += run_concurrent_changes(test_number("SEED", 1) + i);
+    }
+    assert_true(succeeded >= count / 2);
+}
+
+/* Of three voters, two may be added before any has started. The third gets a definite error at every member. */
+TEST(reconfig, the_third_of_three_concurrent_additions_is_rejected)
+{
+    for (unsigned spread = 0; spread < 4; spread++) {
+        struct cluster c;
+        struct concurrent_change changes[3] = {0};
+        unsigned succeeded = 0;
+        cluster_open(&c, test_number("SEED", 1), 3, NULL);
+        cluster_run(&c, 6 * NS_PER_SEC);
+        for (unsigned i = 0; i < 3; i++) {
+            changes[i].kind = REQUEST_MEMBER_ADD;
+            snprintf(changes[i].url, sizeof(changes[i].url), "http://10.0.1.%u:2380", i + 1);
+            submit_concurrent(&c, spread < 3 ? spread : i, &changes[i]);
+        }
+        for (unsigned i = 0; i < 3; i++) {
+            const struct tally *tally = &changes[i].tally;
+            cluster_wait(&c, tally);
+            succeeded += tally->succeeded;
+            assert_true(tally->succeeded == 1 || tally->last_failure == STATUS_UNHEALTHY ||
+                        tally->last_failure == STATUS_MEMBER_NOT_ENOUGH_STARTED);
+        }
+        assert_int_equal(succeeded, 2);
+        assert_writable(&c, 5);
+        cluster_close(&c);
+    }
+}
+
+static unsigned add_running_learner(struct cluster *c)
+{
+    char url[] = "http://10.0.0.2:2380";
+    char *urls[] = {url};
+    struct tally tally = {0};
+    Etcdserverpb__MemberAddRequest add = ETCDSERVERPB__MEMBER_ADD_REQUEST__INIT;
+    add.peerurls = urls;
+    add.n_peerurls = 1;
+    add.islearner = true;
+    cluster_submit(c, 0, REQUEST_MEMBER_ADD, &add.base, &tally);
+    cluster_wait_ok(c, &tally);
+    sim_member_init(&c->members[c->count++], c->sim, 2, 0);
+    sim_member_join(&c->members[1], "m1=http://10.0.0.1:2380,m2=http://10.0.0.2:2380");
+    cluster_boot(c, 1);
+    cluster_run(c, 2 * NS_PER_SEC);
+    return 1;
+}
+
+TEST(reconfig, a_learner_that_is_down_is_not_promoted_if_the_quorum_would_need_it)
+{
+    struct cluster c;
+    struct concurrent_change promotion = {.kind = REQUEST_MEMBER_PROMOTE};
+    struct tally writes = {0};
+    cluster_open(&c, test_number("SEED", 1), 1, NULL);
+    unsigned learner = add_running_learner(&c);
+    for (unsigned i = 0; i < 50; i++) {
+        cluster_put(&c, 0, "k", 8, 0, &writes);
+    }
+    cluster_run(&c, NS_PER_SEC);
+    promotion.id = machine_at(&c, learner)->member_id;
+    sim_kill(c.members[learner].host, SIM_DEATH_KILL);
+    cluster_run(&c, NS_PER_SEC);
+    submit_concurrent(&c, 0, &promotion);
+    cluster_wait(&c, &promotion.tally);
+    assert_int_equal(promotion.tally.last_failure, STATUS_LEARNER_NOT_READY);
+    assert_writable(&c, 2);
+    cluster_close(&c);
 }

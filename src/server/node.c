@@ -570,9 +570,14 @@ void node_propose_leading(struct node *node, struct raft_payload *payload, raft_
     proposer_add(node->proposer, (struct proposal){.payload = payload, .term = term});
 }
 
+bool node_takes_change(const struct node *node)
+{
+    return !node->is_held && proposer_takes_change(node->proposer);
+}
+
 void node_propose_change(struct node *node, struct raft_payload *payload)
 {
-    proposer_add_change(node->proposer, payload, true);
+    proposer_propose_change(node->proposer, payload);
 }
 
 void node_settled(struct node *node, uint64_t position)

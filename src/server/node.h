@@ -64,13 +64,17 @@ struct node_hooks {
     uint64_t (*apply_room)(void *ctx);
     /* A forwarded `is_wanted` proposal of `term` has come back unappended, and may be given to
      * node_propose_again(). `is_overtaken`: newer ones may have been appended. Called from
-     * node_step(). May be NULL. */
+     * node_step(). A membership change comes back, with `term` 0, if the leader has rejected it. May be
+     * NULL without `admits_change`. */
     void (*returned)(void *ctx, const struct raft_entry *entry, raft_term term, bool is_overtaken);
     /* Returns true while proposals must wait although there is a leader. May be NULL. */
     bool (*holds)(void *ctx);
     /* Judges each normal entry of this member just before it is appended or forwarded. After false the proposal is
      * dropped. May be NULL. */
     bool (*permits)(void *ctx, struct slice entry);
+    /* Checks the bytes of a forwarded ConfChange just before the leader appends it. After false it is
+     * returned to its origin. May be NULL. */
+    bool (*admits_change)(void *ctx, struct slice change);
     /* Reserves disk space for an entry that the leader is about to append. After ERR_AGAIN the proposal waits, and after
      * ERR_NOSPACE it is dropped. Only with ERR_AGAIN may the hook have proposed something. May be NULL. */
     enum err (*reserve)(void *ctx, const struct raft_entry *entry);
@@ -149,9 +153,11 @@ void node_charge(struct node *node, struct flow flow, uint64_t cost);
 /* Queues a proposal that only the leader of `term` may make: dropped when this member does not lead
  * in that term at the moment when raft gets it. It is never forwarded to another leader. */
 void node_propose_leading(struct node *node, struct raft_payload *payload, raft_term term);
-/* Queues a ConfChange, given as its bytes, as node_propose() does with `is_wanted`. Dropped when
- * NODE_CHANGES_MAX wait already. */
-#define NODE_CHANGES_MAX 16
+/* Returns true if a ConfChange can be appended or forwarded now. No earlier change that this member knows of
+ * is then in flight, so the caller's checks see the membership that the change will apply to. */
+bool node_takes_change(const struct node *node);
+/* Passes the bytes of a ConfChange to Raft, which requires node_takes_change(). The change counts as in
+ * flight until `payload->attached` becomes NULL. */
 void node_propose_change(struct node *node, struct raft_payload *payload);
 /* A message of another member: raft has it at once, its effects leave in the next persist phase.
  * Forwarded proposals wait while the leader has no room or hands leadership over, and

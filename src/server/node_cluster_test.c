@@ -458,9 +458,14 @@ TEST(node_cluster, changes_of_the_members_at_the_same_time_are_all_made)
     struct member *leader = wait_for_leader(&cluster);
     for (unsigned round = 0; round < 3; round++) {
         for (size_t i = 0; i < MEMBERS; i++) {
+            while (!node_takes_change(cluster.members[i].node)) {
+                run_for(&cluster, STEP_NS);
+            }
             payloads[count] = change_payload(RAFT_CONF_UPDATE_NODE, i + 1);
             payloads[count]->attached = &wanted;
-            node_propose_change(cluster.members[i].node, payloads[count++]);
+            node_propose_change(cluster.members[i].node, payloads[count]);
+            assert_false(node_takes_change(cluster.members[i].node));
+            payloads[count++]->attached = NULL;
         }
         if (round == 1) {
             raft_transfer_leader(node_raft(leader->node), follower_of(&cluster, leader)->id);
@@ -472,7 +477,6 @@ TEST(node_cluster, changes_of_the_members_at_the_same_time_are_all_made)
         assert_int_equal(cluster.members[i].change_count, MEMBERS + count);
     }
     for (size_t i = 0; i < count; i++) {
-        payloads[i]->attached = NULL;
         raft_payload_unref(&payloads[i]);
     }
     cluster_close(&cluster);

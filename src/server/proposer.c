@@ -19,6 +19,10 @@
 /* After a leader change, a follower waits this long for news of what it has forwarded before. */
 #define SETTLE_NS (300 * NS_PER_MS)
 
+/* Membership changes of other members that may wait. Each etcd.c member forwards one at a time; a
+ * further change is dropped, and its client times out. */
+#define FORWARDED_CHANGES_MAX 16
+
 /* Payload that this member has applied as the leader, in periods of one election timeout. */
 struct throughput {
     mono_ns period_began;
@@ -45,9 +49,10 @@ struct proposer {
     mono_ns settles_until;
     struct throughput throughput;
     struct pacer pacer;
-    struct proposal changes[NODE_CHANGES_MAX]; /* of the membership, not seen by raft yet */
+    struct proposal changes[FORWARDED_CHANGES_MAX]; /* forwarded, and not passed to Raft yet */
     size_t change_count;
-    struct raft_payload **batch; /* scratch: the payloads of one raft_propose() */
+    struct raft_payload *own_change; /* this member's last change; in flight while it is attached */
+    struct raft_payload **batch;     /* scratch: the payloads of one raft_propose() */
     size_t batch_cap;
 };
 
@@ -99,18 +104,41 @@ static void report_taken(const struct proposer *proposer, const struct proposal 
     }
 }
 
-/* One after the other: a leader puts an empty entry in the place of a change that comes before the
- * one in front of it is applied, and a client would wait for that in vain. */
-static void propose_changes(struct proposer *proposer)
+static bool can_append_change(const struct proposer *proposer)
 {
-    while (proposer->change_count > 0 && raft_takes_conf_change(proposer->raft)) {
+    return raft_takes_proposals(proposer->raft) && raft_takes_conf_change(proposer->raft);
+}
+
+/* The origin may have checked the change against an older membership, so the leader checks it again.
+ * A member that no longer leads relays it in the origin's name, which is where a rejection must go. */
+static void serve_forwarded_change(struct proposer *proposer, const struct proposal *change)
+{
+    const struct node_hooks *hooks = &proposer->options->hooks;
+    struct raft_entry entry = {.type = RAFT_ENTRY_CONF_CHANGE, .payload = change->payload};
+    const struct raft_message message = {.type = RAFT_MSG_PROP,
+                                         .to = proposer->id,
+                                         .from = change->member,
+                                         .entries = &entry,
+                                         .entry_count = 1};
+    if (change->expires_at != 0 && loop_now(proposer->options->loop) >= change->expires_at) {
+        proposer->queue.forwarded_dropped++;
+    } else if (leading_term(proposer) == 0 || hooks->admits_change == NULL ||
+               hooks->admits_change(hooks->ctx, raft_payload_slice(change->payload))) {
+        proposer->queue.forwarded_dropped += raft_step(proposer->raft, &message) != ERR_OK;
+    } else if (change->member == proposer->id) { /* a former leader has relayed it back */
+        hooks->returned(hooks->ctx, &entry, 0, true);
+    } else {
+        const struct forward_stamp stamp = {.kind = FORWARD_OVERTAKEN, .origin = change->member};
+        send_stamped(proposer, stamp.origin, &stamp, &entry, 1);
+    }
+}
+
+/* Raft would replace a change with an empty entry while the previous one is not applied. */
+static void serve_forwarded_changes(struct proposer *proposer)
+{
+    while (proposer->change_count > 0 && can_append_change(proposer)) {
         struct proposal *first = &proposer->changes[0];
-        if (!proposal_is_unwanted(first) &&
-            raft_propose_conf_change_data(proposer->raft, RAFT_ENTRY_CONF_CHANGE, first->payload) ==
-                ERR_AGAIN) {
-            return;
-        }
-        report_taken(proposer, first, 0);
+        serve_forwarded_change(proposer, first);
         raft_payload_unref(&first->payload);
         proposer->change_count--;
         memmove(proposer->changes, proposer->changes + 1,
@@ -287,7 +315,7 @@ bool proposer_serve(struct proposer *proposer)
     if (proposer->queue.count + changes == 0 || !has_room(proposer)) {
         return false;
     }
-    propose_changes(proposer);
+    serve_forwarded_changes(proposer);
     if (raft_takes_proposals(proposer->raft) && write_window_room(&proposer->window, true) > 0) {
         proposal_queue_shed(&proposer->queue, loop_now(proposer->options->loop), BATCH_BYTES);
         while (propose_batch(proposer)) {
@@ -386,12 +414,22 @@ void proposer_add(struct proposer *proposer, struct proposal proposal)
     }
 }
 
-void proposer_add_change(struct proposer *proposer, struct raft_payload *payload, bool is_wanted)
+/* An upstream leader does not check a forwarded change, so this member forwards one at a time. */
+bool proposer_takes_change(const struct proposer *proposer)
 {
-    if (!proposer->is_stopping && proposer->change_count < ARRAY_LEN(proposer->changes)) {
-        proposer->changes[proposer->change_count++] =
-            (struct proposal){.payload = raft_payload_ref(payload), .is_wanted = is_wanted};
-    }
+    bool is_in_flight = proposer->own_change != NULL && proposer->own_change->attached != NULL;
+    return !proposer->is_stopping && !is_in_flight && proposer->change_count == 0 &&
+           has_room(proposer) && can_append_change(proposer);
+}
+
+void proposer_propose_change(struct proposer *proposer, struct raft_payload *payload)
+{
+    ASSERT(proposer_takes_change(proposer));
+    enum err err = raft_propose_conf_change_data(proposer->raft, RAFT_ENTRY_CONF_CHANGE, payload);
+    ASSERT(err == ERR_OK);
+    raft_payload_unref(&proposer->own_change);
+    proposer->own_change = raft_payload_ref(payload);
+    report_taken(proposer, &(struct proposal){.payload = payload, .is_wanted = true}, 0);
 }
 
 /* Returns the member whose clients have made the proposals of a message. */
@@ -418,8 +456,10 @@ static void keep_forwarded(struct proposer *proposer, const struct raft_message 
         if (entry->payload == NULL || entry->type == RAFT_ENTRY_CONF_CHANGE_V2) {
             continue;
         }
-        if (entry->type == RAFT_ENTRY_CONF_CHANGE) {
-            proposer_add_change(proposer, entry->payload, false);
+        if (entry->type == RAFT_ENTRY_CONF_CHANGE &&
+            proposer->change_count < ARRAY_LEN(proposer->changes)) {
+            raft_payload_ref(proposal.payload);
+            proposer->changes[proposer->change_count++] = proposal;
         } else if (entry->type == RAFT_ENTRY_NORMAL &&
                    proposal_queue_bytes(&proposer->queue) < FORWARDED_BYTES_MAX) {
             proposer_add(proposer, proposal);
@@ -434,14 +474,12 @@ static void keep_forwarded(struct proposer *proposer, const struct raft_message 
 static FALLIBLE step_at_once(struct proposer *proposer, const struct raft_message *message,
                              raft_id member)
 {
-    if (message->entry_count == 1 && message->entries[0].type == RAFT_ENTRY_CONF_CHANGE) {
-        bool must_wait = proposer->change_count > 0 || !raft_takes_conf_change(proposer->raft) ||
-                         is_log_full(proposer);
-        return must_wait ? ERR_AGAIN : raft_step(proposer->raft, message);
-    }
     uint64_t cost = 0;
     uint64_t largest = 0;
     for (size_t i = 0; i < message->entry_count; i++) {
+        if (message->entries[i].type == RAFT_ENTRY_CONF_CHANGE) {
+            return ERR_AGAIN; /* serve_forwarded_change() checks it */
+        }
         uint64_t one = proposal_cost(1, raft_payload_slice(message->entries[i].payload).len);
         cost += one;
         largest = one > largest ? one : largest;
@@ -527,6 +565,7 @@ void proposer_stop(struct proposer *proposer)
 {
     proposer->is_stopping = true;
     proposal_queue_clear(&proposer->queue);
+    raft_payload_unref(&proposer->own_change);
     while (proposer->change_count > 0) {
         raft_payload_unref(&proposer->changes[--proposer->change_count].payload);
     }

@@ -18,7 +18,8 @@ void proposer_stop(struct proposer *proposer);
 void proposer_free(struct proposer **proposer);
 
 void proposer_add(struct proposer *proposer, struct proposal proposal);
-void proposer_add_change(struct proposer *proposer, struct raft_payload *payload, bool is_wanted);
+bool proposer_takes_change(const struct proposer *proposer);
+void proposer_propose_change(struct proposer *proposer, struct raft_payload *payload);
 /* Handles a MsgProp of another member; the errors are those of node_step(). */
 FALLIBLE proposer_step(struct proposer *proposer, const struct raft_message *message);
 /* Serves as much of what waits as there is room for. Returns false if nothing was served. */

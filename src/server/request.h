@@ -69,6 +69,8 @@ enum request_state {
     REQUEST_AWAITS_LEASE,
     /* It waits for a leadership transfer, or for the leader to promote or replace a member. */
     REQUEST_AWAITS_LEADER,
+    /* It is a membership change that waits for a leader or an earlier change, and is then checked again. */
+    REQUEST_AWAITS_CHANGE,
     /* Its entry is attached, but not proposed: an earlier write is being checked, or the member may not propose. */
     REQUEST_HELD,
     /* Its entry is attached, and not applied. Until `is_in_raft`, ending the request withdraws it. */

@@ -197,6 +197,7 @@ void server__run_reads(struct server *server)
     bool has_run_local = run_ready(server, REQUEST_LOCAL, share);
     run_lanes(server);
     server__release_held(server);
+    server__resume_changes(server);
     has_run_confirmed = has_run_confirmed || run_ready(server, REQUEST_CONFIRMED, 0);
     has_run_local = has_run_local || run_ready(server, REQUEST_LOCAL, 0);
     if (!has_run_confirmed || !has_run_local ||

@@ -1,7 +1,10 @@
 /* Whether a change of the membership may be proposed, judged as etcd does.
  *
  * --strict-reconfig-check refuses what could leave the cluster without a quorum: a change while too
- * few members have ever started, or are connected. */
+ * few members have ever started, or are connected.
+ *
+ * The check that counts sees the membership that the change will apply to. A member checks its own change
+ * when Raft can take it, and the leader checks a forwarded one again when every earlier change is applied. */
 #include "server/request/requests_priv.h"
 
 #include "base/planted.h"
@@ -25,15 +28,20 @@ struct voters {
     size_t connected; /* for long enough, this member included */
 };
 
+static bool is_connected(const struct server *server, member_id id, mono_ns min_age_ns)
+{
+    mono_ns since = 0;
+    return id == server->machine->member_id || (peers_active_since(server->peers, id, &since) &&
+                                                loop_now(server->loop) - since >= min_age_ns);
+}
+
 /* Counts the voters, without member `but`; 0: all. */
-static struct voters voters_of(const struct server *server, member_id but)
+static struct voters voters_of(const struct server *server, member_id but, mono_ns min_age_ns)
 {
     const struct member_set *members = server->machine->members;
-    mono_ns now = loop_now(server->loop);
     struct voters voters = {0};
     for (size_t i = 0; i < member_set_count(members); i++) {
         const struct member *member = member_set_at(members, i);
-        mono_ns since = 0;
         if (member->is_learner || member->id == but) {
             continue;
         }
@@ -42,18 +50,16 @@ static struct voters voters_of(const struct server *server, member_id but)
         if (server->requests->hooks.is_out_of_space(server, member->id)) {
             continue;
         }
-        voters.connected +=
-            member->id == server->machine->member_id ||
-            (peers_active_since(server->peers, member->id, &since) && now - since >= CONNECTED_NS);
+        voters.connected += is_connected(server, member->id, min_age_ns);
     }
     return voters;
 }
 
 /* ---- may it be proposed? --------------------------------------------------------------------- */
 
-enum status server__may_add(const struct server *server, bool is_learner)
+static enum status check_addition(const struct server *server, bool is_learner, mono_ns min_age_ns)
 {
-    struct voters voters = voters_of(server, 0);
+    struct voters voters = voters_of(server, 0, min_age_ns);
     bool is_first = voters.started == 1 && voters.count == 1;
     if (!server->config->strict_reconfig_check) {
         return STATUS_OK;
@@ -71,23 +77,31 @@ enum status server__may_add(const struct server *server, bool is_learner)
                : STATUS_UNHEALTHY;
 }
 
-enum status server__may_remove(const struct server *server, member_id id)
+static enum status check_removal(const struct server *server, member_id id, mono_ns min_age_ns)
 {
     const struct member *member = member_set_find(server->machine->members, id);
-    struct voters all = voters_of(server, 0);
-    struct voters rest = voters_of(server, id);
-    mono_ns since = 0;
+    struct voters all = voters_of(server, 0, min_age_ns);
+    struct voters rest = voters_of(server, id, min_age_ns);
     if (!server->config->strict_reconfig_check || (member != NULL && member->is_learner)) {
         return STATUS_OK;
     }
     if (rest.started < quorum_size(rest.count)) {
         return STATUS_MEMBER_NOT_ENOUGH_STARTED;
     }
-    if ((id != server->machine->member_id && !peers_active_since(server->peers, id, &since)) ||
-        server->requests->hooks.is_out_of_space(server, id)) {
+    if (!is_connected(server, id, 0) || server->requests->hooks.is_out_of_space(server, id)) {
         return STATUS_OK; /* the quorum of today does without it */
     }
     return all.connected >= 1 + quorum_size(all.count - 1) ? STATUS_OK : STATUS_UNHEALTHY;
+}
+
+enum status server__may_add(const struct server *server, bool is_learner)
+{
+    return check_addition(server, is_learner, CONNECTED_NS);
+}
+
+enum status server__may_remove(const struct server *server, member_id id)
+{
+    return check_removal(server, id, CONNECTED_NS);
 }
 
 /* Only the leader can say yes: it alone knows how far the learner's log is. */
@@ -96,7 +110,7 @@ enum status server__may_promote(struct server *server, member_id id)
     const struct raft *raft = node_raft(server->node);
     struct raft_peer_status learner = {0};
     struct raft_peer_status self = {0};
-    struct voters voters = voters_of(server, id);
+    struct voters voters = voters_of(server, id, 0);
     for (size_t i = 0; i < raft_peer_count(raft); i++) {
         struct raft_peer_status peer;
         raft_peer(raft, i, &peer);
@@ -115,17 +129,59 @@ enum status server__may_promote(struct server *server, member_id id)
     if (learner.match * 100 < self.match * READY_PERCENT) {
         return STATUS_LEARNER_NOT_READY;
     }
-    bool is_safe = voters.started + 1 >= quorum_size(voters.count + 1);
-    return is_safe || !server->config->strict_reconfig_check ? STATUS_OK
-                                                             : STATUS_MEMBER_NOT_ENOUGH_STARTED;
+    if (!server->config->strict_reconfig_check) {
+        return STATUS_OK;
+    }
+    if (voters.started + 1 < quorum_size(voters.count + 1)) {
+        return STATUS_MEMBER_NOT_ENOUGH_STARTED;
+    }
+    /* A learner that is down still has most of the log. Upstream promotes it, and may lose the quorum. */
+    return voters.connected + is_connected(server, id, 0) >= quorum_size(voters.count + 1)
+               ? STATUS_OK
+               : STATUS_LEARNER_NOT_READY;
+}
+
+/* The origin has required connections of CONNECTED_NS already. Requiring them here too would fail
+ * changes that only depend on which of the two members counts. */
+bool server__admits_forwarded_change(void *ctx, struct slice bytes)
+{
+    struct server *server = ctx;
+    struct raft_conf_change conf;
+    enum status status = STATUS_OK;
+    if (raft_conf_change_decode(RAFT_ENTRY_CONF_CHANGE, bytes, &conf) != ERR_OK) {
+        return true; /* Raft drops it */
+    }
+    member_id id = conf.changes[0].node_id;
+    const struct member *member = member_set_find(server->machine->members, id);
+    if (conf.changes[0].type == RAFT_CONF_REMOVE_NODE) {
+        status = check_removal(server, id, 0);
+    } else if (conf.changes[0].type == RAFT_CONF_ADD_NODE && member == NULL) {
+        status = check_addition(server, false, 0);
+    } else if (conf.changes[0].type == RAFT_CONF_ADD_NODE && member->is_learner) {
+        status = server__may_promote(server, id);
+    }
+    if (status != STATUS_OK) {
+        LOG_WARN(&server->log, "rejecting a forwarded membership change",
+                 log_hex("local-member-id", server->machine->member_id),
+                 log_hex("requested-member-id", id), log_error(status_row(status)->text));
+    }
+    return status == STATUS_OK;
+}
+
+void server__resume_changes(struct server *server)
+{
+    const struct list *waiting = requests_in(server, REQUEST_AWAITS_CHANGE);
+    while (!list_empty(waiting) && node_takes_change(server->node)) {
+        server->requests->hooks.change_members(
+            server, CONTAINER_OF(waiting->next, struct server_request, link));
+        server__kick(server);
+    }
 }
 
 bool server__is_ready_to_vote(struct server *server, const struct member *learner)
 {
-    struct voters voters = voters_of(server, 0);
-    mono_ns since = 0;
-    return is_started(learner) && peers_active_since(server->peers, learner->id, &since) &&
-           loop_now(server->loop) - since >= CONNECTED_NS &&
+    struct voters voters = voters_of(server, 0, CONNECTED_NS);
+    return is_started(learner) && is_connected(server, learner->id, CONNECTED_NS) &&
            voters.connected >= quorum_size(voters.count) &&
            voters.connected + 1 >= quorum_size(voters.count + 1) &&
            server__may_promote(server, learner->id) == STATUS_OK;
@@ -133,8 +189,8 @@ bool server__is_ready_to_vote(struct server *server, const struct member *learne
 
 bool server__spares(const struct server *server, member_id id)
 {
-    struct voters rest = voters_of(server, id);
+    struct voters rest = voters_of(server, id, CONNECTED_NS);
     /* With the quorum of today. Else the change would wait in the log, and remove a member that is back. */
-    return rest.connected >= quorum_size(voters_of(server, 0).count) &&
+    return rest.connected >= quorum_size(voters_of(server, 0, 0).count) &&
            server__may_remove(server, id) == STATUS_OK;
 }

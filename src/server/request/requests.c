@@ -36,6 +36,9 @@ static void collect(void *ctx)
     LIST_FOR_EACH (&requests->in_state[REQUEST_PROPOSED], link) {
         gauges.proposals_pending++;
     }
+    LIST_FOR_EACH (&requests->in_state[REQUEST_AWAITS_CHANGE], link) {
+        gauges.proposals_pending++;
+    }
     LIST_FOR_EACH (&requests->in_state[REQUEST_HELD], link) {
         gauges.proposals_pending++;
     }

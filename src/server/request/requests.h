@@ -34,7 +34,8 @@ struct request_hooks {
     bool (*admits_by_keys)(const struct server *server, const struct server_request *request);
     /* Returns true while no write may be proposed. */
     bool (*holds_writes)(const struct server *server);
-    /* Proposes a change of the membership, finishes it, or moves it to REQUEST_AWAITS_LEADER. */
+    /* Checks a membership change, and proposes it, finishes it, or moves it to REQUEST_AWAITS_LEADER or
+     * REQUEST_AWAITS_CHANGE. */
     void (*change_members)(struct server *server, struct server_request *request);
     /* Returns true if a read index with this context was requested by somebody else. */
     bool (*takes_read_index)(struct server *server, raft_index index, struct slice context);
@@ -129,6 +130,8 @@ enum status server__run_auth_read(struct server *server, struct server_request *
 enum status server__may_add(const struct server *server, bool is_learner);
 enum status server__may_remove(const struct server *server, member_id id);
 enum status server__may_promote(struct server *server, member_id id);
+/* The hook node_hooks.admits_change; `ctx` is the server. It logs a rejection. */
+bool server__admits_forwarded_change(void *ctx, struct slice bytes);
 /* On the leader: may this learner become a voter without a risk for the quorum? */
 bool server__is_ready_to_vote(struct server *server, const struct member *learner);
 /* Is there a quorum without this member, which is away? */

@@ -44,6 +44,8 @@ void server__propose_or_hold(struct server *server, struct server_request *reque
 void server__check_held(struct server *server, struct server_request *request);
 /* Proposes the writes that no longer wait for a check. */
 void server__release_held(struct server *server);
+/* reconfig_check.c: checks the waiting membership changes again, until one is proposed. */
+void server__resume_changes(struct server *server);
 /* The request ends. It need not be held. */
 void server__end_hold(struct server *server, struct server_request *request);
 

@@ -4,6 +4,7 @@
  *   ASKING -> AWAITS_READ_INDEX -> CONFIRMED -> the same       linearizable reads
  *   PROPOSED -> WORKING or REMOVING                            writes
  *   ASKING -> ... -> RANGING -> HELD -> PROPOSED               writes that held.c checks first
+ *   AWAITS_CHANGE -> PROPOSED                                  membership changes, one at a time
  *   AWAITS_LEADER -> ASKING -> ...                             membership changes that the leader makes
  *
  * A request that waits for cold rows is WORKING. If they were only prefetched, it is LOCAL afterwards. */
@@ -36,7 +37,7 @@ static const struct {
     /* clang-format off */
     /*                             effect       timeout  leaderless cancel   no leader  refusal  fence    removal  stop */
     [REQUEST_NEW]               = {NEVER,      {WAITS,   WAITS,   CANCELED, WAITS,     WAITS,   WAITS,   WAITS,   WAITS},
-        TO(LOCAL) | TO(ASKING) | TO(CONFIRMED) | TO(HELD) | TO(PROPOSED) | TO(AWAITS_LEADER) | TO(REFUSING)},
+        TO(LOCAL) | TO(ASKING) | TO(CONFIRMED) | TO(HELD) | TO(PROPOSED) | TO(AWAITS_LEADER) | TO(AWAITS_CHANGE) | TO(REFUSING)},
     [REQUEST_LOCAL]             = {NEVER,      {WAITS,   WAITS,   CANCELED, WAITS,     WAITS,   FENCED,  WAITS,   STOPPED},
         TO(RANGING) | TO(WORKING) | TO(AWAITS_LEASE) | TO(AWAITS_LEADER)},
     [REQUEST_ASKING]            = {IF_MEMBERS, {TIMEOUT, TIMEOUT, CANCELED, NO_LEADER, REFUSED, FENCED,  STOPPED, STOPPED},
@@ -52,7 +53,9 @@ static const struct {
     [REQUEST_AWAITS_LEASE]      = {NEVER,      {TIMEOUT, TIMEOUT, CANCELED, WAITS,     REFUSED, WAITS,   WAITS,   STOPPED},
         TO(RANGING)},
     [REQUEST_AWAITS_LEADER]     = {MAYBE,      {TIMEOUT, TIMEOUT, CANCELED, WAITS,     WAITS,   FENCED,  WAITS,   STOPPED},
-        TO(PROPOSED) | TO(ASKING)},
+        TO(PROPOSED) | TO(ASKING) | TO(AWAITS_CHANGE)},
+    [REQUEST_AWAITS_CHANGE]     = {NEVER,      {TIMEOUT, TIMEOUT, CANCELED, NO_LEADER, REFUSED, FENCED,  STOPPED, STOPPED},
+        TO(PROPOSED) | TO(AWAITS_LEADER)},
     [REQUEST_HELD]              = {NEVER,      {TIMEOUT, TIMEOUT, CANCELED, NO_LEADER, REFUSED, FENCED,  REFUSED, STOPPED},
         TO(PROPOSED)},
     /* After a fence the other members may still apply it, so its outcome is unknown. */

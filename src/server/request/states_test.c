@@ -8,8 +8,8 @@ static bool always(const struct server_request *request)
 }
 
 /* One letter per state, in the order of the enum: New, Local, Asking, awaits read Index, Confirmed, Ranging, awaits
- * lEase, awaits leaDer, Held, Proposed, reMoving, Working, reFusing, done (X). */
-static const char names[] = "NLAICREDHPMWFX";
+ * lEase, awaits leaDer, awaits chanGe, Held, Proposed, reMoving, Working, reFusing, done (X). */
+static const char names[] = "NLAICREDGHPMWFX";
 _Static_assert(sizeof(names) == REQUEST_STATE_COUNT + 1, "each state has a letter");
 
 static char letter_of(enum status status)
@@ -45,27 +45,31 @@ static struct server_request impatient(enum request_kind kind, bool is_in_raft)
 TEST(request_states, each_event_ends_a_request_as_listed)
 {
     static const char *const expected[REQUEST_EVENT_COUNT] = {
-        [REQUEST_ON_TIMEOUT] = "..tt..tttt....", [REQUEST_ON_LEADERLESS_TIMEOUT] = "..ttt.tttt....",
-        [REQUEST_ON_CANCEL] = "ccccccccccccc.",  [REQUEST_ON_NO_LEADER] = "..ll....ll....",
-        [REQUEST_ON_REFUSAL] = "..rrr.r.rr....", [REQUEST_ON_FENCE] = ".fffff.fftff..",
-        [REQUEST_ON_REMOVAL] = "..ss....rs....", [REQUEST_ON_STOP] = ".sssssssssssr.",
+        [REQUEST_ON_TIMEOUT] = "..tt..ttttt....",
+        [REQUEST_ON_LEADERLESS_TIMEOUT] = "..ttt.ttttt....",
+        [REQUEST_ON_CANCEL] = "cccccccccccccc.",
+        [REQUEST_ON_NO_LEADER] = "..ll....lll....",
+        [REQUEST_ON_REFUSAL] = "..rrr.r.rrr....",
+        [REQUEST_ON_FENCE] = ".fffff.ffftff..",
+        [REQUEST_ON_REMOVAL] = "..ss....srs....",
+        [REQUEST_ON_STOP] = ".ssssssssssssr.",
     };
     for (enum request_event event = 0; event < REQUEST_EVENT_COUNT; event++) {
         bool is_optional = event == REQUEST_ON_NO_LEADER || event == REQUEST_ON_REFUSAL;
         expect_outcomes(impatient(REQUEST_PUT, 0), event, expected[event]);
         expect_outcomes((struct server_request){.kind = REQUEST_PUT, .is_in_raft = true}, event,
-                        is_optional ? ".............." : expected[event]);
+                        is_optional ? "..............." : expected[event]);
     }
 }
 
 TEST(request_states, a_request_that_raft_or_the_leader_has_taken_keeps_waiting)
 {
-    expect_outcomes(impatient(REQUEST_PUT, 1), REQUEST_ON_NO_LEADER, "..ll....l.....");
-    expect_outcomes(impatient(REQUEST_PUT, 1), REQUEST_ON_REFUSAL, "..rrr.r.r.....");
-    expect_outcomes(impatient(REQUEST_MEMBER_PROMOTE, 1), REQUEST_ON_NO_LEADER, "........l.....");
-    expect_outcomes(impatient(REQUEST_MEMBER_PROMOTE, 1), REQUEST_ON_REFUSAL, "......r.r.....");
-    expect_outcomes(impatient(REQUEST_AUTHENTICATE, 1), REQUEST_ON_NO_LEADER, "..ll....l.....");
-    expect_outcomes(impatient(REQUEST_AUTHENTICATE, 1), REQUEST_ON_REFUSAL, "..rrr.r.rr....");
+    expect_outcomes(impatient(REQUEST_PUT, 1), REQUEST_ON_NO_LEADER, "..ll....ll.....");
+    expect_outcomes(impatient(REQUEST_PUT, 1), REQUEST_ON_REFUSAL, "..rrr.r.rr.....");
+    expect_outcomes(impatient(REQUEST_MEMBER_PROMOTE, 1), REQUEST_ON_NO_LEADER, "........ll.....");
+    expect_outcomes(impatient(REQUEST_MEMBER_PROMOTE, 1), REQUEST_ON_REFUSAL, "......r.rr.....");
+    expect_outcomes(impatient(REQUEST_AUTHENTICATE, 1), REQUEST_ON_NO_LEADER, "..ll....ll.....");
+    expect_outcomes(impatient(REQUEST_AUTHENTICATE, 1), REQUEST_ON_REFUSAL, "..rrr.r.rrr....");
 }
 
 static void expect_repeatable_in(struct server_request request, const char *states)
@@ -80,16 +84,16 @@ static void expect_repeatable_in(struct server_request request, const char *stat
 
 TEST(request_states, only_a_request_without_an_effect_may_be_repeated)
 {
-    expect_repeatable_in(impatient(REQUEST_PUT, 0), "NLAICREHPF");
-    expect_repeatable_in(impatient(REQUEST_PUT, 1), "NLAICREHF");
-    expect_repeatable_in(impatient(REQUEST_MEMBER_PROMOTE, 1), "NLEHF");
+    expect_repeatable_in(impatient(REQUEST_PUT, 0), "NLAICREGHPF");
+    expect_repeatable_in(impatient(REQUEST_PUT, 1), "NLAICREGHF");
+    expect_repeatable_in(impatient(REQUEST_MEMBER_PROMOTE, 1), "NLEGHF");
 }
 
 TEST(request_states, only_the_listed_transitions_are_allowed)
 {
-    static const char *const next[REQUEST_STATE_COUNT] = {"LACDHPFX", "REDWX", "IX",  "CX", "REPWX",
-                                                          "REHWX",    "RX",    "APX", "PX", "MWX",
-                                                          "X",        "LWX",   "X",   ""};
+    static const char *const next[REQUEST_STATE_COUNT] = {
+        "LACDGHPFX", "REDWX", "IX",  "CX", "REPWX", "REHWX", "RX", "AGPX",
+        "DPX",       "PX",    "MWX", "X",  "LWX",   "X",     ""};
     for (enum request_state from = 0; from < REQUEST_STATE_COUNT; from++) {
         for (enum request_state to = 0; to < REQUEST_STATE_COUNT; to++) {
             assert_int_equal(request_may_move(from, to), strchr(next[from], names[to]) != NULL);

@@ -25,7 +25,8 @@ static void propose(struct server *server, struct server_request *request)
  * would have proposed it. One that is rejected is not. */
 void server__give_up(struct server *server, struct server_request *request, enum status status)
 {
-    if (request->state == REQUEST_PROPOSED || !list_empty(&request->held_link)) {
+    if (request->state == REQUEST_PROPOSED || request->state == REQUEST_AWAITS_CHANGE ||
+        !list_empty(&request->held_link)) {
         server_metrics_proposal_failed(server->metrics);
     }
     server__finish(server, request, status);

@@ -1,5 +1,7 @@
-/* Changes of the membership: judged (server/request/reconfig_check.c), proposed as a raftpb.ConfChange, and
- * answered when they are applied. What every member checks again at the entry: machine/membership.c. */
+/* Membership changes are checked (server/request/reconfig_check.c), proposed as a raftpb.ConfChange, and
+ * acknowledged when they are applied. machine/membership.c has what every member checks at the entry.
+ *
+ * A change that must wait keeps no result: it is built and checked again in the call that proposes it. */
 #include "server/runtime/runtime.h"
 
 #include "codec/proto/pb.h"
@@ -69,6 +71,13 @@ static enum status change_update(struct server *server, struct server_request *r
 static enum status make_change(struct server *server, struct server_request *request,
                                struct raftpb_conf_change *change, struct buf *context)
 {
+    enum status permission =
+        request->is_forwarded
+            ? STATUS_OK
+            : permit_request(server->machine, &request->who, request->kind, request->message);
+    if (permission != STATUS_OK) {
+        return permission;
+    }
     if (!pb_text_is_utf8(request->message, NULL, NULL)) {
         return STATUS_INVALID_UTF8;
     }
@@ -156,6 +165,13 @@ void server__count_refused_promotion(struct server *server, const struct server_
     buf_fini(&labels);
 }
 
+static bool must_wait(struct server *server, const struct server_request *request)
+{
+    const struct list *waiting = requests_in(server, REQUEST_AWAITS_CHANGE);
+    return !node_takes_change(server->node) ||
+           (!list_empty(waiting) && waiting->next != &request->link);
+}
+
 void server__change_members(struct server *server, struct server_request *request)
 {
     struct buf context = {0};
@@ -170,6 +186,8 @@ void server__change_members(struct server *server, struct server_request *reques
     } else if (status == STATUS_OK && change.type == RAFTPB_REMOVE_NODE &&
                yields_first(server, request, change.node_id)) {
         /* It comes here again when another leads. */
+    } else if (status == STATUS_OK && must_wait(server, request)) {
+        server__move(server, request, REQUEST_AWAITS_CHANGE);
     } else if (status == STATUS_OK) {
         struct raft_payload *payload = raft_payload_new(raftpb_conf_change_size(&change));
         raftpb_conf_change_put(payload->bytes, &change);

@@ -190,6 +190,7 @@ struct node_hooks server__node_hooks(struct server *server)
         .taken = server__on_proposal_taken,
         .holds = server__awaits_lost,
         .permits = releases_permit,
+        .admits_change = server__admits_forwarded_change,
         .reserve = space_reserve,
         .apply_room = apply_room,
         .returned = server__on_proposal_returned,
