@@ -28,6 +28,24 @@ const char *raft__conf_refusal(const struct raft *raft, const struct raft_conf_c
     return NULL;
 }
 
+/* A member that missed the commit of a change would count majorities two configurations behind, and could win
+ * an election beside the real leader. A leader appends a change only when it has applied the previous
+ * one, so of the changes in a log, all but the last are committed. */
+void raft__commit_proven(struct raft *raft)
+{
+    struct raftlog *log = &raft->log;
+    unsigned changes = 0;
+    if (raft->config.conf_change_validation_off ||
+        RAFT_HAS_BUG(raft->config, RAFT_BUG_COMMIT_FROM_HARD_STATE)) {
+        return;
+    }
+    for (raft_index index = log->last; index > log->committed; index--) {
+        if (raftlog_at(log, index)->type != RAFT_ENTRY_NORMAL && ++changes == 2) {
+            raftlog_commit_to(log, index);
+        }
+    }
+}
+
 static const char *const change_type_names[] = {
     [RAFT_CONF_ADD_NODE] = "ConfChangeAddNode",
     [RAFT_CONF_REMOVE_NODE] = "ConfChangeRemoveNode",

@@ -100,6 +100,16 @@ static bool repeats_and_extends(const struct raft *raft, const struct raft_messa
            m->index + m->entry_count > raft->log.committed;
 }
 
+static bool has_conf_change(const struct raft_message *m)
+{
+    for (size_t i = 0; i < m->entry_count; i++) {
+        if (m->entries[i].type != RAFT_ENTRY_NORMAL) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static enum err handle_append(struct raft *raft, const struct raft_message *m)
 {
     struct raftlog *log = &raft->log;
@@ -119,6 +129,10 @@ static enum err handle_append(struct raft *raft, const struct raft_message *m)
         raftlog_append(log, m->index, m->log_term, m->entries, m->entry_count, m->commit);
     if (err == ERR_CORRUPT) {
         return raft__nonsense(raft, m->type, m->from, raft_reason_conflict);
+    }
+    /* Compatibility: after a torn write, an upstream leader's commit index can be below two changes. */
+    if (err == ERR_OK && has_conf_change(m)) {
+        raft__commit_proven(raft);
     }
     if (err != ERR_OK) {
         reject_append(raft, m);

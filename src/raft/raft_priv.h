@@ -236,6 +236,8 @@ const char *raft__conf_refusal(const struct raft *raft, const struct raft_conf_c
 void raft__conf_trace_refused(const struct raft *raft, const struct raft_conf_change *change,
                               const char *why);
 void raft__conf_switch(struct raft *raft, const struct tracker_config *config);
+/* Commits the membership changes that a later one in the log proves committed. Linear in the uncommitted entries. */
+void raft__commit_proven(struct raft *raft);
 /* The entry that ends a joint configuration by itself, if its time has come. */
 void raft__conf_auto_leave(struct raft *raft);
 

@@ -68,35 +68,6 @@ static void drop_torn_first_write(struct raft_config *config)
     }
 }
 
-static bool is_conf_change(const struct raft_entry *entry)
-{
-    return entry->type != RAFT_ENTRY_NORMAL;
-}
-
-/* The highest index that the entries themselves prove committed.
- *
- * The hard state follows its entries to the disk, and its commit index may be lost without them. A
- * member that then did not know of a committed membership change would count majorities among too
- * few, and could win an election beside the real leader. But a leader appends a change only when it
- * has applied the one before: of the changes in a log, all but the last are committed. */
-static raft_index proven_commit(const struct raft_config *config)
-{
-    if (config->conf_change_validation_off ||
-        RAFT_HAS_BUG(*config, RAFT_BUG_COMMIT_FROM_HARD_STATE)) {
-        return 0;
-    }
-    bool is_followed = false;
-    for (size_t i = config->entry_count; i > 0; i--) {
-        if (is_conf_change(&config->entries[i - 1])) {
-            if (is_followed) {
-                return config->entries[i - 1].index;
-            }
-            is_followed = true;
-        }
-    }
-    return 0;
-}
-
 /* What an earlier life left must hang together before it becomes a log. */
 static FALLIBLE restored_check(const struct raft_config *config, struct errbuf *errbuf)
 {
@@ -194,10 +165,6 @@ FALLIBLE raft_new(const struct raft_config *config, struct errbuf *errbuf, struc
     struct raft_conf_state conf_state;
     TRY(config_normalise(&normal, errbuf));
     drop_torn_first_write(&normal);
-    raft_index proven = proven_commit(&normal);
-    if (normal.hard_state.commit < proven) {
-        normal.hard_state.commit = proven;
-    }
     TRY(restored_check(&normal, errbuf));
     TRY(restored_conf_state(&normal, errbuf, &conf_state));
 
@@ -218,6 +185,7 @@ FALLIBLE raft_new(const struct raft_config *config, struct errbuf *errbuf, struc
         raft->vote = RAFT_NONE;
     }
     raftlog_commit_to(&raft->log, normal.hard_state.commit);
+    raft__commit_proven(raft); /* A torn write may have lost the commit index of its entries. */
     raft->log.syncs_conf_commits = normal.syncs_conf_commits; /* The above came from the disk. */
     if (normal.applied > 0) {
         (void)raftlog_applied_to(&raft->log, normal.applied);
