@@ -216,6 +216,11 @@ void raft_transfer_leader(struct raft *raft, raft_id target);
 /* While it is barred, a member does not campaign, also when asked to; it votes as ever. */
 void raft_set_barred(struct raft *raft, bool is_barred);
 
+/* Makes a follower compare its committed entries with the leader's by content, and let the leader repeat one
+ * when it catches up. Two clusters with one ID can have different entries with the same index and term. A
+ * difference is reported like that of a term: raft_step() returns ERR_INVALID, for raft_reason_conflict. */
+void raft_set_compares_content(struct raft *raft, bool compares);
+
 /* Postpones this member's first campaign after the loss of a leader by `ticks`, so that others win.
  * Later campaigns, transfers and votes are not affected. */
 void raft_set_campaign_delay(struct raft *raft, uint32_t ticks);

@@ -38,6 +38,30 @@ static void respond_append(struct raft *raft, raft_id to, raft_index index)
     }
 }
 
+void raft_set_compares_content(struct raft *raft, bool compares)
+{
+    raft->compares_content = compares;
+}
+
+/* Only a client's request is unique. Members write their own entries when they bootstrap or restore. */
+static bool identifies_history(const struct raft_entry *entry)
+{
+    return entry->type == RAFT_ENTRY_NORMAL && raft_payload_slice(entry->payload).len > 0;
+}
+
+/* Returns the highest index after which the leader should resume, so that it repeats an entry to compare. That costs
+ * one round trip. A leader that knows this member's log ignores a lower index. */
+static raft_index resume_limit(const struct raft *raft)
+{
+    const struct raftlog *log = &raft->log;
+    for (raft_index index = log->committed; raft->compares_content && index > log->base; index--) {
+        if (identifies_history(raftlog_at(log, index))) {
+            return index - 1;
+        }
+    }
+    return UINT64_MAX;
+}
+
 /* Tells the leader where our logs may agree: the largest index at or below its guess whose term
  * is not above the leader's there. With that and its own log it skips whole terms at a time,
  * where Raft §5.3 would step back entry by entry. */
@@ -49,7 +73,9 @@ static void reject_append(struct raft *raft, const struct raft_message *m)
           raft->config.id, raftlog_term_or_zero(&raft->log, m->index), m->index, m->log_term,
           m->index, m->from);
     raft_index hint = m->index < raft->log.last ? m->index : raft->log.last;
+    raft_index limit = resume_limit(raft);
     raft_term hint_term;
+    hint = hint < limit ? hint : limit;
     hint = raftlog_conflict_by_term(&raft->log, hint, m->log_term, &hint_term);
     raft__send(raft, (struct raft_message){
                          .type = RAFT_MSG_APP_RESP,
@@ -84,6 +110,22 @@ static bool append_contradicts(const struct raftlog *log, const struct raft_mess
     return contradicts_committed(log, index, term);
 }
 
+static bool content_contradicts(const struct raftlog *log, const struct raft_message *m)
+{
+    for (size_t i = 0; i < m->entry_count && m->entries[i].index <= log->committed; i++) {
+        const struct raft_entry *theirs = &m->entries[i];
+        if (theirs->index <= log->base) {
+            continue;
+        }
+        const struct raft_entry *ours = raftlog_at(log, theirs->index);
+        if (identifies_history(ours) &&
+            !slice_eq(raft_payload_slice(ours->payload), raft_payload_slice(theirs->payload))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Returns true if the append only advances the commit index, and the response would repeat the last one. To omit it is
  * as safe as to lose it. If that last one was lost, the leader asks again after each heartbeat, and gets a response
  * as soon as the commit index has stopped at or below the acknowledged one. */
@@ -113,13 +155,18 @@ static bool has_conf_change(const struct raft_message *m)
 static enum err handle_append(struct raft *raft, const struct raft_message *m)
 {
     struct raftlog *log = &raft->log;
-    if (append_contradicts(log, m)) {
+    if (append_contradicts(log, m) || (raft->compares_content && content_contradicts(log, m))) {
         return raft__nonsense(raft, m->type, m->from, raft_reason_conflict);
     }
     if (m->index < log->committed && !repeats_and_extends(raft, m)) {
         /* An old one, or a leader that does not know how far we are. An empty probe is acknowledged only as
          * far as it reaches, so that the leader sends entries whose terms can be compared. */
-        respond_append(raft, m->from, m->entry_count == 0 ? m->index : log->committed);
+        raft_index limit = resume_limit(raft);
+        bool skips_comparison = m->index + m->entry_count <= limit && limit < log->committed;
+        respond_append(raft, m->from,
+                       m->entry_count == 0 ? m->index
+                       : skips_comparison  ? limit
+                                           : log->committed);
         return ERR_OK;
     }
     bool is_silent = raft->config.saves_messages && is_commit_notice(raft, m);

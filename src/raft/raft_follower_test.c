@@ -1,4 +1,5 @@
 /* What a follower does with appends and snapshots, and with requests that only a leader can serve. */
+#include "raft/conflict.h"
 #include "raft/raft_fixture.h"
 
 TEST(raft_follower, a_snapshot_replaces_the_log_only_if_the_log_lacks_its_last_entry)
@@ -200,5 +201,58 @@ TEST(raft_follower, a_probe_that_contradicts_a_committed_entry_is_refused)
     assert_int_equal(raft_step(s->raft, &MESSAGE(APP, 2, 3, .index = 10, .log_term = 3)),
                      ERR_INVALID);
     subject_step(s, MESSAGE(APP, 2, 3, .index = 10, .log_term = 0)); /* The term is unknown. */
+    subject_free(&s);
+}
+
+/* Returns a follower that has committed a request as entry 14, and an empty entry 15. */
+static struct subject *comparing_follower(void)
+{
+    struct subject *s = subject_new("123", NULL);
+    struct raft_entry entries[] = {
+        {.index = 14, .term = 3, .payload = raft_payload_copy(SLICE("ours"))},
+        {.index = 15, .term = 3},
+    };
+    subject_step(s, MESSAGE(APP, 2, 3, .index = 13, .log_term = 3, .commit = 15, .entries = entries,
+                            .entry_count = 2));
+    raft_payload_unref(&entries[0].payload);
+    raft_set_compares_content(s->raft, true);
+    return s;
+}
+
+TEST(raft_follower, an_entry_with_a_committed_index_and_term_but_other_content_is_a_conflict)
+{
+    static const char *const contents[] = {"ours", "theirs", ""};
+    for (size_t i = 0; i < ARRAY_LEN(contents); i++) {
+        struct subject *s = comparing_follower();
+        struct raft_entry entry = {
+            .index = 14, .term = 3, .payload = raft_payload_copy(slice_str(contents[i]))};
+        enum err err = raft_step(s->raft, &MESSAGE(APP, 2, 3, .index = 13, .log_term = 3,
+                                                   .entries = &entry, .entry_count = 1));
+        subject_drain(s);
+        if (i == 0) {
+            assert_int_equal(subject_sent(s, RAFT_MSG_APP_RESP, 2).index, 15);
+        } else {
+            assert_int_equal(err, ERR_INVALID);
+            assert_ptr_equal(raft_last_invalid(s->raft)->reason, raft_reason_conflict);
+            assert_null(subject_find(s, RAFT_MSG_APP_RESP, 2));
+        }
+        raft_payload_unref(&entry.payload);
+        subject_free(&s);
+    }
+}
+
+TEST(raft_follower, a_leader_that_searches_for_the_end_of_the_log_is_led_to_an_entry_to_compare)
+{
+    struct subject *s = comparing_follower();
+    struct raft_entry early = {.index = 4, .term = 2};
+    subject_step(s, MESSAGE(APP, 2, 3, .index = 100, .log_term = 3));
+    assert_true(subject_sent(s, RAFT_MSG_APP_RESP, 2).reject);
+    assert_int_equal(subject_sent(s, RAFT_MSG_APP_RESP, 2).reject_hint, 13);
+    subject_step(
+        s, MESSAGE(APP, 2, 3, .index = 3, .log_term = 1, .entries = &early, .entry_count = 1));
+    assert_int_equal(subject_sent(s, RAFT_MSG_APP_RESP, 2).index, 13);
+    raft_set_compares_content(s->raft, false);
+    subject_step(s, MESSAGE(APP, 2, 3, .index = 100, .log_term = 3));
+    assert_int_equal(subject_sent(s, RAFT_MSG_APP_RESP, 2).reject_hint, 15);
     subject_free(&s);
 }

@@ -94,7 +94,8 @@ struct raft {
     raft_id lead;
     enum raft_state state;
     bool is_learner;
-    bool is_barred; /* raft_set_barred() */
+    bool is_barred;        /* raft_set_barred() */
+    bool compares_content; /* raft_set_compares_content() */
     enum raft_disk disk;
 
     raft_index acknowledged; /* the index in the last positive MsgAppResp to `lead`; 0: none */

@@ -303,6 +303,12 @@ bool forks_reject(struct server *server, const struct raft_message *message,
 {
     struct forks *forks = server->standing->forks;
     const struct term_history *theirs = extensions->history;
+    if (message->type == RAFT_MSG_APP) {
+        raft_set_compares_content(node_raft(server->node),
+                                  standing__is_upstream(server, message->from) &&
+                                      server->config->inconsistency_action !=
+                                          CONFIG_INCONSISTENCY_REPORT);
+    }
     /* If a refused candidate has won, its entries arrive before the heartbeat with its history. */
     if (message->type == RAFT_MSG_APP && is_same(forks->refused, message->from, message->term) &&
         !is_same(forks->compared, message->from, message->term)) {

@@ -7,6 +7,8 @@
  *     majority knows the write to be committed.
  *   - A leader is not followed. Its read index then shows who has the majority (divergence.h).
  *
+ * An upstream leader sends no history, so Raft compares the content of its entries with the committed ones instead.
+ *
  * With --on-inconsistency=report a conflict is only reported, and a database that a snapshot replaces is kept.
  *
  * Threads: loop thread only. */

@@ -198,6 +198,35 @@ def a_member_that_was_migrated_under_an_upstream_leader_keeps_its_data_from_empt
 
 
 @test
+def a_member_keeps_its_data_from_upstream_members_that_have_lost_their_disks():
+    cluster = Cluster(binaries=[official(RECENT) + "/etcd"] * 3).expect_damage().start()
+    survivor, *others = cluster.others(cluster.leader()) + [cluster.leader()]
+    survivor.stop()
+    survivor.binary = ETCD
+    ctl(survivor.start(), "put", "precious", "value")
+    survivor.stop()
+    for member in others:
+        member.kill()
+        shutil.rmtree(member.data_dir)
+    for member in others:
+        member.start(wait=False)
+    others[0].wait_healthy()
+    for number in range(30):
+        ctl(others[0], "put", "other", str(number))
+    # A new leader looks for the end of the survivor's log, and would send none of the entries that it has.
+    leader, follower = sorted(others, key=lambda member: status(member)["leader"] != status(member)["id"])
+    ctl(leader, "move-leader", f"{status(follower)['id']:x}")
+    survivor.start(wait=False).process.expect_exit(1)
+    wait_until(lambda: survivor.process.poll() is not None, "an exit")
+    contains(survivor.logged(), "has diverged from the cluster")
+    cluster.kill()
+    rescued = Server()
+    etcdutl("snapshot", "restore", f"{survivor.data_dir}/member/snap/db", "--skip-hash-check", "--data-dir", rescued.data_dir)
+    equal(ctl(rescued.start(), "get", "", "--prefix")[1], "precious\nvalue\n")
+    rescued.stop()
+
+
+@test
 def a_fenced_member_says_so_votes_and_clients_go_on_elsewhere():
     cluster = Cluster().expect_damage()
     gate = PeerGate(cluster)
