@@ -360,8 +360,12 @@ static Authpb__Role grant_as_upstream(const Authpb__Role *old, Authpb__Permissio
     return role;
 }
 
-static bool keeps_other_type(const Authpb__Role *role, const Authpb__Permission *granted)
+/* Returns true if another permission for the same range allows what `granted` does not. */
+static bool allows_more(const Authpb__Role *role, const Authpb__Permission *granted)
 {
+    if (granted->permtype == AUTHPB__PERMISSION__TYPE__READWRITE) {
+        return false;
+    }
     for (size_t i = 0; i < role->n_keypermission; i++) {
         const Authpb__Permission *other = role->keypermission[i];
         if (other->permtype != granted->permtype &&
@@ -394,7 +398,9 @@ enum status machine__apply_grant_permission(struct machine *machine, const void 
         if (!slice_eq(pb_encode_arena(&role, arena), pb_encode_arena(&upstream, arena))) {
             machine->exempt_index = machine->entry.index;
         }
-    } else if (keeps_other_type(&role, grant->perm)) {
+    }
+    bool is_kept = allows_more(&role, grant->perm);
+    if (is_kept) { /* The client of an upstream member gets no error. */
         LOG_WARN(
             &machine->options.log,
             "the role keeps an earlier permission for the same range, as it does on the upstream "
@@ -402,7 +408,8 @@ enum status machine__apply_grant_permission(struct machine *machine, const void 
             log_str("role-name", grant->name));
     }
     auth_put_role(machine->auth, &role);
-    return changed(machine, arena, reply_out);
+    enum status status = changed(machine, arena, reply_out);
+    return is_kept ? STATUS_PERMISSION_KEPT : status;
 }
 
 enum status machine__apply_revoke_permission(struct machine *machine, const void *message,

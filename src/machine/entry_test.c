@@ -105,7 +105,7 @@ TEST(entry, the_auth_revision_counts_exactly_the_changes_of_users_and_roles)
         {GRANT(A_TO_C), STATUS_OK, "r | Rac Rb"},
         {GRANT("'key':'YQ=='"), STATUS_OK, "r | Ra Rac Rb"},
         {GRANT("'permType':1," A_TO_C), STATUS_OK, "r | Ra Wac Rb"},
-        {AS_UPSTREAM GRANT(A_TO_C), STATUS_OK, "r | Ra Wac Rac Rb"},
+        {AS_UPSTREAM GRANT(A_TO_C), STATUS_PERMISSION_KEPT, "r | Ra Wac Rac Rb"},
         {AS_UPSTREAM GRANT("'permType':1,'key':'Yg=='"), STATUS_OK, "r | Ra Wac Rac Wb"},
         {REVOKE(A_TO_C), STATUS_OK, "r | Ra Wb"},
         {REVOKE("'key':'Yw=='"), STATUS_PERMISSION_NOT_GRANTED, NULL},

@@ -156,6 +156,10 @@ static const struct status_row rows[STATUS_COUNT] = {
     [STATUS_APPLIED_WITHOUT_READS] =
         OTHER(GRPC_UNKNOWN, "etcdserver: the transaction was applied, but has no response: it "
                             "reads an unavailable revision, or a permission has changed"),
+    [STATUS_PERMISSION_KEPT] =
+        OTHER(GRPC_FAILED_PRECONDITION,
+              "etcdserver: the permission was added, but upstream members keep the previous one "
+              "for this range; revoke the range, and grant it again"),
     [STATUS_TOLD] = OTHER(GRPC_UNKNOWN, "etcdserver: failed"),
 };
 

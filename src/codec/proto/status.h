@@ -93,6 +93,7 @@ enum status {
     STATUS_LIMIT_EXCEEDED, /* a limit or a quota, which the request's own text names */
     STATUS_DELETES_RULES,
     STATUS_APPLIED_WITHOUT_READS,
+    STATUS_PERMISSION_KEPT,   /* The grant was applied, but an older permission allows more. */
     STATUS_NEEDS_CERTIFICATE, /* --client-cert-optional, while authentication is disabled */
     STATUS_TOLD,              /* the request's own text: what the system said about a file */
     STATUS_COUNT,

@@ -21,7 +21,7 @@ static void follow_up(struct server *server, enum request_kind kind, const void 
     if (kind == REQUEST_COMPACT && status == STATUS_OK) {
         server__compact_soon(server);
     }
-    if (status == STATUS_OK) {
+    if (status == STATUS_OK || status == STATUS_PERMISSION_KEPT) {
         server__auth_applied(server, kind, message);
     } else {
         upstream_check_on_refusal(server, kind, status);

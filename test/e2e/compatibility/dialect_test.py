@@ -43,7 +43,10 @@ def keys_of(server):
 
 
 def narrow_grant(server):
-    ctl(server, ROOT, "role", "grant-permission", "app", "read", "app", "--prefix")
+    """A member of ours fails exactly if the role can still write."""
+    failed = ctl(server, ROOT, "role", "grant-permission", "app", "read", "app", "--prefix", check=False)[0] != 0
+    can_write = "[app, apq)" in role_at(server).split("KV Write:")[1]
+    equal(failed, can_write and server.binary == ETCD)
 
 
 def migrate(server, binary=ETCD):

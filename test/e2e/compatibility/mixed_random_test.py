@@ -195,6 +195,10 @@ class Run:
         if error and member.binary == ETCD and self.is_stricter(request, error):
             return error
         expected = expected or self.call(self.oracle, *arguments)
+        if member.binary == ETCD and "keep the previous one" in error:  # applied, as upstream does without an error
+            equal(expected[0], "")
+            self.follow(request, member, reply)
+            return ""
         # Upstream proposes a nested Txn even if it only reads. We serve it under CORRUPT, and always check its JWT.
         if (member.binary == ETCD and request.traits & {"txn", "put", "delete"} == {"txn"} and
                 (expected[0].endswith("corrupt cluster") or error.endswith(STALE))):
