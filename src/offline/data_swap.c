@@ -94,7 +94,7 @@ static bool has_suffix(const char *name, const char *suffix)
     return dot != NULL && strcmp(dot, suffix) == 0;
 }
 
-/* These two append the name with its NUL to a buffer, if it is wanted. */
+/* Each collector appends the names that it wants, with their NUL, to the buffer `ctx`. */
 static void collect_wal_file(const char *name, void *ctx)
 {
     if (has_suffix(name, ".wal") || has_suffix(name, ".tmp") || has_suffix(name, ".broken") ||

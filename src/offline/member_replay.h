@@ -1,7 +1,7 @@
 /* Turns the data directory of a stopped member into the source of a restore: it copies the database, and applies the
  * rest of the WAL to the copy.
  *
- * That includes the entries which are not known to be committed. The commit index on disk lags, so the cluster may
+ * Entries that are not known to be committed are applied too. The commit index on disk lags, so the cluster may
  * have acknowledged them.
  *
  * Threads: the env's loop thread; blocks until done.
@@ -40,7 +40,7 @@ struct member_replay {
     struct member_set *members;
     struct v2store *v2;
     bool has_v2_keys;
-    /* These are the reasons to distrust the data. A restore would discard the marks that show them. */
+    /* The reasons to distrust the data. A restore would discard the marks that show them. */
     struct errbuf doubts[MEMBER_REPLAY_DOUBTS_MAX];
     size_t doubt_count;
 };

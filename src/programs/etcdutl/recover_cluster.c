@@ -1,7 +1,7 @@
 /* `etcdutl recover` on the host that starts the new cluster: the comparison, the refusals and the restore.
  *
- * It never makes a second cluster, if the operator's --lost is true. The members that respond are too few for a
- * quorum, none of them has a leader, and each of the others is named as lost. */
+ * To avoid a second cluster, the restore has three conditions: the members that respond are too few for a quorum,
+ * none of them has a leader, and the operator has named each of the others in --lost. */
 #include "programs/etcdutl/recover_sources.h"
 
 #include "cli/command_repeat.h"
@@ -17,7 +17,7 @@ struct plan {
     struct ctl *ctl;
     struct recover_sources sources;
     struct recovery_peers peers;
-    /* These three are comma-separated labels. */
+    /* Comma-separated labels, for messages. */
     const char *silent; /* all members that --lost has to name */
     const char *newer;  /* the sources that stand in the way */
     const char *passed; /* those and the ones that --ignore names */

@@ -281,7 +281,7 @@ FALLIBLE recover_sources_read(struct recovery *recovery, bool is_running,
         .members = member_set_new(0),
     };
     enum err err = read_local(recovery, !is_running && !out->local.is_ignored, out, why);
-    /* These causes are no reason to pass over the data. */
+    /* A full disk or a missing permission says nothing about the data, which may be the newest. */
     if (err == ERR_NOSPACE || err == ERR_PERM) {
         return err;
     }

@@ -53,7 +53,7 @@ bool recovery_flag_has(const struct recovery *recovery, const char *flag, const 
 /* Returns the member's name, or its ID if the name is missing, or unsuitable for a terminal or a command line. */
 const char *recovery_label(struct recovery *recovery, const char *name, member_id id);
 
-/* These are the two forms of `etcdutl recover`. `running` is NULL, or the error that shows that this host's member runs. */
+/* The two forms of `etcdutl recover`. `running` is NULL, or the error that shows that this host's member runs. */
 int recover_cluster(struct recovery *recovery, const char *running);
 int recover_join(struct recovery *recovery, const char *running);
 

@@ -1,7 +1,7 @@
 /* Adds this host to a running cluster as --join would, and writes the files with which its member then starts.
  *
- * Those are a WAL that has only the new IDs, and the join record (bootstrap/join_record.h). A member with a WAL never
- * bootstraps a cluster, whatever its settings are.
+ * The files are a WAL that has only the new IDs, and the join record (bootstrap/join_record.h). A member with a WAL
+ * never bootstraps a cluster, whatever its settings are.
  *
  * Threads: loop thread only; it turns the loop until it is done. */
 #ifndef RECOVERY_REJOIN_H
