@@ -8,9 +8,11 @@ import signal
 import subprocess
 from pathlib import Path
 
-from harness import BUILD, ETCD, IS_SHORT, WAIT_SECONDS, Server, Unsupported, contains, ctl, equal, official, run, scratch, test, wait_until, which
+from harness import BUILD, ETCD, IS_SHORT, WAIT_SECONDS, Server, Unsupported, contains, ctl, equal, long_tier, official, run, scratch, test, wait_until, which
 from backups import Backup
 from cluster import Cluster, same_state
+from conditions import PROFILES, cluster_under
+from netns import Host
 
 OFFER = "To accept that, run: "
 
@@ -18,7 +20,7 @@ OFFER = "To accept that, run: "
 def settings(server):
     """Writes the server's flags to an environment file."""
     path = Path(server.dir, "settings")
-    path.write_text(f'DAEMON_ARGS="{" ".join(server.command()[1:])}"\n', encoding="utf-8")
+    path.write_text(f'DAEMON_ARGS="{" ".join(Server.command(server)[1:])}"\n', encoding="utf-8")
     return f"--env-file={path}"
 
 
@@ -28,7 +30,8 @@ def tool(*words, env=None):
 
 
 def recover(server, *words, env=None):
-    return tool("etcdutl", "recover", settings(server), *words, env=env)
+    enter, *options = server.network.inside(server.number) if isinstance(server, Host) else [None]
+    return tool(*([which(enter), *options] if enter else []), "etcdutl", "recover", settings(server), *words, env=env)
 
 
 def succeeds(done):
@@ -118,6 +121,26 @@ def a_lost_majority_becomes_one_new_cluster():
         equal((value(member), header(member)["cluster_id"]), ("last", new["cluster_id"]))
         contains(member.get("/v2/keys/legacy?quorum=true")[2], "kept")
     equal([len(list(Path(member.data_dir).glob("before-recovery-*/member/snap/db"))) for member in cluster.members], [1, 1, 0])
+
+
+@test
+@long_tier
+def a_member_that_hangs_is_silent_and_a_join_that_cannot_finish_says_so():
+    m1, m2, m3 = started().members
+    m1.kill()
+    m2.process.send_signal(signal.SIGSTOP)
+    m3.kill()
+    contains(succeeds(recover(m1, "--dry-run")), "m2: silent")
+    refused(m1, "--lost", "--lost=m3", "--yes")
+    m2.kill()
+    succeeds(recover(m1, "--lost=m2,m3", "--yes"))
+    m1.start()
+    ctl(m1, "member", "add", "--learner", "other", "--peer-urls=http://127.0.0.1:1")  # the only learner that is allowed
+    done = recover(m2, "--join")
+    assert done.returncode != 0, done
+    contains(done.stderr, "learner")
+    equal(len(list(Path(m2.data_dir).glob("**/member/snap/db"))), 1, "the old data is kept")
+    m1.stop()
 
 
 @test
@@ -314,6 +337,22 @@ def an_interrupted_run_leaves_the_old_data_the_new_or_a_mark():
             if status == 0 and "INJECTED" not in trace.read_text(encoding="utf-8"):
                 break
     equal(states, {"old", "marked", "new"})
+
+
+@test
+@long_tier
+def a_cluster_across_regions_is_recovered():
+    """The process cannot leave the network's namespace again, so this test is the last."""
+    with cluster_under(PROFILES["cross-region"]) as cluster:
+        m1, m2, m3 = cluster.expect_damage().members
+        ctl(m1, "put", "k", "old")
+        m1.kill()
+        refused(m1, "has a quorum", "--lost=m2,m3", "--yes")
+        m2.kill()
+        m3.kill()
+        succeeds(recover(m1, "--lost=m2,m3", "--yes"))
+        rejoin(m1.start(), m2, m3)
+        equal([value(member) for member in cluster.members], ["old"] * 3)
 
 
 run()
