@@ -10,6 +10,7 @@
 #include "bootstrap/joining.h"
 #include "bootstrap/own_host.h"
 #include "bootstrap/tls_settings.h"
+#include "config/cert_auth.h"
 #include "config/join.h"
 #include "config/settings.h"
 #include "embed/embed.h"
@@ -79,6 +80,17 @@ static FALLIBLE check_root_password(const struct check *check, struct arena *are
     enum err err =
         password_file_hash(check->env, &check->log, path, PASSWORD_COST_MIN, arena, &hash, why);
     return err == ERR_OK ? ERR_OK : err_wrap(why, err, "cannot use --initial-root-password-file");
+}
+
+FALLIBLE etcd_check_start(struct disk *disk, const struct config *config, struct errbuf *why)
+{
+    bool has_wal = false;
+    /* With --join, only the other hosts can show that the cluster is new. Opening the data directory reports an error
+     * of the disk with its remedy. */
+    bool bootstraps =
+        config->join.count == 0 && strcmp(config->initial_cluster_state, "new") == 0 &&
+        wal_exists(disk, config_wal_dir(config), &has_wal, NULL) == ERR_OK && !has_wal;
+    return bootstraps ? config_check_new_cluster(config, why) : ERR_OK;
 }
 
 /* Follows a member without data up to its first request to another host. */

@@ -11,4 +11,8 @@
  * The log names each fault. Returns the exit status. */
 int etcd_check(struct env *env, struct loop *loop, struct config *config);
 
+/* Refuses a start that would create the wrong data. It writes nothing, so call it before the sandbox creates the data
+ * directory. */
+FALLIBLE etcd_check_start(struct disk *disk, const struct config *config, struct errbuf *why);
+
 #endif

@@ -11,6 +11,7 @@
 #include "bootstrap/restore_match.h"
 #include "bootstrap/tls_settings.h"
 #include "codec/proto/pb.h"
+#include "config/cert_auth.h"
 #include "config/join.h"
 #include "net/client/http_fetch.h"
 #include "raft/types.h"
@@ -524,6 +525,8 @@ static FALLIBLE judge_round(struct bootstrap *bootstrap, struct joined *out, str
     }
     struct member_set *members = member_set_new(0);
     enum err err = gather_hosts(bootstrap, members, why);
+    /* Only now is it certain that there is no cluster to join. */
+    err = err == ERR_OK ? config_check_new_cluster(bootstrap->config, why) : err;
     if (err == ERR_OK && cluster_id_of(members) != bootstrap->plan.cluster_id) {
         return change_plan(bootstrap, members, why);
     }

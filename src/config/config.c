@@ -352,8 +352,7 @@ struct guarded {
 
 static struct guarded read_guarded(struct config *config, const struct config_row *row)
 {
-    if (row->guard == CONFIG_GUARD_NONE ||
-        (row->guard == CONFIG_GUARD_CHECK && !config->is_check)) {
+    if (row->guard == CONFIG_GUARD_NONE) {
         return (struct guarded){0};
     }
     if (config__given(config, row->name)) {
@@ -380,12 +379,14 @@ void config__note_lost_guard(const struct config *config, const char *name)
 static void note_overridden(struct config *config, const struct config_row *row,
                             struct guarded given)
 {
-    /* Service units and images have defaults for upstream's settings, which a file is meant to replace. */
-    if (given.name == NULL || strcmp(given.value, config__show(config, row)) == 0 ||
-        (row->guard == CONFIG_GUARD_CHECK && config__differs(config, row))) {
+    if (given.name == NULL || strcmp(given.value, config__show(config, row)) == 0) {
         return;
     }
-    config__note_lost_guard(config, given.name);
+    config__note_overridden_cert_auth(config, row, given.name, given.value);
+    /* Service units and images have defaults for upstream's settings, which a file is meant to replace. */
+    if (row->guard == CONFIG_GUARD_START || (config->is_check && !config__differs(config, row))) {
+        config__note_lost_guard(config, given.name);
+    }
 }
 
 FALLIBLE config_check_first_start(const struct config *config, struct errbuf *why)
@@ -586,6 +587,7 @@ static enum config_verdict run(struct config *config, int *status)
         advise_terminal(config, &why);
         return CONFIG_EXIT;
     }
+    config__settle_cert_auth(config);
     config__check_slips(config);
     /* What a server only warns of must not prevent a rollback. */
     bool is_strict = config->is_check && !priv->prints_upstream && !in->is_lenient;

@@ -247,6 +247,18 @@ static void warn_of_key(const struct config *config, const char *path, enum key_
     }
 }
 
+/* An ignored section takes its keys with it. */
+static void note_ignored_section(const struct config *config, const char *path,
+                                 const struct yaml_node *map)
+{
+    for (size_t i = 0; map->kind == YAML_KIND_MAP && i < map->count; i++) {
+        const char *key = (const char *)map->pairs[i].key->text.data;
+        config__note_ignored_key(
+            config, arena_printf(&config->priv->arena, "%s.%.*s", path, EDITS_LEN_MAX, key),
+            map->pairs[i].value);
+    }
+}
+
 /* Keys match in any case, as in find_key(). Only known keys are passed, which bounds the work. */
 static void check_repeated(const struct config *config, const struct yaml_node *map, size_t index,
                            const char *path)
@@ -259,8 +271,10 @@ static void check_repeated(const struct config *config, const struct yaml_node *
             strcasecmp((const char *)key->text.data, (const char *)other->text.data) != 0) {
             continue;
         }
+        config__note_ignored_key(config, path, map->pairs[index].value);
         if (++config->priv->lost_settings <= TOLD_MAX) {
             struct log log = config_log(config);
+            note_ignored_section(config, path, map->pairs[index].value);
             LOG_WARN(
                 &log,
                 is_merged
@@ -323,7 +337,9 @@ static void check_map(const struct config *config, const struct yaml_node *map, 
             }
         } else {
             *unknown += kind == KEY_UNKNOWN;
+            config__note_ignored_key(config, path, pair->value);
             if (*unknown <= TOLD_MAX) {
+                note_ignored_section(config, path, pair->value);
                 warn_of_key(config, path, kind, pair->key->line);
             }
         }

@@ -14,6 +14,7 @@
 
 #include "base/text/goflag.h"
 #include "codec/yaml.h"
+#include "config/cert_auth.h"
 #include "config/config.h"
 #include "logging/logging.h"
 
@@ -39,7 +40,7 @@ enum config_kind {
 /* What a first start does if --config-file overrides the flag or variable with another value. */
 enum config_guard {
     CONFIG_GUARD_NONE,
-    CONFIG_GUARD_CHECK, /* It protects data or access, but upstream starts, so only --check-config fails. */
+    CONFIG_GUARD_CHECK, /* It protects data or access, but upstream starts, so --check-config fails (see also cert_auth.h). */
     CONFIG_GUARD_START, /* It protects data or access, and upstream lacks it, so the start fails too. */
 };
 
@@ -148,6 +149,9 @@ struct config_priv {
     size_t
         lost_settings; /* other settings that were logged as ineffective or implausible; they fail a check */
     const char *overridden; /* the names for config_check_first_start(); NULL: none */
+    /* A flag, variable or key that requires certificates, but sets nothing; NULL: none. */
+    const char *ignored_cert_auth[CONFIG_PORT_COUNT];
+    const char *cert_auth_faults[CONFIG_PORT_COUNT]; /* each with its remedy; NULL: none */
     enum config_gate_state gates[CONFIG_GATE_NAMES_MAX];
     const char *gates_given; /* CONFIG_KIND_GATES in the file */
     struct log early;        /* before the configured logger: JSON on standard error */
@@ -233,6 +237,19 @@ void config__advise(const struct config *config, const char *error, struct buf *
 void config__check_slips(struct config *config);
 /* Returns true if the row is a duration, and the node a number that is implausible as nanoseconds. */
 bool config__lacks_unit(const struct config_row *row, const struct yaml_node *node);
+
+/* ---- certificate authentication (cert_auth.c) ------------------------------------------------ */
+
+/* Reports a flag or variable that the configuration file replaces. `name` is borrowed. */
+void config__note_overridden_cert_auth(struct config *config, const struct config_row *row,
+                                       const char *name, const char *value);
+/* Reports a key of the file that sets nothing. `path` is borrowed. */
+void config__note_ignored_key(const struct config *config, const char *path,
+                              const struct yaml_node *value);
+/* Discards the settings that auto-TLS overrides, and warns of each port that is open by mistake. */
+void config__settle_cert_auth(struct config *config);
+/* Returns true if a listener of the port has TLS, or will have it when --join has chosen its URL. */
+bool config__has_tls_listener(struct config *config, enum config_port port);
 
 /* ---- faults of the --env-file (config_service_check.c) --------------------------------------- */
 

@@ -31,7 +31,8 @@ static const struct range {
     {"proxy-read-timeout", 100, INT64_MAX, "milliseconds", true},
 };
 
-/* The first setting needs the second. Leftovers and templates have such pairs, so they pass the check. */
+/* The first setting needs the second. Leftovers and templates have such pairs, so they pass the check,
+ * unless they leave a port open (cert_auth.h). */
 static const char *const pairs[][2] = {
     {"client-cert-auth", "trusted-ca-file"},
     {"peer-client-cert-auth", "peer-trusted-ca-file"},
@@ -90,23 +91,8 @@ static void check_sign(const struct config *config, const struct config_row *row
     }
 }
 
-static bool has_tls(const struct url_list *urls)
-{
-    for (size_t i = 0; i < urls->count; i++) {
-        if (strcmp(urls->items[i].scheme, "https") == 0 ||
-            strcmp(urls->items[i].scheme, "unixs") == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static void warn_of_unused_tls(const struct config *config, size_t offset, const char *urls)
 {
-    /* --join chooses the scheme of a default URL later. */
-    if (config->join.count > 0 && !config__given(config, urls)) {
-        return;
-    }
     for (size_t i = 0; i < config__row_count; i++) {
         const struct config_row *row = &config__rows[i];
         if (row->offset >= offset && row->offset < offset + sizeof(struct config_tls) &&
@@ -118,7 +104,7 @@ static void warn_of_unused_tls(const struct config *config, size_t offset, const
     }
 }
 
-static void check_combinations(const struct config *config)
+static void check_combinations(struct config *config)
 {
     for (size_t i = 0; i < ARRAY_LEN(pairs); i++) {
         const struct config_row *row = config__row(pairs[i][0]);
@@ -126,11 +112,10 @@ static void check_combinations(const struct config *config)
             warn(config, row, arena_printf(&config->priv->arena, "--%s is not set", pairs[i][1]));
         }
     }
-    if (!has_tls(&config->listen_client_urls) && !has_tls(&config->listen_client_http_urls) &&
-        !has_tls(&config->listen_metrics_urls)) {
+    if (!config__has_tls_listener(config, CONFIG_PORT_CLIENT)) {
         warn_of_unused_tls(config, offsetof(struct config, client_tls), "listen-client-urls");
     }
-    if (!has_tls(&config->listen_peer_urls)) {
+    if (!config__has_tls_listener(config, CONFIG_PORT_PEER)) {
         warn_of_unused_tls(config, offsetof(struct config, peer_tls), "listen-peer-urls");
     }
 }

@@ -69,8 +69,16 @@ static enum err no_list(struct disk *disk, const char *path,
     return errf(why, ERR_PERM, "open %s: permission denied", path);
 }
 
+static enum err no_stat(struct disk *disk, const char *path, struct file_info *out,
+                        struct errbuf *why)
+{
+    UNUSED(disk);
+    UNUSED(out);
+    return errf(why, ERR_PERM, "stat %s: permission denied", path);
+}
+
 static const struct disk_ops page_ops = {
-    .open = page_open, .pread = page_pread, .close = page_close, .list = no_list};
+    .open = page_open, .pread = page_pread, .close = page_close, .list = no_list, .stat = no_stat};
 
 #define ROUTE_HEAD                                                                                 \
     "Iface\tDestination\tGateway\tFlags\tRefCnt\tUse\tMetric\tMask\tMTU\tWindow\tIRTT\n"

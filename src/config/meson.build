@@ -1,4 +1,5 @@
 config_lib = static_library('config', files(
+  'cert_auth.c',
   'config.c',
   'config_advice.c',
   'config_bootstrap.c',
@@ -27,6 +28,7 @@ config_lib = static_library('config', files(
 config_dep = declare_dependency(link_with: config_lib, dependencies: [base_dep, env_dep, sandbox_dep, codec_dep, logging_dep])
 
 units += [
+  ['cert_auth', files('cert_auth_test.c'), config_dep],
   ['config', files('config_test.c'), config_dep],
   ['config_every', files('config_every_test.c'), config_dep],
   ['config_service', files('config_service_test.c'), config_dep],

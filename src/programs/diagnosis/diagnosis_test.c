@@ -100,6 +100,8 @@ static const struct {
                                        {1, EXPIRY "{kind=\"ca\",path=\"a\",serial=\"2\"} 1900000000"}}},
     {"warning certificate-usage m2", {{2, "etcdc_tls_certificate_usage_missing{use=\"peer\"} 1"}}},
     {"info certificate-usage m2", {{2, "etcdc_tls_certificate_usage_missing{use=\"client\"} 1"}}},
+    {"critical certificate-auth-ignored m2", {{2, "etcdc_tls_certificate_auth_ignored{use=\"peer\"} 1"}}},
+    {"", {{2, "etcdc_tls_certificate_auth_ignored{use=\"client\"} 0"}}},
     {"warning versions-differ m1", {{1, "etcdc_server_version"}}},
     {"warning version-untested m2", {{2, "etcd_server_version"}, {2, "etcd_server_version{server_version=\"3.4.22\"} 1"}}},
     {"warning version-untested m2", {{2, "etcd_server_version"}, {2, "etcd_server_version{server_version=\"3.3.27\"} 1"}}},

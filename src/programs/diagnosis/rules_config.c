@@ -156,6 +156,26 @@ void rule_certificate_usage(struct evaluation *e, const struct member_sample *me
     }
 }
 
+/* The finding ranks as a risk, so that it does not displace the cause of an outage. */
+void rule_certificate_auth(struct evaluation *e, const struct member_sample *member)
+{
+    const char *ports = NULL;
+    EXPOSITION_FOR_EACH (member->metrics, "etcdc_tls_certificate_auth_ignored", series) {
+        if (series->value > 0) {
+            ports = ports == NULL ? text_of(e, series_label(series, "use")) : "client and peer";
+        }
+    }
+    if (ports != NULL) {
+        rule_report_risk(
+            e, SEVERITY_CRITICAL, member, "certificate authentication is not in effect",
+            arena_printf(e->arena,
+                         "a setting requires %s certificates, but the member accepts connections "
+                         "without one; a check of its configuration names the remedy",
+                         ports),
+            "etcd --check-config --env-file=/etc/default/etcd");
+    }
+}
+
 static bool is_peer_ca(const struct series *series)
 {
     return slice_eq_str(series_label(series, "kind"), "ca") &&

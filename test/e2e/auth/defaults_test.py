@@ -9,6 +9,7 @@ from pathlib import Path
 
 from harness import ETCD, ETCDCTL, Server, contains, ctl, equal, free_port, run, scratch, test, wait_until
 from browser import Browser
+from certificates import Authority
 
 ATTEMPTS = """
 const [url, done] = arguments;
@@ -119,13 +120,12 @@ def check_config(*flags):
 
 
 @test
-def certificate_authentication_needs_a_ca_where_it_has_an_effect():
-    for flags, missing in ((["--listen-client-urls=https://127.0.0.1:1", "--advertise-client-urls=https://127.0.0.1:1", "--auto-tls", "--client-cert-auth"],
-                            "--trusted-ca-file"),
-                           (["--listen-peer-urls=https://127.0.0.1:2", "--peer-auto-tls", "--peer-client-cert-auth"], "--peer-trusted-ca-file")):
-        status, text = check_config(*flags)
-        equal((status != 0, f"requires {missing}" in text), (True, True), text)
-    Server(flags=["--client-cert-auth", "--peer-client-cert-auth"]).start().stop()
+def certificate_authentication_needs_a_ca():
+    cert, key = Authority().sign("member")
+    for prefix, urls in (("", ["--listen-client-urls=https://127.0.0.1:1", "--advertise-client-urls=https://127.0.0.1:1"]),
+                         ("peer-", ["--listen-peer-urls=https://127.0.0.1:2"])):
+        status, text = check_config(*urls, f"--{prefix}cert-file={cert}", f"--{prefix}key-file={key}", f"--{prefix}client-cert-auth")
+        equal((status != 0, f"requires --{prefix}trusted-ca-file" in text), (True, True), text)
 
 
 @test

@@ -269,8 +269,9 @@ def a_setting_without_effect_fails_the_check_and_is_logged_at_a_start():
 
 @test
 def a_certificate_beside_http_is_warned_of_and_blanks_in_lists_belong_to_no_name():
-    server = Server(flags=["--cert-file=/none", "--key-file=/none", "--peer-client-cert-auth", "--log-outputs", "stderr, m.log"])
-    server.start()
+    server = Server().start()
+    server.flags = ["--cert-file=/none", "--key-file=/none", "--peer-client-cert-auth", "--log-outputs", "stderr, m.log"]
+    server.restart()
     equal(lines_of(server, "scheme is http or unix while key and cert files are present; ignoring key and cert files")[0]["client-url"],
           server.url)
     equal(lines_of(server, "scheme is HTTP while --peer-client-cert-auth is enabled; ignoring client cert auth for this URL")[0]["peer-url"],

@@ -154,7 +154,7 @@ def a_protection_that_the_file_overrides_stops_only_the_first_start():
     server.env = {"ETCD_SCRUB_INTERVAL": "60m", "ETCD_DATA_DIR": "replaced"}
     equal(outcome(server, *file, "--check-config", env=server.env)[0], 0)
     contains(outcome(server, *file, "--check-config", "--client-cert-auth")[1], "--client-cert-auth")
-    server.flags = [*file, "--client-cert-auth"]  # upstream starts with this
+    server.flags = [*file, "--auto-tls"]  # upstream starts with this
     server.start().stop()
     server.flags = file + as_flags(protections)
     equal(outcome(server, *server.flags, "--check-config")[0], 0)
