@@ -444,7 +444,8 @@ static void confine(struct process *p)
 {
     struct errbuf why = {""};
     p->stage = STAGE_OPENING;
-    if (config_enter_sandbox(p->config, &why) != ERR_OK ||
+    if (etcd_check_start(posix_disk(), p->config, &why) != ERR_OK ||
+        config_enter_sandbox(p->config, &why) != ERR_OK ||
         config_start_log_threads(p->config, &why) != ERR_OK) {
         fail_to_start(p, why.text);
     }

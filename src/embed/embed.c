@@ -308,9 +308,7 @@ static FALLIBLE read_certificates(struct embed *member, struct errbuf *why)
     /* Compatibility: a member starts with an expired certificate, as upstream etcd does. */
     member->expiry = tls_expiry_new(env, loop, log, member->metrics);
     const struct config_tls *peer = &config->peer_tls;
-    /* Peers that require client certificates verify a generated one too. */
-    bool is_unverified = peer->auto_tls && peer->cert_file[0] == 0 && !peer->client_cert_auth &&
-                         peer->trusted_ca_file[0] == 0;
+    bool is_unverified = peer->auto_tls && peer->cert_file[0] == 0;
     tls_expiry_add(member->expiry, "peer", member->tls_for_peers, is_unverified);
     tls_expiry_add(member->expiry, "peer", member->tls_to_peers,
                    is_unverified && peer->client_cert_file[0] == 0);

@@ -2,6 +2,7 @@
  * show what Prometheus would derive from a long history, or could not see at all. */
 #include "server/background/duties.h"
 
+#include "config/cert_auth.h"
 #include "server/background/space/space.h"
 #include "server/recent.h"
 
@@ -92,6 +93,14 @@ static void add_settings(const struct server *server)
                ((uint64_t)config->dead_member_timeout_ns + NS_PER_SEC - 1) / NS_PER_SEC, "s");
 }
 
+static void add_cert_auth(const struct server *server, enum config_port port, const char *labels)
+{
+    metric_set(metrics_gauge(server->options.metrics, "etcdc_tls_certificate_auth_ignored",
+                             "1 if a setting requires certificates at a port, but has no effect.",
+                             labels),
+               config_ignores_cert_auth(server->config, port));
+}
+
 static void health_metrics_collect(void *ctx)
 {
     const struct server *server = ctx;
@@ -179,6 +188,8 @@ static void health_metrics_open(struct server *server)
                              "version=\"" CONFIG_OWN_VERSION "\""),
                1);
     add_settings(server);
+    add_cert_auth(server, CONFIG_PORT_CLIENT, "use=\"client\"");
+    add_cert_auth(server, CONFIG_PORT_PEER, "use=\"peer\"");
     metrics_on_collect(metrics, health_metrics_collect, server);
 }
 
