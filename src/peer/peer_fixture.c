@@ -57,7 +57,9 @@ static void on_request(struct http_request *request, void *ctx)
 {
     struct peer_host *host = ctx;
     host->posts += slice_eq_str(http_path(request), "/raft");
-    if (host->is_upstream) {
+    if (host->proxy_status != 0) {
+        http_reply(request, host->proxy_status, NULL, 0, SLICE_EMPTY);
+    } else if (host->is_upstream) {
         const struct http_field version = {SLICE("X-Server-Version"), SLICE("3.6.0")};
         http_reply(request, 200, &version, 1, SLICE_EMPTY);
     } else if (!peers_serve(host->peers, request)) {

@@ -17,8 +17,9 @@ struct peer_host {
     const char *name;  /* its address */
     struct http_server *server;
     struct peers *peers;
-    bool is_paused;   /* its loop does not turn */
-    bool is_upstream; /* It answers every request with an empty stream of upstream 3.6.0. */
+    bool is_paused;        /* its loop does not turn */
+    bool is_upstream;      /* It answers every request with an empty stream of upstream 3.6.0. */
+    unsigned proxy_status; /* If not 0, a proxy responds to every request with this status. */
 
     size_t posts; /* requests of a pipeline */
     size_t message_count;

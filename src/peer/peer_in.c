@@ -113,14 +113,11 @@ static void on_head(struct http_call *call, unsigned status, void *ctx)
 {
     struct peer_in *in = ctx;
     struct peer *peer = in->peer;
-    struct slice cluster = SLICE_EMPTY;
     in->status = status;
     if (status != 200) {
-        in->refuser_cluster = 0;
-        if (http_call_field(call, "X-Etcd-Cluster-Id", &cluster) &&
-            slice_hex_to_u64(cluster, &in->refuser_cluster) != ERR_OK) {
-            in->refuser_cluster = 0;
-        }
+        in->refuser_cluster = peers__responding_cluster(call);
+        /* A proxy that cannot reach the peer responds in its place. A member names its cluster in every refusal. */
+        in->has_failed_dial |= status >= 502 && status <= 504 && in->refuser_cluster == 0;
         return;
     }
     struct slice version;

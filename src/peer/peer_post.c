@@ -15,6 +15,7 @@ struct post {
     struct buf answer;
     size_t url;
     unsigned status;
+    uint64_t cluster_id; /* of the response */
 };
 
 static void post_free(struct post *post)
@@ -30,8 +31,9 @@ static void start_next(struct peer *peer);
 
 static void on_head(struct http_call *call, unsigned status, void *ctx)
 {
-    UNUSED(call);
-    ((struct post *)ctx)->status = status;
+    struct post *post = ctx;
+    post->status = status;
+    post->cluster_id = peers__responding_cluster(call);
 }
 
 static void on_body(struct http_call *call, struct slice bytes, void *ctx)
@@ -40,6 +42,22 @@ static void on_body(struct http_call *call, struct slice bytes, void *ctx)
     size_t room = ANSWER_MAX - post->answer.len;
     UNUSED(call);
     buf_append(&post->answer, bytes.data, bytes.len < room ? bytes.len : room);
+}
+
+/* Compatibility: supervisors match upstream's messages exactly. */
+void peers__log_ignored(const struct peers *peers, raft_id to, uint64_t cluster_id,
+                        struct slice body)
+{
+    struct slice text;
+    slice_split(body, '\n', &text);
+    if (slice_eq_str(text, "cluster ID mismatch")) {
+        LOG_ERROR(&peers->log, "request sent was ignored due to cluster ID mismatch",
+                  log_hex("remote-peer-id", to), log_hex("remote-peer-cluster-id", cluster_id),
+                  log_str("local-member-cluster-id", peers->cluster_text));
+    } else {
+        LOG_ERROR(&peers->log, "request sent was ignored by peer", log_hex("remote-peer-id", to),
+                  log_slice("error", text));
+    }
 }
 
 /* Source: rafthttp's checkPostResponse. */
@@ -56,8 +74,7 @@ static void explain(struct post *post, const char *trouble, struct errbuf *why)
             text.len--;
         }
         errf(why, ERR_INVALID, "%.*s", (int)text.len, (const char *)text.data);
-        LOG_ERROR(&peers->log, "request sent was ignored by peer",
-                  log_str("remote-peer-id", post->peer->id_text), log_error(why->text));
+        peers__log_ignored(peers, post->peer->id, post->cluster_id, text);
     } else {
         errf(why, ERR_INVALID, "unexpected http status %s while posting to \"/raft\"",
              http1_status_text(post->status));

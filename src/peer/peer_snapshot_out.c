@@ -53,6 +53,7 @@ struct peer_snapshot {
     mono_ns began;
     size_t url;
     unsigned status;
+    uint64_t cluster_id; /* of the response */
     struct buf answer;
     struct errbuf why; /* "": it has arrived */
     peer_snapshot_done_fn *done;
@@ -276,8 +277,9 @@ static void on_timer(struct timer *timer)
 
 static void on_head(struct http_call *call, unsigned status, void *ctx)
 {
-    UNUSED(call);
-    ((struct peer_snapshot *)ctx)->status = status;
+    struct peer_snapshot *snapshot = ctx;
+    snapshot->status = status;
+    snapshot->cluster_id = peers__responding_cluster(call);
 }
 
 static void on_body(struct http_call *call, struct slice bytes, void *ctx)
@@ -297,6 +299,10 @@ static void on_end(struct http_call *call, enum err err, const char *why, void *
     if (err != ERR_OK && snapshot->at >= PEER_SNAPSHOT_KEPT_MIN) {
         break_off(snapshot, why);
         return;
+    }
+    if (snapshot->status == 412) {
+        peers__log_ignored(snapshot->peers, snapshot->to, snapshot->cluster_id,
+                           buf_slice(&snapshot->answer));
     }
     if (err != ERR_OK) {
         errf(&trouble, err, "%s", why);

@@ -606,6 +606,16 @@ size_t peers__fields(struct peers *peers, struct http_field out[PEER_FIELDS_MAX]
     return count;
 }
 
+uint64_t peers__responding_cluster(const struct http_call *call)
+{
+    struct slice text;
+    uint64_t id = 0;
+    return http_call_field(call, "X-Etcd-Cluster-Id", &text) &&
+                   slice_hex_to_u64(text, &id) == ERR_OK
+               ? id
+               : 0;
+}
+
 uint64_t peers__dial_ns(const struct peers *peers)
 {
     return NS_PER_SEC + peers->options.election_timeout_ns;

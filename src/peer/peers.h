@@ -152,7 +152,8 @@ enum peer_protocol {
 struct peer_streams {
     bool is_dialed;   /* This member has connected to the peer. */
     bool is_accepted; /* The peer has connected to this member. */
-    bool cannot_dial; /* The last attempt to connect to the peer has failed. */
+    bool
+        cannot_dial; /* The last attempt to connect to the peer has failed, here or at an HTTP proxy. */
     bool
         are_all_closed; /* Neither member has a stream to the other, for messages or for entries. */
     uint64_t protocol;  /* of the last stream that this member has dialed */

@@ -193,6 +193,8 @@ struct http_field peers__upstream_field(struct peers *peers);
  * family and the priority that the peer's dial states, and is NULL for any other exchange. */
 void peer__identify(struct peer *peer, const struct peer_release *dialed, struct slice version,
                     struct slice upstream);
+/* Returns the cluster ID in the header of a response, or 0. */
+uint64_t peers__responding_cluster(const struct http_call *call);
 uint64_t peers__dial_ns(const struct peers *peers);
 void peers__received(struct peers *peers, const struct raft_message *message);
 /* False: it was not for us. */
@@ -229,6 +231,9 @@ void peer_in__fini(struct peer_in *in);
 void peer_posts__init(struct peer *peer);
 bool peer_posts__send(struct peer *peer, const struct raft_message *message);
 void peer_posts__stop(struct peer *peer);
+/* Logs status 412 in response to a message or a snapshot. `cluster_id` and `body` are those of the response. */
+void peers__log_ignored(const struct peers *peers, raft_id to, uint64_t cluster_id,
+                        struct slice body);
 
 /* peer_probe.c */
 void peer_probe__init(struct peer *peer);

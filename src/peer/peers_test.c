@@ -3,6 +3,7 @@
 #include "peer/peer_fixture.h"
 
 #include "env/sim/sim.h"
+#include "peer/peers_priv.h"
 
 #include "unit.h"
 
@@ -59,6 +60,49 @@ TEST(peers, members_find_each_other_and_messages_arrive_in_order)
     }
     assert_int_equal(w->hosts[1].last.type, RAFT_MSG_APP);
     assert_int_equal(w->hosts[1].last.from, peer_world_id(0));
+    peer_world_free(&w);
+}
+
+static bool cannot_dial(struct peer_world *w)
+{
+    peer_world_run(w, 250 * NS_PER_MS);
+    return peers_streams(w->hosts[0].peers, peer_world_id(1)).cannot_dial;
+}
+
+TEST(peers, a_dial_fails_if_a_proxy_cannot_reach_the_peer)
+{
+    static const struct {
+        unsigned status;
+        bool has_failed;
+    } cases[] = {{502, true}, {503, true}, {504, true}, {429, false}};
+    struct peer_world *w = peer_world_new();
+    connect_all(w);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        w->hosts[1].proxy_status = cases[i].status;
+        assert_false(cannot_dial(w)); /* The streams are still open. */
+        peer_world_cut(w, 1);
+        assert_int_equal(cannot_dial(w), cases[i].has_failed);
+        /* The peer's own connections show that it is alive. */
+        assert_false(peers_streams(w->hosts[0].peers, peer_world_id(1)).are_all_closed);
+        w->hosts[1].proxy_status = 0;
+        assert_false(cannot_dial(w));
+    }
+    peers_stop(w->hosts[1].peers); /* The member itself responds with 503. */
+    assert_false(cannot_dial(w));
+    peer_world_free(&w);
+}
+
+TEST(peers, a_message_to_another_cluster_logs_upstreams_error)
+{
+    struct peer_world *w = peer_world_new();
+    w->hosts[1].peers->cluster_text[1] = '2';
+    peer_world_add(w, 0, 1);
+    send_one(w, 0, 1, RAFT_MSG_PRE_VOTE, 1);
+    peer_world_run(w, 10 * NS_PER_MS);
+    assert_non_null(strstr(buf_cstr(&w->hosts[0].logged),
+                           "\"msg\":\"request sent was ignored due to cluster ID mismatch\","
+                           "\"remote-peer-id\":\"a2\",\"remote-peer-cluster-id\":\"c2\","
+                           "\"local-member-cluster-id\":\"c1\"}"));
     peer_world_free(&w);
 }
 
