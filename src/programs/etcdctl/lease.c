@@ -153,10 +153,15 @@ static void on_renewal(struct client_keep *keep, int64_t ttl_s, const char *erro
         reply.ttl = ttl_s;
         keeping->code = ctl__shown(ctl, print_lease_kept(&ctl->printer, &reply));
         ctl__flush(ctl);
-    } else if (keeping->is_once || strcmp(error, CLIENT_LEASE_NOT_FOUND) != 0) {
+    } else {
+        /* Compatibility: scripts match upstream's last line. Upstream then exits with 0, which a supervisor takes for
+         * success. */
+        if (!keeping->is_once && strcmp(error, CLIENT_LEASE_NOT_FOUND) == 0 &&
+            ctl->printer.format == PRINT_SIMPLE) {
+            print_lease_over(&ctl->printer, keeping->id);
+            ctl__flush(ctl);
+        }
         keeping->code = ctl__fail(ctl, CTL_BAD_CONNECTION, "%s", error);
-    } else if (ctl->printer.format == PRINT_SIMPLE) {
-        print_lease_over(&ctl->printer, keeping->id);
     }
     keeping->is_over = ttl_s == 0 || keeping->is_once || keeping->code != CTL_OK;
     if (keeping->is_over) {

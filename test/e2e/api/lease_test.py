@@ -219,6 +219,15 @@ def the_stock_etcdctl_hears_from_us_what_it_hears_from_a_real_etcd():
 
 
 @test
+def keep_alive_fails_if_the_lease_is_gone():
+    one = Server().start()
+    for form, printed in (("simple", "lease 0000000000004711 expired or revoked.\n"), ("json", "")):
+        equal(ctl(one, "lease", "keep-alive", "4711", "-w", form, check=False),
+              (2, printed, "Error: etcdserver: requested lease not found\n"))
+    one.stop()
+
+
+@test
 def our_etcdctl_keeps_a_lease_alive_over_a_restart_until_it_is_revoked():
     one = Server().start()
     there = Leases(one)
@@ -232,7 +241,7 @@ def our_etcdctl_keeps_a_lease_alive_over_a_restart_until_it_is_revoked():
         time.sleep(9)
         equal(there.time(ident)[0] > 0, True, "it lives longer than it would without")
         there.revoke(ident)
-        equal(keeper.wait(20), 0)
+        equal(keeper.wait(20), 2)
     finally:
         keeper.kill()
         keeper.wait()
