@@ -85,6 +85,7 @@ static FALLIBLE check_root_password(const struct check *check, struct arena *are
 FALLIBLE etcd_check_start(struct disk *disk, const struct config *config, struct errbuf *why)
 {
     bool has_wal = false;
+    TRY(config_check_data_dir(config, disk, why));
     /* With --join, only the other hosts can show that the cluster is new. Opening the data directory reports an error
      * of the disk with its remedy. */
     bool bootstraps =
@@ -155,7 +156,8 @@ static void check_first_start(struct check *check)
         if (!v2_members_is_known(disk, arena_printf(&arena, "%s/proxy", config->data_dir))) {
             judge(check, "cannot find the cluster", check_new_proxy(check, &arena, &why), &why);
         }
-    } else if (incomplete_refuse(disk, config->data_dir, &why) != ERR_OK) {
+    } else if (incomplete_refuse(disk, config->data_dir, &why) != ERR_OK ||
+               etcd_check_start(disk, config, &why) != ERR_OK) {
         judge(check, "the member cannot start", ERR_INVALID, &why);
     } else {
         enum err err = wal_exists(disk, config_wal_dir(config), &has_wal, &why);

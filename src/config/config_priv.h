@@ -238,6 +238,11 @@ void config__check_slips(struct config *config);
 /* Returns true if the row is a duration, and the node a number that is implausible as nanoseconds. */
 bool config__lacks_unit(const struct config_row *row, const struct yaml_node *node);
 
+/* ---- leftovers of templates (config_leftovers.c) --------------------------------------------- */
+
+/* Names what the row's value has that is probably not meant to be part of it, or returns NULL. */
+const char *config__leftover(const struct config *config, const struct config_row *row);
+
 /* ---- certificate authentication (cert_auth.c) ------------------------------------------------ */
 
 /* Reports a flag or variable that the configuration file replaces. `name` is borrowed. */

@@ -91,6 +91,20 @@ static void check_sign(const struct config *config, const struct config_row *row
     }
 }
 
+static void check_leftover(const struct config *config, const struct config_row *row)
+{
+    const char *leftover = config__leftover(config, row);
+    const void *value = config__value(config, row);
+    bool holds_data = value == &config->data_dir || value == &config->wal_dir;
+    if (leftover != NULL) {
+        report(config, row,
+               arena_printf(&config->priv->arena, "its value has %s%s", leftover,
+                            holds_data ? "; if that directory exists, stop the member and rename "
+                                         "it when you correct the value"
+                                       : ""));
+    }
+}
+
 static void warn_of_unused_tls(const struct config *config, size_t offset, const char *urls)
 {
     for (size_t i = 0; i < config__row_count; i++) {
@@ -124,6 +138,7 @@ void config__check_slips(struct config *config)
 {
     for (size_t i = 0; i < config__row_count; i++) {
         check_sign(config, &config__rows[i]);
+        check_leftover(config, &config__rows[i]);
     }
     for (size_t i = 0; i < ARRAY_LEN(ranges); i++) {
         check_range(config, &ranges[i]);

@@ -9,6 +9,9 @@
 /* Returns one "--flag=value" per setting, in `arena`. Passwords and tokens are hidden. */
 char **config_list_settings(const struct config *config, struct arena *arena, size_t *count_out);
 
+/* ERR_INVALID: the data directory has no database, but one whose name differs only in white space has. */
+FALLIBLE config_check_data_dir(const struct config *config, struct disk *disk, struct errbuf *why);
+
 /* Returns true with --print-upstream-env. */
 bool config_prints_upstream(const struct config *config);
 /* Appends an environment file with which upstream etcd runs this member. The URLs must be final.

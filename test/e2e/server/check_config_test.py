@@ -28,6 +28,7 @@ def what_cannot_start_fails_the_check():
     server = Server()
     unused = f"http://127.0.0.1:{free_port()}"
     missing = os.path.join(server.dir, "missing", "file")
+    os.makedirs(os.path.join(server.dir, "twin\n/member/snap/db"))
     cases = [
         {"listen-client-urls": server.peer_url},
         {"listen-metrics-urls": f"http://localhost:{server.port}"},
@@ -39,6 +40,7 @@ def what_cannot_start_fails_the_check():
         {"log-outputs": ["."]},
         {"self-signed-cert-validity": 36500, "peer-transport-security": {"auto-tls": True}},
         {"data-dir": __file__},
+        {"data-dir": "twin"},
         {"initial-cluster": ""},
         {"initial-cluster": f"m={server.peer_url}," + ",".join(f"m{i}={unused.replace('.1:', f'.{i}:')}" for i in range(2, 70))},
         {"initial-cluster-state": "existing"},
