@@ -26,7 +26,7 @@ enum config_kind {
     CONFIG_KIND_DURATION, /* int64_t nanoseconds */
     CONFIG_KIND_STRING,   /* const char * */
     CONFIG_KIND_URLS,     /* struct url_list; "" changes nothing */
-    CONFIG_KIND_CORS,     /* struct config_strings: URLs or "*" */
+    CONFIG_KIND_CORS,     /* struct config_strings: origins or "*" */
     CONFIG_KIND_SET,      /* struct config_strings: sorted, each once */
     CONFIG_KIND_WORDS,    /* struct config_strings: as given */
     CONFIG_KIND_STATE,    /* const char *: new, existing */
@@ -190,6 +190,9 @@ FALLIBLE config__set_node(struct config *config, const struct config_row *row,
 
 /* Returns false for the forms that only etcd.c reads, such as a quoted number or a list of URLs. */
 bool config__is_upstream_syntax(const struct config_row *row, const struct yaml_node *node);
+
+/* Returns --cors without the schemes that upstream rejects, or NULL if no origin is left. */
+const char *config__upstream_origins(const struct config *config);
 
 /* Returns false unless the node is a whole number. */
 bool config__whole(const struct yaml_node *node, int64_t *out);

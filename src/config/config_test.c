@@ -174,6 +174,9 @@ TEST(config, a_wrong_flag_is_gos_sentence_and_the_usage_with_status_two)
          "path: http://a:1/x\n"},
         {"--cors=x", "invalid value \"x\" for flag -cors: URL scheme must be http, https, unix, or "
                      "unixs: x\n"},
+        {"--cors=https://*.example",
+         "invalid value \"https://*.example\" for flag -cors: an origin cannot be a pattern; list "
+         "each one: https://*.example\n"},
         {"--feature-gates X=true",
          "invalid value \"X=true\" for flag -feature-gates: unrecognized feature gate: X\n"},
         {"--feature-gates AllBeta",

@@ -112,6 +112,9 @@ static const char *variable_value(const struct config *config, const struct conf
     if (given == NULL || given[0] == 0 || row->is_file_only) {
         return NULL;
     }
+    if (row->kind == CONFIG_KIND_CORS) {
+        return config__upstream_origins(config);
+    }
     /* These values are the defaults before 3.6, and errors since. */
     bool is_obsolete = (row->kind == CONFIG_KIND_FALLBACK && strcmp(given, "proxy") == 0) ||
                        (row->kind == CONFIG_KIND_V2 && strcmp(given, "not-yet") == 0);

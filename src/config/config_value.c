@@ -4,6 +4,7 @@
 #include "base/text/gotext.h"
 #include "base/text/redact.h"
 
+#include <ctype.h>
 #include <stdlib.h>
 #include <strings.h>
 
@@ -172,6 +173,55 @@ static const char *join(struct arena *arena, const struct config_strings *list)
     return copy;
 }
 
+static bool is_http(const char *url)
+{
+    return strncmp(url, "http://", 7) == 0 || strncmp(url, "https://", 8) == 0;
+}
+
+/* Accepts what a browser sends, scheme://host[:port], and what upstream accepts. The result has the default port,
+ * because upstream needs one after a rollback. */
+static enum err parse_origin(struct arena *arena, const char *text, const char **out,
+                             struct errbuf *why)
+{
+    struct url url;
+    struct url_list list;
+    if (url_parse(arena, slice_str(text), &url, NULL) == ERR_OK && url.scheme[0] != 0 &&
+        url.hostname[0] != 0 && !url.has_user && strpbrk(text, "?#") == NULL &&
+        (url.path[0] == 0 || strcmp(url.path, "/") == 0)) {
+        const char *port = url.port[0] != 0                   ? ""
+                           : strcmp(url.scheme, "http") == 0  ? ":80"
+                           : strcmp(url.scheme, "https") == 0 ? ":443"
+                                                              : "";
+        char *origin = arena_printf(arena, "%s://%s%s", url.scheme, url.host, port);
+        for (char *at = origin; *at != 0; at++) {
+            *at = (char)tolower((unsigned char)*at);
+        }
+        /* Compatibility: upstream accepts a pattern that has a port, although it matches nothing. */
+        if (url.port[0] == 0 && strchr(url.host, '*') != NULL) {
+            return errf(why, ERR_INVALID, "an origin cannot be a pattern; list each one: %s", text);
+        }
+        *out = origin;
+        return ERR_OK;
+    }
+    TRY(url_list_parse(arena, slice_str(text), &list, why));
+    *out = list.items[0].text;
+    return ERR_OK;
+}
+
+const char *config__upstream_origins(const struct config *config)
+{
+    struct arena *arena = &config->priv->arena;
+    const char **items = arena_alloc(arena, (config->cors.count + 1) * sizeof(*items));
+    size_t count = 0;
+    for (size_t i = 0; i < config->cors.count; i++) {
+        const char *origin = config->cors.items[i];
+        if (is_http(origin) || strcmp(origin, "*") == 0) {
+            items[count++] = origin;
+        }
+    }
+    return count == 0 ? NULL : join(arena, &(struct config_strings){items, count});
+}
+
 static enum err set_cors(struct config *config, struct config_strings *place, const char *value,
                          struct errbuf *why)
 {
@@ -186,13 +236,13 @@ static enum err set_cors(struct config *config, struct config_strings *place, co
         *place = (struct config_strings){.items = items, .count = count};
         return ERR_OK;
     }
-    struct url_list urls;
-    TRY(url_list_parse(arena, slice_str(value), &urls, why));
-    const char **items = arena_alloc(arena, (urls.count + 1) * sizeof(*items));
-    for (size_t i = 0; i < urls.count; i++) {
-        items[i] = urls.items[i].text;
+    struct config_strings texts;
+    TRY(config__split(arena, slice_str(value), false, &texts, why));
+    const char **items = arena_alloc(arena, texts.count * sizeof(*items));
+    for (size_t i = 0; i < texts.count; i++) {
+        TRY(parse_origin(arena, texts.items[i], &items[i], why));
     }
-    *place = (struct config_strings){.items = items, .count = unique(items, urls.count)};
+    *place = (struct config_strings){.items = items, .count = unique(items, texts.count)};
     return ERR_OK;
 }
 
@@ -690,6 +740,16 @@ FALLIBLE config__set_node(struct config *config, const struct config_row *row,
     UNREACHABLE();
 }
 
+static bool is_url_list(struct slice text)
+{
+    struct arena arena;
+    struct url_list list;
+    arena_init(&arena);
+    enum err err = url_list_parse(&arena, text, &list, NULL);
+    arena_fini(&arena);
+    return err == ERR_OK;
+}
+
 bool config__is_upstream_syntax(const struct config_row *row, const struct yaml_node *node)
 {
     if (node->kind == YAML_KIND_NULL || row->kind == CONFIG_KIND_IGNORED) {
@@ -704,6 +764,9 @@ bool config__is_upstream_syntax(const struct config_row *row, const struct yaml_
     if (row->kind == CONFIG_KIND_INT || row->kind == CONFIG_KIND_UINT ||
         row->kind == CONFIG_KIND_UINT32 || row->kind == CONFIG_KIND_DURATION) {
         return strcmp(config__kind_name(node), "number") == 0;
+    }
+    if (row->kind == CONFIG_KIND_CORS && node->kind == YAML_KIND_STRING) {
+        return node->text.len == 0 || slice_eq_str(node->text, "*") || is_url_list(node->text);
     }
     /* Upstream keeps the spaces around the commas of these. */
     bool is_trimmed = row->kind == CONFIG_KIND_SET || strcmp(row->name, "auth-token") == 0;

@@ -1,6 +1,6 @@
 #include "net/server/http_cors.h"
 
-/* A listed origin always has a port, but a browser omits the default one. */
+/* A listed HTTP origin always has a port, but a browser omits the default one. */
 static bool is_listed(struct http_cors cors, struct slice origin)
 {
     const char *default_port = slice_starts(origin, SLICE("https:")) ? ":443" : ":80";

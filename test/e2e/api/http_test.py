@@ -202,4 +202,14 @@ def a_foreign_host_is_refused_when_names_are_listed():
     other.stop()
 
 
+@test
+def an_origin_is_listed_as_a_browser_sends_it():
+    other = Server(flags=["--cors", "https://ui.example, http://Other.Example/,http://[::1],moz-extension://abc"]).start()
+    for origin, wanted in (("https://ui.example", 200), ("http://other.example", 200), ("http://[::1]", 200), ("moz-extension://abc", 200),
+                           ("http://ui.example", 403), ("https://ui.example:8443", 403), ("https://ui.example.org", 403)):
+        status, headers, _ = other.get("/health", headers={"Origin": origin})
+        equal((status, headers["Access-Control-Allow-Origin"]), (wanted, origin if wanted == 200 else None), origin)
+    other.stop()
+
+
 run()

@@ -95,6 +95,7 @@ def each_dependence_on_etcd_c_converts_the_file():
         contains(printed(server, in_file(server, {key: value})), f"because of: {key}\nETCD_NAME=m\n")
     for security in ({"client-transport-security": {"allowed-cn": ["a"]}}, {"peer-transport-security": {"allowed-cn": ["a, b"]}}):
         contains(printed(server, in_file(server, security | {"pre-vote": "yes"}), 1), "no environment variable can express")
+    contains(printed(server, in_file(server, {"cors": "https://a,tauri://b"})), "ETCD_CORS=https://a:443\n")
     contains(printed(server, in_variables(server, {"log-output": "stdout"})), "ETCD_LOG_OUTPUT=stdout\n")
 
 
