@@ -215,7 +215,6 @@ void config__settle_cert_auth(struct config *config)
     for (unsigned port = 0; port < CONFIG_PORT_COUNT; port++) {
         priv->cert_auth_faults[port] = settle_port(config, (enum config_port)port);
         if (priv->cert_auth_faults[port] != NULL) {
-            priv->lost_settings++;
             LOG_WARN(&log, "certificate authentication is not in effect",
                      log_error(priv->cert_auth_faults[port]));
         }

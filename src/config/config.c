@@ -591,6 +591,13 @@ static enum config_verdict run(struct config *config, int *status)
     config__check_slips(config);
     /* What a server only warns of must not prevent a rollback. */
     bool is_strict = config->is_check && !priv->prints_upstream && !in->is_lenient;
+    for (size_t port = 0; is_strict && port < CONFIG_PORT_COUNT; port++) {
+        if (priv->cert_auth_faults[port] != NULL) {
+            LOG_FATAL(&log, "the configuration leaves a port open",
+                      log_error(priv->cert_auth_faults[port]));
+            return CONFIG_EXIT;
+        }
+    }
     if (is_strict && priv->unknown_keys > 0) {
         LOG_FATAL(&log, "the configuration file has unknown keys",
                   log_u64("count", priv->unknown_keys));
