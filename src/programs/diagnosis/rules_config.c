@@ -160,7 +160,7 @@ void rule_certificate_usage(struct evaluation *e, const struct member_sample *me
 void rule_certificate_auth(struct evaluation *e, const struct member_sample *member)
 {
     const char *ports = NULL;
-    EXPOSITION_FOR_EACH (member->metrics, "etcdc_tls_certificate_auth_ignored", series) {
+    EXPOSITION_FOR_EACH (member->metrics, "etcdc_server_cert_auth_ignored", series) {
         if (series->value > 0) {
             ports = ports == NULL ? text_of(e, series_label(series, "use")) : "client and peer";
         }

@@ -29,7 +29,7 @@ def only_a_new_cluster_is_refused():
 
     server.flags = []
     ctl(server.start(), "put", "k", "v")
-    equal(server.metric('etcdc_tls_certificate_auth_ignored{use="client"}'), 0)
+    equal(server.metric('etcdc_server_cert_auth_ignored{use="client"}'), 0)
     snapshot = os.path.join(server.dir, "snapshot")
     ctl(server, "snapshot", "save", snapshot)
     server.flags = ["--client-cert-auth"]
@@ -57,7 +57,7 @@ def peers_with_generated_certificates_ignore_leftover_settings():
     cluster.start()
     ctl(members[0], "put", "k", "v")
     for member in members:
-        equal(member.metric('etcdc_tls_certificate_auth_ignored{use="peer"}'), 1)
+        equal(member.metric('etcdc_server_cert_auth_ignored{use="peer"}'), 1)
     cluster.stop()
 
 

@@ -95,7 +95,7 @@ static void add_settings(const struct server *server)
 
 static void add_cert_auth(const struct server *server, enum config_port port, const char *labels)
 {
-    metric_set(metrics_gauge(server->options.metrics, "etcdc_tls_certificate_auth_ignored",
+    metric_set(metrics_gauge(server->options.metrics, "etcdc_server_cert_auth_ignored",
                              "1 if a setting requires certificates at a port, but has no effect.",
                              labels),
                config_ignores_cert_auth(server->config, port));
