@@ -384,6 +384,8 @@ int64_t config_watch_progress_ns(const struct config *config);
 /* Bytes that the requests of all clients may have under way: when none is given, those of 5,000 of the
  * largest, because etcd refuses writes beyond 5,000 that are not applied. */
 uint64_t config_request_bytes_in_flight(const struct config *config);
+/* Returns true if --max-memory-bytes is set, even to 0. Otherwise the limit follows from the cgroup. */
+bool config_has_memory_setting(const struct config *config);
 enum config_freelist config_freelist(const struct config *config);
 /* How long a request may wait for its place in the log: 5 s + two election timeouts. */
 int64_t config_request_timeout_ns(const struct config *config);

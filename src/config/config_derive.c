@@ -391,6 +391,11 @@ int64_t config_batch_interval_ns(const struct config *config)
     return given <= 0 ? BATCH_INTERVAL_DEFAULT_NS : given;
 }
 
+bool config_has_memory_setting(const struct config *config)
+{
+    return config__given(config, "max-memory-bytes");
+}
+
 uint64_t config_request_bytes_in_flight(const struct config *config)
 {
     uint64_t most = 0;
