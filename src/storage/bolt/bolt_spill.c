@@ -3,7 +3,8 @@
  * Rebalance visits the nodes in memory, children first. A node from which something was taken and
  * that is now under a quarter of a page, or below the least number of keys, is merged with its left
  * sibling (the leftmost: with its right one). Nothing is split here: a merge that grew too large is
- * cut by the spill. No branch is written with a single child: bbolt panics when it rebalances that child.
+ * cut by the spill. Unlike in bbolt, a leaf under a quarter is also merged if its neighbor has lost rows. So the leaves
+ * are a quarter full on average, on which the tenants' shares rely (api/limits/shares.c). No branch is written with a single child: bbolt panics when it rebalances that child.
  *
  * Spill turns each node in memory into one or more new pages, children first, because a page can
  * only name children that have a page number. What a child became replaces its entry in the
@@ -95,6 +96,52 @@ static FALLIBLE rebalance_children(struct bolt_bucket *bucket, struct bolt_node 
     return ERR_OK;
 }
 
+static bool has_lost_rows(const struct bolt_node *node, uint32_t index)
+{
+    const struct bolt_node *child = index < node->count ? node->inodes[index].child : NULL;
+    return child != NULL && child->is_leaf && child->is_unbalanced;
+}
+
+/* Returns true for a leaf that is at most a quarter full. Loading a page reports an invalid element. */
+static bool is_sparse_leaf(const struct bolt_tx *tx, const struct bolt_page *page)
+{
+    uint64_t size = PAGE_HEADER_LEN;
+    struct bolt_elem elem;
+    for (uint32_t i = 0; page->is_leaf && i < page->count && size <= tx->db->page_size / 4; i++) {
+        if (!bolt__page_elem(page, i, &elem)) {
+            return false;
+        }
+        size += ELEM_LEN + elem.key.len + elem.value.len;
+    }
+    return page->is_leaf && size <= tx->db->page_size / 4;
+}
+
+/* A split can leave two tiny rows on a page, next to a full leaf. Once that leaf has lost its rows, nothing would ever merge
+ * the page, and such pages could fill the file. So this marks the sparse neighbors of leaves that have lost rows. The first
+ * and last child count as neighbors, because theirs may be in another branch. */
+static FALLIBLE mark_sparse_neighbors(struct bolt_tx *tx, struct bolt_node *node)
+{
+    bool has_loss = false;
+    for (uint32_t i = 0; i < node->count && !has_loss; i++) {
+        has_loss = has_lost_rows(node, i);
+    }
+    for (uint32_t i = 0; i < node->count && has_loss; i++) {
+        struct bolt_page page;
+        struct bolt_node *leaf = NULL;
+        bool is_neighbor = i == 0 || i + 1 == node->count || has_lost_rows(node, i - 1) ||
+                           has_lost_rows(node, i + 1);
+        if (node->inodes[i].child != NULL || !is_neighbor) {
+            continue;
+        }
+        TRY(bolt__page_get(tx, node->inodes[i].pgno, EXTENT_ELEMENTS, &page));
+        if (is_sparse_leaf(tx, &page)) {
+            TRY(bolt__node_child(tx, node, i, &leaf));
+            leaf->is_unbalanced = true;
+        }
+    }
+    return ERR_OK;
+}
+
 static FALLIBLE rebalance_node(struct bolt_bucket *bucket, struct bolt_node *node, unsigned depth)
 {
     if (node->is_leaf) {
@@ -110,6 +157,7 @@ static FALLIBLE rebalance_node(struct bolt_bucket *bucket, struct bolt_node *nod
             TRY(rebalance_node(bucket, node->inodes[i].child, depth + 1));
         }
     }
+    TRY(mark_sparse_neighbors(bucket->tx, node));
     return rebalance_children(bucket, node);
 }
 
