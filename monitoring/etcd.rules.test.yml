@@ -223,7 +223,7 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: {severity: warning, job: etcd}
-            exp_annotations: {summary: "etcd: the quotas of prefixes sum to more than half of the database's, so one tenant can stop the others"}
+            exp_annotations: {summary: "etcd: the quotas of prefixes sum to more than an eighth of --quota-backend-bytes, so one tenant can stop the others"}
 
   # A disk that takes half a second for each sync, and one that takes a millisecond.
   - interval: 1m

@@ -166,7 +166,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: the quotas of prefixes sum to more than half of the database's, so one tenant can stop the others"
+          summary: "{{ $labels.job }}: the quotas of prefixes sum to more than an eighth of --quota-backend-bytes, so one tenant can stop the others"
       - alert: EtcdSpaceUnused
         expr: etcd_mvcc_db_total_size_in_use_in_bytes{job=~".*etcd.*"} / etcd_mvcc_db_total_size_in_bytes{job=~".*etcd.*"} < 0.5 and etcd_mvcc_db_total_size_in_bytes{job=~".*etcd.*"} > 200e6
         for: 1h

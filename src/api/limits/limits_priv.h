@@ -35,7 +35,8 @@ struct share {
 struct shares {
     uint64_t capacity; /* --quota-backend-bytes */
     size_t tenant_count;
-    bool is_overcommitted;
+    bool is_overcommitted;  /* The quotas sum to more than the promise to tenants allows. */
+    bool has_small_reserve; /* They sum to so much that not all unused shares are kept free. */
     uint64_t memory; /* what the key index may take in all; UINT64_MAX without a memory limit */
     uint64_t memory_in_flight;
     uint64_t in_flight;

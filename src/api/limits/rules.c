@@ -436,7 +436,7 @@ void rules__init(struct limit_state *state)
     state->ignored_count = metrics_gauge(state->metrics, "etcdc_rules", help, "state=\"ignored\"");
     state->overcommitted = metrics_gauge(
         state->metrics, "etcdc_quota_overcommitted",
-        "1 if the quotas of key prefixes sum to more than half of --quota-backend-bytes.", "");
+        "1 if the quotas of key prefixes sum to more than an eighth of --quota-backend-bytes.", "");
     metrics_on_collect(state->metrics, collect_usage, state);
     machine_on_rule_change(state->machine, rules_changed, state);
     rules_changed(state);

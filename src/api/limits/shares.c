@@ -16,6 +16,12 @@
  *                               |  flight at    | copy, and differences
  *                               |  other members| between the members
  *
+ * The promise to tenants (docs/operations/noisy-clients.md) allows for wasted pages. A leaf may be only a quarter full
+ * (storage/bolt/bolt_spill.c), and then takes up to 3.5 times the footprint of its rows. Shares sum to 12/32, so a tenant
+ * with nearly all of them can reach the mark of 30/32 at 30 / (12 * 3.5) = 0.71 of its share, and the others get only that
+ * fraction of theirs. With quotas that sum to an eighth, a share is three times its quota, which leaves 2.1 times the quota.
+ * That suffices for the worst rows, those of just over half a page. A quarter would leave 1.07, too little for most rows.
+ *
  * Under a memory limit, the key index is divided too, because puts fail for all when it is full.
  *
  * A member does not see the writes in flight at the others, so pacing.c bounds them. */
@@ -43,8 +49,10 @@
 #define MEMORY_BORROWED 24
 /* Together the shares have at least this much, so that a small quota has space for history. */
 #define SHARES_MIN 12
+/* The promise holds while the quotas sum to at most this. It sets only the metric and the advice. */
+#define PROMISED_SUM 4
 /* If the quotas sum to more than half of the database, not all shares fit, and only this much is kept free for them. */
-#define OVERCOMMITTED_RESERVE 4
+#define SMALL_RESERVE 4
 /* Other tenants are measured again after this fraction of the database's quota has been written or compacted. */
 #define STALE_DIVISOR 256
 /* The pages that a commit frees count as free from the next commit on, and one more may be in progress. */
@@ -104,7 +112,8 @@ void shares__divide(struct limit_state *state)
     double scale = (double)mark(shares, SHARES_MIN) / (double)(sum > 0 ? sum : 1);
     uint64_t memory_each = shares->memory / MARK_PARTS * MEMORY_SHARES /
                            (shares->tenant_count > 0 ? shares->tenant_count : 1);
-    shares->is_overcommitted = sum > shares->capacity / 2;
+    shares->is_overcommitted = sum > shares->capacity / (MARK_PARTS / PROMISED_SUM);
+    shares->has_small_reserve = sum > shares->capacity / 2;
     for (size_t i = 0; i < quotas->count; i++) {
         struct loaded_rule *rule = quotas->items[i];
         double bytes = is_tenant(rule) ? (double)max_bytes(rule) * (scale > 1.5 ? scale : 1.5) : 0;
@@ -210,9 +219,8 @@ static uint64_t reserve_for(const struct limit_state *state, const struct loaded
         tombstones += share->footprint.tombstones;
     }
     const struct shares *shares = &state->shares;
-    return tombstones + (shares->is_overcommitted
-                             ? budget_least(unused, mark(shares, OVERCOMMITTED_RESERVE))
-                             : unused);
+    return tombstones +
+           (shares->has_small_reserve ? budget_least(unused, mark(shares, SMALL_RESERVE)) : unused);
 }
 
 static bool part_fits(const struct limit_state *state, const struct share_part *part,
@@ -231,16 +239,29 @@ static bool part_fits(const struct limit_state *state, const struct share_part *
     return used + reserve <= mark(shares, level < 1 ? MARK_OWN : MARK_UNFREED);
 }
 
+/* A compaction frees only history. If the tenant is within its share, the others have taken more space than they are
+ * charged for, and a defragmentation packs their pages. */
+static const char *advice_for(const struct share_part *part)
+{
+    const struct share *share = &part->tenant->quota.share;
+    if (taken_by(share, false) + part->bytes < share->bytes) {
+        return "ask for a compaction and then a defragmentation, and for a --quota-backend-bytes "
+               "of 8 times the sum of the quotas";
+    }
+    return "wait for the next compaction; if that does not help, delete keys or ask for a larger "
+           "--quota-backend-bytes";
+}
+
 static void explain(const struct share_part *part, const struct space *space, struct errbuf *why)
 {
     struct loaded_rule *tenant = part->tenant;
     (void)errf(why, ERR_NOSPACE,
                "etcdserver: quota exceeded: history (%s): its keys and their history take %" PRIu64
                " bytes, of a share of %" PRIu64 ", and the database has no more to spare (%" PRIu64
-               " of %" PRIu64
-               " in use, and the rest reserved); wait for the next compaction, or ask for one",
+               " of %" PRIu64 " in use, and the rest reserved); %s",
                buf_cstr(&tenant->name), taken_by(&tenant->quota.share, false),
-               tenant->quota.share.bytes, space->used, tenant->state->shares.capacity);
+               tenant->quota.share.bytes, space->used, tenant->state->shares.capacity,
+               advice_for(part));
 }
 
 /* A tenant may exceed its share of the key index while that leaves memory for the shares of all others. */

@@ -1,7 +1,7 @@
 /* The footprint of a row of bucket `key`: the bytes that it takes in the database file, with its part of the page.
  *
- * It is exact for a run of rows of one length. A mix of lengths can take up to twice the sum, and so can pages that
- * compaction has thinned.
+ * It is exact for a run of rows of one length. A mix of lengths, or pages that compaction has thinned, can take up
+ * to 3.5 times the sum (api/limits/shares.c).
  *
  * Threads: loop thread only. */
 #ifndef STORAGE_BACKEND_FOOTPRINT_H

@@ -1,4 +1,4 @@
-"""No tenant's writes raise NOSPACE or make another's write fail, if the quotas sum to at most half of the database's."""
+"""No tenant's writes raise NOSPACE or make another's write fail, if the quotas sum to at most an eighth of the database's."""
 import contextlib
 import json
 import random
@@ -54,9 +54,72 @@ def history_stops_only_its_tenant_and_only_until_a_compaction():
     compact(server, "--physical")
     equal(client.kv("Put", put_request(b"t/a/key", bytes(100_000)))[:2], ("OK", ""))
     equal(ctl(server, "alarm", "list")[1], "")
-    equal(server.metric("etcdc_quota_overcommitted"), 0)
-    ctl(server, "quota", "set", "u/", "--max-bytes=1GB")
-    equal(server.metric("etcdc_quota_overcommitted"), 1)
+    for excess in (0, 1):
+        ctl(server, "quota", "set", "t/", f"--max-bytes={4 * MIB - 2_000_000 + excess}")
+        equal(server.metric("etcdc_quota_overcommitted"), excess)
+
+
+def write_pattern(client, prefix, sizes, most_kept=None):
+    """Repeats puts of these sizes, and returns the first error, or "" once `most_kept` bytes are stored.
+
+    A positive size is that of a new key. A negative one overwrites a key, so that a compaction removes its row."""
+    repeats = min(128 // len(sizes), 1 + 30_000 // sum(map(abs, sizes)))
+    kept = 0
+    while most_kept is None or kept < most_kept:
+        puts = [op(put=put_request(prefix + (b"%x.%x" % (kept, i) if size > 0 else b"old%x" % i), bytes(abs(size))))
+                for i, size in enumerate(sizes * repeats)]
+        if error := client.kv("Txn", txn_request(success=puts))[1]:
+            return error
+        kept += repeats * sum(size + 30 for size in sizes if size > 0) or 1
+    return ""
+
+
+def thin_pages(server, sizes):
+    """Writes the pattern as the tenant a/, until a compaction allows no more of it."""
+    client = Client(server)
+    for number in range(100):
+        before = server.metric("etcd_debugging_mvcc_keys_total")
+        contains(write_pattern(client, b"a/%d/" % number, sizes), "quota exceeded")
+        if server.metric("etcd_debugging_mvcc_keys_total") < before + 300:
+            return
+        ctl(server, "del", "--prefix", f"a/{number}/old")
+        compact(server, "--physical")
+    raise AssertionError("the tenant was never stopped")
+
+
+def fill_beside_wasted_pages(database, quota_sum, sizes, share_of_a=0.95):
+    """Returns the error of the tenant b/, which stores the rows that take the most space, after a/ has wasted what it can."""
+    server = Server(flags=[f"--quota-backend-bytes={database}", "--unsafe-no-fsync"]).start()
+    quota = int(quota_sum * (1 - share_of_a))
+    ctl(server, "quota", "set", "a/", f"--max-bytes={quota_sum - quota}")
+    ctl(server, "quota", "set", "b/", f"--max-bytes={quota}")
+    thin_pages(server, sizes)
+    ctl(server, "del", "--prefix", "a/0/0")  # The history below needs some of the quota.
+    contains(write_pattern(Client(server), b"a/", [-1, -1, -4000, -1]), "quota exceeded")
+    error = write_pattern(Client(server), b"b/", [2020], quota * 0.8)
+    equal(ctl(server, "alarm", "list")[1], "")
+    server.stop()
+    return error
+
+
+THINNED = [450, 450, -450, -450, -450, -450, -450]
+
+
+@test
+def wasted_pages_stop_no_other_tenant_while_the_quotas_sum_to_an_eighth():
+    equal(fill_beside_wasted_pages(32 * MIB, 4 * MIB, [100, 100, -3600, -3600]), "")
+
+
+@test
+@long_tier
+def they_do_not_with_other_sizes():
+    for sizes in (THINNED, [850, 30, -850, -850, -800], [1, -1, -1, -1], [1000, -3000]):
+        equal(fill_beside_wasted_pages(64 * MIB, 8 * MIB, sizes), "", sizes)
+
+
+@test
+def beyond_that_sum_the_error_names_the_remedy():
+    contains(fill_beside_wasted_pages(32 * MIB, 12 * MIB, THINNED), "a defragmentation, and for a --quota-backend-bytes of 8 times")
 
 
 @test
@@ -228,6 +291,7 @@ def attack(members, bursts, failures):
 
 
 def hold_the_guarantee(seed, database, rounds):
+    """The quotas sum to half of the database, beyond the promise. That suffices, because no tenant has most of them."""
     draw = random.Random(seed)
     cluster = Cluster(flags=[f"--quota-backend-bytes={database}"]).start()
     kinds = [large_values, wasteful_pages, long_keys, kept_values]
