@@ -17,7 +17,7 @@
 #include "embed/join_probes.h"
 #include "env/disk_gauge.h"
 #include "env/posix/posix.h"
-#include "env/posix/posix_cpus.h"
+#include "env/posix/posix_cgroup.h"
 #include "env/posix/posix_offload.h"
 #include "env/posix/posix_process.h"
 #include "env/posix/posix_steps.h"
@@ -313,7 +313,14 @@ static void add_env_metrics(void *ctx, struct metrics *metrics)
     sandbox_metrics(metrics);
     metric_set(metrics_gauge(metrics, "etcdc_host_memory_limit_bytes",
                              "Memory limit of the cgroup at startup, or the host's memory.", ""),
-               (double)posix_memory_limit());
+               (double)posix_usable_memory());
+}
+
+/* ETCDC_CGROUP_ROOT lets tests supply /proc/self/cgroup and /sys/fs/cgroup in a directory of their own. */
+static uint64_t cgroup_memory(void)
+{
+    const char *root = getenv("ETCDC_CGROUP_ROOT");
+    return posix_cgroup_memory(root != NULL ? root : "");
 }
 
 static FALLIBLE start_member(struct process *p, struct errbuf *why)
@@ -329,6 +336,7 @@ static FALLIBLE start_member(struct process *p, struct errbuf *why)
         .process_info = posix_process_info,
         .env_metrics = add_env_metrics,
         .memory = posix_memory_used,
+        .cgroup_memory = cgroup_memory,
         .profiler = &posix_profiler,
         .cpu_count = posix_cpu_count(),
         .sleep_ms = posix_sleep_ms,
@@ -507,7 +515,10 @@ int main(int argc, char **argv)
     if (!p.config->is_check) {
         confine(&p);
     }
-    if (memory_bounds_of(p.config->max_memory_bytes).ample < MEMORY_AMPLE) {
+    struct memory_bounds memory = config_has_memory_setting(p.config)
+                                      ? memory_bounds_of(p.config->max_memory_bytes)
+                                      : memory_bounds_derived(cgroup_memory(), 0);
+    if (memory.ample < MEMORY_AMPLE) {
         posix_trim_large_blocks();
     }
     posix_steps_start(); /* A stop does not wait for the steps, which would delay a restart. */

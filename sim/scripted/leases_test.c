@@ -1,6 +1,8 @@
 /* server/request/lease_*.c: what a follower asks its leader about leases, and what clients are told. */
 #include "stage.h"
 
+#include "net/server/admission.h"
+
 #include "server/background/releases/releases.h"
 
 #define RENEW "/leases$"
@@ -201,6 +203,51 @@ static struct call *attach_keys(const char *prefix, int lease)
     struct call *call = CALL(TXN, txn, buf_cstr(&json));
     buf_fini(&json);
     return call;
+}
+
+static uint64_t all_memory(void)
+{
+    return UINT32_MAX;
+}
+
+TEST(leases, while_memory_is_short_lists_are_gathered_one_at_a_time)
+{
+    struct call *calls[200];
+    stage_open_leader(1, NULL);
+    for (size_t i = 0; i < ARRAY_LEN(calls); i++) {
+        char json[32];
+        snprintf(json, sizeof(json), "{'ID':%zu,'TTL':60}", i + 1);
+        assert_ends(stage_submit(CALL(LEASE_GRANT, lease_grant, json)), STATUS_OK);
+    }
+    assert_ends(stage_submit(attach_keys("key", 1)), STATUS_OK);
+    stage.server->options.admission = admission_new(&(struct admission_options){
+        .loop = stage.world.loop, .memory_max = all_memory(), .memory = all_memory});
+    stage.server->per_turn.reads = 20;
+    for (size_t i = 0; i < 3; i++) {
+        calls[i] = call_submit(&stage.world, CALL(LEASE_LIST, lease_leases, "{}"));
+    }
+    loop_turn(stage.world.loop, false);
+    assert_non_null(calls[0]->request.read);
+    server_cancel(stage.server, &calls[0]->request,
+                  STATUS_CANCELED); /* the others do not wait for it */
+    for (size_t i = 1; i < 3; i++) {
+        assert_int_equal(call_wait(&stage.world, calls[i]), STATUS_OK);
+        const Etcdserverpb__LeaseLeasesResponse *reply =
+            call_reply(calls[i], &etcdserverpb__lease_leases_response__descriptor);
+        assert_int_equal(reply->n_leases, ARRAY_LEN(calls));
+        call_free(calls[i]);
+    }
+    call_end(&stage.world, calls[0], STATUS_CANCELED);
+    const char *keys = "{'ID':1,'keys':true}";
+    call_end(&stage.world,
+             call_submit(&stage.world, CALL(LEASE_TIME_TO_LIVE, lease_time_to_live, keys)),
+             STATUS_OK);
+    stage.server->memory.share = 20;
+    call_end(&stage.world,
+             call_submit(&stage.world, CALL(LEASE_TIME_TO_LIVE, lease_time_to_live, keys)),
+             STATUS_MEMORY_SHORT);
+    admission_free(&stage.server->options.admission);
+    stage_close();
 }
 
 TEST(leases, a_list_of_keys_waits_for_a_later_txn_only_if_that_changes_them)

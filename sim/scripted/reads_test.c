@@ -58,6 +58,41 @@ TEST(reads, when_memory_is_short_large_responses_are_refused_first_and_health_ch
     stage_close();
 }
 
+static uint64_t cgroup_memory(void)
+{
+    return (uint64_t)256 << 20;
+}
+
+/* The keys are "__etcdc_rules/", "__etcdc_rules0" and "__etcdc_rules1". */
+#define RULES "{'key':'X19ldGNkY19ydWxlcy8=','range_end':'X19ldGNkY19ydWxlczA='}"
+#define BEYOND_RULES "{'key':'X19ldGNkY19ydWxlcy8=','range_end':'X19ldGNkY19ydWxlczE='}"
+
+TEST(reads, a_full_member_serves_the_rules_and_under_derived_bounds_also_probes)
+{
+    open_with_data(20000);
+    assert_ends(stage_submit(call_put("health", "v")), STATUS_OK);
+    memory_used = cgroup_memory();
+    for (int is_derived = 0; is_derived <= 1; is_derived++) {
+        const struct admission_options options = {.loop = stage.world.loop,
+                                                  .memory_max = memory_used,
+                                                  .memory = measure_memory,
+                                                  .cgroup_memory =
+                                                      is_derived ? cgroup_memory : NULL};
+        stage.server->options.admission = admission_new(&options);
+        stage.server->memory = admission_bounds(stage.server->options.admission);
+        enum status of_probe = is_derived ? STATUS_OK : STATUS_MEMORY_SHORT;
+        assert_ends(stage_submit(call_get("health")), of_probe);
+        assert_ends(stage_submit(call_get("a")), of_probe);
+        assert_ends(stage_submit(call_get("absent")), of_probe);
+        assert_ends(stage_submit(call_get("large")), STATUS_MEMORY_SHORT);
+        assert_ends(stage_submit(CALL(RANGE, range, RULES)), STATUS_OK);
+        assert_ends(stage_submit(CALL(RANGE, range, BEYOND_RULES)), STATUS_MEMORY_SHORT);
+        admission_free(&stage.server->options.admission);
+    }
+    assert_no_read_is_open();
+    stage_close();
+}
+
 /* 128 gets of the key "large", after the operations `first`. */
 static struct call *call_gets(enum request_kind kind, const char *first)
 {

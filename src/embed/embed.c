@@ -563,6 +563,8 @@ static struct admission *admission_of(struct embed *member)
         .requests_max = config_request_bytes_in_flight(member->config),
         .memory_max = member->config->max_memory_bytes,
         .memory = member->options.memory,
+        .cgroup_memory =
+            config_has_memory_setting(member->config) ? NULL : member->options.cgroup_memory,
     };
     return admission_new(&options);
 }

@@ -44,6 +44,8 @@ struct embed_options {
     void (*env_metrics)(void *ctx, struct metrics *metrics);
     /* Bytes that the process has to itself, for --max-memory-bytes; NULL: no ceiling. */
     uint64_t (*memory)(void);
+    /* Returns the memory limit of the process's cgroup, or 0. It applies unless --max-memory-bytes is set; may be NULL. */
+    uint64_t (*cgroup_memory)(void);
     const struct profiler *profiler; /* for /debug/pprof/; NULL: no profiles */
     unsigned cpu_count;              /* for the start-up log */
     uint64_t wal_segment_bytes;      /* 0: etcd's; tests fill smaller ones */

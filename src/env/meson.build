@@ -4,7 +4,7 @@ env_lib = static_library('env', files(
   'loop.c',
   'posix/posix.c',
   'posix/posix_blocking.c',
-  'posix/posix_cpus.c',
+  'posix/posix_cgroup.c',
   'posix/posix_crash.c',
   'posix/posix_dial.c',
   'posix/posix_denied.c',

@@ -2,6 +2,7 @@
 #include "server/server_priv.h"
 
 #include "datadir/state_file.h"
+#include "net/server/admission.h"
 
 /* Sees to it that the hooks run soon: in this turn when their phase is still ahead, else without a
  * wait in between. */
@@ -14,7 +15,9 @@ void server__init(struct server *server, const struct server_options *options)
 {
     server->options = *options;
     server->config = options->config;
-    server->memory = memory_bounds_of(options->config->max_memory_bytes);
+    struct memory_bounds admitted = admission_bounds(options->admission);
+    server->memory =
+        admitted.is_derived ? admitted : memory_bounds_of(options->config->max_memory_bytes);
     server->loop = options->loop;
     server->log = options->log;
     task_init(&server->kick_task, kicked);

@@ -12,6 +12,7 @@
 #include "base/digest.h"
 #include "base/mem.h"
 #include "codec/proto/pbwire.h"
+#include "state/rule.h"
 
 typedef Etcdserverpb__RequestOp RequestOp;
 
@@ -425,4 +426,21 @@ bool txn_only_deletes(struct slice encoded)
 {
     bool deletes = false;
     return txn_adds_nothing(encoded, 0, &deletes) && deletes;
+}
+
+bool request_names_rule(struct slice encoded)
+{
+    enum { KEY = 1 };
+    struct pbwire_iter fields = pbwire_iter_init(encoded);
+    struct pbwire_field field;
+    bool is_rule = false;
+    while (pbwire_next(&fields, &field)) { /* A field may occur several times. */
+        if (field.number == KEY) {
+            is_rule = field.type == PBWIRE_BYTES && rule_is_key(field.bytes);
+            if (!is_rule) {
+                return false;
+            }
+        }
+    }
+    return is_rule && fields.err == ERR_OK;
 }

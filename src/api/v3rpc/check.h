@@ -22,5 +22,7 @@ bool txn_is_serializable(const Etcdserverpb__TxnRequest *request);
 /* Whether an encoded TxnRequest deletes keys, and otherwise at most reads single keys. That is how clients delete
  * conditionally or resign. It allocates nothing, so it can precede admission. */
 bool txn_only_deletes(struct slice encoded);
+/* Whether the key of an encoded PutRequest or RangeRequest is that of a limit or a quota. It allocates nothing either. */
+bool request_names_rule(struct slice encoded);
 
 #endif

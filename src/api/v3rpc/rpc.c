@@ -438,6 +438,18 @@ static void hash_password(struct rpc_call *rpc)
     rpc__password_hash(rpc->password);
 }
 
+static void reply_whole(struct rpc_call *rpc)
+{
+    enum request_kind kind = rpc->request.kind;
+    if (kind == REQUEST_LEASE_LIST || kind == REQUEST_LEASE_TIME_TO_LIVE) {
+        rpc_counters_sent(rpc__counters(rpc->call));
+        count_handled(rpc->call, GRPC_OK, NULL);
+        grpc_call_reply_report(rpc->call, rpc->request.reply);
+    } else {
+        rpc__reply(rpc->call, rpc->request.reply);
+    }
+}
+
 static void on_done(struct server_request *request)
 {
     struct rpc_call *rpc = CONTAINER_OF(request, struct rpc_call, request);
@@ -462,7 +474,7 @@ static void on_done(struct server_request *request)
     } else if (request->reply.len > REPLY_MAX) {
         finish_too_large(rpc->call, request->reply.len);
     } else if (rpc__admit_report(rpc->call, request->reply.len)) {
-        rpc__reply(rpc->call, request->reply);
+        reply_whole(rpc);
     }
 }
 
@@ -713,7 +725,9 @@ enum admission_class api__admission_of(const struct grpc_method *method,
     const struct rpc_method *row = &((const struct rpc_binding *)method->tag)->row;
     bool may_only_delete =
         row->request == REQUEST_TXN && (message == NULL || txn_only_deletes(*message));
-    return may_only_delete ? ADMISSION_VITAL : row->spec.admission;
+    bool may_name_rule = (row->request == REQUEST_PUT || row->request == REQUEST_RANGE) &&
+                         row->handler == NULL && (message == NULL || request_names_rule(*message));
+    return may_only_delete || may_name_rule ? ADMISSION_VITAL : row->spec.admission;
 }
 
 void api__add_services(struct api *api, struct http_server *server)

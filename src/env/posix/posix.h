@@ -59,8 +59,6 @@ void posix_host_name(char *out, size_t cap);
 
 /* Processors this process may run on. */
 unsigned posix_cpu_count(void);
-/* Returns the memory limit of the process's cgroup, or the host's memory if that is less; 0 if unknown. */
-uint64_t posix_memory_limit(void);
 
 /* disk_read_file() for a file that is read more than once. If it is a pipe that has been read before
  * and has no writer now, the result is its last content. Any thread; may block without limit. */

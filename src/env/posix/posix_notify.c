@@ -180,13 +180,6 @@ unsigned posix_cpu_count(void)
     return count > 0 ? (unsigned)count : 1;
 }
 
-uint64_t posix_memory_limit(void)
-{
-    uint64_t host = uv_get_total_memory();
-    uint64_t cgroup = uv_get_constrained_memory();
-    return cgroup != 0 && cgroup < host ? cgroup : host;
-}
-
 static bool is_init(void)
 {
     return getpid() == 1;

@@ -2,7 +2,7 @@
 #include "env/posix/posix_offload.h"
 
 #include "base/mem.h"
-#include "env/posix/posix_cpus.h"
+#include "env/posix/posix_cgroup.h"
 #include "env/posix/posix_net.h"
 
 #include "unit.h"
@@ -164,4 +164,28 @@ TEST(posix_offload, a_cgroup_v1_container_has_its_quota_at_the_top)
     assert_int_equal(posix_cgroup_cpus(root), UINT_MAX);
     write_below(root, "/sys/fs/cgroup/cpu", "cpu.cfs_quota_us", "300000\n");
     assert_int_equal(posix_cgroup_cpus(root), 3);
+}
+
+TEST(posix_offload, the_lowest_cgroup_v2_memory_limit_of_all_ancestors_counts)
+{
+    const char *root = test_dir();
+    assert_int_equal(posix_cgroup_memory(root), 0);
+    write_below(root, "/proc/self", "cgroup", "0::/system.slice/etcd.service\n");
+    write_below(root, "/sys/fs/cgroup/system.slice/etcd.service", "memory.max", "max\n");
+    write_below(root, "/sys/fs/cgroup/system.slice/etcd.service", "memory.high", "1000\n");
+    assert_int_equal(posix_cgroup_memory(root), 0);
+    write_below(root, "/sys/fs/cgroup/system.slice", "memory.max", "200000000\n");
+    assert_int_equal(posix_cgroup_memory(root), 200000000);
+    write_below(root, "/sys/fs/cgroup/system.slice/etcd.service", "memory.max", "100000000\n");
+    assert_int_equal(posix_cgroup_memory(root), 100000000);
+}
+
+TEST(posix_offload, a_cgroup_v1_container_has_its_memory_limit_at_the_top)
+{
+    const char *root = test_dir();
+    write_below(root, "/proc/self", "cgroup", "4:memory:/docker/a\n3:cpu,cpuacct:/\n0::/\n");
+    write_below(root, "/sys/fs/cgroup/memory", "memory.limit_in_bytes", "9223372036854771712\n");
+    assert_int_equal(posix_cgroup_memory(root), 0);
+    write_below(root, "/sys/fs/cgroup/memory", "memory.limit_in_bytes", "100000000\n");
+    assert_int_equal(posix_cgroup_memory(root), 100000000);
 }

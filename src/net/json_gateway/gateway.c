@@ -248,7 +248,8 @@ static void on_piece(void *ctx, struct slice bytes, bool is_last)
 {
     struct gateway *gateway = ctx;
     /* The first piece always leaves: an error status would claim that an applied write was rejected. */
-    if (gateway->has_begun && !admit_output(gateway, gateway->pieces.rest.len + bytes.len)) {
+    if (gateway->has_begun && !grpc_call_sends_report(gateway->call) &&
+        !admit_output(gateway, gateway->pieces.rest.len + bytes.len)) {
         return;
     }
     buf_reset(&gateway->line);

@@ -15,6 +15,11 @@
 #define VITAL_BYTES_MAX ((uint64_t)8 * 1024)
 /* A vital request of this size is no larger than its stream, and the number of streams is limited. */
 #define VITAL_ALWAYS_MAX ((uint64_t)1024)
+/* Under derived bounds, any request passes while all in flight have at most this much. So a client that sends one request at
+ * a time is served, whatever takes the memory. */
+#define DERIVED_ALWAYS_BYTES ((uint64_t)2 << 20)
+/* The limit of a cgroup can change while its processes run, as when a pod is resized. */
+#define CGROUP_READ_NS (2 * NS_PER_SEC)
 /* Between two lines of the log. */
 #define SAY_NS (10 * NS_PER_SEC)
 
@@ -31,6 +36,9 @@ struct admission {
     uint64_t measured;  /* bytes of memory */
     uint64_t allocated; /* mem_allocated() then */
     uint64_t granted;   /* since then, for output that other threads or libraries may allocate */
+    uint64_t cgroup;    /* bytes of its limit, if the bounds are derived */
+    uint64_t stored;    /* see admission_set_stored() */
+    mono_ns cgroup_read_at;
     mono_ns measured_at;
     mono_ns trim_at;
     mono_ns said_at[LIMIT_COUNT];        /* 0: never */
@@ -47,9 +55,22 @@ static bool has_ceiling(const struct admission *admission)
     return admission->bounds.has_limit;
 }
 
+static void derive_bounds(struct admission *admission)
+{
+    admission->bounds = memory_bounds_derived(admission->cgroup, admission->stored);
+    /* If the cgroup's limit was lifted, measuring continues, so that a new one is noticed. */
+    admission->bounds.has_limit = true;
+    admission->bounds.is_derived = true;
+}
+
 static void measure(struct admission *admission, mono_ns now)
 {
     const struct admission_options *options = &admission->options;
+    if (admission->bounds.is_derived && now - admission->cgroup_read_at >= CGROUP_READ_NS) {
+        admission->cgroup = options->cgroup_memory();
+        admission->cgroup_read_at = now;
+        derive_bounds(admission);
+    }
     admission->measured = options->memory();
     if (admission->measured >= admission->bounds.trim && now >= admission->trim_at) {
         uint64_t began = loop_turn_ns(options->loop);
@@ -126,13 +147,14 @@ bool admission_is_short(struct admission *admission)
 static bool refuse_memory(struct admission *admission, uint64_t used, uint64_t bound,
                           struct errbuf *why)
 {
-    uint64_t max = admission->options.memory_max;
+    bool is_derived = admission->bounds.is_derived;
+    uint64_t max = is_derived ? admission->cgroup : admission->options.memory_max;
     refused(admission, LIMIT_MEMORY, used, max);
     errf(why, ERR_TOO_LARGE,
          "etcdserver: memory is short: %" PRIu64
          " bytes are in use or reserved, and the limit for this type of request is %" PRIu64
-         " (--max-memory-bytes=%" PRIu64 ")",
-         used, bound, max);
+         " (%s%" PRIu64 ")",
+         used, bound, is_derived ? "the cgroup's memory limit is " : "--max-memory-bytes=", max);
     return false;
 }
 
@@ -161,6 +183,14 @@ bool admission_may_store(struct admission *admission, uint64_t stored, struct er
 {
     return admission == NULL || stored < admission->bounds.stored ||
            refuse_memory(admission, stored, admission->bounds.stored, why);
+}
+
+void admission_set_stored(struct admission *admission, uint64_t stored)
+{
+    if (admission != NULL && admission->bounds.is_derived && stored != admission->stored) {
+        admission->stored = stored;
+        derive_bounds(admission);
+    }
 }
 
 bool admission_may_take(struct admission *admission, uint64_t bytes, struct errbuf *why)
@@ -214,8 +244,11 @@ bool admission_hold(struct admission *admission, enum admission_class class, uin
              admission->held, share(max, class), max);
         return false;
     }
-    if (bytes > old && !(is_vital ? has_memory_for_vital(admission, class, bytes, held, why)
-                                  : admission_has_memory(admission, class, why))) {
+    bool is_assured =
+        admission->bounds.is_derived && (bytes <= VITAL_ALWAYS_MAX || held <= DERIVED_ALWAYS_BYTES);
+    if (bytes > old && !is_assured &&
+        !(is_vital ? has_memory_for_vital(admission, class, bytes, held, why)
+                   : admission_has_memory(admission, class, why))) {
         return false;
     }
     admission->held = held;
@@ -284,6 +317,16 @@ struct admission *admission_new(const struct admission_options *options)
     struct admission *admission = NEW(struct admission);
     admission->options = *options;
     admission->bounds = memory_bounds_of(options->memory == NULL ? 0 : options->memory_max);
+    if (options->memory != NULL && options->cgroup_memory != NULL) {
+        admission->cgroup = options->cgroup_memory();
+        admission->bounds = memory_bounds_derived(admission->cgroup, 0);
+    }
+    if (admission->bounds.is_derived) {
+        LOG_INFO(options->log,
+                 "bounding requests and buffers by the cgroup's memory limit, because "
+                 "--max-memory-bytes is not set",
+                 log_u64("cgroup-limit-bytes", admission->cgroup));
+    }
     if (options->metrics != NULL) {
         series_add(admission, options->metrics);
     }

@@ -44,6 +44,8 @@ struct admission_options {
     uint64_t requests_max;    /* bytes; --max-request-bytes-in-flight */
     uint64_t memory_max;      /* bytes; --max-memory-bytes; 0: no ceiling */
     uint64_t (*memory)(void); /* bytes that the process has to itself; NULL: no ceiling */
+    /* Returns the cgroup's limit, or 0. If this is set, the bounds derive from it and not from `memory_max`. */
+    uint64_t (*cgroup_memory)(void);
 };
 
 struct admission;
@@ -67,6 +69,9 @@ bool admission_admits_head(struct admission *admission, uint64_t len, struct err
 
 /* A write is to add to the key index and the leases, which take `stored` bytes. */
 bool admission_may_store(struct admission *admission, uint64_t stored, struct errbuf *why);
+
+/* Reports the current size of the key index and the leases, which derived bounds exclude. */
+void admission_set_stored(struct admission *admission, uint64_t stored);
 
 /* ---- between steps ---------------------------------------------------------------------------- */
 

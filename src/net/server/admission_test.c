@@ -201,3 +201,89 @@ TEST(admission, without_limits_nothing_is_refused_or_measured)
     assert_true(admission_has_memory(NULL, ADMISSION_BULK, &why));
     world_fini(&world);
 }
+
+/* ---- bounds that are derived from the cgroup ------------------------------------------------- */
+
+static uint64_t cgroup_limit;
+
+static uint64_t cgroup_memory(void)
+{
+    return cgroup_limit;
+}
+
+static struct world world_in_cgroup(uint64_t limit)
+{
+    struct world world = world_new(UINT64_MAX, 0);
+    cgroup_limit = limit;
+    admission_free(&world.admission);
+    world.admission = admission_new(&(struct admission_options){.loop = world.loop,
+                                                                .requests_max = UINT64_MAX,
+                                                                .memory = memory_used,
+                                                                .cgroup_memory = cgroup_memory});
+    return world;
+}
+
+/* Returns how many concurrent requests of 1 MiB pass, up to 10,000. */
+static uint64_t admitted_mib(struct world *world)
+{
+    struct errbuf why;
+    uint64_t count = 0;
+    wait_ms(world, 20);
+    while (count < 10000 && admission_hold(world->admission, ADMISSION_WRITE, 0, MIB, &why)) {
+        count++;
+    }
+    admission_release(world->admission, count * MIB);
+    return count;
+}
+
+TEST(admission, a_cgroup_bounds_requests_by_what_the_stored_keys_leave)
+{
+    for (uint64_t limit = 128 * MIB; limit <= 8192 * MIB; limit *= 2) {
+        struct world world = world_in_cgroup(limit);
+        for (uint64_t percent = 0; percent <= 120; percent += 10) {
+            struct errbuf why;
+            uint64_t stored = limit / 100 * percent;
+            memory = stored + 10 * MIB;
+            admission_set_stored(world.admission, stored);
+            uint64_t count = admitted_mib(&world);
+            assert_true(count >= 8);
+            assert_true(percent > 70 || memory + 2 * count * MIB < limit);
+            assert_true(admission_may_store(world.admission, stored, &why));
+            assert_true(has_memory(&world, ADMISSION_BULK));
+        }
+        world_fini(&world);
+    }
+}
+
+TEST(admission, a_full_cgroup_still_admits_one_request_at_a_time_and_every_tiny_one)
+{
+    struct world world = world_in_cgroup(256 * MIB);
+    struct errbuf why;
+    memory = 256 * MIB;
+    assert_true(admission_hold(world.admission, ADMISSION_WRITE, 0, 2 * MIB, &why));
+    assert_false(admission_hold(world.admission, ADMISSION_WRITE, 0, 2000, &why));
+    assert_non_null(strstr(why.text, "(the cgroup's memory limit is 268435456)"));
+    assert_true(admission_hold(world.admission, ADMISSION_READ, 0, 100, &why));
+    admission_release(world.admission, 2 * MIB + 100);
+    world_fini(&world);
+}
+
+TEST(admission, nothing_is_derived_from_a_cgroup_below_128_mib)
+{
+    struct world world = world_in_cgroup(128 * MIB - 1);
+    assert_false(admission_bounds(world.admission).has_limit);
+    assert_int_equal(admitted_mib(&world), 10000);
+    world_fini(&world);
+}
+
+TEST(admission, derived_bounds_follow_a_resized_cgroup)
+{
+    static const uint64_t limits_and_counts[][2] = {{1024, 359}, {0, 10000}, {256, 90}};
+    struct world world = world_in_cgroup(256 * MIB);
+    for (size_t i = 0; i < ARRAY_LEN(limits_and_counts); i++) {
+        cgroup_limit = limits_and_counts[i][0] * MIB;
+        wait_ms(&world, 2000);
+        assert_int_equal(admitted_mib(&world), limits_and_counts[i][1]);
+    }
+    world_fini(&world);
+}

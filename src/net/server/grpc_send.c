@@ -13,7 +13,8 @@
 #define LOCAL_TURN_BYTES ((uint64_t)64 * 1024)
 /* Bytes compressed in one turn of the loop: some 0.2 ms without ISA-L. */
 #define SOURCE_GZIP_STEP ((size_t)16 * 1024)
-/* While memory is short, larger reports share a reserve. Connections with unread output get only a quarter of it. */
+/* While memory is short, larger reports share a reserve. Connections with unread output get only a quarter of it.
+ * A report counts as half of it at most, so that one stalled client cannot lock the operator out. */
 #define REPORT_ALWAYS_BYTES ((uint64_t)2048)
 #define REPORT_RESERVE_BYTES ((uint64_t)4 << 20)
 
@@ -53,9 +54,42 @@ bool grpc_call_admit_report(struct grpc_call *call, uint64_t len, struct errbuf 
         !admission_has_memory(server->options.admission, ADMISSION_READ, why)) {
         return false;
     }
-    call->report_bytes += len;
-    server->report_bytes += len;
+    uint64_t counted = len < REPORT_RESERVE_BYTES / 2 ? len : REPORT_RESERVE_BYTES / 2;
+    call->report_bytes += counted;
+    server->report_bytes += counted;
     return true;
+}
+
+static FALLIBLE report_next(void *ctx, size_t want, struct grpc_chunk *out)
+{
+    struct slice *rest = ctx;
+    *out = (struct grpc_chunk){.bytes = slice_of(rest->data, want < rest->len ? want : rest->len)};
+    *rest = slice_skip(*rest, out->bytes.len);
+    return ERR_OK;
+}
+
+static void report_close(void *ctx)
+{
+    UNUSED(ctx); /* The call's arena owns the message. */
+}
+
+void grpc_call_reply_report(struct grpc_call *call, struct slice message)
+{
+    if (!grpc_call__is_local(call) || message.len <= LOCAL_TURN_BYTES) {
+        grpc_call_reply(call, message);
+        return;
+    }
+    const struct grpc_source source = {.len = message.len,
+                                       .next = report_next,
+                                       .close = report_close,
+                                       .ctx = arena_dup(&call->arena, &message, sizeof(message))};
+    grpc_call_send_source(call, &source);
+    grpc_call_finish(call, GRPC_OK, NULL);
+}
+
+bool grpc_call_sends_report(const struct grpc_call *call)
+{
+    return call->has_source && call->source.next == report_next;
 }
 
 /* A message on its way out: owner of its pieces, with the prefix inside. */

@@ -182,6 +182,11 @@ bool grpc_call_admit_decoded(struct grpc_call *call, uint64_t bytes, struct errb
 /* Counts a report of `len` bytes until the call is over. A report is the response to a read that operators need above
  * the memory limit too. Returns false if memory is short and many reports are unread; the call then has to fail. */
 bool grpc_call_admit_report(struct grpc_call *call, uint64_t len, struct errbuf *why);
+/* Like grpc_call_reply(), for an admitted report whose fields are in the order of their declaration. The JSON gateway gets a
+ * long one in pieces, because converting it as a whole takes ten times its size. */
+void grpc_call_reply_report(struct grpc_call *call, struct slice message);
+/* Returns true if the call sends such pieces. They are not refused for lack of memory. */
+bool grpc_call_sends_report(const struct grpc_call *call);
 /* When false: writable() will be called. Sending nevertheless is allowed, and costs memory. */
 bool grpc_call_writable(struct grpc_call *call);
 /* Returns true if a call that is not writable may still queue another message (net/server/send_reserve.h). `events`

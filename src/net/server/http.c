@@ -178,7 +178,8 @@ static void on_conn_timer(struct timer *timer)
 static void on_accept(struct sock *sock, const struct sock_addr *peer, void *ctx)
 {
     struct http_server *server = ctx;
-    if (server->group.count >= CONNS_FREE &&
+    /* Any new connection may be a liveness probe, which derived bounds must not fail. */
+    if (server->group.count >= CONNS_FREE && !server->memory.is_derived &&
         !admission_has_memory(server->options.admission, ADMISSION_WRITE, NULL)) {
         sock_close(&sock);
         return;

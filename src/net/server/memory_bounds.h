@@ -1,6 +1,6 @@
-/* Every bound that depends on --max-memory-bytes. No other code computes with the limit.
+/* Every bound that depends on the memory limit. No other code computes with the limit.
  *
- * Why a member stays within twice its limit:
+ * Why a member stays within twice its --max-memory-bytes:
  *
  *   1. Requests are refused at `write`, so clients take it only slightly beyond the limit.
  *   2. Two kinds of work are large and cannot be refused: deleting keys, also those of an expired lease, and installing
@@ -8,7 +8,10 @@
  *      index and leases. Both are at most `stored`, and they do not run concurrently.
  *   3. Everything else that cannot be refused has a small share.
  *
- * Threads: a pure function. */
+ * Without that flag, the bounds are derived from the cgroup. They must not break a workload that fits it, so they apply
+ * only to what the key index and the leases leave, and promise nothing about the work of point 2.
+ *
+ * Threads: pure functions. */
 #ifndef NET_MEMORY_BOUNDS_H
 #define NET_MEMORY_BOUNDS_H
 
@@ -21,6 +24,7 @@
 /* All in bytes. Without a limit they are UINT64_MAX, except for `ample`. */
 struct memory_bounds {
     bool has_limit;
+    bool is_derived; /* from the cgroup */
 
     /* Memory usage from which on: */
     uint64_t stall; /* messages that have stalled are discarded */
@@ -42,6 +46,10 @@ struct memory_bounds {
 
 /* `limit` 0: none. */
 struct memory_bounds memory_bounds_of(uint64_t limit);
+
+/* Returns the bounds in a cgroup of `cgroup` bytes, while the key index and the leases take `stored`. Only the levels from
+ * `stall` to `vital` depend on `stored`. A cgroup below 128 MiB, or 0 for none, gives no limit. */
+struct memory_bounds memory_bounds_derived(uint64_t cgroup, uint64_t stored);
 
 /* Returns the bound of a queue of the write path. Writes through other members fill these queues, and refusing this
  * member's clients does not stop them. So a small limit lowers their `usual` bounds in proportion. */

@@ -90,7 +90,8 @@ static void on_time(struct lease_question *question, struct slice body)
     struct server_request *request = question->request;
     const Etcdserverpb__LeaseTimeToLiveRequest *asked = request->message;
     void *decoded = NULL;
-    if (asked->keys && server__lacks_memory(question->server, request, body.len)) {
+    if (asked->keys && body.len > question->server->memory.share &&
+        server__lacks_memory(question->server, request, body.len)) {
         server__finish(question->server, request, STATUS_MEMORY_SHORT);
         return;
     }

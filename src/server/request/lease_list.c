@@ -2,8 +2,14 @@
  * deadline, which is sorted and encoded on the pool when it is long; and the keys of one.
  *
  * A lease that is there all the while is listed once; one that comes or goes meanwhile may be. So
- * with keys. */
+ * with keys.
+ *
+ * An operator needs both to end a leak of leases. So one such request at a time, the assured one, continues while memory
+ * is short. It takes at most 32 bytes per lease, a quarter of what the lease takes, or a share of the limit for keys. */
 #include "server/request/requests_priv.h"
+
+#include "codec/proto/pbwire.h"
+#include "net/server/admission.h"
 
 #include <stdlib.h>
 
@@ -11,6 +17,27 @@
 #define SORT_ON_LOOP_MAX 1024
 /* Units of a lease or a key. */
 #define ITEM_UNITS ((uint64_t)2)
+
+/* Returns false if the request has to wait for the assured one. One that has gathered something already cannot wait,
+ * because it holds memory; it is refused if memory is short. */
+static bool may_gather(struct server *server, struct server_request *request, bool has_gathered)
+{
+    struct requests *requests = server->requests;
+    if (requests->assured_list == NULL) {
+        requests->assured_list = request;
+    }
+    bool is_assured = requests->assured_list == request;
+    bool must_wait = !is_assured && !has_gathered && admission_is_short(server->options.admission);
+    request->assured_len = is_assured || must_wait ? UINT32_MAX : 0;
+    return !must_wait;
+}
+
+static void end_gathering(struct server *server, const struct server_request *request)
+{
+    if (server->requests->assured_list == request) {
+        server->requests->assured_list = NULL;
+    }
+}
 
 struct item {
     uint64_t deadline;
@@ -55,26 +82,38 @@ static int by_deadline(const void *a, const void *b)
     return THREE_WAY(left->id, right->id);
 }
 
+/* An id is never 0, so its field is never omitted. */
+static size_t item_len(const struct item *item)
+{
+    return pbwire_uint_size(1, (uint64_t)item->id);
+}
+
 /* Runs on the loop or on the pool: it touches nothing but the list and the request's arena. */
 static void make_reply(struct lease_list *list)
 {
-    struct buf out = {0};
     if (list->count > 0) {
         qsort(list->items, list->count, sizeof(list->items[0]), by_deadline);
     }
-    reply_put_header(&out, 1, &list->header);
+    size_t header_len = reply_header_len(&list->header);
+    size_t len = pbwire_bytes_size(1, header_len);
     for (size_t i = 0; i < list->count; i++) {
-        size_t start = out.len;
-        reply_put_uint(&out, 1, (uint64_t)list->items[i].id);
-        reply_wrap(&out, start, 2);
+        len += pbwire_bytes_size(2, item_len(&list->items[i]));
     }
-    list->request->reply = slice_of(arena_dup(list->request->arena, out.data, out.len), out.len);
-    buf_fini(&out);
+    uint8_t *reply = arena_alloc(list->request->arena, len);
+    uint8_t *at = reply_write_header(reply, 1, &list->header, header_len);
+    for (size_t i = 0; i < list->count; i++) {
+        at = pbwire_put_head(at, 2, item_len(&list->items[i]));
+        at = pbwire_put_uint(at, 1, (uint64_t)list->items[i].id);
+    }
+    ASSERT(at == reply + len);
+    list->request->reply = slice_of(reply, len);
 }
 
 static void drop_list(struct server_read *read)
 {
-    mem_free(CONTAINER_OF(read, struct lease_list, read)->items);
+    struct lease_list *list = CONTAINER_OF(read, struct lease_list, read);
+    end_gathering(list->server, list->request);
+    mem_free(list->items);
 }
 
 static void run(struct job *job)
@@ -99,6 +138,10 @@ static bool step_list(struct server *server, struct server_request *request, uin
         list->lessor = machine->lessor;
         list->part = 0;
         list->count = 0;
+    }
+    if (!may_gather(server, request, list->count > 0)) {
+        *budget = 0;
+        return false;
     }
     if (!list->is_stale) { /* A token does not become too old in the middle of a request. */
         list->who.auth_revision = auth_revision(machine->auth);
@@ -157,6 +200,8 @@ void server__lease_list(struct server *server, struct server_request *request)
 
 struct lease_keys {
     struct server_read read;
+    struct server *server;
+    struct server_request *request;
     struct buf body;  /* the fields of the keys */
     struct buf last;  /* the key after which to go on */
     uint64_t *budget; /* of this step */
@@ -186,6 +231,10 @@ static bool step_keys(struct server *server, struct server_request *request, uin
     struct lease_keys *keys = CONTAINER_OF(request->read, struct lease_keys, read);
     const Etcdserverpb__LeaseTimeToLiveRequest *message = request->message;
     const struct machine *machine = server->machine;
+    if (!may_gather(server, request, keys->body.len > 0)) {
+        *budget = 0;
+        return false;
+    }
     /* Nobody is to see half of a change of its keys, or of the permissions. */
     if (machine->entry.is_on && (machine->entry.deleted_role != NULL ||
                                  lessor_keys_are_changing(machine->lessor, message->id))) {
@@ -194,12 +243,16 @@ static bool step_keys(struct server *server, struct server_request *request, uin
     }
     keys->budget = budget;
     lessor_keys(server->machine->lessor, message->id, buf_slice(&keys->last), add_key, keys);
+    if (keys->body.len > server->memory.share) {
+        request->assured_len = 0;
+    }
     return *budget > 0;
 }
 
 static void drop_keys(struct server_read *read)
 {
     struct lease_keys *keys = CONTAINER_OF(read, struct lease_keys, read);
+    end_gathering(keys->server, keys->request);
     buf_fini(&keys->body);
     buf_fini(&keys->last);
 }
@@ -244,6 +297,8 @@ void server__lease_keys(struct server *server, struct server_request *request)
 {
     struct lease_keys *keys = ARENA_NEW(request->arena, struct lease_keys);
     keys->read = (struct server_read){step_keys, answer_keys, drop_keys};
+    keys->server = server;
+    keys->request = request;
     keys->machine = server->machine;
     keys->who = request->is_forwarded || request->who.is_member ? NULL : &request->who;
     server__drop_question(request);

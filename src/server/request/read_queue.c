@@ -9,24 +9,57 @@
 #include "server/request/requests_priv.h"
 
 #include "base/uninitialized.h"
+#include "codec/proto/pb.h"
 #include "net/server/admission.h"
+#include "state/rule.h"
 
 #include "rpc.pb-c.h"
 
 /* Between two looks at the clock. */
 #define READ_STEP_UNITS ((uint64_t)1000)
+/* The response with a row of this size is not much larger than its stream, and the number of streams is limited. */
+#define SMALL_ROW_BYTES 2048
 
 _Static_assert(READ_LANES == 64, "busy_lanes has a bit for each");
 
 /* ---- reads in steps -------------------------------------------------------------------------- */
 
+/* An operator reads the rules to change them, and their number and size are bounded. */
+static bool reads_only_rules(const Etcdserverpb__RangeRequest *range)
+{
+    struct slice end = pb_bytes(range->range_end);
+    return rule_is_key(pb_bytes(range->key)) &&
+           (end.len == 0 || rule_is_key(end) || slice_eq(end, SLICE(RULE_PREFIX_END)));
+}
+
+/* Liveness probes read one key: `endpoint health` reads "health", and others a small or absent key of their choice. */
+static bool may_be_probe(const struct server *server, const Etcdserverpb__RangeRequest *range)
+{
+    struct slice key = pb_bytes(range->key);
+    struct key_version version;
+    return range->range_end.len == 0 && range->revision <= 0 &&
+           (slice_eq(key, SLICE("health")) ||
+            !mvcc_peek_version(server->machine->mvcc, key, &version) ||
+            version.row_len <= SMALL_ROW_BYTES);
+}
+
+static bool is_vital_read(const struct server *server, const struct server_request *request)
+{
+    return request->kind == REQUEST_RANGE &&
+           (reads_only_rules(request->message) ||
+            (server->memory.is_derived && may_be_probe(server, request->message)));
+}
+
 bool server__lacks_memory(struct server *server, struct server_request *request, uint64_t reply_len)
 {
-    EMPTY_ERRBUF(why);
     enum admission_class class =
-        request->who.is_member || reply_len < request->assured_len
-            ? ADMISSION_VITAL
-            : (reply_len >= ADMISSION_REPLY_BULK ? ADMISSION_BULK : ADMISSION_READ);
+        reply_len >= ADMISSION_REPLY_BULK ? ADMISSION_BULK : ADMISSION_READ;
+    if (request->who.is_member || reply_len < request->assured_len ||
+        (class == ADMISSION_READ && !admission_is_short(server->options.admission)) ||
+        is_vital_read(server, request)) {
+        return false;
+    }
+    EMPTY_ERRBUF(why);
     if (admission_has_memory(server->options.admission, class, &why)) {
         return false;
     }

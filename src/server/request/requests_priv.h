@@ -79,6 +79,8 @@ struct requests {
 
     struct list lease_questions; /* for the leader, not asked yet */
     struct lease_window lease_window;
+    struct server_request
+        *assured_list; /* may finish while memory is short (lease_list.c); or NULL */
 
     struct list sources;                /* struct server_source: replies on their way out */
     struct read_ahead_pool *read_ahead; /* their memory */

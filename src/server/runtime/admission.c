@@ -16,11 +16,11 @@
 
 #define COMPACTION_TXN_BYTES_MAX 256
 
-/* A limit or a quota may use the reserves as a delete does, because it stops the client that takes the space. */
-static bool may_use_reserve(const struct server *server, const struct server_request *request)
+/* A limit or a quota may use the reserves of disk and memory as a delete does, because it stops the client that takes them. */
+static bool sets_rule(const struct server_request *request)
 {
     const Etcdserverpb__PutRequest *put = request->message;
-    return request->kind == REQUEST_PUT && server_space_allows(server, request->kind, 0) &&
+    return request->kind == REQUEST_PUT &&
            rule_is_valid(pb_bytes(put->key), pb_bytes(put->value), put->lease);
 }
 
@@ -76,16 +76,31 @@ static bool admits_by_keys(const struct server *server, const struct server_requ
            server->memory.share;
 }
 
-/* Deleting the keys or installing them from a snapshot takes as much memory again, and cannot be refused. */
-static bool may_store_more(struct server *server, struct server_request *request)
+static uint64_t stored_bytes(const struct server *server)
 {
     struct mvcc_stats stats;
-    struct errbuf why;
     mvcc_stats(server->machine->mvcc, &stats);
-    uint64_t bytes = stats.index.bytes + lessor_bytes(server->machine->lessor) +
-                     copies_of(server, request).bytes;
-    if (precedes_compaction(request) ||
-        admission_may_store(server->options.admission, bytes, &why)) {
+    return stats.index.bytes + lessor_bytes(server->machine->lessor);
+}
+
+void server__report_stored(struct server *server)
+{
+    if (server->memory.is_derived) {
+        admission_set_stored(server->options.admission, stored_bytes(server));
+    }
+}
+
+/* Deleting the keys or installing them from a snapshot takes as much memory again, and cannot be refused. Derived bounds
+ * do not limit the keys, but the copies still have to fit. */
+static bool may_store_more(struct server *server, struct server_request *request)
+{
+    struct admission *admission = server->options.admission;
+    struct errbuf why;
+    uint64_t copied = copies_of(server, request).bytes;
+    if (precedes_compaction(request) || sets_rule(request) ||
+        (server->memory.is_derived
+             ? admission_may_take(admission, copied, &why)
+             : admission_may_store(admission, stored_bytes(server) + copied, &why))) {
         return true;
     }
     request->text = arena_strndup(request->arena, why.text, strlen(why.text));
@@ -120,7 +135,8 @@ static enum status refuses(struct server *server, struct server_request *request
                                        request->message) == STATUS_OK)) {
         server__raise_nospace(server);
     }
-    return may_use_reserve(server, request) ? STATUS_OK : STATUS_NO_SPACE;
+    return sets_rule(request) && server_space_allows(server, request->kind, 0) ? STATUS_OK
+                                                                               : STATUS_NO_SPACE;
 }
 
 static enum status admit_write(struct server *server, struct server_request *request)

@@ -247,7 +247,8 @@ static FALLIBLE open_backend(struct boot *boot)
             (uint32_t)(config_batch_interval_ns(boot->config) / (int64_t)NS_PER_MS),
         .batch_limit = (uint32_t)config_batch_limit(boot->config),
         .pending_bytes_max = pending_bytes_max(server),
-        .saves_memory = server->memory.has_limit,
+        .saves_memory = server->memory.is_derived ? server->memory.ample < MEMORY_AMPLE
+                                                  : server->memory.has_limit,
         .no_sync = boot->config->unsafe_no_fsync,
         .lock_memory = boot->config->memory_mlock,
         .scrub_interval_ns = scrub_interval(boot->config),

@@ -31,6 +31,8 @@ struct node_hooks server__node_hooks(struct server *server);
 
 /* admission.c */
 extern const struct request_hooks server__request_hooks;
+/* Passes the size of the key index and the leases to the admission control, once per event-loop iteration. */
+void server__report_stored(struct server *server);
 
 /* server_peers.c */
 void server__peers_open(struct server *server);

@@ -56,6 +56,7 @@ static void on_persist(struct hook *hook)
 {
     struct server *server = CONTAINER_OF(hook, struct runtime, persist_hook)->server;
     server__continue_entries(server);
+    server__report_stored(server);
     duties_turn(server);
     server__run_reads(server);
     server__charge(server, NULL);

@@ -17,6 +17,7 @@ LIMIT = 64 * MIB
 FLAGS = [f"--max-memory-bytes={LIMIT}", "--unsafe-no-fsync"]
 BATCH = 384
 LEASE = 7
+LEAKED = 6000  # Their list is longer than a piece of the JSON gateway.
 # The member would count the freed memory in ASan's quarantine towards its limit.
 os.environ["ASAN_OPTIONS"] += ":quarantine_size_mb=1:malloc_context_size=2"
 
@@ -148,6 +149,12 @@ def whatever_frees_memory_or_inspects_the_member_is_admitted():
     server = Server(flags=["--unsafe-no-fsync"]).start()
     client = Client(server)
     client.call("/etcdserverpb.Lease/LeaseGrant", field(1, 600) + field(2, LEASE))
+    grant = client.channel.unary_unary("/etcdserverpb.Lease/LeaseGrant")
+    for _ in range(LEAKED // 500):
+        for response in [grant.future(field(1, 600)) for _ in range(500)]:
+            response.result()
+    for first in range(0, 1000, 100):
+        equal(client.kv("Txn", txn_request(success=[op(put=put_request(b"leased/%0100d" % i, lease=LEASE)) for i in range(first, first + 100)]))[0], "OK")
     client.close()
     fill(server, 2000, count=LIMIT // 2000)
     server.stop()
@@ -166,7 +173,16 @@ def whatever_frees_memory_or_inspects_the_member_is_admitted():
     equal(server.get("/v3/kv/txn", "POST", data=json.dumps(in_json).encode())[0], 200)
     equal(client.call("/v3lockpb.Lock/Unlock", field(1, b"k" * 20000))[0], "OK")
     equal(client.call("/v3electionpb.Election/Resign", field(1, field(1, b"e") + field(2, b"k" * 20000) + field(3, 2)))[0], "OK")
-    for command in "endpoint status", "endpoint hashkv", "lease list", f"lease timetolive {LEASE} --keys", "member list", "alarm list":
+    for command in "endpoint status", "endpoint hashkv", "member list", "alarm list", "limit set default --requests-per-second=100000", \
+            "quota set bad/ --max-keys=1":
+        ctl(server, *command.split())
+    contains(ctl(server, "limit", "list")[1], "100000")
+    contains(ctl(server, "quota", "list")[1], "bad/")
+    contains(ctl(server, "lease", "list")[1], f"found {LEAKED + 1} leases")
+    equal(len(json.loads(server.get("/v3/lease/leases", "POST", data=b"{}")[2])["leases"]), LEAKED + 1)
+    equal(ctl(server, "lease", "timetolive", str(LEASE), "--keys")[1].count("leased/"), 1000)
+    equal(len(json.loads(server.get("/v3/lease/timetolive", "POST", data=b'{"ID": %d, "keys": true}' % LEASE)[2])["keys"]), 1000)
+    for command in "limit del default", "quota del bad/":
         ctl(server, *command.split())
     contains(ctl(server, "du", check=False)[2], "Add --history")
     contains(ctl(server, "du", "--history")[1], "bad/")

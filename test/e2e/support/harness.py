@@ -57,6 +57,7 @@ IS_TEST = sys.argv[0].endswith("_test.py")
 # Members in tests start the I/O threads of a typical server. Benchmarks, which import this module too, keep the real count.
 if IS_TEST:
     os.environ.setdefault("ETCDC_CPUS", "8")
+    os.environ.setdefault("ETCDC_CGROUP_ROOT", "/nonexistent")  # The memory limit of the test machine bounds no member.
 
 _scratch = tempfile.mkdtemp(prefix="etcdc-e2e-", dir=os.environ.get("TMPDIR", "/var/tmp"))
 _servers = []

@@ -2,7 +2,7 @@
  *
  * A container without a cgroup namespace sees the host's PATH, but has its own cgroup mounted at the
  * top of the hierarchy. Walking up from PATH and skipping missing directories covers that case too. */
-#include "env/posix/posix_cpus.h"
+#include "env/posix/posix_cgroup.h"
 
 #include "env/posix/posix.h"
 
@@ -10,6 +10,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <uv.h>
+
+/* Returns the limit that one directory sets, or UINT64_MAX. */
+typedef uint64_t limit_of_fn(const char *directory, bool is_v2);
 
 /* Reads the first line of a file; the line is empty if the file cannot be read. */
 static void read_setting(const char *directory, const char *name, char *out, int cap)
@@ -27,7 +31,7 @@ static void read_setting(const char *directory, const char *name, char *out, int
 
 /* An unlimited quota is "max" in v2 and -1 in v1. A fraction is rounded down, because threads that
  * exceed the quota are throttled together with the event loop. */
-static unsigned quota_of(const char *directory, bool is_v2)
+static uint64_t cpu_quota_of(const char *directory, bool is_v2)
 {
     char text[64];
     char *rest = text;
@@ -38,22 +42,35 @@ static unsigned quota_of(const char *directory, bool is_v2)
         rest = text;
     }
     long long period = strtoll(rest, NULL, 10);
-    if (quota <= 0 || period <= 0 || quota / period >= UINT_MAX) {
-        return UINT_MAX;
+    if (quota <= 0 || period <= 0) {
+        return UINT64_MAX;
     }
-    return quota < period ? 1 : (unsigned)(quota / period);
+    return quota < period ? 1 : (uint64_t)(quota / period);
 }
 
-static unsigned lowest_quota(const char *root, const char *cgroup, bool is_v2)
+/* Unlimited memory is "max" in v2, and a number near 2^63 in v1. */
+static uint64_t memory_max_of(const char *directory, bool is_v2)
+{
+    char text[64];
+    read_setting(directory, is_v2 ? "memory.max" : "memory.limit_in_bytes", text, sizeof(text));
+    long long bytes = strtoll(text, NULL, 10);
+    return bytes > 0 ? (uint64_t)bytes : UINT64_MAX;
+}
+
+/* `controller` is "" for cgroup v2. */
+static uint64_t lowest_of_ancestors(const char *root, const char *controller, const char *cgroup,
+                                    limit_of_fn *limit_of)
 {
     char directory[PATH_MAX];
-    const char *mount = is_v2 ? "/sys/fs/cgroup" : "/sys/fs/cgroup/cpu";
-    size_t top_len = strlen(root) + strlen(mount);
-    unsigned lowest = UINT_MAX;
-    snprintf(directory, sizeof(directory), "%s%s%s", root, mount, cgroup);
+    bool is_v2 = controller[0] == '\0';
+    uint64_t lowest = UINT64_MAX;
+    snprintf(directory, sizeof(directory), "%s/sys/fs/cgroup%s%s", root, is_v2 ? "" : "/",
+             controller);
+    size_t top_len = strlen(directory);
+    snprintf(directory + top_len, sizeof(directory) - top_len, "%s", cgroup);
     for (;;) {
-        unsigned quota = quota_of(directory, is_v2);
-        lowest = quota < lowest ? quota : lowest;
+        uint64_t limit = limit_of(directory, is_v2);
+        lowest = limit < lowest ? limit : lowest;
         char *slash = strrchr(directory, '/');
         if (slash == NULL || (size_t)(slash - directory) < top_len) {
             return lowest;
@@ -62,21 +79,21 @@ static unsigned lowest_quota(const char *root, const char *cgroup, bool is_v2)
     }
 }
 
-static bool has_cpu_controller(char *controllers)
+static bool has_controller(char *controllers, const char *wanted)
 {
     for (const char *name = strsep(&controllers, ","); name != NULL;
          name = strsep(&controllers, ",")) {
-        if (strcmp(name, "cpu") == 0) {
+        if (strcmp(name, wanted) == 0) {
             return true;
         }
     }
     return false;
 }
 
-unsigned posix_cgroup_cpus(const char *root)
+static uint64_t lowest_limit(const char *root, const char *controller, limit_of_fn *limit_of)
 {
     char line[PATH_MAX];
-    unsigned lowest = UINT_MAX;
+    uint64_t lowest = UINT64_MAX;
     snprintf(line, sizeof(line), "%s/proc/self/cgroup", root);
     FILE *file = fopen(line, "re");
     if (file == NULL) {
@@ -88,13 +105,25 @@ unsigned posix_cgroup_cpus(const char *root)
         (void)strsep(&rest, ":");
         char *controllers = strsep(&rest, ":");
         bool is_v2 = rest != NULL && controllers[0] == '\0';
-        if (is_v2 || (rest != NULL && has_cpu_controller(controllers))) {
-            unsigned quota = lowest_quota(root, rest, is_v2);
-            lowest = quota < lowest ? quota : lowest;
+        if (is_v2 || (rest != NULL && has_controller(controllers, controller))) {
+            uint64_t limit = lowest_of_ancestors(root, is_v2 ? "" : controller, rest, limit_of);
+            lowest = limit < lowest ? limit : lowest;
         }
     }
     fclose(file);
     return lowest;
+}
+
+unsigned posix_cgroup_cpus(const char *root)
+{
+    uint64_t quota = lowest_limit(root, "cpu", cpu_quota_of);
+    return quota < UINT_MAX ? (unsigned)quota : UINT_MAX;
+}
+
+uint64_t posix_cgroup_memory(const char *root)
+{
+    uint64_t bytes = lowest_limit(root, "memory", memory_max_of);
+    return bytes < uv_get_total_memory() ? bytes : 0;
 }
 
 unsigned posix_usable_cpus(void)
@@ -102,4 +131,10 @@ unsigned posix_usable_cpus(void)
     unsigned count = posix_cpu_count();
     unsigned quota = posix_cgroup_cpus("");
     return quota < count ? quota : count;
+}
+
+uint64_t posix_usable_memory(void)
+{
+    uint64_t bytes = posix_cgroup_memory("");
+    return bytes != 0 ? bytes : uv_get_total_memory();
 }
