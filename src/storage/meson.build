@@ -59,6 +59,7 @@ units += [
   ['bolt_damage', files('bolt/bolt_damage_test.c', 'bolt/bolt_double_fixture.c'), storage_dep],
   ['bolt_export', files('bolt/bolt_export_test.c'), storage_dep],
   ['bolt_checksum', files('bolt/bolt_checksum_test.c', 'bolt/bolt_model.c'), storage_dep],
+  ['bolt_fill', files('bolt/bolt_fill_test.c'), storage_dep],
   ['bolt_shrink', files('bolt/bolt_shrink_test.c', 'bolt/bolt_model.c'), storage_dep],
   ['bolt_sync', files('bolt/bolt_sync_test.c', 'bolt/bolt_model.c'), storage_dep],
   ['bolt_verify', files('bolt/bolt_verify_test.c'), storage_dep],
