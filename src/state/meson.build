@@ -49,7 +49,7 @@ state_dep = declare_dependency(link_with: state_lib, dependencies: [base_dep, co
 units += [
   ['auth', files('auth/auth_test.c', '../storage/backend/manual_env.c'), state_dep],
   ['mvcc_crash', files('mvcc/mvcc_crash_test.c', '../storage/backend/manual_env.c'), state_dep],
-  ['mvcc', files('mvcc/mvcc_test.c', 'mvcc/mvcc_damage_test.c', 'mvcc/mvcc_fuzz.c', '../storage/backend/manual_env.c'), state_dep],
+  ['mvcc', files('mvcc/mvcc_test.c', 'mvcc/mvcc_compact_test.c', 'mvcc/mvcc_damage_test.c', 'mvcc/mvcc_fuzz.c', '../storage/backend/manual_env.c'), state_dep],
   ['keyindex', files('mvcc/keyindex_test.c', 'mvcc/keyindex_fuzz.c'), state_dep],
   ['mvcc_read', files('mvcc/mvcc_read_test.c', '../storage/backend/manual_env.c'), state_dep],
   ['keyindex_select', files('mvcc/keyindex_select_test.c'), state_dep],

@@ -2,7 +2,7 @@
  *
  * A walk over the index forgets the revisions that nobody can read any more and notes them as
  * orphans; then their rows are removed, in the order of revisions, so that those of a page go
- * together. Very many take several rounds. So the cost follows what is removed: the walk reads no
+ * together. Very many take up to four rounds. So the cost follows what is removed: the walk reads no
  * rows and passes over what has not changed since the last compaction.
  *
  * Of one key the older revision is forgotten first and removed first, over all rounds. That
@@ -20,7 +20,6 @@
 #include "state/mvcc/mvcc_priv.h"
 
 #include "base/failpoint.h"
-#include "storage/backend/backend_fetch.h"
 
 /* Keys looked at in one step: some 0.05 ms. */
 #define SLICE_KEYS 256
@@ -40,12 +39,17 @@
 /* One huge transaction is not to stop the writes after it for long: some 10 ms of steps. */
 #define DEBT_MAX 32768
 #define WALK_STEP_ROWS 16 /* what a step of the walk pays off */
-/* Orphans of one round: 16 MB. Fewer where tests are to see several rounds. */
+/* Each round may rewrite every page of the file, so their number must not grow with it. The orphans of one then take
+ * 4 bytes for each revision of the index, less than the walk frees. */
+#define ROUNDS_MAX 4
+/* A round may always have this many orphans: 16 MB. Fewer where tests are to see several rounds. */
 #ifdef SLOW_CHECKS
-#define ORPHANS_MAX 50
+#define ROUND_ORPHANS 50
 #else
-#define ORPHANS_MAX ((size_t)1 << 20)
+#define ROUND_ORPHANS ((size_t)1 << 20)
 #endif
+/* The children of a node of the heap share a cache line or two. A binary heap has twice the levels, and misses at each. */
+#define HEAP_ARITY 4
 #define ORPHANS_CAP_MIN 64
 
 /* ---- orphans --------------------------------------------------------------------------------- */
@@ -57,7 +61,7 @@ static struct revision orphan_revision(const struct orphan *row)
 
 static bool is_before(const struct orphan *a, const struct orphan *b)
 {
-    return revision_cmp(orphan_revision(a), orphan_revision(b)) < 0;
+    return (a->main < b->main) | ((a->main == b->main) & (a->sub < b->sub)); /* without a branch */
 }
 
 static void orphans_resize(struct orphans *orphans, size_t cap)
@@ -75,8 +79,9 @@ void mvcc__orphan_add(void *ctx, struct revision rev, uint32_t row_len)
         orphans_resize(orphans, orphans->cap == 0 ? ORPHANS_CAP_MIN : 2 * orphans->cap);
     }
     size_t at = orphans->count++;
-    for (; at > 0 && is_before(&row, &orphans->rows[(at - 1) / 2]); at = (at - 1) / 2) {
-        orphans->rows[at] = orphans->rows[(at - 1) / 2];
+    for (; at > 0 && is_before(&row, &orphans->rows[(at - 1) / HEAP_ARITY]);
+         at = (at - 1) / HEAP_ARITY) {
+        orphans->rows[at] = orphans->rows[(at - 1) / HEAP_ARITY];
     }
     orphans->rows[at] = row;
 }
@@ -87,9 +92,14 @@ static struct orphan orphans_pop(struct orphans *orphans)
     struct orphan first = orphans->rows[0];
     struct orphan last = orphans->rows[--orphans->count];
     size_t at = 0;
-    for (size_t child = 1; child < orphans->count; child = 2 * at + 1) {
-        child += child + 1 < orphans->count &&
-                 is_before(&orphans->rows[child + 1], &orphans->rows[child]);
+    for (size_t eldest = 1; eldest < orphans->count; eldest = HEAP_ARITY * at + 1) {
+        size_t child = eldest;
+        for (size_t i = eldest; i < eldest + HEAP_ARITY && i < orphans->count; i++) {
+            if (HEAP_ARITY * i + 1 < orphans->count) {
+                __builtin_prefetch(&orphans->rows[HEAP_ARITY * i + 1]);
+            }
+            child = is_before(&orphans->rows[i], &orphans->rows[child]) ? i : child;
+        }
         if (!is_before(&orphans->rows[child], &last)) {
             break;
         }
@@ -248,6 +258,10 @@ static void removal_begin(struct mvcc *store, int64_t target)
 {
     ASSERT(store->target == -1);
     ASSERT(target > store->finished);
+    struct keyindex_stats stats;
+    keyindex_stats(store->index, &stats);
+    size_t share = (size_t)((stats.revisions + store->unindexed.count) / ROUNDS_MAX) + 1;
+    store->orphans.round_max = share > ROUND_ORPHANS ? share : ROUND_ORPHANS;
     store->target = target;
     store->is_removing = false;
     store->walk = (struct keyindex_compaction){
@@ -343,20 +357,17 @@ static bool may_be_adjacent(const struct orphan *a, const struct orphan *b)
 static void remove_rows(struct mvcc *store, uint32_t limit)
 {
     struct orphan rows[SLICE_ROWS];
-    struct revision revs[SLICE_ROWS];
     size_t count = 0;
     ASSERT(limit <= SLICE_ROWS);
     for (; count < limit && has_orphan(store); count++) {
         rows[count] = orphans_pop(&store->orphans);
-        revs[count] = orphan_revision(&rows[count]);
     }
     if (count == 0) {
         return;
     }
     FAILPOINT(compactBeforeCommitBatch);
-    backend_fetch_rows(store->backend, revs, count);
     for (size_t i = 0; i < count; i++) {
-        backend_delete_row(store->backend, revs[i], rows[i].row_len == 0);
+        backend_delete_row(store->backend, orphan_revision(&rows[i]), rows[i].row_len == 0);
         bool follows_gap = i > 0 && !may_be_adjacent(&rows[i - 1], &rows[i]);
         store->ahead += 1 + (follows_gap ? rows[i].row_len / AHEAD_ROW_BYTES : 0);
     }
@@ -431,7 +442,7 @@ int mvcc_compact_step(struct mvcc *store)
         store->unindexed.main < store->target) {
         orphan_unindexed(store);
         store->debt -= WALK_STEP_ROWS;
-        store->is_removing = store->orphans.count >= ORPHANS_MAX;
+        store->is_removing = store->orphans.count >= store->orphans.round_max;
     } else if (!store->is_removing) {
         bool is_stuck = !mvcc__walk_retaining(store, SLICE_KEYS);
         store->debt -= is_stuck ? 0 : WALK_STEP_ROWS;
@@ -439,7 +450,8 @@ int mvcc_compact_step(struct mvcc *store)
             store->waits_for_reads = true;
             return (int)store->options.compact_sleep_ms;
         }
-        store->is_removing = is_stuck || store->walk.is_done || store->orphans.count >= ORPHANS_MAX;
+        store->is_removing =
+            is_stuck || store->walk.is_done || store->orphans.count >= store->orphans.round_max;
     } else {
         uint32_t left = store->options.compact_batch_limit - store->batch_rows;
         remove_rows(store, left < SLICE_ROWS ? left : SLICE_ROWS);

@@ -30,6 +30,7 @@ struct orphans {
     struct orphan *rows;
     size_t count;
     size_t cap;
+    size_t round_max; /* At this count the walk pauses, and the rows are removed. */
 };
 
 /* Tombstones at the revision of a compaction stay in the database until the next one, as upstream's do. Those of a large

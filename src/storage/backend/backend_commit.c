@@ -135,6 +135,9 @@ static FALLIBLE commit_batches(struct backend *backend, size_t count, struct err
     struct batch *const *batches = backend->commit_batch;
     size_t streamed = first_streamed(batches, count);
     struct row_stream stream = {.batch = batches + streamed, .end = batches + count};
+    for (size_t i = 0; i < count; i++) {
+        backend__fetch_gone(tx, batches[i]);
+    }
     for (size_t i = 0; i < count && err == ERR_OK; i++) {
         err = write_batch(batches[i], i >= streamed, tx, &reason);
     }

@@ -1,7 +1,6 @@
-#include "storage/backend/backend_fetch.h"
-
 #include "base/mem.h"
 #include "env/posix/posix.h"
+#include "storage/backend/backend.h"
 #include "storage/backend/manual_env.h"
 #include "unit.h"
 
@@ -62,27 +61,25 @@ TEST(backend_fetch, the_pages_of_rows_are_asked_for_and_few_others)
     manual_settle(&manual);
 
     struct revision revs[] = {{1, 0}, {2, 0}, {700, 0}, {6000, 0}, {6001, 0}, {ROWS, 0}};
-    backend_fetch_rows(backend, revs, ARRAY_LEN(revs));
+    struct slice rows[ARRAY_LEN(revs)]; /* Only their addresses are used after the commit. */
+    struct slice other;
+    for (size_t i = 0; i < ARRAY_LEN(revs); i++) {
+        assert_true(backend_get_row(backend, revs[i], &rows[i]));
+        backend_delete_row(backend, revs[i], false);
+    }
+    assert_true(backend_get_row(backend, (struct revision){.main = 3000}, &other));
+    backend_force_commit(backend, mem_free, NULL);
     manual_settle(&manual);
     uint64_t bytes = 0;
     for (size_t i = 0; i < ARRAY_LEN(revs); i++) {
-        struct slice row;
-        assert_true(backend_get_row(backend, revs[i], &row));
-        assert_true(was_fetched(row.data));
-        assert_true(was_fetched(row.data + row.len - 1));
+        assert_true(was_fetched(rows[i].data));
+        assert_true(was_fetched(rows[i].data + rows[i].len - 1));
     }
     for (size_t i = 0; i < fetched_count; i++) {
         bytes += fetched[i].len;
     }
     assert_true(bytes < (1 << 20));
-    struct slice other;
-    assert_true(backend_get_row(backend, (struct revision){.main = 3000}, &other));
     assert_false(was_fetched(other.data));
-
-    for (size_t i = 0; i < ARRAY_LEN(revs); i++) {
-        backend_fetch_rows(backend, &revs[i], 1); /* one that is closed with work under way */
-        backend_delete_row(backend, revs[i], false);
-    }
     backend_close(&backend);
     mem_free(path);
 }

@@ -279,6 +279,8 @@ FALLIBLE backend__commit_none(struct backend *backend, struct errbuf *why);
 void backend__commit_later(struct backend *backend);
 /* Starts a commit if one is wanted and nothing stands in its way. */
 void backend__commit_maybe(struct backend *backend);
+/* Asks the disk for the pages of the rows that a sealed batch deletes (backend_fetch.c). `tx` has changed nothing yet. */
+void backend__fetch_gone(struct bolt_tx *tx, const struct batch *batch);
 
 /* ---- defragmenting (backend_defrag.c) ------------------------------------------------------- */
 

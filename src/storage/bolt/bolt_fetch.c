@@ -5,8 +5,10 @@
 /* What is fetched of a leaf with overflow pages: a long value is read only if its row stays. */
 #define OVERFLOW_MAX 16
 
-/* The place that the way down to one key has reached. */
+/* The place that the way down to some consecutive keys has reached. */
 struct way {
+    size_t first; /* of the keys */
+    size_t end;
     struct bolt_level level;
     uint64_t child;     /* the page below */
     uint64_t neighbour; /* what that may be merged with: the one before, or behind the first */
@@ -46,15 +48,29 @@ static FALLIBLE child_page(struct bolt_bucket *bucket, struct bolt_level level, 
     return elem.pgno >= 2 && elem.pgno < bucket->tx->view->meta.hwm ? ERR_OK : ERR_CORRUPT;
 }
 
-/* Finds the page below, and touches nothing of it. */
-static FALLIBLE look_down(struct bolt_bucket *bucket, struct slice key, struct way *way)
+/* Narrows the way to the keys that share a page below with its first. Finds that page, and touches nothing of it. */
+static FALLIBLE look_down(struct bolt_bucket *bucket, const struct slice *keys, struct way *way)
 {
     bool is_exact = false;
     if (way->level.is_leaf) {
         return ERR_CORRUPT;
     }
-    TRY(bolt__level_search(bucket, &way->level, key, &is_exact));
+    TRY(bolt__level_search(bucket, &way->level, keys[way->first], &is_exact));
     uint32_t index = way->level.index;
+    if (index + 1 < way->level.count) {
+        struct bolt_level next = way->level;
+        struct bolt_elem bound = {0};
+        next.index++;
+        TRY(bolt__level_elem(bucket, &next, &bound));
+        for (size_t low = way->first + 1; low < way->end;) {
+            size_t middle = low + (way->end - low) / 2;
+            if (slice_cmp(keys[middle], bound.key) < 0) {
+                low = middle + 1;
+            } else {
+                way->end = middle;
+            }
+        }
+    }
     uint32_t other = index > 0 ? index - 1 : way->level.count > 1;
     TRY(child_page(bucket, way->level, index, &way->child));
     return child_page(bucket, way->level, other, &way->neighbour);
@@ -70,32 +86,48 @@ static void fetch_overflow(const struct bolt_tx *tx, uint64_t pgno)
     }
 }
 
+struct ways {
+    struct way *all; /* those of one level follow those of the level above */
+    size_t count;
+    size_t cap;
+};
+
+/* Adds a way for each page below `above` that has some of its keys, and fetches those pages. */
+static FALLIBLE branch_out(struct bolt_bucket *bucket, const struct slice *keys, struct way above,
+                           bool is_last, struct ways *ways)
+{
+    while (above.first < above.end) {
+        struct way way = above;
+        TRY(look_down(bucket, keys, &way));
+        bool follows = ways->count > 0 && ways->all[ways->count - 1].child == way.neighbour;
+        fetch_pages(bucket->tx, way.child, 1);
+        if (is_last && !follows) {
+            fetch_pages(bucket->tx, way.neighbour, 1);
+        }
+        *ARRAY_PUSH(ways->all, ways->count, ways->cap) = way;
+        above.first = way.end;
+    }
+    return ERR_OK;
+}
+
 /* Level by level: all pages of one are on their way before the first of them is touched. */
 static FALLIBLE fetch_ways(struct bolt_bucket *bucket, const struct slice *keys, size_t count,
-                           unsigned height, struct way *ways)
+                           unsigned height, struct ways *ways)
 {
-    const struct bolt_tx *tx = bucket->tx;
-    for (size_t i = 0; i < count; i++) {
-        TRY(bolt__level_root(bucket, &ways[i].level));
-    }
-    for (unsigned depth = 2; depth <= height; depth++) {
-        bool is_last = depth == height;
-        for (size_t i = 0; i < count; i++) {
-            TRY(look_down(bucket, keys[i], &ways[i]));
-            if (i == 0 || ways[i].child != ways[i - 1].child) {
-                fetch_pages(tx, ways[i].child, 1);
-            }
-            if (is_last && (i == 0 || ways[i].neighbour != ways[i - 1].neighbour)) {
-                fetch_pages(tx, ways[i].neighbour, 1);
-            }
-        }
-        for (size_t i = 0; i < count && !is_last; i++) {
-            TRY(bolt__level_child(bucket, &ways[i].level, &ways[i].level));
+    struct way root = {.end = count};
+    size_t at = 0;
+    TRY(bolt__level_root(bucket, &root.level));
+    TRY(branch_out(bucket, keys, root, height == 2, ways));
+    for (unsigned depth = 3; depth <= height; depth++) {
+        for (size_t end = ways->count; at < end; at++) {
+            struct way above = ways->all[at];
+            TRY(bolt__level_child(bucket, &ways->all[at].level, &above.level));
+            TRY(branch_out(bucket, keys, above, depth == height, ways));
         }
     }
-    for (size_t i = 0; i < count; i++) {
-        fetch_overflow(tx, ways[i].child);
-        fetch_overflow(tx, ways[i].neighbour);
+    for (; at < ways->count; at++) {
+        fetch_overflow(bucket->tx, ways->all[at].child);
+        fetch_overflow(bucket->tx, ways->all[at].neighbour);
     }
     return ERR_OK;
 }
@@ -103,11 +135,11 @@ static FALLIBLE fetch_ways(struct bolt_bucket *bucket, const struct slice *keys,
 void bolt_fetch(struct bolt_bucket *bucket, const struct slice *keys, size_t count)
 {
     unsigned height = 0;
-    ASSERT(!bucket->tx->is_writable);
+    struct ways ways = {0};
     if (bucket->tx->view->map == NULL || find_height(bucket, &height) != ERR_OK || height == 1) {
         return;
     }
-    struct way *ways = mem_array(count, sizeof(ways[0]));
-    (void)!fetch_ways(bucket, keys, count, height, ways); /* who reads the pages meets the damage */
-    mem_free(ways);
+    (void)!fetch_ways(bucket, keys, count, height,
+                      &ways); /* who reads the pages meets the damage */
+    mem_free(ways.all);
 }

@@ -13,7 +13,8 @@
 
 #include "storage/bolt/bolt.h"
 
-/* The keys ascend. Their leaves are fetched, and the neighbour that each may be merged with. */
+/* The keys ascend, and the transaction has not changed the bucket. Their leaves are fetched, and the neighbour that each
+ * may be merged with. Each page is visited once, however many keys it has. */
 void bolt_fetch(struct bolt_bucket *bucket, const struct slice *keys, size_t count);
 
 #endif
