@@ -1,6 +1,7 @@
 #include "api/v3rpc/rpc_priv.h"
 
 #include "base/mem.h"
+#include "net/server/send_reserve.h"
 #include "peer/peers.h"
 
 static void collect(void *ctx)
@@ -98,7 +99,7 @@ struct api *api_new(const struct api_options *options)
     limits_init(&api->limits, options->env, options->loop, options->server, options->metrics);
     api__passwords_init(api);
     list_init(&api->held_calls);
-    list_init(&api->reserve_users);
+    api->reserves = reserve_pool_new(options->loop, options->admission, RESERVE_MEMBER_RESPONSES);
     api->watch = rpc_watch_new(api);
     usage_book_init(&api->usage, options->loop);
     api->activity = activity_new(api);
@@ -112,6 +113,7 @@ void api_free(struct api **api)
         rpc_guards_fini(*api);
         limits_fini(&(*api)->limits);
         api__passwords_fini(*api);
+        reserve_pool_free(&(*api)->reserves);
         rpc_watch_free(&(*api)->watch);
         activity_free(&(*api)->activity);
         usage_book_fini(&(*api)->usage);
@@ -172,7 +174,7 @@ struct http_server *api_http_server(struct api *api, enum api_listener kind)
         .grpc_ctx = api,
         .admission_of = api__admission_of,
         .admission = kind == API_PEER || kind == API_METRICS ? NULL : api->options.admission,
-        .reserve_users = &api->reserve_users,
+        .reserves = api->reserves,
         .usage = kind == API_PEER || kind == API_METRICS ? NULL : &api->usage,
     };
     struct http_server *server = http_server_new(api->options.env, api->options.loop, &options);

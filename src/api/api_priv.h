@@ -62,10 +62,10 @@ struct api {
     size_t renewal_bytes;        /* The memory of pending renewals on all streams (rpc_lease.c). */
     struct passwords *passwords; /* rpc_auth.c's */
     struct password_turns *password_turns;
-    struct list health_watches; /* rpc_health.c's */
-    struct list held_calls;     /* rpc_token.c's */
-    struct list reserve_users;  /* See http_options. */
-    bool has_v2_auth;           /* the directories of v2_auth.c are there */
+    struct list health_watches;    /* rpc_health.c's */
+    struct list held_calls;        /* rpc_token.c's */
+    struct reserve_pool *reserves; /* See http_options. */
+    bool has_v2_auth;              /* the directories of v2_auth.c are there */
     struct rpc_watch *watch;
     struct rpc_lastings lasting;
     struct rpc_guards guards;

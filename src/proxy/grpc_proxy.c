@@ -8,6 +8,8 @@
 #include "client/auto_sync.h"
 #include "env/posix/posix.h"
 #include "env/process_metrics.h"
+#include "net/server/send_reserve.h"
+#include "proxy/leader_watch.h"
 #include "proxy/leasing.h"
 #include "proxy/pacing.h"
 #include "proxy/proxy_priv.h"
@@ -335,7 +337,7 @@ static FALLIBLE serve(struct grpc_proxy *proxy, struct errbuf *why)
         .on_request = proxy__on_request,
         .ctx = proxy,
         .grpc_ctx = proxy,
-        .reserve_users = &proxy->reserve_users,
+        .reserves = proxy->reserves,
         .log = proxy->log,
     };
     struct tls *tls = NULL;
@@ -398,7 +400,7 @@ static FALLIBLE start(struct grpc_proxy *proxy, struct errbuf *why)
     };
     proxy->logs_calls = pflag_bool(proxy->flags, "experimental-enable-grpc-logging");
     list_init(&proxy->asking);
-    list_init(&proxy->reserve_users);
+    proxy->reserves = reserve_pool_new(proxy->loop, NULL, RESERVE_PROXY_RESPONSES);
     process_metrics_new(proxy->metrics, posix_process_info);
     sandbox_metrics(proxy->metrics);
     TRY(find_endpoints(proxy, why));

@@ -45,7 +45,7 @@ struct grpc_proxy {
     struct feed_hub *watches;
     struct list asking; /* watch_serve.c: streams whose clients want to know how far they are */
     struct timer ask_again;
-    struct list reserve_users; /* See http_options. */
+    struct reserve_pool *reserves; /* See http_options. */
     struct range_cache *cache;
     struct pacing *pacing;
     struct outq_pool blocks; /* of large responses */

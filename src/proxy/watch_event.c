@@ -17,6 +17,8 @@ enum {
  * request, and 512 KiB around it. */
 #define FRAGMENT_MAX ((size_t)2 * 1024 * 1024)
 #define HEAD_MAX ((size_t)128) /* of a message before its events */
+/* A longer message is shared if it will wait in the queue: a copy is faster, but takes more memory than a reference. */
+#define STALLED_COPY_MAX ((size_t)512)
 /* Upstream etcd cuts a response at this many revisions (watchBatchMaxRevs), but still names its current
  * revision in the header. A client that resumed after that revision would lose the remaining events. */
 #define UPSTREAM_BATCH_REVISIONS 1000
@@ -76,14 +78,14 @@ static size_t count_revisions(const Etcdserverpb__WatchResponse *response)
 
 void watch_news_init(struct watch_news *news, const Etcdserverpb__WatchResponse *response)
 {
-    *news = (struct watch_news){.response = response};
+    *news = (struct watch_news){.response = response, .revision_count = count_revisions(response)};
     if (response->n_events > 0) {
         news->first = response->events[0]->kv->mod_revision;
         news->last = response->events[response->n_events - 1]->kv->mod_revision;
     }
     if (response->header != NULL) {
         Etcdserverpb__ResponseHeader header = *response->header;
-        if (count_revisions(response) == UPSTREAM_BATCH_REVISIONS) {
+        if (news->revision_count == UPSTREAM_BATCH_REVISIONS) {
             header.revision = news->last;
         }
         size_t size = pb_size(&header);
@@ -108,7 +110,8 @@ static void send(struct grpc_call *call, struct slice head, struct slice events,
                  struct news_body *body)
 {
     size_t len = head.len + events.len;
-    uint8_t *at = len <= GRPC_ROOM_MAX ? grpc_call_send_room(call, len) : NULL;
+    size_t copy_max = grpc_call_queued(call) < GRPC_SEND_HIGH ? GRPC_ROOM_MAX : STALLED_COPY_MAX;
+    uint8_t *at = len <= copy_max ? grpc_call_send_room(call, len) : NULL;
     proxy__sent(call);
     if (at != NULL) {
         memcpy(at, head.data, head.len);

@@ -449,12 +449,11 @@ static void pace_dedicated(struct watch_feed *feed)
 }
 
 /* The proxy does not learn of compactions, so it uses the reserve whenever a live event would be left to the history. */
-static bool has_room(const struct watch_feed *feed, struct receiver *receiver,
+static bool has_room(const struct watch_feed *feed, const struct receiver *receiver,
                      const struct watch_news *news)
 {
     bool is_history = news->last <= feed->target;
     if (grpc_call_writable(receiver->call)) {
-        *receiver->reserve_events = 0;
         return true;
     }
     /* History for one receiver shares no memory, so it is queued only for a client that has shown that it reads. */
@@ -463,7 +462,7 @@ static bool has_room(const struct watch_feed *feed, struct receiver *receiver,
     }
     return grpc_call_queued(receiver->call) < RECEIVER_QUEUE_MAX ||
            (!is_history && !feed->upstream->is_dedicated &&
-            grpc_call_take_reserve(receiver->call, *receiver->reserve_events));
+            grpc_call_take_reserve(receiver->call, *receiver->responses));
 }
 
 static void on_events(struct watch_feed *feed, const Etcdserverpb__WatchResponse *response)
@@ -490,7 +489,7 @@ static void on_events(struct watch_feed *feed, const Etcdserverpb__WatchResponse
         }
         proxy__watch_served(receiver);
         watch_news_send(&news, receiver);
-        *receiver->reserve_events += response->n_events;
+        *receiver->responses += news.revision_count;
         receiver->next = news.last + 1;
     }
     feed->next = max(feed->next, news.last + 1);

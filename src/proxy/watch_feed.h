@@ -39,10 +39,10 @@ enum receiver_flags {
 struct receiver {
     /* Set by the stream. */
     struct grpc_call *call;
-    uint64_t *reserve_events; /* of that call */
-    struct slice token;       /* of its client; borrowed */
-    int64_t id;               /* of the watch, in that call */
-    uint64_t cluster_id;      /* that has created the watch */
+    uint64_t *responses; /* of that call, for grpc_call_take_reserve() */
+    struct slice token;  /* of its client; borrowed */
+    int64_t id;          /* of the watch, in that call */
+    uint64_t cluster_id; /* that has created the watch */
     unsigned flags;
     struct list link;
     struct map_node node;
@@ -96,6 +96,7 @@ struct watch_news {
     const Etcdserverpb__WatchResponse *response;
     int64_t first; /* revisions of its events */
     int64_t last;
+    size_t revision_count;
     struct buf header; /* of each message: the field `header` */
     struct news_body *bodies[RECEIVER_LOOKS];
 };

@@ -30,8 +30,8 @@ struct watch_call {
     struct grpc_metadata metadata[CLIENT_METADATA_OWN_MAX];
     size_t metadata_count;
     struct list receivers;
-    uint64_t reserve_events; /* sent since the call was last writable */
-    struct list waiting;     /* receivers that need feed_hub_rejoin(), oldest first */
+    uint64_t responses;  /* for grpc_call_take_reserve() */
+    struct list waiting; /* receivers that need feed_hub_rejoin(), oldest first */
     unsigned rejoining_count;
     struct task rejoin;
     struct map ids;
@@ -226,7 +226,7 @@ static void begin(struct watch_call *w, Etcdserverpb__ResponseHeader *header)
     Etcdserverpb__WatchResponse created;
     etcdserverpb__watch_response__init(&created);
     receiver->call = w->call;
-    receiver->reserve_events = &w->reserve_events;
+    receiver->responses = &w->responses;
     receiver->token = w->token;
     receiver->id = choose_id(w, create->watch_id);
     receiver->cluster_id = header->cluster_id;

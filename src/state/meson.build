@@ -40,6 +40,7 @@ state_lib = static_library('state', files(
   'watch/watch_group.c',
   'watch/watch_prefetch.c',
   'watch/watch_recent.c',
+  'watch/watch_spared.c',
   'watch/watch_step.c',
   'watch/watch_window.c',
 ), include_directories: inc, dependencies: [base_dep, codec_dep, storage_dep])

@@ -20,7 +20,7 @@ struct observer {
     struct slice prefix; /* in the call's arena */
     struct buf key;      /* that is followed */
     struct watch_stream *stream;
-    uint64_t reserve_events; /* sent since the call was last writable */
+    uint64_t responses; /* for grpc_call_take_reserve() */
     struct rpc_lasting lasting;
     struct identity who; /* the guard's; in the call's arena */
     struct rpc_guard guard;
@@ -96,7 +96,7 @@ static void tell(struct observer *o, int64_t revision, struct slice kv)
     reply_put_header(&out, 1, &header);
     reply_put_bytes(&out, 2, kv);
     rpc_counters_sent(rpc__counters(o->call));
-    o->reserve_events++;
+    o->responses++;
     limit_stream_charge(&o->limit, out.len);
     grpc_call_send_copy(o->call, buf_slice(&out));
     buf_fini(&out);
@@ -116,15 +116,13 @@ static bool admit_copy(struct observer *o, const struct watch_batch *batch)
 static bool is_writable(void *ctx)
 {
     struct observer *o = ctx;
-    bool has_room = grpc_call_writable(o->call);
-    o->reserve_events = has_room ? 0 : o->reserve_events;
-    return has_room && limit_stream_may_send(&o->limit);
+    return grpc_call_writable(o->call) && limit_stream_may_send(&o->limit);
 }
 
 static bool has_reserve(void *ctx)
 {
     struct observer *o = ctx;
-    return limit_stream_may_send(&o->limit) && grpc_call_take_reserve(o->call, o->reserve_events);
+    return limit_stream_may_send(&o->limit) && grpc_call_take_reserve(o->call, o->responses);
 }
 
 /* ---- following ------------------------------------------------------------------------------ */

@@ -70,7 +70,7 @@ struct watch_call {
     struct watch_stream *stream;
     struct list link; /* rpc_watch.calls */
     struct list throttled_link;
-    uint64_t reserve_events; /* sent since the call was last writable */
+    uint64_t responses; /* for grpc_call_take_reserve() */
     mono_ns started;
     uint64_t interval_ns; /* between progress notes; 0: not chosen yet */
     struct timer tick;
@@ -157,15 +157,13 @@ static bool sink_writable(void *ctx)
 {
     struct watch_call *w = ctx;
     usage_charge(w->watch->api->options.loop, grpc_call_usage(w->call));
-    bool has_room = grpc_call_writable(w->call);
-    w->reserve_events = has_room ? 0 : w->reserve_events;
-    return has_room && limit_stream_may_send(&w->limit);
+    return grpc_call_writable(w->call) && limit_stream_may_send(&w->limit);
 }
 
 static bool watch_call_has_reserve(void *ctx)
 {
     struct watch_call *w = ctx;
-    return limit_stream_may_send(&w->limit) && grpc_call_take_reserve(w->call, w->reserve_events);
+    return limit_stream_may_send(&w->limit) && grpc_call_take_reserve(w->call, w->responses);
 }
 
 static void watch_call_unthrottled(struct limit_stream *limit)
@@ -219,9 +217,10 @@ static void send_part_shared(struct part *part, struct slice head, struct watch_
         .release = mem_free,
         .ctx = copy,
     };
-    /* A piece keeps only its own chunk, so a large body is freed as its fragments leave. */
+    /* A piece of a fragment keeps only its own chunk, so a large body is freed as its fragments leave. */
+    bool is_whole = len == part->body->len;
     for (size_t at = from.piece; watch_cursor_take(part->body, &from, &len, &piece); at++) {
-        struct chunk *chunk = part->body->pieces[at].chunk;
+        struct chunk *chunk = is_whole ? NULL : part->body->pieces[at].chunk;
         *chunk_add(watch, count++) = (struct grpc_chunk){
             .bytes = piece,
             .release = chunk != NULL ? release_chunk : release_body,
@@ -318,7 +317,7 @@ static void send_events(struct watch_call *w, const struct watch_batch *batch)
         w->resume_revision = batch->revision;
     }
     w->unsent += batch->body->event_count;
-    w->reserve_events += batch->body->event_count;
+    w->responses += batch->upstream_responses;
     limit_stream_charge(&w->limit, batch->body->len);
     if (send_small(w, &reply.header, batch->id, batch->body)) {
         return;

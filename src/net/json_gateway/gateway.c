@@ -237,10 +237,10 @@ static bool is_writable(void *ctx)
     return !gateway->lacks_memory && http_reply_writable(gateway->request);
 }
 
-static bool take_reserve(void *ctx, uint64_t events)
+static bool take_reserve(void *ctx, uint64_t responses)
 {
     struct gateway *gateway = ctx;
-    return !gateway->lacks_memory && http_reply_take_reserve(gateway->request, events);
+    return !gateway->lacks_memory && http_reply_take_reserve(gateway->request, responses);
 }
 
 /* A large reply, as it is made. */

@@ -126,8 +126,34 @@ static struct grpc_call *call_take(struct http_server *server)
 
 static uint64_t call_queued(struct send_reserve *reserve)
 {
-    return grpc_call_queued(CONTAINER_OF(reserve, struct grpc_call, reserve));
+    return CONTAINER_OF(reserve, struct grpc_call, reserve)->body.len;
 }
+
+static mono_ns call_moved_at(struct send_reserve *reserve)
+{
+    return CONTAINER_OF(reserve, struct grpc_call, reserve)->written_at;
+}
+
+/* The body is freed now, because the reset cannot leave while the connection is stalled. Clients resume a watch after
+ * INTERNAL_ERROR, and not after CANCEL. */
+static void call_discard(struct send_reserve *reserve)
+{
+    struct grpc_call *call = CONTAINER_OF(reserve, struct grpc_call, reserve);
+    struct outq promised;
+    outq_init(&promised, call->body.pool);
+    outq_move(&promised, &call->body, call->pulled_len, NULL);
+    outq_clear(&call->body);
+    outq_move(&call->body, &promised, call->pulled_len, NULL);
+    outq_fini(&promised);
+    grpc_call__queued_update(call);
+    grpc_call__note_failure(
+        call, GRPC_INTERNAL,
+        "the client does not read its stream, and other streams need the memory");
+    grpc_call__reset(call, H2_INTERNAL_ERROR, GRPC_INTERNAL);
+}
+
+static const struct reserve_queue call_queue = {
+    .len = call_queued, .moved_at = call_moved_at, .discard = call_discard};
 
 struct grpc_call *grpc_call__new(struct http_server *server, struct http_origin *origin)
 {
@@ -144,7 +170,7 @@ struct grpc_call *grpc_call__new(struct http_server *server, struct http_origin 
     call->started = loop_now(server->loop);
     timer_init(&call->timer, on_deadline);
     intake_init(&call->intake, server->options.admission, grpc_call__on_stall);
-    send_reserve_init(&call->reserve, call_queued);
+    send_reserve_init(&call->reserve, &call_queue);
     list_init(&call->notify_link);
     list_init(&call->wait_link);
     list_init(&call->run_link);
@@ -253,6 +279,7 @@ void grpc_call__queued_update(struct grpc_call *call)
         uint64_t share = queued_share(call);
         call->conn->queued += share - call->queued;
         call->queued = share;
+        send_reserve_update(&call->reserve);
         grpc_call__wake(call->conn);
     }
 }
@@ -596,6 +623,7 @@ enum h2_pull grpc_call__pull(void *stream, size_t max, size_t *len_out)
     size_t len = call->body.len < max ? (size_t)call->body.len : max;
     bool is_last = !call->has_source && len == call->body.len && call->is_finished;
     *len_out = len;
+    call->pulled_len = len;
     if (is_last && call->is_web) {
         return H2_PULL_END;
     }
@@ -617,6 +645,8 @@ void grpc_call__write(void *stream, struct outq *out, size_t len)
     struct grpc_call *call = stream;
     outq_move(out, &call->body, len, &call->owner);
     call->written_len += len;
+    call->written_at = loop_now(call->server->loop);
+    call->pulled_len = 0;
     if (call->request != NULL) {
         http__web_moved(call);
     }
@@ -811,12 +841,14 @@ bool grpc_call_writable(struct grpc_call *call)
     return writable;
 }
 
-bool grpc_call_take_reserve(struct grpc_call *call, uint64_t events)
+bool grpc_call_take_reserve(struct grpc_call *call, uint64_t responses)
 {
     if (grpc_call__is_local(call)) {
-        return call->sink->take_reserve != NULL && call->sink->take_reserve(call->sink_ctx, events);
+        return call->sink->take_reserve != NULL &&
+               call->sink->take_reserve(call->sink_ctx, responses);
     }
-    return call->conn != NULL && send_reserve_take(&call->reserve, &call->server->options, events);
+    return call->conn != NULL &&
+           send_reserve_take(&call->reserve, call->server->options.reserves, responses);
 }
 
 void grpc_call_urgency(struct grpc_call *call, unsigned urgency)

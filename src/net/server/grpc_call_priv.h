@@ -105,6 +105,8 @@ struct grpc_call {
     uint64_t queued;      /* bytes of it in conn->queued */
     uint64_t first_len;   /* Bytes of the first response of an endless stream. */
     uint64_t written_len; /* Bytes that have left `body`. */
+    mono_ns written_at;   /* The time at which bytes last left `body`. */
+    size_t pulled_len;    /* Bytes of `body` that a DATA frame has been promised. */
     struct grpc_source source;
     uint64_t source_left;
     bool has_source;

@@ -21,7 +21,7 @@ struct grpc_local_sink {
     /* Whether more may be sent without piling up; after a false grpc_local_writable() is due. */
     bool (*writable)(void *ctx);
     /* Answers grpc_call_take_reserve(). NULL: there is no reserve. */
-    bool (*take_reserve)(void *ctx, uint64_t events);
+    bool (*take_reserve)(void *ctx, uint64_t responses);
     /* A large message in pieces, as it is made: no more than `writable` has room for, and in each
      * turn of the loop a little. `is_last` ends it; if end() comes before, it was not completed.
      * NULL: the message is gathered. */

@@ -267,6 +267,7 @@ void grpc_call_send_chunks(struct grpc_call *call, const struct grpc_chunk *chun
     append_owned(call, message, slice_of(message->prefix, GRPC_PREFIX_LEN));
     for (size_t i = 0; i < count; i++) {
         append_owned(call, message, chunks[i].bytes);
+        send_reserve_update_shared(&call->reserve, chunks[i].bytes);
     }
     grpc_call__queued_update(call);
     outq_owner_unref(&message->owner);

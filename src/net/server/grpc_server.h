@@ -189,9 +189,9 @@ void grpc_call_reply_report(struct grpc_call *call, struct slice message);
 bool grpc_call_sends_report(const struct grpc_call *call);
 /* When false: writable() will be called. Sending nevertheless is allowed, and costs memory. */
 bool grpc_call_writable(struct grpc_call *call);
-/* Returns true if a call that is not writable may still queue another message (net/server/send_reserve.h). `events`
- * is the number that it has sent since it was last writable. */
-bool grpc_call_take_reserve(struct grpc_call *call, uint64_t events);
+/* Returns true if a call that is not writable may still queue another message (net/server/send_reserve.h). `responses`
+ * is the number that upstream would have sent for the call's events so far. */
+bool grpc_call_take_reserve(struct grpc_call *call, uint64_t responses);
 /* RFC 9218: 0 goes first, 7 last, 3 is the default. For watches and keep-alives, whose small
  * messages must not wait behind bulk. */
 void grpc_call_urgency(struct grpc_call *call, unsigned urgency);

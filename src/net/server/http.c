@@ -112,6 +112,7 @@ static bool on_fill(struct stream *stream)
     case CONN_H2:
         return http__h2_fill(conn);
     case CONN_H1:
+        send_reserve_update(&conn->reserve);
         return http__h1_room(conn);
     }
     UNREACHABLE();
@@ -165,6 +166,19 @@ static uint64_t conn_queued(struct send_reserve *reserve)
     return stream_queued(&CONTAINER_OF(reserve, struct http_conn, reserve)->stream);
 }
 
+static mono_ns conn_moved_at(struct send_reserve *reserve)
+{
+    return CONTAINER_OF(reserve, struct http_conn, reserve)->stream.sent_at;
+}
+
+static void conn_discard(struct send_reserve *reserve)
+{
+    stream_kill(&CONTAINER_OF(reserve, struct http_conn, reserve)->stream);
+}
+
+static const struct reserve_queue conn_queue = {
+    .len = conn_queued, .moved_at = conn_moved_at, .discard = conn_discard};
+
 static void on_conn_timer(struct timer *timer)
 {
     struct http_conn *conn = CONTAINER_OF(timer, struct http_conn, timer);
@@ -205,7 +219,7 @@ static void on_accept(struct sock *sock, const struct sock_addr *peer, void *ctx
     timer_init(&conn->pong_timer, http__h2_on_pong_timer);
     timer_init(&conn->timer, on_conn_timer);
     intake_init(&conn->intake, server->options.admission, http__h1_on_stall);
-    send_reserve_init(&conn->reserve, conn_queued);
+    send_reserve_init(&conn->reserve, &conn_queue);
     list_add_tail(&server->conns, &conn->link);
     server->connections_total++;
     LOG_DEBUG(server->options.log, "connection opened", log_str("remote", conn->origin->address),

@@ -19,6 +19,7 @@
 #define HTTP_OUT_MAX ((size_t)256 * 1024)
 
 struct log;
+struct reserve_pool;
 struct http_server;
 struct http_request;
 
@@ -56,8 +57,8 @@ struct http_options {
     void *grpc_ctx;                /* for grpc_call_server_ctx() */
     const struct log *log;         /* connections at debug level; borrowed; NULL: silent */
     struct admission *admission;   /* counts requests; borrowed; NULL: none is refused */
-    struct list *reserve_users; /* one for all servers of a process; borrowed; NULL: no reserve */
-    struct usage_book *usage;   /* accounts for clients; borrowed; may be NULL */
+    struct reserve_pool *reserves; /* one for all servers of a member; borrowed; NULL: no reserve */
+    struct usage_book *usage;      /* accounts for clients; borrowed; may be NULL */
     /* Admission class of the requests of a method; NULL: all are ADMISSION_VITAL. `message` is the
      * call's only one, or NULL until that is complete. */
     enum admission_class (*admission_of)(const struct grpc_method *method,
@@ -176,7 +177,7 @@ void http_reply_mark_finite(struct http_request *request);
 void http_reply_write(struct http_request *request, struct slice data);
 bool http_reply_writable(struct http_request *request);
 /* grpc_call_take_reserve() for a body in pieces. */
-bool http_reply_take_reserve(struct http_request *request, uint64_t events);
+bool http_reply_take_reserve(struct http_request *request, uint64_t responses);
 /* Output waits, and for so long not one byte of it has left, or TCP has had none acknowledged. */
 bool http_reply_is_stuck(const struct http_request *request, uint64_t ns);
 void http_reply_end(struct http_request *request);

@@ -507,6 +507,7 @@ static void wire_head(struct http_request *request, const struct http_answer *an
 static void wire_body(struct http_request *request, struct slice bytes)
 {
     struct outq *out = &request->conn->stream.out;
+    send_reserve_update(&request->conn->reserve);
     if (request->is_chunked) {
         struct buf head = {0};
         http1_chunk_head(&head, bytes.len);
@@ -517,6 +518,7 @@ static void wire_body(struct http_request *request, struct slice bytes)
     if (request->is_chunked) {
         outq_append(out, "\r\n", 2);
     }
+    send_reserve_update(&request->conn->reserve);
     stream_touch(&request->conn->stream);
 }
 

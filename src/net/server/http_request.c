@@ -326,10 +326,11 @@ bool http_reply_writable(struct http_request *request)
     return !http__can_write(request) || request->wire->is_writable(request);
 }
 
-bool http_reply_take_reserve(struct http_request *request, uint64_t events)
+bool http_reply_take_reserve(struct http_request *request, uint64_t responses)
 {
     return http__can_write(request) &&
-           send_reserve_take(request->wire->reserve(request), &request->server->options, events);
+           send_reserve_take(request->wire->reserve(request), request->server->options.reserves,
+                             responses);
 }
 
 bool http_reply_is_stuck(const struct http_request *request, uint64_t ns)

@@ -72,7 +72,7 @@ void watch__set_state(struct watcher *watcher, enum watch_state state)
     if (state == WATCHER_BEHIND) {
         stream_enqueue(watcher->stream);
     } else if (state == WATCHER_SYNCED) {
-        watcher->flags &= (uint16_t)~WATCHER_MUST_SCAN;
+        watcher->flags &= (uint16_t) ~(WATCHER_MUST_SCAN | WATCHER_IS_REPLAYING);
         watch__backlog_drop(hub, watcher);
         watch__group_index(hub, watcher->group);
     }
@@ -217,6 +217,9 @@ FALLIBLE watch_create(struct watch_stream *stream, const struct watch_request *r
     if (next < mvcc_compact_revision(hub->store)) {
         watcher->flags |= WATCHER_IS_TOO_OLD;
     }
+    if (next <= hub->revision) {
+        watcher->flags |= WATCHER_IS_REPLAYING;
+    }
     stream->key_bytes += watch__range_bytes(&range);
     hub->key_bytes += watch__range_bytes(&range);
     if (next > hub->revision + 1) {
@@ -345,6 +348,7 @@ struct watch_hub *watch_hub_new(const struct watch_options *options)
     hub->flushed = hub->revision;
     slab_init(&hub->slabs);
     watch__groups_init(hub);
+    watch__spared_init(hub);
     list_init(&hub->streams);
     list_init(&hub->closing);
     list_init(&hub->ticking);
@@ -371,6 +375,7 @@ void watch_hub_free(struct watch_hub **out)
     }
     watch_hub_flush(hub);
     ASSERT(hub->watcher_count == 0);
+    watch__spared_clear(hub);
     watch__cache_drop(hub, WINDOW_TURN);
     watch__cache_drop(hub, WINDOW_HISTORY);
     watch__window_end(hub, &hub->turn);
@@ -392,6 +397,7 @@ void watch_hub_restored(struct watch_hub *hub, struct mvcc *store)
     watch_hub_flush(hub);
     watch__give_up_window(hub);
     watch__recent_drop(hub, NULL);
+    watch__spared_clear(hub);
     hub->store = store;
     hub->store_serial++;
     hub->revision = mvcc_revision(store);

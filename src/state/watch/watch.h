@@ -63,6 +63,7 @@ struct watch_piece {
 struct watch_body {
     uint32_t refs;
     uint32_t event_count;
+    uint32_t revision_count;
     size_t len;
     size_t prev_len; /* the part of `len` that is prev_kvs */
     size_t piece_count;
@@ -108,8 +109,10 @@ void watch_event_iter_fini(struct watch_event_iter *iter);
 struct watch_batch {
     watch_id id;
     int64_t revision;
-    bool may_fragment;       /* WATCH_FRAGMENT was asked for */
-    bool is_from_history;    /* The body was just read from the store. */
+    bool may_fragment;    /* WATCH_FRAGMENT was asked for */
+    bool is_from_history; /* The body was just read from the store. */
+    /* Upstream sends a response for each revision, but batches the events of a watcher that started in the past. */
+    uint32_t upstream_responses;
     struct watch_body *body; /* borrowed: watch_body_ref() to keep it */
 };
 

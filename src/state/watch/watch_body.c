@@ -249,6 +249,7 @@ static void cache_fill(struct watch_hub *hub, struct body_cache *cache,
                 break;
             }
             cache->revision = event->rev.main;
+            cache->body->revision_count++;
             cache->prev_len_before = cache->body->prev_len;
         }
         size_t copied = add_event(hub, cache->body, event, wants_prev);
@@ -277,6 +278,9 @@ static void keep_recent(struct watch_hub *hub, const struct watch_window *window
         .last = window->slot == WINDOW_TURN ? hub->revision : cache->last,
         .body = cache->body,
     };
+    if (window->slot == WINDOW_HISTORY && hub->is_history_spared) {
+        watch__spared_add_body(hub, watcher, &recent);
+    }
     watch__recent_add(hub, &recent);
 }
 

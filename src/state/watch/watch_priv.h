@@ -1,7 +1,8 @@
 /* Inside the hub: watch.c (streams, watchers), watch_group.c (whom a change concerns), watch_body.c
  * (encoding), watch_window.c (events of some revisions), watch_backlog.c (where in the history the
  * events of a range are), watch_step.c (delivery), watch_prefetch.c (waiting for rows that are not
- * in memory), watch_recent.c (bodies that are kept for lagging watchers).
+ * in memory), watch_recent.c (bodies that are kept for lagging watchers), watch_spared.c (history that
+ * paused streams share).
  *
  * Words:
  *   group    the watchers with the same range and the same filters
@@ -129,8 +130,9 @@ enum watch_state {
 enum {
     WATCHER_IS_QUIET = 1 << 8, /* had no event since the last tick */
     WATCHER_HAS_EXTRA = 1 << 9,
-    WATCHER_MUST_SCAN = 1 << 10,  /* there was no memory for its backlog; until it is synced */
-    WATCHER_IS_TOO_OLD = 1 << 11, /* its start revision was compacted before it was created */
+    WATCHER_MUST_SCAN = 1 << 10,    /* there was no memory for its backlog; until it is synced */
+    WATCHER_IS_TOO_OLD = 1 << 11,   /* its start revision was compacted before it was created */
+    WATCHER_IS_REPLAYING = 1 << 12, /* it started in the past, and has never been synced */
 };
 
 /* The changes of one group in some revisions, as the key index lists them. */
@@ -255,6 +257,14 @@ struct recent_bodies {
     size_t bytes;
 };
 
+struct spared_history {
+    struct list entries; /* in the order in which the clock hand visits them */
+    struct linmap rows;
+    struct linmap groups;
+    size_t bytes;
+    size_t hand_bytes; /* that the hand has yet to pass */
+};
+
 struct watch_hub {
     struct watch_options options;
     struct mvcc *store;
@@ -294,6 +304,8 @@ struct watch_hub {
     size_t miss_cost;              /* of the rows that were read for it in vain */
     struct revision resume;        /* where filling goes on */
     int64_t history_end;           /* the window ends before this revision at the latest */
+    int64_t history_compact_revision; /* when the window was opened */
+    bool is_history_spared;           /* It was opened for a watcher that needs the reserve. */
     struct list members;
     size_t member_count;
     struct chunk_pool pool;        /* for rows of history */
@@ -303,6 +315,7 @@ struct watch_hub {
 
     struct body_cache cache[WINDOW_COUNT][2]; /* by WATCH_PREV_KV */
     struct recent_bodies recent;
+    struct spared_history spared;
     uint64_t serial;
     uint64_t slice;
     int cost_left;
@@ -386,6 +399,22 @@ const struct recent_body *watch__recent_find(const struct watch_hub *hub,
                                              const struct watcher *watcher);
 /* Drops the bodies of a group, or all if it is NULL. */
 void watch__recent_drop(struct watch_hub *hub, const struct watch_group *group);
+
+/* watch_spared.c */
+void watch__spared_init(struct watch_hub *hub);
+/* Drops a slice of the entries. Returns true when none is left. */
+bool watch__spared_trim(struct watch_hub *hub);
+/* Drops all entries, and frees all memory. */
+void watch__spared_clear(struct watch_hub *hub);
+/* Sets the `kv` and `chunk`, with a reference, of the event at event->rev. Returns false if that row is not kept. */
+bool watch__spared_find_row(const struct watch_hub *hub, struct window_event *event);
+/* The event's row is not kept yet, and has a chunk of its own. */
+void watch__spared_add_row(struct watch_hub *hub, const struct window_event *event);
+/* As watch__recent_find() and watch__recent_add(), for a watcher that needs the reserve. */
+const struct recent_body *watch__spared_find_body(struct watch_hub *hub,
+                                                  const struct watcher *watcher);
+void watch__spared_add_body(struct watch_hub *hub, const struct watcher *watcher,
+                            const struct recent_body *added);
 
 /* watch_window.c */
 void watch__window_begin(struct watch_hub *hub, struct watch_window *window, unsigned slot,

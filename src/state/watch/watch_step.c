@@ -72,7 +72,8 @@ int64_t watch__complete_through(const struct watcher *watcher, int64_t revision)
 /* Sends the watcher its events of a window that ends at revision `last`, and takes the reference to
  * `body`, which may be NULL. The batch's revision and the watcher's cursor are one value, so a client
  * that resumes after the former misses nothing. */
-static void deliver(struct watcher *watcher, struct watch_body *body, int64_t last)
+static void deliver(struct watcher *watcher, struct watch_body *body, int64_t last,
+                    bool is_from_history)
 {
     struct watch_stream *stream = watcher->stream;
     struct watch_hub *hub = stream->hub;
@@ -88,7 +89,9 @@ static void deliver(struct watcher *watcher, struct watch_body *body, int64_t la
         .id = watcher->id,
         .revision = PLANTED(watch_header_ahead) ? hub->revision : last,
         .may_fragment = (watcher->flags & WATCH_FRAGMENT) != 0,
-        .is_from_history = watcher->state == WATCHER_IN_WINDOW,
+        .is_from_history = is_from_history,
+        .upstream_responses =
+            body == NULL || (watcher->flags & WATCHER_IS_REPLAYING) != 0 ? 1 : body->revision_count,
         .body = body,
     };
     watcher->next = last + 1;
@@ -241,7 +244,7 @@ static bool flush_group(struct watch_hub *hub, struct watch_group *group, size_t
         if (may_send && !(wants_prev && is_prev_cold) &&
             watch__body_get(hub, &hub->turn, watcher, body_limit, &body)) {
             *skips_left -= body == NULL;
-            deliver(watcher, body, hub->revision);
+            deliver(watcher, body, hub->revision, false);
         } else {
             (*skips_left)--;
             fall_behind(watcher, hub->turn.first);
@@ -399,6 +402,8 @@ static void open_window(struct watch_hub *hub, struct watcher *watcher)
         return;
     }
     hub->is_open = true;
+    hub->is_history_spared = needs_reserve(hub, watcher);
+    hub->history_compact_revision = mvcc_compact_revision(hub->store);
     hub->resume = (struct revision){.main = watcher->next};
     watch__window_begin(hub, &hub->history, WINDOW_HISTORY, watcher->next);
     watch__window_add(&hub->history, watcher->group);
@@ -408,9 +413,11 @@ static void open_window(struct watch_hub *hub, struct watcher *watcher)
 /* Sends the watcher a body that was encoded for another, or else begins to read history up to the next one. */
 static void serve_behind(struct watch_hub *hub, struct watcher *watcher)
 {
-    const struct recent_body *recent = watch__recent_find(hub, watcher);
+    bool is_spared = needs_reserve(hub, watcher);
+    const struct recent_body *recent = is_spared ? watch__spared_find_body(hub, watcher) : NULL;
+    recent = recent != NULL ? recent : watch__recent_find(hub, watcher);
     if (recent != NULL && recent->first <= watcher->next) {
-        deliver(watcher, watch_body_ref(recent->body), recent->last);
+        deliver(watcher, watch_body_ref(recent->body), recent->last, is_spared);
         return;
     }
     hub->history_end = recent == NULL ? INT64_MAX : recent->first;
@@ -523,8 +530,15 @@ static bool serve_member(struct watch_hub *hub, struct watcher *watcher)
     struct watch_body *body = NULL;
     if (watcher->stream->is_closed || !takes_history(watcher)) {
         watch__set_state(watcher, WATCHER_BEHIND);
+        return true;
+    }
+    const struct recent_body *spared =
+        needs_reserve(hub, watcher) ? watch__spared_find_body(hub, watcher) : NULL;
+    if (spared != NULL && spared->first <= watcher->next) {
+        deliver(watcher, watch_body_ref(spared->body), spared->last, true);
     } else if (watch__body_get(hub, &hub->history, watcher, hub->cost_left, &body)) {
-        deliver(watcher, body, body == NULL ? hub->history.last : watch__body_last(hub, watcher));
+        deliver(watcher, body, body == NULL ? hub->history.last : watch__body_last(hub, watcher),
+                true);
     } else if (!watch__body_may_grow(hub, watcher)) {
         watch__cache_drop(hub, WINDOW_HISTORY);
         cancel(watcher, 0,
@@ -593,6 +607,19 @@ static void free_closed(struct watch_hub *hub)
 
 /* ---- steps ---------------------------------------------------------------------------------- */
 
+/* Empties the cache of spared history once the reserves have been filled. Returns true if that needs another slice. */
+static bool trim_spared(struct watch_hub *hub)
+{
+    bool is_filling = (hub->is_open || !list_empty(&hub->queue)) &&
+                      mvcc_history_floor(hub->store) < mvcc_compact_revision(hub->store);
+    if (is_filling || list_empty(&hub->spared.entries)) {
+        return false;
+    }
+    hub->cost_left =
+        (int)(hub->options.step_cost / 4) + 1; /* Catching up may have used the whole slice. */
+    return !watch__spared_trim(hub);
+}
+
 bool watch_hub_step(struct watch_hub *hub)
 {
     ASSERT(!hub->is_flushing);
@@ -616,6 +643,7 @@ bool watch_hub_step(struct watch_hub *hub)
     catch_up(hub);
     trim_recent(hub);
     bool catches_up = (hub->is_open || !list_empty(&hub->queue)) && !waits_for_disk(hub);
-    return has_arrivals || catches_up || !list_empty(&hub->closing) || !list_empty(&hub->answers) ||
-           !list_empty(&hub->ticking);
+    bool has_spared = trim_spared(hub);
+    return has_arrivals || catches_up || has_spared || !list_empty(&hub->closing) ||
+           !list_empty(&hub->answers) || !list_empty(&hub->ticking);
 }

@@ -363,14 +363,20 @@ static void keep(struct watch_hub *hub, struct window_event *event, struct slice
     size_t mod_len = event->is_delete ? pbwire_uint_size(3, (uint64_t)event->rev.main) : 0;
     size_t key_len = event->key.len;
     size_t key_at = (size_t)(event->key.data - row.data);
-    uint8_t *bytes = chunk_alloc(&hub->pool, row.len + mod_len, &event->chunk);
-    work_count_bytes(row.len);
-    memcpy(bytes, row.data, row.len);
-    if (event->is_delete) { /* KeyValue{key, mod_revision = 3}, as its event has it */
-        pbwire_put_uint(bytes + row.len, 3, (uint64_t)event->rev.main);
+    bool is_spared = hub->is_history_spared && !event->is_delete && row.len >= REFER_MIN;
+    if (!is_spared || !watch__spared_find_row(hub, event)) {
+        uint8_t *bytes = chunk_alloc(&hub->pool, row.len + mod_len, &event->chunk);
+        work_count_bytes(row.len);
+        memcpy(bytes, row.data, row.len);
+        if (event->is_delete) { /* KeyValue{key, mod_revision = 3}, as its event has it */
+            pbwire_put_uint(bytes + row.len, 3, (uint64_t)event->rev.main);
+        }
+        event->kv = slice_of(bytes, row.len + mod_len);
+        if (is_spared) {
+            watch__spared_add_row(hub, event);
+        }
     }
-    event->kv = slice_of(bytes, row.len + mod_len);
-    event->key = slice_of(bytes + key_at, key_len);
+    event->key = slice_of(event->kv.data + key_at, key_len);
     hub->history.bytes += event->kv.len;
     *event_add(&hub->history) = *event;
     hit_add(&hub->history, &hub->history.groups[0]);
