@@ -235,8 +235,9 @@ static bool is_login(const struct grpc_call *call)
  * "No leader" is not replaced, because only a client that has asked for it gets it. */
 static bool should_repeat_login(const struct grpc_call *call, const char *text)
 {
-    return is_login(call) && rpc__is_clientv3(call) && grpc_call_deadline(call) == UINT64_MAX &&
-           rpc__api(call)->config->client_failover && text != status_row(STATUS_NO_LEADER)->text;
+    return is_login(call) && grpc_call_is_clientv3(call) &&
+           grpc_call_deadline(call) == UINT64_MAX && rpc__api(call)->config->client_failover &&
+           text != status_row(STATUS_NO_LEADER)->text;
 }
 
 void rpc__finish(struct grpc_call *call, enum grpc_status status, const char *text)

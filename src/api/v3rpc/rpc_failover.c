@@ -4,24 +4,6 @@
 
 #include "base/digest.h"
 
-/* An application's own user agent precedes that of grpc-go. */
-bool rpc__is_clientv3(const struct grpc_call *call)
-{
-    struct slice value;
-    if (grpc_call_metadata(call, "client-api-version", 0, &value) &&
-        grpc_call_metadata(call, "user-agent", 0, &value)) {
-        size_t last = value.len;
-        while (last > 0 && value.data[last - 1] != ' ') {
-            last--;
-        }
-        if (last < value.len &&
-            slice_starts(slice_of(value.data + last, value.len - last), SLICE("grpc-go/"))) {
-            return true;
-        }
-    }
-    return false;
-}
-
 bool rpc__asks_for_failover(const struct grpc_call *call)
 {
     struct slice value;
@@ -30,7 +12,7 @@ bool rpc__asks_for_failover(const struct grpc_call *call)
 
 bool rpc__fails_over(const struct grpc_call *call)
 {
-    return rpc__is_clientv3(call) || rpc__asks_for_failover(call);
+    return grpc_call_is_clientv3(call) || rpc__asks_for_failover(call);
 }
 
 static uint64_t content_of(const struct grpc_call *call)

@@ -152,7 +152,6 @@ bool rpc__needs_leader(const struct grpc_call *call);
 bool rpc__lacks_leader(const struct grpc_call *call);
 
 /* rpc_failover.c */
-bool rpc__is_clientv3(const struct grpc_call *call);
 bool rpc__asks_for_failover(const struct grpc_call *call); /* with METHOD_FAILOVER_METADATA */
 /* Returns true if the client repeats the call after STATUS_NOT_SERVING. Other clients would report an error, so
  * their calls wait. */

@@ -14,7 +14,8 @@
  * to detect a start in the future. The fragments of a response share its header.
  *
  * A call ends when the client leaves, when a member without a leader may not serve it (hasleader),
- * when it has asked to leave an unavailable member, or when the process stops. That the client has
+ * when it has asked to leave an unavailable member, when a watcher of clientv3 lacks memory,
+ * or when the process stops. That the client has
  * closed its side does not end it, as in etcd. */
 #include "api/v3rpc/rpc_priv.h"
 #include "api/v3rpc/watch_reply.h"
@@ -357,6 +358,13 @@ static void sink_canceled(void *ctx, watch_id id, int64_t compact_revision, cons
         .compact_revision = compact_revision,
         .cancel_reason = reason,
     };
+    /* Compatibility: clientv3 drops the reason of a cancellation and just closes the channel, unless it names a compaction.
+     * Some programs then watch again from that revision without a list. It does report the status of the stream. */
+    if (reason != NULL && strstr(reason, "memory is short") != NULL &&
+        grpc_call_is_clientv3(w->call)) {
+        end(w, GRPC_RESOURCE_EXHAUSTED, reason);
+        return;
+    }
     if (compact_revision > 0 || reason != NULL) {
         watch_note_failure(w, compact_revision > 0 ? status_text(STATUS_COMPACTED) : reason);
     }
@@ -739,7 +747,7 @@ static void on_start(struct grpc_call *call)
     }
     rpc__lasting_begin(call, &w->lasting, on_stop);
     /* A move can end a watch, so the client must have asked for it. One that needs a leader expects such an end. */
-    if (rpc__asks_for_failover(call) || (w->lasting.needs_leader && rpc__is_clientv3(call))) {
+    if (rpc__asks_for_failover(call) || (w->lasting.needs_leader && grpc_call_is_clientv3(call))) {
         w->lasting.may_move = watch_may_move;
     }
     timer_init(&w->tick, on_tick);

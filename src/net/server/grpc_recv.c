@@ -736,3 +736,21 @@ const struct h2_handler http__h2_handler = {
     .write = grpc_call__write,
     .ping = on_ping,
 };
+
+/* An application's own user agent precedes that of grpc-go. */
+bool grpc_call_is_clientv3(const struct grpc_call *call)
+{
+    struct slice value;
+    if (grpc_call_metadata(call, "client-api-version", 0, &value) &&
+        grpc_call_metadata(call, "user-agent", 0, &value)) {
+        size_t last = value.len;
+        while (last > 0 && value.data[last - 1] != ' ') {
+            last--;
+        }
+        if (last < value.len &&
+            slice_starts(slice_of(value.data + last, value.len - last), SLICE("grpc-go/"))) {
+            return true;
+        }
+    }
+    return false;
+}

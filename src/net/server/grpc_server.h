@@ -165,6 +165,9 @@ void grpc_call_finish(struct grpc_call *call, enum grpc_status status, const cha
 /* One message that lives in the call's arena, and GRPC_OK. */
 void grpc_call_reply(struct grpc_call *call, struct slice message);
 
+/* Returns true if the caller is upstream's Go client. */
+bool grpc_call_is_clientv3(const struct grpc_call *call);
+
 /* ---- back-pressure --------------------------------------------------------------------- */
 
 #define GRPC_SEND_HIGH ((size_t)256 * 1024) /* above it a call is not writable */
