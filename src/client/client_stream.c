@@ -365,3 +365,8 @@ bool client_stream_is_open(const struct client_stream *stream)
 {
     return stream->state != STREAM_CLOSED;
 }
+
+bool client_stream_is_running(const struct client_stream *stream)
+{
+    return stream->state == STREAM_RUNNING;
+}

@@ -75,5 +75,7 @@ void client_stream_pause(struct client_stream *stream, bool is_paused);
 /* Ends it without end(). Safe when it is not open, if it ever was or is zeroed. */
 void client_stream_cancel(struct client_stream *stream);
 bool client_stream_is_open(const struct client_stream *stream);
+/* Returns true if it is open and has been sent to an endpoint. */
+bool client_stream_is_running(const struct client_stream *stream);
 
 #endif

@@ -408,6 +408,7 @@ static FALLIBLE start(struct grpc_proxy *proxy, struct errbuf *why)
     proxy->pacing = pacing_new(proxy->loop);
     proxy->logins = logins_new(env_random_u64(proxy->env));
     proxy->cache = range_cache_new(proxy->env, proxy->loop, proxy->metrics);
+    proxy->leader = leader_watch_new(proxy->loop, proxy->client);
     proxy->watches = feed_hub_new(proxy);
     proxy->renewals = renewals_new(proxy);
     if (pflag_str(proxy->flags, "experimental-leasing-prefix")[0] != 0) {

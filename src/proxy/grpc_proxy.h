@@ -5,6 +5,7 @@
  *                        │   range_cache.c         answers to serializable reads
  *                        │   large_response.c      backpressure, within the budgets of pacing.c
  *                        │   leasing.c             keys that only this proxy may change
+ *                        │   leader_watch.c        ends the streams that require a leader
  *                        ├── renewals.c    lease renewals, combined ─────────┤
  *                        └── web.c         /health, /metrics, /version ──────┘
  *
@@ -49,6 +50,7 @@ struct grpc_proxy {
     struct range_cache *cache;
     struct pacing *pacing;
     struct outq_pool blocks; /* of large responses */
+    struct leader_watch *leader;
     struct logins *logins;
     struct leasing *leasing; /* NULL: without --experimental-leasing-prefix */
     struct renewals *renewals;

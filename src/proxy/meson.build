@@ -6,6 +6,7 @@ proxy_lib = static_library('proxy', files(
   'rewrite.c',
   'key_stripper.c',
   'large_response.c',
+  'leader_watch.c',
   'leasing.c',
   'leasing_write.c',
   'logins.c',

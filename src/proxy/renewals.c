@@ -9,6 +9,8 @@
 #include "client/client_stream.h"
 #include "codec/proto/methods.h"
 #include "codec/proto/pb.h"
+#include "codec/proto/status.h"
+#include "proxy/leader_watch.h"
 #include "rpc.pb-c.h"
 
 /* A stream without a response for this long moves to another member, even if its own is not stalled.
@@ -55,6 +57,7 @@ struct renewal_client {
     struct list link;
     struct renewal_stream *stream;
     struct grpc_call *call;
+    struct leader_dependent leader;
     struct list waiting;
     size_t waiting_count;
     bool is_half_closed;
@@ -189,6 +192,7 @@ static void client_forget(struct renewal_client *client)
     LIST_FOR_EACH (&client->waiting, node) {
         waiter_free(CONTAINER_OF(node, struct waiter, client_link));
     }
+    leader_dependent_fini(&client->leader);
     list_del(&client->link);
     mem_free(client);
     loop_task_add(renewals->proxy->loop, LOOP_CLOSE, &renewals->sweep);
@@ -360,6 +364,12 @@ struct renewals *renewals_new(struct grpc_proxy *proxy)
 
 /* ---- a client's stream ----------------------------------------------------------------------- */
 
+static void renewal_client_on_leader_lost(struct leader_dependent *leader)
+{
+    client_end(CONTAINER_OF(leader, struct renewal_client, leader), GRPC_UNAVAILABLE,
+               status_text(STATUS_NO_LEADER));
+}
+
 static void call_start(struct grpc_call *call)
 {
     struct renewal_client *client = NEW(struct renewal_client);
@@ -370,6 +380,7 @@ static void call_start(struct grpc_call *call)
     list_init(&client->waiting);
     list_add_tail(&client->stream->clients, &client->link);
     grpc_call_set_data(call, client);
+    leader_dependent_init(&client->leader, call, renewal_client_on_leader_lost);
 }
 
 static void call_message(struct grpc_call *call, struct slice bytes)

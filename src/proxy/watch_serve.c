@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "client/client_rpc.h"
 #include "codec/proto/status.h"
+#include "proxy/leader_watch.h"
 
 #define ID_NONE (-1)
 #define OTHER_TOKEN "the cluster requires a new auth token"
@@ -46,9 +47,12 @@ struct watch_call {
     struct arena arena;                       /* its request */
     Etcdserverpb__WatchCreateRequest *create; /* NULL: only the revision is asked for */
     bool is_checking;
-    bool needs_quorum;    /* The check is linearizable. */
-    struct task renounce; /* ends the stream, because its token has ended */
-    bool is_renounced;
+    bool needs_quorum; /* The check is linearizable. */
+    struct leader_dependent leader;
+    /* See end_soon(). */
+    struct task ending;
+    uint32_t end_status;
+    char *end_message; /* NULL: the stream continues */
 };
 
 /* ---- receivers by id ------------------------------------------------------------------------- */
@@ -95,7 +99,9 @@ static void receiver_free(struct watch_call *w, struct receiver *receiver)
 
 static void forget(struct watch_call *w)
 {
-    loop_task_remove(&w->renounce);
+    loop_task_remove(&w->ending);
+    leader_dependent_fini(&w->leader);
+    mem_free(w->end_message);
     LIST_FOR_EACH (&w->receivers, node) {
         receiver_free(w, CONTAINER_OF(node, struct receiver, link));
     }
@@ -116,15 +122,31 @@ static void end(struct watch_call *w, uint32_t status, const char *message)
     mem_free(copy);
 }
 
-static void on_renounced(struct task *task)
+static void on_ending(struct task *task)
 {
-    struct watch_call *w = CONTAINER_OF(task, struct watch_call, renounce);
+    struct watch_call *w = CONTAINER_OF(task, struct watch_call, ending);
     if (w->is_checking) {
-        w->is_renounced = true;
         client_call_abort(&w->check); /* on_checked() ends it */
     } else {
-        end(w, GRPC_UNAVAILABLE, OTHER_TOKEN);
+        end(w, w->end_status, w->end_message);
     }
+}
+
+/* Ends the stream from the loop: the hub may be iterating over its receivers, or a check may be in flight. The first
+ * cause is reported. */
+static void end_soon(struct watch_call *w, uint32_t status, const char *message)
+{
+    if (w->end_message == NULL) {
+        w->end_status = status;
+        w->end_message = mem_strdup(message);
+        loop_task_add(w->proxy->loop, LOOP_STEP, &w->ending);
+    }
+}
+
+static void watch_call_on_leader_lost(struct leader_dependent *leader)
+{
+    end_soon(CONTAINER_OF(leader, struct watch_call, leader), GRPC_UNAVAILABLE,
+             status_text(STATUS_NO_LEADER));
 }
 
 static void rejoin_waiting(struct task *task)
@@ -143,7 +165,7 @@ static void rejoin_waiting(struct task *task)
 static void on_start(struct grpc_call *call)
 {
     struct watch_call *w = NEW(struct watch_call);
-    task_init(&w->renounce, on_renounced);
+    task_init(&w->ending, on_ending);
     task_init(&w->rejoin, rejoin_waiting);
     proxy__started(call);
     w->proxy = proxy__of(call);
@@ -157,6 +179,7 @@ static void on_start(struct grpc_call *call)
     map_init(&w->ids);
     arena_init(&w->arena);
     grpc_call_set_data(call, w);
+    leader_dependent_init(&w->leader, call, watch_call_on_leader_lost);
     grpc_call_urgency(call, WATCH_URGENCY);
 }
 
@@ -272,8 +295,8 @@ static void on_checked(struct client_call *check, const struct client_result *re
     w->is_checking = false;
     if (grpc_call_canceled(w->call)) {
         end(w, GRPC_CANCELED, "");
-    } else if (w->is_renounced) {
-        end(w, GRPC_UNAVAILABLE, OTHER_TOKEN);
+    } else if (w->end_message != NULL) {
+        end(w, w->end_status, w->end_message);
     } else if (w->needs_quorum &&
                (result->status == GRPC_DEADLINE_EXCEEDED || result->status == GRPC_UNAVAILABLE)) {
         w->proxy->lacks_quorum_until = loop_now(w->proxy->loop) + 2 * QUORUM_WAIT_NS;
@@ -444,7 +467,8 @@ static bool respond_with_progress(struct watch_call *w)
         told = one < told ? one : told;
         passed = receiver->next - 1 > passed ? receiver->next - 1 : passed;
     }
-    if (told == 0 || told == INT64_MAX) {
+    /* A stream that is ending may have lost a watch, which the response would cover too. */
+    if (told == 0 || told == INT64_MAX || w->end_message != NULL) {
         return false;
     }
     if (told >= passed) {
@@ -527,7 +551,13 @@ void proxy__watch_ended(struct receiver *receiver, int64_t compact_revision, con
     struct watch_call *w = grpc_call_data(receiver->call);
     if (wants_other_token(reason)) {
         receiver_free(w, receiver);
-        loop_task_add(w->proxy->loop, LOOP_STEP, &w->renounce);
+        end_soon(w, GRPC_UNAVAILABLE, OTHER_TOKEN);
+        return;
+    }
+    /* As at a member: clientv3 reports no reason for a canceled watch, but does report the status of its stream. */
+    if (strstr(reason, "memory is short") != NULL && grpc_call_is_clientv3(w->call)) {
+        receiver_free(w, receiver);
+        end_soon(w, GRPC_RESOURCE_EXHAUSTED, reason);
         return;
     }
     update_term(w, receiver);
