@@ -40,6 +40,12 @@ class Plan:
         few = 7 if self.fault == "split" else 3  # Each member that refuses can use up two attempts.
         self.sessions = [Session(client, route, choose.sample(WATCHES, choose.randint(1, 4)), choose.choice((0, few)) * (client == CLIENTV3[-1]))
                          for client in self.clients for route in ("one", "all", self.proxy) if client != "json" or route not in ("nginx", "grpc-proxy")]
+        # Upstream's gRPC proxy never ends a watch that requires a leader. Ours ends it as a member does, so a member is its reference.
+        for session in self.sessions:
+            if session.route == "grpc-proxy" and WATCHES[-1] in session.watches:
+                direct = next(other for other in self.sessions if (other.client, other.route) == (session.client, "all"))
+                if WATCHES[-1] not in direct.watches:
+                    direct.watches.append(WATCHES[-1])
 
     def generator(self, purpose):
         return random.Random(f"parity/{self.seed}/{purpose}")
