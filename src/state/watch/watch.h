@@ -178,7 +178,7 @@ bool watch_hub_is_looking(const struct watch_hub *hub);
 bool watch_hub_has_lagging(const struct watch_hub *hub);
 /* A compaction has been applied: the streams without room are asked for their reserve. */
 void watch_hub_compacting(struct watch_hub *hub);
-/* Returns how often a sink has offered its reserve. While that grows, reserves are being filled. */
+/* Counts the steps in which a watcher has got history that a compaction is about to remove, with or without its reserve. */
 uint64_t watch_hub_reserve_count(const struct watch_hub *hub);
 /* False if no synced watcher wants the prev_kv of `key`; true may also be a guess. */
 bool watch_hub_may_want_prev(const struct watch_hub *hub, struct slice key);

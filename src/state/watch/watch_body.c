@@ -125,9 +125,26 @@ static struct slice prev_row(struct watch_hub *hub, const struct window_event *e
     return is_there ? row.raw : SLICE_EMPTY;
 }
 
-/* Returns the number of bytes that it has copied. */
+/* Adds a large prev_kv by reference, so that the reserves of watchers with different ranges hold one copy. The cache
+ * has it under the event's revision, with the sub-revision inverted. */
+static void add_spared_prev(struct watch_hub *hub, struct watch_body *body,
+                            const struct window_event *event, struct slice prev)
+{
+    struct window_event row = {.rev = {.main = event->rev.main, .sub = ~event->rev.sub}};
+    if (!watch__spared_find_row(hub, &row)) {
+        uint8_t *bytes = chunk_alloc(&hub->pool, prev.len, &row.chunk);
+        memcpy(bytes, prev.data, prev.len);
+        row.kv = slice_of(bytes, prev.len);
+        watch__spared_add_row(hub, &row);
+    }
+    ASSERT(row.kv.len == prev.len);
+    add_piece(body, row.kv, row.chunk);
+    chunk_unref(row.chunk);
+}
+
+/* Returns the number of bytes that it has read or copied. `may_share` is true for a body of the reserves. */
 static size_t add_event(struct watch_hub *hub, struct watch_body *body,
-                        const struct window_event *event, bool wants_prev)
+                        const struct window_event *event, bool wants_prev, bool may_share)
 {
     struct slice prev = wants_prev ? prev_row(hub, event) : SLICE_EMPTY;
     size_t len = (event->is_delete ? pbwire_uint_size(EVENT_TYPE, 1) : 0) +
@@ -137,7 +154,8 @@ static size_t add_event(struct watch_hub *hub, struct watch_body *body,
     }
     bool refers = event->kv.len >= REFER_MIN;
     size_t copied = refers ? 0 : event->kv.len;
-    uint8_t *start = buf_reserve(&body->bytes, HEADS_MAX + copied + prev.len);
+    bool shares_prev = may_share && prev.len >= REFER_MIN;
+    uint8_t *start = buf_reserve(&body->bytes, HEADS_MAX + copied + (shares_prev ? 0 : prev.len));
     uint8_t *at = pbwire_put_head(start, RESPONSE_EVENTS, len);
     if (event->is_delete) {
         at = pbwire_put_uint(at, EVENT_TYPE, 1);
@@ -153,10 +171,14 @@ static size_t add_event(struct watch_hub *hub, struct watch_body *body,
         at += event->kv.len;
     }
     if (prev.len > 0) {
-        at = pbwire_put_bytes(at, EVENT_PREV, prev);
+        at = shares_prev ? pbwire_put_head(at, EVENT_PREV, prev.len)
+                         : pbwire_put_bytes(at, EVENT_PREV, prev);
     }
     body->bytes.len += (size_t)(at - start);
     add_copied(body, (size_t)(at - start));
+    if (shares_prev) {
+        add_spared_prev(hub, body, event, prev);
+    }
     body->event_count++;
     body->prev_len += prev.len;
     work_count(WORK_NODE_STEPS);
@@ -170,6 +192,11 @@ static size_t add_event(struct watch_hub *hub, struct watch_body *body,
 }
 
 /* ---- sharing -------------------------------------------------------------------------------- */
+
+static bool is_spared(const struct watch_hub *hub, const struct watch_window *window)
+{
+    return window->slot == WINDOW_HISTORY && hub->is_history_spared;
+}
 
 static void cache_clear(struct body_cache *cache)
 {
@@ -252,7 +279,7 @@ static void cache_fill(struct watch_hub *hub, struct body_cache *cache,
             cache->body->revision_count++;
             cache->prev_len_before = cache->body->prev_len;
         }
-        size_t copied = add_event(hub, cache->body, event, wants_prev);
+        size_t copied = add_event(hub, cache->body, event, wants_prev, is_spared(hub, window));
         spent += (wants_prev ? ROW_COST : ENCODE_COST) + (int64_t)(copied / COPY_BYTES_PER_COST);
         cache->next = hit->next;
     }
@@ -278,7 +305,7 @@ static void keep_recent(struct watch_hub *hub, const struct watch_window *window
         .last = window->slot == WINDOW_TURN ? hub->revision : cache->last,
         .body = cache->body,
     };
-    if (window->slot == WINDOW_HISTORY && hub->is_history_spared) {
+    if (is_spared(hub, window)) {
         watch__spared_add_body(hub, watcher, &recent);
     }
     watch__recent_add(hub, &recent);

@@ -361,10 +361,8 @@ static bool takes_history(const struct watcher *watcher)
     if (is_writable(stream)) {
         return true;
     }
-    bool has_reserve = needs_reserve(hub, watcher) && stream->sink->has_reserve != NULL &&
-                       stream->sink->has_reserve(stream->ctx);
-    hub->reserve_count += has_reserve;
-    return has_reserve;
+    return needs_reserve(hub, watcher) && stream->sink->has_reserve != NULL &&
+           stream->sink->has_reserve(stream->ctx);
 }
 
 /* The first watcher of the queue that needs history; the others are put where they belong. Its stream
@@ -414,6 +412,7 @@ static void open_window(struct watch_hub *hub, struct watcher *watcher)
 static void serve_behind(struct watch_hub *hub, struct watcher *watcher)
 {
     bool is_spared = needs_reserve(hub, watcher);
+    hub->reserve_count += is_spared;
     const struct recent_body *recent = is_spared ? watch__spared_find_body(hub, watcher) : NULL;
     recent = recent != NULL ? recent : watch__recent_find(hub, watcher);
     if (recent != NULL && recent->first <= watcher->next) {
@@ -532,8 +531,9 @@ static bool serve_member(struct watch_hub *hub, struct watcher *watcher)
         watch__set_state(watcher, WATCHER_BEHIND);
         return true;
     }
-    const struct recent_body *spared =
-        needs_reserve(hub, watcher) ? watch__spared_find_body(hub, watcher) : NULL;
+    bool is_spared = needs_reserve(hub, watcher);
+    const struct recent_body *spared = is_spared ? watch__spared_find_body(hub, watcher) : NULL;
+    hub->reserve_count += is_spared;
     if (spared != NULL && spared->first <= watcher->next) {
         deliver(watcher, watch_body_ref(spared->body), spared->last, true);
     } else if (watch__body_get(hub, &hub->history, watcher, hub->cost_left, &body)) {

@@ -119,6 +119,16 @@ def large_values_are_charged_once_for_watchers_of_different_ranges() -> None:
 
 
 @test
+def previous_values_are_charged_once_for_watchers_of_different_ranges() -> None:
+    member = Member()
+    watches = [(member.pause_watch(key=KEY, end=b"w%d" % i, prev=True), member.revision) for i in range(24)]
+    for _ in range(100):
+        member.put(b"v" * 100_000)
+    expect_kept(member, watches)
+    member.stop()
+
+
+@test
 def small_values_are_charged_once_for_watchers_that_paused_at_different_revisions() -> None:
     member = Member()
     watches = []
