@@ -366,6 +366,11 @@ bool client_stream_is_open(const struct client_stream *stream)
     return stream->state != STREAM_CLOSED;
 }
 
+bool client_stream_is_draining(const struct client_stream *stream)
+{
+    return stream->state == STREAM_RUNNING && grpc_stream_is_draining(stream->stream);
+}
+
 bool client_stream_is_running(const struct client_stream *stream)
 {
     return stream->state == STREAM_RUNNING;

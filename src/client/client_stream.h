@@ -77,5 +77,7 @@ void client_stream_cancel(struct client_stream *stream);
 bool client_stream_is_open(const struct client_stream *stream);
 /* Returns true if it is open and has been sent to an endpoint. */
 bool client_stream_is_running(const struct client_stream *stream);
+/* Returns true if it runs on a connection that takes no further calls, as after GOAWAY. */
+bool client_stream_is_draining(const struct client_stream *stream);
 
 #endif

@@ -153,6 +153,10 @@ static void renew_sentinels(struct timer *timer)
     for (size_t i = 0; i < client_endpoint_count(watch->client) && watch->probe_count == 0; i++) {
         struct watched_endpoint *endpoint =
             endpoint_get(watch, client_endpoint_text(watch->client, i));
+        /* A stopping upstream member waits for its streams, for up to its request timeout. */
+        if (client_stream_is_draining(&endpoint->sentinel)) {
+            client_stream_cancel(&endpoint->sentinel);
+        }
         if (!client_stream_is_open(&endpoint->sentinel)) {
             client_stream_open(watch->client, &endpoint->sentinel);
         }

@@ -122,6 +122,7 @@ struct grpc_stream *grpc_stream_open(struct grpc_conn *conn, const char *path,
 void grpc_stream_send(struct grpc_stream *stream, struct slice message); /* copied */
 void grpc_stream_close_send(struct grpc_stream *stream);                 /* half-close */
 bool grpc_stream_writable(struct grpc_stream *stream);
+bool grpc_stream_is_draining(const struct grpc_stream *stream); /* its connection */
 /* While paused no message() comes, and the server runs into our window. */
 void grpc_stream_pause(struct grpc_stream *stream, bool paused);
 /* Declares that a call of either kind may stay open indefinitely. Calls beyond the server's limit of concurrent streams

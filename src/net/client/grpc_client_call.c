@@ -208,6 +208,11 @@ void grpc_stream_close_send(struct grpc_stream *stream)
     }
 }
 
+bool grpc_stream_is_draining(const struct grpc_stream *stream)
+{
+    return stream->conn != NULL && stream->conn->is_draining;
+}
+
 bool grpc_stream_writable(struct grpc_stream *stream)
 {
     bool writable = stream->is_ended || stream->body.len < SEND_HIGH;
