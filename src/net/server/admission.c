@@ -18,6 +18,9 @@
 /* Under derived bounds, any request passes while all in flight have at most this much. So a client that sends one request at
  * a time is served, whatever takes the memory. */
 #define DERIVED_ALWAYS_BYTES ((uint64_t)2 << 20)
+/* REQUEST_COST under derived bounds, which must not refuse what fits. Only the requests in the write path's bounded queues
+ * have further copies: a burst of large puts takes about 1.5 times its size. */
+#define DERIVED_REQUEST_COST 1
 /* The limit of a cgroup can change while its processes run, as when a pod is resized. */
 #define CGROUP_READ_NS (2 * NS_PER_SEC)
 /* Between two lines of the log. */
@@ -96,7 +99,8 @@ static uint64_t memory_now(struct admission *admission)
         unmeasured(admission) >= admission->bounds.measure) {
         measure(admission, now);
     }
-    return admission->measured + unmeasured(admission) + REQUEST_COST * admission->held;
+    uint64_t cost = admission->bounds.is_derived ? DERIVED_REQUEST_COST : REQUEST_COST;
+    return admission->measured + unmeasured(admission) + cost * admission->held;
 }
 
 /* ---- refusals -------------------------------------------------------------------------------- */

@@ -247,7 +247,7 @@ TEST(admission, a_cgroup_bounds_requests_by_what_the_stored_keys_leave)
             admission_set_stored(world.admission, stored);
             uint64_t count = admitted_mib(&world);
             assert_true(count >= 8);
-            assert_true(percent > 70 || memory + 2 * count * MIB < limit);
+            assert_true(percent > 70 || memory + count * MIB < limit);
             assert_true(admission_may_store(world.admission, stored, &why));
             assert_true(has_memory(&world, ADMISSION_BULK));
         }
@@ -278,7 +278,7 @@ TEST(admission, nothing_is_derived_from_a_cgroup_below_128_mib)
 
 TEST(admission, derived_bounds_follow_a_resized_cgroup)
 {
-    static const uint64_t limits_and_counts[][2] = {{1024, 359}, {0, 10000}, {256, 90}};
+    static const uint64_t limits_and_counts[][2] = {{1024, 852}, {0, 10000}, {256, 213}};
     struct world world = world_in_cgroup(256 * MIB);
     for (size_t i = 0; i < ARRAY_LEN(limits_and_counts); i++) {
         cgroup_limit = limits_and_counts[i][0] * MIB;

@@ -29,6 +29,7 @@ struct memory_bounds memory_bounds_of(uint64_t limit)
         .stored = part(limit, 8, 10),
         .reserve = part(limit, 1, 32),
         .share = part(limit, 1, 16),
+        .log = part(limit, 1, 16),
         .gzip = part(limit, 1, 64),
         .measure = part(limit, 1, 64),
         .ample = limit != 0 && limit < MEMORY_AMPLE ? limit : MEMORY_AMPLE,
@@ -36,7 +37,7 @@ struct memory_bounds memory_bounds_of(uint64_t limit)
 }
 
 /* For example, a cgroup of 256 MiB gives a limit of 224 MiB. With an index of 100 MiB, 118 MiB remain for requests and
- * buffers, and large requests are refused when those take 94 MiB. */
+ * buffers, and large requests are refused when those take 112 MiB. */
 struct memory_bounds memory_bounds_derived(uint64_t cgroup, uint64_t stored)
 {
     if (cgroup < CGROUP_BYTES_MIN) {
@@ -51,10 +52,14 @@ struct memory_bounds memory_bounds_derived(uint64_t cgroup, uint64_t stored)
     bounds.is_derived = true;
     bounds.stall = base + rest.stall;
     bounds.trim = base + rest.trim;
-    bounds.bulk = base + rest.bulk;
-    bounds.read = base + rest.read;
+    /* The margin is the headroom here. Lower levels would refuse bursts that fit the cgroup. */
+    bounds.bulk = base + part(rest.write, 19, 20);
+    bounds.read = base + part(rest.write, 49, 50);
     bounds.write = base + rest.write;
     bounds.vital = base + rest.vital;
     bounds.stored = UINT64_MAX;
+    /* A member that misses the log gets a snapshot, which doubles its index. If a longer log than this has fitted, the
+     * index takes less than half, so the snapshot fits too. */
+    bounds.log = limit / 2;
     return bounds;
 }

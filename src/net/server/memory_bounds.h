@@ -37,8 +37,9 @@ struct memory_bounds {
 
     uint64_t stored; /* of the key index and the leases; writes that add to them are then refused */
     uint64_t reserve; /* while all requests in flight have less, a vital one of any size passes */
-    uint64_t
-        share; /* each of: a cache, the Raft log's parts, rows kept for slow readers, the map of a hash */
+    /* Each of: a cache, the entries between two snapshots, rows kept for slow readers, the map of a hash. */
+    uint64_t share;
+    uint64_t log;  /* of the entries that are kept for members that lag */
     uint64_t gzip; /* of a message that is compressed in one step, which takes three more copies */
     uint64_t measure; /* allocated between two measurements */
     uint64_t ample;   /* the limit, but at most MEMORY_AMPLE */

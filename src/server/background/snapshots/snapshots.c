@@ -117,7 +117,7 @@ static raft_index held_by_all(const struct server *server, bool with_replicas)
 static uint64_t delivered_bytes_max(const struct server *server)
 {
     return admission_is_short(server->options.admission)
-               ? budget_least(KEPT_DELIVERED_MAX, server->memory.share)
+               ? budget_least(KEPT_DELIVERED_MAX, server->memory.log)
                : KEPT_DELIVERED_MAX;
 }
 
@@ -176,9 +176,9 @@ static void compact_log(struct snapshotter *s)
     /* After a short absence entries are cheaper than a snapshot. */
     uint64_t kept_max = server->options.log_kept_bytes;
     kept_max = kept_max == 0 ? server->config->snapshot_catchup_bytes : kept_max;
-    kept_max = budget_least(kept_max, server->memory.share);
+    kept_max = budget_least(kept_max, server->memory.log);
     raft_index to = s->record.index > keep ? s->record.index - keep : 1;
-    to = forget_to(server, to, s->record.index, server->memory.share);
+    to = forget_to(server, to, s->record.index, server->memory.log);
     /* Large entries are kept for catching up only while a member may lack them. */
     raft_index spare =
         budget_least(forget_to(server, to, s->record.index, server->duties->log_bytes_max / 2),
@@ -194,7 +194,7 @@ static void compact_log(struct snapshotter *s)
             /* A replica may have used up the limit, which must not cost a voter its entries. */
             held_bytes = bytes_of(raft, held > first ? held : first, s->record.index);
         }
-        uint64_t replica_max = budget_least(KEPT_REPLICA_MAX, server->memory.share);
+        uint64_t replica_max = budget_least(KEPT_REPLICA_MAX, server->memory.log);
         raft_index delivered = server__delivered_from(server, to, s->kept_bytes <= replica_max);
         to = kept_max > 0 && held_bytes <= kept_max && held < to ? held : to;
         to = s->kept_bytes <= delivered_bytes_max(server) && delivered < to ? delivered : to;
