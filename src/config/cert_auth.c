@@ -9,6 +9,7 @@
 #include <strings.h>
 
 #define REQUIREMENTS 4
+#define CA_FILE 1 /* its position among them */
 
 static const struct port {
     const char *noun;
@@ -150,12 +151,14 @@ static void discard_verification(struct config_tls *tls)
     tls->allowed_hostnames = (struct config_strings){0};
 }
 
-/* Returns the first effective requirement as it was typed, or NULL. */
-static const char *find_requirement(const struct config *config, const struct port *port)
+/* Returns the first effective requirement as it was typed, or NULL. A CA file requires certificates only of a port that
+ * has TLS: installers such as karmadactl name one for ports that they serve without. */
+static const char *find_requirement(const struct config *config, const struct port *port,
+                                    bool has_tls)
 {
     for (size_t i = 0; i < REQUIREMENTS; i++) {
         const struct config_row *row = config__row(port->rows[i]);
-        if (config__differs(config, row)) {
+        if (config__differs(config, row) && (has_tls || i != CA_FILE)) {
             return config__typed(config, row);
         }
     }
@@ -169,14 +172,18 @@ static const char *settle_port(struct config *config, enum config_port index)
     struct arena *arena = &config->priv->arena;
     struct config_tls *tls = tls_of(config, index);
     const char *ignored = config->priv->ignored_cert_auth[index];
-    const char *setting = find_requirement(config, port);
+    bool has_tls = config__has_tls_listener(config, index);
+    const char *setting = find_requirement(config, port, has_tls);
+    /* Single members are often given peer certificates, and keep the default URL, which is on loopback. */
+    bool is_unused = index == CONFIG_PORT_PEER && !has_tls && config->join.count == 0 &&
+                     !config__given(config, port->listen_flag);
     const char *prefix = port->flag_prefix;
     const char *cause = NULL;
     bool is_discarded = is_discarded_by_auto_tls(tls, index);
     if (is_discarded) {
         discard_verification(tls);
     }
-    if (setting == NULL && ignored == NULL) {
+    if (is_unused || (setting == NULL && ignored == NULL)) {
         return NULL;
     }
     if (setting == NULL) {
@@ -185,7 +192,7 @@ static const char *settle_port(struct config *config, enum config_port index)
                              "only the keys under %s in %s take effect; set client-cert-auth and "
                              "trusted-ca-file there, once",
                              port->section, config->config_file);
-    } else if (!config__has_tls_listener(config, index)) {
+    } else if (!has_tls) {
         cause = arena_printf(arena, "no %s URL has TLS; use https in --%s", port->noun,
                              port->listen_flag);
     } else if (is_discarded) {

@@ -36,10 +36,12 @@ TEST(cert_auth, a_flag_without_effect_prevents_a_new_cluster_and_fails_the_check
 {
     static const struct example examples[] = {
         {"--client-cert-auth", OPEN "--client-cert-auth, because no client URL has TLS"},
-        {"--trusted-ca-file=ca", OPEN "--trusted-ca-file, because no client URL"},
-        {CLIENT_TLS "--peer-client-cert-auth",
+        {"--trusted-ca-file=ca --peer-trusted-ca-file=ca --listen-peer-urls=http://127.0.0.1:2380",
+         NULL},
+        {CLIENT_TLS "--peer-client-cert-auth", NULL},
+        {CLIENT_TLS "--peer-client-cert-auth --listen-peer-urls=http://0.0.0.0:2380",
          PEER_OPEN "--peer-client-cert-auth, because no peer"},
-        {"--join=http://a:1 --trusted-ca-file=ca", OPEN "--trusted-ca-file"},
+        {"--join=http://a:1 --client-cert-auth", OPEN "--client-cert-auth"},
         {CLIENT_TLS "--auto-tls --client-cert-auth", OPEN "--client-cert-auth, because --auto-tls"},
         {PEER_TLS "--peer-auto-tls --peer-client-cert-auth", PEER_OPEN "--peer-client-cert-auth"},
         {PEER_TLS "--peer-auto-tls --peer-trusted-ca-file=ca",
@@ -51,13 +53,14 @@ TEST(cert_auth, a_flag_without_effect_prevents_a_new_cluster_and_fails_the_check
         {PEER_TLS "--peer-auto-tls --peer-cert-file=c --peer-trusted-ca-file=ca", NULL},
         {PEER_TLS "--peer-auto-tls --peer-client-cert-file=c --peer-trusted-ca-file=ca", NULL},
         {CLIENT_TLS "--auto-tls --trusted-ca-file=ca", NULL},
-        {"--trusted-ca-file=ca --listen-client-urls=unixs://s:1 "
+        {"--client-cert-auth --trusted-ca-file=ca --listen-client-urls=unixs://s:1 "
          "--advertise-client-urls=unixs://s:1",
          NULL},
-        {"--trusted-ca-file=ca --listen-metrics-urls=https://127.0.0.1:3", NULL},
-        {"--trusted-ca-file=ca --listen-client-http-urls=https://127.0.0.1:3", NULL},
-        {"--join=https://a:1 --cert-file=c --trusted-ca-file=ca", NULL},
-        {"--proxy=on --trusted-ca-file=ca", NULL},
+        {"--client-cert-auth --trusted-ca-file=ca --listen-metrics-urls=https://127.0.0.1:3", NULL},
+        {"--client-cert-auth --trusted-ca-file=ca --listen-client-http-urls=https://127.0.0.1:3",
+         NULL},
+        {"--join=https://a:1 --cert-file=c --client-cert-auth --trusted-ca-file=ca", NULL},
+        {"--proxy=on --client-cert-auth --trusted-ca-file=ca", NULL},
     };
     for (size_t i = 0; i < ARRAY_LEN(examples); i++) {
         struct run run;
@@ -131,7 +134,8 @@ TEST(cert_auth, a_member_that_has_joined_keeps_tls_on_its_default_urls)
     char text[512];
     snprintf(text, sizeof(text), "%s/member/host", dir);
     assert_int_equal(disk_mkdir_all(posix_disk(), text, 0700, NULL), ERR_OK);
-    snprintf(text, sizeof(text), "--data-dir=%s --cert-file=c --trusted-ca-file=ca", dir);
+    snprintf(text, sizeof(text),
+             "--data-dir=%s --cert-file=c --client-cert-auth --trusted-ca-file=ca", dir);
     run_line(&run, text);
     expect_fault(&run, &(struct example){text, NULL});
 }
