@@ -337,7 +337,8 @@ static unsigned add_running_learner(struct cluster *c)
     return 1;
 }
 
-TEST(reconfig, a_learner_that_is_down_is_not_promoted_if_the_quorum_would_need_it)
+/* A learner that hangs keeps its connections for longer than one that is killed. */
+static void promote_lost_learner(bool hangs)
 {
     struct cluster c;
     struct concurrent_change promotion = {.kind = REQUEST_MEMBER_PROMOTE};
@@ -349,11 +350,21 @@ TEST(reconfig, a_learner_that_is_down_is_not_promoted_if_the_quorum_would_need_i
     }
     cluster_run(&c, NS_PER_SEC);
     promotion.id = machine_at(&c, learner)->member_id;
-    sim_kill(c.members[learner].host, SIM_DEATH_KILL);
-    cluster_run(&c, NS_PER_SEC);
+    if (hangs) {
+        cluster_link(&c, learner, 0)->is_cut = true;
+    } else {
+        sim_kill(c.members[learner].host, SIM_DEATH_KILL);
+    }
+    cluster_run(&c, 2 * NS_PER_SEC);
     submit_concurrent(&c, 0, &promotion);
     cluster_wait(&c, &promotion.tally);
     assert_int_equal(promotion.tally.last_failure, STATUS_LEARNER_NOT_READY);
     assert_writable(&c, 2);
     cluster_close(&c);
+}
+
+TEST(reconfig, a_learner_that_is_down_is_not_promoted_if_the_quorum_would_need_it)
+{
+    promote_lost_learner(false);
+    promote_lost_learner(true);
 }

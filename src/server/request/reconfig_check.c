@@ -136,9 +136,9 @@ enum status server__may_promote(struct server *server, member_id id)
         return STATUS_MEMBER_NOT_ENOUGH_STARTED;
     }
     /* A learner that is down still has most of the log. Upstream promotes it, and may lose the quorum. */
-    return voters.connected + is_connected(server, id, 0) >= quorum_size(voters.count + 1)
-               ? STATUS_OK
-               : STATUS_LEARNER_NOT_READY;
+    bool responds = learner.freshness > 0 && is_connected(server, id, 0);
+    return voters.connected + responds >= quorum_size(voters.count + 1) ? STATUS_OK
+                                                                        : STATUS_LEARNER_NOT_READY;
 }
 
 /* The origin has required connections of CONNECTED_NS already. Requiring them here too would fail
