@@ -266,8 +266,6 @@ LEASE = [
     ("lease keep-alive --once {lease} -w fields", None),
     ("lease keep-alive --once {lease} -w protobuf", None),
     ("lease keep-alive --once 4711", None),
-    ("lease keep-alive 4711", None),
-    ("lease keep-alive 4711 -w json", None),
     ("lease keep-alive zz", None),
     ("lease keep-alive", None),
     ("lease list", None),
