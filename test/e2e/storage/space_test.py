@@ -280,7 +280,9 @@ def a_disk_full_of_the_member_s_own_data_has_a_way_out_from_inside():
     waits_for("a delete", lambda: ctl(server, "del", "", "--from-key", check=False)[0] == 0)
     revision = json.loads(ctl(server, "endpoint", "status", "-w", "json")[1])[0]["Status"]["header"]["revision"]
     ctl(server, "compact", str(revision), "--physical")
-    waits_for("the deletion of the first WAL segment", lambda: not glob.glob(f"{server.data_dir}/member/wal/{0:016x}-*.wal"))
+    # A restarted member that has no space for its next WAL segment takes a snapshot, and deletes the first.
+    wal = os.path.join(server.data_dir, "member/wal")
+    waits_for("space for the WAL", lambda: glob.glob(f"{wal}/*.tmp") or not glob.glob(f"{wal}/{0:016x}-*.wal"))
     os.remove(spare)  # The member's preallocated space can take the whole disk, and a defragmentation needs a new file.
     equal(ctl(server, "--command-timeout=60s", "defrag")[1][:8], "Finished")
     equal(server.stop(), -15)
