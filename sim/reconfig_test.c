@@ -292,7 +292,7 @@ TEST(reconfig, concurrent_changes_that_pass_the_check_keep_the_quorum)
     assert_true(succeeded >= count / 2);
 }
 
-/* Of three voters, two may be added before any has started. The third gets a definite error at every member. */
+/* A cluster of three can add two voters that have not started. The third addition gets a definite error at every member. */
 TEST(reconfig, the_third_of_three_concurrent_additions_is_rejected)
 {
     for (unsigned spread = 0; spread < 4; spread++) {

@@ -1,4 +1,4 @@
-/* Which settings leave a port open although they require certificates. */
+/* The settings that leave a port open although they require certificates. */
 #include "config/cert_auth.h"
 
 #include "config/config_fixture.h"

@@ -20,7 +20,7 @@
  * (storage/bolt/bolt_spill.c), and then takes up to 3.5 times the footprint of its rows. Shares sum to 12/32, so a tenant
  * with nearly all of them can reach the mark of 30/32 at 30 / (12 * 3.5) = 0.71 of its share, and the others get only that
  * fraction of theirs. With quotas that sum to an eighth, a share is three times its quota, which leaves 2.1 times the quota.
- * That suffices for the worst rows, those of just over half a page. A quarter would leave 1.07, too little for most rows.
+ * The worst rows, those of just over half a page, need twice the quota. A quarter would leave 1.07, too little for most rows.
  *
  * Under a memory limit, the key index is divided too, because puts fail for all when it is full.
  *

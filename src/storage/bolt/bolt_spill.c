@@ -4,7 +4,8 @@
  * that is now under a quarter of a page, or below the least number of keys, is merged with its left
  * sibling (the leftmost: with its right one). Nothing is split here: a merge that grew too large is
  * cut by the spill. Unlike in bbolt, a leaf under a quarter is also merged if its neighbor has lost rows. So the leaves
- * are a quarter full on average, on which the tenants' shares rely (api/limits/shares.c). No branch is written with a single child: bbolt panics when it rebalances that child.
+ * are a quarter full on average, on which the tenants' shares rely (api/limits/shares.c).
+ * No branch is written with a single child: bbolt panics when it rebalances that child.
  *
  * Spill turns each node in memory into one or more new pages, children first, because a page can
  * only name children that have a page number. What a child became replaces its entry in the
