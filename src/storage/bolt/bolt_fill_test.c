@@ -36,7 +36,7 @@ static uint64_t percent_after_thinning(const int *pattern, size_t len)
     for (size_t i = 0; i < len; i++) {
         written += (uint64_t)abs(pattern[i]) + ELEM_LEN + PATTERN_KEY_LEN;
     }
-    size_t rows = len * (written > 100000 ? 10 : 300000 / written);
+    size_t rows = len * (written > 100000 ? 10 : 300000 / (written + 1));
     for (size_t commits = 0; commits < 2 * COMMITS; commits++) {
         struct bolt_bucket *bucket = begin_in(db, "key", &tx);
         bolt_bucket_set_fill(bucket, 90);
