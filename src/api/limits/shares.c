@@ -43,6 +43,7 @@
  * here for writes that need adjacent pages. A small write fits any page. */
 #define MARK_SCATTERED 60
 #define SMALL_BYTES_MAX 2048
+#define PAGE_BYTES 4096
 /* In 32nds of the memory that the key index may take: all shares together, and where borrowing stops. The rest is for
  * requests, which are rejected when memory is short. */
 #define MEMORY_SHARES 16
@@ -194,6 +195,7 @@ static bool is_compacting(struct limit_state *state, uint64_t commits)
 struct space {
     uint64_t used;  /* with what is not committed yet, and this member's writes in flight */
     uint64_t file;  /* the same with the free pages */
+    uint64_t error; /* by which `used` may be too low */
     uint64_t added; /* by the write */
     bool is_compacting;
 };
@@ -230,7 +232,8 @@ static bool part_fits(const struct limit_state *state, const struct share_part *
     const struct share *share = &part->tenant->quota.share;
     uint64_t used = space->used + space->added;
     if (taken_by(share, false) + part->bytes >= share->bytes) {
-        return used + reserve_for(state, part->tenant, 1, false) <= mark(shares, MARK_BORROWED);
+        return used + space->error + reserve_for(state, part->tenant, 1, false) <=
+               mark(shares, MARK_BORROWED);
     }
     double level =
         (double)(taken_by(share, space->is_compacting) + part->bytes) / (double)share->bytes;
@@ -318,8 +321,11 @@ static struct space space_for(struct limit_state *state, const struct share_writ
     uint64_t oversize = write->bytes;
     budget_spend(&oversize, 2 * pacing__window(state));
     uint64_t uncommitted = backend_pending_footprint(backend) + state->shares.in_flight;
+    /* New rows of mixed lengths take up to twice their footprint, but waste at most a page each. A tenant that borrows
+     * allows for that, or it would take the others' shares. */
     return (struct space){.used = stats.size_live + uncommitted,
                           .file = stats.size + uncommitted,
+                          .error = budget_least(uncommitted, stats.pending_ops * PAGE_BYTES),
                           .added = write->bytes + oversize * pacing__other_members(state),
                           .is_compacting = is_compacting(state, stats.commits)};
 }

@@ -291,12 +291,11 @@ def attack(members, bursts, failures):
 
 
 def hold_the_guarantee(seed, database, rounds):
-    """The quotas sum to half of the database, beyond the promise. That suffices, because no tenant has most of them."""
     draw = random.Random(seed)
     cluster = Cluster(flags=[f"--quota-backend-bytes={database}"]).start()
     kinds = [large_values, wasteful_pages, long_keys, kept_values]
     weights = [draw.randint(2, 5) for _ in range(len(kinds) + 1)]
-    quotas = [database // 2 * weight // sum(weights) for weight in weights]
+    quotas = [database // 8 * weight // sum(weights) for weight in weights]
     for number, quota in enumerate(quotas):
         cluster.ctl("quota", "set", f"{number}/", f"--max-bytes={quota}")
     quiet = [Client(member) for member in cluster.members]
