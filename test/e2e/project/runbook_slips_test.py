@@ -21,11 +21,14 @@ def variants(text):
 
 
 def first_failure(site, commands):
-    """Only the exit status counts, because an operator may not read the output."""
+    """Only the exit status counts, because an operator may not read the output, except to copy an ID from it."""
     for name, command, lines in commands:
+        for shown, real in site.ids.items():
+            command = command.replace(shown, real)
         for host in FOUNDERS if name == "each" else [name]:
             try:
-                site[host].output("\n".join([command, *lines]) if "<<" in command else command)
+                output = site[host].output("\n".join([command, *lines]) if "<<" in command else command)
+                site[host].matches(lines, output.splitlines())
             except AssertionError as error:
                 return " ".join(str(error).split())
     return None
