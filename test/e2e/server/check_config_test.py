@@ -51,7 +51,7 @@ def what_cannot_start_fails_the_check():
         {"join": secure(unused), "join-cacert": missing},
         {"join": unused, "join-user": "root", "join-password-file": __file__},
         {"listen-client-urls": secure(server.url), "client-transport-security": {"auto-tls": True, "trusted-ca-file": missing}},
-        {"peer-transport-security": {"auto-tls": True, "trusted-ca-file": missing}},
+        {"listen-peer-urls": secure(server.peer_url), "peer-transport-security": {"auto-tls": True, "trusted-ca-file": missing}},
         {"proxy": "on", "initial-cluster": "m=nonsense"},
         {"proxy": "on", "initial-cluster": f"m={unused}", "client-transport-security": {"trusted-ca-file": missing}},
     ]
