@@ -86,13 +86,20 @@ static void search_changes(struct backup_folder *folder, const struct backup_fil
             ERR_OK) {
         return;
     }
-    while (next < samples->count && changefile_reader_next(reader, &record, &why) == ERR_OK) {
+    /* A corrupt row differs from its sample too, so a contradiction counts only if the whole file is valid. */
+    bool was_contradicted = samples->is_contradicted;
+    enum err err = ERR_OK;
+    while ((next < samples->count || samples->is_contradicted != was_contradicted) &&
+           (err = changefile_reader_next(reader, &record, &why)) == ERR_OK) {
         for (; record.kind == CHANGEFILE_CHANGE && next < samples->count &&
                revision_cmp(samples->puts[next].revision, record.revision) <= 0;
              next++) {
             /* A change file has every write of its revisions, and a row contains its own revision. */
             compare(samples, next, record.row);
         }
+    }
+    if (err != ERR_OK && err != ERR_EOF) {
+        samples->is_contradicted = was_contradicted;
     }
     changefile_reader_free(&reader);
 }

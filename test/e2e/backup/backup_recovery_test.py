@@ -3,9 +3,11 @@ import fcntl
 import glob
 import json
 import os
+import random
 import re
 import shutil
 import subprocess
+import time
 
 from harness import BUILD, ETCDCTL, Server, binaries, contains, ctl, equal, run, scratch, test
 import backup_files
@@ -194,6 +196,7 @@ def the_last_file_is_uploaded_at_shutdown():
 @test
 def a_corrupt_file_does_not_replace_its_off_site_copy():
     server = Server().start()
+    put(server, "0")  # The first snapshot has this write, which proves that the next timeline is of the same cluster.
     offsite = scratch("offsite")
     backup = Backup(server.url, f"--exec=cp {{}} {offsite}/")
     with backup:
@@ -327,6 +330,27 @@ def a_new_cluster_with_the_same_first_write_is_unrelated():
         backup.wait_current()
     server.stop()
     contains(restore_into(Server(), backup.folder).stderr, "choose the one to restore with --timeline")
+
+
+@test
+def a_corrupt_row_does_not_make_the_same_cluster_unrelated():
+    """The rows are random and large, so gzip stores them, and the reader returns the first before it reaches the checksum."""
+    server = Server().start()
+    put(server, "shared")
+    with Backup(server.url) as first_directory:
+        first_directory.wait_current()
+        first_directory.stop()
+        Client(server).put_all((b"k", random.Random(seed).randbytes(300_000)) for seed in (1, 2))
+        first_directory.start().wait_current()
+    flip_byte(first_directory.change_files()[0], 0.25)
+    time.sleep(1)  # Timelines are ordered by the second of their start.
+    with Backup(server.url) as second_directory:
+        second_directory.wait_current()
+    server.stop()
+    for path in first_directory.snapshots() + first_directory.change_files():
+        shutil.copy(path, second_directory.folder)
+    done = restore_into(Server(), second_directory.folder)
+    equal(done.returncode, 0, done.stderr)
 
 
 @test
