@@ -64,7 +64,7 @@ static void start_worker(struct clients *clients, unsigned host, unsigned at)
     worker->rng = clients_derive_rng(clients, worker->name);
     timer_init(&worker->timer, on_timer);
     arena_init(&worker->arena);
-    static void (*const kinds[CLIENT_HOSTS][WORKERS_MAX])(struct worker * worker) = {
+    static void (*const kinds[CLIENT_HOSTS][WORKERS_MAX])(struct worker *worker) = {
         {watch_worker_start, lease_worker_start, lease_worker_start, request_worker_start,
          lock_worker_start, request_worker_start},
         {watch_worker_start, request_worker_start, lock_worker_start, lock_worker_start,

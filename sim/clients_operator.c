@@ -7,15 +7,14 @@
 
 #define LOOK_NS (500 * NS_PER_MS)
 
-struct operator
-{
+struct operator {
     struct clients *clients;
     struct timer timer;
     struct client_call call;
     struct buf request;
 };
 
-static void look_later(struct operator* self)
+static void look_later(struct operator *self)
 {
     struct loop *loop = self->clients->loop;
     timer_start(loop, &self->timer, loop_now(loop) + LOOK_NS);
@@ -38,7 +37,7 @@ static uint64_t find_alarm(struct world *world)
 static void on_done(struct client_call *call, const struct client_result *result,
                     struct slice reply)
 {
-    struct operator* self = call->ctx;
+    struct operator *self = call->ctx;
     UNUSED(reply);
     SAY(self->clients->world, "oper", "disarmed%s%s", result->error[0] == '\0' ? "" : ": ",
         result->error);
@@ -47,7 +46,7 @@ static void on_done(struct client_call *call, const struct client_result *result
 
 static void on_look(struct timer *timer)
 {
-    struct operator* self = CONTAINER_OF(timer, struct operator, timer);
+    struct operator *self = CONTAINER_OF(timer, struct operator, timer);
     struct world *world = self->clients->world;
     uint64_t member = world->phase == PHASE_FAULTS ? 0 : find_alarm(world);
     if (member == 0) {
@@ -72,7 +71,7 @@ static void on_look(struct timer *timer)
 
 void operator_start(struct clients *clients)
 {
-    struct operator* self = NEW(struct operator);
+    struct operator *self = NEW(struct operator);
     self->clients = clients;
     timer_init(&self->timer, on_look);
     look_later(self);

@@ -9,7 +9,7 @@
 #define MIB ((uint64_t)1 << 20)
 #define LIMIT (64 * MIB)
 /* The usual bound of a queue, in proportion to the limit. */
-#define SCALED(mebibytes) ((mebibytes)*MIB / 8)
+#define SCALED(mebibytes) ((mebibytes) * MIB / 8)
 #define VALUE_BYTES (MIB / 8)
 /* A batch of proposals may begin just below a bound. */
 #define BATCH_BYTES (MIB + 2 * VALUE_BYTES)

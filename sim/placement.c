@@ -259,7 +259,7 @@ static void move_manually(struct world *world, unsigned top)
 
 void placement_check(struct world *world)
 {
-    static void (*const ordeals[])(struct world * world, unsigned top) = {
+    static void (*const ordeals[])(struct world *world, unsigned top) = {
         crash_repeatedly, cut_one_link, slow_down_disk, move_manually};
     const unsigned *priorities = world->options.priorities;
     unsigned top = world->options.has_priorities ? settle(world) : NO_HOST;

@@ -669,10 +669,7 @@ static void a_member_that_hangs_costs_one_call(void)
 
 /* ---- which ------------------------------------------------------------------------------- */
 
-#define TEST(name)                                                                                 \
-    {                                                                                              \
-#name, name                                                                                \
-    }
+#define TEST(name) {#name, name}
 static const struct {
     const char *name;
     void (*run)(void);

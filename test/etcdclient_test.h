@@ -96,10 +96,7 @@ struct test {
     const char *name;
     void (*run)(void);
 };
-#define TEST(name)                                                                                 \
-    {                                                                                              \
-#name, name                                                                                \
-    }
+#define TEST(name) {#name, name}
 
 static inline int run_tests(int argc, char **argv, const struct test *tests, size_t count)
 {

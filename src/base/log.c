@@ -123,8 +123,8 @@ static uint8_t *put_control(uint8_t *at, uint8_t c)
         return at;
     }
     memcpy(at, "u00", 3);
-    at[3] = (uint8_t) "0123456789abcdef"[c >> 4];
-    at[4] = (uint8_t) "0123456789abcdef"[c & 15];
+    at[3] = (uint8_t)"0123456789abcdef"[c >> 4];
+    at[4] = (uint8_t)"0123456789abcdef"[c & 15];
     return at + 5;
 }
 

@@ -9,25 +9,38 @@
 /* The row of an older name: the same setting, with the same defaults. */
 #define PAST_NAME(flag, type, member, default_value, default_shown)                                \
     {                                                                                              \
-        .name = "experimental-" flag, .kind = CONFIG_KIND_##type, AT(member),                      \
-        .initial = default_value, .shown = default_shown,                                          \
-        .help = "Deprecated alias of --" flag ".", .successor = flag, .warning = PAST(flag),       \
+        .name = "experimental-" flag,                                                              \
+        .kind = CONFIG_KIND_##type,                                                                \
+        AT(member),                                                                                \
+        .initial = default_value,                                                                  \
+        .shown = default_shown,                                                                    \
+        .help = "Deprecated alias of --" flag ".",                                                 \
+        .successor = flag,                                                                         \
+        .warning = PAST(flag),                                                                     \
     }
 
 /* The row of a flag that is a feature gate today. Of some etcd says that they are past. */
 #define PAST_GATE(flag, id, feature, default_value, effect, text)                                  \
     {                                                                                              \
-        .name = "experimental-" flag, .kind = CONFIG_KIND_GATE, AT(gates[CONFIG_GATE_##id]),       \
+        .name = "experimental-" flag,                                                              \
+        .kind = CONFIG_KIND_GATE,                                                                  \
+        AT(gates[CONFIG_GATE_##id]),                                                               \
         .initial = default_value,                                                                  \
         .help = effect " Deprecated: use --feature-gates=" feature "=true.",                       \
-        .successor = "feature-gates", .gate = CONFIG_GATE_##id, .warning = text,                   \
+        .successor = "feature-gates",                                                              \
+        .gate = CONFIG_GATE_##id,                                                                  \
+        .warning = text,                                                                           \
     }
 #define GATE_WARNING(flag, feature)                                                                \
     "--experimental-" flag " is removed in v3.7. Use '--feature-gates=" feature "=true' instead."
 
 #define IGNORED(title, flag)                                                                       \
     {                                                                                              \
-        .section = title, .name = flag, .kind = CONFIG_KIND_IGNORED, .shown = "", .key = "",       \
+        .section = title,                                                                          \
+        .name = flag,                                                                              \
+        .kind = CONFIG_KIND_IGNORED,                                                               \
+        .shown = "",                                                                               \
+        .key = "",                                                                                 \
         .help = "Has no effect; accepted for compatibility with old command lines.",               \
     }
 

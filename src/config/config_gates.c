@@ -31,23 +31,24 @@ static const struct {
                                                           "enabled",
                                                           NULL},
     [NAME_FIRST_GATE +
-        CONFIG_GATE_FAST_LEASE_KEEP_ALIVE] = {"FastLeaseKeepAlive", STAGE_BETA, true, NULL,
+     CONFIG_GATE_FAST_LEASE_KEEP_ALIVE] = {"FastLeaseKeepAlive", STAGE_BETA, true, NULL,
+                                           "Has no effect: the feature is always enabled."},
+    [NAME_FIRST_GATE +
+     CONFIG_GATE_INITIAL_CORRUPT_CHECK] = {"InitialCorruptCheck", STAGE_ALPHA, false,
+                                           "experimental-initial-corrupt-check", NULL},
+    [NAME_FIRST_GATE +
+     CONFIG_GATE_LEASE_CHECKPOINT] = {"LeaseCheckpoint", STAGE_ALPHA, false,
+                                      "experimental-enable-lease-checkpoint",
+                                      "Enabled in a single-member cluster, unless set to false."},
+    [NAME_FIRST_GATE +
+     CONFIG_GATE_LEASE_CHECKPOINT_PERSIST] = {"LeaseCheckpointPersist", STAGE_ALPHA, false,
+                                              "experimental-enable-lease-checkpoint-persist",
                                               "Has no effect: the feature is always enabled."},
     [NAME_FIRST_GATE +
-        CONFIG_GATE_INITIAL_CORRUPT_CHECK] = {"InitialCorruptCheck", STAGE_ALPHA, false,
-                                              "experimental-initial-corrupt-check", NULL},
-    [NAME_FIRST_GATE + CONFIG_GATE_LEASE_CHECKPOINT] =
-        {"LeaseCheckpoint", STAGE_ALPHA, false, "experimental-enable-lease-checkpoint",
-         "Enabled in a single-member cluster, unless set to false."},
-    [NAME_FIRST_GATE +
-        CONFIG_GATE_LEASE_CHECKPOINT_PERSIST] = {"LeaseCheckpointPersist", STAGE_ALPHA, false,
-                                                 "experimental-enable-lease-checkpoint-persist",
-                                                 "Has no effect: the feature is always enabled."},
-    [NAME_FIRST_GATE +
-        CONFIG_GATE_PRIORITY_REQUEST] = {"PriorityRequest", STAGE_ALPHA, false, NULL,
-                                         "Has no effect: the feature is always enabled."},
-    [NAME_FIRST_GATE +
-        CONFIG_GATE_SET_MEMBER_LOCAL_ADDR] = {"SetMemberLocalAddr", STAGE_ALPHA, false, NULL, NULL},
+     CONFIG_GATE_PRIORITY_REQUEST] = {"PriorityRequest", STAGE_ALPHA, false, NULL,
+                                      "Has no effect: the feature is always enabled."},
+    [NAME_FIRST_GATE + CONFIG_GATE_SET_MEMBER_LOCAL_ADDR] = {"SetMemberLocalAddr", STAGE_ALPHA,
+                                                             false, NULL, NULL},
     [NAME_FIRST_GATE + CONFIG_GATE_STOP_GRPC_SERVICE_ON_DEFRAG] =
         {"StopGRPCServiceOnDefrag", STAGE_ALPHA, false, "experimental-stop-grpc-service-on-defrag",
          "Has no effect: defragmentation does not block requests."},

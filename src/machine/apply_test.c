@@ -7,10 +7,7 @@
 #define RANGE(...) (&(Etcdserverpb__RangeRequest){ETCDSERVERPB_RANGE_DEFAULTS, __VA_ARGS__})
 #define ETCDSERVERPB_RANGE_DEFAULTS                                                                \
     .base = PROTOBUF_C_MESSAGE_INIT(&etcdserverpb__range_request__descriptor)
-#define KEY(text)                                                                                  \
-    {                                                                                              \
-        .len = sizeof(text) - 1, .data = (uint8_t *)(uintptr_t)(text)                              \
-    }
+#define KEY(text) {.len = sizeof(text) - 1, .data = (uint8_t *)(uintptr_t)(text)}
 #define ALL .key = KEY("a"), .range_end = KEY("z")
 #define ORDER(name) .sort_order = ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__##name
 #define TARGET(name) .sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__##name

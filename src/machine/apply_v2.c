@@ -19,7 +19,7 @@ static void put(struct v2store *store, const Etcdserverpb__Request *request,
     }
 }
 
-static void delete (struct v2store *store, const struct v2_change *change, struct v2_outcome *out)
+static void delete(struct v2store *store, const struct v2_change *change, struct v2_outcome *out)
 {
     if (change->prev_index > 0 || change->prev_value.len > 0) {
         v2store_compare_and_delete(store, change, out);
@@ -114,7 +114,7 @@ enum status machine__apply_v2_request(struct machine *machine, const void *messa
         change.is_in_order = true;
         v2store_create(machine->v2, &change, &outcome);
     } else if (strcmp(method, "DELETE") == 0) {
-        delete (machine->v2, &change, &outcome);
+        delete(machine->v2, &change, &outcome);
     } else if (strcmp(method, "QGET") == 0) {
         struct v2_read read = read_of(request, now);
         if (reply_out == NULL) {

@@ -366,7 +366,7 @@ static bool sum_sorted(struct range *range, uint64_t *budget)
 
 bool range_measure(struct range *range, uint64_t *budget)
 {
-    static bool (*const steps[])(struct range * range, uint64_t * budget) = {
+    static bool (*const steps[])(struct range *range, uint64_t *budget) = {
         [RANGE_COUNT] = count,   [RANGE_WALK] = walk,          [RANGE_SELECT] = select_first,
         [RANGE_GATHER] = gather, [RANGE_SORT] = sort_gathered, [RANGE_SUM] = sum_sorted,
     };

@@ -464,8 +464,7 @@ static bool begin(struct txn_exec *exec, uint64_t *budget)
 
 static bool do_all(struct txn_exec *exec, uint64_t *budget)
 {
-    static bool (*const does[])(struct txn_exec * exec, struct txn_exec_op * op,
-                                uint64_t * budget) = {
+    static bool (*const does[])(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *budget) = {
         [TXN_EXEC_OP_NONE] = do_nothing, [TXN_EXEC_OP_RANGE] = do_range,
         [TXN_EXEC_OP_PUT] = do_put,      [TXN_EXEC_OP_DELETE] = do_delete,
         [TXN_EXEC_OP_TXN] = do_nothing,  [TXN_EXEC_OP_REVOKE] = do_revoke,
@@ -526,7 +525,7 @@ static void pause(struct txn_exec *exec)
 
 bool txn_exec_step(struct txn_exec *exec, uint64_t *budget)
 {
-    static bool (*const stages[])(struct txn_exec * exec, uint64_t * budget) = {
+    static bool (*const stages[])(struct txn_exec *exec, uint64_t *budget) = {
         [TXN_EXEC_CHOOSE] = choose,
         [TXN_EXEC_CHECK_PUTS] = check_puts,
         [TXN_EXEC_CHECK_RANGES] = check_ranges,

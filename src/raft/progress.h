@@ -18,7 +18,7 @@ struct inflights {
     struct inflight {
         raft_index index; /* of the message's last entry */
         uint64_t bytes;   /* of its payloads */
-    } * ring;
+    } *ring;
     uint32_t cap; /* a power of two, or 0 */
     uint32_t start;
     uint32_t count;

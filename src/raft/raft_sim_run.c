@@ -597,7 +597,7 @@ static void power_cut(struct world *w)
 
 static void trouble(struct world *w)
 {
-    static void (*const troubles[])(struct world * w) = {
+    static void (*const troubles[])(struct world *w) = {
         links_part,   links_part,        link_change,       link_change,  speeds_draw,
         speeds_draw,  restarts_in_a_row, restarts_in_a_row, mishap_begin, mishap_begin,
         mishap_begin, cut_a_change,      cut_a_change,      cut_a_change, power_cut,

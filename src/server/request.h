@@ -94,12 +94,12 @@ struct server_request {
     bool needs_leader : 1;    /* STATUS_NO_LEADER rather than a long wait for one */
     bool is_forwarded : 1; /* by another member, because this one leads: STATUS_NOT_LEADER if not */
     bool is_automatic : 1; /* No operator has requested this change, so stricter rules apply. */
-    bool
-        has_old_leader : 1; /* The leader cannot judge an automatic removal, so this member does. */
+    bool has_old_leader
+        : 1;                /* The leader cannot judge an automatic removal, so this member does. */
     bool is_probe : 1;      /* This linearizable read succeeds only at a healthy member. */
     bool is_prefetched : 1; /* The server sets it when it has looked for a read's rows. */
-    bool
-        is_in_raft : 1; /* The server sets it when Raft takes the entry, which may then be applied. */
+    bool is_in_raft
+        : 1; /* The server sets it when Raft takes the entry, which may then be applied. */
     struct identity who; /* on whose behalf */
     struct flow flow;    /* of a write */
     struct usage *usage; /* pays for the work; the server takes this reference; may be NULL */

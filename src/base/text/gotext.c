@@ -595,7 +595,7 @@ static bool is_print(uint32_t rune)
 static uint8_t *put_hex(uint8_t *at, uint32_t number, unsigned digits)
 {
     while (digits-- > 0) {
-        *at++ = (uint8_t) "0123456789abcdef"[number >> 4 * digits & 15];
+        *at++ = (uint8_t)"0123456789abcdef"[number >> 4 * digits & 15];
     }
     return at;
 }

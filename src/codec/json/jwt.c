@@ -51,7 +51,7 @@ struct jwt_key {
 static EVP_PKEY *read_private(struct slice pem)
 {
     BIO *bio = BIO_new_mem_buf(pem.data, (int)pem.len);
-    EVP_PKEY *key = PEM_read_bio_PrivateKey(bio, NULL, NULL, (void *)(uintptr_t) "");
+    EVP_PKEY *key = PEM_read_bio_PrivateKey(bio, NULL, NULL, (void *)(uintptr_t)"");
     BIO_free(bio);
     return key;
 }

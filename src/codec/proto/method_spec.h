@@ -40,7 +40,7 @@ struct method_spec {
     .service = (service_), .name = (name_), .grpc_path = "/" service_ "/" name_
 #define METHOD_SPEC(service_, name_, http_path_, package, request_, response_)                     \
     METHOD_NAMES(service_, name_), .http_path = (http_path_),                                      \
-                                   .request = &package##__##request_##__descriptor,                \
-                                   .response = &package##__##response_##__descriptor
+        .request = &package##__##request_##__descriptor,                                           \
+        .response = &package##__##response_##__descriptor
 
 #endif

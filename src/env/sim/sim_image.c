@@ -43,7 +43,7 @@ void sim_image_copy(struct sim_image *target, const struct sim_image *source)
     for (uint64_t at = 0, slot = (offset) / SIM_PAGE, start = (offset) % SIM_PAGE,                 \
                   part = SIM_PAGE - start < (len) ? SIM_PAGE - start : (len);                      \
          at < (len);                                                                               \
-         at += part, slot++, start = 0, part = SIM_PAGE < (len)-at ? SIM_PAGE : (len)-at)
+         at += part, slot++, start = 0, part = SIM_PAGE < (len) - at ? SIM_PAGE : (len) - at)
 
 void sim_image_read(const struct sim_image *image, void *out, size_t len, uint64_t offset)
 {

@@ -300,8 +300,8 @@ static void collect(void *ctx)
 
 static void series_add(struct admission *admission, struct metrics *metrics)
 {
-    static const char *const limits[LIMIT_COUNT] = {
-        [LIMIT_REQUESTS] = "limit=\"request_bytes\"", [LIMIT_MEMORY] = "limit=\"memory\""};
+    static const char *const limits[LIMIT_COUNT] = {[LIMIT_REQUESTS] = "limit=\"request_bytes\"",
+                                                    [LIMIT_MEMORY] = "limit=\"memory\""};
     for (size_t i = 0; i < LIMIT_COUNT; i++) {
         admission->refused[i] = metrics_counter(
             metrics, "etcdc_server_refused_total",

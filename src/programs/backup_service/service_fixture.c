@@ -14,8 +14,8 @@
 #define PEER_URL "http://localhost:2380"
 #define TOKEN "etcd-cluster"
 
-static const char *const endpoints[RIG_PLACES] = {
-    [RIG_CLUSTER] = "http://127.0.0.1:2379", [RIG_RESTORED] = "http://127.0.0.1:3379"};
+static const char *const endpoints[RIG_PLACES] = {[RIG_CLUSTER] = "http://127.0.0.1:2379",
+                                                  [RIG_RESTORED] = "http://127.0.0.1:3379"};
 
 static void assert_ok(enum err err, const struct errbuf *why)
 {

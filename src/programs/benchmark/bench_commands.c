@@ -237,10 +237,8 @@ static const char *const consistencies[] = {"l", "s", NULL};
         "key-space-size", 0, PFLAG_INT64, "1", "number of distinct keys", NULL                     \
     }
 #define CONSISTENCY                                                                                \
-    {                                                                                              \
-        "consistency", 0, PFLAG_STRING, "l", "linearizable (l) or serializable (s) reads",         \
-            consistencies                                                                          \
-    }
+    {"consistency", 0, PFLAG_STRING, "l", "linearizable (l) or serializable (s) reads",            \
+     consistencies}
 
 static const struct pflag_spec put_flags[] = {
     KEY_AND_VALUE,

@@ -27,18 +27,21 @@
 #include "programs/common/ctl.h"
 
 #define OUTCOME_ACCEPT_FLAG                                                                        \
-    {                                                                                              \
-        "accept-partial", 0, PFLAG_BOOL, "false",                                                  \
-            "do what is possible, and exit with 0 despite the omissions that are reported", NULL   \
-    }
+    {"accept-partial",                                                                             \
+     0,                                                                                            \
+     PFLAG_BOOL,                                                                                   \
+     "false",                                                                                      \
+     "do what is possible, and exit with 0 despite the omissions that are reported",               \
+     NULL}
 
 #define OUTCOME_MAX_DELETES_FLAG                                                                   \
-    {                                                                                              \
-        "max-deletes", 0, PFLAG_UINT64, "0",                                                       \
-            "change nothing if more keys would be deleted; without this flag, deletions need a "   \
-            "confirmation on a terminal",                                                          \
-            NULL                                                                                   \
-    }
+    {"max-deletes",                                                                                \
+     0,                                                                                            \
+     PFLAG_UINT64,                                                                                 \
+     "0",                                                                                          \
+     "change nothing if more keys would be deleted; without this flag, deletions need a "          \
+     "confirmation on a terminal",                                                                 \
+     NULL}
 
 /* Prints something that does not make the result wrong or incomplete. The text is a sentence, and safe to print. */
 __attribute__((format(printf, 2, 3))) void outcome_note(struct ctl *ctl, const char *format, ...);

@@ -12,10 +12,12 @@
 #include "programs/common/ctl.h"
 
 #define BACKUP_FLAG                                                                                \
-    {                                                                                              \
-        "backup", 0, PFLAG_NONEMPTY, "",                                                           \
-            "read from this continuous backup directory instead of the cluster", NULL              \
-    }
+    {"backup",                                                                                     \
+     0,                                                                                            \
+     PFLAG_NONEMPTY,                                                                               \
+     "",                                                                                           \
+     "read from this continuous backup directory instead of the cluster",                          \
+     NULL}
 
 #define READ_SOURCE_FLAGS                                                                          \
     {"at",                                                                                         \

@@ -107,8 +107,8 @@ static int choose(struct ctl *ctl, const struct time_poll_result *polled, int64_
     if (doubt == NULL) {
         return CTL_OK;
     }
-    static const char *const replaced[][3] = {
-        [REVISION_TIMES_AT] = {"rev", "at", NULL}, [REVISION_TIMES_SINCE] = {"since", NULL}};
+    static const char *const replaced[][3] = {[REVISION_TIMES_AT] = {"rev", "at", NULL},
+                                              [REVISION_TIMES_SINCE] = {"since", NULL}};
     const char *flag = arena_printf(&ctl->arena, "--%s=%" PRId64, replaced[use][0], *out);
     ctl__offer(ctl, replaced[use], flag);
     return ctl__fail(ctl, CTL_ERROR,

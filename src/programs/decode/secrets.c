@@ -220,7 +220,7 @@ void secrets_mark_changes(struct node *old, struct node *new)
         return;
     }
     /* Maps are sorted by key. The items of lists have empty keys, so they pair up by position. */
-    for (old = old->first, new = new->first; old != NULL &&new != NULL;) {
+    for (old = old->first, new = new->first; old != NULL && new != NULL;) {
         int order = tree_compare_keys(old->key, new->key);
         if (order == 0) {
             secrets_mark_changes(old, new);

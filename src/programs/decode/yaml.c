@@ -146,9 +146,9 @@ static void write_indent(struct writer *writer, size_t indent)
 
 static void write_quoted(struct writer *writer, struct slice text, uint8_t quote)
 {
-    static const char letters[] = {
-        [0] = '0',    ['\a'] = 'a', ['\b'] = 'b', ['\t'] = 't', ['\n'] = 'n',
-        ['\v'] = 'v', ['\f'] = 'f', ['\r'] = 'r', [0x1b] = 'e'};
+    static const char letters[] = {[0] = '0',    ['\a'] = 'a', ['\b'] = 'b',
+                                   ['\t'] = 't', ['\n'] = 'n', ['\v'] = 'v',
+                                   ['\f'] = 'f', ['\r'] = 'r', [0x1b] = 'e'};
     struct buf *out = writer->out;
     buf_append_byte(out, quote);
     while (text.len > 0 && !is_full(writer)) {

@@ -6,9 +6,7 @@
 #define EVENTS(id, kind, count, longest)                                                           \
     {id, "etcdc_server_recent_events{kind=\"" kind "\"} " count},                                  \
         {id, "etcdc_server_recent_event_longest_seconds{kind=\"" kind "\"} " longest},             \
-    {                                                                                              \
-        id, "etcdc_server_recent_event_age_seconds{kind=\"" kind "\"} 600"                         \
-    }
+        {id, "etcdc_server_recent_event_age_seconds{kind=\"" kind "\"} 600"}
 #define SYNCS(kind, count) "etcdc_server_recent_events{kind=\"wal_" kind "\"} " count
 
 TEST(diagnosis, past_events_rank_below_faults_unless_they_explain_elections)

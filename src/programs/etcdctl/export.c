@@ -30,8 +30,7 @@ static const char export_long[] =
     "key_base64 and value_base64. import detects a truncated export, in JSON and in YAML.\n"
     "A key with a lease has the field lease, and import skips it unless you pass --include-leased.";
 
-struct export
-{
+struct export {
     struct ctl *ctl;
     bool is_yaml;
     bool has_json_values;

@@ -6,22 +6,10 @@
 #define FLAGS(list) .flags = (list), .flag_count = ARRAY_LEN(list)
 #define CHILDREN(list) .children = (list), .child_count = ARRAY_LEN(list)
 
-#define TTL_FLAG                                                                                   \
-    {                                                                                              \
-        "ttl", URFAVE_INT, NULL, "key time-to-live in seconds"                                     \
-    }
-#define SORT_FLAG                                                                                  \
-    {                                                                                              \
-        "sort", URFAVE_BOOL, NULL, "returns result in sorted order"                                \
-    }
-#define QUORUM_FLAG                                                                                \
-    {                                                                                              \
-        "quorum, q", URFAVE_BOOL, NULL, "require quorum for get request"                           \
-    }
-#define AFTER_FLAG                                                                                 \
-    {                                                                                              \
-        "after-index", URFAVE_INT, NULL, "watch after the given index"                             \
-    }
+#define TTL_FLAG {"ttl", URFAVE_INT, NULL, "key time-to-live in seconds"}
+#define SORT_FLAG {"sort", URFAVE_BOOL, NULL, "returns result in sorted order"}
+#define QUORUM_FLAG {"quorum, q", URFAVE_BOOL, NULL, "require quorum for get request"}
+#define AFTER_FLAG {"after-index", URFAVE_INT, NULL, "watch after the given index"}
 
 static const struct urfave_flag global_flags[] = {
     {"debug", URFAVE_BOOL, NULL, "output cURL commands which can be used to reproduce the request"},

@@ -290,7 +290,7 @@ int ctl2__updatedir_run(const struct urfave_call *call)
 
 /* ---- deleting -------------------------------------------------------------------------------- */
 
-static int delete (const struct urfave_call *call, struct keys2_delete *delete)
+static int delete(const struct urfave_call *call, struct keys2_delete *delete)
 {
     struct ctl2 *ctl = ctl2_of(call);
     struct client2_request request;
@@ -316,11 +316,11 @@ int ctl2__rm_run(const struct urfave_call *call)
         .old_value = urfave_str(call, "with-value"),
         .old_index = (uint64_t)urfave_int(call, "with-index"),
     };
-    return delete (call, &options);
+    return delete(call, &options);
 }
 
 int ctl2__rmdir_run(const struct urfave_call *call)
 {
     struct keys2_delete options = {.is_dir = true};
-    return delete (call, &options);
+    return delete(call, &options);
 }

@@ -17,7 +17,7 @@ static void put(struct keyindex *index, const char *key, int64_t main)
     keyindex_put_at(index, &place, slice_str(key), (struct revision){.main = main}, 100);
 }
 
-static void delete (struct keyindex *index, const char *key, int64_t main)
+static void delete(struct keyindex *index, const char *key, int64_t main)
 {
     struct keyindex_place place;
     struct key_version version;
@@ -74,7 +74,7 @@ TEST(keyindex, generations_give_create_and_version_anew)
     assert_true(keyindex_get(index, SLICE("foo"), INT64_MAX, &got));
     assert_int_equal(got.create, 2);
     assert_int_equal(got.version, 2);
-    delete (index, "foo", 4);
+    delete(index, "foo", 4);
     assert_false(keyindex_get(index, SLICE("foo"), INT64_MAX, &got));
     assert_true(keyindex_get(index, SLICE("foo"), 3, &got));
     assert_int_equal(got.mod.main, 3);
@@ -106,7 +106,7 @@ TEST(keyindex, compaction_keeps_the_newest_put_and_a_tombstone_exactly_there)
         struct keyindex *index = keyindex_new();
         put(index, "k", 2);
         put(index, "k", 3);
-        delete (index, "k", 4);
+        delete(index, "k", 4);
         put(index, "k", 6);
         put(index, "k", 7);
         struct gone gone = compact(index, cases[i].compact);
@@ -134,7 +134,7 @@ TEST(keyindex, a_key_whose_tombstone_is_passed_is_forgotten)
     struct keyindex *index = keyindex_new();
     struct keyindex_stats stats;
     put(index, "gone", 2);
-    delete (index, "gone", 3);
+    delete(index, "gone", 3);
     assert_int_equal(compact(index, 3).count, 1);
     keyindex_stats(index, &stats);
     assert_int_equal(stats.keys_known, 1);
@@ -176,7 +176,7 @@ TEST(keyindex, damaged_images_do_no_harm)
     put(index, "a", 2);
     put(index, "b", 3);
     put(index, "b", 4);
-    delete (index, "a", 5);
+    delete(index, "a", 5);
     put(index, "c", 6);
     assert_false(keyindex_write_image(index, &last, 1000, &image));
     keyindex_free(&index);
@@ -305,7 +305,7 @@ TEST(keyindex, compaction_passes_over_what_has_not_changed_since_the_last)
         put(index, key, i + 2);
     }
     int64_t at = keys + 1;
-    delete (index, "/registry/pods/00070000", at + 1);
+    delete(index, "/registry/pods/00070000", at + 1);
     assert_true(steps_to_compact(index, at + 1, 0, 1) > 100000); /* the tombstone stays */
     for (int i = 0; i < 5; i++) {
         snprintf(key, sizeof(key), "/registry/pods/%08d", i * 4999);
@@ -397,7 +397,7 @@ TEST(keyindex, a_range_has_changed_if_one_of_its_keys_has)
         snprintf(key, sizeof(key), "k%05u", i * STRIDE % KEYS);
         put(index, key, 2);
     }
-    delete (index, "k12345", 3);
+    delete(index, "k12345", 3);
     assert_true(keyindex_may_have_changed(index, &before, 1));
     assert_false(keyindex_may_have_changed(index, &before, 2));
     assert_false(keyindex_may_have_changed(index, &after, 2));
@@ -419,7 +419,7 @@ TEST(keyindex, a_walk_skips_subtrees_of_deleted_keys)
         char key[16];
         snprintf(key, sizeof(key), "%04d", i);
         put(index, key, 2 + 2 * i);
-        delete (index, key, 3 + 2 * i);
+        delete(index, key, 3 + 2 * i);
     }
     put(index, "live", 2 + 2 * DELETED);
     keyindex_iter_init(&iter, index, &all, INT64_MAX);

@@ -31,7 +31,7 @@ TEST(mvcc, a_second_tombstone_in_a_row_goes_with_the_compaction_that_reaches_it)
     struct fixture f;
     setup(&f);
     put(&f, "a", "x");
-    delete (&f, "a"); /* 3 */
+    delete(&f, "a"); /* 3 */
     put_raw_as(&f, 4, true,
                SLICE("\x0a\x01"
                      "a"));

@@ -19,7 +19,7 @@ TEST(mvcc, an_empty_store_has_revision_one_and_the_first_write_makes_two)
     setup(&f);
     assert_int_equal(mvcc_revision(f.store), 1);
     assert_int_equal(mvcc_compact_revision(f.store), -1);
-    assert_int_equal(delete (&f, "missing"), 1); /* nothing changed: nothing counted */
+    assert_int_equal(delete(&f, "missing"), 1); /* nothing changed: nothing counted */
     assert_int_equal(put(&f, "foo", "bar"), 2);
     assert_true(value_is(&f, "foo", 0, "bar"));
     assert_true(value_is(&f, "foo", 1, NULL));
@@ -97,7 +97,7 @@ TEST(mvcc, the_space_from_the_index_is_that_of_the_rows_in_steps_of_any_size)
         snprintf(key, sizeof(key), "k%u", i % 3 == 0 ? i : i % 3);
         put(&f, key, i % 2 == 0 ? "a" : "a longer value");
         if (i % 7 == 0) {
-            delete (&f, key);
+            delete(&f, key);
         }
     }
     compact(&f, 300);
@@ -140,7 +140,7 @@ TEST(mvcc, rows_are_the_bytes_that_go_marshals)
     end(&f);
     change = mvcc_changes(f.store, &count);
     assert_true(slice_eq(change->row, slice_of(lease_bytes, sizeof(lease_bytes))));
-    delete (&f, "k");
+    delete(&f, "k");
     change = mvcc_changes(f.store, &count);
     assert_true(slice_eq(change->row, slice_of(gone_bytes, sizeof(gone_bytes))));
     assert_true(slice_eq(change->kv, slice_of(event_bytes, sizeof(event_bytes))));
@@ -524,9 +524,9 @@ TEST(mvcc, the_revision_never_goes_back_over_a_compacted_head)
     struct fixture f;
     setup(&f);
     put(&f, "a", "1");
-    delete (&f, "a");  /* 3 */
+    delete(&f, "a");   /* 3 */
     put(&f, "b", "1"); /* 4 */
-    delete (&f, "b");  /* 5 */
+    delete(&f, "b");   /* 5 */
     compact(&f, 5);
     struct mvcc_stats stats;
     mvcc_stats(f.store, &stats);
@@ -669,7 +669,7 @@ TEST(mvcc, history_comes_in_order_over_committed_and_pending_rows)
             manual_settle(&f.manual);
         }
     }
-    delete (&f, "a");
+    delete(&f, "a");
     struct counted counted = {0};
     mvcc_history(f.store, 4, count_row, &counted);
     assert_int_equal(counted.rows, 9);
@@ -700,7 +700,7 @@ TEST(mvcc, hashes_do_not_depend_on_how_far_commits_and_removals_are)
     for (int i = 0; i < 20; i++) {
         put(&f, i % 3 == 0 ? "a" : "b", "x");
     }
-    delete (&f, "a");  /* 22 */
+    delete(&f, "a");   /* 22 */
     put(&f, "c", "x"); /* 23 */
     uint32_t pending = hash_at(&f, 23);
     manual_settle(&f.manual);

@@ -72,7 +72,7 @@ void watch__set_state(struct watcher *watcher, enum watch_state state)
     if (state == WATCHER_BEHIND) {
         stream_enqueue(watcher->stream);
     } else if (state == WATCHER_SYNCED) {
-        watcher->flags &= (uint16_t) ~(WATCHER_MUST_SCAN | WATCHER_IS_REPLAYING);
+        watcher->flags &= (uint16_t)~(WATCHER_MUST_SCAN | WATCHER_IS_REPLAYING);
         watch__backlog_drop(hub, watcher);
         watch__group_index(hub, watcher->group);
     }

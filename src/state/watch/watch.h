@@ -48,7 +48,7 @@ struct watch_hub;
 struct watch_stream;
 typedef int64_t watch_id;
 
-#define WATCH_ID_NONE ((watch_id)-1) /* a progress note for all watchers of a stream */
+#define WATCH_ID_NONE ((watch_id) - 1) /* a progress note for all watchers of a stream */
 
 /* ---- events --------------------------------------------------------------------------------- */
 

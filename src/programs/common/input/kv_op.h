@@ -35,19 +35,22 @@ struct kv_input {
 
 /* By name, as help lists them. */
 #define KV_TIMELINE_FLAG                                                                           \
-    {                                                                                              \
-        "timeline", 0, PFLAG_NONEMPTY, "",                                                         \
-            "with --backup: ID of the timeline to read. Each restore of the cluster starts a new " \
-            "timeline in the backup; etcdctl backup list shows them (default: the one that "       \
-            "covers the time or revision, or else the newest)",                                    \
-            NULL                                                                                   \
-    }
+    {"timeline",                                                                                   \
+     0,                                                                                            \
+     PFLAG_NONEMPTY,                                                                               \
+     "",                                                                                           \
+     "with --backup: ID of the timeline to read. Each restore of the cluster starts a new "        \
+     "timeline in the backup; etcdctl backup list shows them (default: the one that "              \
+     "covers the time or revision, or else the newest)",                                           \
+     NULL}
 
 #define KV_SHOW_SECRETS_FLAG                                                                       \
-    {                                                                                              \
-        "show-secrets", 0, PFLAG_BOOL, "false",                                                    \
-            "do not mask the contents of Kubernetes Secrets in decoded values", NULL               \
-    }
+    {"show-secrets",                                                                               \
+     0,                                                                                            \
+     PFLAG_BOOL,                                                                                   \
+     "false",                                                                                      \
+     "do not mask the contents of Kubernetes Secrets in decoded values",                           \
+     NULL}
 
 #define KV_PUT_FLAGS 4
 #define KV_GET_FLAGS 21

@@ -77,8 +77,9 @@ struct records {
 };
 
 /* Records the line of a failure and returns ERR_INVALID. */
-__attribute__((format(printf, 4, 5))) FALLIBLE
-records__fail(struct records *records, uint64_t line, struct errbuf *why, const char *format, ...);
+__attribute__((format(printf, 4, 5))) FALLIBLE records__fail(struct records *records, uint64_t line,
+                                                             struct errbuf *why, const char *format,
+                                                             ...);
 
 /* Returns the text that has been read and not consumed. */
 struct slice records__rest(const struct records *records);
