@@ -97,6 +97,8 @@ if isal_dep.found()
 endif
 
 inc = include_directories('src')
+# Only test code can include from sim and test.
+test_inc = include_directories('src', '.')
 
 # Each folder adds its library to the next, its unit tests to `units`, its fuzz targets to
 # `fuzzers` and its micro-benchmarks to `benches`: [name, sources, dependencies].
@@ -107,6 +109,7 @@ benches = []
 subdir('proto')
 subdir('src/base')
 subdir('src/env')
+subdir('sim/env')
 subdir('src/codec')
 subdir('src/programs/decode')
 subdir('src/programs/search')

@@ -2,7 +2,7 @@
 
 #include "base/mem.h"
 #include "base/mem_scope.h"
-#include "env/sim/sim_thread.h"
+#include "sim/env/sim_thread.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -7,7 +7,7 @@
 #ifndef SIM_HOST_DISK_H
 #define SIM_HOST_DISK_H
 
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 
 enum host_device { HOST_DEVICE_DATA, HOST_DEVICE_WAL, HOST_DEVICE_COUNT };
 

@@ -1,9 +1,9 @@
 # Simulated worlds in which whole programs run: only for tests.
 if not get_option('tests').disabled() or get_option('fuzz')
   sim_lib = static_library('sim', files('host_disk.c', 'sim.c', 'sim_member.c'),
-    include_directories: inc, dependencies: [proto_dep])
+    include_directories: test_inc, dependencies: [proto_dep])
   sim_dep = declare_dependency(link_with: sim_lib, include_directories: include_directories('.'),
-    dependencies: [embed_dep, client_dep])
+    dependencies: [embed_dep, client_dep, sim_env_dep])
   subdir('fuzz')
 endif
 
@@ -35,12 +35,12 @@ if cmocka_dep.found()
     'slow_plan.c',
     'slow_reader.c',
     'world.c',
-  ), include_directories: inc, dependencies: [proto_dep])
+  ), include_directories: test_inc, dependencies: [proto_dep])
   world_dep = declare_dependency(link_with: world_lib, dependencies: sim_dep)
-  executable('sim', files('main.c'), include_directories: inc, dependencies: world_dep)
+  executable('sim', files('main.c'), include_directories: test_inc, dependencies: world_dep)
 
   cluster_lib = static_library('cluster', files('cluster_checks.c', 'cluster_fixture.c'),
-    include_directories: [inc, include_directories('../test')], dependencies: [proto_dep, cmocka_dep])
+    include_directories: [test_inc, include_directories('../test')], dependencies: [proto_dep, cmocka_dep])
   cluster_dep = declare_dependency(link_with: cluster_lib, dependencies: world_dep)
 
   operator_fixture = files('operator_fixture.c')
@@ -83,6 +83,7 @@ if cmocka_dep.found()
     ['unfinished_input', files('unfinished_input_test.c'), testbed_dep],
   ]
   subdir('growth')
+  subdir('raft')
   subdir('scripted')
   if get_option('planted') and get_option('b_sanitize') == 'none' # sanitizers would take minutes for a day
     units += [['week', files('week_test.c'), cluster_dep]]

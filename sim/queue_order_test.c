@@ -2,8 +2,8 @@
  * A cluster seldom reaches that state, because a follower holds back its own backlog, so this drives the queue alone.
  *
  * SEED and SEEDS choose the runs. SIM_BUG plants a bug. */
-#include "env/sim/sim.h"
 #include "server/proposal_queue.h"
+#include "sim/env/sim.h"
 
 #include "unit.h"
 

@@ -19,8 +19,8 @@
 #define SIM_SIM_H
 
 #include "env/loop.h"
-#include "env/sim/sim.h"
-#include "env/sim/sim_net.h"
+#include "sim/env/sim.h"
+#include "sim/env/sim_net.h"
 
 struct sim;
 struct sim_host;

@@ -9,7 +9,7 @@
  * "bucket NAME", its text, "end". KIND is one of model_kinds. */
 #include "base/mem.h"
 #include "env/posix/posix.h"
-#include "storage/bolt/bolt_model.h"
+#include "test/bolt/bolt_model.h"
 
 #include <stdio.h>
 #include <stdlib.h>

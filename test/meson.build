@@ -7,13 +7,18 @@ if get_option('b_sanitize').contains('address') and cc.get_id() == 'gcc'
   fast_link = ['-no-pie', cc.first_supported_link_argument('-fuse-ld=mold', '-fuse-ld=gold')]
 endif
 
+units += [
+  ['raft_transcript', files('raft/raft_transcript_test.c', 'raft/raft_transcript.c',
+    'raft/raft_transcript_commands.c', 'raft/raft_transcript_text.c'), raft_dep],
+]
+
 if cmocka_dep.found()
   unit_main = static_library('unit_main', files('unit_main.c'), include_directories: inc,
     dependencies: cmocka_dep)
   foreach unit : units
     test(unit[0], executable(unit[0] + '_test', unit[1], override_options: fast_compile,
         include_directories: [inc, include_directories('.')],
-        dependencies: [unit[2], base_dep, cmocka_dep], link_whole: unit_main, link_args: fast_link),
+        dependencies: [unit[2], sim_env_dep, cmocka_dep], link_whole: unit_main, link_args: fast_link),
       protocol: 'tap', suite: 'unit', timeout: 300,
       workdir: meson.project_source_root())
   endforeach
@@ -23,7 +28,7 @@ if get_option('fuzz')
   fuzz_programs = []
   foreach fuzzer : fuzzers
     fuzz_programs += executable(fuzzer[0] + '_fuzz', fuzzer[1], include_directories: inc,
-      dependencies: fuzzer[2], link_args: '-fsanitize=fuzzer')
+      dependencies: [fuzzer[2], sim_env_dep], link_args: '-fsanitize=fuzzer')
   endforeach
   alias_target('fuzzers', fuzz_programs)
 elif not get_option('tests').disabled()
@@ -31,7 +36,7 @@ elif not get_option('tests').disabled()
   replay_main = static_library('replay_main', files('replay_main.c'), include_directories: inc)
   foreach fuzzer : fuzzers
     test('corpus_' + fuzzer[0], executable(fuzzer[0] + '_replay', fuzzer[1], override_options: fast_compile,
-        include_directories: inc, dependencies: fuzzer[2], link_whole: replay_main, link_args: fast_link),
+        include_directories: inc, dependencies: [fuzzer[2], sim_env_dep], link_whole: replay_main, link_args: fast_link),
       args: [meson.project_source_root() / 'corpus' / fuzzer[0] + '.tar'],
       protocol: 'tap', suite: 'corpus', timeout: 300)
   endforeach
@@ -41,7 +46,7 @@ test('corpus_size', find_program('../tools/fuzz-all'), args: 'check', protocol: 
 
 if get_option('benches')
   foreach bench : benches
-    executable(bench[0] + '_bench', bench[1], include_directories: inc, dependencies: bench[2])
+    executable(bench[0] + '_bench', bench[1], include_directories: inc, dependencies: [bench[2], sim_env_dep])
   endforeach
 endif
 

@@ -5,9 +5,9 @@
  * usage: mvcc_hash COPY_OF_DB [REV ...]
  *
  * The file is opened for writing: give it a copy. */
+#include "sim/env/manual_env.h"
 #include "state/mvcc/mvcc.h"
 #include "state/mvcc/mvcc_check_fixture.h"
-#include "storage/backend/manual_env.h"
 
 #include <stdio.h>
 #include <stdlib.h>

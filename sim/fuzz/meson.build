@@ -2,11 +2,10 @@
 testbed_lib = static_library('testbed', files(
   '../check_state.c',
   '../history.c',
-  '../../src/storage/backend/manual_env.c',
   'replayer.c',
   'testbed.c',
   'testbed_http.c',
-), include_directories: [inc, include_directories('..')], dependencies: [proto_dep], build_by_default: false)
+), include_directories: [test_inc, include_directories('..')], dependencies: [proto_dep], build_by_default: false)
 # Whole, because it replaces functions of libraries.
 testbed_dep = declare_dependency(link_whole: testbed_lib, dependencies: sim_dep)
 
@@ -16,7 +15,7 @@ foreach hook : get_option('fuzz') ? ['cov_trace_cmp1', 'cov_trace_cmp4', 'cov_tr
     'cov_trace_const_cmp4', 'cov_trace_const_cmp8', 'cov_trace_switch', 'weak_hook_memcmp', 'weak_hook_strcmp'] : []
   untraced += '-Wl,--defsym=__sanitizer_@0@=script_ignore_comparison'.format(hook)
 endforeach
-script_lib = static_library('script', files('script.c'), include_directories: inc, dependencies: [proto_dep],
+script_lib = static_library('script', files('script.c'), include_directories: test_inc, dependencies: [proto_dep],
   build_by_default: false)
 script_dep = declare_dependency(link_whole: script_lib, link_args: untraced)
 

@@ -5,7 +5,7 @@
 #define SIM_FUZZ_REPLAYER_H
 
 #include "machine/machine.h"
-#include "storage/backend/manual_env.h"
+#include "sim/env/manual_env.h"
 
 struct replayer {
     struct manual_env manual;

@@ -14,7 +14,7 @@
 
 #include "codec/proto/methods.h"
 #include "codec/proto/pb.h"
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 
 #define SCRIPT_VARIABLE_BYTES 128
 

@@ -2,8 +2,8 @@
 #include "stage_priv.h"
 
 #include "codec/json/pbjson.h"
-#include "env/sim/sim_net.h"
 #include "offline/restore.h"
+#include "sim/env/sim_net.h"
 
 #include "etcdserver.pb-c.h"
 

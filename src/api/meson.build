@@ -65,11 +65,11 @@ units += [
   ['retries', files('v3rpc/retries_test.c'), api_dep],
   ['rpc_lease', files('v3rpc/rpc_lease_test.c', 'member_fixture.c'), api_dep],
   ['rpc_watch', files('v3rpc/rpc_watch_test.c', 'member_fixture.c'), api_dep],
-  ['watch_reply', files('v3rpc/watch_reply_test.c', '../state/watch/watch_fixture.c', '../storage/backend/manual_env.c'), api_dep],
+  ['watch_reply', files('v3rpc/watch_reply_test.c', '../state/watch/watch_fixture.c'), api_dep],
 ]
 
 benches += [['lease', files('v3rpc/lease_bench.c', 'member_fixture.c', '../net/net_fixture.c'), api_dep]]
 
 fuzzers += [
-  ['rpc', files('v3rpc/rpc_fuzz.c', '../storage/backend/manual_env.c'), api_dep],
+  ['rpc', files('v3rpc/rpc_fuzz.c'), api_dep],
 ]

@@ -1,7 +1,7 @@
 #include "api/password_turn.h"
 
 #include "base/mem.h"
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 
 #include "unit.h"
 

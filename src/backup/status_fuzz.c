@@ -4,7 +4,7 @@
  * describes the same file after it was written and parsed again. */
 #include "backup/status.h"
 
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

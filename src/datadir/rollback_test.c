@@ -1,6 +1,6 @@
 #include "datadir/rollback.h"
 
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 #include "storage/wal/wal.h"
 #include "unit.h"
 

@@ -1,6 +1,6 @@
 #include "datadir/state_file.h"
 
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 #include "storage/wal/wal_release.h"
 #include "unit.h"
 

@@ -1,6 +1,6 @@
 #include "base/mem.h"
 #include "env/loop.h"
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 
 #include "unit.h"
 

@@ -34,14 +34,6 @@ env_lib = static_library('env', files(
   'posix/tools/posix_owner.c',
   'posix/tools/posix_supervisor.c',
   'process_metrics.c',
-  'sim/sim_crash.c',
-  'sim/sim_disk.c',
-  'sim/sim_disk_map.c',
-  'sim/sim_env.c',
-  'sim/sim_image.c',
-  'sim/sim_link.c',
-  'sim/sim_net.c',
-  'sim/sim_state.c',
 ), include_directories: inc, dependencies: [uv_dep, threads_dep, resolv_dep])
 
 env_dep = declare_dependency(link_with: env_lib,
@@ -77,9 +69,6 @@ units += [
   ['posix_process', files('posix/posix_process_test.c'), env_dep],
   ['posix_trim', files('posix/posix_trim_test.c'), env_dep],
   ['posix_tty', files('posix/posix_tty_test.c'), env_dep],
-  ['sim_disk', files('sim/sim_disk_test.c'), env_dep],
-  ['sim_env', files('sim/sim_env_test.c'), env_dep],
-  ['sim_net', files('sim/sim_net_test.c'), env_dep],
 ]
 
 fuzzers += [['dns', files('posix/posix_resolver_fuzz.c'), env_dep]]

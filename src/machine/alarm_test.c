@@ -1,7 +1,7 @@
 #include "machine/alarm.h"
 
 #include "base/mem.h"
-#include "storage/backend/manual_env.h"
+#include "sim/env/manual_env.h"
 #include "unit.h"
 
 struct world {

@@ -7,7 +7,7 @@
 
 #include "base/mem.h"
 #include "machine/at_once_fixture.h"
-#include "storage/backend/manual_env.h"
+#include "sim/env/manual_env.h"
 
 #include <stdio.h>
 #include <stdlib.h>

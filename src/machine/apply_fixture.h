@@ -19,11 +19,11 @@
 
 #include "codec/proto/pb.h"
 #include "machine/at_once_fixture.h"
+#include "sim/env/manual_env.h"
 #include "state/lease/lease.h"
 #include "state/lease/lease_check_fixture.h"
 #include "state/lease/lease_open_fixture.h"
 #include "state/mvcc/mvcc_check_fixture.h"
-#include "storage/backend/manual_env.h"
 #include "unit.h"
 
 #include <inttypes.h>

@@ -9,9 +9,9 @@
 #include "machine/machine.h"
 
 #include "base/digest.h"
+#include "sim/env/manual_env.h"
 #include "state/lease/lease_check_fixture.h"
 #include "state/mvcc/mvcc_check_fixture.h"
-#include "storage/backend/manual_env.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -4,7 +4,7 @@
 
 #include "codec/proto/pb.h"
 #include "machine/machine.h"
-#include "storage/backend/manual_env.h"
+#include "sim/env/manual_env.h"
 #include "unit.h"
 
 #include "raft_internal.pb-c.h"

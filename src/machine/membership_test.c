@@ -2,7 +2,7 @@
 #include "machine/machine.h"
 
 #include "codec/proto/pb.h"
-#include "storage/backend/manual_env.h"
+#include "sim/env/manual_env.h"
 #include "unit.h"
 
 #include <stdio.h>

@@ -4,7 +4,6 @@ machine_lib = static_library('machine', files(
   'apply_auth.c',
   'apply_lease.c',
   'apply_range.c',
-  'apply_txn.c',
   'apply_v2.c',
   'cluster_version.c',
   'document.c',
@@ -30,19 +29,19 @@ machine_dep = declare_dependency(link_with: machine_lib,
   dependencies: [base_dep, env_dep, codec_dep, raft_dep, storage_dep, state_dep])
 
 units += [
-  ['alarm', files('alarm_test.c', '../storage/backend/manual_env.c'), machine_dep],
-  ['apply', files('apply_test.c', '../storage/backend/manual_env.c'), machine_dep],
-  ['apply_txn', files('apply_txn_test.c', '../storage/backend/manual_env.c'), machine_dep],
-  ['machine', files('machine_test.c', 'entry_test.c', '../storage/backend/manual_env.c'), machine_dep],
-  ['membership', files('membership_test.c', '../storage/backend/manual_env.c'), machine_dep],
-  ['permit', files('permit_test.c', '../storage/backend/manual_env.c'), machine_dep],
-  ['range', files('range_test.c', '../storage/backend/manual_env.c'), machine_dep],
+  ['alarm', files('alarm_test.c'), machine_dep],
+  ['apply', files('apply_test.c'), machine_dep],
+  ['apply_txn', files('apply_txn_test.c'), machine_dep],
+  ['machine', files('machine_test.c', 'entry_test.c'), machine_dep],
+  ['membership', files('membership_test.c'), machine_dep],
+  ['permit', files('permit_test.c'), machine_dep],
+  ['range', files('range_test.c'), machine_dep],
   ['range_sort', files('sort/range_sort_test.c'), machine_dep],
   ['reply', files('reply_test.c'), machine_dep],
   ['request_text', files('request_text_test.c'), machine_dep],
-  ['txn_exec', files('txn_exec_test.c', '../storage/backend/manual_env.c'), machine_dep],
+  ['txn_exec', files('txn_exec_test.c'), machine_dep],
 ]
 
-benches += [['apply', files('apply_bench.c', '../storage/backend/manual_env.c'), machine_dep]]
+benches += [['apply', files('apply_bench.c'), machine_dep]]
 
-fuzzers += [['index_file', files('index_file_fuzz.c', '../storage/backend/manual_env.c'), machine_dep]]
+fuzzers += [['index_file', files('index_file_fuzz.c'), machine_dep]]

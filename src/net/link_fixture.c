@@ -1,6 +1,6 @@
 #include "net/link_fixture.h"
 
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 
 static void link_host_init(struct link_host *host, struct sim_net *net, unsigned place)
 {

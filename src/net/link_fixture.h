@@ -7,7 +7,7 @@
 #define NET_LINK_FIXTURE_H
 
 #include "env/loop.h"
-#include "env/sim/sim_net.h"
+#include "sim/env/sim_net.h"
 
 struct link_host {
     struct env *env;

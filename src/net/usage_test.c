@@ -1,7 +1,7 @@
 /* The accounts against an exact model, meters with several users, and the sampling of event-loop time. */
 #include "net/usage.h"
 
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 
 #include "unit.h"
 

@@ -1,10 +1,10 @@
 #include "peer/peer_fixture.h"
 
 #include "base/mem.h"
-#include "env/sim/sim.h"
-#include "env/sim/sim_net.h"
 #include "net/server/http_check_fixture.h"
 #include "peer/peers_priv.h"
+#include "sim/env/sim.h"
+#include "sim/env/sim_net.h"
 
 #define STEP_NS (100 * NS_PER_US)
 

@@ -6,9 +6,9 @@
  * a database; an undamaged transfer succeeds; no temporary file stays behind. */
 #include "peer/peer_fixture.h"
 
-#include "env/sim/sim.h"
 #include "peer/peer_codec.h"
 #include "peer/peers_priv.h"
+#include "sim/env/sim.h"
 #include "storage/bolt/bolt.h"
 
 #include <inttypes.h>

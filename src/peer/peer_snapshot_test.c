@@ -1,10 +1,10 @@
 /* Whole databases from member to member. */
 #include "peer/peer_fixture.h"
 
-#include "env/sim/sim.h"
 #include "net/client/http_client.h"
 #include "peer/peer_codec.h"
 #include "peer/peers_priv.h"
+#include "sim/env/sim.h"
 #include "storage/bolt/bolt.h"
 
 #include "unit.h"

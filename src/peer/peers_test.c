@@ -2,8 +2,8 @@
  * and go. The checks of the peer port are in peer_serve_test.c. */
 #include "peer/peer_fixture.h"
 
-#include "env/sim/sim.h"
 #include "peer/peers_priv.h"
+#include "sim/env/sim.h"
 
 #include "unit.h"
 

@@ -1,7 +1,7 @@
 /* The model is a log with its leaders' IDs. Members know random parts of it. */
 #include "peer/term_history.h"
 
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 #include "unit.h"
 
 #define TERMS 12

@@ -20,17 +20,6 @@ raft_lib = static_library('raft', raft_sources, include_directories: inc, depend
 raft_dep = declare_dependency(link_with: raft_lib, include_directories: inc,
   dependencies: base_dep)
 
-units += [
-  ['raft_transcript', files('raft_transcript_test.c', 'raft_transcript.c',
-    'raft_transcript_commands.c', 'raft_transcript_text.c'), raft_dep],
-]
-# The simulation has a raft of its own, in which mistakes can be planted (enum raft_bug).
-raft_planted_dep = declare_dependency(include_directories: inc, dependencies: base_dep,
-  compile_args: '-DRAFT_PLANTED_BUGS', sources: raft_sources)
-units += [
-  ['raft_sim', files('raft_sim_test.c', 'raft_sim_run.c', 'raft_sim_fixture.c', 'raft_sim_check.c'),
-    raft_planted_dep],
-]
 fuzzers += [['confchange', files('confchange_fuzz.c'), raft_dep]]
 fuzzers += [['raft', files('raft_fuzz.c'), raft_dep]]
 units += [

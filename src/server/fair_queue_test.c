@@ -1,6 +1,6 @@
 #include "server/fair_queue.h"
 
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 
 #include "unit.h"
 

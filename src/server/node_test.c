@@ -3,7 +3,7 @@
 #include "server/node.h"
 
 #include "base/mem.h"
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 #include "unit.h"
 
 #include <stdio.h>

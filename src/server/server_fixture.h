@@ -7,7 +7,7 @@
 #include "server/runtime/runtime.h"
 
 #include "codec/proto/pb.h"
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 #include "unit.h"
 
 #include "rpc.pb-c.h"

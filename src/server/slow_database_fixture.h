@@ -4,7 +4,7 @@
 
 #include "server/runtime/runtime.h"
 
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 #include "storage/backend/backend_priv.h"
 
 /* Set the first three. It must outlive the member. */

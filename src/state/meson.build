@@ -48,13 +48,13 @@ state_lib = static_library('state', files(
 state_dep = declare_dependency(link_with: state_lib, dependencies: [base_dep, codec_dep, storage_dep])
 
 units += [
-  ['auth', files('auth/auth_test.c', '../storage/backend/manual_env.c'), state_dep],
-  ['mvcc_crash', files('mvcc/mvcc_crash_test.c', '../storage/backend/manual_env.c'), state_dep],
-  ['mvcc', files('mvcc/mvcc_test.c', 'mvcc/mvcc_compact_test.c', 'mvcc/mvcc_damage_test.c', 'mvcc/mvcc_fuzz.c', '../storage/backend/manual_env.c'), state_dep],
+  ['auth', files('auth/auth_test.c'), state_dep],
+  ['mvcc_crash', files('mvcc/mvcc_crash_test.c'), state_dep],
+  ['mvcc', files('mvcc/mvcc_test.c', 'mvcc/mvcc_compact_test.c', 'mvcc/mvcc_damage_test.c', 'mvcc/mvcc_fuzz.c'), state_dep],
   ['keyindex', files('mvcc/keyindex_test.c', 'mvcc/keyindex_fuzz.c'), state_dep],
-  ['mvcc_read', files('mvcc/mvcc_read_test.c', '../storage/backend/manual_env.c'), state_dep],
+  ['mvcc_read', files('mvcc/mvcc_read_test.c'), state_dep],
   ['keyindex_select', files('mvcc/keyindex_select_test.c'), state_dep],
-  ['lease', files('lease/lease_test.c', 'lease/lease_checkpoint_test.c', 'lease/lease_fuzz.c', '../storage/backend/manual_env.c'), state_dep],
+  ['lease', files('lease/lease_test.c', 'lease/lease_checkpoint_test.c', 'lease/lease_fuzz.c'), state_dep],
   ['member', files('membership/member_test.c'), state_dep],
   ['gosort', files('auth/gosort_test.c'), state_dep],
   ['permission_tree', files('auth/permission_tree_test.c'), state_dep],
@@ -62,17 +62,17 @@ units += [
   ['rule', files('rule_test.c'), state_dep],
   ['timeline', files('timeline_test.c'), state_dep],
   ['v2store', files('v2store/v2store_test.c'), state_dep],
-  ['watch', files('watch/watch_test.c', 'watch/watch_progress_test.c', 'watch/watch_backlog_test.c', 'watch/watch_recent_test.c', 'watch/watch_window_test.c', 'watch/watch_fuzz.c', 'watch/watch_fixture.c', '../storage/backend/manual_env.c'), state_dep],
+  ['watch', files('watch/watch_test.c', 'watch/watch_progress_test.c', 'watch/watch_backlog_test.c', 'watch/watch_recent_test.c', 'watch/watch_window_test.c', 'watch/watch_fuzz.c', 'watch/watch_fixture.c'), state_dep],
 ]
 
 fuzzers += [
-  ['mvcc', files('mvcc/mvcc_fuzz.c', '../storage/backend/manual_env.c'), state_dep],
+  ['mvcc', files('mvcc/mvcc_fuzz.c'), state_dep],
   ['keyindex', files('mvcc/keyindex_fuzz.c'), state_dep],
-  ['lease', files('lease/lease_fuzz.c', '../storage/backend/manual_env.c'), state_dep],
+  ['lease', files('lease/lease_fuzz.c'), state_dep],
   ['member', files('membership/member_fuzz.c'), state_dep],
   ['rule', files('rule_fuzz.c'), state_dep],
   ['v2store', files('v2store/v2store_fuzz.c'), state_dep],
-  ['watch', files('watch/watch_fuzz.c', 'watch/watch_fixture.c', '../storage/backend/manual_env.c'), state_dep],
+  ['watch', files('watch/watch_fuzz.c', 'watch/watch_fixture.c'), state_dep],
 ]
 
 benches += [
@@ -81,8 +81,8 @@ benches += [
 ]
 
 if not get_option('tests').disabled()
-  mvcc_hash = executable('mvcc_hash', files('../../test/mvcc_hash.c', '../storage/backend/manual_env.c'),
-    dependencies: state_dep)
+  mvcc_hash = executable('mvcc_hash', files('../../test/mvcc_hash.c'),
+    dependencies: [state_dep, sim_env_dep])
   test('mvcc_oracle', find_program('python3'), args: [files('../../test/mvcc_oracle.py'), mvcc_hash],
     protocol: 'tap', suite: 'exchange', timeout: 300)
 endif

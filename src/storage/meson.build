@@ -45,27 +45,29 @@ storage_lib = static_library('storage', files(
 storage_dep = declare_dependency(link_with: storage_lib,
   dependencies: [base_dep, env_dep, codec_dep, raft_dep])
 
+bolt_model = files('../../test/bolt/bolt_model.c')
+
 units += [
-  ['backend', files('backend/backend_test.c', 'backend/manual_env.c'), storage_dep],
+  ['backend', files('backend/backend_test.c'), storage_dep],
   ['backend_interval', files('backend/backend_interval_test.c'), storage_dep],
-  ['backend_fetch', files('backend/backend_fetch_test.c', 'backend/manual_env.c'), storage_dep],
-  ['backend_defrag', files('backend/backend_defrag_test.c', 'backend/manual_env.c'), storage_dep],
+  ['backend_fetch', files('backend/backend_fetch_test.c'), storage_dep],
+  ['backend_defrag', files('backend/backend_defrag_test.c'), storage_dep],
   ['backend_pace', files('backend/backend_pace_test.c'), storage_dep],
   ['backend_scrub', files('backend/backend_scrub_test.c'), storage_dep],
-  ['backend_shrink', files('backend/backend_shrink_test.c', 'backend/manual_env.c'), storage_dep],
+  ['backend_shrink', files('backend/backend_shrink_test.c'), storage_dep],
   ['side_file', files('side_file_test.c'), storage_dep],
-  ['bolt', files('bolt/bolt_test.c', 'bolt/bolt_model.c'), storage_dep],
-  ['bolt_crash', files('bolt/bolt_crash_test.c', 'bolt/bolt_model.c'), storage_dep],
+  ['bolt', files('bolt/bolt_test.c') + bolt_model, storage_dep],
+  ['bolt_crash', files('bolt/bolt_crash_test.c') + bolt_model, storage_dep],
   ['bolt_damage', files('bolt/bolt_damage_test.c', 'bolt/bolt_double_fixture.c'), storage_dep],
   ['bolt_export', files('bolt/bolt_export_test.c'), storage_dep],
-  ['bolt_checksum', files('bolt/bolt_checksum_test.c', 'bolt/bolt_model.c'), storage_dep],
+  ['bolt_checksum', files('bolt/bolt_checksum_test.c') + bolt_model, storage_dep],
   ['bolt_fill', files('bolt/bolt_fill_test.c'), storage_dep],
-  ['bolt_shrink', files('bolt/bolt_shrink_test.c', 'bolt/bolt_model.c'), storage_dep],
-  ['bolt_sync', files('bolt/bolt_sync_test.c', 'bolt/bolt_model.c'), storage_dep],
+  ['bolt_shrink', files('bolt/bolt_shrink_test.c') + bolt_model, storage_dep],
+  ['bolt_sync', files('bolt/bolt_sync_test.c') + bolt_model, storage_dep],
   ['bolt_verify', files('bolt/bolt_verify_test.c'), storage_dep],
-  ['bolt_walk', files('bolt/bolt_walk_test.c', 'bolt/bolt_double_fixture.c', 'bolt/bolt_model.c'), storage_dep],
+  ['bolt_walk', files('bolt/bolt_walk_test.c', 'bolt/bolt_double_fixture.c') + bolt_model, storage_dep],
   ['bolt_txn', files(
-'bolt/bolt_txn_test.c', 'bolt/bolt_model.c'), storage_dep],
+'bolt/bolt_txn_test.c') + bolt_model, storage_dep],
   ['snap', files('snap_test.c'), storage_dep],
   ['wal', files('wal/wal_test.c', 'wal/wal_allocation_test.c', 'wal/wal_durable_test.c',
     'wal/wal_fault_test.c', 'wal/wal_reader_test.c', 'wal/wal_replay_test.c',
@@ -78,20 +80,20 @@ units += [
 ]
 
 fuzzers += [
-  ['bolt_file', files('bolt/bolt_file_fuzz.c', 'bolt/bolt_hostile_fixture.c', 'bolt/bolt_double_fixture.c', 'bolt/bolt_model.c'), storage_dep],
-  ['bolt_ops', files('bolt/bolt_ops_fuzz.c', 'bolt/bolt_double_fixture.c', 'bolt/bolt_model.c'), storage_dep],
-  ['bolt_sync', files('bolt/bolt_sync_fuzz.c', 'bolt/bolt_hostile_fixture.c', 'bolt/bolt_double_fixture.c', 'bolt/bolt_model.c'), storage_dep],
+  ['bolt_file', files('bolt/bolt_file_fuzz.c', 'bolt/bolt_hostile_fixture.c', 'bolt/bolt_double_fixture.c') + bolt_model, storage_dep],
+  ['bolt_ops', files('bolt/bolt_ops_fuzz.c', 'bolt/bolt_double_fixture.c') + bolt_model, storage_dep],
+  ['bolt_sync', files('bolt/bolt_sync_fuzz.c', 'bolt/bolt_hostile_fixture.c', 'bolt/bolt_double_fixture.c') + bolt_model, storage_dep],
   ['snap', files('snap_fuzz.c'), storage_dep],
   ['wal', files('wal/wal_fuzz.c'), storage_dep],
 ]
 
 benches += [
-  ['bolt', files('bolt/bolt_bench.c', 'bolt/bolt_model.c'), storage_dep],
+  ['bolt', files('bolt/bolt_bench.c') + bolt_model, storage_dep],
   ['wal', files('wal/wal_bench.c'), storage_dep],
 ]
 
-bolt_dump = executable('bolt_dump', files('../../test/bolt_dump.c', 'bolt/bolt_model.c'),
-  dependencies: storage_dep)
+bolt_dump = executable('bolt_dump', files('../../test/bolt_dump.c') + bolt_model,
+  include_directories: test_inc, dependencies: storage_dep)
 test('bolt_oracle', find_program('python3'),
   args: [files('../../test/bolt_oracle.py'), bolt_dump, meson.project_source_root()],
   protocol: 'tap', suite: 'exchange', timeout: 600)

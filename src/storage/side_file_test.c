@@ -1,6 +1,6 @@
 #include "storage/side_file.h"
 
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 #include "unit.h"
 
 /* Returns true if the replacement needs fewer than `failing` operations. */

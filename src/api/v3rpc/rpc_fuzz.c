@@ -13,12 +13,12 @@
 #include "machine/apply.h"
 #include "machine/at_once_fixture.h"
 #include "machine/txn_exec.h"
+#include "sim/env/manual_env.h"
 #include "state/lease/lease.h"
 #include "state/lease/lease_check_fixture.h"
 #include "state/lease/lease_open_fixture.h"
 #include "state/mvcc/mvcc_check_fixture.h"
 #include "storage/backend/backend_check_fixture.h"
-#include "storage/backend/manual_env.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -5,7 +5,7 @@
 #include "backup/gzip/compressed.h"
 
 #include "codec/gzip.h"
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 
 #define CONTENT_MAX ((size_t)1 << 20)
 #define INDEX_LEN 24 /* of a file with one block */

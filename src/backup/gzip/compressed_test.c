@@ -4,7 +4,7 @@
 #include "base/mem.h"
 #include "codec/gzip.h"
 #include "env/posix/posix.h"
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 
 #include "unit.h"
 

@@ -2,7 +2,7 @@
 
 #include "base/mem.h"
 #include "env/posix/posix.h"
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 #include "unit.h"
 
 #include <unistd.h>

@@ -2,8 +2,8 @@
 #include "net/client/http_fetch.h"
 
 #include "base/mem.h"
-#include "env/sim/sim.h"
-#include "env/sim/sim_net.h"
+#include "sim/env/sim.h"
+#include "sim/env/sim_net.h"
 
 #include "unit.h"
 

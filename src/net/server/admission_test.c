@@ -1,7 +1,7 @@
 #include "net/server/admission.h"
 
 #include "base/mem.h"
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 
 #include "unit.h"
 

@@ -6,9 +6,9 @@
 #define BACKUP_SERVICE_SERVICE_FIXTURE_H
 
 #include "client/client_rpc.h"
-#include "env/sim/sim.h"
-#include "env/sim/sim_net.h"
 #include "programs/backup_service/control.h"
+#include "sim/env/sim.h"
+#include "sim/env/sim_net.h"
 
 #include "rpc.pb-c.h"
 

@@ -8,7 +8,7 @@
 #include "backup/gzip/database.h"
 #include "backup/joining.h"
 #include "backup/ledger.h"
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 
 #include "unit.h"
 

@@ -1,6 +1,6 @@
 #include "programs/spool/sorter.h"
 
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 #include "unit.h"
 
 #include <stdio.h>

@@ -1,8 +1,8 @@
 #include "server/request/tokens.h"
 
 #include "codec/json/jwt.h"
-#include "env/sim/sim.h"
 #include "server/request/signed_tokens.h"
+#include "sim/env/sim.h"
 
 #include "unit.h"
 

@@ -2,8 +2,8 @@
 #include "state/auth/auth.h"
 
 #include "base/mem.h"
+#include "sim/env/manual_env.h"
 #include "storage/backend/backend.h"
-#include "storage/backend/manual_env.h"
 
 #include "unit.h"
 

@@ -3,11 +3,11 @@
 #define STATE_LEASE_LEASE_FIXTURE_H
 
 #include "base/mem.h"
+#include "sim/env/manual_env.h"
 #include "state/lease/lease.h"
 #include "state/lease/lease_check_fixture.h"
 #include "state/lease/lease_open_fixture.h"
 #include "state/mvcc/mvcc.h"
-#include "storage/backend/manual_env.h"
 #include "unit.h"
 
 #define S NS_PER_SEC

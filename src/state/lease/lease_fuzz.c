@@ -4,11 +4,11 @@
  * The input is a run of operations of three bytes. The first byte decides whether the second is
  * one row of the bucket as the disk might give it, which must be refused or read, never more. */
 #include "base/mem.h"
+#include "sim/env/manual_env.h"
 #include "state/lease/lease.h"
 #include "state/lease/lease_check_fixture.h"
 #include "state/lease/lease_open_fixture.h"
 #include "storage/backend/backend.h"
-#include "storage/backend/manual_env.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -2,11 +2,11 @@
 
 #include "base/mem.h"
 #include "codec/proto/pbwire.h"
+#include "sim/env/manual_env.h"
 #include "state/lease/lease_check_fixture.h"
 #include "state/lease/lease_fixture.h"
 #include "state/lease/lease_open_fixture.h"
 #include "state/mvcc/mvcc.h"
-#include "storage/backend/manual_env.h"
 #include "unit.h"
 
 #include <stdio.h>

@@ -3,9 +3,9 @@
  * usage: mvcc_bench [KEYS]   (32-byte keys, 256-byte values, on a real file in the current
  * folder) */
 #include "base/mem.h"
+#include "sim/env/manual_env.h"
 #include "state/mvcc/mvcc.h"
 #include "state/mvcc/mvcc_check_fixture.h"
-#include "storage/backend/manual_env.h"
 
 #include <stdio.h>
 #include <stdlib.h>

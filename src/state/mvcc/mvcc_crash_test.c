@@ -4,8 +4,8 @@
 #include "state/mvcc/mvcc.h"
 
 #include "base/mem.h"
+#include "sim/env/manual_env.h"
 #include "state/mvcc/mvcc_check_fixture.h"
-#include "storage/backend/manual_env.h"
 #include "unit.h"
 
 #include <stdio.h>

@@ -3,8 +3,8 @@
 #define STATE_MVCC_MVCC_FIXTURE_H
 
 #include "base/mem.h"
+#include "sim/env/manual_env.h"
 #include "state/mvcc/mvcc.h"
-#include "storage/backend/manual_env.h"
 #include "unit.h"
 
 struct fixture {

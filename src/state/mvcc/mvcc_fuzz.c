@@ -6,10 +6,10 @@
  * entries up to its consistent index made. */
 #include "base/digest.h"
 #include "base/mem.h"
+#include "sim/env/manual_env.h"
 #include "state/mvcc/mvcc.h"
 #include "state/mvcc/mvcc_check_fixture.h"
 #include "storage/backend/backend_check_fixture.h"
-#include "storage/backend/manual_env.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,8 +1,8 @@
 /* Reads of rows that are not in the page cache, that compaction has removed, or that are corrupt. */
 #include "state/mvcc/mvcc_priv.h"
 
+#include "sim/env/manual_env.h"
 #include "state/mvcc/mvcc_check_fixture.h"
-#include "storage/backend/manual_env.h"
 #include "unit.h"
 
 #include <stdlib.h>

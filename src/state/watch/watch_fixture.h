@@ -8,8 +8,8 @@
 #ifndef STATE_WATCH_FIXTURE_H
 #define STATE_WATCH_FIXTURE_H
 
+#include "sim/env/manual_env.h"
 #include "state/watch/watch.h"
-#include "storage/backend/manual_env.h"
 
 #define WORLD_STREAMS 8
 

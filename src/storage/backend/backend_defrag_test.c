@@ -3,8 +3,8 @@
 #include "storage/backend/backend.h"
 
 #include "base/mem.h"
+#include "sim/env/manual_env.h"
 #include "storage/backend/backend_check_fixture.h"
-#include "storage/backend/manual_env.h"
 #include "storage/bolt/bolt.h"
 #include "unit.h"
 

@@ -1,7 +1,7 @@
 #include "base/mem.h"
 #include "env/posix/posix.h"
+#include "sim/env/manual_env.h"
 #include "storage/backend/backend.h"
-#include "storage/backend/manual_env.h"
 #include "unit.h"
 
 #define ROWS 12000

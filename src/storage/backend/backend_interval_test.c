@@ -2,7 +2,7 @@
 #include "storage/backend/backend.h"
 
 #include "env/loop.h"
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 #include "unit.h"
 
 #define STEP_MS 10

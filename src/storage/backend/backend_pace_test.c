@@ -5,7 +5,7 @@
 #include "base/mem.h"
 #include "env/env.h"
 #include "env/loop.h"
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 #include "unit.h"
 
 #define ROW_BYTES 8000

@@ -1,6 +1,6 @@
 /* The scrub's schedule across restarts, on a simulated clock. */
 #include "env/loop.h"
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 #include "storage/backend/backend.h"
 #include "unit.h"
 

@@ -4,7 +4,7 @@
 #include "base/mem.h"
 #include "env/env.h"
 #include "env/loop.h"
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 #include "storage/backend/backend_check_fixture.h"
 #include "unit.h"
 

@@ -4,9 +4,9 @@
 #include "base/mem.h"
 #include "env/loop.h"
 #include "env/posix/posix.h"
-#include "env/sim/sim.h"
+#include "sim/env/manual_env.h"
+#include "sim/env/sim.h"
 #include "storage/backend/backend_check_fixture.h"
-#include "storage/backend/manual_env.h"
 #include "storage/bolt/bolt.h"
 #include "unit.h"
 

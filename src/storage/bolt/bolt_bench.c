@@ -5,7 +5,7 @@
 #include "base/mem.h"
 #include "env/env.h"
 #include "env/posix/posix.h"
-#include "storage/bolt/bolt_model.h"
+#include "test/bolt/bolt_model.h"
 
 #include <stdio.h>
 #include <stdlib.h>

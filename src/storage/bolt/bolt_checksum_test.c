@@ -1,10 +1,10 @@
 /* Checksums of pages and the scrub: any flipped bit of a page in use is found or harmless. */
 #include "env/env.h"
 #include "env/posix/posix.h"
-#include "env/sim/sim.h"
-#include "storage/bolt/bolt_model.h"
+#include "sim/env/sim.h"
 #include "storage/bolt/bolt_priv.h"
 #include "storage/bolt/bolt_scrub.h"
+#include "test/bolt/bolt_model.h"
 #include "unit.h"
 
 static struct bolt *open_db(struct disk *disk, const char *path, struct bolt_options options)

@@ -1,5 +1,5 @@
 /* A file in memory, given as bytes: for tests of damage and fuzz targets, which need to set every
- * byte of it. (For crashes and failing calls there is env/sim/sim.h.)
+ * byte of it. (For crashes and failing calls there is sim/env/sim.h.)
  *
  * It cannot map, so every page is read into memory of its own, exactly sized: a sanitizer sees a
  * read past a page's end.

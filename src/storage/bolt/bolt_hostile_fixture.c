@@ -1,8 +1,8 @@
 #include "storage/bolt/bolt_hostile_fixture.h"
 
 #include "base/digest.h"
-#include "storage/bolt/bolt_model.h"
 #include "storage/bolt/bolt_priv.h"
+#include "test/bolt/bolt_model.h"
 
 static void meta_mend(struct buf *file, size_t at, uint32_t page_size)
 {

@@ -2,8 +2,8 @@
  * each commit the whole file is checked. */
 #include "storage/bolt/bolt_check_fixture.h"
 #include "storage/bolt/bolt_double_fixture.h"
-#include "storage/bolt/bolt_model.h"
 #include "storage/bolt/bolt_priv.h"
+#include "test/bolt/bolt_model.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -4,10 +4,10 @@
 
 #include "env/env.h"
 #include "env/posix/posix.h"
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 #include "storage/bolt/bolt_check_fixture.h"
-#include "storage/bolt/bolt_model.h"
 #include "storage/bolt/bolt_priv.h"
+#include "test/bolt/bolt_model.h"
 #include "unit.h"
 
 #include <stdio.h>

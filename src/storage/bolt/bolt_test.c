@@ -3,8 +3,8 @@
 #include "env/env.h"
 #include "env/posix/posix.h"
 #include "storage/bolt/bolt_check_fixture.h"
-#include "storage/bolt/bolt_model.h"
 #include "storage/bolt/bolt_priv.h"
+#include "test/bolt/bolt_model.h"
 
 #include <stdio.h>
 #include <sys/stat.h>

@@ -1,6 +1,6 @@
 /* A bit that flips after its page has been read is found by whatever uses the page next. */
 #include "base/digest.h"
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 #include "storage/bolt/bolt_priv.h"
 #include "storage/bolt/bolt_sync.h"
 #include "unit.h"

@@ -2,7 +2,7 @@
 
 #include "base/mem.h"
 #include "env/loop.h"
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 #include "storage/wal/wal.h"
 #include "unit.h"
 

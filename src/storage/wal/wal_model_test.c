@@ -2,7 +2,7 @@
  * kinds, purges and restarts. The indexes in the segment names then rise and fall. */
 #include "storage/wal/wal_fixture.h"
 
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 #include "storage/wal/wal_log.h"
 #include "storage/wal/wal_release.h"
 

@@ -2,7 +2,7 @@
 #ifndef STORAGE_WAL_SIM_FIXTURE_H
 #define STORAGE_WAL_SIM_FIXTURE_H
 
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 #include "storage/wal/wal_fixture.h"
 #include "storage/wal/wal_priv.h"
 

@@ -4,7 +4,7 @@
 
 #include "base/mem.h"
 #include "env/loop.h"
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 #include "storage/wal/wal_priv.h"
 #include "storage/wal/wal_release.h"
 

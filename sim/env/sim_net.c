@@ -4,7 +4,7 @@
  *     still arrives, and then its end.
  *  3. Handlers run in sim_net_poll() only, and may close anything: after each call the next thing
  * to look at is found by its id, not by a pointer. */
-#include "env/sim/sim_net_priv.h"
+#include "sim/env/sim_net_priv.h"
 
 #include "base/mem.h"
 #include "base/mem_scope.h"

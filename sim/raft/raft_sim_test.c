@@ -4,7 +4,7 @@
  *   SEED=7 TRACE=1 build/asan/test/raft_sim_test   one life, with all messages
  *   SEEDS=20000 ...                                so many lives; ETCDC_LONG=1: the long form
  *   BUG=1 ...                                      lives with a planted mistake (enum raft_bug) */
-#include "raft/raft_sim.h"
+#include "sim/raft/raft_sim.h"
 
 #include "unit.h"
 

@@ -1,7 +1,7 @@
 /* The simulated disk's operations: each passes one gate (down? counted? failing?), changes what can
  * be seen, and leaves a record of what is not durable yet. Invariants in sim_priv.h. */
 #include "base/mem.h"
-#include "env/sim/sim_priv.h"
+#include "sim/env/sim_priv.h"
 
 struct sim_file {
     struct file file;

@@ -1,4 +1,4 @@
-#include "raft/raft_transcript.h"
+#include "test/raft/raft_transcript.h"
 
 #include <stdarg.h>
 #include <stdio.h>

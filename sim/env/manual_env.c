@@ -1,4 +1,4 @@
-#include "storage/backend/manual_env.h"
+#include "sim/env/manual_env.h"
 
 #include "env/posix/posix.h"
 

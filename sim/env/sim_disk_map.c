@@ -1,6 +1,6 @@
 /* Maps of simulated files. A map is a copy of the page cache that follows every change to it,
  * flipped bits included. */
-#include "env/sim/sim_priv.h"
+#include "sim/env/sim_priv.h"
 
 #include "base/mem.h"
 

@@ -1,4 +1,4 @@
-/* Simulated sockets: a network of hosts, each the `net` of one simulated env (env/sim/sim.h).
+/* Simulated sockets: a network of hosts, each the `net` of one simulated env (sim/env/sim.h).
  *
  * Bytes arrive after a delay, in order, and at most SIM_NET_WINDOW of them wait at the receiver:
  * behind that a socket is full. As with TCP, connections to a bound address succeed before anybody

@@ -1,7 +1,7 @@
-#include "env/sim/sim_net.h"
+#include "sim/env/sim_net.h"
 
 #include "base/mem.h"
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 
 #include "unit.h"
 

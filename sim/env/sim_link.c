@@ -1,5 +1,5 @@
 /* The settings and counters of the simulated links. */
-#include "env/sim/sim_net_priv.h"
+#include "sim/env/sim_net_priv.h"
 
 void sim_net_delay(struct sim_net *net, uint64_t ns)
 {

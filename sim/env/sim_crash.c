@@ -11,7 +11,7 @@
  *
  * A sector is written whole or not at all. */
 #include "base/mem.h"
-#include "env/sim/sim_priv.h"
+#include "sim/env/sim_priv.h"
 
 #include <stdlib.h>
 

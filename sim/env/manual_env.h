@@ -7,7 +7,7 @@
 #include "env/env.h"
 #include "env/loop.h"
 #include "env/posix/posix.h"
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 
 struct manual_env {
     struct env env;

@@ -10,7 +10,7 @@
  *   state machine safety  no member commits or applies another entry than `committed` has
  *
  * Everything else is checked only in a world without a planted mistake, which the five must find. */
-#include "raft/raft_sim.h"
+#include "sim/raft/raft_sim.h"
 
 static uint64_t value_of(const struct raft_entry *entry)
 {

@@ -1,6 +1,6 @@
 /* What happens in the simulated world. A member is driven as server/node.c does it: a commit index
  * that moved alone waits for the next write, everything else is written in the order of raft.h. */
-#include "raft/raft_sim.h"
+#include "sim/raft/raft_sim.h"
 
 #include <stdio.h>
 

@@ -2,7 +2,7 @@
  *
  * test/raft/ tells our stories; REWRITE=1 writes down what is answered today. The scripts of
  * etcd-io/raft are not part of this repository: tools/raft-scripts takes them from the Go module. */
-#include "raft/raft_transcript.h"
+#include "test/raft/raft_transcript.h"
 
 #include "unit.h"
 

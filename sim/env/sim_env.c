@@ -1,8 +1,8 @@
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 
 #include "base/mem.h"
-#include "env/sim/sim_net.h"
-#include "env/sim/sim_thread.h"
+#include "sim/env/sim_net.h"
+#include "sim/env/sim_thread.h"
 
 #define MONO_START NS_PER_SEC
 #define WALL_START ((wall_ns)1600000000 * (wall_ns)NS_PER_SEC)

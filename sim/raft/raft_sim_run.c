@@ -3,7 +3,7 @@
  * Single things happen to single members (`events`), each as often as this world likes it. Now and
  * then trouble comes that lasts: links that lose or hold back what is sent, slow disks, members that
  * crash several times in a row (`troubles`). In the end the world heals, and must make progress. */
-#include "raft/raft_sim.h"
+#include "sim/raft/raft_sim.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,7 +1,7 @@
 /* The simulated disk at rest: names, inodes, what syncing makes durable, copies and digests. */
 #include "base/digest.h"
 #include "base/mem.h"
-#include "env/sim/sim_priv.h"
+#include "sim/env/sim_priv.h"
 
 /* ---- names ---------------------------------------------------------------------------------- */
 

@@ -1,5 +1,5 @@
 #include "base/mem.h"
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 
 #include "unit.h"
 

@@ -1,5 +1,5 @@
 #include "base/mem.h"
-#include "env/sim/sim_priv.h"
+#include "sim/env/sim_priv.h"
 
 struct sim_page {
     uint32_t refs;

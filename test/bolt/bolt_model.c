@@ -1,4 +1,4 @@
-#include "storage/bolt/bolt_model.h"
+#include "test/bolt/bolt_model.h"
 
 #include "base/mem.h"
 #include "storage/bolt/bolt_priv.h"

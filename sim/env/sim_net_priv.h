@@ -2,8 +2,8 @@
 #ifndef ENV_SIM_NET_PRIV_H
 #define ENV_SIM_NET_PRIV_H
 
-#include "env/sim/sim.h"
-#include "env/sim/sim_net.h"
+#include "sim/env/sim.h"
+#include "sim/env/sim_net.h"
 
 struct net_host {
     struct net net;

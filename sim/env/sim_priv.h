@@ -3,7 +3,7 @@
 #ifndef ENV_SIM_PRIV_H
 #define ENV_SIM_PRIV_H
 
-#include "env/sim/sim.h"
+#include "sim/env/sim.h"
 
 /* ---- images: the bytes of a file, in shared pages ---------------------------------------- */
 

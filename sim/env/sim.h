@@ -3,7 +3,7 @@
  * outcome, bit for bit.
  *
  * It lives on floor 1, beside posix, so that unit tests of every floor can use it; whole clusters
- * are put together in sim/ on top of it. Sockets are in env/sim/sim_net.h: without them env.net is
+ * are put together in sim/ on top of it. Sockets are in sim/env/sim_net.h: without them env.net is
  * NULL.
  *
  * A crash test in short (see sim_disk_test.c):

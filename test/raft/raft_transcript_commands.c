@@ -1,6 +1,6 @@
 /* The commands of transcripts: those of etcd-io/raft, and ours (read-index, report-snapshot,
  * restart, state-machine, ticks). */
-#include "raft/raft_transcript.h"
+#include "test/raft/raft_transcript.h"
 
 #include <strings.h>
 

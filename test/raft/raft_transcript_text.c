@@ -1,5 +1,5 @@
 /* How etcd-io/raft's interaction tests print entries, messages and states. */
-#include "raft/raft_transcript.h"
+#include "test/raft/raft_transcript.h"
 
 static const char *const entry_type_names[] = {
     [RAFT_ENTRY_NORMAL] = "EntryNormal",
