@@ -438,7 +438,7 @@ static void fatal_line(const char *sentence)
     LOG_FATAL(&fatal_log, sentence);
 }
 
-__attribute__((noreturn)) static void fail_to_start(const struct process *p, const char *why)
+[[noreturn]] static void fail_to_start(const struct process *p, const char *why)
 {
     char text[9000];
     config_log_suspects(p->config, why);

@@ -70,9 +70,8 @@ static void remove_staging(const struct first_restore *r)
     disk_remove_tree(r->env->disk, r->staged_data);
 }
 
-static void collect_output(void *ctx, enum terminal_stream stream, struct slice data)
+static void collect_output(void *ctx, enum terminal_stream, struct slice data)
 {
-    UNUSED(stream);
     buf_append_slice(ctx, data);
 }
 

@@ -64,15 +64,13 @@ static void write_to(void *file, struct slice text)
     fwrite(text.data, 1, text.len, file);
 }
 
-static void print(void *ctx, struct slice text)
+static void print(void *, struct slice text)
 {
-    UNUSED(ctx);
     write_to(stdout, text);
 }
 
-static void print_error(void *ctx, struct slice text)
+static void print_error(void *, struct slice text)
 {
-    UNUSED(ctx);
     write_to(stderr, text);
 }
 

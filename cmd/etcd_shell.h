@@ -5,8 +5,6 @@
 #ifndef CMD_ETCD_SHELL_H
 #define CMD_ETCD_SHELL_H
 
-#include <stdbool.h>
-
 /* False: the arguments ask for none of that. Else the answer has been printed, and *status is the
  * exit code. */
 bool etcd_shell(int argc, char **argv, int *status);

@@ -91,9 +91,8 @@ static void escape(struct http_request *request, struct slice attempt)
     buf_fini(&path);
 }
 
-static void on_request(struct http_request *request, void *ctx)
+static void on_request(struct http_request *request, void *)
 {
-    UNUSED(ctx);
     struct slice method = http_method(request);
     struct slice name = http_path(request);
     if (name.len > 0 && name.data[0] == '/') {

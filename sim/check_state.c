@@ -44,13 +44,12 @@ struct lease_sum {
 };
 
 /* Omits the TTL, which a primary raises to its own minimum; the rows have the replicated one. */
-static void add_lease(void *ctx, lease_id id, uint64_t deadline)
+static void add_lease(void *ctx, lease_id id, uint64_t)
 {
     struct lease_sum *leases = ctx;
     struct lease_info info = {0};
     bool exists = lessor_get(leases->lessor, id, &info);
     ASSERT(exists);
-    UNUSED(deadline);
     const int64_t fields[] = {id, info.left, info.key_count};
     leases->sum += hash64(0, slice_of(fields, sizeof(fields)));
 }

@@ -85,10 +85,9 @@ static void on_end(struct client_stream *stream, const struct client_result *res
 
 static const struct client_stream_handler stream_events = {.message = on_message, .end = on_end};
 
-static void on_revoked(void *ctx, const struct client_result *result, void *reply)
+static void on_revoked(void *ctx, const struct client_result *result, void *)
 {
     struct worker *worker = ctx;
-    UNUSED(reply);
     if (result->status != GRPC_NOT_FOUND) {
         worker_answered(worker, result);
     }
@@ -136,10 +135,9 @@ static void renew(struct worker *worker)
 
 static void put_key(struct worker *worker);
 
-static void on_put(void *ctx, const struct client_result *result, void *reply)
+static void on_put(void *ctx, const struct client_result *result, void *)
 {
     struct worker *worker = ctx;
-    UNUSED(reply);
     if (result->status == GRPC_NOT_FOUND) { /* the lease has ended */
         const struct check_lease *lease = record_of(worker);
         if (worker_now(worker) < lease->renewed + lease->granted_ns / 10 * 9) {

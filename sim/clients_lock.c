@@ -196,9 +196,8 @@ static void call_again(struct worker *worker)
 
 /* ---- through the library --------------------------------------------------------------------- */
 
-static void on_left(struct client_contender *contender, const char *error, void *ctx)
+static void on_left(struct client_contender *, const char *error, void *ctx)
 {
-    UNUSED(contender);
     if (error[0] != '\0') {
         leave_session(ctx);
     }
@@ -238,10 +237,9 @@ static void contend(struct worker *worker)
 
 /* ---- sessions -------------------------------------------------------------------------------- */
 
-static void on_witness(void *ctx, const struct client_result *result, void *reply)
+static void on_witness(void *ctx, const struct client_result *, void *reply)
 {
     struct worker *worker = ctx;
-    UNUSED(result);
     worker->as.lock->witness_put = NULL;
     if (reply == NULL) {
         leave_session(worker);
@@ -268,10 +266,9 @@ static void put_witness(struct worker *worker)
                          loop_now(worker->clients->loop) + 3 * NS_PER_SEC, on_witness, worker);
 }
 
-static void on_session(struct client_session *session, const char *error, void *ctx)
+static void on_session(struct client_session *, const char *error, void *ctx)
 {
     struct worker *worker = ctx;
-    UNUSED(session);
     if (error[0] != '\0') {
         SAY(world_of(worker), worker->name, "no session: %s", error);
         client_session_free(&worker->as.lock->session);
@@ -281,10 +278,9 @@ static void on_session(struct client_session *session, const char *error, void *
     put_witness(worker);
 }
 
-static void on_lost(struct client_session *session, const char *error, void *ctx)
+static void on_lost(struct client_session *, const char *error, void *ctx)
 {
     struct worker *worker = ctx;
-    UNUSED(session);
     SAY(world_of(worker), worker->name, "the session is lost: %s", error);
     leave_session(worker);
     start_again(worker);

@@ -27,11 +27,9 @@ static void change_later(struct changer *self)
     timer_start(loop, &self->timer, loop_now(loop) + 50 * NS_PER_MS + pause);
 }
 
-static void on_done(struct client_call *call, const struct client_result *result,
-                    struct slice reply)
+static void on_done(struct client_call *call, const struct client_result *result, struct slice)
 {
     struct changer *self = call->ctx;
-    UNUSED(reply);
     world_note(self->clients->world, result->status);
     SAY(self->clients->world, "oper", "%s: %s", self->what,
         result->status == GRPC_OK ? "done" : result->error);

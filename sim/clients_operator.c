@@ -34,11 +34,9 @@ static uint64_t find_alarm(struct world *world)
     return 0;
 }
 
-static void on_done(struct client_call *call, const struct client_result *result,
-                    struct slice reply)
+static void on_done(struct client_call *call, const struct client_result *result, struct slice)
 {
     struct operator *self = call->ctx;
-    UNUSED(reply);
     SAY(self->clients->world, "oper", "disarmed%s%s", result->error[0] == '\0' ? "" : ": ",
         result->error);
     look_later(self);

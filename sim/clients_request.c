@@ -292,11 +292,10 @@ static void on_reply(void *ctx, const struct client_result *result, void *reply)
     go_on(worker);
 }
 
-static void on_compacted(void *ctx, const struct client_result *result, void *reply)
+static void on_compacted(void *ctx, const struct client_result *result, void *)
 {
     struct worker *worker = ctx;
     struct world *world = world_of(worker);
-    UNUSED(reply);
     if (result->status == GRPC_OUT_OF_RANGE) {
         if (worker->as.request->compacts > world->compact_asked) {
             verdict_fail(world->verdict, "%s: %s", worker->name, result->error);

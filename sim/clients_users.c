@@ -38,11 +38,10 @@ static void send(struct rights_operator *self, enum method_id method, const void
                      loop_now(self->clients->loop) + 4 * NS_PER_SEC, done, self);
 }
 
-static void on_changed(void *ctx, const struct client_result *result, void *reply)
+static void on_changed(void *ctx, const struct client_result *result, void *)
 {
     struct rights_operator *self = ctx;
     struct right *right = self->right;
-    UNUSED(reply);
     world_note(self->clients->world, result->status);
     SAY(self->clients->world, "oper", "right %s: %s", self->is_giving ? "given" : "taken",
         result->status == GRPC_OK ? "done" : result->error);
@@ -93,10 +92,9 @@ static void change_right(struct rights_operator *self)
     }
 }
 
-static void on_set_up(void *ctx, const struct client_result *result, void *reply)
+static void on_set_up(void *ctx, const struct client_result *result, void *)
 {
     struct rights_operator *self = ctx;
-    UNUSED(reply);
     SAY(self->clients->world, "oper", "step %zu for users: %s", self->step, result->error);
     /* What an earlier try has made exists already. */
     if (result->status == GRPC_OK || result->status == GRPC_FAILED_PRECONDITION) {
@@ -209,14 +207,13 @@ static void next_later(struct user *self)
     }
 }
 
-static void on_answer(void *ctx, const struct client_result *result, void *reply)
+static void on_answer(void *ctx, const struct client_result *result, void *)
 {
     struct user *self = ctx;
     struct world *world = self->clients->world;
     const struct right *right = self->right;
     bool is_sure = !right->is_unclear && right->changes == self->changes &&
                    right->changes % 2 == 0 && !self->is_serializable;
-    UNUSED(reply);
     world_note(world, result->status);
     SAY(world, self->name, "u%td %s: %s", right - world->rights, self->value,
         result->status == GRPC_OK ? "done" : result->error);

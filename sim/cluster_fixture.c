@@ -34,9 +34,9 @@ static bool clock_main(struct sim_host *host, void *ctx)
     return true;
 }
 
-static void cluster_on_alarm(struct timer *timer)
+static void cluster_on_alarm(struct timer *)
 {
-    UNUSED(timer); /* the event itself stops the clock */
+    /* the event itself stops the clock */
 }
 
 void cluster_run(struct cluster *cluster, uint64_t ns)

@@ -351,11 +351,10 @@ struct order_check {
     unsigned inversions;
 };
 
-static bool check_order(void *ctx, struct revision revision, bool is_delete, struct slice bytes)
+static bool check_order(void *ctx, struct revision, bool is_delete, struct slice bytes)
 {
     struct order_check *check = ctx;
     struct kv_row row;
-    UNUSED(revision);
     assert_false(is_delete);
     assert_int_equal(kv_row_decode(bytes, &row), ERR_OK);
     check->inversions += row.value.len <= check->last;

@@ -37,10 +37,9 @@ static void go_on(struct writer *writer)
     timer_start(loop, &writer->next, loop_now(loop) + pause);
 }
 
-static void on_put(void *ctx, const struct client_result *result, void *reply)
+static void on_put(void *ctx, const struct client_result *result, void *)
 {
     struct writer *writer = ctx;
-    UNUSED(reply);
     if (result->status == GRPC_OK) {
         writer->known = writer->sent;
         writer->puts++;

@@ -224,11 +224,9 @@ static void host_drop_cache(struct file *file)
 
 /* There is no page cache here. The answer is only advice, so any has to be safe: a cold disk
  * reports a quarter of the file as missing, and another quarter each time. */
-static uint64_t host_cached(struct file *file, struct slice map, uint64_t offset)
+static uint64_t host_cached(struct file *file, struct slice, uint64_t)
 {
     struct host_disk *disk = CONTAINER_OF(file->disk, struct host_disk, disk);
-    UNUSED(map);
-    UNUSED(offset);
     return !disk->is_cold ? UINT64_MAX
                           : sim_rng_u64(&disk->cache_rng) | sim_rng_u64(&disk->cache_rng);
 }

@@ -37,8 +37,8 @@ struct past {
 };
 
 /* Prints the story and ends the process, which is a child of the test. */
-__attribute__((noreturn, format(printf, 2, 3))) void past_fail(const struct past *past,
-                                                               const char *format, ...);
+[[noreturn]] __attribute__((format(printf, 2, 3))) void past_fail(const struct past *past,
+                                                                  const char *format, ...);
 
 void past_open(struct past *past, uint64_t seed);
 /* Applies the step to the first `hosts` hosts. The others keep running. */

@@ -365,9 +365,8 @@ static mono_ns due_of(const struct sim_host *host)
     return due < host->paused_until ? host->paused_until : due;
 }
 
-static bool turn(struct sim_host *host, void *ctx)
+static bool turn(struct sim_host *host, void *)
 {
-    UNUSED(ctx);
     if (host->view.is_serving != NULL && host->view.is_serving(host->view.serving_ctx)) {
         host->view.serving_env = host->env;
     }

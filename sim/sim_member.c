@@ -24,11 +24,9 @@ void sim_member_flag(struct sim_member *member, const char *format, ...)
 
 /* Member m7 is at 10.0.0.7. Sockets know addresses alone: a URL with a name can be compared, not dialed, as that of
  * a member which says http://localhost:2380 to others. */
-static enum err find_addresses(struct arena *arena, const char *host, unsigned *patience_s,
-                               struct resolved *out, struct errbuf *why)
+static enum err find_addresses(struct arena *arena, const char *host, unsigned *,
+                               struct resolved *out, struct errbuf *)
 {
-    UNUSED(patience_s);
-    UNUSED(why);
     out->count = 1;
     out->items = arena_alloc(arena, sizeof(out->items[0]));
     out->items[0] = host[0] == 'm' ? arena_printf(arena, "10.0.0.%s", host + 1) : host;
@@ -76,16 +74,14 @@ void sim_member_init(struct sim_member *member, struct sim *sim, unsigned number
     sim_member_flag(member, "--initial-cluster=%s", cluster);
 }
 
-static int64_t log_clock(void *ctx)
+static int64_t log_clock(void *)
 {
-    UNUSED(ctx);
     return 0;
 }
 
-static void log_line(void *ctx, enum log_level level, struct slice text)
+static void log_line(void *ctx, enum log_level, struct slice text)
 {
     const struct sim_member *member = ctx;
-    UNUSED(level);
     if (member->log != NULL) {
         member->log(member->log_ctx, member, text);
     }

@@ -241,11 +241,10 @@ void slow_clients_boot(struct slow *slow)
     sim_boot(slow->world->client_hosts[HOST_FAST], run_writer, slow);
 }
 
-static bool send_defragment(struct sim_host *host, void *ctx)
+static bool send_defragment(struct sim_host *, void *ctx)
 {
     struct slow *slow = ctx;
     Etcdserverpb__DefragmentRequest request = ETCDSERVERPB__DEFRAGMENT_REQUEST__INIT;
-    UNUSED(host);
     send_request(slow->writer, slow_pick_member(slow, sim_rng(slow->world->sim)), METHOD_DEFRAGMENT,
                  &request);
     return true;

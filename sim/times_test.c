@@ -306,10 +306,9 @@ TEST(times, a_paused_follower_admits_it_and_the_others_know)
 /* ---- wrong clocks ---------------------------------------------------------------------------- */
 
 /* A host boots with the true time. Its first log line precedes the start of the server. */
-static void set_clock_at_boot(void *ctx, const struct sim_member *member, struct slice line)
+static void set_clock_at_boot(void *ctx, const struct sim_member *member, struct slice)
 {
     int64_t *seconds = ctx;
-    UNUSED(line);
     sim_env_jump_wall(sim_host_env(member->host), *seconds * (int64_t)NS_PER_SEC);
     *seconds = 0;
 }

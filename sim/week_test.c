@@ -45,11 +45,10 @@ struct week {
 
 /* ---- the client ------------------------------------------------------------------------------ */
 
-static void on_put(void *ctx, const struct client_result *result, void *reply)
+static void on_put(void *ctx, const struct client_result *result, void *)
 {
     struct week *week = ctx;
     struct loop *loop = sim_host_loop(week->host);
-    UNUSED(reply);
     if (result->status == GRPC_OK) {
         week->answered++;
     } else if (strcmp(result->message, "etcdserver: mvcc: database space exceeded") == 0) {

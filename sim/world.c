@@ -379,12 +379,11 @@ static void check_changes(struct world *world, int64_t from)
     }
 }
 
-static bool read_rows(struct sim_host *host, void *ctx)
+static bool read_rows(struct sim_host *, void *ctx)
 {
     struct telling *telling = ctx;
     int64_t told = telling->member->told;
     int64_t compacted = mvcc_compact_revision(telling->store);
-    UNUSED(host);
     /* Rows at and below the compacted revision are skipped: of those in another member's database,
      * compaction has left only some. */
     mvcc_history(telling->store, (compacted > told ? compacted : told) + 1, on_row, telling);

@@ -52,9 +52,8 @@ static enum err pulled_next(void *ctx, size_t want, struct grpc_chunk *out)
     return ERR_OK;
 }
 
-static void pulled_close(void *ctx)
+static void pulled_close(void *)
 {
-    UNUSED(ctx);
 }
 
 static void source(struct grpc_call *call, struct slice message)
@@ -76,10 +75,8 @@ static void fail(struct grpc_call *call, struct slice message)
                      copy);
 }
 
-static void hang(struct grpc_call *call, struct slice message)
+static void hang(struct grpc_call *, struct slice)
 {
-    UNUSED(call);
-    UNUSED(message);
 }
 
 static void canceled(struct grpc_call *call, enum grpc_status why)
@@ -175,12 +172,11 @@ static void chunks_step(struct http_request *request, bool gone, void *ctx)
     }
 }
 
-static void on_request(struct http_request *request, void *ctx)
+static void on_request(struct http_request *request, void *)
 {
     struct slice path = http_path(request);
     struct http_field json = {SLICE("Content-Type"), SLICE("application/json")};
     struct slice value;
-    UNUSED(ctx);
     if (slice_eq_str(path, "/version")) {
         http_reply(request, 200, &json, 1, SLICE("{\"etcdserver\":\"3.6.0\"}"));
     } else if (slice_eq_str(path, "/echo")) {
@@ -204,10 +200,9 @@ static void stopped(void *ctx)
     loop_stop(echo->loop);
 }
 
-static void on_signal(int signum, void *ctx)
+static void on_signal(int, void *ctx)
 {
     struct echo *echo = ctx;
-    UNUSED(signum);
     http_server_stop(echo->server, loop_now(echo->loop) + 2 * NS_PER_SEC, stopped, echo);
 }
 

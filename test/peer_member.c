@@ -87,9 +87,8 @@ static void on_tick(struct timer *timer)
     timer_start(m->loop, timer, loop_now(m->loop) + TICK_NS);
 }
 
-static void on_trace(void *priv, enum raft_trace_level level, const char *line)
+static void on_trace(void *, enum raft_trace_level level, const char *line)
 {
-    UNUSED(priv);
     if (level >= RAFT_INFO) {
         fprintf(stderr, "%s\n", line);
     }
@@ -129,22 +128,18 @@ static void on_unreachable(void *ctx, raft_id id)
     raft_report_unreachable(((struct member *)ctx)->raft, id);
 }
 
-static void on_snapshot(void *ctx, const struct raft_message *message)
+static void on_snapshot(void *, const struct raft_message *message)
 {
-    UNUSED(ctx);
     printf("snapshot %llu\n", (unsigned long long)message->snapshot->index);
 }
 
-static void on_removed(void *ctx, raft_id reporter)
+static void on_removed(void *, raft_id reporter)
 {
-    UNUSED(ctx);
     fatal("removed");
 }
 
-static bool is_removed(void *ctx, raft_id id)
+static bool is_removed(void *, raft_id)
 {
-    UNUSED(ctx);
-    UNUSED(id);
     return false;
 }
 
@@ -167,10 +162,8 @@ static bool is_early(struct http_request *request, void *ctx)
 
 /* ---- main ------------------------------------------------------------------------------------ */
 
-static void on_line(void *ctx, enum log_level level, struct slice line)
+static void on_line(void *, enum log_level, struct slice line)
 {
-    UNUSED(ctx);
-    UNUSED(level);
     fwrite(line.data, 1, line.len, stderr);
 }
 
@@ -184,18 +177,16 @@ static void on_stopped(void *ctx)
     loop_stop(((struct member *)ctx)->loop);
 }
 
-static void on_signal(int signum, void *ctx)
+static void on_signal(int, void *ctx)
 {
     struct member *m = ctx;
-    UNUSED(signum);
     peers_stop(m->peers);
     http_server_stop(m->server, loop_now(m->loop) + NS_PER_SEC, on_stopped, m);
 }
 
-static void on_hand_over(int signum, void *ctx)
+static void on_hand_over(int, void *ctx)
 {
     struct member *m = ctx;
-    UNUSED(signum);
     raft_transfer_leader(m->raft, m->other);
 }
 

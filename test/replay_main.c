@@ -2,7 +2,6 @@
  * Twin of libFuzzer's main for builds without it. A crash or a failed property aborts the program,
  * naming the file. */
 #include <dirent.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>

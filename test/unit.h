@@ -7,7 +7,6 @@
 
 #include <setjmp.h>
 #include <stdarg.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -22,7 +21,7 @@ void unit_register(const char *name, void (*fn)(void **state));
     {                                                                                              \
         unit_register(#module ": " #name, module##_##name);                                        \
     }                                                                                              \
-    static void module##_##name(__attribute__((unused)) void **unit_state)
+    static void module##_##name([[maybe_unused]] void **unit_state)
 
 /* An empty directory of this test's own, removed when the program ends. Static storage until the
  * next call. Under $TMPDIR, else the current directory's build tree, else /var/tmp: never tmpfs by

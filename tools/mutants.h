@@ -3,7 +3,6 @@
  *
  * MUTANT=FILE:NUMBER activates one mutant. With MUTANT_LOG=PATH, a program appends the names of the
  * mutants that it has reached to that file when it exits. */
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,7 +15,7 @@ static bool mutant_reached[MUTANT_COUNT];
 
 #define MUTANT_COMPARE(number, left, old, new, right)                                              \
     ({                                                                                             \
-        __typeof__(true ? left : right) mutant_left = left, mutant_right = right;                  \
+        typeof(true ? left : right) mutant_left = left, mutant_right = right;                      \
         bool mutant_result = mutant_left old mutant_right;                                         \
         mutant_result != (mutant_result != (mutant_left new mutant_right) && MUTANT(number));      \
     })

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 NOT_CODE = re.compile(r"""/\*.*?\*/|//[^\n]*|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|^#(?:\\\n|[^\n])*""", re.S | re.M)
 # No test can notice a weaker assertion, and few read the log.
-NOT_LOGIC = re.compile(r"\b(?:\w*ASSERT|_Static_assert|LOG_[A-Z]+|\w*TRACE|UNUSED|UNREACHABLE|FAILPOINT\w*)\([^;]*;")
+NOT_LOGIC = re.compile(r"\b(?:\w*ASSERT|static_assert|LOG_[A-Z]+|\w*TRACE|UNREACHABLE|FAILPOINT\w*)\([^;]*;")
 PLANTED_BRANCH = re.compile(r"\b(?:if|while) \(PLANTED\(\w+\)(?: &&[^{|]*)?\) \{[^{}]*\}")
 # These two rely on clang-format's layout. A statement is a call or an assignment; a declaration begins with two words.
 FUNCTION_BODY = re.compile(r"^\{.*?^\}", re.S | re.M)

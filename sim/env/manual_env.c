@@ -17,15 +17,13 @@ static wall_ns manual_now_wall(struct env *env)
     return (wall_ns)manual_of(env)->now;
 }
 
-static void manual_random(struct env *env, void *out, size_t len)
+static void manual_random(struct env *, void *out, size_t len)
 {
-    UNUSED(env);
     memset(out, 0x5a, len);
 }
 
-static struct executor *manual_executor_new(struct env *env, const char *name, unsigned threads)
+static struct executor *manual_executor_new(struct env *env, const char *, unsigned threads)
 {
-    UNUSED(name);
     ASSERT(threads == 1);
     return &manual_of(env)->executor;
 }

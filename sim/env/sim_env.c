@@ -116,7 +116,7 @@ static bool entry_less(const struct heap_node *a, const struct heap_node *b)
     const struct sim_entry *right = (const struct sim_entry *)b;
     return left->due != right->due ? left->due < right->due : left->sequence < right->sequence;
 }
-_Static_assert(offsetof(struct sim_entry, node) == 0, "entry_less casts");
+static_assert(offsetof(struct sim_entry, node) == 0, "entry_less casts");
 
 static void sim_submit(struct executor *base, struct job *job)
 {

@@ -404,13 +404,12 @@ static struct sim_listener *listener_find(const struct sim_net *world, const cha
 }
 
 static enum err sim_listen(struct net *net, const char *host, const char *port,
-                           const struct listen_options *options, accept_fn *accept, void *ctx,
+                           const struct listen_options *, accept_fn *accept, void *ctx,
                            struct listener **out, struct errbuf *why)
 {
     struct net_host *owner = host_of(net);
     struct sock_addr addr = {""};
     char chosen[16];
-    UNUSED(options);
     if (strcmp(port, "0") == 0) {
         snprintf(chosen, sizeof(chosen), "%u", PORT_FIRST + ++owner->world->last_port);
         port = chosen;

@@ -139,11 +139,10 @@ static void apply_line(struct run *run, struct slice verb, struct slice line)
 }
 
 /* It runs as the program of a simulated host, which fatal() ends and whose memory is then freed. */
-static bool run_script(struct sim_host *host, void *ctx)
+static bool run_script(struct sim_host *, void *ctx)
 {
     struct run *run = ctx;
     unsigned restarts = 0;
-    UNUSED(host);
     run->disks[0] = sim_disk_new();
     run->disks[1] = sim_disk_new();
     replayer_open(&run->steady, run->disks[0], 1, 193);

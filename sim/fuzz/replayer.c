@@ -5,12 +5,11 @@
 #include <stdio.h>
 
 /* Does what Raft does with a simple change. `out` holds the configuration before it. */
-static enum err replay_conf_change(void *ctx, const struct raft_conf_change *change,
+static enum err replay_conf_change(void *, const struct raft_conf_change *change,
                                    struct raft_conf_state *out)
 {
     struct raft_conf_state next = *out;
     const struct raft_conf_change_single *single = &change->changes[0];
-    UNUSED(ctx);
     if (change->change_count != 1 || single->node_id == 0 ||
         single->type == RAFT_CONF_UPDATE_NODE) {
         return ERR_OK;
@@ -26,9 +25,8 @@ static enum err replay_conf_change(void *ctx, const struct raft_conf_change *cha
     return ERR_OK;
 }
 
-static void replay_done(void *ctx, const struct machine_done *done)
+static void replay_done(void *, const struct machine_done *done)
 {
-    UNUSED(ctx);
     if (done->stream != NULL) {
         reply_stream_close(done->stream);
     }

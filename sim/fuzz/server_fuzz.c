@@ -169,7 +169,7 @@ static void check_revision(struct call *call, const ProtobufCMessage *response)
     run->revision = header->revision > run->revision ? header->revision : run->revision;
 }
 
-static void call_on_message(struct grpc_stream *stream, struct slice bytes, void *ctx)
+static void call_on_message(struct grpc_stream *, struct slice bytes, void *ctx)
 {
     struct call *call = ctx;
     const struct server *server = testbed_server(call->run->bed, call->at);
@@ -177,7 +177,6 @@ static void call_on_message(struct grpc_stream *stream, struct slice bytes, void
     struct arena arena;
     struct errbuf why;
     void *response = NULL;
-    UNUSED(stream);
     arena_init(&arena);
     if (pb_decode_limits(&arena, call->method->spec.response, bytes, PB_LIMITS_NONE, &response,
                          &why) != ERR_OK) {
@@ -197,10 +196,9 @@ static void call_on_message(struct grpc_stream *stream, struct slice bytes, void
     arena_fini(&arena);
 }
 
-static void call_on_end(struct grpc_stream *stream, const struct grpc_result *result, void *ctx)
+static void call_on_end(struct grpc_stream *, const struct grpc_result *result, void *ctx)
 {
     struct call *call = ctx;
-    UNUSED(stream);
     testbed_trace(call->run->bed, "%s: %u %s", call->method->spec.name, result->status,
                   result->message);
     if (call->method->id == METHOD_SNAPSHOT && result->status == GRPC_OK) {

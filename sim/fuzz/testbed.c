@@ -82,9 +82,8 @@ static void reap(const struct testbed *bed, struct testbed_member *member)
     }
 }
 
-static void on_alarm(struct timer *timer)
+static void on_alarm(struct timer *)
 {
-    UNUSED(timer);
 }
 
 void testbed_run(struct testbed *bed, uint64_t ns, const bool *is_done)
@@ -274,10 +273,8 @@ void testbed_stop(struct testbed *bed, unsigned at)
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
-static bool run_client(struct sim_host *host, void *ctx)
+static bool run_client(struct sim_host *, void *)
 {
-    UNUSED(host);
-    UNUSED(ctx);
     return true;
 }
 

@@ -69,11 +69,10 @@ static void http_on_writable(struct sock *sock, void *ctx)
     sock_want_write(sock, http->output.len > 0);
 }
 
-static void http_on_connected(struct sock *sock, const struct errbuf *why, void *ctx)
+static void http_on_connected(struct sock *sock, const struct errbuf *, void *ctx)
 {
     static const struct sock_handler handler = {http_on_readable, http_on_writable};
     struct testbed_http *http = ctx;
-    UNUSED(why);
     http->sock = sock;
     if (sock == NULL) {
         end_exchange(http);

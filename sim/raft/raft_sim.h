@@ -23,7 +23,7 @@
 #define HEAL_TICKS (60 * ELECTION_TICKS)
 
 /* Says what must hold and does not, with the seed that led there, and ends the test. */
-__attribute__((noreturn)) void sim_failed(const char *what);
+[[noreturn]] void sim_failed(const char *what);
 #define MUST(cond)                                                                                 \
     do {                                                                                           \
         if (!(cond)) {                                                                             \

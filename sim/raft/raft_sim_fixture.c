@@ -206,10 +206,8 @@ static void job_free(struct job *job)
     mem_free(job);
 }
 
-static void trace_line(void *priv, enum raft_trace_level level, const char *line)
+static void trace_line(void *, enum raft_trace_level, const char *line)
 {
-    UNUSED(priv);
-    UNUSED(level);
     printf("    %s\n", line);
 }
 

@@ -140,9 +140,8 @@ static void apply(struct world *w, struct node *node)
     }
 }
 
-static void deliver(struct world *w, struct node *node)
+static void deliver(struct world *w, struct node *)
 {
-    UNUSED(node);
     for (uint64_t i = below(&w->rng, 4); i > 0; i--) {
         net_deliver(w);
     }
@@ -198,15 +197,13 @@ static void transfer(struct world *w, struct node *node)
     raft_transfer_leader(node->raft, 1 + below(&w->rng, w->node_count));
 }
 
-static void forget(struct world *w, struct node *node)
+static void forget(struct world *, struct node *node)
 {
-    UNUSED(w);
     raft_forget_leader(node->raft);
 }
 
-static void campaign(struct world *w, struct node *node)
+static void campaign(struct world *, struct node *node)
 {
-    UNUSED(w);
     raft_campaign(node->raft);
 }
 
@@ -231,7 +228,7 @@ static const struct event {
     {change_members, 100, 4},
     {snapshot_and_compact, 20, 4},
 };
-_Static_assert(ARRAY_LEN(events) == EVENTS, "one weight each");
+static_assert(ARRAY_LEN(events) == EVENTS, "one weight each");
 
 static void weights_draw(struct world *w)
 {
@@ -444,22 +441,19 @@ static void all_is_well(struct world *w, struct node *node)
     }
 }
 
-static void disk_hangs(struct world *w, struct node *node)
+static void disk_hangs(struct world *, struct node *node)
 {
-    UNUSED(w);
     node->disk_speed = 0;
 }
 
-static void applying_hangs(struct world *w, struct node *node)
+static void applying_hangs(struct world *, struct node *node)
 {
-    UNUSED(w);
     node->apply_speed = 0;
 }
 
 /* Everybody hears of it who can. */
-static void a_member_changes(struct world *w, struct node *node)
+static void a_member_changes(struct world *w, struct node *)
 {
-    UNUSED(node);
     for (size_t i = 0; i < w->node_count && w->changes_members; i++) {
         if (is_leader(&w->nodes[i])) {
             change_members(w, &w->nodes[i]);
@@ -510,9 +504,8 @@ static void writes_again(struct world *w, struct node *node)
     work_off(w, node);
 }
 
-static void leaders_propose(struct world *w, struct node *node)
+static void leaders_propose(struct world *w, struct node *)
 {
-    UNUSED(node);
     for (size_t i = 0; i < w->node_count; i++) {
         if (is_leader(&w->nodes[i])) {
             propose(w, &w->nodes[i]);
@@ -531,9 +524,8 @@ static void all_go_on(struct world *w, struct node *node)
 }
 
 /* What is on its way arrives, and is answered; the answers are still on their way. */
-static void others_answer(struct world *w, struct node *node)
+static void others_answer(struct world *w, struct node *)
 {
-    UNUSED(node);
     settle_group(w, UINT64_MAX, 1);
 }
 

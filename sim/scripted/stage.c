@@ -37,9 +37,9 @@ void stage_settle(void)
     }
 }
 
-static void on_alarm(struct timer *timer)
+static void on_alarm(struct timer *)
 {
-    UNUSED(timer); /* The event itself stops the clock. */
+    /* The event itself stops the clock. */
 }
 
 static void run_for(uint64_t ns)

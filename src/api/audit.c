@@ -44,11 +44,9 @@ struct audit {
 /* ---- the thread ------------------------------------------------------------------------------ */
 
 /* In the place of standard error, where the log's own lines go when their file does not take them. */
-static void on_refused(void *ctx, enum log_level level, struct slice lines)
+static void on_refused(void *ctx, enum log_level, struct slice)
 {
     struct audit *audit = ctx;
-    UNUSED(level);
-    UNUSED(lines);
     audit->is_refused = true;
 }
 

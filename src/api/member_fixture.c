@@ -4,17 +4,13 @@
 
 #define TURN_NS (20 * NS_PER_SEC)
 
-static int64_t clock_zero(void *ctx)
+static int64_t clock_zero(void *)
 {
-    UNUSED(ctx);
     return 0;
 }
 
-static void log_nothing(void *ctx, enum log_level level, struct slice text)
+static void log_nothing(void *, enum log_level, struct slice)
 {
-    UNUSED(ctx);
-    UNUSED(level);
-    UNUSED(text);
 }
 
 static void load_config(struct member_world *w, const char *dir, const char *flag_1,

@@ -23,9 +23,8 @@ struct login {
     bool is_known;
 };
 
-static void on_run(struct password_turn *turn)
+static void on_run(struct password_turn *)
 {
-    UNUSED(turn);
 }
 
 static void on_done(struct password_turn *turn)

@@ -5,10 +5,9 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static enum err read_slice(void *ctx, void *data, size_t len, size_t *n_out, struct errbuf *why)
+static enum err read_slice(void *ctx, void *data, size_t len, size_t *n_out, struct errbuf *)
 {
     struct slice *rest = ctx;
-    UNUSED(why);
     *n_out = len < rest->len ? len : rest->len;
     if (*n_out > 0) {
         memcpy(data, rest->data, *n_out);

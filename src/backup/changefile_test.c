@@ -32,10 +32,9 @@ struct text {
     size_t step;
 };
 
-static enum err read_text(void *ctx, void *data, size_t len, size_t *n_out, struct errbuf *why)
+static enum err read_text(void *ctx, void *data, size_t len, size_t *n_out, struct errbuf *)
 {
     struct text *text = ctx;
-    UNUSED(why);
     len = len < text->step ? len : text->step;
     *n_out = len < text->rest.len ? len : text->rest.len;
     memcpy(data, text->rest.data, *n_out);

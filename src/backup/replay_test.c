@@ -268,11 +268,9 @@ TEST(backup_replay, compaction_keeps_the_hash_and_drops_old_rows)
 }
 
 /* Joins the small files as soon as the first one has been read. */
-static void join_files(void *ctx, uint64_t done, uint64_t total)
+static void join_files(void *ctx, uint64_t, uint64_t)
 {
     bool *has_joined = ctx;
-    UNUSED(done);
-    UNUSED(total);
     for (size_t i = 0; i < folder.count && !*has_joined; i++) {
         const char *path = backup_folder_path(&folder, &folder.files[i]);
         assert_int_equal(
@@ -336,10 +334,9 @@ TEST(backup_replay, a_range_is_taken_out_of_it)
     end();
 }
 
-static enum err read_slice(void *ctx, void *data, size_t len, size_t *n_out, struct errbuf *why)
+static enum err read_slice(void *ctx, void *data, size_t len, size_t *n_out, struct errbuf *)
 {
     struct slice *rest = ctx;
-    UNUSED(why);
     len = len < 1000 ? len : 1000;
     *n_out = len < rest->len ? len : rest->len;
     memcpy(data, rest->data, *n_out);

@@ -80,10 +80,9 @@ static FALLIBLE scan_changes(struct scan *scan, struct changefile_reader *reader
     return err == ERR_EOF ? ERR_OK : err;
 }
 
-static enum err read_memory(void *ctx, void *data, size_t len, size_t *n_out, struct errbuf *why)
+static enum err read_memory(void *ctx, void *data, size_t len, size_t *n_out, struct errbuf *)
 {
     struct slice *rest = ctx;
-    UNUSED(why);
     *n_out = len < rest->len ? len : rest->len;
     memcpy(data, rest->data, *n_out);
     *rest = slice_skip(*rest, *n_out);

@@ -19,8 +19,8 @@
 #define END_LEN ((size_t)32)
 #define ENDS_LEN (RETENTION_ENDED_TIMELINES * END_LEN)
 #define LABEL_LEN (LABEL_ENDS + 4 + ENDS_LEN)
-_Static_assert(ENDS_LEN == 256, "the number of slots is part of the format");
-_Static_assert(LABEL_AT + LABEL_LEN <= 1024, "the label must fit the smallest page");
+static_assert(ENDS_LEN == 256, "the number of slots is part of the format");
+static_assert(LABEL_AT + LABEL_LEN <= 1024, "the label must fit the smallest page");
 #define LABEL_MS_MAX ((uint64_t)INT64_MAX / 1000000)
 
 /* ---- digests --------------------------------------------------------------------------------- */

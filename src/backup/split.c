@@ -194,10 +194,9 @@ static FALLIBLE take_snapshot(struct split *s, struct slice head, bool is_compre
 /* ---- change files ---------------------------------------------------------------------------- */
 
 /* What the reader takes also goes into the file. */
-static enum err read_through(void *ctx, void *data, size_t len, size_t *n_out, struct errbuf *why)
+static enum err read_through(void *ctx, void *data, size_t len, size_t *n_out, struct errbuf *)
 {
     struct split *s = ctx;
-    UNUSED(why);
     TRY(fill(s, 1));
     *n_out = len < s->in.len ? len : s->in.len;
     if (*n_out > 0) {

@@ -3,6 +3,7 @@
 #include "base/mem.h"
 
 #include <stdarg.h>
+#include <stdckdint.h>
 #include <stdio.h>
 
 struct slice slice_split(struct slice text, char sep, struct slice *head)
@@ -25,8 +26,7 @@ FALLIBLE slice_to_u64(struct slice text, uint64_t *out)
     }
     for (size_t i = 0; i < text.len; i++) {
         uint8_t digit = (uint8_t)(text.data[i] - '0');
-        if (digit > 9 || __builtin_mul_overflow(value, 10, &value) ||
-            __builtin_add_overflow(value, digit, &value)) {
+        if (digit > 9 || ckd_mul(&value, value, 10) || ckd_add(&value, value, digit)) {
             return ERR_INVALID;
         }
     }
@@ -104,7 +104,7 @@ void buf_reset(struct buf *buf)
 uint8_t *buf_reserve(struct buf *buf, size_t extra)
 {
     size_t need;
-    ASSERT(!__builtin_add_overflow(buf->len, extra, &need));
+    ASSERT(!ckd_add(&need, buf->len, extra));
     if (need > buf->cap || buf->data == NULL) {
         size_t cap = buf->cap < 32 ? 64 : buf->cap + buf->cap / 2;
         buf->cap = cap < need ? need : cap;

@@ -9,7 +9,6 @@
 #ifndef BASE_CHUNK_H
 #define BASE_CHUNK_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

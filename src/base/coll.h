@@ -10,7 +10,6 @@
 
 #include "base/bytes.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -12,7 +12,6 @@
 #define BASE_ERR_H
 
 #include <stdarg.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 enum err {
@@ -74,7 +73,7 @@ const char *err_errno_text(int errnum, char *out, size_t cap);
 enum err err_from_errno(struct errbuf *buf, int errnum, const char *what, const char *path);
 
 /* Prints the sentence to standard error (or to the hook below) and exits with status 1. */
-__attribute__((noreturn, format(printf, 1, 2))) void fatal(const char *format, ...);
+[[noreturn]] __attribute__((format(printf, 1, 2))) void fatal(const char *format, ...);
 
 /* The program's own last words, e.g. one zap-JSON line at level "fatal". The hook must not return
  * to run more of the program; fatal() exits after it. Set once, before threads start. */
@@ -84,8 +83,8 @@ void fatal_hook_set(fatal_fn *hook);
  * text ends with a newline. */
 void last_words_hook_set(fatal_fn *hook);
 
-__attribute__((noreturn, cold)) void assert_failed(const char *file, int line, const char *func,
-                                                   const char *expr);
+[[noreturn]] __attribute__((cold)) void assert_failed(const char *file, int line, const char *func,
+                                                      const char *expr);
 
 /* One condition each. Nothing a peer, client or disk can send may reach one. */
 #define ASSERT(cond)                                                                               \
@@ -103,8 +102,6 @@ __attribute__((noreturn, cold)) void assert_failed(const char *file, int line, c
 #endif
 
 #define UNREACHABLE() assert_failed(__FILE__, __LINE__, __func__, "unreachable")
-
-#define UNUSED(x) ((void)(x))
 
 #define CONTAINER_OF(ptr, type, member) ((type *)(void *)((char *)(ptr) - offsetof(type, member)))
 /* The same where `ptr` points to const, and so does the result. */

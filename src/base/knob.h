@@ -9,7 +9,6 @@
 #ifndef BASE_KNOB_H
 #define BASE_KNOB_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Each is documented where KNOB() names it. 0 selects the product's value. */

@@ -13,7 +13,6 @@
 #ifndef BASE_LINMAP_H
 #define BASE_LINMAP_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

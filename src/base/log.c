@@ -36,7 +36,7 @@ struct log_core {
     struct log_recent *failures; /* NULL without sampling */
 };
 
-_Static_assert(offsetof(struct log_core, gate) == 0, "log_enabled() reads the gate");
+static_assert(offsetof(struct log_core, gate) == 0, "log_enabled() reads the gate");
 
 static const char *const level_names[LOG_LEVEL_COUNT] = {
     [LOG_LEVEL_DEBUG] = "debug", [LOG_LEVEL_INFO] = "info",     [LOG_LEVEL_WARN] = "warn",

@@ -6,14 +6,14 @@
 #include "base/work.h"
 
 #include <malloc.h>
-#include <stdalign.h>
 #include <stdarg.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 
-_Thread_local uint64_t mem__allocated WORK__TLS;
+thread_local uint64_t mem__allocated WORK__TLS;
 
 /* Every allocation of `len` bytes passes here. */
 static void *must(void *ptr, size_t len)
@@ -134,7 +134,7 @@ void *mem_zalloc(size_t len)
 void *mem_array(size_t count, size_t size)
 {
     size_t len;
-    ASSERT(!__builtin_mul_overflow(count, size, &len));
+    ASSERT(!ckd_mul(&len, count, size));
     return mem_zalloc(len);
 }
 

@@ -10,7 +10,6 @@
 
 #include "base/work.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -40,7 +39,7 @@ __attribute__((malloc, returns_nonnull, format(printf, 1, 2))) char *mem_printf(
                                                                                 ...);
 
 /* Returns the bytes that this thread has allocated, whether or not they were freed since. Only differences are meaningful. */
-extern _Thread_local uint64_t mem__allocated WORK__TLS;
+extern thread_local uint64_t mem__allocated WORK__TLS;
 static inline uint64_t mem_allocated(void)
 {
     return mem__allocated;
@@ -57,8 +56,8 @@ void mem_trim(void);
 #define ARRAY_GROW(items, count, cap)                                                              \
     ((count) < (cap) ? (void)0                                                                     \
                      : (void)((cap) = (cap) == 0 ? 8 : 2 * (cap),                                  \
-                              (items) = (__typeof__(items))mem_realloc(                            \
-                                  (void *)(items), (cap) * sizeof(__typeof__(*(items))))))
+                              (items) = (typeof(items))mem_realloc(                                \
+                                  (void *)(items), (cap) * sizeof(typeof(*(items))))))
 #define ARRAY_PUSH(items, count, cap) (ARRAY_GROW(items, count, cap), &(items)[(count)++])
 
 /* Secrets: passwords, which a core dump must not have once they have been compared.

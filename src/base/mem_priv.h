@@ -4,8 +4,6 @@
 
 #include "base/mem_scope.h"
 
-#include <stdbool.h>
-
 extern size_t mem__scope_count; /* scopes that exist */
 /* Scopes and secrets that exist: one look tells whether releasing memory is more than free(). */
 extern size_t mem__care_count;

@@ -12,8 +12,6 @@
 #ifndef BASE_PLANTED_H
 #define BASE_PLANTED_H
 
-#include <stdbool.h>
-
 #define PLANTED_TABLE(X)                                                                           \
     /* Raft. */                                                                                    \
     X(ack_before_sync, "followers acknowledge entries that are not on disk")                       \

@@ -9,7 +9,6 @@
 #ifndef BASE_REPLICA_ID_H
 #define BASE_REPLICA_ID_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define REPLICA_ID_PREFIX UINT64_C(0x7e911ca0)

@@ -26,7 +26,7 @@ struct slab {
     uint8_t *free;
     struct list link;
 };
-_Static_assert(sizeof(struct slab) % 8 == 0, "objects are aligned");
+static_assert(sizeof(struct slab) % 8 == 0, "objects are aligned");
 
 static size_t class_of(size_t size)
 {

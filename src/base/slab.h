@@ -19,7 +19,6 @@
 
 #include "base/coll.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -1,3 +1,3 @@
 #include "base/work.h"
 
-_Thread_local unsigned long long work__steps WORK__TLS;
+thread_local unsigned long long work__steps WORK__TLS;

@@ -28,7 +28,7 @@
 #endif
 
 /* Private to this header. */
-extern _Thread_local unsigned long long work__steps WORK__TLS;
+extern thread_local unsigned long long work__steps WORK__TLS;
 
 static inline void work_count(uint64_t steps)
 {

@@ -104,13 +104,12 @@ static char *join_list(const struct config *config, struct arena *arena)
 
 /* ---- responding ------------------------------------------------------------------------------ */
 
-static void bootstrap_on_poll(struct grpc_call *call, struct slice request)
+static void bootstrap_on_poll(struct grpc_call *call, struct slice)
 {
     const struct bootstrap *bootstrap = grpc_call_server_ctx(call);
     Etcdcpb__PollResponse *response =
         pb_new(grpc_call_arena(call), &etcdcpb__poll_response__descriptor);
     struct buf row = {0};
-    UNUSED(request);
     member_encode_row(own_entry(bootstrap), &row);
     response->member = pb_binary(buf_slice(&row));
     response->plan = announced_plan(bootstrap);
@@ -131,9 +130,8 @@ static const struct grpc_service poll_service = {
 
 static const char waiting_text[] = "etcdserver: waiting for the cluster to bootstrap";
 
-static void bootstrap_on_http(struct http_request *request, void *ctx)
+static void bootstrap_on_http(struct http_request *request, void *)
 {
-    UNUSED(ctx);
     http_reply_error(request, 503, waiting_text);
 }
 

@@ -127,10 +127,9 @@ static struct found *read_members(struct discovery_v3 *d, const Etcdserverpb__Ra
     return members;
 }
 
-static void on_news(struct client_watch *watch, const struct client_watch_update *update, void *ctx)
+static void on_news(struct client_watch *, const struct client_watch_update *update, void *ctx)
 {
     struct discovery_v3 *d = ctx;
-    UNUSED(watch);
     if (update->response->n_events > 0 || update->is_end) {
         timer_start(d->loop, &d->timer,
                     loop_now(d->loop)); /* not from inside: it frees the watch */

@@ -60,9 +60,8 @@ static void take_result(struct join_check *check, const struct client_result *re
 }
 
 static void join_check_on_roles(struct client_call *call, const struct client_result *result,
-                                struct slice reply)
+                                struct slice)
 {
-    UNUSED(reply);
     take_result(call->ctx, result);
 }
 

@@ -391,10 +391,9 @@ static void wait_for_claim(struct join_cluster *join, const char *error)
     }
 }
 
-static void on_removed(void *ctx, const struct client_result *result, void *reply)
+static void on_removed(void *ctx, const struct client_result *result, void *)
 {
     struct join_cluster *join = ctx;
-    UNUSED(reply);
     if (result->status == GRPC_UNAVAILABLE || result->status == GRPC_NOT_FOUND) {
         wait_for_claim(join, result->error);
     } else if (is_answered(join, result, "remove the previous member at this address")) {

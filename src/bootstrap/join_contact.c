@@ -170,12 +170,11 @@ static void start_call(struct endpoint_calls *calls, struct client_call *call, c
     client_call_start(contact->client, call);
 }
 
-static void contact_on_login(struct client *client, const struct client_result *result, void *ctx)
+static void contact_on_login(struct client *, const struct client_result *result, void *ctx)
 {
     struct join_contact *contact = ctx;
     Etcdserverpb__MemberListRequest list = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
     Etcdcpb__ReportRequest report = ETCDCPB__REPORT_REQUEST__INIT;
-    UNUSED(client);
     if (result->status != GRPC_OK) {
         note_failure(contact, result->status, result->error);
         end_if_complete(contact);

@@ -203,11 +203,10 @@ static bool is_too_new(struct joining *joining, const struct http_fetch_answer *
            version_cmp(cluster, own) > 0;
 }
 
-static void on_version(struct http_fetch *fetch, const struct http_fetch_answer *answer, void *ctx)
+static void on_version(struct http_fetch *, const struct http_fetch_answer *answer, void *ctx)
 {
     struct joining *joining = ctx;
     struct joined joined = joining->joined;
-    UNUSED(fetch);
     joining->fetch = NULL;
     joining->joined.members = NULL;
     if (is_too_new(joining, answer)) {

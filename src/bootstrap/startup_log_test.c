@@ -11,15 +11,13 @@ struct fixture {
     struct startup_log_member member;
 };
 
-static int64_t clock_fn(void *ctx)
+static int64_t clock_fn(void *)
 {
-    UNUSED(ctx);
     return 0;
 }
 
-static void capture(void *ctx, enum log_level level, struct slice text)
+static void capture(void *ctx, enum log_level, struct slice text)
 {
-    UNUSED(level);
     buf_append_slice(ctx, text);
 }
 

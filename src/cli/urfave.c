@@ -46,10 +46,9 @@ static const struct urfave_command help_command = {
 
 /* ---- flags ----------------------------------------------------------------------------------- */
 
-static enum err add_item(const struct goflag *flag, const char *text, struct errbuf *why)
+static enum err add_item(const struct goflag *flag, const char *text, struct errbuf *)
 {
     struct value *value = flag->target;
-    UNUSED(why);
     const char **items = arena_alloc(value->arena, (value->item_count + 1) * sizeof(*items));
     for (size_t i = 0; i < value->item_count; i++) {
         items[i] = value->items[i];

@@ -398,10 +398,8 @@ TEST(client, freeing_it_drops_its_calls)
     world_fini(&world);
 }
 
-static void count_line(void *ctx, enum log_level level, struct slice line)
+static void count_line(void *ctx, enum log_level, struct slice)
 {
-    UNUSED(level);
-    UNUSED(line);
     (*(size_t *)ctx)++;
 }
 

@@ -10,11 +10,8 @@
 /* A proxy holds the probe while it has no connection to a member. */
 #define PROBE_TIMEOUT_NS (20 * NS_PER_SEC)
 
-static void on_message(struct grpc_stream *stream, struct slice message, void *ctx)
+static void on_message(struct grpc_stream *, struct slice, void *)
 {
-    UNUSED(stream);
-    UNUSED(message);
-    UNUSED(ctx);
 }
 
 /* The probe has no token, so with authentication a valid key is denied. Upstream's proxy keeps the text of a
@@ -26,11 +23,10 @@ static bool was_key_valid(const struct grpc_result *result)
            strstr(result->message, status_text(STATUS_USER_EMPTY)) != NULL;
 }
 
-static void on_end(struct grpc_stream *stream, const struct grpc_result *result, void *ctx)
+static void on_end(struct grpc_stream *, const struct grpc_result *result, void *ctx)
 {
     struct remote *remote = ctx;
     struct errbuf why;
-    UNUSED(stream);
     if (grpc_conn_is_lost(remote->conn)) {
         return; /* The connection reports that itself. */
     }

@@ -5,9 +5,8 @@
 
 #include "unit.h"
 
-static void watch_message(struct grpc_call *call, struct slice message)
+static void watch_message(struct grpc_call *call, struct slice)
 {
-    UNUSED(message);
     *(bool *)grpc_call_server_ctx(call) = true;
 }
 
@@ -33,11 +32,8 @@ static struct http_server *start_server(struct link_world *world, bool *has_watc
     return server;
 }
 
-static void on_update(struct client_watch *watch, const struct client_watch_update *update,
-                      void *ctx)
+static void on_update(struct client_watch *, const struct client_watch_update *update, void *)
 {
-    UNUSED(watch);
-    UNUSED(ctx);
     assert_false(update->is_end);
 }
 

@@ -49,11 +49,8 @@ static void evacuate_suspects(struct client *client)
     }
 }
 
-static void check_on_message(struct grpc_stream *stream, struct slice message, void *ctx)
+static void check_on_message(struct grpc_stream *, struct slice, void *)
 {
-    UNUSED(stream);
-    UNUSED(message);
-    UNUSED(ctx);
 }
 
 /* A member refuses an expired token without its disk or its peers. That counts as a pass, for lack of better evidence,

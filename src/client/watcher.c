@@ -382,11 +382,11 @@ static void end_restored(struct client_watch *watch)
     close_if_unused(watcher);
 }
 
-static void on_restore_check(void *ctx, const struct client_result *result, void *reply)
+static void on_restore_check(void *ctx, const struct client_result *, void *reply)
 {
     struct client_watch *watch = ctx;
     const Etcdserverpb__RangeResponse *range = reply;
-    UNUSED(result); /* A failure proves nothing, and the call has logged it. */
+    /* A failure proves nothing, and the call has logged it. */
     watch->restore_check = NULL;
     if (range != NULL && range->header != NULL &&
         range->header->revision < watch->checked_revision) {
@@ -642,10 +642,9 @@ static void on_message(struct client_stream *stream, struct slice message)
 
 /* ---- leaving a stalled member ------------------------------------------------------------ */
 
-static void on_move_check(void *ctx, const struct client_result *result, void *reply)
+static void on_move_check(void *ctx, const struct client_result *result, void *)
 {
     struct client_watcher *watcher = ctx;
-    UNUSED(reply);
     watcher->move_check = NULL;
     bool would_end = result->status == GRPC_UNAUTHENTICATED ||
                      strstr(result->message, "has been compacted") != NULL;

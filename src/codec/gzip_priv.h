@@ -12,14 +12,12 @@
 /* The system's format codes: window bits, and 16 for "gzip header and trailer". */
 #define GZIP_BITS (15 + 16)
 
-static inline voidpf z_alloc(voidpf ctx, uInt count, uInt size)
+static inline voidpf z_alloc(voidpf, uInt count, uInt size)
 {
-    UNUSED(ctx);
     return mem_array(count, size);
 }
-static inline void z_free(voidpf ctx, voidpf ptr)
+static inline void z_free(voidpf, voidpf ptr)
 {
-    UNUSED(ctx);
     mem_free(ptr);
 }
 

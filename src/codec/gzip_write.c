@@ -16,7 +16,7 @@ struct gzip_writer {
 
 struct isal_writer {
     struct isal_zstream z;
-    _Alignas(max_align_t) uint8_t tables[ISAL_DEF_LVL2_SMALL];
+    alignas(max_align_t) uint8_t tables[ISAL_DEF_LVL2_SMALL];
 };
 
 static struct isal_writer *isal_writer_new(void)

@@ -5,6 +5,7 @@
 
 #include "base/text/gotext.h"
 
+#include <stdckdint.h>
 #include <stdio.h>
 
 #define BATCH_INTERVAL_DEFAULT_NS (100 * GO_NS_PER_MS)
@@ -246,7 +247,7 @@ static enum err derive_retention(struct config *config, struct errbuf *why)
         text = "0";
     }
     if (go_parse_int(slice_str(text), 10, 64, &number, NULL) == ERR_OK && number >= 0) {
-        if (!is_revision && __builtin_mul_overflow(number, GO_NS_PER_HOUR, &number)) {
+        if (!is_revision && ckd_mul(&number, number, GO_NS_PER_HOUR)) {
             return errf(why, ERR_INVALID, "--auto-compaction-retention=%s hours is out of range",
                         text);
         }
@@ -402,8 +403,7 @@ uint64_t config_request_bytes_in_flight(const struct config *config)
     if (config->max_request_bytes_in_flight > 0) {
         return config->max_request_bytes_in_flight;
     }
-    return __builtin_mul_overflow(config->max_request_bytes, (uint64_t)5000, &most) ? UINT64_MAX
-                                                                                    : most;
+    return ckd_mul(&most, config->max_request_bytes, (uint64_t)5000) ? UINT64_MAX : most;
 }
 
 uint64_t config_batch_limit(const struct config *config)

@@ -25,15 +25,13 @@ struct run {
     int status;
 };
 
-static inline int64_t clock_fn(void *ctx)
+static inline int64_t clock_fn(void *)
 {
-    UNUSED(ctx);
     return 0;
 }
 
-static inline void capture(void *ctx, enum log_level level, struct slice text)
+static inline void capture(void *ctx, enum log_level, struct slice text)
 {
-    UNUSED(level);
     buf_append_slice(ctx, text);
 }
 

@@ -873,4 +873,4 @@ const struct config_row config__rows[] = {
 };
 
 const size_t config__row_count = ARRAY_LEN(config__rows);
-_Static_assert(ARRAY_LEN(config__rows) <= CONFIG_ROWS_MAX, "struct config_priv has room for them");
+static_assert(ARRAY_LEN(config__rows) <= CONFIG_ROWS_MAX, "struct config_priv has room for them");

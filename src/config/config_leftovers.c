@@ -99,7 +99,7 @@ static void search_twins(struct twin_search *search, const char *prefix)
     /* The directory may not exist yet, or allow no listing. Neither may prevent a first start. */
     enum err err =
         disk_list(search->disk, prefix[0] == 0 ? "." : prefix, consider_twin, search, NULL);
-    UNUSED(err);
+    (void)err;
 }
 
 FALLIBLE config_check_data_dir(const struct config *config, struct disk *disk, struct errbuf *why)

@@ -42,12 +42,11 @@ static enum err page_open(struct disk *disk, const char *path, unsigned flags, s
 
 /* Seven bytes at a time, as a file under /proc may. */
 static enum err page_pread(struct file *file, void *data, size_t len, uint64_t offset,
-                           size_t *n_out, struct errbuf *why)
+                           size_t *n_out, struct errbuf *)
 {
     const char *text = CONTAINER_OF(file, struct page_file, file)->text;
     size_t whole = strlen(text);
     size_t left = offset < whole ? whole - (size_t)offset : 0;
-    UNUSED(why);
     *n_out = left < 7 ? left : 7;
     *n_out = *n_out < len ? *n_out : len;
     memcpy(data, text + (left == 0 ? 0 : offset), *n_out);
@@ -60,20 +59,14 @@ static void page_close(struct file *file)
     mem_free(CONTAINER_OF(file, struct page_file, file));
 }
 
-static enum err no_list(struct disk *disk, const char *path,
-                        void (*each)(const char *name, void *ctx), void *ctx, struct errbuf *why)
+static enum err no_list(struct disk *, const char *path, void (*)(const char *name, void *ctx),
+                        void *, struct errbuf *why)
 {
-    UNUSED(disk);
-    UNUSED(each);
-    UNUSED(ctx);
     return errf(why, ERR_PERM, "open %s: permission denied", path);
 }
 
-static enum err no_stat(struct disk *disk, const char *path, struct file_info *out,
-                        struct errbuf *why)
+static enum err no_stat(struct disk *, const char *path, struct file_info *, struct errbuf *why)
 {
-    UNUSED(disk);
-    UNUSED(out);
     return errf(why, ERR_PERM, "stat %s: permission denied", path);
 }
 
@@ -114,15 +107,13 @@ struct start {
     enum config_verdict verdict;
 };
 
-static int64_t clock_fn(void *ctx)
+static int64_t clock_fn(void *)
 {
-    UNUSED(ctx);
     return 0;
 }
 
-static void capture(void *ctx, enum log_level level, struct slice text)
+static void capture(void *ctx, enum log_level, struct slice text)
 {
-    UNUSED(level);
     buf_append_slice(ctx, text);
 }
 

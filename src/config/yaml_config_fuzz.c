@@ -36,9 +36,8 @@ static enum err one_open(struct disk *disk, const char *path, unsigned flags, st
 }
 
 static enum err one_pread(struct file *file, void *data, size_t len, uint64_t offset, size_t *n_out,
-                          struct errbuf *why)
+                          struct errbuf *)
 {
-    UNUSED(why);
     struct slice content = CONTAINER_OF(file, struct one_file, file)->content;
     size_t at = offset < content.len ? (size_t)offset : content.len;
     size_t left = content.len - at;
@@ -49,9 +48,8 @@ static enum err one_pread(struct file *file, void *data, size_t len, uint64_t of
     return ERR_OK;
 }
 
-static enum err one_size(struct file *file, uint64_t *out, struct errbuf *why)
+static enum err one_size(struct file *file, uint64_t *out, struct errbuf *)
 {
-    UNUSED(why);
     *out = CONTAINER_OF(file, struct one_file, file)->content.len;
     return ERR_OK;
 }
@@ -67,12 +65,9 @@ static enum err one_stat(struct disk *disk, const char *path, struct file_info *
     return ERR_OK;
 }
 
-static enum err one_list(struct disk *disk, const char *path,
-                         void (*each)(const char *name, void *ctx), void *ctx, struct errbuf *why)
+static enum err one_list(struct disk *, const char *path, void (*)(const char *name, void *ctx),
+                         void *, struct errbuf *why)
 {
-    UNUSED(disk);
-    UNUSED(each);
-    UNUSED(ctx);
     return errf(why, ERR_NOT_FOUND, "open %s: no such file or directory", path);
 }
 
@@ -94,15 +89,13 @@ static const struct disk_ops one_ops = {
 /* ---- the target
  * -------------------------------------------------------------------------------------- */
 
-static int64_t clock_fn(void *ctx)
+static int64_t clock_fn(void *)
 {
-    UNUSED(ctx);
     return 0;
 }
 
-static void count(void *ctx, enum log_level level, struct slice text)
+static void count(void *ctx, enum log_level, struct slice text)
 {
-    UNUSED(level);
     *(size_t *)ctx += text.len;
 }
 

@@ -36,11 +36,10 @@ static bool has_configured_url(const struct config *config, const struct member 
     return false;
 }
 
-static bool note_member_id(void *ctx, struct slice key, struct slice value)
+static bool note_member_id(void *ctx, struct slice key, struct slice)
 {
     struct member_rows *rows = ctx;
     member_id id = 0;
-    UNUSED(value);
     rows->has_member_of_wal |=
         slice_hex_to_u64(key, &id) == ERR_OK && wal_summary_names(rows->pairing->wal, id);
     return true;

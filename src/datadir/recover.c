@@ -56,9 +56,8 @@ static FALLIBLE read_removed_member(struct member_set *members, const struct bol
 }
 
 static FALLIBLE read_version(struct member_set *members, const struct bolt_item *row,
-                             struct errbuf *why)
+                             struct errbuf *)
 {
-    UNUSED(why);
     if (slice_eq_str(row->key, "clusterVersion")) {
         member_set_version(members, row->value);
     }

@@ -4,15 +4,13 @@
 #include "storage/wal/wal.h"
 #include "unit.h"
 
-static void collect(void *ctx, enum log_level level, struct slice line)
+static void collect(void *ctx, enum log_level, struct slice line)
 {
-    UNUSED(level);
     buf_append(ctx, line.data, line.len);
 }
 
-static int64_t no_time(void *ctx)
+static int64_t no_time(void *)
 {
-    UNUSED(ctx);
     return 0;
 }
 

@@ -63,9 +63,8 @@ static void create_wal(struct fixture *f)
     assert_int_equal(wal_create(f->disk, "/wal", SLICE("m"), SEGMENT_BYTES, NULL), ERR_OK);
 }
 
-static void on_written(struct wal_write *write)
+static void on_written(struct wal_write *)
 {
-    UNUSED(write);
 }
 
 static void append(struct fixture *f, struct wal_write write, unsigned count)

@@ -11,9 +11,8 @@ struct join_probes {
     struct http_server *server;
 };
 
-static void join_probes_on_request(struct http_request *request, void *ctx)
+static void join_probes_on_request(struct http_request *request, void *)
 {
-    UNUSED(ctx);
     if (slice_eq_str(http_path(request), "/livez")) {
         http_reply(request, 200, NULL, 0, SLICE("ok\n"));
     } else {

@@ -18,9 +18,8 @@ struct trip {
     struct file *file;
 };
 
-static void run(struct job *job)
+static void run(struct job *)
 {
-    UNUSED(job);
 }
 
 /* What a WAL append of one small entry does. */

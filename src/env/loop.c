@@ -46,7 +46,7 @@ static bool timer_less(const struct heap_node *a, const struct heap_node *b)
     return left->deadline != right->deadline ? left->deadline < right->deadline
                                              : left->sequence < right->sequence;
 }
-_Static_assert(offsetof(struct timer, node) == 0, "timer_less casts");
+static_assert(offsetof(struct timer, node) == 0, "timer_less casts");
 
 struct loop *loop_new(struct env *env)
 {

@@ -181,7 +181,7 @@ void etcd__end_claims(struct etcd_session *session, int code, const char *text)
 static uint64_t thread_number(void)
 {
     static atomic_size_t count;
-    static _Thread_local size_t number;
+    static thread_local size_t number;
     if (number == 0) {
         number = atomic_fetch_add(&count, 1) + 1;
     }

@@ -10,7 +10,7 @@
 /* An address that no other thread has. */
 static const void *self(void)
 {
-    static _Thread_local char here;
+    static thread_local char here;
     return &here;
 }
 

@@ -292,7 +292,7 @@ static void cut_part(struct output *output)
     uint64_t size = 0;
     if (file_size(output->file, &size, NULL) == ERR_OK && size > output->size) {
         enum err err = file_truncate(output->file, output->size, NULL);
-        UNUSED(err); /* then it stays */
+        (void)err; /* then it stays */
     }
 }
 

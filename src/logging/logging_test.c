@@ -23,9 +23,8 @@ static int64_t clock_fn(void *ctx)
     return ((struct world *)ctx)->now_ns;
 }
 
-static void capture(void *ctx, enum log_level level, struct slice text)
+static void capture(void *ctx, enum log_level, struct slice text)
 {
-    UNUSED(level);
     buf_append_slice(ctx, text);
 }
 

@@ -85,11 +85,10 @@ struct loading {
     enum err err;
 };
 
-static bool load(void *ctx, struct slice key, struct slice value)
+static bool load(void *ctx, struct slice key, struct slice)
 {
     struct loading *loading = ctx;
     struct alarm alarm;
-    UNUSED(value);
     loading->err = loading->alarms->count < ALARMS_MAX ? alarm_decode(key, &alarm) : ERR_CORRUPT;
     if (loading->err == ERR_OK && alarm.member_id == 0 && alarm.type == ALARM_NONE) {
         loading->err = ERR_CORRUPT; /* It would encode as an empty key, which nobody can store. */

@@ -47,11 +47,10 @@ static bool is_needed(const struct machine *machine, const char *name)
 
 /* ---- on and off ------------------------------------------------------------------------------ */
 
-enum status machine__apply_auth_enable(struct machine *machine, const void *message,
-                                       struct arena *arena, struct slice *reply_out)
+enum status machine__apply_auth_enable(struct machine *machine, const void *, struct arena *arena,
+                                       struct slice *reply_out)
 {
     const Authpb__User *root = auth_user(machine->auth, SLICE(AUTH_ROOT));
-    UNUSED(message);
     if (!auth_is_enabled(machine->auth)) {
         if (root == NULL) {
             return STATUS_ROOT_USER_NOT_FOUND;
@@ -64,10 +63,9 @@ enum status machine__apply_auth_enable(struct machine *machine, const void *mess
     return done(machine, arena, reply_out);
 }
 
-enum status machine__apply_auth_disable(struct machine *machine, const void *message,
-                                        struct arena *arena, struct slice *reply_out)
+enum status machine__apply_auth_disable(struct machine *machine, const void *, struct arena *arena,
+                                        struct slice *reply_out)
 {
-    UNUSED(message);
     if (!auth_is_enabled(machine->auth)) {
         return done(machine, arena, reply_out);
     }

@@ -54,12 +54,10 @@ void machine__apply_version(struct machine *machine, struct slice text, bool wri
     machine->options.hooks.versions(machine->options.hooks.ctx, writes);
 }
 
-enum status machine__apply_version_set(struct machine *machine, const void *message,
-                                       struct arena *arena, struct slice *reply_out)
+enum status machine__apply_version_set(struct machine *machine, const void *message, struct arena *,
+                                       struct slice *)
 {
     const Membershippb__ClusterVersionSetRequest *set = message;
-    UNUSED(arena);
-    UNUSED(reply_out);
     machine__apply_version(machine, slice_str(set->ver), true);
     return STATUS_OK;
 }
@@ -67,13 +65,11 @@ enum status machine__apply_version_set(struct machine *machine, const void *mess
 /* ---- downgrades ------------------------------------------------------------------------------ */
 
 enum status machine__apply_downgrade_set(struct machine *machine, const void *message,
-                                         struct arena *arena, struct slice *reply_out)
+                                         struct arena *, struct slice *)
 {
     const Membershippb__DowngradeInfoSetRequest *set = message;
     char text[VERSION_TEXT] = "";
     char row[96];
-    UNUSED(arena);
-    UNUSED(reply_out);
     machine->downgrade = (struct version){0};
     if (set->enabled) {
         if (version_read(slice_str(set->ver), &machine->downgrade) != ERR_OK) {

@@ -51,10 +51,8 @@ enum status machine__apply_lease_grant(struct machine *machine, const void *mess
 }
 
 enum status machine__apply_lease_checkpoint(struct machine *machine, const void *message,
-                                            struct arena *arena, struct slice *reply_out)
+                                            struct arena *, struct slice *)
 {
-    UNUSED(arena);
-    UNUSED(reply_out);
     apply_lease_checkpoint(machine->apply, message, member_set_count(machine->members) == 1);
     return STATUS_OK;
 }
@@ -180,8 +178,8 @@ static const void *message_of(const Etcdserverpb__InternalRaftRequest *request,
     return type->field == 0 ? NULL : *(const void *const *)slot;
 }
 
-_Static_assert(REQUEST_V2 > REQUEST_VERSION_SET && REQUEST_V2 > REQUEST_ATTRIBUTES_SET,
-               "of metadata in both forms, the v3 form is found first");
+static_assert(REQUEST_V2 > REQUEST_VERSION_SET && REQUEST_V2 > REQUEST_ATTRIBUTES_SET,
+              "of metadata in both forms, the v3 form is found first");
 
 static void apply_decoded(struct machine *machine, const Etcdserverpb__InternalRaftRequest *request,
                           uint64_t *budget)

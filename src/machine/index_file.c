@@ -105,10 +105,9 @@ static bool write_lease_key(void *ctx, struct slice key)
     return writer->err == ERR_OK;
 }
 
-static void write_lease(void *ctx, lease_id id, uint64_t deadline)
+static void write_lease(void *ctx, lease_id id, uint64_t)
 {
     struct index_writer *writer = ctx;
-    UNUSED(deadline);
     writer->lease = id;
     lessor_keys(writer->machine->lessor, id, SLICE_EMPTY, write_lease_key, writer);
 }
@@ -274,7 +273,7 @@ FALLIBLE machine__read_index(struct machine *machine, struct errbuf *why)
                      log_str("path", path), log_u64("bytes", reader.size));
         }
         enum err ignored = disk_unlink(disk, path, NULL); /* the next commit makes it void anyway */
-        UNUSED(ignored);
+        (void)ignored;
     }
     mem_free(path);
     return err;

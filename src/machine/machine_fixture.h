@@ -28,16 +28,13 @@ struct world {
 
 static unsigned indexes_read; /* from their files, according to the log */
 
-static inline void look_for_index(void *ctx, enum log_level level, struct slice text)
+static inline void look_for_index(void *, enum log_level, struct slice text)
 {
-    UNUSED(ctx);
-    UNUSED(level);
     indexes_read += memmem(text.data, text.len, "loaded the key index", 20) != NULL;
 }
 
-static inline int64_t clock_zero(void *ctx)
+static inline int64_t clock_zero(void *)
 {
-    UNUSED(ctx);
     return 0;
 }
 
@@ -51,25 +48,18 @@ static inline void on_done(void *ctx, const struct machine_done *done)
     }
 }
 
-static inline enum err on_conf_change(void *ctx, const struct raft_conf_change *change,
-                                      struct raft_conf_state *out)
+static inline enum err on_conf_change(void *, const struct raft_conf_change *,
+                                      struct raft_conf_state *)
 {
-    UNUSED(ctx);
-    UNUSED(change);
-    UNUSED(out);
     return ERR_INVALID;
 }
 
-static inline void on_published(void *ctx, member_id id)
+static inline void on_published(void *, member_id)
 {
-    UNUSED(ctx);
-    UNUSED(id);
 }
 
-static inline void on_compacted(void *ctx, int64_t revision)
+static inline void on_compacted(void *, int64_t)
 {
-    UNUSED(ctx);
-    UNUSED(revision);
 }
 
 static inline void on_versions(void *ctx, bool is_new)
@@ -78,9 +68,8 @@ static inline void on_versions(void *ctx, bool is_new)
     w->versions += is_new;
 }
 
-static inline void on_wake(void *ctx)
+static inline void on_wake(void *)
 {
-    UNUSED(ctx);
 }
 
 static inline void world_open(struct world *w, struct disk *disk, const char *dir)

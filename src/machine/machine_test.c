@@ -64,15 +64,12 @@ static uint32_t hash(struct mvcc *store)
 
 /* ---- snapshots ------------------------------------------------------------------------------- */
 
-static void ignore(void *ctx)
+static void ignore(void *)
 {
-    UNUSED(ctx);
 }
 
-static void defragmented(void *ctx, enum err err, const char *why)
+static void defragmented(void *, enum err err, const char *)
 {
-    UNUSED(ctx);
-    UNUSED(why);
     assert_int_equal(err, ERR_CANCELED);
 }
 
@@ -126,11 +123,9 @@ static void on_events(void *ctx, const struct watch_batch *batch)
     watch_event_iter_fini(&iter);
 }
 
-static void on_canceled(void *ctx, watch_id id, int64_t compact_revision, const char *reason)
+static void on_canceled(void *ctx, watch_id, int64_t compact_revision, const char *)
 {
     struct world *w = ctx;
-    UNUSED(id);
-    UNUSED(reason);
     w->canceled_for = compact_revision;
 }
 

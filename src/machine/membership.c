@@ -572,10 +572,8 @@ void machine__apply_attributes(struct machine *machine,
 }
 
 enum status machine__apply_attributes_set(struct machine *machine, const void *message,
-                                          struct arena *arena, struct slice *reply_out)
+                                          struct arena *, struct slice *)
 {
-    UNUSED(arena);
-    UNUSED(reply_out);
     machine__apply_attributes(machine, message, true);
     return STATUS_OK;
 }

@@ -37,16 +37,12 @@ static enum err on_conf_change(void *ctx, const struct raft_conf_change *change,
     return ERR_OK;
 }
 
-static void on_published(void *ctx, member_id id)
+static void on_published(void *, member_id)
 {
-    UNUSED(ctx);
-    UNUSED(id);
 }
 
-static void on_done(void *ctx, const struct machine_done *done)
+static void on_done(void *, const struct machine_done *)
 {
-    UNUSED(ctx);
-    UNUSED(done);
 }
 
 static void apply_log(struct fixture *f)

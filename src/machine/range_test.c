@@ -203,9 +203,8 @@ static void some_request(struct run *run, uint32_t *seed, RangeRequest *out)
 
 /* ---- the property ---------------------------------------------------------------------------- */
 
-static void committed(void *ctx)
+static void committed(void *)
 {
-    UNUSED(ctx);
 }
 
 /* What happens between two slices. */

@@ -21,18 +21,16 @@ static uint64_t cost_txn(const void *message)
     return apply_cost_txn(message);
 }
 
-static uint64_t cost_lease(const void *message)
+static uint64_t cost_lease(const void *)
 {
-    UNUSED(message);
     return APPLY_COST_LEASE;
 }
 
 /* A million leases lie in memory far apart. A grant among them takes 3 us, with the proposing of the
  * next one, which comes in the same turn. */
-static uint64_t work_grant(const void *message)
+static uint64_t work_grant(const void *)
 {
     enum { GRANT_UNITS = 40 };
-    UNUSED(message);
     return GRANT_UNITS;
 }
 

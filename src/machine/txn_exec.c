@@ -382,7 +382,7 @@ static bool do_put(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *budg
     /* Fails only in an entry that no proposer has checked, where an earlier operation deletes the
      * very key that this one refers to: the response is empty, and every member does the same. */
     enum status status = apply__put_body(exec->apply, put, copies ? out : NULL, &op->revision);
-    UNUSED(status);
+    (void)status;
     op->body_at = start;
     op->body_len = out->len - start;
     exec->copied += op->body_len;
@@ -439,17 +439,13 @@ static bool do_revoke(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *b
     return true;
 }
 
-static bool do_nothing(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *budget)
+static bool do_nothing(struct txn_exec *, struct txn_exec_op *, uint64_t *)
 {
-    UNUSED(exec);
-    UNUSED(op);
-    UNUSED(budget);
     return true;
 }
 
-static bool begin(struct txn_exec *exec, uint64_t *budget)
+static bool begin(struct txn_exec *exec, uint64_t *)
 {
-    UNUSED(budget);
     if (exec->kind == TXN_EXEC_TXN) {
         apply__charge(exec->apply, exec->cost);
     }

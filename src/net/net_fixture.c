@@ -46,15 +46,11 @@ static struct fake_sock *fake_of(struct sock *sock)
 
 /* ---- net ------------------------------------------------------------------------------------- */
 
-static enum err fake_listen(struct net *net, const char *host, const char *port,
-                            const struct listen_options *options, accept_fn *accept, void *ctx,
-                            struct listener **out, struct errbuf *why)
+static enum err fake_listen(struct net *net, const char *, const char *,
+                            const struct listen_options *, accept_fn *accept, void *ctx,
+                            struct listener **out, struct errbuf *)
 {
     struct fake_env *world = CONTAINER_OF(net, struct fake_env, net);
-    UNUSED(host);
-    UNUSED(port);
-    UNUSED(options);
-    UNUSED(why);
     world->accept = accept;
     world->accept_ctx = ctx;
     world->listener.net = net;
@@ -74,12 +70,10 @@ static void fake_listener_accept(struct listener *listener, accept_fn *accept, v
     world->accept_ctx = ctx;
 }
 
-static struct dial *fake_dial(struct net *net, const char *host, const char *port, connect_fn *fn,
+static struct dial *fake_dial(struct net *net, const char *, const char *, connect_fn *fn,
                               void *ctx)
 {
     struct fake_env *world = CONTAINER_OF(net, struct fake_env, net);
-    UNUSED(host);
-    UNUSED(port);
     ASSERT(world->dial_done == NULL);
     world->dial.net = net;
     world->dial_done = fn;
@@ -148,9 +142,8 @@ static void fake_want_write(struct sock *sock, bool wanted)
     fake_of(sock)->wants_write = wanted;
 }
 
-static void fake_shutdown(struct sock *sock)
+static void fake_shutdown(struct sock *)
 {
-    UNUSED(sock);
 }
 
 static size_t fake_unsent(struct sock *sock)
@@ -203,10 +196,9 @@ static void fake_random(struct env *env, void *out, size_t len)
     }
 }
 
-static void fake_poll(struct env *env, mono_ns until)
+static void fake_poll(struct env *env, mono_ns)
 {
     struct fake_env *world = world_of(env);
-    UNUSED(until);
     env->woken_at = world->now;
     LIST_FOR_EACH (&world->socks, node) {
         struct fake_sock *fake = CONTAINER_OF(node, struct fake_sock, link);
@@ -220,9 +212,8 @@ static void fake_poll(struct env *env, mono_ns until)
     }
 }
 
-static void fake_wake(struct env *env)
+static void fake_wake(struct env *)
 {
-    UNUSED(env);
 }
 
 static const struct env_ops env_ops = {

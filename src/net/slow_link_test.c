@@ -39,17 +39,15 @@ struct world {
 
 /* ---- the server ------------------------------------------------------------------------------ */
 
-static void sink_message(struct grpc_call *call, struct slice message)
+static void sink_message(struct grpc_call *call, struct slice)
 {
-    UNUSED(message);
     ((struct world *)grpc_call_server_ctx(call))->has_request = true;
     grpc_call_reply(call, SLICE_EMPTY);
 }
 
-static void hold_message(struct grpc_call *call, struct slice message)
+static void hold_message(struct grpc_call *call, struct slice)
 {
     struct world *world = grpc_call_server_ctx(call);
-    UNUSED(message);
     world->held = call;
     world->is_holding = true;
 }
@@ -68,12 +66,11 @@ static void on_committed(struct timer *timer)
 }
 
 /* Responds after half a round trip, like a write in a distant cluster. */
-static void commit_message(struct grpc_call *call, struct slice message)
+static void commit_message(struct grpc_call *call, struct slice)
 {
     struct world *world = grpc_call_server_ctx(call);
     struct loop *loop = world->link.server.loop;
     struct commit *commit = ARENA_NEW(grpc_call_arena(call), struct commit);
-    UNUSED(message);
     commit->call = call;
     timer_init(&commit->timer, on_committed);
     timer_start(loop, &commit->timer, loop_now(loop) + RTT_NS / 2);
@@ -113,10 +110,9 @@ static const struct grpc_service service = {"test.T", methods, ARRAY_LEN(methods
 
 /* ---- the client ------------------------------------------------------------------------------ */
 
-static void on_state(struct grpc_conn *conn, const char *why, void *ctx)
+static void on_state(struct grpc_conn *, const char *why, void *ctx)
 {
     struct world *world = ctx;
-    UNUSED(conn);
     world->is_up = why == NULL;
     world->is_lost = why != NULL;
 }
@@ -154,10 +150,9 @@ struct calls {
     bool is_done;
 };
 
-static void on_response(const struct grpc_result *result, struct slice reply, void *ctx)
+static void on_response(const struct grpc_result *result, struct slice, void *ctx)
 {
     struct calls *calls = ctx;
-    UNUSED(reply);
     calls->failed += result->status != GRPC_OK;
     calls->is_done = --calls->pending == 0;
 }
@@ -198,10 +193,8 @@ static void download_message(struct grpc_stream *stream, struct slice message, v
     }
 }
 
-static void download_end(struct grpc_stream *stream, const struct grpc_result *result, void *ctx)
+static void download_end(struct grpc_stream *, const struct grpc_result *result, void *)
 {
-    UNUSED(stream);
-    UNUSED(ctx);
     assert_string_equal(result->message, "a download never ends");
 }
 

@@ -162,10 +162,9 @@ static void read_some(struct stream *stream)
     }
 }
 
-static void on_readable(struct sock *sock, void *ctx)
+static void on_readable(struct sock *, void *ctx)
 {
     struct stream *stream = ctx;
-    UNUSED(sock);
     charge_client(stream);
     read_some(stream);
     if (!stream->is_dead) {
@@ -416,10 +415,9 @@ static void flush_all(struct task *task)
     }
 }
 
-static void on_writable(struct sock *sock, void *ctx)
+static void on_writable(struct sock *, void *ctx)
 {
     struct stream *stream = ctx;
-    UNUSED(sock);
     /* The stall timer runs on: only a byte that leaves is progress. */
     stream->is_blocked = false;
     sock_want_write(stream->sock, false);

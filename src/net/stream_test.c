@@ -43,9 +43,8 @@ static uint8_t pattern[2 * PATTERN_LEN];
         turn(w);                                                                                   \
     }
 
-static void do_nothing(struct timer *timer)
+static void do_nothing(struct timer *)
 {
-    UNUSED(timer);
 }
 
 /* The timer bounds the wait, because some conditions come true without an event. */
@@ -108,17 +107,15 @@ static void end_open(struct world *w, struct end *end, struct sock *sock)
     end->is_open = true;
 }
 
-static void on_accept(struct sock *sock, const struct sock_addr *peer, void *ctx)
+static void on_accept(struct sock *sock, const struct sock_addr *, void *ctx)
 {
     struct world *w = ctx;
-    UNUSED(peer);
     end_open(w, &w->server, sock);
 }
 
-static void on_connect(struct sock *sock, const struct errbuf *why, void *ctx)
+static void on_connect(struct sock *sock, const struct errbuf *, void *ctx)
 {
     struct world *w = ctx;
-    UNUSED(why);
     end_open(w, &w->client, sock);
 }
 

@@ -219,10 +219,9 @@ static FALLIBLE write_database(struct backup *b)
 
 /* ---- all of it ------------------------------------------------------------------------------- */
 
-static void note_name(const char *name, void *ctx)
+static void note_name(const char *, void *ctx)
 {
     bool *has_any = ctx;
-    UNUSED(name);
     *has_any = true;
 }
 

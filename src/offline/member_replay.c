@@ -115,42 +115,33 @@ static FALLIBLE read_state_file(const struct replayer *r, enum side_file which, 
 /* ---- the entries ----------------------------------------------------------------------------- */
 
 /* The restore replaces Raft's configuration, so a change only has to reach the member list. */
-static enum err replayer_on_conf_change(void *ctx, const struct raft_conf_change *change,
+static enum err replayer_on_conf_change(void *ctx, const struct raft_conf_change *,
                                         struct raft_conf_state *out)
 {
     const struct replayer *r = ctx;
-    UNUSED(change);
     *out = r->machine->conf_state;
     return ERR_OK;
 }
 
-static void ignore_publication(void *ctx, member_id id)
+static void ignore_publication(void *, member_id)
 {
-    UNUSED(ctx);
-    UNUSED(id);
 }
 
-static void ignore_versions(void *ctx, bool is_new)
+static void ignore_versions(void *, bool)
 {
-    UNUSED(ctx);
-    UNUSED(is_new);
 }
 
-static void ignore_result(void *ctx, const struct machine_done *done)
+static void ignore_result(void *, const struct machine_done *done)
 {
-    UNUSED(ctx);
     ASSERT(done->stream == NULL); /* Only the proposer of an entry gets its response. */
 }
 
-static void ignore_compaction(void *ctx, int64_t revision)
+static void ignore_compaction(void *, int64_t)
 {
-    UNUSED(ctx);
-    UNUSED(revision);
 }
 
-static void ignore_watchers(void *ctx)
+static void ignore_watchers(void *)
 {
-    UNUSED(ctx);
 }
 
 static FALLIBLE open_machine(struct replayer *r)

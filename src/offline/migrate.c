@@ -37,11 +37,8 @@ struct migration {
 
 /* ---- the v2 store ---------------------------------------------------------------------------- */
 
-static void no_log(void *ctx, enum log_level level, struct slice line)
+static void no_log(void *, enum log_level, struct slice)
 {
-    UNUSED(ctx);
-    UNUSED(level);
-    UNUSED(line);
 }
 
 static int64_t clock_now(void *ctx)
@@ -87,19 +84,16 @@ static FALLIBLE read_files(struct migration *m)
 }
 
 /* Leaves raft's configuration as it is: a migration needs the keys only. */
-static enum err on_conf_change(void *ctx, const struct raft_conf_change *change,
+static enum err on_conf_change(void *ctx, const struct raft_conf_change *,
                                struct raft_conf_state *out)
 {
     struct migration *m = ctx;
-    UNUSED(change);
     *out = m->machine->conf_state;
     return ERR_OK;
 }
 
-static void on_versions(void *ctx, bool is_new)
+static void on_versions(void *, bool)
 {
-    UNUSED(ctx);
-    UNUSED(is_new);
 }
 
 static FALLIBLE open_machine(struct migration *m, raft_index last)

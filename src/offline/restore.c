@@ -161,10 +161,9 @@ static FALLIBLE identify(struct restore *r, struct bolt_tx *tx, struct bolt_buck
 
 /* ---- the directory -------------------------------------------------------------------------- */
 
-static void note_name(const char *name, void *ctx)
+static void note_name(const char *, void *ctx)
 {
     bool *has_any = ctx;
-    UNUSED(name);
     *has_any = true;
 }
 

@@ -11,8 +11,8 @@
 #define STEP ((size_t)1 << 20)
 /* Pages are multiples of this size, so the size of a file shows whether a digest follows them. */
 #define SECTOR 512
-_Static_assert(STEP % SECTOR == 0, "a digest must not be split between two steps");
-_Static_assert(STEP >= BOLT_HEAD_LEN, "the first step must contain the meta pages");
+static_assert(STEP % SECTOR == 0, "a digest must not be split between two steps");
+static_assert(STEP >= BOLT_HEAD_LEN, "the first step must contain the meta pages");
 
 /* ---- what the file is ------------------------------------------------------------------------ */
 

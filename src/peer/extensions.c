@@ -172,7 +172,7 @@ FALLIBLE peer_extensions_take(struct raft_message *message, struct term_history 
 /* ---- stamps ---------------------------------------------------------------------------------- */
 
 enum { ORIGIN_AT = 1, TERM_AT = 9, SEQUENCE_AT = 17 };
-_Static_assert(SEQUENCE_AT + 8 == FORWARD_STAMP_LEN, "the stamp ends with the sequence");
+static_assert(SEQUENCE_AT + 8 == FORWARD_STAMP_LEN, "the stamp ends with the sequence");
 
 struct slice forward_stamp_encode(const struct forward_stamp *stamp, uint8_t out[FORWARD_STAMP_LEN])
 {

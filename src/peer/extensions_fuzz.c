@@ -47,12 +47,10 @@ static void check_extensions(const struct raft_message *received)
     peer_extensions_release(&message);
 }
 
-static void check_message(void *ctx, const struct raft_message *message, size_t len)
+static void check_message(void *, const struct raft_message *message, size_t)
 {
     struct forward_stamp stamp;
     uint8_t bytes[FORWARD_STAMP_LEN];
-    UNUSED(ctx);
-    UNUSED(len);
     check_extensions(message);
     if (forward_stamp_decode(message->context, &stamp)) {
         ASSERT(slice_eq(forward_stamp_encode(&stamp, bytes), message->context));

@@ -57,14 +57,13 @@ static void check_values(const struct recording *recording, const struct peer_ex
     }
 }
 
-static void check_extensions(void *ctx, const struct raft_message *received, size_t len)
+static void check_extensions(void *ctx, const struct raft_message *received, size_t)
 {
     struct recording *recording = ctx;
     struct raft_message message = *received;
     struct raft_entry entries[PEER_EXTENSION_ENTRIES];
     struct peer_extensions extensions;
     struct term_history history;
-    UNUSED(len);
     assert_int_equal(peer_extensions_take(&message, &history, &extensions), ERR_OK);
     check_values(recording, &extensions);
     assert_int_equal(message.entry_count, 0);
@@ -148,12 +147,11 @@ TEST(extensions, recorded_messages_are_decoded_and_encoded_identically)
     }
 }
 
-static void check_stamp(void *ctx, const struct raft_message *received, size_t len)
+static void check_stamp(void *ctx, const struct raft_message *received, size_t)
 {
     struct raft_message message = *received;
     struct forward_stamp stamp;
     uint8_t bytes[FORWARD_STAMP_LEN];
-    UNUSED(len);
     assert_true(forward_stamp_decode(message.context, &stamp));
     assert_int_equal(stamp.kind, FORWARD_PROPOSED);
     assert_int_equal(stamp.origin, message.from);

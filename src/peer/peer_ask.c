@@ -62,10 +62,9 @@ static void on_head(struct http_call *http, unsigned status, void *ctx)
     }
 }
 
-static void on_body(struct http_call *http, struct slice bytes, void *ctx)
+static void on_body(struct http_call *, struct slice bytes, void *ctx)
 {
     struct peer_call *call = ctx;
-    UNUSED(http);
     if (bytes.len > call->question.answer_max - call->answer.len) {
         /* It is told from the timer: here the answer is being read. */
         call->is_too_large = true;
@@ -78,10 +77,9 @@ static void on_body(struct http_call *http, struct slice bytes, void *ctx)
 
 static void ask_next(struct peer_call *call);
 
-static void on_end(struct http_call *http, enum err err, const char *why, void *ctx)
+static void on_end(struct http_call *, enum err err, const char *why, void *ctx)
 {
     struct peer_call *call = ctx;
-    UNUSED(http);
     call->call = NULL;
     if (err == ERR_OK) {
         tell(call, NULL);

@@ -28,9 +28,8 @@ static void on_message(void *ctx, const struct raft_message *message)
     host->last = *message;
 }
 
-static void on_unreachable(void *ctx, raft_id id)
+static void on_unreachable(void *ctx, raft_id)
 {
-    UNUSED(id);
     ((struct peer_host *)ctx)->unreachable++;
 }
 
@@ -103,9 +102,8 @@ static void server_stop(struct peer_host *host)
 
 /* ---- hosts ----------------------------------------------------------------------------------- */
 
-static void on_line(void *ctx, enum log_level level, struct slice line)
+static void on_line(void *ctx, enum log_level, struct slice line)
 {
-    UNUSED(level);
     buf_append_slice(ctx, line);
 }
 

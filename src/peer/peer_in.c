@@ -35,10 +35,9 @@ static void lost(struct peer_in *in, enum err err, const char *why)
     redial_later(in);
 }
 
-static void on_message(void *ctx, const struct raft_message *message, size_t len)
+static void on_message(void *ctx, const struct raft_message *message, size_t)
 {
     struct peer_in *in = ctx;
-    UNUSED(len);
     peers__received(in->peer->peers, message);
 }
 
@@ -145,11 +144,10 @@ static void on_head(struct http_call *call, unsigned status, void *ctx)
              log_str("remote-peer-id", peer->id_text));
 }
 
-static void on_body(struct http_call *call, struct slice bytes, void *ctx)
+static void on_body(struct http_call *, struct slice bytes, void *ctx)
 {
     struct peer_in *in = ctx;
     struct errbuf why;
-    UNUSED(call);
     if (in->status != 200) {
         size_t room = REFUSAL_MAX - in->refusal.len;
         buf_append(&in->refusal, bytes.data, bytes.len < room ? bytes.len : room);
@@ -167,10 +165,9 @@ static void on_body(struct http_call *call, struct slice bytes, void *ctx)
     }
 }
 
-static void on_end(struct http_call *call, enum err err, const char *why, void *ctx)
+static void on_end(struct http_call *, enum err err, const char *why, void *ctx)
 {
     struct peer_in *in = ctx;
-    UNUSED(call);
     in->call = NULL;
     if (in->status == 200) {
         lost(in, err, err == ERR_OK ? "EOF" : why);

@@ -36,11 +36,10 @@ static void on_head(struct http_call *call, unsigned status, void *ctx)
     post->cluster_id = peers__responding_cluster(call);
 }
 
-static void on_body(struct http_call *call, struct slice bytes, void *ctx)
+static void on_body(struct http_call *, struct slice bytes, void *ctx)
 {
     struct post *post = ctx;
     size_t room = ANSWER_MAX - post->answer.len;
-    UNUSED(call);
     buf_append(&post->answer, bytes.data, bytes.len < room ? bytes.len : room);
 }
 
@@ -91,13 +90,12 @@ static bool is_streaming(const struct peer *peer)
     return true;
 }
 
-static void on_end(struct http_call *call, enum err err, const char *trouble, void *ctx)
+static void on_end(struct http_call *, enum err err, const char *trouble, void *ctx)
 {
     struct post *post = ctx;
     struct peer *peer = post->peer;
     bool is_sent = err == ERR_OK && post->status == 204;
     bool was_removed = post->status == 403;
-    UNUSED(call);
     if (is_sent) {
         peer->posts.is_peer_down = false;
         peer__activate(peer);

@@ -71,19 +71,17 @@ static FALLIBLE take_answer(struct peer *peer, struct errbuf *why)
     return err;
 }
 
-static void on_body(struct http_call *call, struct slice bytes, void *ctx)
+static void on_body(struct http_call *, struct slice bytes, void *ctx)
 {
     struct peer_probe *probe = &((struct peer *)ctx)->probe;
     size_t room = ANSWER_MAX - probe->answer.len;
-    UNUSED(call);
     buf_append(&probe->answer, bytes.data, bytes.len < room ? bytes.len : room);
 }
 
-static void on_end(struct http_call *call, enum err err, const char *trouble, void *ctx)
+static void on_end(struct http_call *, enum err err, const char *trouble, void *ctx)
 {
     struct peer *peer = ctx;
     struct peer_probe *probe = &peer->probe;
-    UNUSED(call);
     probe->call = NULL;
     if (err == ERR_OK) {
         err = take_answer(peer, &probe->why);

@@ -293,10 +293,9 @@ static void on_body(struct http_request *request, struct slice bytes, bool is_la
     }
 }
 
-static void on_gone(struct http_request *request, bool gone, void *ctx)
+static void on_gone(struct http_request *, bool gone, void *ctx)
 {
     struct inbound *inbound = ctx;
-    UNUSED(request);
     if (gone) {
         http_reply_error(inbound_free(inbound), 400, "error reading raft message");
     }
@@ -342,9 +341,8 @@ void peers__drop_inbound(struct peers *peers)
 
 #define STREAM_PREFIX "/raft/stream/"
 
-bool peers_is_early(const struct peers *peers, const struct http_request *request)
+bool peers_is_early(const struct peers *, const struct http_request *request)
 {
-    UNUSED(peers);
     return slice_eq_str(http_path(request), "/raft") ||
            slice_eq_str(http_path(request), "/raft/snapshot");
 }

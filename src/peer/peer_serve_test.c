@@ -35,17 +35,13 @@ static void on_head(struct http_call *call, unsigned status, void *ctx)
     copy_field(call, "allow", exchange->allow);
 }
 
-static void on_body(struct http_call *call, struct slice bytes, void *ctx)
+static void on_body(struct http_call *, struct slice bytes, void *ctx)
 {
-    UNUSED(call);
     buf_append_slice(&((struct exchange *)ctx)->body, bytes);
 }
 
-static void on_end(struct http_call *call, enum err err, const char *why, void *ctx)
+static void on_end(struct http_call *, enum err, const char *, void *ctx)
 {
-    UNUSED(call);
-    UNUSED(err);
-    UNUSED(why);
     ((struct exchange *)ctx)->is_over = true;
 }
 

@@ -113,28 +113,25 @@ static void check_received(struct sender *sender)
     buf_fini(&file);
 }
 
-static void check_name(const char *name, void *ctx)
+static void check_name(const char *name, void *)
 {
-    UNUSED(ctx);
     ASSERT(strncmp(name, "tmp", 3) != 0);
 }
 
 /* ---- the sender ------------------------------------------------------------------------------ */
 
-static void discard_response(struct sock *sock, void *ctx)
+static void discard_response(struct sock *sock, void *)
 {
     uint8_t bytes[1024];
     size_t len = 0;
-    UNUSED(ctx);
     if (sock_read(sock, bytes, sizeof(bytes), &len) != ERR_OK) {
         sock_want_read(sock, false);
     }
 }
 
-static void sender_on_connected(struct sock *sock, const struct errbuf *why, void *ctx)
+static void sender_on_connected(struct sock *sock, const struct errbuf *, void *ctx)
 {
     static const struct sock_handler handler = {.readable = discard_response};
-    UNUSED(why);
     ((struct connection *)ctx)->sock = sock;
     sock_set_handler(sock, &handler, NULL);
 }

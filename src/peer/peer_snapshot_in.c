@@ -301,10 +301,9 @@ static void write_next(struct peer_arrival *arrival)
 
 /* ---- the head -------------------------------------------------------------------------------- */
 
-static void on_message(void *ctx, const struct raft_message *message, size_t len)
+static void on_message(void *ctx, const struct raft_message *message, size_t)
 {
     struct peer_arrival *arrival = ctx;
-    UNUSED(len);
     if (message->type == RAFT_MSG_SNAP && message->snapshot != NULL &&
         message->snapshot->index > 0) {
         arrival->message = *message;
@@ -375,9 +374,8 @@ static void take(struct peer_arrival *arrival, struct slice bytes, bool is_last)
 
 /* ---- the request ----------------------------------------------------------------------------- */
 
-static void on_body(struct http_request *request, struct slice bytes, bool is_last, void *ctx)
+static void on_body(struct http_request *, struct slice bytes, bool is_last, void *ctx)
 {
-    UNUSED(request);
     take(ctx, bytes, is_last);
 }
 
@@ -402,9 +400,8 @@ static bool break_off(struct peer_arrival *arrival)
     return true;
 }
 
-static void on_gone(struct http_request *request, bool gone, void *ctx)
+static void on_gone(struct http_request *, bool gone, void *ctx)
 {
-    UNUSED(request);
     if (gone) {
         break_off(ctx);
     }

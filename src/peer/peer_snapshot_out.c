@@ -282,20 +282,18 @@ static void on_head(struct http_call *call, unsigned status, void *ctx)
     snapshot->cluster_id = peers__responding_cluster(call);
 }
 
-static void on_body(struct http_call *call, struct slice bytes, void *ctx)
+static void on_body(struct http_call *, struct slice bytes, void *ctx)
 {
     struct peer_snapshot *snapshot = ctx;
     size_t room = ANSWER_MAX - snapshot->answer.len;
-    UNUSED(call);
     buf_append(&snapshot->answer, bytes.data, bytes.len < room ? bytes.len : room);
 }
 
-static void on_end(struct http_call *call, enum err err, const char *why, void *ctx)
+static void on_end(struct http_call *, enum err err, const char *why, void *ctx)
 {
     struct peer_snapshot *snapshot = ctx;
     struct peer *peer = peers__find(snapshot->peers, snapshot->to);
     struct errbuf trouble = {""};
-    UNUSED(call);
     if (err != ERR_OK && snapshot->at >= PEER_SNAPSHOT_KEPT_MIN) {
         break_off(snapshot, why);
         return;

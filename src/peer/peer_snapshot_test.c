@@ -91,9 +91,8 @@ static bool send(struct sender *sender)
     return peers_send_snapshot(sender->w->hosts[0].peers, &message, sender->tx, on_done, sender);
 }
 
-static void count_name(const char *name, void *ctx)
+static void count_name(const char *, void *ctx)
 {
-    UNUSED(name);
     ++*(size_t *)ctx;
 }
 
@@ -347,22 +346,18 @@ struct answer {
     bool is_over;
 };
 
-static void on_head(struct http_call *call, unsigned status, void *ctx)
+static void on_head(struct http_call *, unsigned status, void *ctx)
 {
-    UNUSED(call);
     ((struct answer *)ctx)->status = status;
 }
 
-static void on_body(struct http_call *call, struct slice bytes, void *ctx)
+static void on_body(struct http_call *, struct slice bytes, void *ctx)
 {
-    UNUSED(call);
     buf_append_slice(&((struct answer *)ctx)->text, bytes);
 }
 
-static void on_end(struct http_call *call, enum err err, const char *why, void *ctx)
+static void on_end(struct http_call *, enum err err, const char *, void *ctx)
 {
-    UNUSED(call);
-    UNUSED(why);
     assert_int_equal(err, ERR_OK);
     ((struct answer *)ctx)->is_over = true;
 }

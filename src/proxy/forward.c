@@ -263,9 +263,8 @@ static void unary_message(struct grpc_call *call, struct slice message)
     start_unary(unary);
 }
 
-static void unary_cancel(struct grpc_call *call, enum grpc_status why)
+static void unary_cancel(struct grpc_call *call, enum grpc_status)
 {
-    UNUSED(why);
     struct unary *unary = grpc_call_data(call);
     if (unary->leased != NULL) {
         leasing_call_abort(unary->leased);

@@ -87,10 +87,8 @@ static void sentinel_on_end(struct client_stream *sentinel, const struct client_
     }
 }
 
-static void ignore_message(struct client_stream *stream, struct slice message)
+static void ignore_message(struct client_stream *, struct slice)
 {
-    UNUSED(stream);
-    UNUSED(message);
 }
 
 static struct watched_endpoint *endpoint_get(struct leader_watch *watch, const char *text)

@@ -239,12 +239,10 @@ static void on_event(struct leasing *leasing, struct arena *arena, const Mvccpb_
     }
 }
 
-static void on_ownership(struct client_watch *watch, const struct client_watch_update *update,
-                         void *ctx)
+static void on_ownership(struct client_watch *, const struct client_watch_update *update, void *ctx)
 {
     struct leasing *leasing = ctx;
     struct arena arena;
-    UNUSED(watch);
     if (update->is_end) {
         leasing__reset(leasing, update->error);
         return;
@@ -258,7 +256,7 @@ static void on_ownership(struct client_watch *watch, const struct client_watch_u
     arena_fini(&arena);
 }
 
-static void on_session(struct client_session *session, const char *error, void *ctx)
+static void on_session(struct client_session *, const char *error, void *ctx)
 {
     struct leasing *leasing = ctx;
     const struct client_watch_options options = {
@@ -266,7 +264,6 @@ static void on_session(struct client_session *session, const char *error, void *
         .range_end = leasing->ownership.end,
         .created_notify = true,
     };
-    UNUSED(session);
     if (error[0] != 0) {
         leasing__reset(leasing, error);
         return;
@@ -274,9 +271,8 @@ static void on_session(struct client_session *session, const char *error, void *
     leasing->watch = client_watch_start(leasing->watcher, &options, on_ownership, leasing);
 }
 
-static void on_lost(struct client_session *session, const char *error, void *ctx)
+static void on_lost(struct client_session *, const char *error, void *ctx)
 {
-    UNUSED(session);
     leasing__reset(ctx, error);
 }
 
@@ -406,11 +402,9 @@ bool leasing_find(struct leasing *leasing, struct slice request, struct slice *r
 }
 
 /* An owned key was written: by this proxy, or by a client that does not use the proxies. */
-static void on_change(struct client_watch *watch, const struct client_watch_update *update,
-                      void *ctx)
+static void on_change(struct client_watch *, const struct client_watch_update *update, void *ctx)
 {
     struct leasing *leasing = ctx;
-    UNUSED(watch);
     if (update->is_end) {
         leasing__reset(leasing, update->error);
         return;

@@ -307,11 +307,9 @@ static void pause_attempts(struct leased_call *leased)
     write->pause_ns = write->pause_ns * 2 > PAUSE_MAX_NS ? PAUSE_MAX_NS : write->pause_ns * 2;
 }
 
-static void on_revoked(struct client_call *step, const struct client_result *result,
-                       struct slice reply)
+static void on_revoked(struct client_call *step, const struct client_result *result, struct slice)
 {
     struct leased_call *leased = step->ctx;
-    UNUSED(reply);
     if (result->status != GRPC_OK) {
         end_write(leased, result);
         return;

@@ -66,17 +66,15 @@ bool proxy_is_asked(int argc, const char *const *argv)
     return false;
 }
 
-static void print(void *ctx, struct slice text)
+static void print(void *, struct slice text)
 {
-    UNUSED(ctx);
     fwrite(text.data, 1, text.len, stdout);
     fflush(stdout);
 }
 
-static void print_error(void *ctx, struct slice text)
+static void print_error(void *, struct slice text)
 {
     struct buf redacted = {0};
-    UNUSED(ctx);
     redact_urls(text, &redacted);
     fwrite(buf_cstr(&redacted), 1, redacted.len, stderr);
     buf_fini(&redacted);

@@ -50,10 +50,9 @@ static void retry(struct registry *registry, const char *error)
     timer_start(loop, &registry->timer, loop_now(loop) + RETRY_NS);
 }
 
-static void on_registered(void *ctx, const struct client_result *result, void *reply)
+static void on_registered(void *ctx, const struct client_result *result, void *)
 {
     struct registry *registry = ctx;
-    UNUSED(reply);
     registry->put = NULL;
     if (result->status != GRPC_OK) {
         retry(registry, result->error);
@@ -107,9 +106,8 @@ static void on_session(struct client_session *session, const char *error, void *
     arena_fini(&arena);
 }
 
-static void on_lost(struct client_session *session, const char *error, void *ctx)
+static void on_lost(struct client_session *, const char *error, void *ctx)
 {
-    UNUSED(session);
     retry(ctx, error);
 }
 
@@ -234,12 +232,11 @@ static void on_range(struct client_call *upstream, const struct client_result *r
     answer(call, range);
 }
 
-static void list_message(struct grpc_call *call, struct slice message)
+static void list_message(struct grpc_call *call, struct slice)
 {
     struct grpc_proxy *proxy = proxy__of(call);
     struct arena *arena = grpc_call_arena(call);
     Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    UNUSED(message);
     proxy__started(call);
     proxy__received(call);
     if (proxy->registry->prefix[0] == 0) {
@@ -266,9 +263,8 @@ static void list_message(struct grpc_call *call, struct slice message)
     client_call_start(proxy->client, &listing->upstream);
 }
 
-static void list_cancel(struct grpc_call *call, enum grpc_status why)
+static void list_cancel(struct grpc_call *call, enum grpc_status)
 {
-    UNUSED(why);
     client_call_abort(&((struct listing *)grpc_call_data(call))->upstream);
 }
 

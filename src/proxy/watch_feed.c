@@ -557,10 +557,8 @@ static void on_end(struct watch_feed *feed, const struct client_watch_update *up
     feed_free(feed);
 }
 
-static void on_update(struct client_watch *watch, const struct client_watch_update *update,
-                      void *ctx)
+static void on_update(struct client_watch *, const struct client_watch_update *update, void *ctx)
 {
-    UNUSED(watch);
     struct watch_feed *feed = ctx;
     if (update->response->header != NULL && update->response->header->raft_term != 0) {
         feed->term = update->response->header->raft_term;

@@ -112,10 +112,9 @@ static void check_member(struct probe *health)
     client_call_start(client, &health->check);
 }
 
-static void on_read(void *ctx, const struct client_result *result, void *response)
+static void on_read(void *ctx, const struct client_result *result, void *)
 {
     struct probe *health = ctx;
-    UNUSED(response);
     /* Members check permissions after the read index. */
     health->has_read =
         result->status == GRPC_OK || status_is(result->message, STATUS_PERMISSION_DENIED);

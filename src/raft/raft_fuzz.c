@@ -223,10 +223,8 @@ static void one_input(struct fuzz *f)
     }
 }
 
-static void discard_line(void *priv, enum raft_trace_level level, const char *line)
+static void discard_line(void *, enum raft_trace_level, const char *line)
 {
-    UNUSED(priv);
-    UNUSED(level);
     ASSERT(strlen(line) > 0);
 }
 

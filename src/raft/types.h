@@ -14,7 +14,6 @@
 #include "base/bytes.h"
 #include "base/err.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -314,7 +314,7 @@ static uint64_t arrivals_of(const struct fair_share *share)
  * starts or ends. */
 static bool find_light_share(struct fair_queue *queue)
 {
-    _Static_assert(PERIODS == 3, "the period that is judged lies between two others");
+    static_assert(PERIODS == 3, "the period that is judged lies between two others");
     bool is_found = false;
     LIST_FOR_EACH (&queue->shares, link) {
         const struct fair_share *share = CONTAINER_OF(link, struct fair_share, link);

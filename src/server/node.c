@@ -80,9 +80,9 @@ static void update_storable(struct node *node)
     }
 }
 
-static void on_late(struct timer *timer)
+static void on_late(struct timer *)
 {
-    UNUSED(timer); /* on_persist() follows */
+    /* on_persist() follows */
 }
 
 /* Arms the timer if the disk may become late without another event. */
@@ -219,9 +219,9 @@ static void written(struct wal_write *write)
     complete(slot->node);
 }
 
-static void recorded(struct wal_write *write)
+static void recorded(struct wal_write *)
 {
-    UNUSED(write); /* written() follows */
+    /* written() follows */
 }
 
 /* The file of its snapshot comes first, and what later readys have to write waits behind it.

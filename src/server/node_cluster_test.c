@@ -164,11 +164,8 @@ static raft_index on_apply(void *ctx, const struct raft_entry *entries, size_t c
     return entries[count - 1].index;
 }
 
-static void on_read_index(void *ctx, raft_index index, struct slice context)
+static void on_read_index(void *, raft_index, struct slice)
 {
-    UNUSED(ctx);
-    UNUSED(index);
-    UNUSED(context);
 }
 
 static void on_changed(void *ctx, const struct raft_soft_state *state)

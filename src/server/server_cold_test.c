@@ -51,10 +51,8 @@ static enum err cache_pwrite(struct file *file, const void *data, size_t len, ui
     return cache.real->pwrite(file, data, len, offset, why);
 }
 
-static uint64_t cache_cached(struct file *file, struct slice map, uint64_t offset)
+static uint64_t cache_cached(struct file *, struct slice, uint64_t offset)
 {
-    UNUSED(file);
-    UNUSED(map);
     return cache.bits[offset / FILE_CACHE_UNIT / 64];
 }
 
@@ -92,10 +90,8 @@ static void on_events(void *ctx, const struct watch_batch *batch)
     side->events += batch->body->event_count;
 }
 
-static void on_canceled(void *ctx, watch_id id, int64_t compact_revision, const char *reason)
+static void on_canceled(void *, watch_id id, int64_t compact_revision, const char *)
 {
-    UNUSED(ctx);
-    UNUSED(reason);
     fail_msg("watch %lld was canceled at %lld", (long long)id, (long long)compact_revision);
 }
 

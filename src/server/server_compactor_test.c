@@ -4,10 +4,8 @@
 /* What the member has logged. */
 static struct buf lines;
 
-static void keep_line(void *ctx, enum log_level level, struct slice text)
+static void keep_line(void *, enum log_level, struct slice text)
 {
-    UNUSED(ctx);
-    UNUSED(level);
     buf_append_slice(&lines, text);
 }
 

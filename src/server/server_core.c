@@ -6,9 +6,8 @@
 
 /* Sees to it that the hooks run soon: in this turn when their phase is still ahead, else without a
  * wait in between. */
-static void kicked(struct task *task)
+static void kicked(struct task *)
 {
-    UNUSED(task);
 }
 
 void server__init(struct server *server, const struct server_options *options)

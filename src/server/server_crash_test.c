@@ -87,12 +87,9 @@ struct second {
     struct disk *found;
 };
 
-static void on_second_op(enum sim_op op, const char *path, uint64_t number, void *ctx)
+static void on_second_op(enum sim_op, const char *, uint64_t, void *ctx)
 {
     struct second *second = ctx;
-    UNUSED(op);
-    UNUSED(path);
-    UNUSED(number);
     if (++second->count == second->at) {
         second->found = sim_disk_clone(second->disk);
     }
@@ -164,11 +161,9 @@ static void try_moment(struct crash *c, uint64_t number, unsigned policy)
     recover_and_check(c, victim, number);
 }
 
-static void on_op(enum sim_op op, const char *path, uint64_t number, void *ctx)
+static void on_op(enum sim_op, const char *, uint64_t number, void *ctx)
 {
     struct crash *c = ctx;
-    UNUSED(op);
-    UNUSED(path);
     /* In the short form one policy a moment, and a kill or a failed sync. */
     for (unsigned policy = 0; policy < ENDINGS; policy++) {
         bool is_its_turn = policy >= SIM_CRASH_COUNT
@@ -414,11 +409,9 @@ struct founded_run {
     unsigned recoveries;
 };
 
-static void on_founding_op(enum sim_op op, const char *path, uint64_t number, void *ctx)
+static void on_founding_op(enum sim_op, const char *, uint64_t number, void *ctx)
 {
     struct founded_run *f = ctx;
-    UNUSED(op);
-    UNUSED(path);
     for (unsigned policy = 0; policy < SIM_CRASH_COUNT; policy++) {
         struct world w;
         struct disk *victim = sim_disk_clone(f->disk);

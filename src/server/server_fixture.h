@@ -37,17 +37,13 @@ struct call {
     unsigned done; /* times done() was called */
 };
 
-static inline int64_t world_clock(void *ctx)
+static inline int64_t world_clock(void *)
 {
-    UNUSED(ctx);
     return 0;
 }
 
-static inline void world_log(void *ctx, enum log_level level, struct slice text)
+static inline void world_log(void *, enum log_level, struct slice)
 {
-    UNUSED(ctx);
-    UNUSED(level);
-    UNUSED(text);
 }
 
 /* A member of its own with data in /data; `snapshot_count` in decimal. */

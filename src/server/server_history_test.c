@@ -42,9 +42,8 @@ static void on_events(void *ctx, const struct watch_batch *batch)
     watch_event_iter_fini(&iter);
 }
 
-static void on_canceled(void *ctx, watch_id id, int64_t compact_revision, const char *reason)
+static void on_canceled(void *ctx, watch_id, int64_t compact_revision, const char *reason)
 {
-    UNUSED(id);
     assert_null(reason);
     ((struct lagging *)ctx)->canceled_at = compact_revision;
 }

@@ -143,10 +143,9 @@ TEST(server_lease, a_grant_is_refused_in_etcds_words)
     teardown(&w);
 }
 
-static bool append_deleted_key(void *keys, struct revision rev, bool is_delete, struct slice row)
+static bool append_deleted_key(void *keys, struct revision, bool is_delete, struct slice row)
 {
     struct mvcc_row parsed;
-    UNUSED(rev);
     assert_true(is_delete);
     assert_int_equal(mvcc_row_parse(row, &parsed), ERR_OK);
     buf_append_slice(keys, parsed.key);

@@ -597,11 +597,10 @@ struct recent *server_recent(const struct server *server)
     return &server->metrics->recent;
 }
 
-void server_metrics_wal_synced(uint64_t sync_ns, uint64_t bytes, void *ctx)
+void server_metrics_wal_synced(uint64_t sync_ns, uint64_t, void *ctx)
 {
     struct server *server = ctx;
     struct wal_stats wal;
-    UNUSED(bytes);
     wal_stats(node_wal(server->node), &wal);
     histogram_observe(server->metrics->wal_write, (double)wal.write_ns / (double)NS_PER_SEC);
     histogram_observe(server->metrics->wal_fsync, (double)sync_ns / (double)NS_PER_SEC);

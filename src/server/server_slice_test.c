@@ -547,7 +547,7 @@ TEST(server_slice, a_range_that_is_measured_can_be_given_up_and_leaves_nothing_o
     struct call *call = call_range(true, false, 0);
     const Etcdserverpb__RangeRequest *message = call->request.message;
     struct call *other = call_range(true, false, mvcc_revision(w.server->machine->mvcc) - 1);
-    UNUSED(message);
+    (void)message;
     call_submit(&w, other);
     for (unsigned i = 0; i < 10 && other->request.state != REQUEST_RANGING; i++) {
         loop_turn(w.loop, false);

@@ -265,9 +265,8 @@ TEST(server_space, a_member_without_space_stops_and_starts_again)
     teardown(&w);
 }
 
-static void note_pinned(void *ctx, struct bolt_tx *tx)
+static void note_pinned(void *ctx, struct bolt_tx *)
 {
-    UNUSED(tx);
     ++*(unsigned *)ctx;
 }
 

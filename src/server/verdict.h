@@ -5,8 +5,6 @@
 #ifndef SERVER_VERDICT_H
 #define SERVER_VERDICT_H
 
-#include <stdbool.h>
-
 struct server;
 struct server_request;
 

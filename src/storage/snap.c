@@ -143,7 +143,7 @@ FALLIBLE snap_save(struct disk *disk, const char *dir, const struct snap *snap, 
     } else if (disk_exists(disk, tmp)) {
         /* The first failure is the one to report; snap_clean() tries again. */
         enum err ignored = disk_unlink(disk, tmp, NULL);
-        UNUSED(ignored);
+        (void)ignored;
     }
     buf_fini(&bytes);
     arena_fini(&arena);
@@ -313,9 +313,8 @@ FALLIBLE snap_db_clean(struct disk *disk, const char *dir, raft_index index, str
     return err;
 }
 
-static bool is_unfinished(const char *name, void *ctx)
+static bool is_unfinished(const char *name, void *)
 {
-    UNUSED(ctx);
     return strncmp(name, "tmp", 3) == 0 || strncmp(name, "db.tmp", 6) == 0;
 }
 

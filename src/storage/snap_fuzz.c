@@ -16,7 +16,7 @@ static void remove_dir(void)
     char *path = mem_printf("%s/in", dir);
     if (disk_unlink(posix_disk(), path, NULL) == ERR_OK) {
         enum err ignored = disk_rmdir(posix_disk(), dir, NULL);
-        UNUSED(ignored);
+        (void)ignored;
     }
     mem_free(path);
 }

@@ -150,11 +150,9 @@ static void on_export_done(const struct grpc_result *result, struct slice respon
     schedule_export(exporter);
 }
 
-static void on_collector_draining(struct grpc_conn *conn, enum grpc_drain why, void *ctx)
+static void on_collector_draining(struct grpc_conn *, enum grpc_drain, void *ctx)
 {
     struct exporter *exporter = ctx;
-    UNUSED(conn);
-    UNUSED(why);
     exporter->must_reconnect = true;
 }
 

@@ -89,10 +89,8 @@ static void start_collector(struct world *world)
                      ERR_OK);
 }
 
-static void count_log_line(void *ctx, enum log_level level, struct slice line)
+static void count_log_line(void *ctx, enum log_level, struct slice)
 {
-    UNUSED(level);
-    UNUSED(line);
     ((struct world *)ctx)->log_lines++;
 }
 

@@ -288,9 +288,8 @@ static void log_level(struct world *world, const struct command *command)
     level_set(world, command->args[0].key);
 }
 
-static void raft_states(struct world *world, const struct command *command)
+static void raft_states(struct world *world, const struct command *)
 {
-    UNUSED(command);
     for (size_t i = 0; i < world->member_count; i++) {
         struct raft_status st;
         const struct raft *raft = world->members[i].raft;

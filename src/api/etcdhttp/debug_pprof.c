@@ -210,15 +210,13 @@ static void cpu_timeout(struct timer *timer)
     cpu_end(CONTAINER_OF(timer, struct pprof_run, timer));
 }
 
-static void cpu_stopped(struct rpc_lasting *lasting, enum status why)
+static void cpu_stopped(struct rpc_lasting *lasting, enum status)
 {
-    UNUSED(why);
     cpu_end(CONTAINER_OF(lasting, struct pprof_run, lasting));
 }
 
-static void cpu_gone(struct http_request *request, bool gone, void *ctx)
+static void cpu_gone(struct http_request *, bool gone, void *ctx)
 {
-    UNUSED(request);
     if (gone) {
         cpu_end(ctx);
     }

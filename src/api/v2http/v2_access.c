@@ -274,9 +274,8 @@ struct caller v2_access_caller(const struct v2_access *access)
                            .is_prepaid = access->key.data == NULL};
 }
 
-static void cancel_delay(struct http_request *http, bool is_gone, void *request)
+static void cancel_delay(struct http_request *, bool is_gone, void *request)
 {
-    UNUSED(http);
     if (is_gone) {
         (void)limits_cancel(request, STATUS_CANCELED);
     }

@@ -62,10 +62,9 @@ static void piece_done(struct job *job)
 }
 
 /* Called when there is room again, or when the client has left. */
-static void on_http(struct http_request *request, bool is_gone, void *ctx)
+static void on_http(struct http_request *, bool is_gone, void *ctx)
 {
     struct listing *listing = ctx;
-    UNUSED(request);
     listing->is_gone |= is_gone;
     if (!listing->is_working) {
         make_piece(listing);

@@ -276,9 +276,9 @@ FALLIBLE v2_role_merge(struct arena *arena, const struct v2_role *old, const str
     *what_out = "write";
     TRY(names_grant(write, &change->grant.write, which_out));
     enum err err = names_revoke(read, &change->revoke.read, &absent);
-    UNUSED(err);
+    (void)err;
     err = names_revoke(write, &change->revoke.write, &absent);
-    UNUSED(err);
+    (void)err;
     names_sort(read);
     names_sort(write);
     return ERR_OK;

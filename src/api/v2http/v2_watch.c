@@ -65,19 +65,17 @@ static void on_event(struct v2_watcher *watcher, const struct v2_event *event)
     }
 }
 
-static void on_http(struct http_request *request, bool is_gone, void *ctx)
+static void on_http(struct http_request *, bool is_gone, void *ctx)
 {
     struct watch_call *call = ctx;
-    UNUSED(request);
     call->waiting = 0;
     if (is_gone) {
         end(call);
     }
 }
 
-static void on_stop(struct rpc_lasting *lasting, enum status why)
+static void on_stop(struct rpc_lasting *lasting, enum status)
 {
-    UNUSED(why);
     end(CONTAINER_OF(lasting, struct watch_call, lasting));
 }
 
@@ -130,17 +128,15 @@ static void end_delayed(struct watch_call *call)
     v2_watch_on_due(&call->waiter, &why);
 }
 
-static void delayed_on_http(struct http_request *request, bool is_gone, void *ctx)
+static void delayed_on_http(struct http_request *, bool is_gone, void *ctx)
 {
-    UNUSED(request);
     if (is_gone) {
         end_delayed(ctx);
     }
 }
 
-static void delayed_on_stop(struct rpc_lasting *lasting, enum status why)
+static void delayed_on_stop(struct rpc_lasting *lasting, enum status)
 {
-    UNUSED(why);
     end_delayed(CONTAINER_OF(lasting, struct watch_call, lasting));
 }
 

@@ -297,9 +297,9 @@ static void finish(struct contender *c)
     }
 }
 
-static void taken_away(struct errand *errand, enum status status)
+static void taken_away(struct errand *errand, enum status)
 {
-    UNUSED(status); /* if it could not be, the lease's end will */
+    /* if it could not be, the lease's end will */
     finish(contender_of(errand));
 }
 
@@ -446,12 +446,9 @@ static void on_deleted(void *ctx, const struct watch_batch *batch)
 }
 
 /* Compaction went past the revision that it wanted: looking again is as good. */
-static void on_watch_canceled(void *ctx, watch_id id, int64_t compact_revision, const char *reason)
+static void on_watch_canceled(void *ctx, watch_id, int64_t, const char *)
 {
     struct contender *c = ctx;
-    UNUSED(id);
-    UNUSED(compact_revision);
-    UNUSED(reason);
     c->turn_rev = 0;
     watch_stream_close(&c->stream);
     look(c);

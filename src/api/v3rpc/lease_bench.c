@@ -91,23 +91,17 @@ static void grant_lease(struct bench *bench, lease_id id)
 
 /* ---- clients --------------------------------------------------------------------------------- */
 
-static void *on_open(void *ctx, int32_t id)
+static void *on_open(void *, int32_t)
 {
-    UNUSED(ctx);
-    UNUSED(id);
     return NULL;
 }
 
-static void on_field(void *stream, struct slice name, struct slice value)
+static void on_field(void *, struct slice, struct slice)
 {
-    UNUSED(stream);
-    UNUSED(name);
-    UNUSED(value);
 }
 
-static void on_headers(void *stream, bool is_trailers)
+static void on_headers(void *, bool is_trailers)
 {
-    UNUSED(stream);
     ASSERT(!is_trailers);
 }
 
@@ -119,15 +113,12 @@ static bool on_data(void *stream, struct slice bytes)
     return true;
 }
 
-static void on_end(void *stream)
+static void on_end(void *)
 {
-    UNUSED(stream);
 }
 
-static void on_closed(void *stream, uint32_t code)
+static void on_closed(void *, uint32_t)
 {
-    UNUSED(stream);
-    UNUSED(code);
 }
 
 static enum h2_pull on_pull(void *stream, size_t max, size_t *len_out)

@@ -31,33 +31,29 @@ struct rpc_call {
 /* Checks the decoded message, and sets what of the request depends on it. */
 typedef enum status check_fn(const struct api *api, struct server_request *request);
 
-static enum status check_range_call(const struct api *api, struct server_request *request)
+static enum status check_range_call(const struct api *, struct server_request *request)
 {
     const Etcdserverpb__RangeRequest *range = request->message;
-    UNUSED(api);
     request->is_serializable = range->serializable;
     request->takes_source = true;
     return check_range(range);
 }
 
-static enum status check_prefixes(const struct api *api, struct server_request *request)
+static enum status check_prefixes(const struct api *, struct server_request *request)
 {
     const Etcdcpb__PrefixesRequest *prefixes = request->message;
-    UNUSED(api);
     return prefixes->key.len == 0 ? STATUS_EMPTY_KEY : STATUS_OK;
 }
 
-static enum status check_put_call(const struct api *api, struct server_request *request)
+static enum status check_put_call(const struct api *, struct server_request *request)
 {
     const Etcdserverpb__PutRequest *put = request->message;
-    UNUSED(api);
     request->takes_source = put->prev_kv;
     return check_put(put);
 }
 
-static enum status check_delete_call(const struct api *api, struct server_request *request)
+static enum status check_delete_call(const struct api *, struct server_request *request)
 {
-    UNUSED(api);
     request->takes_source = true;
     return check_delete_range(request->message);
 }
@@ -73,10 +69,9 @@ static enum status check_txn_call(const struct api *api, struct server_request *
     return check_txn(txn, api->config->max_txn_ops);
 }
 
-static enum status check_alarm(const struct api *api, struct server_request *request)
+static enum status check_alarm(const struct api *, struct server_request *request)
 {
     const Etcdserverpb__AlarmRequest *alarm = request->message;
-    UNUSED(api);
     if (alarm->action == ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__GET) {
         request->kind = REQUEST_ALARM_LIST;
     }
@@ -90,10 +85,9 @@ static enum status check_alarm(const struct api *api, struct server_request *req
     return STATUS_OK;
 }
 
-static enum status check_member_list(const struct api *api, struct server_request *request)
+static enum status check_member_list(const struct api *, struct server_request *request)
 {
     const Etcdserverpb__MemberListRequest *list = request->message;
-    UNUSED(api);
     request->is_serializable = !list->linearizable;
     return STATUS_OK;
 }
@@ -113,11 +107,10 @@ static bool read_peer_urls(struct arena *arena, char *const *urls, size_t count,
     return is_good;
 }
 
-static enum status check_member_add(const struct api *api, struct server_request *request)
+static enum status check_member_add(const struct api *, struct server_request *request)
 {
     const Etcdserverpb__MemberAddRequest *sent = request->message;
     struct url_list urls;
-    UNUSED(api);
     if (!read_peer_urls(request->arena, sent->peerurls, sent->n_peerurls, &urls)) {
         return STATUS_MEMBER_BAD_URLS;
     }

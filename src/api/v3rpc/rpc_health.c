@@ -139,10 +139,9 @@ static void health_watch_cancel(struct grpc_call *call, enum grpc_status why)
 }
 
 /* HealthListResponse{statuses = 1: map<string, HealthCheckResponse>} with the one entry "". */
-static void health_list(struct grpc_call *call, struct slice bytes)
+static void health_list(struct grpc_call *call, struct slice)
 {
     static const uint8_t list[] = {0x0a, 0x06, 0x0a, 0x00, 0x12, 0x02, 0x08, SERVING};
-    UNUSED(bytes);
     rpc_counters_started(rpc__counters(call));
     rpc_counters_received(rpc__counters(call));
     rpc__reply(call, slice_of(list, sizeof(list)));

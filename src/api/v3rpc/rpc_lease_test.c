@@ -52,12 +52,11 @@ static void world_fini(struct world *w)
     posix_env_free(&w->env);
 }
 
-static void renewer_message(struct grpc_stream *stream, struct slice message, void *ctx)
+static void renewer_message(struct grpc_stream *, struct slice message, void *ctx)
 {
     struct renewer *renewer = ctx;
     Etcdserverpb__LeaseKeepAliveResponse *response = NULL;
     struct arena arena;
-    UNUSED(stream);
     arena_init(&arena);
     assert_int_equal(pb_decode(&arena, &etcdserverpb__lease_keep_alive_response__descriptor,
                                message, &response, NULL),
@@ -66,10 +65,9 @@ static void renewer_message(struct grpc_stream *stream, struct slice message, vo
     arena_fini(&arena);
 }
 
-static void renewer_end(struct grpc_stream *stream, const struct grpc_result *result, void *ctx)
+static void renewer_end(struct grpc_stream *, const struct grpc_result *result, void *ctx)
 {
     struct renewer *renewer = ctx;
-    UNUSED(stream);
     assert_int_equal(result->status, GRPC_OK);
     renewer->is_done = true;
 }
@@ -99,9 +97,8 @@ static void renewer_finish(struct world *w, struct renewer *renewer)
     grpc_stream_free(&renewer->stream);
 }
 
-static void on_status(const struct grpc_result *result, struct slice reply, void *ctx)
+static void on_status(const struct grpc_result *result, struct slice, void *ctx)
 {
-    UNUSED(reply);
     assert_int_equal(result->status, GRPC_OK);
     *(bool *)ctx = true;
 }

@@ -128,12 +128,9 @@ static bool has_reserve(void *ctx)
 /* ---- following ------------------------------------------------------------------------------ */
 
 /* Compaction has taken what it wanted: who leads now is as good. */
-static void on_watch_canceled(void *ctx, watch_id id, int64_t compact_revision, const char *reason)
+static void on_watch_canceled(void *ctx, watch_id, int64_t, const char *)
 {
     struct observer *o = ctx;
-    UNUSED(id);
-    UNUSED(compact_revision);
-    UNUSED(reason);
     watch_stream_close(&o->stream);
     ask(o);
 }

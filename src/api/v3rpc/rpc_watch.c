@@ -28,8 +28,8 @@
 
 /* Small messages are copied: that costs less than to keep a reference to every piece. */
 #define COPY_MAX ((size_t)4096)
-_Static_assert(COPY_MAX <= GRPC_ROOM_MAX && COPY_MAX <= CONFIG_GRPC_OVERHEAD,
-               "a small message has room, and is not cut into fragments");
+static_assert(COPY_MAX <= GRPC_ROOM_MAX && COPY_MAX <= CONFIG_GRPC_OVERHEAD,
+              "a small message has room, and is not cut into fragments");
 /* RFC 9218: before replies in bulk. */
 #define WATCH_URGENCY 2
 

@@ -57,18 +57,15 @@ static void world_free(struct world *w)
 
 /* ---- a client's stream ----------------------------------------------------------------------- */
 
-static void on_message(struct grpc_stream *stream, struct slice message, void *ctx)
+static void on_message(struct grpc_stream *, struct slice, void *ctx)
 {
-    UNUSED(stream);
-    UNUSED(message);
     ((struct client *)ctx)->messages++;
     ((struct client *)ctx)->has_message = true;
 }
 
-static void on_end(struct grpc_stream *stream, const struct grpc_result *result, void *ctx)
+static void on_end(struct grpc_stream *, const struct grpc_result *result, void *ctx)
 {
     struct client *client = ctx;
-    UNUSED(stream);
     client->is_ended = true;
     client->status = result->status;
     snprintf(client->text, sizeof(client->text), "%s", result->message);
@@ -164,20 +161,15 @@ static void on_gone(void *ctx, const struct watch_batch *batch)
     waiter->is_gone = true;
 }
 
-static void on_lost(void *ctx, watch_id id, int64_t compact_revision, const char *reason)
+static void on_lost(void *, watch_id, int64_t, const char *)
 {
-    UNUSED(ctx);
-    UNUSED(id);
-    UNUSED(compact_revision);
-    UNUSED(reason);
     fail();
 }
 
 static const struct watch_sink waiter_sink = {.events = on_gone, .canceled = on_lost};
 
-static void on_reply(const struct grpc_result *result, struct slice reply, void *ctx)
+static void on_reply(const struct grpc_result *result, struct slice, void *ctx)
 {
-    UNUSED(reply);
     assert_int_equal(result->status, GRPC_OK);
     *(bool *)ctx = true;
 }

@@ -4,6 +4,7 @@
 #include "base/text/gotext.h"
 
 #include <ctype.h>
+#include <stdckdint.h>
 #include <strings.h>
 
 #define QUOTED_MAX 64 /* bytes of the argument that an error message repeats */
@@ -85,8 +86,7 @@ static FALLIBLE add_term(struct slice *rest, bool is_retention, int64_t *sum)
     }
     int64_t ns = 0;
     for (size_t i = 0; i < whole.len; i++) {
-        if (__builtin_mul_overflow(ns, 10, &ns) ||
-            __builtin_add_overflow(ns, (whole.data[i] - '0') * unit, &ns)) {
+        if (ckd_mul(&ns, ns, 10) || ckd_add(&ns, ns, (whole.data[i] - '0') * unit)) {
             return ERR_TOO_LARGE;
         }
     }
@@ -95,7 +95,7 @@ static FALLIBLE add_term(struct slice *rest, bool is_retention, int64_t *sum)
     for (size_t i = fraction.len; i > 0; i--) {
         part = (part + (fraction.data[i - 1] - '0') * unit) / 10;
     }
-    if (__builtin_add_overflow(ns, part, &ns) || __builtin_add_overflow(*sum, ns, sum)) {
+    if (ckd_add(&ns, ns, part) || ckd_add(sum, *sum, ns)) {
         return ERR_TOO_LARGE;
     }
     return ERR_OK;

@@ -4,6 +4,7 @@
 
 #include <errno.h>
 #include <math.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -121,8 +122,7 @@ FALLIBLE go_parse_uint(struct slice text, int base, int bit_size, uint64_t *out,
         if (digit >= radix) {
             return syntax(why);
         }
-        if (__builtin_mul_overflow(value, radix, &value) ||
-            __builtin_add_overflow(value, digit, &value) || value > max) {
+        if (ckd_mul(&value, value, radix) || ckd_add(&value, value, digit) || value > max) {
             return out_of_range(why);
         }
     }

@@ -1,6 +1,7 @@
 #include "base/text/gotime.h"
 
 #include <inttypes.h>
+#include <stdckdint.h>
 #include <stdio.h>
 
 #define NS_PER_SECOND ((int64_t)1000000000)
@@ -115,8 +116,7 @@ FALLIBLE go_parse_time(struct slice text, int64_t *out)
         fraction -= NS_PER_SECOND;
     }
     int64_t ns;
-    if (__builtin_mul_overflow(seconds, NS_PER_SECOND, &ns) ||
-        __builtin_add_overflow(ns, fraction, &ns)) {
+    if (ckd_mul(&ns, seconds, NS_PER_SECOND) || ckd_add(&ns, ns, fraction)) {
         return ERR_TOO_LARGE;
     }
     *out = ns;

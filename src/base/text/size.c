@@ -3,6 +3,7 @@
 #include "base/text/gotext.h"
 
 #include <ctype.h>
+#include <stdckdint.h>
 
 static struct slice take_digits(struct slice *rest)
 {
@@ -53,8 +54,7 @@ static FALLIBLE parse_with_unit(struct slice rest, uint64_t *out)
     for (size_t i = fraction.len; i > 0; i--) {
         part = (part + (uint64_t)(fraction.data[i - 1] - '0') * unit + 9) / 10;
     }
-    bool overflows =
-        __builtin_mul_overflow(count, unit, out) || __builtin_add_overflow(*out, part, out);
+    bool overflows = ckd_mul(out, count, unit) || ckd_add(out, *out, part);
     return overflows ? ERR_TOO_LARGE : ERR_OK;
 }
 

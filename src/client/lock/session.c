@@ -43,10 +43,9 @@ static void on_renewal(struct client_session *session)
     }
 }
 
-static void on_keep(struct client_keep *keep, int64_t ttl_s, const char *error, void *ctx)
+static void on_keep(struct client_keep *, int64_t ttl_s, const char *error, void *ctx)
 {
     struct client_session *session = ctx;
-    UNUSED(keep);
     if (ttl_s > 0) {
         on_renewal(session);
     } else if (session->is_ready) {
@@ -110,10 +109,9 @@ static void revoke_unused(struct client *client, int64_t lease)
 }
 
 /* A lease whose session was given up before the server answered. */
-static void granted_too_late(void *ctx, const struct client_result *result, void *reply)
+static void granted_too_late(void *ctx, const struct client_result *, void *reply)
 {
     const Etcdserverpb__LeaseGrantResponse *response = reply;
-    UNUSED(result);
     if (response != NULL) {
         revoke_unused(ctx, response->id);
     }

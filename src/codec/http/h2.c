@@ -111,13 +111,11 @@ static bool is_too_large(const struct h2 *h2)
 }
 
 static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name,
-                     size_t name_len, const uint8_t *value, size_t value_len, uint8_t flags,
-                     void *user)
+                     size_t name_len, const uint8_t *value, size_t value_len, uint8_t, void *user)
 {
     struct h2 *h2 = user;
     struct slice field_name = slice_of(name, name_len);
     struct slice field_value = slice_of(value, value_len);
-    UNUSED(flags);
     h2->block_count++;
     h2->block_bytes += (uint32_t)(name_len + value_len + 32);
     if (is_too_large(h2)) {
@@ -240,10 +238,9 @@ static void on_ping_recv(struct h2 *h2, const nghttp2_ping *ping)
     }
 }
 
-static int on_frame_recv(nghttp2_session *session, const nghttp2_frame *frame, void *user)
+static int on_frame_recv(nghttp2_session *, const nghttp2_frame *frame, void *user)
 {
     struct h2 *h2 = user;
-    UNUSED(session);
     switch (frame->hd.type) {
     case NGHTTP2_HEADERS:
     case NGHTTP2_DATA:
@@ -297,12 +294,11 @@ static void window_grow(struct h2 *h2, int32_t id, struct h2_window *window, siz
     ASSERT(rv == 0);
 }
 
-static int on_data_chunk(nghttp2_session *session, uint8_t flags, int32_t id, const uint8_t *data,
+static int on_data_chunk(nghttp2_session *session, uint8_t, int32_t id, const uint8_t *data,
                          size_t len, void *user)
 {
     struct h2 *h2 = user;
     struct h2_stream *stream = h2__stream_of(h2, id);
-    UNUSED(flags);
     if (stream != NULL && !stream->is_malformed && !length_take(stream, len)) {
         malformed(h2, id);
     }
@@ -322,21 +318,16 @@ static int on_data_chunk(nghttp2_session *session, uint8_t flags, int32_t id, co
     return 0;
 }
 
-static int on_stream_close(nghttp2_session *session, int32_t id, uint32_t code, void *user)
+static int on_stream_close(nghttp2_session *, int32_t id, uint32_t code, void *user)
 {
-    UNUSED(session);
     stream_close(user, id, code);
     return 0;
 }
 
 /* nghttp2 answers it with a reset, or ends the session. */
-static int on_invalid_frame(nghttp2_session *session, const nghttp2_frame *frame, int error,
-                            void *user)
+static int on_invalid_frame(nghttp2_session *, const nghttp2_frame *, int, void *user)
 {
     struct h2 *h2 = user;
-    UNUSED(session);
-    UNUSED(frame);
-    UNUSED(error);
     h2->resets_due++;
     return 0;
 }
@@ -398,12 +389,9 @@ static int on_frame_send(nghttp2_session *session, const nghttp2_frame *frame, v
 }
 
 /* Queued and never sent: a request that met a GOAWAY, or whose headers did not fit. */
-static int on_frame_not_send(nghttp2_session *session, const nghttp2_frame *frame, int error,
-                             void *user)
+static int on_frame_not_send(nghttp2_session *, const nghttp2_frame *frame, int, void *user)
 {
     struct h2 *h2 = user;
-    UNUSED(session);
-    UNUSED(error);
     if (h2->options.is_client && frame->hd.type == NGHTTP2_HEADERS &&
         frame->headers.cat == NGHTTP2_HCAT_REQUEST) {
         stream_close(h2, frame->hd.stream_id, NGHTTP2_REFUSED_STREAM);
@@ -432,13 +420,10 @@ static void usual_end(struct h2 *h2, struct h2_stream *stream, int32_t id, size_
     h2_trailers(h2, id, h2->options.usual.fields, h2->options.usual.field_count);
 }
 
-static ssize_t on_read(nghttp2_session *session, int32_t id, uint8_t *data, size_t max,
-                       uint32_t *flags, nghttp2_data_source *source, void *user)
+static ssize_t on_read(nghttp2_session *, int32_t id, uint8_t *, size_t max, uint32_t *flags,
+                       nghttp2_data_source *, void *user)
 {
     struct h2 *h2 = user;
-    UNUSED(session);
-    UNUSED(data);
-    UNUSED(source);
     struct h2_stream *stream = h2__stream_of(h2, id);
     if (stream == NULL) {
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
@@ -487,12 +472,10 @@ static void headers_append(struct outq *out, uint8_t flags, int32_t id, struct s
     outq_append(out, second.data, second.len);
 }
 
-static int on_send_data(nghttp2_session *session, nghttp2_frame *frame, const uint8_t *head,
-                        size_t len, nghttp2_data_source *source, void *user)
+static int on_send_data(nghttp2_session *, nghttp2_frame *frame, const uint8_t *head, size_t len,
+                        nghttp2_data_source *, void *user)
 {
     struct h2 *h2 = user;
-    UNUSED(session);
-    UNUSED(source);
     ASSERT(h2->out != NULL);
     ASSERT(frame->data.padlen == 0);
     struct h2_stream *stream = h2__stream_of(h2, frame->hd.stream_id);

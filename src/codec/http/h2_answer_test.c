@@ -73,9 +73,8 @@ static bool on_data(void *owner, struct slice bytes)
     return true;
 }
 
-static void on_end(void *owner)
+static void on_end(void *)
 {
-    UNUSED(owner);
 }
 
 static void on_closed(void *owner, uint32_t code)

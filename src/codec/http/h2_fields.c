@@ -17,15 +17,13 @@ enum {
 
 /* ---- values ----------------------------------------------------------------------------- */
 
-static bool any_ok(struct h2_fields *fields, struct slice value)
+static bool any_ok(struct h2_fields *, struct slice value)
 {
-    UNUSED(fields);
     return nghttp2_check_header_value(value.data, value.len) != 0;
 }
 
-static bool method_ok(struct h2_fields *fields, struct slice value)
+static bool method_ok(struct h2_fields *, struct slice value)
 {
-    UNUSED(fields);
     return value.len > 0 && nghttp2_check_method(value.data, value.len) != 0;
 }
 
@@ -40,9 +38,8 @@ static bool is_digit(uint8_t c)
 }
 
 /* RFC 3986 section 3.1. */
-static bool scheme_ok(struct h2_fields *fields, struct slice value)
+static bool scheme_ok(struct h2_fields *, struct slice value)
 {
-    UNUSED(fields);
     for (size_t i = 0; i < value.len; i++) {
         uint8_t c = value.data[i];
         bool is_mark = c == '+' || c == '-' || c == '.';
@@ -53,9 +50,8 @@ static bool scheme_ok(struct h2_fields *fields, struct slice value)
     return value.len > 0;
 }
 
-static bool path_ok(struct h2_fields *fields, struct slice value)
+static bool path_ok(struct h2_fields *, struct slice value)
 {
-    UNUSED(fields);
     return value.len > 0 && nghttp2_check_path(value.data, value.len) != 0;
 }
 
@@ -73,17 +69,14 @@ static bool length_ok(struct h2_fields *fields, struct slice value)
     return value.len > 0;
 }
 
-static bool te_ok(struct h2_fields *fields, struct slice value)
+static bool te_ok(struct h2_fields *, struct slice value)
 {
-    UNUSED(fields);
     return slice_eq_str(value, "trailers");
 }
 
 /* RFC 9113 section 8.2.2: fields of the connection have no place in a stream. */
-static bool never_ok(struct h2_fields *fields, struct slice value)
+static bool never_ok(struct h2_fields *, struct slice)
 {
-    UNUSED(fields);
-    UNUSED(value);
     return false;
 }
 

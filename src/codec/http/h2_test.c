@@ -128,10 +128,9 @@ static void on_ping(void *ctx, bool is_ack)
     side->acks += is_ack;
 }
 
-static void on_goaway(void *ctx, int32_t last_id, uint32_t code, struct slice debug)
+static void on_goaway(void *ctx, int32_t, uint32_t code, struct slice debug)
 {
     struct side *side = ctx;
-    UNUSED(last_id);
     side->goaways++;
     side->goaway_code = code;
     snprintf(side->goaway_text, sizeof(side->goaway_text), "%.*s", (int)debug.len,

@@ -18,11 +18,10 @@ struct ws {
     bool is_in_parts; /* a message is begun and not ended */
 };
 
-static ssize_t on_recv(wslay_event_context_ptr context, uint8_t *to, size_t len, int flags,
+static ssize_t on_recv(wslay_event_context_ptr context, uint8_t *to, size_t len, int,
                        void *user_data)
 {
     struct ws *ws = user_data;
-    UNUSED(flags);
     size_t take = ws->in.len < len ? ws->in.len : len;
     if (take == 0) {
         wslay_event_set_error(context, WSLAY_ERR_WOULDBLOCK);
@@ -33,12 +32,10 @@ static ssize_t on_recv(wslay_event_context_ptr context, uint8_t *to, size_t len,
     return (ssize_t)take;
 }
 
-static ssize_t on_send(wslay_event_context_ptr context, const uint8_t *data, size_t len, int flags,
+static ssize_t on_send(wslay_event_context_ptr, const uint8_t *data, size_t len, int,
                        void *user_data)
 {
     struct ws *ws = user_data;
-    UNUSED(context);
-    UNUSED(flags);
     buf_append(&ws->out, data, len);
     return (ssize_t)len;
 }
@@ -55,22 +52,19 @@ static void on_frame_start(wslay_event_context_ptr context,
     }
 }
 
-static void on_frame_chunk(wslay_event_context_ptr context,
+static void on_frame_chunk(wslay_event_context_ptr,
                            const struct wslay_event_on_frame_recv_chunk_arg *arg, void *user_data)
 {
     struct ws *ws = user_data;
-    UNUSED(context);
     if (ws->takes_frame) {
         buf_append(&ws->message, arg->data, arg->data_length);
     }
 }
 
-static void on_msg(wslay_event_context_ptr context, const struct wslay_event_on_msg_recv_arg *arg,
+static void on_msg(wslay_event_context_ptr, const struct wslay_event_on_msg_recv_arg *,
                    void *user_data)
 {
     struct ws *ws = user_data;
-    UNUSED(context);
-    UNUSED(arg);
     if (ws->takes_frame) {
         ws->on_message(ws->ctx, buf_slice(&ws->message));
         buf_fini(&ws->message);
@@ -142,7 +136,7 @@ void ws_send_text(struct ws *ws, struct slice text)
     struct wslay_event_msg message = {
         .opcode = WSLAY_TEXT_FRAME, .msg = text.data, .msg_length = text.len};
     int rv = wslay_event_queue_msg(ws->context, &message);
-    UNUSED(rv);
+    (void)rv;
     pump(ws);
 }
 
@@ -176,7 +170,7 @@ void ws_send_part(struct ws *ws, struct slice text, bool is_last)
 void ws_send_close(struct ws *ws, uint16_t status)
 {
     int rv = wslay_event_queue_close(ws->context, status, NULL, 0);
-    UNUSED(rv);
+    (void)rv;
 }
 
 void ws_output(struct ws *ws, struct buf *out)

@@ -2,60 +2,42 @@
  * WebSocket, so the rest is never called. */
 #include "codec/http/ws.h"
 
-FALLIBLE ws_accept(struct slice key, struct buf *out)
+FALLIBLE ws_accept(struct slice, struct buf *)
 {
-    UNUSED(key);
-    UNUSED(out);
     return ERR_UNSUPPORTED;
 }
 
-struct ws *ws_new(size_t message_max, ws_message_fn *on_message, void *ctx)
+struct ws *ws_new(size_t, ws_message_fn *, void *)
 {
-    UNUSED(message_max);
-    UNUSED(on_message);
-    UNUSED(ctx);
     UNREACHABLE();
 }
 
-void ws_free(struct ws **ws)
+void ws_free(struct ws **)
 {
-    UNUSED(ws);
 }
 
-FALLIBLE ws_recv(struct ws *ws, struct slice bytes)
+FALLIBLE ws_recv(struct ws *, struct slice)
 {
-    UNUSED(ws);
-    UNUSED(bytes);
     UNREACHABLE();
 }
 
-size_t ws_unfinished_len(const struct ws *ws)
+size_t ws_unfinished_len(const struct ws *)
 {
-    UNUSED(ws);
     return 0;
 }
 
-void ws_send_text(struct ws *ws, struct slice text)
+void ws_send_text(struct ws *, struct slice)
 {
-    UNUSED(ws);
-    UNUSED(text);
 }
 
-void ws_send_part(struct ws *ws, struct slice text, bool is_last)
+void ws_send_part(struct ws *, struct slice, bool)
 {
-    UNUSED(ws);
-    UNUSED(text);
-    UNUSED(is_last);
 }
 
-void ws_send_close(struct ws *ws, uint16_t status)
+void ws_send_close(struct ws *, uint16_t)
 {
-    UNUSED(ws);
-    UNUSED(status);
 }
 
-void ws_output(struct ws *ws, struct buf *out)
+void ws_output(struct ws *, struct buf *)
 {
-    UNUSED(ws);
-    UNUSED(out);
 }

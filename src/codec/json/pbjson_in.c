@@ -14,6 +14,7 @@
 
 #include "rpc.pb-c.h"
 
+#include <stdckdint.h>
 #include <stdio.h>
 #include <strings.h>
 
@@ -342,8 +343,8 @@ static FALLIBLE whole_read(struct slice text, struct whole *out)
     }
     for (int64_t i = 0; i < digits.point; i++) {
         uint64_t digit = i < (int64_t)digits.len ? (uint64_t)(digits.text[i] - '0') : 0;
-        if (__builtin_mul_overflow(out->magnitude, 10, &out->magnitude) ||
-            __builtin_add_overflow(out->magnitude, digit, &out->magnitude)) {
+        if (ckd_mul(&out->magnitude, out->magnitude, 10) ||
+            ckd_add(&out->magnitude, out->magnitude, digit)) {
             return ERR_INVALID;
         }
     }

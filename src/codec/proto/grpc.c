@@ -32,7 +32,7 @@ static const struct {
 
 const char *grpc_status_name(uint32_t code)
 {
-    static _Thread_local char other[24];
+    static thread_local char other[24];
     if (code < GRPC_STATUS_COUNT) {
         return statuses[code].name;
     }

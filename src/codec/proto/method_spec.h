@@ -5,7 +5,6 @@
 #define CODEC_METHOD_SPEC_H
 
 #include <protobuf-c/protobuf-c.h>
-#include <stdbool.h>
 
 enum grpc_kind {
     GRPC_UNARY,

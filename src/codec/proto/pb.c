@@ -16,7 +16,7 @@
 #include "codec/proto/pb_text.h"
 #include "codec/proto/pbwire.h"
 
-_Static_assert(sizeof(protobuf_c_boolean) == 4, "a bool is read as a 32-bit number");
+static_assert(sizeof(protobuf_c_boolean) == 4, "a bool is read as a 32-bit number");
 
 #define FRAMES_INLINE 16 /* enough for a transaction with five levels */
 

@@ -80,7 +80,7 @@ bool posix_explain_denied(const char *path, char *out, size_t cap);
 
 /* Ends the process the way the signal would have, had nobody caught it. Process 1 leaves with
  * status 0, as etcd: a signal's default does not end it, and its container has stopped cleanly. */
-__attribute__((noreturn)) void posix_die_of(int signum);
+[[noreturn]] void posix_die_of(int signum);
 
 /* Process facts for /metrics: CPU seconds, resident and virtual bytes, open and most descriptors,
  * start time (seconds since 1970), threads. Zero where the system does not say. */

@@ -6,32 +6,26 @@
 
 #include <semaphore.h>
 
-static _Thread_local uint8_t calls_on_this_thread;
+static thread_local uint8_t calls_on_this_thread;
 static sem_t may_return;
 static sem_t has_returned;
 
-static enum err count_call(struct slice request, struct buf *response, struct errbuf *why)
+static enum err count_call(struct slice, struct buf *response, struct errbuf *)
 {
-    UNUSED(request);
-    UNUSED(why);
     calls_on_this_thread++;
     buf_append(response, &calls_on_this_thread, 1);
     return ERR_OK;
 }
 
-static enum err hang(struct slice request, struct buf *response, struct errbuf *why)
+static enum err hang(struct slice, struct buf *, struct errbuf *)
 {
-    UNUSED(request);
-    UNUSED(response);
-    UNUSED(why);
     sem_wait(&may_return);
     sem_post(&has_returned);
     return ERR_OK;
 }
 
-static void note_count(enum err err, struct slice response, const char *why, void *ctx)
+static void note_count(enum err err, struct slice response, const char *, void *ctx)
 {
-    UNUSED(why);
     assert_int_equal(err, ERR_OK);
     assert_int_equal(response.len, 1);
     *(int *)ctx = response.data[0];

@@ -34,11 +34,10 @@ static const struct {
 static atomic_int first_signal;
 
 /* The exit status names the signal of the crash. The first process of a container is immune to that signal. */
-static void die_of_first_signal(int unused)
+static void die_of_first_signal(int)
 {
     int signum = atomic_load(&first_signal);
     sigset_t set;
-    UNUSED(unused);
     signal(signum, SIG_DFL);
     sigemptyset(&set);
     sigaddset(&set, signum);

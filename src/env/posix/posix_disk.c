@@ -624,12 +624,11 @@ static void fetch_map(struct file *file, const uint8_t *base, uint64_t len)
 
 /* Unlike a read with RWF_NOWAIT, mincore() works on every file system, FUSE included. If it fails,
  * the caller reads on its own thread; sandbox_enter() warns of a filter that denies it. */
-static uint64_t cached_units(struct file *file, struct slice map, uint64_t offset)
+static uint64_t cached_units(struct file *, struct slice map, uint64_t offset)
 {
     unsigned char pages[64] = {0};
     uint64_t units_per_page = (uint64_t)getpagesize() / FILE_CACHE_UNIT;
     uint64_t bits = 0;
-    UNUSED(file);
     if (offset >= map.len) {
         return UINT64_MAX;
     }
@@ -647,10 +646,9 @@ static uint64_t cached_units(struct file *file, struct slice map, uint64_t offse
 /* Locked when touched (MLOCK_ONFAULT): the mapping may reach past the end of the file, and a start
  * does not read all of it. What is locked counts at once against the limit, which is halved until
  * it is granted: other memory may be locked already. */
-static uint64_t lock_map(struct file *file, const uint8_t *base, uint64_t len)
+static uint64_t lock_map(struct file *, const uint8_t *base, uint64_t len)
 {
     enum { LOCK_LEN_MIN = 64 << 10 };
-    UNUSED(file);
     while (len >= LOCK_LEN_MIN && mlock2(base, len, MLOCK_ONFAULT) != 0) {
         len = len / 2 / LOCK_LEN_MIN * LOCK_LEN_MIN;
     }

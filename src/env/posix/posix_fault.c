@@ -32,11 +32,10 @@ static bool find_mapped_file(uintptr_t address, char *out, size_t cap)
 }
 
 /* It comes where our own code reads the map, never from inside malloc() or stdio: both may be used. */
-static void on_unreadable(int signum, siginfo_t *info, void *context)
+static void on_unreadable(int signum, siginfo_t *info, void *)
 {
     static atomic_flag is_exiting = ATOMIC_FLAG_INIT;
     char path[4096];
-    UNUSED(context);
     while (atomic_flag_test_and_set(&is_exiting)) { /* Several readers may fail at once. */
         pause();
     }

@@ -80,21 +80,17 @@ static void write_fully(int fd, struct slice bytes)
     }
 }
 
-void posix_log_stdout(void *ctx, enum log_level level, struct slice line)
+void posix_log_stdout(void *, enum log_level, struct slice line)
 {
     /* The audit log may share the stream, and a pipe splits its large writes. */
     static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-    UNUSED(ctx);
-    UNUSED(level);
     pthread_mutex_lock(&lock);
     write_fully(STDOUT_FILENO, line);
     pthread_mutex_unlock(&lock);
 }
 
-void posix_log_stderr(void *ctx, enum log_level level, struct slice line)
+void posix_log_stderr(void *, enum log_level, struct slice line)
 {
-    UNUSED(ctx);
-    UNUSED(level);
     write_fully(STDERR_FILENO, line);
 }
 

@@ -277,9 +277,9 @@ static enum err read_sock(struct sock *sock, void *data, size_t len, size_t *n_o
 }
 
 /* sendmsg takes our iov as it is. */
-_Static_assert(sizeof(struct iov) == sizeof(struct iovec), "struct iov is struct iovec");
-_Static_assert(offsetof(struct iov, data) == offsetof(struct iovec, iov_base), "iov_base");
-_Static_assert(offsetof(struct iov, len) == offsetof(struct iovec, iov_len), "iov_len");
+static_assert(sizeof(struct iov) == sizeof(struct iovec), "struct iov is struct iovec");
+static_assert(offsetof(struct iov, data) == offsetof(struct iovec, iov_base), "iov_base");
+static_assert(offsetof(struct iov, len) == offsetof(struct iovec, iov_len), "iov_len");
 
 static enum err writev_sock(struct sock *sock, const struct iov *iov, size_t count, size_t *n_out)
 {
@@ -351,9 +351,9 @@ enum {
     INFO_DSACK_DUPS = 54, /* Linux has it since 4.19. */
     INFO_WORDS,
 };
-_Static_assert(offsetof(struct tcp_info, tcpi_total_retrans) ==
-                   INFO_TOTAL_RETRANS * sizeof(uint32_t),
-               "the kernel's layout");
+static_assert(offsetof(struct tcp_info, tcpi_total_retrans) ==
+                  INFO_TOTAL_RETRANS * sizeof(uint32_t),
+              "the kernel's layout");
 
 void sock_loss_add(struct sock *sock, struct sock_loss *sum)
 {

@@ -41,7 +41,7 @@ bool posix_has_journal(void)
 /* An entry that is too large for a datagram is passed as a sealed memory file. */
 static bool journal_send_file(struct sockaddr_un *address, struct slice entry)
 {
-    _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(int))] = {0};
+    alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(int))] = {0};
     struct msghdr message = {.msg_name = address,
                              .msg_namelen = sizeof(*address),
                              .msg_control = control,
@@ -185,9 +185,8 @@ static bool is_init(void)
     return getpid() == 1;
 }
 
-static void end_at_once(int signum)
+static void end_at_once(int)
 {
-    UNUSED(signum);
     _exit(2);
 }
 

@@ -645,7 +645,7 @@ static void release_offload(struct offload **offload_ptr)
     if (is_write_due(offload)) {
         size_t written = 0;
         enum err err = sock_writev(offload->sock, offload->iov, offload->iov_count, &written);
-        UNUSED(err); /* The owner has abandoned the connection, and cannot react any more. */
+        (void)err; /* The owner has abandoned the connection, and cannot react any more. */
     }
     while (!list_empty(&offload->inputs)) {
         struct input *input = CONTAINER_OF(list_pop(&offload->inputs), struct input, link);

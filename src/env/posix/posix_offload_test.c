@@ -58,9 +58,8 @@ static void gated_close(struct gated *gated)
     close(gated->other_end);
 }
 
-static void ignore_event(void *ctx)
+static void ignore_event(void *)
 {
-    UNUSED(ctx);
 }
 
 TEST(posix_offload, any_few_busy_sockets_occupy_all_threads)

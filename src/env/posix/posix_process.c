@@ -209,11 +209,9 @@ void posix_exit_text(int status, int signum, char *out, size_t cap)
     }
 }
 
-static void input_ready(uv_poll_t *poll, int status, int events)
+static void input_ready(uv_poll_t *poll, int, int)
 {
     struct posix_env *env = CONTAINER_OF(poll, struct posix_env, input);
-    UNUSED(status);
-    UNUSED(events);
     posix__awake(env);
     uv_poll_stop(poll);
     env->input_ready(env->input_ctx);

@@ -74,9 +74,6 @@ static bool registers(const void *context, uint64_t *pc_out, uint64_t *frame_out
     *frame_out = ucontext->uc_mcontext.regs[29];
     return true;
 #else
-    UNUSED(context);
-    UNUSED(pc_out);
-    UNUSED(frame_out);
     return false;
 #endif
 }
@@ -116,11 +113,9 @@ static void record(struct recording *target, const void *context)
     atomic_fetch_add(&target->samples, 1);
 }
 
-static void on_signal(int signum, siginfo_t *info, void *context)
+static void on_signal(int, siginfo_t *, void *context)
 {
     int error = errno;
-    UNUSED(signum);
-    UNUSED(info);
     atomic_fetch_add(&handlers, 1);
     struct recording *target = atomic_load(&active);
     if (target != NULL) {

@@ -78,7 +78,7 @@ static void echo_then_wait(void *ctx)
     char byte = 0;
     if (write(*socket, &byte, 1) == 1) {
         ssize_t got = read(*socket, &byte, 1);
-        UNUSED(got);
+        (void)got;
     }
 }
 

@@ -295,10 +295,9 @@ static void pair_on_timeout(struct timer *timer)
     time_out_dial(&pair->dial, pair_on_connected, pair);
 }
 
-static void relay_on_accept(struct sock *sock, const struct sock_addr *peer, void *ctx)
+static void relay_on_accept(struct sock *sock, const struct sock_addr *, void *ctx)
 {
     struct pair *pair = NEW(struct pair);
-    UNUSED(peer);
     pair->relay = ctx;
     pair->socks[0] = sock;
     pair->flows[0] = pair->flows[1] = (struct flow){.pipe = {-1, -1}};
@@ -325,7 +324,7 @@ static void targets_new(struct relay *relay)
     }
 }
 
-_Noreturn void posix_relay_run(const struct relay_options *options)
+[[noreturn]] void posix_relay_run(const struct relay_options *options)
 {
     struct relay relay = {.options = *options};
     /* splice() has no MSG_NOSIGNAL, and a peer that has reset its connection must not end the process. */

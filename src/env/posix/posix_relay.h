@@ -35,6 +35,6 @@ struct relay_options {
 };
 
 /* Runs the loop until the process exits. */
-_Noreturn void posix_relay_run(const struct relay_options *options);
+[[noreturn]] void posix_relay_run(const struct relay_options *options);
 
 #endif

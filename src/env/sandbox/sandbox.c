@@ -168,10 +168,8 @@ static void probe_calls(const struct log *log)
                   "a long start does not extend systemd's timeout");
 }
 
-static FALLIBLE probe_silently(const struct sandbox *sandbox, struct errbuf *why)
+static FALLIBLE probe_silently(const struct sandbox *, struct errbuf *)
 {
-    UNUSED(sandbox);
-    UNUSED(why);
     probe_calls(NULL);
     return ERR_OK;
 }

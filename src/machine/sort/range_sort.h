@@ -20,7 +20,7 @@ struct range_ref {
     uint32_t at : 31;     /* Grows with each row, and decides between equals. */
     uint32_t is_tied : 1; /* Its order relative to the previous ref is not known yet. */
 };
-_Static_assert(sizeof(struct range_ref) == 32, "what a sorted Range keeps of a row");
+static_assert(sizeof(struct range_ref) == 32, "what a sorted Range keeps of a row");
 
 /* Reads the value of a row again. The result is valid until the next call. */
 typedef struct slice range_value_fn(void *ctx, const struct range_ref *ref, uint64_t *budget);

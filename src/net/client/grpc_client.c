@@ -173,10 +173,8 @@ static void conn_lost(struct grpc_conn *conn, const char *why)
 
 /* ---- the session's events --------------------------------------------------------------- */
 
-static void *on_open(void *ctx, int32_t id)
+static void *on_open(void *, int32_t)
 {
-    UNUSED(ctx);
-    UNUSED(id);
     return NULL;
 }
 
@@ -204,10 +202,9 @@ static void on_field(void *owner, struct slice name, struct slice value)
     }
 }
 
-static void on_headers(void *owner, bool is_trailers)
+static void on_headers(void *owner, bool)
 {
     struct grpc_stream *stream = owner;
-    UNUSED(is_trailers);
     stream->has_head = stream->http_status / 100 != 1;
 }
 

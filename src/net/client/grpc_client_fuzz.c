@@ -73,9 +73,8 @@ static void on_message(struct grpc_stream *stream, struct slice message, void *c
     }
 }
 
-static void on_end(struct grpc_stream *stream, const struct grpc_result *result, void *ctx)
+static void on_end(struct grpc_stream *, const struct grpc_result *result, void *ctx)
 {
-    UNUSED(stream);
     ended(ctx, result);
 }
 

@@ -80,10 +80,9 @@ static void raw_readable(struct sock *sock, void *ctx)
 
 static const struct sock_handler raw_handler = {.readable = raw_readable};
 
-static void on_accept(struct sock *sock, const struct sock_addr *peer, void *ctx)
+static void on_accept(struct sock *sock, const struct sock_addr *, void *ctx)
 {
     struct world *w = ctx;
-    UNUSED(peer);
     w->raw = sock;
     sock_set_handler(sock, &raw_handler, w);
 }
@@ -156,10 +155,9 @@ static void on_head(struct http_call *call, unsigned status, void *ctx)
     }
 }
 
-static void on_body(struct http_call *call, struct slice bytes, void *ctx)
+static void on_body(struct http_call *, struct slice bytes, void *ctx)
 {
     struct result *result = ctx;
-    UNUSED(call);
     buf_append_slice(&result->body, bytes);
     if (result->enough != 0 && result->body.len >= result->enough) {
         http_call_cancel(&result->call);

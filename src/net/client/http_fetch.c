@@ -106,10 +106,9 @@ static void on_head(struct http_call *call, unsigned status, void *ctx)
     }
 }
 
-static void on_body(struct http_call *call, struct slice bytes, void *ctx)
+static void on_body(struct http_call *, struct slice bytes, void *ctx)
 {
     struct http_fetch *fetch = ctx;
-    UNUSED(call);
     if (bytes.len > fetch->options.answer_max - fetch->body.len) {
         refuse(fetch, ERR_TOO_LARGE, "the HTTP response body exceeds the size limit");
     } else {
@@ -117,10 +116,9 @@ static void on_body(struct http_call *call, struct slice bytes, void *ctx)
     }
 }
 
-static void on_end(struct http_call *call, enum err err, const char *why, void *ctx)
+static void on_end(struct http_call *, enum err err, const char *why, void *ctx)
 {
     struct http_fetch *fetch = ctx;
-    UNUSED(call);
     if (err == ERR_OK && is_redirect(fetch)) {
         redirect(fetch);
         return;

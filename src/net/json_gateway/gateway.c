@@ -130,9 +130,8 @@ static void http_end(struct gateway *gateway, enum grpc_status status, struct sl
     http_reply_end(request);
 }
 
-static void http_piece(struct gateway *gateway, struct slice json, bool is_last)
+static void http_piece(struct gateway *gateway, struct slice json, bool)
 {
-    UNUSED(is_last);
     http_reply_mark_finite(gateway->request);
     if (json.len > 0) {
         http_line(gateway, json);
@@ -587,9 +586,8 @@ bool gateway__input(struct gateway *gateway, struct slice text, bool is_last)
     return gateway->is_waiting || gateway->decode != NULL || pump(gateway);
 }
 
-static void on_body(struct http_request *request, struct slice bytes, bool is_last, void *ctx)
+static void on_body(struct http_request *, struct slice bytes, bool is_last, void *ctx)
 {
-    UNUSED(request);
     gateway__input(ctx, bytes, is_last);
 }
 
@@ -604,10 +602,9 @@ void gateway__init(struct gateway *gateway, const struct gateway_host *host,
     pbjson_pieces_init(&gateway->pieces, row->response);
 }
 
-void gateway__event(struct http_request *request, bool gone, void *ctx)
+void gateway__event(struct http_request *, bool gone, void *ctx)
 {
     struct gateway *gateway = ctx;
-    UNUSED(request);
     if (gone) {
         gateway__fail(gateway, GRPC_CANCELED, "context canceled");
     } else if (gateway->call != NULL) {

@@ -183,10 +183,9 @@ static void on_message(void *ctx, struct slice message)
     }
 }
 
-static void on_input(struct http_request *request, struct slice bytes, void *ctx)
+static void on_input(struct http_request *, struct slice bytes, void *ctx)
 {
     struct socket *socket = socket_of(ctx);
-    UNUSED(request);
     socket->is_receiving = true;
     enum err err = ws_recv(socket->ws, bytes);
     socket->is_receiving = false;

@@ -45,9 +45,8 @@ static void world_fini(struct world *world)
     sim_env_free(&world->env);
 }
 
-static void on_timer(struct timer *timer)
+static void on_timer(struct timer *)
 {
-    UNUSED(timer);
 }
 
 static void wait_ms(struct world *world, uint64_t ms)

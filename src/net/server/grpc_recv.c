@@ -684,9 +684,8 @@ static void *on_open(void *ctx, int32_t id)
     return grpc_call__open(conn, id);
 }
 
-static void on_closed(void *stream, uint32_t code)
+static void on_closed(void *stream, uint32_t)
 {
-    UNUSED(code);
     grpc_call__gone(stream, GRPC_CANCELED);
 }
 

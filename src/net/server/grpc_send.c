@@ -68,9 +68,9 @@ static FALLIBLE report_next(void *ctx, size_t want, struct grpc_chunk *out)
     return ERR_OK;
 }
 
-static void report_close(void *ctx)
+static void report_close(void *)
 {
-    UNUSED(ctx); /* The call's arena owns the message. */
+    /* The call's arena owns the message. */
 }
 
 void grpc_call_reply_report(struct grpc_call *call, struct slice message)

@@ -54,10 +54,9 @@ static void echo(struct grpc_call *call, struct slice message)
 }
 
 /* Kept for a while, also beyond the end of its connection. */
-static void hold(struct grpc_call *call, struct slice message)
+static void hold(struct grpc_call *call, struct slice)
 {
     struct target *target = target_of(call);
-    UNUSED(message);
     target->begun++;
     if (target->held_count < ARRAY_LEN(target->held)) {
         target->held[target->held_count++] = call;
@@ -116,9 +115,8 @@ static void bidi_cancel(struct grpc_call *call, enum grpc_status why)
 
 static uint8_t zeros[4096];
 
-static enum err pull_next(void *ctx, size_t want, struct grpc_chunk *out)
+static enum err pull_next(void *, size_t want, struct grpc_chunk *out)
 {
-    UNUSED(ctx);
     out->bytes = slice_of(zeros, want < sizeof(zeros) ? want : sizeof(zeros));
     return ERR_OK;
 }
@@ -128,12 +126,11 @@ static void pull_close(void *ctx)
     ((struct target *)ctx)->finished++;
 }
 
-static void source(struct grpc_call *call, struct slice message)
+static void source(struct grpc_call *call, struct slice)
 {
     struct target *target = target_of(call);
     struct grpc_source from = {
         .len = 1000000, .next = pull_next, .close = pull_close, .ctx = target};
-    UNUSED(message);
     target->begun += 2;
     grpc_call_send_source(call, &from);
     finish(call, GRPC_OK, NULL);
@@ -184,9 +181,8 @@ static void on_body(struct http_request *request, struct slice bytes, bool is_la
     }
 }
 
-static bool is_early(struct http_request *request, void *ctx)
+static bool is_early(struct http_request *request, void *)
 {
-    UNUSED(ctx);
     return slice_starts(http_path(request), SLICE("/e"));
 }
 
@@ -229,9 +225,8 @@ static void output_check(struct slice out, bool is_closed)
     ASSERT(is_closed || out.len < 9 + 16384);
 }
 
-static void on_stopped(void *ctx)
+static void on_stopped(void *)
 {
-    UNUSED(ctx);
 }
 
 static void play(struct loop *loop, struct env *env, struct http_server *server,

@@ -26,10 +26,8 @@ struct client_stream {
     bool ok;
 };
 
-static void *on_open(void *ctx, int32_t id)
+static void *on_open(void *, int32_t)
 {
-    UNUSED(ctx);
-    UNUSED(id);
     return NULL;
 }
 
@@ -40,22 +38,17 @@ static void on_field(void *stream, struct slice name, struct slice value)
     }
 }
 
-static void on_headers(void *stream, bool is_trailers)
+static void on_headers(void *, bool)
 {
-    UNUSED(stream);
-    UNUSED(is_trailers);
 }
 
-static bool on_data(void *stream, struct slice bytes)
+static bool on_data(void *, struct slice)
 {
-    UNUSED(stream);
-    UNUSED(bytes);
     return true;
 }
 
-static void on_end(void *stream)
+static void on_end(void *)
 {
-    UNUSED(stream);
 }
 
 static void on_closed(void *owner, uint32_t code)

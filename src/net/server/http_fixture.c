@@ -47,18 +47,16 @@ static void on_cancel(struct grpc_call *call, enum grpc_status why)
     world->cancel_why = why;
 }
 
-static void hold(struct grpc_call *call, struct slice message)
+static void hold(struct grpc_call *call, struct slice)
 {
-    UNUSED(message);
     world_of(call)->held = call;
 }
 
-static void describe(struct grpc_call *call, struct slice message)
+static void describe(struct grpc_call *call, struct slice)
 {
     struct slice first;
     struct slice second = SLICE("none");
     struct slice binary = SLICE("none");
-    UNUSED(message);
     assert_true(grpc_call_metadata(call, "token", 0, &first));
     grpc_call_metadata(call, "token", 1, &second);
     grpc_call_metadata(call, "trace-bin", 0, &binary);
@@ -141,9 +139,8 @@ static void chunks(struct grpc_call *call, struct slice message)
     grpc_call_finish(call, GRPC_OK, NULL);
 }
 
-static void refuse(struct grpc_call *call, struct slice message)
+static void refuse(struct grpc_call *call, struct slice)
 {
-    UNUSED(message);
     grpc_call_finish(call, GRPC_INVALID_ARGUMENT, "etcdserver: 100% wr\xc3\xb6ng\n");
 }
 
@@ -187,10 +184,9 @@ static const struct grpc_handler hold_handler = {.message = hold, .cancel = on_c
 static const struct grpc_handler describe_handler = {.message = describe};
 static const struct grpc_handler source_handler = {.message = source};
 static const struct grpc_handler chunks_handler = {.message = chunks};
-static void refuse_long(struct grpc_call *call, struct slice message)
+static void refuse_long(struct grpc_call *call, struct slice)
 {
     char *text = arena_alloc(grpc_call_arena(call), 100001);
-    UNUSED(message);
     memset(text, '%', 100000);
     text[100000] = 0;
     grpc_call_finish(call, GRPC_UNKNOWN, text);
@@ -217,10 +213,9 @@ static const struct grpc_method methods[] = {
 static const struct grpc_service service = {
     .name = "test.T", .methods = methods, .method_count = ARRAY_LEN(methods)};
 
-static void on_gone(struct http_request *request, bool gone, void *ctx)
+static void on_gone(struct http_request *, bool gone, void *ctx)
 {
     struct world *world = ctx;
-    UNUSED(request);
     world->request_gone = gone;
 }
 
@@ -276,9 +271,8 @@ static void early(struct world *world, struct http_request *request)
     }
 }
 
-static bool is_early(struct http_request *request, void *ctx)
+static bool is_early(struct http_request *request, void *)
 {
-    UNUSED(ctx);
     return slice_starts(http_path(request), SLICE("/early/"));
 }
 

@@ -34,10 +34,9 @@ static void peer_readable(struct sock *sock, void *ctx)
 
 static const struct sock_handler peer_handler = {.readable = peer_readable};
 
-static void peer_connected(struct sock *sock, const struct errbuf *why, void *ctx)
+static void peer_connected(struct sock *sock, const struct errbuf *, void *ctx)
 {
     struct peer *peer = ctx;
-    UNUSED(why);
     assert_non_null(sock);
     peer->sock = sock;
     peer->connected = true;

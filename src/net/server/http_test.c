@@ -444,18 +444,16 @@ struct talk {
     uint32_t status;
 };
 
-static void talk_message(struct grpc_stream *stream, struct slice message, void *ctx)
+static void talk_message(struct grpc_stream *, struct slice message, void *ctx)
 {
     struct talk *talk = ctx;
-    UNUSED(stream);
     talk->messages++;
     talk->bytes += message.len;
 }
 
-static void talk_end(struct grpc_stream *stream, const struct grpc_result *result, void *ctx)
+static void talk_end(struct grpc_stream *, const struct grpc_result *result, void *ctx)
 {
     struct talk *talk = ctx;
-    UNUSED(stream);
     talk->done = true;
     talk->status = result->status;
 }

@@ -51,9 +51,8 @@ static void on_field(void *stream, struct slice name, struct slice value)
     }
 }
 
-static void on_headers(void *stream, bool is_trailers)
+static void on_headers(void *, bool is_trailers)
 {
-    UNUSED(stream);
     assert_false(is_trailers);
 }
 
@@ -64,9 +63,8 @@ static bool on_data(void *stream, struct slice bytes)
     return true;
 }
 
-static void on_end(void *stream)
+static void on_end(void *)
 {
-    UNUSED(stream);
 }
 
 static void on_closed(void *stream, uint32_t code)
@@ -116,10 +114,9 @@ static void on_readable(struct sock *sock, void *ctx)
 
 static const struct sock_handler sock_events = {.readable = on_readable};
 
-static void on_connected(struct sock *sock, const struct errbuf *why, void *ctx)
+static void on_connected(struct sock *sock, const struct errbuf *, void *ctx)
 {
     struct browser *browser = ctx;
-    UNUSED(why);
     assert_non_null(sock);
     browser->sock = sock;
     browser->is_connected = true;

@@ -15,7 +15,6 @@
 #ifndef NET_MEMORY_BOUNDS_H
 #define NET_MEMORY_BOUNDS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* With a lower limit, a member gives up throughput to stay within it. */

@@ -66,9 +66,8 @@ static uint64_t address_hash(struct slice bytes)
     return hash64(0, slice_of(&address, sizeof(address)));
 }
 
-static uint64_t shared_hash(const void *ctx, const struct linmap_node *node)
+static uint64_t shared_hash(const void *, const struct linmap_node *node)
 {
-    UNUSED(ctx);
     return address_hash(CONTAINER_OF_CONST(node, struct shared_bytes, node)->bytes);
 }
 

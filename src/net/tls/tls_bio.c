@@ -32,11 +32,8 @@ static int bio_write(BIO *bio, const char *data, int len)
     return len;
 }
 
-static long bio_ctrl(BIO *bio, int command, long number, void *pointer)
+static long bio_ctrl(BIO *, int command, long, void *)
 {
-    UNUSED(bio);
-    UNUSED(number);
-    UNUSED(pointer);
     return command == BIO_CTRL_FLUSH;
 }
 

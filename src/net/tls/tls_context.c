@@ -262,9 +262,8 @@ static FALLIBLE check_peer(X509_STORE_CTX *store, struct tls_peer *peer)
     return ERR_OK;
 }
 
-static int verify(X509_STORE_CTX *store, void *ctx)
+static int verify(X509_STORE_CTX *store, void *)
 {
-    UNUSED(ctx);
     SSL *ssl = X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
     struct tls_peer *peer = SSL_get_app_data(ssl);
     if (peer->tls->options.trusts_any) {
@@ -417,13 +416,11 @@ static FALLIBLE use_ciphers(SSL_CTX *context, const struct tls_names *names, str
 
 /* As Go's server that knows h2 alone: it is chosen wherever the client has it; one that has HTTP/1.1 is
  * answered as if it had not asked. */
-static int choose_protocol(SSL *ssl, const unsigned char **out, unsigned char *out_len,
-                           const unsigned char *in, unsigned in_len, void *ctx)
+static int choose_protocol(SSL *, const unsigned char **out, unsigned char *out_len,
+                           const unsigned char *in, unsigned in_len, void *)
 {
     static const unsigned char h2[] = "\x02h2";
     static const unsigned char http1[] = "\x08http/1.1";
-    UNUSED(ssl);
-    UNUSED(ctx);
     unsigned char *chosen = NULL;
     if (SSL_select_next_proto(&chosen, out_len, h2, sizeof(h2) - 1, in, in_len) ==
         OPENSSL_NPN_NEGOTIATED) {

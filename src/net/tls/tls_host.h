@@ -13,8 +13,6 @@
 #ifndef NET_TLS_HOST_H
 #define NET_TLS_HOST_H
 
-#include <stdbool.h>
-
 #define TLS_HOST_EXITING "OpenSSL has been shut down, because the process is exiting"
 
 /* Must precede the library's first use of OpenSSL. Further calls have no effect. */

@@ -121,12 +121,10 @@ bool tls__verify_chain(X509_STORE_CTX *store, struct tls_peer *peer)
 /* ---- sessions -------------------------------------------------------------------------------- */
 
 /* Go's clients keep no sessions unless they are told to, and do not say that they would resume one. */
-static int on_hello(SSL *ssl, int *alert, void *ctx)
+static int on_hello(SSL *ssl, int *, void *)
 {
     const unsigned char *modes = NULL;
     size_t len = 0;
-    UNUSED(alert);
-    UNUSED(ctx);
     if (SSL_client_hello_get0_ext(ssl, TLSEXT_TYPE_psk_kex_modes, &modes, &len) != 1) {
         SSL_set_num_tickets(ssl, 0);
     }
@@ -142,13 +140,12 @@ static void limit(SSL_SESSION *session, const struct tls_validity *validity)
 }
 
 /* TLS 1.3: each connection, a resumed one too, ends with a new session for the next. */
-static int on_ticket(SSL *ssl, void *ctx)
+static int on_ticket(SSL *ssl, void *)
 {
     struct tls_peer *peer = SSL_get_app_data(ssl);
     SSL_SESSION *session = SSL_get_session(ssl);
     void *data = NULL;
     size_t len = 0;
-    UNUSED(ctx);
     if (SSL_session_reused(ssl) == 1 &&
         SSL_SESSION_get0_ticket_appdata(session, &data, &len) == 1 &&
         len == sizeof(peer->validity)) {

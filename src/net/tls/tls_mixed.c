@@ -103,17 +103,15 @@ static void on_accept(struct sock *inner, const struct sock_addr *peer, void *ct
 
 /* ---- from then on: a socket like the one beneath --------------------------------------------- */
 
-static void on_readable(struct sock *inner, void *ctx)
+static void on_readable(struct sock *, void *ctx)
 {
     struct opened *opened = ctx;
-    UNUSED(inner);
     opened->handler->readable(&opened->sock, opened->ctx);
 }
 
-static void on_writable(struct sock *inner, void *ctx)
+static void on_writable(struct sock *, void *ctx)
 {
     struct opened *opened = ctx;
-    UNUSED(inner);
     opened->handler->writable(&opened->sock, opened->ctx);
 }
 
@@ -254,9 +252,9 @@ static void source_addr(const struct listener *source, struct sock_addr *out)
     listener_addr(mixed_of_source(source)->inner, out);
 }
 
-static void source_close(struct listener *source)
+static void source_close(struct listener *)
 {
-    UNUSED(source); /* it is a part of the mixed one */
+    /* it is a part of the mixed one */
 }
 
 static const struct net_ops source_ops = {

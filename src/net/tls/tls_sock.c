@@ -387,10 +387,9 @@ static void on_again(struct task *task)
     call_readable(CONTAINER_OF(task, struct tls_sock, again));
 }
 
-static void on_readable(struct sock *inner, void *ctx)
+static void on_readable(struct sock *, void *ctx)
 {
     struct tls_sock *sock = ctx;
-    UNUSED(inner);
     if (sock->stage == STAGE_UP) {
         call_readable(sock);
     } else if (!sock->is_working && sock->name_check == NULL) {

@@ -82,9 +82,8 @@ static void send_some(struct end *end)
     sock_want_write(end->sock, end->sent < end->to_send);
 }
 
-static void on_writable(struct sock *sock, void *ctx)
+static void on_writable(struct sock *, void *ctx)
 {
-    UNUSED(sock);
     send_some(ctx);
 }
 

@@ -42,12 +42,11 @@ struct probes {
  * so that the restored database is no larger than the cluster's. */
 static void try_read(struct probes *probes, int64_t revision);
 
-static void on_read(void *ctx, const struct client_result *result, void *reply)
+static void on_read(void *ctx, const struct client_result *result, void *)
 {
     struct probes *probes = ctx;
     struct backup *backup = probes->backup;
     bool is_compacted = strstr(result->error, "has been compacted") != NULL;
-    UNUSED(reply);
     probes->read = NULL;
     /* The poll of the revision reports a cluster that fails, and the next poll searches again. */
     if ((result->status != GRPC_OK && !is_compacted) || backup->is_stopping ||
@@ -179,12 +178,11 @@ static void probe_auth(struct probes *probes)
 /* ---- the v2 API ------------------------------------------------------------------------------ */
 
 /* The root directory lists "nodes" only if it has keys. Status 401 means that v2 users exist. */
-static void on_v2(struct http_fetch *fetch, const struct http_fetch_answer *answer, void *ctx)
+static void on_v2(struct http_fetch *, const struct http_fetch_answer *answer, void *ctx)
 {
     struct probes *probes = ctx;
     struct backup *backup = probes->backup;
     static const char nodes[] = "\"nodes\":[{";
-    UNUSED(fetch);
     probes->fetch = NULL;
     if (answer->err != ERR_OK && answer->err != ERR_TOO_LARGE) {
         LOG_INFO(

@@ -466,13 +466,11 @@ static void on_skipped(struct recorder *recorder, int64_t revision)
     recorder_restart_watch(recorder);
 }
 
-static void on_update(struct client_watch *watch, const struct client_watch_update *update,
-                      void *ctx)
+static void on_update(struct client_watch *, const struct client_watch_update *update, void *ctx)
 {
     struct recorder *recorder = ctx;
     struct backup *backup = recorder->backup;
     const Etcdserverpb__WatchResponse *response = update->response;
-    UNUSED(watch);
     if (update->is_end) {
         on_ended(recorder, update);
         return;

@@ -14,9 +14,8 @@ static void complain(struct bench *bench, const char *what, const char *error)
     bench__fail(bench, "%s: %s", what, error);
 }
 
-static void compacted(void *ctx, const char *error, struct slice reply)
+static void compacted(void *ctx, const char *error, struct slice)
 {
-    UNUSED(reply);
     if (error[0] != 0) {
         complain(ctx, "compaction", error);
     }

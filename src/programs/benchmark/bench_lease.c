@@ -52,10 +52,9 @@ static void renew(struct lease_line *line)
     client_stream_send(&line->stream, buf_slice(&line->request));
 }
 
-static void renewed(struct client_stream *stream, struct slice message)
+static void renewed(struct client_stream *stream, struct slice)
 {
     struct lease_line *line = CONTAINER_OF(stream, struct lease_line, stream);
-    UNUSED(message);
     bench_report_success(line->run->report, line->asked_at, env_now_mono(line->run->bench->env));
     line->run->done++;
     renew(line);

@@ -124,11 +124,10 @@ static void close_drained(struct bench_load *load)
 static void dial(struct link *link);
 
 /* Requests can be sent on the new connection at once: they wait until it stands. */
-static void on_draining(struct grpc_conn *conn, enum grpc_drain why, void *ctx)
+static void on_draining(struct grpc_conn *conn, enum grpc_drain, void *ctx)
 {
     struct link *link = ctx;
     struct bench_load *load = link->load;
-    UNUSED(why);
     close_drained(load);
     load->draining =
         mem_realloc(load->draining, (load->draining_count + 1) * sizeof(*load->draining));
@@ -188,9 +187,9 @@ static void dial_all(struct bench_load *load, const struct bench_load_options *o
     }
 }
 
-static void on_nothing(struct timer *timer)
+static void on_nothing(struct timer *)
 {
-    UNUSED(timer); /* it only ends a poll */
+    /* it only ends a poll */
 }
 
 /* One turn of the loop, and not much longer than POLL_NS. */
@@ -445,11 +444,8 @@ static void answered(const struct grpc_result *result, struct slice reply, void 
     client_next(client);
 }
 
-static void on_part(struct grpc_stream *stream, struct slice message, void *ctx)
+static void on_part(struct grpc_stream *, struct slice, void *)
 {
-    UNUSED(stream);
-    UNUSED(message);
-    UNUSED(ctx);
 }
 
 static void on_last_part(struct grpc_stream *stream, const struct grpc_result *result, void *ctx)

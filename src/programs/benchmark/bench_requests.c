@@ -101,10 +101,9 @@ unsigned bench__next_put(void *ctx, uint64_t index, struct buf *request)
     return 0;
 }
 
-unsigned bench__next_range(void *ctx, uint64_t index, struct buf *request)
+unsigned bench__next_range(void *ctx, uint64_t, struct buf *request)
 {
     struct bench *bench = ctx;
-    UNUSED(index);
     buf_append_slice(request, bench->read_op);
     return 0;
 }

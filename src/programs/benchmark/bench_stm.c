@@ -315,10 +315,9 @@ static void lock_answered(struct client_call *call, const struct client_result *
 }
 
 static void unlock_answered(struct client_call *call, const struct client_result *result,
-                            struct slice bytes)
+                            struct slice)
 {
     struct stm_line *line = CONTAINER_OF(call, struct stm_line, call);
-    UNUSED(bytes);
     if (result->status != GRPC_OK) {
         fail_with(line->run, "unlock", result->error);
         return;
@@ -336,10 +335,9 @@ static void lock_call(struct stm_line *line, const char *path, const void *reque
     client_call_start(line->client, &line->call);
 }
 
-static void contended(struct client_contender *contender, const char *error, void *ctx)
+static void contended(struct client_contender *, const char *error, void *ctx)
 {
     struct stm_line *line = ctx;
-    UNUSED(contender);
     if (error[0] != 0) {
         fail_with(line->run, "lock", error);
     } else {
@@ -347,10 +345,9 @@ static void contended(struct client_contender *contender, const char *error, voi
     }
 }
 
-static void has_left(struct client_contender *contender, const char *error, void *ctx)
+static void has_left(struct client_contender *, const char *error, void *ctx)
 {
     struct stm_line *line = ctx;
-    UNUSED(contender);
     client_contender_free(&line->contender);
     if (error[0] != 0) {
         fail_with(line->run, "unlock", error);
@@ -422,10 +419,9 @@ static void line_next(struct stm_line *line)
     line_begin(line);
 }
 
-static void session_ready(struct client_session *session, const char *error, void *ctx)
+static void session_ready(struct client_session *, const char *error, void *ctx)
 {
     struct stm_line *line = ctx;
-    UNUSED(session);
     if (error[0] != 0) {
         fail_with(line->run, "session", error);
     }
@@ -459,11 +455,9 @@ static void lines_open(struct stm_run *run)
     }
 }
 
-static void revoked(void *ctx, const struct client_result *result, void *reply)
+static void revoked(void *ctx, const struct client_result *, void *)
 {
     struct stm_run *run = ctx;
-    UNUSED(result);
-    UNUSED(reply);
     run->sessions--;
 }
 

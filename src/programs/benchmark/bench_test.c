@@ -20,10 +20,8 @@ static void write_stream(void *ctx, enum terminal_stream stream, struct slice da
     buf_append_slice(stream == TERMINAL_STDOUT ? &terminal->out : &terminal->err, data);
 }
 
-static enum err read_password(void *ctx, struct buf *out, struct errbuf *why)
+static enum err read_password(void *, struct buf *, struct errbuf *why)
 {
-    UNUSED(ctx);
-    UNUSED(out);
     return errf(why, ERR_IO, "no terminal");
 }
 

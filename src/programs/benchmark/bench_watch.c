@@ -263,11 +263,10 @@ struct put_out {
     mono_ns sent_at;
 };
 
-static void put_answered(void *ctx, const struct client_result *result, void *reply)
+static void put_answered(void *ctx, const struct client_result *result, void *)
 {
     struct put_out *out = ctx;
     struct watch_run *run = out->run;
-    UNUSED(reply);
     run->answered++;
     if (result->status == GRPC_OK) {
         bench_report_success(run->put, out->sent_at, env_now_mono(run->bench->env));
@@ -430,10 +429,9 @@ static bool has_caught_up(const struct watch_run *run)
 
 static void read_again(struct watch_run *run);
 
-static void read_answered(void *ctx, const struct client_result *result, void *reply)
+static void read_answered(void *ctx, const struct client_result *result, void *)
 {
     struct watch_run *run = ctx;
-    UNUSED(reply);
     run->read = NULL;
     if (result->status == GRPC_OK) {
         bench_report_success(run->reads, run->read_at, env_now_mono(run->bench->env));

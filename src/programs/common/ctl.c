@@ -183,9 +183,8 @@ static void nap_over(struct timer *timer)
     CONTAINER_OF(timer, struct nap, timer)->is_over = true;
 }
 
-static void note_interrupt(int signum, void *arg)
+static void note_interrupt(int, void *arg)
 {
-    UNUSED(signum);
     ((struct ctl *)arg)->is_interrupted = true;
 }
 

@@ -8,7 +8,7 @@
 #define LABEL_LEN_MAX 128
 #define HEX_LINE_BYTES 16
 #define TRUNCATED "# truncated: the decoded text exceeds 16 MiB\n"
-_Static_assert(DECODE_TEXT_MAX == 16 << 20, "TRUNCATED states the limit");
+static_assert(DECODE_TEXT_MAX == 16 << 20, "TRUNCATED states the limit");
 
 /* ---- recognizing ----------------------------------------------------------------------------- */
 

@@ -330,11 +330,10 @@ static const char *difference(const struct evaluation *e, const struct member_sa
 }
 
 static const char *version_of(const struct evaluation *e, const struct member_sample *member,
-                              const char *unused)
+                              const char *)
 {
     const struct series *series = exposition_next(member->metrics, "etcd_server_version", NULL);
     const struct series *release = exposition_next(member->metrics, "etcdc_server_version", NULL);
-    UNUSED(unused);
     if (series == NULL) {
         return NULL;
     }

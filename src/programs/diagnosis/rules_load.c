@@ -619,9 +619,8 @@ static bool has_slow_watchers(const struct sample *sample, const struct member_s
 
 /* A new watcher that starts in the past lags too, but only briefly. */
 void rule_watchers(struct evaluation *e, const struct member_sample *member,
-                   const struct member_sample *before)
+                   const struct member_sample *)
 {
-    UNUSED(before);
     double lasted = sample_lasted(e, has_slow_watchers, member);
     double lag = member_metric(member, "etcdc_watch_lag_revisions");
     if (lasted < 1) {

@@ -22,9 +22,8 @@ double outage_seconds(const struct evaluation *e)
     return OUTAGE_ELECTION_TIMEOUTS * timeout;
 }
 
-static bool is_silent(const struct sample *sample, const struct member_sample *unused)
+static bool is_silent(const struct sample *sample, const struct member_sample *)
 {
-    UNUSED(unused);
     FOR_EACH_MEMBER (sample, member) {
         if (member_is_running(member)) {
             return false;
@@ -34,11 +33,10 @@ static bool is_silent(const struct sample *sample, const struct member_sample *u
 }
 
 /* Without its status, nothing shows if a learner's leader is stale, so any voter that responds overrules it. */
-static bool is_leaderless(const struct sample *sample, const struct member_sample *unused)
+static bool is_leaderless(const struct sample *sample, const struct member_sample *)
 {
     bool has_voter = false;
     bool has_led_learner = false;
-    UNUSED(unused);
     FOR_EACH_MEMBER (sample, member) {
         if (member_has_leader(member) &&
             (member_is_voter(member) || member->health->status != NULL)) {

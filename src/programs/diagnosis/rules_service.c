@@ -152,9 +152,8 @@ static struct tally tally_of(const struct evaluation *e, const struct member_sam
     return tally;
 }
 
-static bool fails_everywhere(const struct sample *sample, const struct member_sample *unused)
+static bool fails_everywhere(const struct sample *sample, const struct member_sample *)
 {
-    UNUSED(unused);
     FOR_EACH_MEMBER (sample, member) {
         if (member_is_voter(member) && member->health->state != HEALTH_MEMBER_DOWN &&
             outcome_of(member, HEALTH_TEST_READ).error == NULL) {

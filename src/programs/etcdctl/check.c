@@ -87,10 +87,9 @@ static void append_bytes(struct buf *out, uint32_t number, struct slice bytes)
 }
 
 /* A key of random bytes in front of zeroes, as etcdctl's. */
-static unsigned next_put(void *ctx, uint64_t index, struct buf *request)
+static unsigned next_put(void *ctx, uint64_t, struct buf *request)
 {
     struct check *check = ctx;
-    UNUSED(index);
     buf_reset(&check->key);
     buf_append_str(&check->key, check->prefix);
     uint8_t *rest = buf_extend(&check->key, check->key_len);

@@ -98,9 +98,8 @@ static mono_ns kill_time(const struct holder *holder)
     return stop_time(holder) / 2 + client_session_sure_until(holder->session) / 2;
 }
 
-static void session_renewed(struct client_session *session, void *ctx)
+static void session_renewed(struct client_session *, void *ctx)
 {
-    UNUSED(session);
     struct holder *holder = ctx;
     if (holder->supervisor != NULL && !holder->is_lost) {
         holder->ctl->terminal->set_deadlines(holder->supervisor, stop_time(holder),
@@ -290,10 +289,8 @@ static int hold(struct holder *holder, const char *expired)
 
 /* ---- lock -------------------------------------------------------------------------------- */
 
-static void on_own_key(struct client_watch *watch, const struct client_watch_update *update,
-                       void *ctx)
+static void on_own_key(struct client_watch *, const struct client_watch_update *update, void *ctx)
 {
-    UNUSED(watch);
     if (update->response->n_events > 0) {
         session_lost(NULL, "", ctx);
     }

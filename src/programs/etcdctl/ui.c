@@ -26,11 +26,9 @@ static const char ui_long[] =
     "with the certificates and user given to etcdctl, and is read-only without --write.\n"
     "The URL is valid for one browser. Listening on a non-loopback address requires TLS.";
 
-static void browser_ended(void *arg, int status, int signum)
+static void browser_ended(void *, int, int)
 {
-    UNUSED(arg);
-    UNUSED(status);
-    UNUSED(signum); /* the address is printed, too, for machines without a browser */
+    /* the address is printed, too, for machines without a browser */
 }
 
 static bool has_display(const struct ctl *ctl)

@@ -3,10 +3,9 @@
 
 #include "offline/backup.h"
 
-static void log_line(void *ctx, enum log_level level, struct slice line)
+static void log_line(void *ctx, enum log_level, struct slice line)
 {
     struct ctl2 *ctl = ctx;
-    UNUSED(level);
     buf_append_slice(&ctl->err, line);
     ctl2__flush(ctl);
 }

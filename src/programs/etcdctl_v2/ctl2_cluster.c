@@ -315,12 +315,11 @@ struct checkup {
     bool is_over;
 };
 
-static void on_health(struct http_fetch *fetch, const struct http_fetch_answer *answer, void *ctx)
+static void on_health(struct http_fetch *, const struct http_fetch_answer *answer, void *ctx)
 {
     struct checkup *checkup = ctx;
     struct ctl2 *ctl = checkup->ctl;
     struct json *json = NULL;
-    UNUSED(fetch);
     checkup->is_over = true;
     if (answer->err != ERR_OK) {
         errf(&checkup->why, answer->err, "%s", answer->why);

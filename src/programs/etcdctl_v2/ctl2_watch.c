@@ -61,11 +61,8 @@ int ctl2__watch_run(const struct urfave_call *call)
 /* ---- exec-watch ------------------------------------------------------------------------------ */
 
 /* Programs run beside one another. Their exit statuses are ignored. */
-static void on_exit_of_program(void *arg, int status, int signum)
+static void on_exit_of_program(void *, int, int)
 {
-    UNUSED(arg);
-    UNUSED(status);
-    UNUSED(signum);
 }
 
 static const char *variable(struct ctl2 *ctl, const char *name, struct slice value)

@@ -30,10 +30,8 @@ static bool explain_word(const struct command_path *path, const char *word, stru
     return is_online;
 }
 
-static bool explain_failure(const struct command_call *call, int code, struct buf *out)
+static bool explain_failure(const struct command_call *, int code, struct buf *)
 {
-    UNUSED(call);
-    UNUSED(out);
     return code == CTL_BAD_ARGS || code == CTL_BAD_FEATURE;
 }
 

@@ -311,10 +311,9 @@ static int restore_folder(struct ctl *ctl, const struct command_call *call, cons
     return err == ERR_OK ? CTL_OK : fail(options, ctl, &why);
 }
 
-static enum err read_input(void *ctx, void *data, size_t len, size_t *n_out, struct errbuf *why)
+static enum err read_input(void *ctx, void *data, size_t len, size_t *n_out, struct errbuf *)
 {
     const struct terminal *terminal = ctx;
-    UNUSED(why);
     *n_out = terminal->read(terminal->ctx, data, len);
     return ERR_OK;
 }

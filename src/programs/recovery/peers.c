@@ -213,13 +213,12 @@ static FALLIBLE start_client_survey(struct peer_survey *survey, struct env *env,
 /* ---- revisions ------------------------------------------------------------------------------- */
 
 /* The revision stays 0 after any failure, and the caller reports it as unknown. */
-static void contact_on_hash(struct http_fetch *fetch, const struct http_fetch_answer *response,
+static void contact_on_hash(struct http_fetch *, const struct http_fetch_answer *response,
                             void *ctx)
 {
     struct contact *contact = ctx;
     struct json *json = NULL;
     uint64_t revision = 0;
-    UNUSED(fetch);
     contact->fetch = NULL;
     contact->survey->pending--;
     if (response->err == ERR_OK && response->status == 200 &&

@@ -138,7 +138,7 @@ static const char *advice_of(const struct probe *probe)
     return advice;
 }
 
-static void on_test(void *ctx, const struct client_result *result, void *reply)
+static void on_test(void *ctx, const struct client_result *result, void *)
 {
     struct test *test = ctx;
     struct survey *survey = test->probe->survey;
@@ -147,7 +147,6 @@ static void on_test(void *ctx, const struct client_result *result, void *reply)
     bool is_denied =
         result->status == GRPC_PERMISSION_DENIED || result->status == GRPC_UNAUTHENTICATED ||
         result->status == GRPC_INVALID_ARGUMENT || result->status == GRPC_RESOURCE_EXHAUSTED;
-    UNUSED(reply);
     outcome->has_passed = result->status == GRPC_OK;
     outcome->error = outcome->has_passed || is_denied ? NULL : reason_of(survey, result);
     outcome->took_ns = env_now_mono(survey->surveyor->env) - test->sent_at;
@@ -187,10 +186,9 @@ static bool shows_alarm(const Etcdserverpb__StatusResponse *status)
 }
 
 /* A failure needs no report, because the status of each member names its alarms too. */
-static void on_alarms(void *ctx, const struct client_result *result, void *reply)
+static void on_alarms(void *ctx, const struct client_result *, void *reply)
 {
     struct survey *survey = ((struct probe *)ctx)->survey;
-    UNUSED(result);
     survey->result.alarms = reply == NULL ? NULL : keep(survey, reply);
     wake(survey);
 }
@@ -249,10 +247,9 @@ static void on_report(void *ctx, const struct client_result *result, void *reply
     take_status(probe, result, report == NULL ? NULL : report->status);
 }
 
-static void on_leader_check(void *ctx, const struct client_result *result, void *reply)
+static void on_leader_check(void *ctx, const struct client_result *result, void *)
 {
     struct probe *probe = ctx;
-    UNUSED(reply);
     probe->seen.is_leaderless = conn_error_of_response(result->message) == CONN_ERROR_NO_QUORUM;
     probe->seen.is_denied = result->status == GRPC_PERMISSION_DENIED;
     wake(probe->survey);
@@ -340,13 +337,13 @@ static void choose_list(struct survey *survey)
     ASSERT(survey->list != NULL);
 }
 
-static void on_list(void *ctx, const struct client_result *result, void *reply)
+static void on_list(void *ctx, const struct client_result *, void *reply)
 {
     struct probe *probe = ctx;
     struct survey *survey = probe->survey;
     struct surveyor *surveyor = survey->surveyor;
     const Etcdserverpb__MemberListResponse *list = reply;
-    UNUSED(result); /* The status request to the same endpoint reports the failure. */
+    /* The status request to the same endpoint reports the failure. */
     wake(survey);
     if (list == NULL) {
         return;
@@ -446,10 +443,9 @@ static void classify(struct survey *survey)
 /* ---- links from /metrics --------------------------------------------------------------------- */
 
 /* After a failure the links stay unknown, and so the member in question is not declared down. */
-static void on_metrics(struct http_fetch *fetch, const struct http_fetch_answer *answer, void *ctx)
+static void on_metrics(struct http_fetch *, const struct http_fetch_answer *answer, void *ctx)
 {
     struct probe *probe = ctx;
-    UNUSED(fetch);
     probe->scrape = NULL;
     if (answer->err == ERR_OK) {
         struct health_links *links = ARENA_NEW(&probe->survey->arena, struct health_links);

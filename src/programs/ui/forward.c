@@ -166,9 +166,8 @@ static void unary_message(struct grpc_call *call, struct slice message)
     client_call_start(ui->client, &unary->upstream);
 }
 
-static void unary_cancel(struct grpc_call *call, enum grpc_status why)
+static void unary_cancel(struct grpc_call *call, enum grpc_status)
 {
-    UNUSED(why);
     client_call_abort(&((struct unary *)grpc_call_data(call))->upstream);
 }
 

@@ -12,10 +12,9 @@ struct scrape {
     struct fetch fetch;
 };
 
-static void on_browser_gone(struct http_request *request, bool gone, void *ctx)
+static void on_browser_gone(struct http_request *request, bool, void *ctx)
 {
     struct scrape *scrape = ctx;
-    UNUSED(gone);
     fetch_fini(&scrape->fetch);
     http_reply_error(request, 499, "");
 }

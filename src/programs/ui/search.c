@@ -270,9 +270,8 @@ static void step_cancel(struct step *step)
     step->is_canceled = true;
 }
 
-static void on_search_gone(struct http_request *request, bool gone, void *ctx)
+static void on_search_gone(struct http_request *, bool gone, void *ctx)
 {
-    UNUSED(request);
     if (gone) {
         step_cancel(ctx);
     }

@@ -57,20 +57,18 @@ static struct answer_fields gather(const struct http_field *fields, size_t count
     return all;
 }
 
-void ui__reply(void *ui, struct http_request *request, unsigned status,
+void ui__reply(void *, struct http_request *request, unsigned status,
                const struct http_field *fields, size_t count, struct slice body)
 {
     struct answer_fields all = gather(fields, count);
-    UNUSED(ui);
     http_reply(request, status, all.list, all.count, body);
 }
 
-void ui__reply_begin(void *ui, struct http_request *request, unsigned status,
+void ui__reply_begin(void *, struct http_request *request, unsigned status,
                      const struct http_field *fields, size_t count, http_event_fn *on_event,
                      void *ctx)
 {
     struct answer_fields all = gather(fields, count);
-    UNUSED(ui);
     http_reply_begin(request, status, all.list, all.count, on_event, ctx);
 }
 
@@ -307,10 +305,9 @@ static void on_request(struct http_request *request, void *ctx)
     }
 }
 
-static bool has_secret(struct http_request *request, void *ctx)
+static bool has_secret(struct http_request *request, void *)
 {
     const struct method *method = ui_method_at(http_path(request));
-    UNUSED(ctx);
     return method != NULL && pb_has_password(method->spec.request);
 }
 
@@ -361,11 +358,9 @@ static FALLIBLE listen_for_browser(struct ui *ui, struct errbuf *why)
 }
 
 /* Calls would log in by themselves when they are refused, but watches are only told that they may not. */
-static void on_login(struct client *client, const struct client_result *result, void *ctx)
+static void on_login(struct client *, const struct client_result *, void *)
 {
-    UNUSED(client);
-    UNUSED(result); /* the page's calls try again, and show why */
-    UNUSED(ctx);
+    /* the page's calls try again, and show why */
 }
 
 static uint32_t request_max(const struct client_options *cluster)

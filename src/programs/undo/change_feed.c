@@ -216,12 +216,11 @@ static void handle_end(struct change_feed *feed, const struct client_watch_updat
     }
 }
 
-static void feed_on_update(struct client_watch *watch, const struct client_watch_update *update,
+static void feed_on_update(struct client_watch *, const struct client_watch_update *update,
                            void *ctx)
 {
     struct change_feed *feed = ctx;
     const Etcdserverpb__WatchResponse *response = update->response;
-    UNUSED(watch);
     if (feed->is_over || feed->wants_restart) {
         return;
     }
@@ -241,11 +240,10 @@ static void feed_on_update(struct client_watch *watch, const struct client_watch
     }
 }
 
-static void feed_on_probe(struct client_watch *watch, const struct client_watch_update *update,
+static void feed_on_probe(struct client_watch *, const struct client_watch_update *update,
                           void *ctx)
 {
     struct change_feed *feed = ctx;
-    UNUSED(watch);
     if (update->is_end || (update->response->created && !feed->probe.is_created)) {
         /* A probe that was rejected gets no response either, and leads to the safe choice. */
         feed->probe.is_created = true;
@@ -468,11 +466,10 @@ static bool has_ordered_progress(const char *version)
 
 /* One member's version stands for all; they differ only during an upgrade. A server that does not
  * report its version is treated as an old one, until it serves a limit check. */
-static void feed_on_status(void *ctx, const struct client_result *result, void *reply)
+static void feed_on_status(void *ctx, const struct client_result *, void *reply)
 {
     struct change_feed *feed = ctx;
     const Etcdserverpb__StatusResponse *status = reply;
-    UNUSED(result);
     feed->status = NULL;
     feed->route =
         status != NULL && has_ordered_progress(status->version) ? ROUTE_UNKNOWN : ROUTE_OLD_SERVER;

@@ -85,13 +85,12 @@ static bool may_apply(const struct undo_request *request, struct slice rule_key)
     return slice_starts(keys, prefix) || slice_starts(prefix, keys);
 }
 
-static void quotas_on_rules(void *ctx, const struct client_result *result, void *reply)
+static void quotas_on_rules(void *ctx, const struct client_result *, void *reply)
 {
     struct undo *undo = ctx;
     struct quota_planner *planner = undo->quotas;
     const Etcdcpb__RulesResponse *list = reply;
     size_t count = list == NULL ? 0 : list->n_rules;
-    UNUSED(result);
     planner->rpc = NULL;
     planner->usages = arena_alloc(&undo->arena, count * sizeof(*planner->usages));
     for (size_t i = 0; i < count; i++) {

@@ -5,7 +5,7 @@
  * leaves, and never from inside another function. */
 #include "server/request/requests_priv.h"
 
-_Static_assert(REQUEST_KIND_COUNT <= 64, "succeeded_kinds has a bit for each");
+static_assert(REQUEST_KIND_COUNT <= 64, "succeeded_kinds has a bit for each");
 
 void server__move(struct server *server, struct server_request *request, enum request_state state)
 {

@@ -98,9 +98,8 @@ static struct txn_exec *exec_of(struct server_read *read)
     return &CONTAINER_OF(read, struct txn_read, read)->exec;
 }
 
-static bool step_txn(struct server *server, struct server_request *request, uint64_t *budget)
+static bool step_txn(struct server *, struct server_request *request, uint64_t *budget)
 {
-    UNUSED(server);
     return txn_exec_step(exec_of(request->read), budget);
 }
 

@@ -20,7 +20,7 @@
 /* The response with a row of this size is not much larger than its stream, and the number of streams is limited. */
 #define SMALL_ROW_BYTES 2048
 
-_Static_assert(READ_LANES == 64, "busy_lanes has a bit for each");
+static_assert(READ_LANES == 64, "busy_lanes has a bit for each");
 
 /* ---- reads in steps -------------------------------------------------------------------------- */
 

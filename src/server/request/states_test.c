@@ -10,7 +10,7 @@ static bool always(const struct server_request *request)
 /* One letter per state, in the order of the enum: New, Local, Asking, awaits read Index, Confirmed, Ranging, awaits
  * lEase, awaits leaDer, awaits chanGe, Held, Proposed, reMoving, Working, reFusing, done (X). */
 static const char names[] = "NLAICREDGHPMWFX";
-_Static_assert(sizeof(names) == REQUEST_STATE_COUNT + 1, "each state has a letter");
+static_assert(sizeof(names) == REQUEST_STATE_COUNT + 1, "each state has a letter");
 
 static char letter_of(enum status status)
 {

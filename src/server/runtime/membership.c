@@ -54,12 +54,11 @@ static enum status change_add(struct server *server, struct server_request *requ
     return status == STATUS_OK ? server__may_add(server, is_learner) : status;
 }
 
-static enum status change_update(struct server *server, struct server_request *request,
+static enum status change_update(struct server *, struct server_request *request,
                                  struct raftpb_conf_change *change, struct buf *context)
 {
     const Etcdserverpb__MemberUpdateRequest *update = request->message;
     struct member member = {.id = update->id, .name = mem_strdup("")};
-    UNUSED(server);
     add_urls(&member, update->peerurls, update->n_peerurls);
     member_encode_row(&member, context);
     change->type = RAFTPB_UPDATE_NODE;

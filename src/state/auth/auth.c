@@ -252,10 +252,9 @@ struct naming {
     void *ctx;
 };
 
-static bool tell_name(void *ctx, struct slice key, struct slice value)
+static bool tell_name(void *ctx, struct slice key, struct slice)
 {
     struct naming *naming = ctx;
-    UNUSED(value);
     naming->each(naming->ctx, key);
     return true;
 }

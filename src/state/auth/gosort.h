@@ -5,7 +5,6 @@
 #ifndef STATE_AUTH_GOSORT_H
 #define STATE_AUTH_GOSORT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Go has changed the generator that shuffles a range after an unbalanced partition. */

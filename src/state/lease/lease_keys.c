@@ -14,7 +14,7 @@ struct map *parts__map(struct parts *parts, uint64_t hash)
 {
     return &parts->map[hash >> 54]; /* a map looks at the low bits */
 }
-_Static_assert(LEASE_PARTS == 1024, "as many parts as the ten high bits of a hash can tell");
+static_assert(LEASE_PARTS == 1024, "as many parts as the ten high bits of a hash can tell");
 
 void parts__insert(struct parts *parts, struct map_node *node, uint64_t hash)
 {

@@ -32,7 +32,7 @@ struct lease {
     uint32_t reign;
     uint32_t slot[DUE_KINDS]; /* position in the heap of that kind + 1; 0: not there */
 };
-_Static_assert(sizeof(struct lease) == 72, "a million leases are held");
+static_assert(sizeof(struct lease) == 72, "a million leases are held");
 
 /* An attached key: in the map of all, and in the tree of its lease. */
 struct lease_key {

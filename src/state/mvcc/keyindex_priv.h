@@ -52,7 +52,7 @@ struct keyindex_record {
     uint32_t is_packed : 1;
     uint8_t key[];
 };
-_Static_assert(offsetof(struct keyindex_record, key) == 28, "the record of a key stays small");
+static_assert(offsetof(struct keyindex_record, key) == 28, "the record of a key stays small");
 
 /* 64, so that a word says which keys of a leaf live. */
 #define NODE_CAP 64

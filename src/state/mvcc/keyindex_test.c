@@ -31,10 +31,9 @@ struct gone {
     size_t count;
 };
 
-static void on_gone(void *ctx, struct revision rev, uint32_t row_len)
+static void on_gone(void *ctx, struct revision rev, uint32_t)
 {
     struct gone *gone = ctx;
-    UNUSED(row_len);
     assert_true(gone->count < ARRAY_LEN(gone->main));
     gone->main[gone->count++] = rev.main;
 }
@@ -196,7 +195,7 @@ TEST(keyindex, damaged_images_do_no_harm)
     for (size_t len = 1; len < image.len; len++) {
         index = keyindex_new();
         enum err ignored = keyindex_read_image(index, slice_of(image.data, len), REVISION_MAIN_MAX);
-        UNUSED(ignored);
+        (void)ignored;
         keyindex_free(&index);
     }
     buf_fini(&image);

@@ -86,11 +86,9 @@ static void recover_and_check(const struct world *before, struct disk *disk)
 }
 
 /* Before an operation of the disk takes effect: what if the power went now? */
-static void on_op(enum sim_op op, const char *path, uint64_t number, void *ctx)
+static void on_op(enum sim_op, const char *, uint64_t number, void *ctx)
 {
     struct world *world = ctx;
-    UNUSED(op);
-    UNUSED(path);
     for (unsigned policy = 0; policy < SIM_CRASH_COUNT; policy++) {
         struct disk *victim = sim_disk_clone(world->disk);
         sim_disk_crash(victim, (enum sim_crash)policy, world->seed + number * 7 + policy);

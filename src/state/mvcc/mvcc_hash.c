@@ -35,7 +35,7 @@ struct newest {
     uint32_t hash;
     bool is_tombstone;
 };
-_Static_assert(sizeof(struct newest) == 32, "there is one for every key, and half as many empty");
+static_assert(sizeof(struct newest) == 32, "there is one for every key, and half as many empty");
 
 struct newest_map {
     struct newest *slots;

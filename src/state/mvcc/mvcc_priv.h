@@ -114,8 +114,7 @@ static inline bool mvcc__is_bump(struct slice raw, bool is_tombstone)
 }
 void mvcc__parse(const struct mvcc *store, struct revision rev, struct slice raw,
                  struct mvcc_row *out);
-__attribute__((noreturn)) void mvcc__damaged(const struct mvcc *store, struct revision rev,
-                                             const char *what);
+[[noreturn]] void mvcc__damaged(const struct mvcc *store, struct revision rev, const char *what);
 /* The row of a put that the index has. */
 struct slice mvcc__row_at(struct mvcc *store, struct revision rev);
 /* Goes on with a compaction that was cut short. Call it after mvcc_open() has read the two

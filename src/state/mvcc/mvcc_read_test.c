@@ -39,9 +39,8 @@ static void end(struct fixture *f)
     backend_end(f->backend, ++f->index, 1);
 }
 
-static void on_committed(void *ctx)
+static void on_committed(void *)
 {
-    UNUSED(ctx);
 }
 
 /* Key "a" is put in revisions 2 and 3, and deleted in 4. Key "b" is put in 5. No row is in memory. */

@@ -56,7 +56,7 @@ static uint64_t revision_hash(const struct mvcc *store, struct revision rev)
 
 static const struct retained_row *row_of_node(const struct linmap_node *node)
 {
-    _Static_assert(offsetof(struct retained_row, node) == 0, "the node comes first");
+    static_assert(offsetof(struct retained_row, node) == 0, "the node comes first");
     return (const void *)node;
 }
 
@@ -107,7 +107,7 @@ static void row_unref(struct mvcc *store, struct retained_row **row)
 
 static struct slice claimed_key(const struct heap_node *node)
 {
-    _Static_assert(offsetof(struct claim, node) == 0, "the node comes first");
+    static_assert(offsetof(struct claim, node) == 0, "the node comes first");
     return ((const struct claim *)(const void *)node)->row->key;
 }
 

@@ -69,20 +69,18 @@ TEST(mvcc, a_transaction_is_one_revision_and_reads_its_own_writes)
     teardown(&f);
 }
 
-static bool add_space(void *ctx, struct slice key, const struct key_space *space)
+static bool add_space(void *ctx, struct slice, const struct key_space *space)
 {
     struct key_space *sum = ctx;
-    UNUSED(key);
     sum->bytes += space->bytes;
     sum->current_bytes += space->current_bytes;
     sum->revisions += space->revisions;
     return true;
 }
 
-static bool add_row(void *ctx, struct revision rev, bool is_delete, struct slice row)
+static bool add_row(void *ctx, struct revision, bool is_delete, struct slice row)
 {
     struct key_space *sum = ctx;
-    UNUSED(rev);
     sum->bytes += (is_delete ? TOMBSTONE_LEN : REVISION_LEN) + row.len;
     sum->revisions++;
     return true;
@@ -400,10 +398,8 @@ TEST(mvcc, a_hash_in_parts_equals_the_hash_in_one)
     }
 }
 
-static bool count_tombstone(void *ctx, struct revision rev, bool is_delete, struct slice row)
+static bool count_tombstone(void *ctx, struct revision, bool is_delete, struct slice)
 {
-    UNUSED(rev);
-    UNUSED(row);
     *(unsigned *)ctx += is_delete;
     return true;
 }

@@ -7,6 +7,7 @@
 #include "base/digest.h"
 
 #include <inttypes.h>
+#include <stdckdint.h>
 #include <stdio.h>
 
 #define NS_PER_SECOND ((int64_t)1000000000)
@@ -213,7 +214,7 @@ int64_t v2_ttl(int64_t expires_at, int64_t now)
     if (expires_at == V2_PERMANENT) {
         return 0;
     }
-    if (__builtin_sub_overflow(expires_at, now, &left)) {
+    if (ckd_sub(&left, expires_at, now)) {
         left = expires_at > now ? INT64_MAX : INT64_MIN;
     }
     return left / NS_PER_SECOND + (left % NS_PER_SECOND > 0);

@@ -96,17 +96,14 @@ static void on_wake(void *ctx)
     ((struct watch_world *)ctx)->wakes++;
 }
 
-static const char *on_refuses(void *ctx, void *sink_ctx, const struct key_range *range)
+static const char *on_refuses(void *ctx, void *, const struct key_range *range)
 {
-    UNUSED(sink_ctx);
     ASSERT(range->from.len > 0);
     return ((struct watch_world *)ctx)->refusal;
 }
 
-static const char *on_revokes(void *ctx, void *sink_ctx, const struct key_range *range)
+static const char *on_revokes(void *ctx, void *, const struct key_range *)
 {
-    UNUSED(sink_ctx);
-    UNUSED(range);
     return ((struct watch_world *)ctx)->revoked;
 }
 

@@ -117,7 +117,7 @@ struct watch_group {
     struct itree_node span;        /* in the tree of hub->spans for its filters */
     struct watch_backlog *backlog; /* of a span: the last one begun, without a reference; or NULL */
 };
-_Static_assert(offsetof(struct watch_group, span) == 40, "a million keys are watched");
+static_assert(offsetof(struct watch_group, span) == 40, "a million keys are watched");
 
 enum watch_state {
     WATCHER_SYNCED,
@@ -171,7 +171,7 @@ struct watcher {
     uint8_t state; /* enum watch_state */
     struct watcher_extra extra[];
 };
-_Static_assert(sizeof(struct watcher) == 64, "a million watchers are held");
+static_assert(sizeof(struct watcher) == 64, "a million watchers are held");
 
 struct watch_stream {
     bool (*may_take)(void *ctx, uint64_t bytes); /* see watch_stream_limit(); may be NULL */

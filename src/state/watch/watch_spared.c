@@ -51,9 +51,8 @@ static uint64_t revision_hash(struct revision rev)
     return hash64(rev.sub, slice_of(&rev.main, sizeof(rev.main)));
 }
 
-static uint64_t spared_row_hash(const void *ctx, const struct linmap_node *node)
+static uint64_t spared_row_hash(const void *, const struct linmap_node *node)
 {
-    UNUSED(ctx);
     return revision_hash(CONTAINER_OF_CONST(node, struct spared_row, node)->rev);
 }
 

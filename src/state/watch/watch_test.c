@@ -708,9 +708,8 @@ TEST(watch, one_that_is_far_behind_lets_others_pass)
 
 /* ---- sinks that do things -------------------------------------------------------------------- */
 
-static void cancel_all(struct world_stream *stream, const struct watch_batch *batch)
+static void cancel_all(struct world_stream *stream, const struct watch_batch *)
 {
-    UNUSED(batch);
     for (watch_id id = 0; id < 3; id++) {
         watch_cancel(stream->stream, id);
     }
@@ -774,9 +773,8 @@ TEST(watch, a_sink_may_close_its_stream_and_keep_the_body)
     world_free(w);
 }
 
-static void watch_more(struct world_stream *stream, const struct watch_batch *batch)
+static void watch_more(struct world_stream *stream, const struct watch_batch *)
 {
-    UNUSED(batch);
     stream->on_events = NULL;
     watch_world_watch(stream->world, stream->number, "a", "", 0, 0);
     watch_world_watch(stream->world, stream->number, "a", "", 2, 0);

@@ -114,9 +114,8 @@ static void hit_add(struct watch_window *window, struct window_group *hits)
     hits->last = hit;
 }
 
-static bool note_group(void *is_watched, struct watch_group *group)
+static bool note_group(void *is_watched, struct watch_group *)
 {
-    UNUSED(group);
     *(bool *)is_watched = true;
     return false;
 }

@@ -336,7 +336,7 @@ static uint64_t written_ns(const struct backend_options *options)
 {
     struct file_info info = {0};
     enum err ignored = disk_stat(options->env->disk, options->path, &info, NULL); /* a new one */
-    UNUSED(ignored);
+    (void)ignored;
     return info.written_ns;
 }
 
@@ -416,9 +416,8 @@ void backend_fingerprint(const struct backend *backend, uint8_t out[BACKEND_FING
 }
 
 /* The executor is serial, so this job ends after any commit or scrub that still uses the file. */
-static void retire_drain(struct job *job)
+static void retire_drain(struct job *)
 {
-    UNUSED(job);
 }
 
 static void retire_close(struct job *job)

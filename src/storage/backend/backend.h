@@ -295,11 +295,10 @@ void backend_set_shrink(struct backend *backend, uint64_t delay_ns, bool is_urge
 /* ---- observers ------------------------------------------------------------------------------ */
 
 /* What is read makes no sense: says so, names the file and ends the process. */
-__attribute__((noreturn, format(printf, 2, 3))) void backend_damaged(const struct backend *backend,
-                                                                     const char *format, ...);
+[[noreturn]] __attribute__((format(printf, 2, 3))) void
+backend_damaged(const struct backend *backend, const char *format, ...);
 /* Ends the process after a read has failed with `err`. Only what is not an I/O error counts as corruption. */
-__attribute__((noreturn)) void backend_read_failed(const struct backend *backend, enum err err,
-                                                   const char *why);
+[[noreturn]] void backend_read_failed(const struct backend *backend, enum err err, const char *why);
 const char *backend_path(const struct backend *backend);
 /* A view, a snapshot or a defragmentation is under way, or a commit is waited for: it cannot be
  * closed yet. */

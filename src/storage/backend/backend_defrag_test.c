@@ -84,11 +84,10 @@ struct rows {
     uint64_t next;
 };
 
-static bool count_row(void *ctx, struct slice key, struct slice value)
+static bool count_row(void *ctx, struct slice key, struct slice)
 {
     struct rows *rows = ctx;
     uint64_t main = get_be64(key.data);
-    UNUSED(value);
     rows->first = rows->count == 0 ? main : rows->first;
     assert_true(rows->count == 0 || main == rows->next);
     rows->next = main + 1;
@@ -579,11 +578,9 @@ static void recover(struct crash_watch *watch, struct disk *left)
     backend_close(&backend);
 }
 
-static void on_op(enum sim_op op, const char *path, uint64_t number, void *ctx)
+static void on_op(enum sim_op, const char *, uint64_t number, void *ctx)
 {
     struct crash_watch *watch = ctx;
-    UNUSED(op);
-    UNUSED(path);
     for (enum sim_crash policy = SIM_CRASH_LOSE; policy < SIM_CRASH_COUNT; policy++) {
         struct disk *left = sim_disk_clone(watch->disk);
         sim_disk_crash(left, policy, number);

@@ -94,9 +94,8 @@ TEST(backend_pace, a_scrub_under_writes_ends_and_does_not_grow_the_file)
     close_world(&w);
 }
 
-static void note_defragmented(void *ctx, enum err err, const char *why)
+static void note_defragmented(void *ctx, enum err err, const char *)
 {
-    UNUSED(why);
     assert_int_equal(err, ERR_OK);
     *(bool *)ctx = true;
 }

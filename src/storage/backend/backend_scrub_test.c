@@ -29,9 +29,8 @@ static struct backend *backend_of(struct world *w)
     return backend;
 }
 
-static void scrub_test_on_alarm(struct timer *timer)
+static void scrub_test_on_alarm(struct timer *)
 {
-    UNUSED(timer);
 }
 
 static void world_open(struct world *w, uint64_t interval_ns, int64_t rows)

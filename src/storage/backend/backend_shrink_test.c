@@ -22,9 +22,8 @@ struct world {
     uint64_t commits; /* with rows */
 };
 
-static void count_commit(void *ctx, const struct backend_commit *commit)
+static void count_commit(void *ctx, const struct backend_commit *)
 {
-    UNUSED(commit);
     ++*(uint64_t *)ctx;
 }
 
@@ -192,9 +191,8 @@ TEST(backend_shrink, without_a_delay_nothing_is_given_back_and_urgently_everythi
     close_world(&w);
 }
 
-static void note_defragmented(void *ctx, enum err err, const char *why)
+static void note_defragmented(void *ctx, enum err err, const char *)
 {
-    UNUSED(why);
     assert_int_equal(err, ERR_OK);
     *(bool *)ctx = true;
 }

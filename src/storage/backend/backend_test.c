@@ -265,9 +265,8 @@ TEST(backend, who_asks_for_a_commit_from_inside_of_an_answer_makes_no_other_answ
 
 static uint64_t forgotten;
 
-static void count_dropped(struct file *file)
+static void count_dropped(struct file *)
 {
-    UNUSED(file);
     forgotten++;
 }
 
@@ -346,9 +345,8 @@ static void put_large_entry(struct backend *backend, int64_t main)
     backend_end(backend, (uint64_t)main, 1);
 }
 
-static bool count_large_row(void *ctx, struct slice key, struct slice value)
+static bool count_large_row(void *ctx, struct slice, struct slice value)
 {
-    UNUSED(key);
     *(size_t *)ctx += slice_eq_str(value, LARGE_ROW);
     return true;
 }

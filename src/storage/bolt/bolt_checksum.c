@@ -25,9 +25,9 @@
 #define CHECKSUM_OFF_CRC 0
 #define CHECKSUM_OFF_TXID 4
 
-_Static_assert(CHECKSUM_OFF_TXID + 8 == CHECKSUM_LEN, "all of it is used");
-_Static_assert((CHECKSUM_LEN & (CHECKSUM_LEN - 1)) != 0, "two bits apart from no seal at all");
-_Static_assert(CHECKSUM_LEN < ELEM_LEN, "no number of elements more makes the same position");
+static_assert(CHECKSUM_OFF_TXID + 8 == CHECKSUM_LEN, "all of it is used");
+static_assert((CHECKSUM_LEN & (CHECKSUM_LEN - 1)) != 0, "two bits apart from no seal at all");
+static_assert(CHECKSUM_LEN < ELEM_LEN, "no number of elements more makes the same position");
 
 static size_t seal_offset(uint32_t count)
 {

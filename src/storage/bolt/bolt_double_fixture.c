@@ -8,28 +8,21 @@ static struct bolt_double *disk_of(struct file *file)
     return CONTAINER_OF(file, struct bolt_double, file);
 }
 
-static enum err double_open(struct disk *disk, const char *path, unsigned flags, struct file **out,
-                            struct errbuf *why)
+static enum err double_open(struct disk *disk, const char *, unsigned, struct file **out,
+                            struct errbuf *)
 {
-    UNUSED(path);
-    UNUSED(flags);
-    UNUSED(why);
     *out = &CONTAINER_OF(disk, struct bolt_double, disk)->file;
     return ERR_OK;
 }
 
-static enum err double_sync_dir(struct disk *disk, const char *path, struct errbuf *why)
+static enum err double_sync_dir(struct disk *, const char *, struct errbuf *)
 {
-    UNUSED(disk);
-    UNUSED(path);
-    UNUSED(why);
     return ERR_OK;
 }
 
 static enum err double_pread(struct file *file, void *data, size_t len, uint64_t offset,
-                             size_t *n_out, struct errbuf *why)
+                             size_t *n_out, struct errbuf *)
 {
-    UNUSED(why);
     const struct buf *live = &disk_of(file)->live;
     size_t n = offset >= live->len ? 0 : live->len - (size_t)offset;
     n = n < len ? n : len;
@@ -49,56 +42,43 @@ static void extend(struct buf *buf, uint64_t len)
 }
 
 static enum err double_pwrite(struct file *file, const void *data, size_t len, uint64_t offset,
-                              struct errbuf *why)
+                              struct errbuf *)
 {
-    UNUSED(why);
     struct buf *live = &disk_of(file)->live;
     extend(live, offset + len);
     memcpy(live->data + offset, data, len);
     return ERR_OK;
 }
 
-static enum err double_preallocate(struct file *file, uint64_t len, struct errbuf *why)
+static enum err double_preallocate(struct file *file, uint64_t len, struct errbuf *)
 {
-    UNUSED(why);
     extend(&disk_of(file)->live, len);
     return ERR_OK;
 }
 
-static enum err double_sync(struct file *file, struct errbuf *why)
+static enum err double_sync(struct file *, struct errbuf *)
 {
-    UNUSED(file);
-    UNUSED(why);
     return ERR_OK;
 }
 
-static enum err double_size(struct file *file, uint64_t *out, struct errbuf *why)
+static enum err double_size(struct file *file, uint64_t *out, struct errbuf *)
 {
-    UNUSED(why);
     *out = disk_of(file)->live.len;
     return ERR_OK;
 }
 
-static enum err double_lock(struct file *file, enum file_lock kind, struct errbuf *why)
+static enum err double_lock(struct file *, enum file_lock, struct errbuf *)
 {
-    UNUSED(file);
-    UNUSED(kind);
-    UNUSED(why);
     return ERR_OK;
 }
 
-static enum err double_map(struct file *file, uint64_t len, const uint8_t **out, struct errbuf *why)
+static enum err double_map(struct file *, uint64_t, const uint8_t **, struct errbuf *)
 {
-    UNUSED(file);
-    UNUSED(len);
-    UNUSED(out);
-    UNUSED(why);
     return ERR_UNSUPPORTED;
 }
 
-static void double_close(struct file *file)
+static void double_close(struct file *)
 {
-    UNUSED(file);
 }
 
 static const struct disk_ops double_ops = {

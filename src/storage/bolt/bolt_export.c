@@ -93,10 +93,8 @@ static FALLIBLE find_pages(struct bolt_tx *tx, struct tree *tree, uint64_t pgno,
     return err;
 }
 
-static enum err accept_free_page(void *ctx, uint64_t pgno)
+static enum err accept_free_page(void *, uint64_t)
 {
-    UNUSED(ctx);
-    UNUSED(pgno);
     return ERR_OK;
 }
 

@@ -84,7 +84,7 @@ static void write_some(struct bolt *db, bool was_whole, uint64_t seed)
     bolt_hostile_change(tx, seed);
     bool is_dropped = seed % 3 == 0 && bolt_bucket_drop(bolt_root(tx), SLICE("b1")) == ERR_OK;
     uint64_t moved = 0;
-    UNUSED(is_dropped);
+    (void)is_dropped;
     if (seed % 2 == 0) {
         (void)!bolt_move_pages(tx, 16, &moved);
     }

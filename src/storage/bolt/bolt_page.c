@@ -3,7 +3,7 @@
 
 #include "base/digest.h"
 
-_Static_assert(PAGE_SIZE_MIN >= PAGE_HEADER_LEN + META_LEN, "a meta fits in any page");
+static_assert(PAGE_SIZE_MIN >= PAGE_HEADER_LEN + META_LEN, "a meta fits in any page");
 
 /* Offsets in a meta, behind the page header. */
 enum {

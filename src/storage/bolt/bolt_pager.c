@@ -18,7 +18,7 @@
 #define MAP_STEP ((uint64_t)1 << 30)
 #define OBSERVED_STEP ((uint64_t)16 << 20)
 
-static _Thread_local struct {
+static thread_local struct {
     bolt_observer_fn *fn;
     void *ctx;
     uint64_t bytes;

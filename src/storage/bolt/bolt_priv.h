@@ -448,7 +448,7 @@ struct bolt_inode {
         struct bolt_node *child; /* branch: the child in memory, or NULL */
     };
 };
-_Static_assert(sizeof(struct bolt_inode) == 32, "two to a cache line");
+static_assert(sizeof(struct bolt_inode) == 32, "two to a cache line");
 
 struct bolt_node {
     bool is_leaf;

@@ -489,9 +489,8 @@ static void start_fini(struct start *start)
     sim_env_free(&start->env);
 }
 
-static void nothing_done(struct wal_write *write)
+static void nothing_done(struct wal_write *)
 {
-    UNUSED(write);
 }
 
 /* A vote that a start has read is one it will stand by, so it must not be lost after that. */

@@ -124,7 +124,7 @@ FALLIBLE wal__sync_ancestors(struct disk *disk, const char *dir, struct errbuf *
         mem_free(at);
         at = above;
         enum err ignored = disk_sync_dir(disk, at, NULL);
-        UNUSED(ignored);
+        (void)ignored;
     }
     mem_free(at);
     return err;

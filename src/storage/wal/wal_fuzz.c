@@ -29,7 +29,7 @@ static void remove_dir(void)
 {
     if (disk_list(env->disk, dir, remove_file, NULL, NULL) == ERR_OK) {
         enum err ignored = disk_rmdir(env->disk, dir, NULL);
-        UNUSED(ignored);
+        (void)ignored;
     }
 }
 

@@ -69,9 +69,8 @@ static void teardown(struct space_world *w)
     sim_disk_free(&w->disk);
 }
 
-static void set_done(struct wal_write *write)
+static void set_done(struct wal_write *)
 {
-    UNUSED(write);
 }
 
 static void turn(struct space_world *w)
@@ -231,11 +230,9 @@ static void leave_stray_sector(struct space_world *w, uint64_t offset)
 }
 
 /* While the log is opened such an end is cut off and allocated again; somebody may be faster. */
-static void take_space(enum sim_op op, const char *path, uint64_t number, void *ctx)
+static void take_space(enum sim_op op, const char *, uint64_t, void *ctx)
 {
     struct space_world *w = ctx;
-    UNUSED(path);
-    UNUSED(number);
     if (op == SIM_OP_ALLOCATE) {
         sim_disk_set_capacity(w->disk, sim_disk_used(w->disk) + SEGMENT_BYTES / 8 + 100);
     }

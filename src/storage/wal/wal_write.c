@@ -21,7 +21,7 @@
  * system call costs, and keep the faster restart. */
 #define RELEASE_BYTES_MIN ((uint64_t)64 << 10)
 
-__attribute__((noreturn)) static void die(const struct wal *wal, const struct errbuf *why)
+[[noreturn]] static void die(const struct wal *wal, const struct errbuf *why)
 {
     bool is_denied = strstr(why->text, "permission denied") != NULL;
     fatal("write-ahead log %s: %s: writes are no longer durable; %s, and restart the member",
@@ -78,7 +78,7 @@ static void give_back(struct disk *disk, struct file **file)
     enum err ignored = file_truncate(*file, 0, NULL);
     file_close(file);
     ignored = disk_unlink(disk, path, NULL);
-    UNUSED(ignored);
+    (void)ignored;
     mem_free(path);
 }
 

@@ -19,11 +19,10 @@ struct stream {
     int fd;
 };
 
-static enum err stream_write(struct file *file, const void *data, size_t len, uint64_t offset,
+static enum err stream_write(struct file *file, const void *data, size_t len, uint64_t,
                              struct errbuf *why)
 {
     int fd = CONTAINER_OF(file, struct stream, file)->fd;
-    UNUSED(offset);
     for (size_t done = 0; done < len;) {
         ssize_t put = write(fd, (const uint8_t *)data + done, len - done);
         if (put >= 0) {
@@ -147,10 +146,9 @@ void posix_output_close(struct posix_output *output)
 
 static volatile sig_atomic_t late_status;
 
-static void exit_late(int signum)
+static void exit_late(int)
 {
     static const char text[] = "Error: context deadline exceeded: the output is not being read\n";
-    UNUSED(signum);
     (void)!write(STDERR_FILENO, text, sizeof(text) - 1);
     _exit(late_status);
 }

@@ -174,8 +174,8 @@ static struct ending supervise(pid_t program, int socket, int children, struct d
 }
 
 /* All signals are blocked. It sends the errno of the start, and later a struct ending. */
-static _Noreturn void run_supervisor(int socket, const char *const *argv,
-                                     const char *const *environment, struct deadlines deadlines)
+[[noreturn]] static void run_supervisor(int socket, const char *const *argv,
+                                        const char *const *environment, struct deadlines deadlines)
 {
     sigset_t child_signal;
     sigemptyset(&child_signal);
@@ -210,12 +210,10 @@ static void supervisor_on_closed(uv_handle_t *handle)
     mem_free(supervisor);
 }
 
-static void supervisor_on_ending(uv_poll_t *poll, int status, int events)
+static void supervisor_on_ending(uv_poll_t *poll, int, int)
 {
     struct posix_supervisor *supervisor = CONTAINER_OF(poll, struct posix_supervisor, poll);
     struct ending ending = {.wait_status = SIGKILL, .was_stopped = true};
-    UNUSED(status);
-    UNUSED(events);
     posix__awake(supervisor->env);
     /* Deadlines that the supervisor has not read cause one ECONNRESET before its last message. */
     while (recv(supervisor->socket, &ending, sizeof(ending), 0) < 0 &&

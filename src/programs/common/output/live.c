@@ -13,10 +13,9 @@
 #define ERASE_TO_LINE_END "\033[K"
 #define ERASE_BELOW "\033[J"
 
-static void on_signal(int signum, void *arg)
+static void on_signal(int, void *arg)
 {
     struct live *live = arg;
-    UNUSED(signum);
     live->is_over = true;
 }
 

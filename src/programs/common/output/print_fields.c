@@ -142,9 +142,8 @@ static void fields_members(struct printer *p, const Etcdserverpb__MemberListResp
 }
 
 static void fields_alarms(struct printer *p, const Etcdserverpb__AlarmResponse *alarms,
-                          const Etcdserverpb__MemberListResponse *members)
+                          const Etcdserverpb__MemberListResponse *)
 {
-    UNUSED(members);
     print__fields_header(p, alarms->header);
     for (size_t i = 0; i < alarms->n_alarms; i++) {
         field_id(p, "MemberID", alarms->alarms[i]->memberid);

@@ -73,16 +73,14 @@ static void show_txn(struct printer *p, const Etcdserverpb__TxnResponse *txn)
 }
 
 static void show_alarms(struct printer *p, const Etcdserverpb__AlarmResponse *alarms,
-                        const Etcdserverpb__MemberListResponse *members)
+                        const Etcdserverpb__MemberListResponse *)
 {
-    UNUSED(members);
     print__json_line(p, alarms);
 }
 
-static void show_lease_revoke(struct printer *p, int64_t id,
+static void show_lease_revoke(struct printer *p, int64_t,
                               const Etcdserverpb__LeaseRevokeResponse *revoke)
 {
-    UNUSED(id);
     print__json_line(p, revoke);
 }
 
@@ -179,18 +177,15 @@ static void show_hashkv(struct printer *p, const struct print_hashkv *list, size
     end_list(p, count);
 }
 
-static void show_move_leader(struct printer *p, uint64_t leader, uint64_t target,
+static void show_move_leader(struct printer *p, uint64_t, uint64_t,
                              const Etcdserverpb__MoveLeaderResponse *move)
 {
-    UNUSED(leader);
-    UNUSED(target);
     print__json_line(p, move);
 }
 
-static void show_downgrade(struct printer *p, const char *verb,
+static void show_downgrade(struct printer *p, const char *,
                            const Etcdserverpb__DowngradeResponse *downgrade)
 {
-    UNUSED(verb);
     print__json_line(p, downgrade);
 }
 

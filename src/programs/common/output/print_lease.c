@@ -24,9 +24,8 @@ void print__simple_lease_grant(struct printer *p, const Etcdserverpb__LeaseGrant
 }
 
 void print__simple_lease_revoke(struct printer *p, int64_t id,
-                                const Etcdserverpb__LeaseRevokeResponse *revoke)
+                                const Etcdserverpb__LeaseRevokeResponse *)
 {
-    UNUSED(revoke);
     buf_append_str(p->out, "lease ");
     print__lease_id(id, p->out);
     buf_append_str(p->out, " revoked\n");
@@ -110,10 +109,9 @@ void print__fields_lease_grant(struct printer *p, const Etcdserverpb__LeaseGrant
     field_number(p, "TTL", grant->ttl);
 }
 
-void print__fields_lease_revoke(struct printer *p, int64_t id,
+void print__fields_lease_revoke(struct printer *p, int64_t,
                                 const Etcdserverpb__LeaseRevokeResponse *revoke)
 {
-    UNUSED(id);
     print__fields_header(p, revoke->header);
 }
 
@@ -125,9 +123,8 @@ void print__fields_lease_kept(struct printer *p, const Etcdserverpb__LeaseKeepAl
 }
 
 void print__fields_lease_time(struct printer *p, const Etcdserverpb__LeaseTimeToLiveResponse *time,
-                              bool shows_keys)
+                              bool)
 {
-    UNUSED(shows_keys);
     print__fields_header(p, time->header);
     field_lease(p, time->id);
     field_number(p, "TTL", time->ttl);
@@ -192,9 +189,8 @@ void print__json_lease_kept(struct printer *p, const Etcdserverpb__LeaseKeepAliv
 }
 
 void print__json_lease_time(struct printer *p, const Etcdserverpb__LeaseTimeToLiveResponse *time,
-                            bool shows_keys)
+                            bool)
 {
-    UNUSED(shows_keys);
     json_begin(p, time->header);
     json_id(p, "id", time->id);
     buf_printf(p->out, ",\"ttl\":%lld,\"granted-ttl\":%lld,\"keys\":", (long long)time->ttl,
@@ -241,9 +237,8 @@ void print__protobuf_lease_kept(struct printer *p, const Etcdserverpb__LeaseKeep
 }
 
 void print__protobuf_lease_time(struct printer *p,
-                                const Etcdserverpb__LeaseTimeToLiveResponse *time, bool shows_keys)
+                                const Etcdserverpb__LeaseTimeToLiveResponse *time, bool)
 {
-    UNUSED(shows_keys);
     protobuf_header(p, time->header);
 }
 

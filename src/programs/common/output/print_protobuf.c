@@ -47,24 +47,20 @@ static void protobuf_member_change(struct printer *p, const struct print_member_
 }
 
 static void protobuf_alarms(struct printer *p, const Etcdserverpb__AlarmResponse *alarms,
-                            const Etcdserverpb__MemberListResponse *members)
+                            const Etcdserverpb__MemberListResponse *)
 {
-    UNUSED(members);
     pb_encode(alarms, p->out);
 }
 
-static void protobuf_move_leader(struct printer *p, uint64_t leader, uint64_t target,
+static void protobuf_move_leader(struct printer *p, uint64_t, uint64_t,
                                  const Etcdserverpb__MoveLeaderResponse *move)
 {
-    UNUSED(leader);
-    UNUSED(target);
     pb_encode(move, p->out);
 }
 
-static void protobuf_downgrade(struct printer *p, const char *verb,
+static void protobuf_downgrade(struct printer *p, const char *,
                                const Etcdserverpb__DowngradeResponse *downgrade)
 {
-    UNUSED(verb);
     pb_encode(downgrade, p->out);
 }
 

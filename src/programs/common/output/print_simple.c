@@ -147,9 +147,8 @@ static void simple_hashkv(struct printer *p, const struct print_hashkv *list, si
 }
 
 static void simple_move_leader(struct printer *p, uint64_t leader, uint64_t target,
-                               const Etcdserverpb__MoveLeaderResponse *move)
+                               const Etcdserverpb__MoveLeaderResponse *)
 {
-    UNUSED(move);
     buf_printf(p->out, "Leadership transferred from %llx to %llx\n", (unsigned long long)leader,
                (unsigned long long)target);
 }

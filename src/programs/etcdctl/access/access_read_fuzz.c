@@ -4,10 +4,9 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static enum err read_text(void *ctx, void *data, size_t len, size_t *count_out, struct errbuf *why)
+static enum err read_text(void *ctx, void *data, size_t len, size_t *count_out, struct errbuf *)
 {
     struct slice *text = ctx;
-    UNUSED(why);
     *count_out = len < text->len ? len : text->len;
     if (*count_out > 0) {
         memcpy(data, text->data, *count_out);

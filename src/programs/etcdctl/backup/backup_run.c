@@ -23,16 +23,14 @@ static void on_service_error(void *ctx, const char *message)
     run->code = ctl__fail(run->ctl, CTL_ERROR, "%s", message);
 }
 
-static int64_t free_bytes(void *ctx, const char *path)
+static int64_t free_bytes(void *, const char *path)
 {
-    UNUSED(ctx);
     return posix_free_bytes(path);
 }
 
-static void on_interrupt(int signum, void *arg)
+static void on_interrupt(int, void *arg)
 {
     struct run *run = arg;
-    UNUSED(signum);
     if (run->service != NULL) {
         backup_service_stop(run->service);
     }

@@ -217,10 +217,9 @@ static void note_passed(struct verification *v, const struct backup_file *file)
     buf_append(&v->passed, &name, sizeof(name));
 }
 
-static void show_checked(void *ctx, uint64_t done, uint64_t total)
+static void show_checked(void *ctx, uint64_t done, uint64_t)
 {
     struct verification *v = ctx;
-    UNUSED(total);
     show_progress(v, v->done + done < v->total ? v->done + done : v->total, v->total);
 }
 

@@ -75,11 +75,9 @@ struct top {
 
 /* ---- changes --------------------------------------------------------------------------------- */
 
-static void on_changes(struct client_watch *watch, const struct client_watch_update *update,
-                       void *ctx)
+static void on_changes(struct client_watch *, const struct client_watch_update *update, void *ctx)
 {
     struct top *top = ctx;
-    UNUSED(watch);
     top->is_answered = true;
     if (update->is_end) {
         buf_reset(&top->refused);

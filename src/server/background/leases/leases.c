@@ -154,11 +154,10 @@ static void propose_resets(struct clearing *clearing)
     }
 }
 
-static void add_reset(void *ctx, lease_id id, uint64_t deadline)
+static void add_reset(void *ctx, lease_id id, uint64_t)
 {
     struct clearing *clearing = ctx;
     struct lease_info info;
-    UNUSED(deadline);
     clearing->visited++;
     if (lessor_get(clearing->desk->server->machine->lessor, id, &info) && info.left > 0) {
         clearing->resets[clearing->count++] = (struct lease_left){.id = id};
@@ -621,9 +620,9 @@ static void turn_end(struct server *server)
 
 /* ---- life cycle ------------------------------------------------------------------------------- */
 
-static void woken(struct timer *timer)
+static void woken(struct timer *)
 {
-    UNUSED(timer); /* the turn does it */
+    /* the turn does it */
 }
 
 static void load(struct server *server)

@@ -27,14 +27,14 @@
 #define ATTEMPT_TIMEOUTS 3      /* a transfer that has not succeeded by then has failed */
 #define CAMPAIGN_DELAY_TIMEOUTS 2
 #define STRIKES_MAX 6
-_Static_assert(WAIT_TIMEOUTS << STRIKES_MAX > STABLE_TIMEOUTS, "a crash loop must stop transfers");
+static_assert(WAIT_TIMEOUTS << STRIKES_MAX > STABLE_TIMEOUTS, "a crash loop must stop transfers");
 
 /* The reason why leadership does not move is logged at this interval. */
 #define EXPLAIN_NS (60 * NS_PER_SEC)
 
 /* Serial numbers start from the term times this, so they also grow after restarts. */
 #define HOLDS_PER_TERM 256
-_Static_assert(CONFIG_MOVE_LEADER_HOLD_MAX_S <= PEER_HOLD_SECONDS_MAX, "a hold must fit its field");
+static_assert(CONFIG_MOVE_LEADER_HOLD_MAX_S <= PEER_HOLD_SECONDS_MAX, "a hold must fit its field");
 
 /* The values are in ascending order of fitness. */
 enum fitness {

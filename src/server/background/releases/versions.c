@@ -47,7 +47,7 @@ static struct version version_of(const char *text)
 {
     struct version version = {0};
     enum err err = version_read(slice_str(text), &version);
-    UNUSED(err); /* none, then */
+    (void)err; /* none, then */
     return version;
 }
 

@@ -208,7 +208,7 @@ static void save_run(struct job *job)
     }
 }
 
-__attribute__((noreturn)) static void cannot_take_over(const struct installer *installer)
+[[noreturn]] static void cannot_take_over(const struct installer *installer)
 {
     fatal("cannot install the snapshot of another member: %s; replace this member if the error "
           "persists",
@@ -228,7 +228,7 @@ static void discard_received(const struct server *server, raft_index index)
     arena_fini(&arena);
 }
 
-__attribute__((noreturn)) static void refuse_snapshot(void)
+[[noreturn]] static void refuse_snapshot(void)
 {
     fatal(
         "this member's data differs from the leader's, and is so far behind that a snapshot "
