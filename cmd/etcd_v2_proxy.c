@@ -151,7 +151,7 @@ static FALLIBLE listen_all(struct run *run, struct errbuf *why)
 static uint64_t ns_of_ms(uint64_t ms)
 {
     const uint64_t most = UINT64_C(1000000000);
-    return (ms < most ? ms : most) * NS_PER_MS;
+    return (MIN(ms, most)) * NS_PER_MS;
 }
 
 static FALLIBLE start(struct run *run, struct errbuf *why)

@@ -101,7 +101,7 @@ static uint64_t capacity_of(const struct slow *slow)
     uint64_t disk = plan->hardware.data.bytes_per_second / WRITE_AMPLIFICATION;
     uint64_t commit_ns = 2 * plan->link.delay_ns + 4 * plan->hardware.data.sync_ns;
     uint64_t window = slow->world->options.knobs.inflight_bytes * NS_PER_SEC / commit_ns;
-    uint64_t capacity = budget_least(budget_least(link, disk), window);
+    uint64_t capacity = MIN(MIN(link, disk), window);
     return plan->is_leader_slow ? capacity / SLOWER : capacity;
 }
 
@@ -113,13 +113,13 @@ static void draw_load(struct slow *slow)
     plan->capacity = capacity_of(slow);
     plan->load_ns = between(slow, 10, 14) * NS_PER_SEC;
     plan->bytes_per_second =
-        budget_least(plan->capacity * between(slow, 20, 45) / 100, LOAD_BYTES_PER_SECOND_MAX);
+        MIN(plan->capacity * between(slow, 20, 45) / 100, LOAD_BYTES_PER_SECOND_MAX);
     plan->burst_bytes = plan->capacity * between(slow, 0, 70) / 100;
     plan->value_bytes = value_max * between(slow, 50, 200) / 100;
     if (plan->value_bytes < plan->bytes_per_second / PUTS_PER_SECOND_MAX) {
         plan->value_bytes = plan->bytes_per_second / PUTS_PER_SECOND_MAX;
     }
-    plan->keys = (unsigned)(budget_least(2 * plan->capacity, 1000 * KIB) / plan->value_bytes) + 1;
+    plan->keys = (unsigned)(MIN(2 * plan->capacity, 1000 * KIB) / plan->value_bytes) + 1;
     plan->leases = (unsigned)between(slow, 1, slow_below(slow, 4) == 0 ? 10 : SLOW_LEASES_MAX);
     uint64_t step_ns = 2 * plan->link.delay_ns + 2 * plan->hardware.data.sync_ns;
     plan->latency_ns = NS_PER_SEC + 5 * step_ns * (plan->is_leader_slow ? SLOWER : 1) +

@@ -99,7 +99,7 @@ static bool scan_row(void *ctx, struct revision rev, bool is_delete, struct slic
     if (scan->is_full) {
         return false;
     }
-    scan->bytes_left -= row.key.len < scan->bytes_left ? row.key.len : scan->bytes_left;
+    scan->bytes_left -= MIN(row.key.len, scan->bytes_left);
     scan->takes_any_length = false;
     add_key(scan->changes, row.key);
     return --cursor->left > 0;

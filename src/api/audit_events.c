@@ -43,8 +43,7 @@ static void write_text(const char *name, struct slice text, struct buf *out)
 {
     if (text.len > 0) {
         buf_printf(out, "%s:", name);
-        go_quote(slice_of(text.data, text.len < REQUEST_TEXT_MAX ? text.len : REQUEST_TEXT_MAX),
-                 out);
+        go_quote(slice_of(text.data, MIN(text.len, REQUEST_TEXT_MAX)), out);
         buf_append_str(out, " ");
     }
 }

@@ -17,10 +17,9 @@ struct backup_end backup_end_of_file(const struct backup_file *file)
 struct backup_end backup_end_of_status(const struct backup_status *status)
 {
     int64_t covered = status->covered.revision;
-    return (struct backup_end){
-        .timeline = status->timeline,
-        .last = covered > status->snapshot.revision ? covered : status->snapshot.revision,
-        .snapshot = status->snapshot};
+    return (struct backup_end){.timeline = status->timeline,
+                               .last = MAX(covered, status->snapshot.revision),
+                               .snapshot = status->snapshot};
 }
 
 struct backup_end backup_end_of_folder(const struct backup_folder *folder)
@@ -35,7 +34,7 @@ struct backup_end backup_end_of_folder(const struct backup_folder *folder)
 void backup_end_extend(struct backup_end *end, struct backup_end other)
 {
     ASSERT(end->timeline == other.timeline);
-    end->last = other.last > end->last ? other.last : end->last;
+    end->last = MAX(other.last, end->last);
     if (other.snapshot.revision > end->snapshot.revision ||
         (other.snapshot.revision == end->snapshot.revision &&
          other.snapshot.ms > end->snapshot.ms)) {

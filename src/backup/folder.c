@@ -226,7 +226,7 @@ int64_t backup_folder_last(const struct backup_folder *folder)
 {
     int64_t last = 0;
     for (size_t i = 0; i < folder->count; i++) {
-        last = folder->files[i].last > last ? folder->files[i].last : last;
+        last = MAX(folder->files[i].last, last);
     }
     return last;
 }

@@ -51,7 +51,7 @@ void backup_select_latest(struct backup_folder *folder, uint64_t recording, int6
         }
         int64_t ms = end_ms(folder, limit_ms);
         is_known = ms != 0;
-        ended_ms = ms > ended_ms ? ms : ended_ms;
+        ended_ms = MAX(ms, ended_ms);
     }
     /* The ID decides, because the first files may have expired. The first snapshot decides within that second. */
     struct backup_span first;

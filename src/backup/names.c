@@ -59,7 +59,7 @@ uint64_t backup_timeline_new(int64_t now_ms, uint64_t random, uint64_t previous)
 {
     uint64_t seconds = now_ms < 0 ? 0 : (uint64_t)(now_ms / MS_PER_SEC);
     uint64_t earliest = (previous >> RANDOM_BITS) + 1;
-    return (seconds > earliest ? seconds : earliest) << RANDOM_BITS | (random & RANDOM_MASK);
+    return (MAX(seconds, earliest)) << RANDOM_BITS | (random & RANDOM_MASK);
 }
 
 int64_t backup_timeline_ms(uint64_t timeline)

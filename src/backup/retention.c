@@ -26,7 +26,7 @@ void retention_find_ages(const struct retention *retention, const struct backup_
         int64_t interval = later_ms - files[i].ms;
         /* A snapshot is either older than the uptime, or its timestamp comes from the present clock. */
         int64_t at_least = clock.now_ms - files[i].ms;
-        at_least = at_least < clock.uptime_ms ? at_least : clock.uptime_ms;
+        at_least = MIN(at_least, clock.uptime_ms);
         /* The interval around the start may be an outage. */
         bool may_be_long = is_thinned || (clock.is_thinned && later_ms < started_ms - SLACK_MS);
         age += is_plausible(retention, interval, may_be_long) ? interval : 0;
@@ -39,7 +39,7 @@ void retention_find_ages(const struct retention *retention, const struct backup_
     int64_t limit = INT64_MAX;
     for (size_t i = 0; i < count; i++) {
         if (files[i].is_snapshot) {
-            limit = ages[i] < limit ? ages[i] : limit;
+            limit = MIN(ages[i], limit);
             ages[i] = limit;
         }
     }

@@ -83,7 +83,7 @@ static FALLIBLE scan_changes(struct scan *scan, struct changefile_reader *reader
 static enum err read_memory(void *ctx, void *data, size_t len, size_t *n_out, struct errbuf *)
 {
     struct slice *rest = ctx;
-    *n_out = len < rest->len ? len : rest->len;
+    *n_out = MIN(len, rest->len);
     memcpy(data, rest->data, *n_out);
     *rest = slice_skip(*rest, *n_out);
     return ERR_OK;

@@ -234,7 +234,7 @@ static FALLIBLE read_info(struct bolt_tx *tx, struct backup_snapshot_info *out)
     raise_to(&out->compact_revision, value);
     TRY(get(tx, BUCKET_META, "scheduledCompactRev", &value));
     raise_to(&out->compact_revision, value);
-    out->revision = out->compact_revision > 1 ? out->compact_revision : 1;
+    out->revision = MAX(out->compact_revision, 1);
     TRY(get(tx, BUCKET_KEY, NULL, &value));
     raise_to(&out->revision, value);
     TRY(get(tx, BUCKET_META, "consistent_index", &value));

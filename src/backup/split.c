@@ -198,7 +198,7 @@ static enum err read_through(void *ctx, void *data, size_t len, size_t *n_out, s
 {
     struct split *s = ctx;
     TRY(fill(s, 1));
-    *n_out = len < s->in.len ? len : s->in.len;
+    *n_out = MIN(len, s->in.len);
     if (*n_out > 0) {
         memcpy(data, s->in.data, *n_out);
         TRY(append(s, slice_of(data, *n_out)));

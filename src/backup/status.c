@@ -219,7 +219,7 @@ FALLIBLE backup_check_newest(struct backup_folder *folder, int64_t revision,
 {
     const struct backup_file *newest = backup_folder_newest_snapshot(folder);
     int64_t last = backup_folder_last(folder);
-    last = revision > last ? revision : last;
+    last = MAX(revision, last);
     if (newest == NULL) {
         return errf(why, ERR_NOT_FOUND,
                     "%s: the backup's current timeline has no snapshot to restore from",

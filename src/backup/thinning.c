@@ -141,7 +141,7 @@ static void search_timeline(const struct thinning *thinning, const struct backup
     int64_t farthest = 0;
     for (const struct backup_file *file = folder->files; file < folder->files + folder->count;
          file++) {
-        farthest = file->last > farthest ? file->last : farthest;
+        farthest = MAX(file->last, farthest);
         if (!file->is_snapshot) {
             bytes += backup_file_bytes(file);
             reached = file->after <= reached && file->last > reached ? file->last : reached;

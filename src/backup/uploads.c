@@ -41,7 +41,7 @@ void uploads_add(struct uploads *uploads, const struct backup_file *file)
             uploads->items[kept++] = *item;
             continue;
         }
-        merged.after = item->after < merged.after ? item->after : merged.after;
+        merged.after = MIN(item->after, merged.after);
         if (item->last > merged.last) {
             merged.last = item->last;
             merged.ms = item->ms;

@@ -9,17 +9,14 @@
 #ifndef BASE_BUDGET_H
 #define BASE_BUDGET_H
 
-#include <stdint.h>
+#include "base/err.h"
 
-static inline uint64_t budget_least(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
+#include <stdint.h>
 
 /* What is spent beyond the budget is forgiven: a step that has begun ends. */
 static inline void budget_spend(uint64_t *budget, uint64_t units)
 {
-    *budget -= budget_least(units, *budget);
+    *budget -= MIN(units, *budget);
 }
 
 #endif

@@ -67,7 +67,7 @@ uint32_t crc32c(uint32_t crc, const void *data, size_t len)
     }
 #endif
     while (len > 0) {
-        size_t part = len > (1u << 30) ? (1u << 30) : len;
+        size_t part = MIN(len, (1u << 30));
         crc = ~crc32_iscsi(at, (int)part, ~crc);
         at += part;
         len -= part;

@@ -1,5 +1,7 @@
 #include "base/edits.h"
 
+#include "base/err.h"
+
 #include <stdint.h>
 #include <string.h>
 
@@ -24,8 +26,8 @@ size_t edits_between(const char *a, const char *b)
         for (size_t j = 1; j <= b_len; j++) {
             size_t above = row[j];
             size_t least = diagonal + (folded(a[i - 1]) != folded(b[j - 1]));
-            least = above + 1 < least ? above + 1 : least;
-            row[j] = row[j - 1] + 1 < least ? row[j - 1] + 1 : least;
+            least = MIN(above + 1, least);
+            row[j] = MIN(row[j - 1] + 1, least);
             diagonal = above;
         }
     }

@@ -110,6 +110,18 @@ void last_words_hook_set(fatal_fn *hook);
 
 #define ARRAY_LEN(array) (sizeof(array) / sizeof((array)[0]))
 
+/* The smaller and the larger of two values, in their common type. Each argument is evaluated once, so the result is
+ * not a constant expression. */
+#define MIN(a, b) CHOOSE__(a, <, b, __COUNTER__)
+#define MAX(a, b) CHOOSE__(a, >, b, __COUNTER__)
+/* The number keeps the variables of nested calls from shadowing each other. */
+#define CHOOSE__(a, op, b, number) CHOOSE__NAMED(a, op, b, number)
+#define CHOOSE__NAMED(a, op, b, number)                                                            \
+    ({                                                                                             \
+        typeof(true ? (a) : (b)) first_##number = (a), second_##number = (b);                      \
+        first_##number op second_##number ? first_##number : second_##number;                      \
+    })
+
 /* Returns -1, 0 or 1, and may evaluate its arguments twice. Do not subtract two comparisons instead: gcc 12 for arm64
  * can then compare unsigned numbers as signed ones. */
 #define THREE_WAY(a, b) ((a) < (b) ? -1 : (a) > (b))

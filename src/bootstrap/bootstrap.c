@@ -555,8 +555,7 @@ static void wait_for_hosts(struct bootstrap *bootstrap, const struct errbuf *why
         bootstrap->logged_at = now;
     }
     timer_start(bootstrap->loop, &bootstrap->timer, now + bootstrap->pause_ns);
-    bootstrap->pause_ns =
-        2 * bootstrap->pause_ns < PAUSE_MAX_NS ? 2 * bootstrap->pause_ns : PAUSE_MAX_NS;
+    bootstrap->pause_ns = MIN(2 * bootstrap->pause_ns, PAUSE_MAX_NS);
 }
 
 /* ---- life cycle ------------------------------------------------------------------------------ */

@@ -183,7 +183,7 @@ static void wait_for(struct join_cluster *join, const char *what, const char *er
     LOG_WARN(&join->log, "waiting for the cluster to accept this member", log_str("step", what),
              log_error(error), log_duration("backoff", (int64_t)join->pause_ns));
     after(join, join->pause_ns, join->again);
-    join->pause_ns = join->pause_ns * 2 > PAUSE_MAX_NS ? PAUSE_MAX_NS : join->pause_ns * 2;
+    join->pause_ns = MIN(join->pause_ns * 2, PAUSE_MAX_NS);
 }
 
 /* Whether the request was answered; else it is waited or refused. */

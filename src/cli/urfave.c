@@ -175,7 +175,7 @@ static void rows_print(struct rows *rows, struct buf *out)
 {
     size_t width = 0;
     for (size_t i = 0; i < rows->count; i++) {
-        width = rows->left[i].len > width ? rows->left[i].len : width;
+        width = MAX(rows->left[i].len, width);
     }
     for (size_t i = 0; i < rows->count; i++) {
         buf_printf(out, "   %-*s%s\n", (int)width + 2, buf_cstr(&rows->left[i]), rows->right[i]);

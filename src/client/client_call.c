@@ -134,7 +134,7 @@ static void call_again(struct client_call *call)
     }
     call->state = CALL_BACKOFF;
     mono_ns at = loop_now(client->loop) + pause;
-    timer_start(client->loop, &call->timer, at < call->deadline ? at : call->deadline);
+    timer_start(client->loop, &call->timer, MIN(at, call->deadline));
 }
 
 /* After many refusals, no member can serve: the call then waits at one, whose error names the cause. */
@@ -313,7 +313,7 @@ static mono_ns attempt_deadline(const struct client_call *call)
 {
     mono_ns limit = call->is_persistent ? call->sent_at + client_recovery_attempt_ns(call->timeouts)
                                         : UINT64_MAX;
-    return limit < call->deadline ? limit : call->deadline;
+    return MIN(limit, call->deadline);
 }
 
 static bool is_method(const struct client_call *call, enum method_id method)
@@ -392,14 +392,14 @@ static void call_overdue(struct client_call *call)
 {
     mono_ns now = loop_now(call->client->loop);
     mono_ns limit = hopeless_at(call);
-    uint64_t interval = now - call->sent_at < CLIENT_IDLE_NS ? now - call->sent_at : CLIENT_IDLE_NS;
+    uint64_t interval = MIN(now - call->sent_at, CLIENT_IDLE_NS);
     if (now >= limit) {
         call->is_moving = true;
         grpc_stream_cancel(call->stream);
         return;
     }
     client__stall_check(call->at, now - interval / 2);
-    timer_start(call->client->loop, &call->timer, now + interval < limit ? now + interval : limit);
+    timer_start(call->client->loop, &call->timer, MIN(now + interval, limit));
 }
 
 /* An attempt is due, or the deadline has passed. */

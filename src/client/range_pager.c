@@ -18,7 +18,7 @@ static uint64_t limit_after(const Etcdserverpb__RangeResponse *page)
         bytes += page->kvs[i]->key.len + page->kvs[i]->value.len;
     }
     uint64_t limit = page->n_kvs * PAGE_BYTES / bytes;
-    return limit < page->n_kvs * GROWTH_MAX ? limit : page->n_kvs * GROWTH_MAX;
+    return MIN(limit, page->n_kvs * GROWTH_MAX);
 }
 
 static void set_limit(struct range_pager *pager, uint64_t limit)

@@ -105,5 +105,5 @@ uint64_t client_recovery_pause_ns(struct client *client, unsigned failures)
 
 uint64_t client_recovery_attempt_ns(unsigned timeouts)
 {
-    return ATTEMPT_NS << (timeouts < ATTEMPT_DOUBLINGS_MAX ? timeouts : ATTEMPT_DOUBLINGS_MAX);
+    return ATTEMPT_NS << MIN(timeouts, ATTEMPT_DOUBLINGS_MAX);
 }

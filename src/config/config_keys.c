@@ -59,7 +59,7 @@ static void look(struct nearest *nearest, const char *candidate, const char *mea
 static struct nearest nearest_to(const char *typed)
 {
     size_t most = strlen(typed) / 3;
-    return (struct nearest){.typed = typed, .edits = most < DISTANCE_MAX ? most : DISTANCE_MAX};
+    return (struct nearest){.typed = typed, .edits = MIN(most, DISTANCE_MAX)};
 }
 
 static bool is_current(const struct config_row *row)
@@ -180,7 +180,7 @@ const char *config__oddity(const char *value)
 static void check_value(const struct log *log, const char *path, const struct yaml_node *node)
 {
     struct slice text = node->text;
-    text.len = text.len < LOOKED_MAX ? text.len : LOOKED_MAX;
+    text.len = MIN(text.len, LOOKED_MAX);
     const char *odd = node->kind == YAML_KIND_STRING ? odd_character(text) : NULL;
     for (size_t i = 0; node->kind == YAML_KIND_LIST && i < node->count; i++) {
         check_value(log, path, node->items[i]);

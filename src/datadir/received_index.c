@@ -37,7 +37,7 @@ FALLIBLE received_index_raise(struct disk *disk, const char *dir, raft_index ind
     }
     /* An equal index is written again, because an earlier process may not have synced its name. */
     uint8_t bytes[FILE_BYTES];
-    put_be64(bytes, index > stored ? index : stored);
+    put_be64(bytes, MAX(index, stored));
     put_be32(bytes + INDEX_BYTES, crc32c(0, bytes, INDEX_BYTES));
     return side_file_write(disk, dir, SIDE_FILE_RECEIVED_INDEX, slice_of(bytes, sizeof(bytes)),
                            why);

@@ -8,7 +8,7 @@
 static void add_member(struct wal_summary *summary, raft_index index, raft_id id)
 {
     summary->first_named_at = summary->first_named_at == 0 ? index : summary->first_named_at;
-    summary->last_named_at = index > summary->last_named_at ? index : summary->last_named_at;
+    summary->last_named_at = MAX(index, summary->last_named_at);
     if (!wal_summary_names(summary, id)) {
         buf_append(&summary->members, &id, sizeof(id));
     }

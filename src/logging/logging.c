@@ -492,7 +492,7 @@ static enum err rotation_number(const struct json *root, const char *name, uint6
                     name);
     }
     /* Compatibility: upstream takes any number, and a negative one means no limit, like 0. */
-    *out = value < max ? value : max;
+    *out = MIN(value, max);
     return ERR_OK;
 }
 

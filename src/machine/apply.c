@@ -103,7 +103,7 @@ static uint64_t cost_txn(const Etcdserverpb__TxnRequest *request, size_t depth)
     }
     uint64_t success = cost_branch(request->success, request->n_success, depth);
     uint64_t failure = cost_branch(request->failure, request->n_failure, depth);
-    return success > failure ? success : failure;
+    return MAX(success, failure);
 }
 
 uint64_t apply_cost_txn(const Etcdserverpb__TxnRequest *request)
@@ -118,7 +118,7 @@ uint64_t apply__cost_entry(const struct apply *apply, const Etcdserverpb__TxnReq
 
 void apply__charge(struct apply *apply, uint64_t cost)
 {
-    apply->cost_max = cost > apply->cost_max ? cost : apply->cost_max;
+    apply->cost_max = MAX(cost, apply->cost_max);
 }
 
 uint64_t apply_take_cost(struct apply *apply)

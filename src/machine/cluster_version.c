@@ -37,7 +37,7 @@ void machine__apply_version(struct machine *machine, struct slice text, bool wri
     if (version_read(text, &version) != ERR_OK) {
         fatal("the Raft log sets the invalid cluster version \"%.*s\"; the WAL is corrupt: restore "
               "this member from a snapshot or replace it",
-              (int)(text.len < 32 ? text.len : 32), (const char *)text.data);
+              (int)MIN(text.len, 32), (const char *)text.data);
     }
     if (writes && version_cmp(version, own) > 0) {
         fatal("invalid downgrade; server version is lower than determined cluster version: the "

@@ -55,7 +55,7 @@ static void add_range(const struct search *search, const RangeRequest *range, ui
         rows.is_bare = true;
         add_rows(search, &rows);
     } else if (copied > 0) {
-        rows.limit = budget_least(rows.limit, copied);
+        rows.limit = MIN(rows.limit, copied);
         add_rows(search, &rows);
     }
 }

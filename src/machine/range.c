@@ -244,7 +244,7 @@ static void counted(struct range *range, struct key_count total)
         range->stage = RANGE_WALK;
         return;
     }
-    range->give = total.keys < range->limit ? total.keys : range->limit;
+    range->give = MIN(total.keys, range->limit);
     range->bytes = total.wire_bytes;
     if (range->give < total.keys && !range->read.is_current) {
         range->bytes = 0;
@@ -312,7 +312,7 @@ static bool select_first(struct range *range, uint64_t *budget)
         range->stage = RANGE_GATHER;
         return true;
     }
-    for (; range->give < budget_least(selection.count, range->limit); range->give++) {
+    for (; range->give < MIN(selection.count, range->limit); range->give++) {
         ref_add(range, &selection.keys[range->give], budget);
         range->bytes += keyindex_wire_len(range->sort.refs[range->give].body_len);
     }
@@ -453,7 +453,7 @@ static struct slice row_body(struct range *range, struct range_deferred *deferre
 /* Copies what fits of bytes[skip...]. */
 static size_t copy_from(struct slice bytes, size_t skip, uint8_t *at, size_t room)
 {
-    size_t len = bytes.len - skip < room ? bytes.len - skip : room;
+    size_t len = MIN(bytes.len - skip, room);
     if (len > 0) {
         work_count_bytes(len);
         memcpy(at, bytes.data + skip, len);
@@ -470,7 +470,7 @@ static size_t defer_from(struct range *range, size_t skip, uint8_t *at, size_t r
         .rev = range->row,
         .row_len = range->row_len,
         .skip = (uint32_t)skip,
-        .len = (uint32_t)budget_least(range->row_len - skip, room),
+        .len = (uint32_t)MIN(range->row_len - skip, room),
     };
     row.to = at;
     if (row.len > 0) {

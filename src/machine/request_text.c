@@ -11,8 +11,7 @@ static void put_bytes(struct buf *out, const char *name, ProtobufCBinaryData byt
         struct slice text = pb_bytes(bytes);
         buf_append_str(out, name);
         buf_append_byte(out, ':');
-        go_quote(slice_of(text.data, text.len < REQUEST_TEXT_MAX ? text.len : REQUEST_TEXT_MAX),
-                 out);
+        go_quote(slice_of(text.data, MIN(text.len, REQUEST_TEXT_MAX)), out);
         buf_append_byte(out, ' ');
     }
 }

@@ -56,7 +56,7 @@ static void ops_reserve(struct txn_exec *exec, size_t more)
     if (exec->cap - exec->count >= more) {
         return;
     }
-    size_t cap = exec->count + more > 2 * exec->cap ? exec->count + more : 2 * exec->cap;
+    size_t cap = MAX(exec->count + more, 2 * exec->cap);
     struct txn_exec_op *grown = arena_alloc(exec->arena, cap * sizeof(exec->ops[0]));
     if (exec->count > 0) {
         memcpy(grown, exec->ops, exec->count * sizeof(exec->ops[0]));
@@ -573,7 +573,7 @@ const struct txn_summary *txn_exec_summarize(const struct txn_exec *exec)
             lessor_get(exec->apply->options.lessor, exec->lease, &lease) && lease.is_ending;
         return summary;
     }
-    size_t leases_max = exec->count < TXN_SUMMARY_LEASES_MAX ? exec->count : TXN_SUMMARY_LEASES_MAX;
+    size_t leases_max = MIN(exec->count, TXN_SUMMARY_LEASES_MAX);
     summary->succeeded = arena_alloc(exec->arena, exec->count * sizeof(bool));
     summary->leases = arena_alloc(exec->arena, leases_max * sizeof(lease_id));
     for (size_t i = 0; i < exec->count; i++) {

@@ -4,7 +4,7 @@
 
 static struct slice truncate_name(struct slice name)
 {
-    name.len = name.len < USAGE_NAME_MAX ? name.len : USAGE_NAME_MAX;
+    name.len = MIN(name.len, USAGE_NAME_MAX);
     return name;
 }
 
@@ -164,7 +164,7 @@ void usage__free(struct usage *usage)
 void usage_move_request(struct usage *from, struct usage *to, uint64_t len)
 {
     if (from != NULL && from->counts.requests > 0) {
-        len = len < from->counts.bytes_in ? len : from->counts.bytes_in;
+        len = MIN(len, from->counts.bytes_in);
         from->counts.requests--;
         from->counts.bytes_in -= len;
         to->counts.requests++;

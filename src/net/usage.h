@@ -118,7 +118,7 @@ static inline void usage_meter_received(struct usage_meter *meter, uint64_t len)
 static inline void usage_meter_sent(struct usage_meter *meter, uint64_t len)
 {
     if (usage_meter_latest(meter) != NULL) {
-        uint64_t counted = len < meter->sent_ahead ? len : meter->sent_ahead;
+        uint64_t counted = MIN(len, meter->sent_ahead);
         meter->sent_ahead -= counted;
         meter->users[0]->counts.bytes_out += len - counted;
     }

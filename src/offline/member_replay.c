@@ -208,7 +208,7 @@ static FALLIBLE apply_log(struct replayer *r)
     raft_index committed = r->log.hard_state.commit;
     choose_dialects(r);
     /* The database already has the entries up to its own index, which are committed too. */
-    apply_until(r, committed < out->last_index ? committed : out->last_index);
+    apply_until(r, MIN(committed, out->last_index));
     out->committed_revision = mvcc_revision(machine->mvcc);
     out->committed_auth_revision = auth_revision(machine->auth);
     apply_until(r, out->last_index);

@@ -87,5 +87,5 @@ int64_t restore_id_choose_revision(int64_t highest, int64_t previous_ms, int64_t
     int64_t clock = now_ms * (highest < LONG_REVISION ? REVISIONS_PER_MS : LONG_REVISIONS_PER_MS);
     int64_t elapsed_ms = previous_ms > 0 && previous_ms < now_ms ? now_ms - previous_ms : 0;
     int64_t above = highest + RESTORE_UNSEEN_WRITES + elapsed_ms * (REVISIONS_PER_MS / 2);
-    return clock > above ? clock : above;
+    return MAX(clock, above);
 }

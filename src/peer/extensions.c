@@ -141,12 +141,12 @@ FALLIBLE peer_extensions_take(struct raft_message *message, struct term_history 
         decode_words(comparison, &out->notice, sizeof(out->notice));
         decode_words(stored, &out->stored_by_all, sizeof(raft_index));
         decode_words(space, &out->space, sizeof(out->space));
-        out->space.level = budget_least(out->space.level, SPACE_OUT);
+        out->space.level = MIN(out->space.level, SPACE_OUT);
     }
     if (message->type == RAFT_MSG_HEARTBEAT_RESP) {
         decode_words(comparison, &out->report, sizeof(out->report));
         decode_words(space, &out->own_space, sizeof(out->own_space));
-        out->own_space = budget_least(out->own_space, SPACE_OUT);
+        out->own_space = MIN(out->own_space, SPACE_OUT);
         out->confirms_history = terms != NULL;
         out->health.can_lead = (message->commit & 1) != 0;
         out->health.unreached = message->commit >> 1;

@@ -14,7 +14,7 @@ static void redial_later(struct peer_in *in)
     struct loop *loop = in->peer->peers->options.loop;
     if (!in->peer->is_gone && !in->peer->peers->is_stopped) {
         mono_ns due = in->dialed_at + PEER_REDIAL_NS;
-        timer_start(loop, &in->redial, due > loop_now(loop) ? due : loop_now(loop));
+        timer_start(loop, &in->redial, MAX(due, loop_now(loop)));
     }
 }
 
@@ -150,7 +150,7 @@ static void on_body(struct http_call *, struct slice bytes, void *ctx)
     struct errbuf why;
     if (in->status != 200) {
         size_t room = REFUSAL_MAX - in->refusal.len;
-        buf_append(&in->refusal, bytes.data, bytes.len < room ? bytes.len : room);
+        buf_append(&in->refusal, bytes.data, MIN(bytes.len, room));
         return;
     }
     if (closes_if_refused(in)) {

@@ -40,7 +40,7 @@ static void on_body(struct http_call *, struct slice bytes, void *ctx)
 {
     struct post *post = ctx;
     size_t room = ANSWER_MAX - post->answer.len;
-    buf_append(&post->answer, bytes.data, bytes.len < room ? bytes.len : room);
+    buf_append(&post->answer, bytes.data, MIN(bytes.len, room));
 }
 
 /* Compatibility: supervisors match upstream's messages exactly. */

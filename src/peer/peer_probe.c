@@ -75,7 +75,7 @@ static void on_body(struct http_call *, struct slice bytes, void *ctx)
 {
     struct peer_probe *probe = &((struct peer *)ctx)->probe;
     size_t room = ANSWER_MAX - probe->answer.len;
-    buf_append(&probe->answer, bytes.data, bytes.len < room ? bytes.len : room);
+    buf_append(&probe->answer, bytes.data, MIN(bytes.len, room));
 }
 
 static void on_end(struct http_call *, enum err err, const char *trouble, void *ctx)
@@ -93,7 +93,7 @@ static void on_end(struct http_call *, enum err err, const char *trouble, void *
     /* The shorter of two leaves out a handshake, and a single delay at either end. */
     uint64_t took = err == ERR_OK ? loop_now(peer->peers->options.loop) - probe->asked_at : 0;
     metric_set(peer->metrics->recent_round_trip,
-               (double)(took < probe->last_ns ? took : probe->last_ns) / (double)NS_PER_SEC);
+               (double)MIN(took, probe->last_ns) / (double)NS_PER_SEC);
     probe->last_ns = took;
     report(peer);
 }

@@ -347,7 +347,7 @@ static bool take_head(struct peer_arrival *arrival, struct slice *bytes)
         if (bytes->len == 0) {
             return true;
         }
-        size_t part = bytes->len < want ? bytes->len : want;
+        size_t part = MIN(bytes->len, want);
         buf_append(head, bytes->data, part);
         *bytes = slice_skip(*bytes, part);
     }

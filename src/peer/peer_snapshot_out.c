@@ -186,7 +186,7 @@ static void read_next(struct peer_snapshot *snapshot)
 static void write_message(struct peer_snapshot *snapshot)
 {
     struct slice left = slice_skip(buf_slice(&snapshot->piece), snapshot->message_at);
-    size_t len = left.len < PIECE_BYTES ? left.len : PIECE_BYTES;
+    size_t len = MIN(left.len, PIECE_BYTES);
     http_call_write(snapshot->call, slice_of(left.data, len));
     snapshot->message_at += len;
     if (len == left.len) {
@@ -286,7 +286,7 @@ static void on_body(struct http_call *, struct slice bytes, void *ctx)
 {
     struct peer_snapshot *snapshot = ctx;
     size_t room = ANSWER_MAX - snapshot->answer.len;
-    buf_append(&snapshot->answer, bytes.data, bytes.len < room ? bytes.len : room);
+    buf_append(&snapshot->answer, bytes.data, MIN(bytes.len, room));
 }
 
 static void on_end(struct http_call *, enum err err, const char *why, void *ctx)

@@ -57,7 +57,7 @@ static bool merge_record(struct term_record *into, const struct term_record *fro
     bool has_first = from->first != 0 && (into->first == 0 || from->first < into->first);
     into->id = has_id ? from->id : into->id;
     into->first = has_first ? from->first : into->first;
-    into->last = from->last > into->last ? from->last : into->last;
+    into->last = MAX(from->last, into->last);
     return has_id || has_first;
 }
 
@@ -135,7 +135,7 @@ FALLIBLE term_history_decode(struct slice bytes, struct term_history *out)
             return ERR_CORRUPT;
         }
         term = record.term;
-        last = record.last > last ? record.last : last;
+        last = MAX(record.last, last);
         out->records[i] = record;
     }
     out->count = count;

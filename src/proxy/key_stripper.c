@@ -34,7 +34,7 @@ static void append_key_head(const struct key_stripper *stripper, uint64_t key_le
         append_padded(out, KEY_TAG, 1);
         append_padded(out, left, width);
         while (left > 0) {
-            size_t part = left < sizeof(zeros) ? left : sizeof(zeros);
+            size_t part = MIN(left, sizeof(zeros));
             outq_append(out, zeros, part);
             left -= part;
         }

@@ -58,7 +58,7 @@ static struct slice take_bytes(struct outq *queue, uint8_t *out, size_t len)
 {
     for (size_t at = 0; at < len;) {
         struct slice piece = outq_piece(queue, 0);
-        size_t part = piece.len < len - at ? piece.len : len - at;
+        size_t part = MIN(piece.len, len - at);
         memcpy(out + at, piece.data, part);
         outq_consume(queue, part);
         at += part;
@@ -72,8 +72,7 @@ static void reopen_window(struct large_response *response)
 {
     struct grpc_stream *stream = response->upstream->stream;
     /* The stripper's output may be ahead of its input by a prefix. */
-    uint64_t done = response->read_bytes < response->received_bytes ? response->read_bytes
-                                                                    : response->received_bytes;
+    uint64_t done = MIN(response->read_bytes, response->received_bytes);
     grpc_stream_consume(stream, (size_t)(done - response->consumed_bytes));
     response->consumed_bytes = done;
     if (pace_follow(&response->pace, done, (uint64_t)response->len + GRPC_PREFIX_LEN)) {

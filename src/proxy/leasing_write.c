@@ -304,7 +304,7 @@ static void pause_attempts(struct leased_call *leased)
     struct loop *loop = leased->leasing->proxy->loop;
     struct leased_write *write = leased->write;
     timer_start(loop, &leased->timer, loop_now(loop) + write->pause_ns);
-    write->pause_ns = write->pause_ns * 2 > PAUSE_MAX_NS ? PAUSE_MAX_NS : write->pause_ns * 2;
+    write->pause_ns = MIN(write->pause_ns * 2, PAUSE_MAX_NS);
 }
 
 static void on_revoked(struct client_call *step, const struct client_result *result, struct slice)

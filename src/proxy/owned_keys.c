@@ -134,7 +134,7 @@ static bool is_written(const struct owned_keys *keys, struct slice key)
 
 void owned_key_heard(struct owned_keys *keys, struct owned_key *owned, int64_t revision)
 {
-    owned->heard = revision > owned->heard ? revision : owned->heard;
+    owned->heard = MAX(revision, owned->heard);
     if (owned->read_at < owned->heard) {
         drop_value(keys, owned);
     }

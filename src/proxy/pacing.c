@@ -107,7 +107,7 @@ bool pace_widen(struct pace *pace, uint64_t wanted)
     struct pacing *pacing = pace->pacing;
     uint64_t others = pacing->window_bytes - window_cost(pace);
     uint64_t limit = PACING_FREE_WINDOW + (WINDOW_BYTES_MAX - others) * 2 / 3;
-    uint64_t window = wanted < limit ? wanted : limit;
+    uint64_t window = MIN(wanted, limit);
     if (wanted > limit && others > WINDOW_BYTES_MAX / 4 * 3) {
         pacing->is_starved = true;
         schedule_sweep(pacing);
@@ -124,8 +124,7 @@ bool pace_follow(struct pace *pace, uint64_t read_bytes, uint64_t len)
 {
     uint64_t wanted = read_bytes * WINDOW_GROWTH;
     /* Each change costs a frame, so small ones are skipped. */
-    return wanted >= (uint64_t)pace->window / 4 * 5 &&
-           pace_widen(pace, wanted < len ? wanted : len);
+    return wanted >= (uint64_t)pace->window / 4 * 5 && pace_widen(pace, MIN(wanted, len));
 }
 
 void pace_wait(struct pace *pace, uint64_t pinned_bytes)

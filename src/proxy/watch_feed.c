@@ -96,11 +96,6 @@ struct feed_hub {
     struct metric *events;
 };
 
-static int64_t max(int64_t a, int64_t b)
-{
-    return a > b ? a : b;
-}
-
 /* ---- ranges ---------------------------------------------------------------------------------- */
 
 struct range_key {
@@ -337,13 +332,13 @@ static void take_off(struct receiver *receiver)
 /* Returns true if the feed's watch would not resume after a later revision than this. */
 static bool is_within(const struct watch_feed *feed, int64_t revision)
 {
-    return max(feed->told, feed->asked) <= revision;
+    return MAX(feed->told, feed->asked) <= revision;
 }
 
 /* Returns the highest revision that the feed takes the cluster to have reached. */
 static int64_t horizon(const struct watch_feed *feed)
 {
-    return max(max(feed->told, feed->asked), feed->target);
+    return MAX(MAX(feed->told, feed->asked), feed->target);
 }
 
 enum arrival {
@@ -362,7 +357,7 @@ static void find_feed(struct feed_hub *hub, struct receiver *receiver, int64_t n
         if (++searched > FEEDS_SEARCHED_MAX) {
             break;
         }
-        if (!is_within(feed, max(newest, receiver->next - 1)) ||
+        if (!is_within(feed, MAX(newest, receiver->next - 1)) ||
             (arrival == ARRIVAL_SLOW && receiver->next - 1 > horizon(feed))) {
             continue; /* A restore may lie between the feed and the receiver. */
         }
@@ -384,7 +379,7 @@ static void merge(struct watch_feed *from, struct watch_feed *to)
     LIST_FOR_EACH (&from->receivers, node) {
         struct receiver *receiver = CONTAINER_OF(node, struct receiver, feed_link);
         take_off(receiver);
-        receiver->next = max(receiver->next, from->told + 1);
+        receiver->next = MAX(receiver->next, from->told + 1);
         put_on(to, receiver);
     }
     feed_free(from);
@@ -492,8 +487,8 @@ static void on_events(struct watch_feed *feed, const Etcdserverpb__WatchResponse
         *receiver->responses += news.revision_count;
         receiver->next = news.last + 1;
     }
-    feed->next = max(feed->next, news.last + 1);
-    feed->told = max(feed->told, news.last);
+    feed->next = MAX(feed->next, news.last + 1);
+    feed->told = MAX(feed->told, news.last);
     watch_news_fini(&news);
     pace_dedicated(feed);
     settle(feed);
@@ -504,11 +499,11 @@ static void on_progress(struct watch_feed *feed, const Etcdserverpb__WatchRespon
     struct feed_hub *hub = feed->hub;
     int64_t revision = response->header == NULL ? 0 : response->header->revision;
     if (response->watch_id == ASKED_ID) {
-        feed->asked = max(feed->asked, revision);
+        feed->asked = MAX(feed->asked, revision);
         loop_task_add(hub->proxy->loop, LOOP_STEP, &hub->answer);
         return;
     }
-    feed->told = max(feed->told, revision);
+    feed->told = MAX(feed->told, revision);
     LIST_FOR_EACH (&feed->receivers, node) {
         struct receiver *receiver = CONTAINER_OF(node, struct receiver, feed_link);
         proxy__watch_served(receiver);
@@ -538,7 +533,7 @@ static void on_end(struct watch_feed *feed, const struct client_watch_update *up
     LIST_FOR_EACH (&feed->receivers, node) {
         struct receiver *receiver = CONTAINER_OF(node, struct receiver, feed_link);
         bool is_over = compacted != 0
-                           ? receiver->next <= max(feed->next, compacted - 1)
+                           ? receiver->next <= MAX(feed->next, compacted - 1)
                            : slice_eq(receiver->token, buf_slice(&feed->upstream->token));
         take_off(receiver);
         if (is_over || is_restored) {
@@ -608,7 +603,7 @@ void feed_hub_rejoin(struct feed_hub *hub, struct receiver *receiver)
         if (++searched > FEEDS_SEARCHED_MAX) {
             break;
         }
-        newest = max(newest, CONTAINER_OF(node, struct watch_feed, link)->told);
+        newest = MAX(newest, CONTAINER_OF(node, struct watch_feed, link)->told);
     }
     find_feed(hub, receiver, newest, ARRIVAL_SLOW);
 }
@@ -643,7 +638,7 @@ int64_t watch_receiver_told(const struct receiver *receiver)
     if (feed == NULL || (!receiver->has_begun && feed->asked < receiver->next - 1)) {
         return 0;
     }
-    return max(max(feed->told, feed->asked), receiver->next - 1);
+    return MAX(MAX(feed->told, feed->asked), receiver->next - 1);
 }
 
 uint64_t watch_receiver_term(const struct receiver *receiver)

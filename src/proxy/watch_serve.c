@@ -190,7 +190,7 @@ static void on_start(struct grpc_call *call)
 static void update_term(struct watch_call *w, const struct receiver *receiver)
 {
     uint64_t term = watch_receiver_term(receiver);
-    w->header.raft_term = term > w->header.raft_term ? term : w->header.raft_term;
+    w->header.raft_term = MAX(term, w->header.raft_term);
 }
 
 /* The header of a message that the proxy itself makes. */
@@ -464,8 +464,8 @@ static bool respond_with_progress(struct watch_call *w)
         const struct receiver *receiver = CONTAINER_OF(node, struct receiver, link);
         int64_t one = watch_receiver_told(receiver);
         update_term(w, receiver);
-        told = one < told ? one : told;
-        passed = receiver->next - 1 > passed ? receiver->next - 1 : passed;
+        told = MIN(one, told);
+        passed = MAX(receiver->next - 1, passed);
     }
     /* A stream that is ending may have lost a watch, which the response would cover too. */
     if (told == 0 || told == INT64_MAX || w->end_message != NULL) {

@@ -66,16 +66,6 @@ bool inflights_is_full(const struct inflights *in)
     return in->count >= in->max || in->bytes >= in->bytes_max;
 }
 
-static raft_index index_min(raft_index a, raft_index b)
-{
-    return a < b ? a : b;
-}
-
-static raft_index index_max(raft_index a, raft_index b)
-{
-    return a > b ? a : b;
-}
-
 static void progress_enter(struct progress *pr, enum raft_peer_state state)
 {
     pr->is_flow_paused = false;
@@ -87,7 +77,7 @@ static void progress_enter(struct progress *pr, enum raft_peer_state state)
 
 raft_index progress_received(const struct progress *pr)
 {
-    return index_max(pr->match, pr->receipt);
+    return MAX(pr->match, pr->receipt);
 }
 
 void progress_become_probe(struct progress *pr)
@@ -95,11 +85,11 @@ void progress_become_probe(struct progress *pr)
     raft_index next = progress_received(pr) + 1;
     if (pr->state == RAFT_PEER_SNAPSHOT) {
         /* The snapshot went out whole: probe behind it, whatever was acknowledged before. */
-        next = index_max(next, pr->pending_snapshot + 1);
+        next = MAX(next, pr->pending_snapshot + 1);
     }
     progress_enter(pr, RAFT_PEER_PROBE);
     pr->next = next;
-    pr->sent_commit = index_min(pr->sent_commit, next - 1);
+    pr->sent_commit = MIN(pr->sent_commit, next - 1);
 }
 
 void progress_become_replicate(struct progress *pr)
@@ -143,7 +133,7 @@ bool progress_update(struct progress *pr, raft_index index)
         return false;
     }
     pr->match = index;
-    pr->next = index_max(pr->next, index + 1);
+    pr->next = MAX(pr->next, index + 1);
     pr->is_flow_paused = false;
     return true;
 }
@@ -160,7 +150,7 @@ bool progress_take_receipt(struct progress *pr, raft_index index)
         progress_become_replicate(pr);
     }
     inflights_free_to(&pr->inflights, index);
-    pr->next = index_max(pr->next, index + 1);
+    pr->next = MAX(pr->next, index + 1);
     return true;
 }
 
@@ -171,16 +161,16 @@ bool progress_decrease(struct progress *pr, raft_index rejected, raft_index hint
             return false;
         }
         pr->next = progress_received(pr) + 1;
-        pr->sent_commit = index_min(pr->sent_commit, pr->next - 1);
+        pr->sent_commit = MIN(pr->sent_commit, pr->next - 1);
         return true;
     }
     /* One probe is out at a time: the answer to any other is stale. */
     if (pr->next - 1 != rejected) {
         return false;
     }
-    pr->next = index_max(index_min(rejected, hint + 1), pr->match + 1);
+    pr->next = MAX(MIN(rejected, hint + 1), pr->match + 1);
     pr->receipt = 0; /* The peer has lost it in a crash. */
-    pr->sent_commit = index_min(pr->sent_commit, pr->next - 1);
+    pr->sent_commit = MIN(pr->sent_commit, pr->next - 1);
     pr->is_flow_paused = false;
     pr->is_probe_sent = false;
     return true;

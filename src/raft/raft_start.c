@@ -99,7 +99,7 @@ static FALLIBLE restored_check(const struct raft_config *config, struct errbuf *
                     "impossibly large");
     }
     /* A commit index reaches the disk lazily, and a snapshot proves more. */
-    raft_index committed = hard->commit > base ? hard->commit : base;
+    raft_index committed = MAX(hard->commit, base);
     if (config->applied != 0 && (config->applied < base || config->applied > committed)) {
         return errf(errbuf, ERR_CORRUPT,
                     "raft: applied index %" PU " is out of range [%" PU ", %" PU "]",

@@ -154,7 +154,7 @@ static struct fair_share *find_leaf(struct fair_queue *queue, const struct fair_
 static uint64_t next_run_cost(const struct fair_share *leaf)
 {
     uint64_t first = first_item(leaf)->cost;
-    return first >= FAIR_RUN_COST ? first : budget_least(leaf->items_cost, FAIR_RUN_COST);
+    return first >= FAIR_RUN_COST ? first : MIN(leaf->items_cost, FAIR_RUN_COST);
 }
 
 /* Charges `cost` to a leaf and its ancestors, and moves them to their places for the next item. */
@@ -295,7 +295,7 @@ static void catch_up(struct fair_share *share)
     share->next_cost_max = 0;
     for (size_t i = 0; i < share->waiting.count; i++) {
         const struct fair_share *child = share_at(share->waiting.nodes[i]);
-        earliest = child->start < earliest ? child->start : earliest;
+        earliest = MIN(child->start, earliest);
         if (child->next_cost > share->next_cost_max) {
             share->next_cost_max = child->next_cost;
         }
@@ -349,7 +349,7 @@ static void expire_debt(struct fair_share *share)
         bool is_waiting = heap_has(&share->in_parent);
         heap_remove(&parent->waiting, &share->in_parent);
         share->start = start_max;
-        share->large_cost = budget_least(share->large_cost, share->charged);
+        share->large_cost = MIN(share->large_cost, share->charged);
         if (is_waiting) {
             heap_push(&parent->waiting, &share->in_parent);
         }

@@ -116,7 +116,7 @@ uint64_t node_backlog_bytes_max(const struct node *node)
 {
     uint64_t max = node->options.backlog_bytes_max;
     max = max == 0 ? NODE_BACKLOG_BYTES_MAX : max;
-    return wal_is_on_small_system(node->wal) ? budget_least(max, wal_segment_bytes(node->wal) / 2)
+    return wal_is_on_small_system(node->wal) ? MIN(max, wal_segment_bytes(node->wal) / 2)
                                              : KNOB(wal_backlog_bytes, max);
 }
 

@@ -151,9 +151,9 @@ static void serve_forwarded_changes(struct proposer *proposer)
 static uint64_t log_bytes_max(const struct proposer *proposer)
 {
     const struct throughput *recent = &proposer->throughput;
-    uint64_t bytes = recent->bytes > recent->bytes_before ? recent->bytes : recent->bytes_before;
-    bytes = bytes > LOG_BYTES_MIN ? bytes : LOG_BYTES_MIN;
-    return budget_least(bytes, proposer->options->unapplied_bytes_max);
+    uint64_t bytes = MAX(recent->bytes, recent->bytes_before);
+    bytes = MAX(bytes, LOG_BYTES_MIN);
+    return MIN(bytes, proposer->options->unapplied_bytes_max);
 }
 
 /* True if this member leads, and its followers or its state machine have to catch up first. */
@@ -245,9 +245,8 @@ static bool propose_batch(struct proposer *proposer)
     uint64_t light_room = write_window_room(&proposer->window, true);
     struct proposal_batch batch = {.now = loop_now(proposer->options->loop),
                                    .leading_term = leading_term(proposer)};
-    batch.takes_all =
-        queue->payload_bytes <= budget_least(BATCH_BYTES, request_bytes_max(proposer, 0)) &&
-        proposal_cost(queue->count, queue->payload_bytes) <= room;
+    batch.takes_all = queue->payload_bytes <= MIN(BATCH_BYTES, request_bytes_max(proposer, 0)) &&
+                      proposal_cost(queue->count, queue->payload_bytes) <= room;
     bool is_leader = batch.leading_term != 0;
     bool is_wanted = false;
     size_t count = 0;
@@ -256,7 +255,7 @@ static bool propose_batch(struct proposer *proposer)
     /* The leader stores a message whole before it replicates any of it, so a short window takes several. */
     uint64_t bytes_max = is_leader || proposer->window.limit == 0
                              ? BATCH_BYTES
-                             : budget_least(BATCH_BYTES, proposer->window.limit / 4);
+                             : MIN(BATCH_BYTES, proposer->window.limit / 4);
     while (bytes < bytes_max && proposal_cost(count, bytes) < light_room) {
         batch.is_for_light = proposal_cost(count, bytes) >= room;
         batch.request_bytes_max = batch.takes_all ? UINT64_MAX : request_bytes_max(proposer, bytes);
@@ -280,7 +279,7 @@ static bool propose_batch(struct proposer *proposer)
         is_wanted = next->is_wanted;
         batch_add(proposer, count++, next->payload);
         bytes += next->payload->len;
-        largest = next->payload->len > largest ? next->payload->len : largest;
+        largest = MAX(next->payload->len, largest);
         report_taken(proposer, next, proposer->window.sent + proposal_cost(count, bytes));
         proposal_queue_served(queue, next, batch.now);
     }
@@ -366,8 +365,8 @@ void proposer_applied(struct proposer *proposer, raft_index index)
         return;
     }
     if (leading_term(proposer) != 0) {
-        uint64_t cost = budget_least(proposal_cost(index - proposer->applied, bytes),
-                                     write_window_in_flight(window));
+        uint64_t cost =
+            MIN(proposal_cost(index - proposer->applied, bytes), write_window_in_flight(window));
         write_window_done(window, window->done + cost, loop_now(proposer->options->loop));
     }
     proposer->applied = index;
@@ -482,7 +481,7 @@ static FALLIBLE step_at_once(struct proposer *proposer, const struct raft_messag
         }
         uint64_t one = proposal_cost(1, raft_payload_slice(message->entries[i].payload).len);
         cost += one;
-        largest = one > largest ? one : largest;
+        largest = MAX(one, largest);
     }
     bool is_leader = leading_term(proposer) != 0;
     proposal_queue_note(&proposer->queue, member, (struct flow){0}, cost);

@@ -45,7 +45,7 @@ void recent_add(struct recent *recent, enum recent_kind kind, mono_ns now, uint6
         *minute = (struct recent_minute){.number = number};
     }
     minute->count++;
-    minute->longest_ns = took_ns > minute->longest_ns ? took_ns : minute->longest_ns;
+    minute->longest_ns = MAX(took_ns, minute->longest_ns);
     events->ended_at = now;
 }
 
@@ -70,7 +70,7 @@ void recent_collect(const struct recent *recent, mono_ns now)
             const struct recent_minute *minute = &events->minutes[k];
             if (now / MINUTE_NS - minute->number < RECENT_MINUTES) {
                 count += minute->count;
-                longest_ns = minute->longest_ns > longest_ns ? minute->longest_ns : longest_ns;
+                longest_ns = MAX(minute->longest_ns, longest_ns);
             }
         }
         metric_set(events->count, (double)count);

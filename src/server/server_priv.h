@@ -177,7 +177,7 @@ static inline void server__meter_end(const struct server_meter *meter)
 {
     uint64_t left = meter->left_before;
     budget_spend(&left, (work_done() - meter->mark) / SERVER_UNIT_STEPS);
-    *meter->left = budget_least(*meter->left, left);
+    *meter->left = MIN(*meter->left, left);
 }
 
 /* Charges the loop's time from now on to the client of `request`, or to none if that is NULL. */

@@ -28,11 +28,6 @@
 #define STALL_MIN_NS (200 * NS_PER_MS)
 #define STALL_MAX_NS (2 * NS_PER_SEC)
 
-static uint64_t larger(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
-
 uint64_t write_window_room(const struct write_window *window, bool is_light)
 {
     uint64_t room = write_window_limit(window);
@@ -51,8 +46,8 @@ void write_window_sent(struct write_window *window, uint64_t cost, uint64_t larg
         window->progressed_at = now;
     }
     window->sent += cost;
-    window->period_largest = larger(window->period_largest, largest);
-    window->largest = larger(window->largest, largest);
+    window->period_largest = MAX(window->period_largest, largest);
+    window->largest = MAX(window->largest, largest);
     bool is_full = write_window_room(window, false) == 0;
     window->was_full |= is_full;
     if (is_full || write_window_in_flight(window) >= BACKLOG_COST) {
@@ -67,7 +62,7 @@ void write_window_sent(struct write_window *window, uint64_t cost, uint64_t larg
         /* Under a backlog, even a round of small proposals waits for a large one of another member. */
         window->round_largest = now < window->backlog_until
                                     ? window->largest
-                                    : budget_least(window->largest, write_window_in_flight(window));
+                                    : MIN(window->largest, write_window_in_flight(window));
     }
 }
 
@@ -78,24 +73,23 @@ void write_window_replicated(struct write_window *window, uint64_t bytes)
 
 static void keep_least(uint64_t *least, uint64_t ns)
 {
-    *least = *least == 0 ? ns : budget_least(*least, ns);
+    *least = *least == 0 ? ns : MIN(*least, ns);
 }
 
 static void end_round(struct write_window *window)
 {
     uint64_t ns = window->last_round_ns;
     window->rounds++;
-    window->base_ns = budget_least(window->base_ns, ns);
-    window->raised_base_ns = budget_least(window->raised_base_ns, ns);
+    window->base_ns = MIN(window->base_ns, ns);
+    window->raised_base_ns = MIN(window->raised_base_ns, ns);
     bool has_waited_for_others = window->round_largest > WINDOW_COST_MIN &&
                                  window->round_replicated > window->round_largest / 2 * 3;
     if (window->is_round_small && has_waited_for_others) {
         /* The leader is busy, so more in flight would only wait there. */
         window->raised_base_ns = 0;
     } else if (window->is_round_small) {
-        uint64_t transfer_ns =
-            budget_least(window->round_largest * TRANSFER_NS_PER_BYTE, ns - ns / 16);
-        keep_least(&window->fastest_ns, larger(ns - transfer_ns, 1));
+        uint64_t transfer_ns = MIN(window->round_largest * TRANSFER_NS_PER_BYTE, ns - ns / 16);
+        keep_least(&window->fastest_ns, MAX(ns - transfer_ns, 1));
         window->small_rounds++;
     }
 }
@@ -107,7 +101,7 @@ void write_window_done(struct write_window *window, uint64_t position, mono_ns n
         return;
     }
     if (window->done < window->round_end && position >= window->round_end) {
-        window->last_round_ns = larger(now - window->round_began, 1);
+        window->last_round_ns = MAX(now - window->round_began, 1);
         end_round(window);
     }
     window->period_cost += position - window->done;
@@ -141,15 +135,15 @@ static void sample_base(struct write_window *window, mono_ns now)
 static void end_period(struct write_window *window, mono_ns now)
 {
     double rate = (double)window->period_cost / (double)(now - window->period_began);
-    double best_rate = rate > window->rate_before ? rate : window->rate_before;
+    double best_rate = MAX(rate, window->rate_before);
     uint64_t target_ns =
-        larger(WINDOW_BASES * larger(window->base_ns, window->raised_base_ns), TARGET_MIN_NS);
+        MAX(WINDOW_BASES * MAX(window->base_ns, window->raised_base_ns), TARGET_MIN_NS);
     uint64_t cost = (uint64_t)(best_rate * (double)target_ns);
     uint64_t largest = window->period_largest != 0 ? window->period_largest : window->largest;
     ASSERT(largest > 0); /* something was sent, or nothing could have left the flight */
-    uint64_t batch = larger(largest + WINDOW_RESERVE / 4, BATCH_AREA / largest);
-    cost = larger(cost, OVERLAP * budget_least(cost, batch));
-    window->short_limit = budget_least(larger(cost, WINDOW_COST_MIN), WINDOW_COST_MAX);
+    uint64_t batch = MAX(largest + WINDOW_RESERVE / 4, BATCH_AREA / largest);
+    cost = MAX(cost, OVERLAP * MIN(cost, batch));
+    window->short_limit = MIN(MAX(cost, WINDOW_COST_MIN), WINDOW_COST_MAX);
     /* A period in which the clients or a measurement were the limit says nothing against the capacity. */
     window->rate_before = window->was_full && !window->was_measuring ? rate : best_rate;
     window->was_measuring = is_measuring(window, now);
@@ -174,7 +168,7 @@ void write_window_tick(struct write_window *window, bool has_light_flow, mono_ns
     }
     uint64_t short_limit = is_measuring(window, now) ? WINDOW_COST_MIN : window->short_limit;
     window->limit = now < window->short_until ? short_limit : 0;
-    uint64_t stall_ns = budget_least(larger(2 * window->last_round_ns, STALL_MIN_NS), STALL_MAX_NS);
+    uint64_t stall_ns = MIN(MAX(2 * window->last_round_ns, STALL_MIN_NS), STALL_MAX_NS);
     if (write_window_room(window, false) == 0 && now - window->progressed_at >= stall_ns) {
         window->last_round_ns = now - window->progressed_at;
         window->done = window->sent;

@@ -115,7 +115,7 @@ static void schedule_export(struct exporter *exporter)
     if (exporter->is_stopping) {
         due = now;
     } else if (has_full_batch) {
-        due = exporter->backoff_until > now ? exporter->backoff_until : now;
+        due = MAX(exporter->backoff_until, now);
     }
     if (!timer_running(&exporter->send_timer) || due < exporter->send_timer.deadline) {
         timer_start(loop, &exporter->send_timer, due);
@@ -131,8 +131,8 @@ static void on_export_done(const struct grpc_result *result, struct slice respon
     if (result->status == GRPC_OK) {
         struct slice reason;
         uint64_t rejected = span_decode_rejected(response, &reason);
-        dropped = rejected < dropped ? rejected : dropped;
-        buf_append(&why, reason.data, reason.len < SPAN_TEXT_MAX ? reason.len : SPAN_TEXT_MAX);
+        dropped = MIN(rejected, dropped);
+        buf_append(&why, reason.data, MIN(reason.len, SPAN_TEXT_MAX));
     } else {
         buf_printf(&why, "%s: %.*s", grpc_status_name(result->status), SPAN_TEXT_MAX,
                    result->message);

@@ -313,7 +313,7 @@ static void begin(const struct web *web, struct http_request *request, enum ppro
     run->asked =
         slice_eq_str(http_method(request), "POST") ? http_body(request) : http_query(request);
     if (kind == PPROF_CPU) {
-        cpu_begin(run, seconds < SECONDS_MAX ? seconds : SECONDS_MAX);
+        cpu_begin(run, MIN(seconds, SECONDS_MAX));
     } else {
         run_begin(run);
     }

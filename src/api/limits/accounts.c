@@ -87,7 +87,7 @@ static bool has_hash(const struct map_node *node, const void *hash)
 static double login_rate(const struct rule *rule)
 {
     uint64_t max = rule->max[RULE_REQUESTS];
-    return (double)(max > LOGINS_PER_SECOND_MIN ? max : LOGINS_PER_SECOND_MIN);
+    return (double)MAX(max, LOGINS_PER_SECOND_MIN);
 }
 
 static struct limit_account *account_new(struct loaded_rule *rule, uint64_t client)
@@ -246,7 +246,7 @@ void accounts__take_seats(const struct limit_match *match, struct http_origin *o
 static double fill(struct bucket *bucket, double rate, mono_ns now)
 {
     bucket->tokens += rate * (double)(now - bucket->filled_at) / (double)NS_PER_SEC;
-    bucket->tokens = bucket->tokens < rate ? bucket->tokens : rate;
+    bucket->tokens = MIN(bucket->tokens, rate);
     bucket->filled_at = now;
     return bucket->tokens;
 }
@@ -299,7 +299,7 @@ static mono_ns due_of(struct limit_account *account, enum rule_bound bound,
     }
     double seconds =
         (1 - (is_login ? login_balance(account) : accounts__balance(account, bound))) / rate;
-    seconds = seconds < WAIT_SECONDS_MAX ? seconds : WAIT_SECONDS_MAX;
+    seconds = MIN(seconds, WAIT_SECONDS_MAX);
     return seconds <= 0
                ? 0
                : loop_now(account->rule->state->loop) + (uint64_t)(seconds * (double)NS_PER_SEC);

@@ -60,8 +60,8 @@ static void size_put(void *ctx, const struct key_op *op)
     }
     const Etcdserverpb__PutRequest *put = op->message;
     uint64_t value_len = put->ignore_value
-                             ? budget_least(server_config(sizing->state->server)->max_request_bytes,
-                                            tenant->rule.max[RULE_MAX_BYTES])
+                             ? MIN(server_config(sizing->state->server)->max_request_bytes,
+                                   tenant->rule.max[RULE_MAX_BYTES])
                              : put->value.len;
     sizing->tenant = tenant;
     sizing->is_denied |= !shape__may_write(sizing->state->machine, sizing->request, op->keys.from);

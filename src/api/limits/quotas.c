@@ -157,8 +157,7 @@ static struct growth growth_less(struct growth a, struct growth b)
 
 static struct growth growth_max(struct growth a, struct growth b)
 {
-    return (struct growth){.bytes = a.bytes > b.bytes ? a.bytes : b.bytes,
-                           .keys = a.keys > b.keys ? a.keys : b.keys};
+    return (struct growth){.bytes = MAX(a.bytes, b.bytes), .keys = MAX(a.keys, b.keys)};
 }
 
 static struct growth growth_positive(struct growth growth)
@@ -199,7 +198,7 @@ static struct put put_of(const struct machine *machine, const Etcdserverpb__PutR
     (void)lessor_lease_of(machine->lessor, row.key, &row.lease);
     int64_t kept = put->ignore_value ? (int64_t)old.row_len - (int64_t)kv_row_size(&row) : 0;
     row.lease = put->ignore_lease ? row.lease : put->lease;
-    int64_t row_len = (int64_t)kv_row_size(&row) + (kept > 0 ? kept : 0);
+    int64_t row_len = (int64_t)kv_row_size(&row) + MAX(kept, 0);
     return (struct put){.key = row.key, .size = (int64_t)keyindex_wire_len((uint32_t)row_len)};
 }
 

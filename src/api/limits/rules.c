@@ -235,7 +235,7 @@ static void retire(struct loaded_rule *rule)
 static struct slice bounded_key(struct slice key)
 {
     const size_t len_max = 2 * (size_t)RULE_SUBJECT_MAX;
-    return slice_of(key.data, key.len < len_max ? key.len : len_max);
+    return slice_of(key.data, MIN(key.len, len_max));
 }
 
 static FALLIBLE read_rule(struct mvcc_read *read, const struct key_version *version,

@@ -306,7 +306,7 @@ static uint64_t count_txn_ops(const Etcdserverpb__TxnRequest *txn)
 {
     uint64_t success = count_branch_ops(txn->success, txn->n_success);
     uint64_t failure = count_branch_ops(txn->failure, txn->n_failure);
-    uint64_t longer = success > failure ? success : failure;
+    uint64_t longer = MAX(success, failure);
     return longer > 0 ? longer : 1;
 }
 

@@ -91,7 +91,7 @@ static uint64_t mark(const struct shares *shares, unsigned parts)
 
 static uint64_t max_bytes(const struct loaded_rule *tenant)
 {
-    return budget_least(tenant->rule.max[RULE_MAX_BYTES], BYTES_MAX);
+    return MIN(tenant->rule.max[RULE_MAX_BYTES], BYTES_MAX);
 }
 
 /* A share is half again its quota, because keys of ordinary sizes take up to that in pages and tombstones.
@@ -101,8 +101,7 @@ void shares__divide(struct limit_state *state)
     const struct rule_list *quotas = &state->of[RULE_QUOTA];
     struct shares *shares = &state->shares;
     uint64_t sum = 0;
-    shares->capacity =
-        budget_least((uint64_t)config_quota(server_config(state->server)), BYTES_MAX);
+    shares->capacity = MIN((uint64_t)config_quota(server_config(state->server)), BYTES_MAX);
     shares->memory = memory_bounds_of(server_config(state->server)->max_memory_bytes).stored;
     shares->tenant_count = 0;
     shares->measured_store = NULL;
@@ -117,9 +116,9 @@ void shares__divide(struct limit_state *state)
     shares->has_small_reserve = sum > shares->capacity / 2;
     for (size_t i = 0; i < quotas->count; i++) {
         struct loaded_rule *rule = quotas->items[i];
-        double bytes = is_tenant(rule) ? (double)max_bytes(rule) * (scale > 1.5 ? scale : 1.5) : 0;
+        double bytes = is_tenant(rule) ? (double)max_bytes(rule) * MAX(scale, 1.5) : 0;
         rule->quota.share.bytes = (uint64_t)bytes;
-        rule->quota.share.memory = budget_least((uint64_t)bytes, memory_each);
+        rule->quota.share.memory = MIN((uint64_t)bytes, memory_each);
     }
     server_set_has_tenants(state->server, shares->tenant_count > 0);
 }
@@ -222,7 +221,7 @@ static uint64_t reserve_for(const struct limit_state *state, const struct loaded
     }
     const struct shares *shares = &state->shares;
     return tombstones +
-           (shares->has_small_reserve ? budget_least(unused, mark(shares, SMALL_RESERVE)) : unused);
+           (shares->has_small_reserve ? MIN(unused, mark(shares, SMALL_RESERVE)) : unused);
 }
 
 static bool part_fits(const struct limit_state *state, const struct share_part *part,
@@ -237,8 +236,7 @@ static bool part_fits(const struct limit_state *state, const struct share_part *
     }
     double level =
         (double)(taken_by(share, space->is_compacting) + part->bytes) / (double)share->bytes;
-    uint64_t reserve =
-        reserve_for(state, part->tenant, level < 1 ? level : 1, space->is_compacting);
+    uint64_t reserve = reserve_for(state, part->tenant, MIN(level, 1), space->is_compacting);
     return used + reserve <= mark(shares, level < 1 ? MARK_OWN : MARK_UNFREED);
 }
 
@@ -325,7 +323,7 @@ static struct space space_for(struct limit_state *state, const struct share_writ
      * allows for that, or it would take the others' shares. */
     return (struct space){.used = stats.size_live + uncommitted,
                           .file = stats.size + uncommitted,
-                          .error = budget_least(uncommitted, stats.pending_ops * PAGE_BYTES),
+                          .error = MIN(uncommitted, stats.pending_ops * PAGE_BYTES),
                           .added = write->bytes + oversize * pacing__other_members(state),
                           .is_compacting = is_compacting(state, stats.commits)};
 }
@@ -348,8 +346,8 @@ bool shares__admit(struct limit_state *state, const struct caller *caller,
             space.file, state->shares.capacity);
         return false;
     }
-    (void)measure_if_stale(state, budget_least(state->shares.capacity, state->shares.memory) /
-                                      STALE_DIVISOR);
+    (void)measure_if_stale(state,
+                           MIN(state->shares.capacity, state->shares.memory) / STALE_DIVISOR);
     for (const struct share_part *part = write->parts; part != NULL; part = part->next) {
         if (!judge_part(state, part, &space, why) &&
             !(measure_if_stale(state, 0) && judge_part(state, part, &space, why))) {

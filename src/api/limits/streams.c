@@ -138,7 +138,7 @@ static double wait_seconds(struct limit_account *account)
     double rate = (double)account->rule->rule.max[RULE_READ_BYTES];
     double debt = -accounts__balance(account, RULE_READ_BYTES);
     double seconds = rate == 0 ? WAIT_SECONDS_MAX : 0.5 + (debt > 0 ? debt / rate : 0);
-    return seconds < WAIT_SECONDS_MAX ? seconds : WAIT_SECONDS_MAX;
+    return MIN(seconds, WAIT_SECONDS_MAX);
 }
 
 static void schedule_wake(struct limit_account *account)

@@ -109,7 +109,7 @@ static void lane_leave(struct limit_wait *wait)
 static mono_ns latest_start(const struct caller *caller, const struct demand *demand, mono_ns now)
 {
     uint64_t usable_ns = caller->deadline > now ? (caller->deadline - now) / 3 * 2 : 0;
-    return now + (usable_ns < demand->delay_max_ns ? usable_ns : demand->delay_max_ns);
+    return now + MIN(usable_ns, demand->delay_max_ns);
 }
 
 static void follow_lane(struct limit_plan *plan, const struct limit_wait *earlier)

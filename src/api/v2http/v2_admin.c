@@ -153,10 +153,10 @@ static bool is_json(struct members_call *call)
     if (slice_eq_str(type, "application/json")) {
         return true;
     }
-    v2__reply_message(
-        call->web, call->http, 415, false,
-        arena_printf(http_arena(call->http), "Bad Content-Type %.*s, accept application/json",
-                     (int)(type.len < 256 ? type.len : 256), (const char *)type.data));
+    v2__reply_message(call->web, call->http, 415, false,
+                      arena_printf(http_arena(call->http),
+                                   "Bad Content-Type %.*s, accept application/json",
+                                   (int)MIN(type.len, 256), (const char *)type.data));
     return false;
 }
 
@@ -212,7 +212,7 @@ static bool read_id(struct members_call *call)
     if (slice_hex_to_u64(call->name, &call->id) != ERR_OK) {
         v2__reply_message(call->web, call->http, 404, false,
                           arena_printf(http_arena(call->http), "No such member: %.*s",
-                                       (int)(call->name.len < 256 ? call->name.len : 256),
+                                       (int)MIN(call->name.len, 256),
                                        (const char *)call->name.data));
         return false;
     }

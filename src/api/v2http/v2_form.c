@@ -31,7 +31,7 @@ static FALLIBLE check_escapes(struct slice text, struct errbuf *why)
         if (i + 2 >= text.len || hex_value(text.data[i + 1]) < 0 ||
             hex_value(text.data[i + 2]) < 0) {
             struct buf quoted = {0};
-            size_t len = text.len - i < 3 ? text.len - i : 3;
+            size_t len = MIN(text.len - i, 3);
             go_quote(slice_of(text.data + i, len), &quoted);
             enum err err = errf(why, ERR_INVALID, "invalid URL escape %s", buf_cstr(&quoted));
             buf_fini(&quoted);

@@ -125,8 +125,8 @@ static void judge(struct refusal *refusal)
     int returned = refusal->is_stream ? SCORE_STREAM_RETURN : SCORE_RETURN;
     int vote = refusal->absent > 0 ? SCORE_DEPARTURE : returned;
     int score = refusal->connection->score - refusal->vote + vote;
-    score = score > SCORE_LIMIT ? SCORE_LIMIT : score;
-    refusal->connection->score = score < -SCORE_LIMIT ? -SCORE_LIMIT : score;
+    score = MIN(score, SCORE_LIMIT);
+    refusal->connection->score = MAX(score, -SCORE_LIMIT);
     refusal->vote = vote;
 }
 
@@ -196,8 +196,8 @@ uint8_t retries_arrive(struct retries *retries, const struct retry_attempt *atte
 
 static bool is_nearly_over(const struct retries *retries, uint64_t timeout_ns, uint64_t elapsed_ns)
 {
-    timeout_ns = budget_least(timeout_ns, retries->timeout_ns);
-    return elapsed_ns >= timeout_ns - budget_least(RESERVE_NS, timeout_ns / 2);
+    timeout_ns = MIN(timeout_ns, retries->timeout_ns);
+    return elapsed_ns >= timeout_ns - MIN(RESERVE_NS, timeout_ns / 2);
 }
 
 static bool lets_streams_stay(const struct retries *retries, const struct retry_attempt *attempt,
@@ -266,7 +266,7 @@ static void note_absence(struct retries *retries, const struct retry_attempt *at
     struct refusal *refusal = find_absent(retries, key_of(attempt, 0));
     refusal = refusal != NULL ? refusal : refusal_new(retries, attempt, now);
     if (attempt->refusals >= refusal->ordinal) {
-        refusal->ordinal = (uint8_t)budget_least(attempt->refusals + 1U, UINT8_MAX);
+        refusal->ordinal = (uint8_t)MIN(attempt->refusals + 1U, UINT8_MAX);
     }
     refusal->absent++;
     refusal->last_at = now;

@@ -140,7 +140,7 @@ static void finish(struct rpc_password *password, enum status status)
     if (request->kind == REQUEST_AUTHENTICATE && status != STATUS_OK) {
         const Etcdserverpb__AuthenticateRequest *login = password->message;
         struct slice name = slice_str(login->name);
-        name.len = name.len < NAME_LOGGED_MAX ? name.len : NAME_LOGGED_MAX;
+        name.len = MIN(name.len, NAME_LOGGED_MAX);
         LOG_WARN(
             server_log(api->server), "invalid authentication was requested",
             log_slice("user", name),

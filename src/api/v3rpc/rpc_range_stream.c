@@ -120,7 +120,7 @@ static void send_rows(struct range_stream *stream)
     }
     struct range_stream rows = *stream;
     rows.to = end;
-    buffer_new(stream, MESSAGE_BYTES > 2 * rest.len ? MESSAGE_BYTES : 2 * rest.len, rest);
+    buffer_new(stream, MAX(MESSAGE_BYTES, 2 * rest.len), rest);
     put_head(&rows, 0);
     give(&rows, end);
 }

@@ -61,7 +61,7 @@ static FALLIBLE write_all(struct compression *c, const atomic_bool *is_canceled,
             return errf(why, ERR_CLOSED, "%s: the compression was canceled", c->target->path);
         }
         TRY(compress_block(&c->source, &c->bytes, &len, why));
-        if (len != (left < BLOCK_LEN ? left : BLOCK_LEN)) {
+        if (len != MIN(left, BLOCK_LEN)) {
             return errf(why, ERR_IO, "%s has changed during its compression", c->source.file->path);
         }
         TRY(file_pwrite(c->target, c->bytes.data, c->bytes.len, offset, why));
@@ -70,7 +70,7 @@ static FALLIBLE write_all(struct compression *c, const atomic_bool *is_canceled,
         buf_reset(&c->bytes);
     }
     for (struct slice rest = buf_slice(&c->index); rest.len > 0; rest = slice_skip(rest, len)) {
-        len = rest.len < PIECE_LEN ? rest.len : PIECE_LEN;
+        len = MIN(rest.len, PIECE_LEN);
         gzip_encode_field(INDEX_ID, slice_of(rest.data, len), &c->bytes);
     }
     ASSERT(c->bytes.len == get_be64(c->index.data + NUMBER_LEN));
@@ -213,7 +213,7 @@ static FALLIBLE load_block(struct gunzip_file *f, uint64_t number, struct cached
     TRY(f->converted.len > 0 ? ERR_OK : file_pread(f->source.file, member, len, begin, &len, why));
     buf_reset(&out->content);
     if (gzip_decode(slice_of(member, len), BLOCK_LEN, &out->content) != ERR_OK ||
-        out->content.len != (left < BLOCK_LEN ? left : BLOCK_LEN)) {
+        out->content.len != MIN(left, BLOCK_LEN)) {
         buf_reset(&out->content);
         return corrupt(f, why);
     }
@@ -233,7 +233,7 @@ static enum err read_file(struct file *file, void *data, size_t len, uint64_t of
             TRY(load_block(f, number, block, why));
         }
         struct slice rest = slice_skip(buf_slice(&block->content), offset % BLOCK_LEN);
-        size_t count = len - *n_out < rest.len ? len - *n_out : rest.len;
+        size_t count = MIN(len - *n_out, rest.len);
         memcpy((uint8_t *)data + *n_out, rest.data, count);
         *n_out += count;
         offset += count;

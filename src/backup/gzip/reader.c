@@ -71,7 +71,7 @@ FALLIBLE backup_reader_read(struct backup_reader *reader, void *data, size_t len
         if (reader->ready.len == 0) {
             break;
         }
-        count = wanted < reader->ready.len ? wanted : reader->ready.len;
+        count = MIN(wanted, reader->ready.len);
         memcpy(target, reader->ready.data, count);
         reader->ready = slice_skip(reader->ready, count);
     }

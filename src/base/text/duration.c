@@ -104,7 +104,7 @@ static FALLIBLE add_term(struct slice *rest, bool is_retention, int64_t *sum)
 static FALLIBLE parse_terms(struct slice text, bool is_retention, int64_t *ns_out,
                             struct errbuf *why)
 {
-    int len = (int)(text.len < QUOTED_MAX ? text.len : QUOTED_MAX);
+    int len = (int)MIN(text.len, QUOTED_MAX);
     const char *quoted = text.len == 0 ? "" : (const char *)text.data;
     bool is_negative = quoted[0] == '-';
     struct slice rest = slice_skip(text, is_negative || quoted[0] == '+' ? 1 : 0);

@@ -142,7 +142,7 @@ static const char *error_of(const struct client_result *result)
 static void learn(struct lock_key *key, int64_t revision, const Etcdserverpb__TxnResponse *txn)
 {
     int64_t former = key->revision;
-    key->revision = revision > 0 ? revision : 0;
+    key->revision = MAX(revision, 0);
     key->known_at = txn->header->revision;
     if (key->revision == former) {
         return;

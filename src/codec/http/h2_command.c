@@ -94,7 +94,7 @@ void h2_consume(struct h2 *h2, int32_t id, size_t len)
 {
     struct h2_stream *stream = h2__stream_of(h2, id);
     if (stream != NULL) {
-        stream->kept -= len < stream->kept ? len : stream->kept;
+        stream->kept -= MIN(len, stream->kept);
     }
     nghttp2_session_consume_stream(h2->session, id, len);
 }
@@ -155,7 +155,7 @@ void h2_pong(struct h2 *h2)
 void h2__goaway(struct h2 *h2, enum h2_code code, struct slice debug)
 {
     int32_t last = nghttp2_session_get_last_proc_stream_id(h2->session);
-    h2->goaway_id = last < h2->goaway_id ? last : h2->goaway_id;
+    h2->goaway_id = MIN(last, h2->goaway_id);
     int rv = nghttp2_submit_goaway(h2->session, NGHTTP2_FLAG_NONE, h2->goaway_id, (uint32_t)code,
                                    debug.data, debug.len);
     ASSERT(rv == 0 || rv == NGHTTP2_ERR_INVALID_ARGUMENT);

@@ -126,7 +126,7 @@ static void split(const uint8_t *head, struct slice block, struct buf *frames)
 {
     uint8_t type = FRAME_HEADERS;
     while (block.len > 0) {
-        size_t len = block.len < FRAME_LEN_MAX ? block.len : FRAME_LEN_MAX;
+        size_t len = MIN(block.len, FRAME_LEN_MAX);
         uint8_t flags = type == FRAME_HEADERS ? head[4] & FLAG_END_STREAM : 0;
         flags |= len == block.len ? FLAG_END_HEADERS : 0;
         uint8_t own[HEAD_LEN] = {0, (uint8_t)(len >> 8), (uint8_t)len, type, flags};
@@ -178,7 +178,7 @@ static size_t passing(struct h2_long *blocks, struct slice in)
         at += HEAD_LEN + payload_len(in.data + at);
     }
     blocks->skip = at > in.len ? at - in.len : 0;
-    return at > in.len ? in.len : at;
+    return MIN(at, in.len);
 }
 
 /* The rest of the last frame passes. */
@@ -192,7 +192,7 @@ static struct slice give(struct h2_long *blocks, size_t skip)
 static bool take(struct h2_long *blocks, size_t until, struct slice *in)
 {
     size_t part = until - blocks->frames.len;
-    part = part < in->len ? part : in->len;
+    part = MIN(part, in->len);
     buf_append(&blocks->frames, in->data, part);
     *in = slice_skip(*in, part);
     return blocks->frames.len == until;

@@ -70,7 +70,7 @@ static uint64_t lowest_of_ancestors(const char *root, const char *controller, co
     snprintf(directory + top_len, sizeof(directory) - top_len, "%s", cgroup);
     for (;;) {
         uint64_t limit = limit_of(directory, is_v2);
-        lowest = limit < lowest ? limit : lowest;
+        lowest = MIN(limit, lowest);
         char *slash = strrchr(directory, '/');
         if (slash == NULL || (size_t)(slash - directory) < top_len) {
             return lowest;
@@ -107,7 +107,7 @@ static uint64_t lowest_limit(const char *root, const char *controller, limit_of_
         bool is_v2 = rest != NULL && controllers[0] == '\0';
         if (is_v2 || (rest != NULL && has_controller(controllers, controller))) {
             uint64_t limit = lowest_of_ancestors(root, is_v2 ? "" : controller, rest, limit_of);
-            lowest = limit < lowest ? limit : lowest;
+            lowest = MIN(limit, lowest);
         }
     }
     fclose(file);
@@ -130,7 +130,7 @@ unsigned posix_usable_cpus(void)
 {
     unsigned count = posix_cpu_count();
     unsigned quota = posix_cgroup_cpus("");
-    return quota < count ? quota : count;
+    return MIN(quota, count);
 }
 
 uint64_t posix_usable_memory(void)

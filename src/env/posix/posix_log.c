@@ -187,7 +187,7 @@ static void await_written(struct writer *writer)
     uint64_t number = writer->queued_count;
     mono_ns now = posix__now();
     uint64_t refilled = writer->patience_ns + (now - writer->refilled_at) / PATIENCE_REFILL;
-    writer->patience_ns = refilled < PATIENCE_NS ? refilled : PATIENCE_NS;
+    writer->patience_ns = MIN(refilled, PATIENCE_NS);
     writer->refilled_at = now;
     while (writer->written_count < number && !writer->is_lagging && !writer->queue->is_closing) {
         mono_ns before = now;
@@ -196,7 +196,7 @@ static void await_written(struct writer *writer)
         posix_monitor_wait(writer->queue->monitor, now + 5 * NS_PER_MS);
         now = posix__now();
         uint64_t spent_ns = was_writing ? now - before : 0;
-        writer->patience_ns -= spent_ns < writer->patience_ns ? spent_ns : writer->patience_ns;
+        writer->patience_ns -= MIN(spent_ns, writer->patience_ns);
         writer->is_lagging |= writer->patience_ns == 0 && writer->written_count < number;
     }
 }

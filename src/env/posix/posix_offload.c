@@ -142,7 +142,7 @@ static size_t read_len(const struct offload *offload)
         return 0;
     }
     size_t room = limit - offload->input_cost;
-    return room < READ_LEN ? room : READ_LEN;
+    return MIN(room, READ_LEN);
 }
 
 static bool is_write_due(const struct offload *offload)
@@ -386,7 +386,7 @@ unsigned posix_offload_default_threads(unsigned cpus)
     if (cpus < DEFAULT_CPUS_MIN) {
         return 0;
     }
-    return cpus / 2 < DEFAULT_THREADS_MAX ? cpus / 2 : DEFAULT_THREADS_MAX;
+    return MIN(cpus / 2, DEFAULT_THREADS_MAX);
 }
 
 static void collect_offload_metrics(void *ctx)

@@ -155,9 +155,8 @@ static void end(struct profile *out)
         sched_yield();
     }
     size_t len = atomic_load(&recording.len);
-    *out = (struct profile){.words = recording.words,
-                            .len = len < WORDS_MAX ? len : WORDS_MAX,
-                            .lost = atomic_load(&recording.lost)};
+    *out = (struct profile){
+        .words = recording.words, .len = MIN(len, WORDS_MAX), .lost = atomic_load(&recording.lost)};
     recording.words = NULL;
     atomic_store(&is_taken, false);
 }

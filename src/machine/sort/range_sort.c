@@ -37,7 +37,7 @@ static uint64_t directed(const struct range_sort *sort, uint64_t order)
 
 static size_t common_len(struct slice a, struct slice b)
 {
-    size_t len = (size_t)budget_least(a.len, b.len);
+    size_t len = (size_t)MIN(a.len, b.len);
     size_t at = 0;
     while (len - at >= UNIT_BYTES && memcmp(a.data + at, b.data + at, UNIT_BYTES) == 0) {
         at += UNIT_BYTES;
@@ -79,7 +79,7 @@ uint64_t range_sort_value(struct range_sort *sort, struct slice value, uint64_t 
     uint64_t rank_max = 2 * (uint64_t)pivot.len + 1;
     bool is_above = rest.len > 0 && (common == pivot.len || rest.data[0] > pivot.data[common]);
     unsigned low_bits = (unsigned)__builtin_clzll(rank_max);
-    size_t room = (size_t)budget_least((low_bits - COUNT_BITS) / 8, PARTIAL - 1);
+    size_t room = (size_t)MIN((low_bits - COUNT_BITS) / 8, PARTIAL - 1);
     uint64_t bytes = 0;
     for (size_t i = 0; i < room; i++) {
         bytes = bytes << 8 | (i < rest.len ? rest.data[i] : 0);
@@ -95,7 +95,7 @@ void range_sort_init(struct range_sort *sort, uint64_t limit, bool is_descending
 {
     ASSERT(limit > 0);
     *sort = (struct range_sort){
-        .limit = budget_least(limit, INT32_MAX), .is_descending = is_descending, .random = seed};
+        .limit = MIN(limit, INT32_MAX), .is_descending = is_descending, .random = seed};
 }
 
 void range_sort_fini(struct range_sort *sort)
@@ -108,7 +108,7 @@ void range_sort_fini(struct range_sort *sort)
 /* Each run makes room for at least as many rows as it keeps, so all runs together take O(n log limit). */
 static uint64_t count_max(const struct range_sort *sort)
 {
-    return sort->limit + (sort->limit > REFS_MIN ? sort->limit : REFS_MIN);
+    return sort->limit + MAX(sort->limit, REFS_MIN);
 }
 
 bool range_sort_wants(const struct range_sort *sort, uint64_t order)
@@ -120,8 +120,7 @@ void range_sort_add(struct range_sort *sort, const struct range_ref *ref)
 {
     ASSERT(!range_sort_is_full(sort));
     if (sort->count == sort->cap) {
-        sort->cap =
-            (size_t)budget_least(sort->cap == 0 ? REFS_MIN : 2 * sort->cap, count_max(sort));
+        sort->cap = (size_t)MIN(sort->cap == 0 ? REFS_MIN : 2 * sort->cap, count_max(sort));
         sort->refs = mem_realloc(sort->refs, sort->cap * sizeof(sort->refs[0]));
     }
     sort->refs[sort->count++] = *ref;
@@ -254,15 +253,14 @@ static void find_tie_step(struct range_sort *sort, const struct value_source *so
 {
     budget_spend(budget, 1);
     work_count(UNIT_REFS);
-    for (unsigned i = 0; i < UNIT_REFS && sort->begin < budget_least(sort->count, sort->limit);
-         i++) {
+    for (unsigned i = 0; i < UNIT_REFS && sort->begin < MIN(sort->count, sort->limit); i++) {
         size_t len = sort->end - sort->begin;
         uint64_t bytes = sort->refs[sort->begin].row_len + sort->tied_len;
         if (sort->end < sort->count && sort->refs[sort->end].is_tied) {
             sort->tied_len += sort->refs[sort->end++].row_len;
         } else if (len == 1) {
             sort->begin = sort->end++;
-        } else if (bytes <= budget_least(sort->count * sizeof(sort->refs[0]), COPIES_MAX)) {
+        } else if (bytes <= MIN(sort->count * sizeof(sort->refs[0]), COPIES_MAX)) {
             buf_reserve(&sort->copies, (size_t)bytes);
             sort->stage = RANGE_SORT_COPY_TIE;
             sort->next = sort->begin;
@@ -281,7 +279,7 @@ static void find_tie_step(struct range_sort *sort, const struct value_source *so
 static void cut(struct range_sort *sort, bool is_last, const struct value_source *source,
                 uint64_t *budget)
 {
-    sort->count = (size_t)budget_least(sort->count, sort->limit);
+    sort->count = (size_t)MIN(sort->count, sort->limit);
     sort->stage = RANGE_SORT_ADD;
     if (is_last) {
         buf_fini(&sort->pivot);
@@ -317,7 +315,7 @@ bool range_sort_run(struct range_sort *sort, bool is_last, range_value_fn *value
             pop_step(sort, budget);
             break;
         case RANGE_SORT_FIND_TIE:
-            if (sort->begin < budget_least(sort->count, sort->limit)) {
+            if (sort->begin < MIN(sort->count, sort->limit)) {
                 find_tie_step(sort, &source, budget);
             } else {
                 cut(sort, is_last, &source, budget);

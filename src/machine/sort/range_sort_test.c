@@ -74,7 +74,7 @@ static void expect_sorted(struct rows *rows, uint64_t limit, bool is_descending)
     }
     run_in_steps(&sort, true, rows);
     qsort(model, rows->count, sizeof(*model), model_order);
-    assert_int_equal(sort.count, budget_least(rows->count, limit));
+    assert_int_equal(sort.count, MIN(rows->count, limit));
     for (size_t i = 0; i < sort.count; i++) {
         assert_int_equal(sort.refs[i].at, model[i].at);
     }

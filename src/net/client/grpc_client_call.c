@@ -273,7 +273,7 @@ void grpc_stream_set_backlog(struct grpc_stream *stream, uint32_t bytes)
     if (stream->is_ended) {
         return;
     }
-    stream->backlog_bytes = bytes < CALL_BACKLOG_MAX ? bytes : CALL_BACKLOG_MAX;
+    stream->backlog_bytes = MIN(bytes, CALL_BACKLOG_MAX);
     conn->backlog_bytes += stream->backlog_bytes;
     if (conn->backlog_bytes > CONN_BACKLOG_MAX && !conn->is_draining) {
         grpc__conn_drain(conn, GRPC_DRAIN_FULL);

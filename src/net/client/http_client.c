@@ -167,23 +167,22 @@ static mono_ns silent_at(const struct http_call *call)
         return call->silence_ns == 0 ? UINT64_MAX
                                      : call->heard_at + call->connect_ns + call->silence_ns;
     }
-    uint64_t limit = call->state == CALL_DIALING         ? call->connect_ns
-                     : call->stream.is_paused            ? 0
-                     : call->stream.out.len == 0         ? call->silence_ns
-                     : call->write_ns == 0               ? call->silence_ns
-                     : call->silence_ns == 0             ? call->write_ns
-                     : call->silence_ns < call->write_ns ? call->silence_ns
-                                                         : call->write_ns;
+    uint64_t limit = call->state == CALL_DIALING ? call->connect_ns
+                     : call->stream.is_paused    ? 0
+                     : call->stream.out.len == 0 ? call->silence_ns
+                     : call->write_ns == 0       ? call->silence_ns
+                     : call->silence_ns == 0     ? call->write_ns
+                                                 : MIN(call->silence_ns, call->write_ns);
     mono_ns sent_at = call->state == CALL_DIALING ? 0 : call->stream.sent_at;
-    mono_ns moved_at = sent_at > call->heard_at ? sent_at : call->heard_at;
+    mono_ns moved_at = MAX(sent_at, call->heard_at);
     return limit == 0 ? UINT64_MAX : moved_at + limit;
 }
 
 static void timer_set(struct http_call *call)
 {
     mono_ns due = silent_at(call);
-    due = call->total_at < due ? call->total_at : due;
-    due = call->ack_due_at < due ? call->ack_due_at : due;
+    due = MIN(call->total_at, due);
+    due = MIN(call->ack_due_at, due);
     if (due != UINT64_MAX) {
         timer_start(call->client->loop, &call->timer, due);
     }

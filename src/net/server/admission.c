@@ -79,7 +79,7 @@ static void measure(struct admission *admission, mono_ns now)
         uint64_t began = loop_turn_ns(options->loop);
         mem_trim();
         uint64_t rest = (loop_turn_ns(options->loop) - began) * TRIM_REST;
-        admission->trim_at = now + (rest > TRIM_LEAST_NS ? rest : TRIM_LEAST_NS);
+        admission->trim_at = now + MAX(rest, TRIM_LEAST_NS);
         admission->measured = options->memory();
     }
     admission->measured_at = now;

@@ -14,7 +14,7 @@ enum passage { PASSAGE_NONE, PASSAGE_ONE_REQUEST, PASSAGE_ALL };
 
 static enum passage passage_of(const struct http_server *server, struct slice input)
 {
-    input.len = input.len < EXAMINED_BYTES_MAX ? input.len : EXAMINED_BYTES_MAX;
+    input.len = MIN(input.len, EXAMINED_BYTES_MAX);
     if (!slice_starts(input, SLICE(H2_PREFACE))) {
         size_t method_len = 0;
         while (method_len < input.len && input.data[method_len++] != ' ') {

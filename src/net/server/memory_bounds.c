@@ -1,14 +1,11 @@
 #include "net/server/memory_bounds.h"
 
+#include "base/err.h"
+
 /* A smaller cgroup leaves too little for the buffers of an ordinary workload. */
 #define CGROUP_BYTES_MIN ((uint64_t)128 << 20)
 /* Clients can take a member about 20 MiB beyond its limit, and the cgroup also counts socket buffers and the program. */
 #define MARGIN_BYTES_MIN ((uint64_t)32 << 20)
-
-static uint64_t larger(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
 
 static uint64_t part(uint64_t limit, uint64_t numerator, uint64_t denominator)
 {
@@ -43,11 +40,11 @@ struct memory_bounds memory_bounds_derived(uint64_t cgroup, uint64_t stored)
     if (cgroup < CGROUP_BYTES_MIN) {
         return memory_bounds_of(0);
     }
-    uint64_t margin = larger(cgroup / 8, MARGIN_BYTES_MIN);
+    uint64_t margin = MAX(cgroup / 8, MARGIN_BYTES_MIN);
     uint64_t limit = cgroup - margin;
     uint64_t base = stored + stored / 16; /* with the allocator's overhead */
     /* Some memory always remains, even beyond the cgroup's. Otherwise the index alone could cause a refusal. */
-    struct memory_bounds rest = memory_bounds_of(larger(limit > base ? limit - base : 0, margin));
+    struct memory_bounds rest = memory_bounds_of(MAX(limit > base ? limit - base : 0, margin));
     struct memory_bounds bounds = memory_bounds_of(limit);
     bounds.is_derived = true;
     bounds.stall = base + rest.stall;

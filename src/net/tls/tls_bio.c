@@ -12,7 +12,7 @@ static int bio_read(BIO *bio, char *out, int len)
         BIO_set_retry_read(bio);
         return -1;
     }
-    size_t part = sock->feed.len < (size_t)len ? sock->feed.len : (size_t)len;
+    size_t part = MIN(sock->feed.len, (size_t)len);
     memcpy(out, sock->feed.data, part);
     sock->feed = slice_skip(sock->feed, part);
     return (int)part;

@@ -225,7 +225,7 @@ static enum tls_expiry_state check_source(const struct tls_expiry *expiry,
                  log_str("use", source->use), log_str("path", source->tls->options.cert_file),
                  log_str("usage", usage));
     }
-    return own > trusted ? own : trusted;
+    return MAX(own, trusted);
 }
 
 static void expiry_on_reload(void *ctx, const struct tls *tls)

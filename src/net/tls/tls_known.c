@@ -67,8 +67,8 @@ struct tls_validity tls__validity_of(const STACK_OF(X509) * chain)
         const X509 *cert = sk_X509_value(chain, i);
         int64_t begins = tls__seconds_of(X509_get0_notBefore(cert), INT64_MAX);
         int64_t ends = tls__seconds_of(X509_get0_notAfter(cert), INT64_MIN);
-        all.begins = begins > all.begins ? begins : all.begins;
-        all.ends = ends < all.ends ? ends : all.ends;
+        all.begins = MAX(begins, all.begins);
+        all.ends = MIN(ends, all.ends);
     }
     return all;
 }

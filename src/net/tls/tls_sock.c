@@ -479,7 +479,7 @@ static enum err read_plain(struct tls_sock *sock, uint8_t cipher[READ_LEN], uint
             break; /* Another read would only return EAGAIN. */
         }
         if (failure == SSL_ERROR_WANT_READ) {
-            size_t asked = len - *got < READ_LEN ? len - *got : READ_LEN;
+            size_t asked = MIN(len - *got, READ_LEN);
             TRY(sock_read(sock->inner, cipher, asked, &part));
             sock->feed = slice_of(cipher, part);
             is_drained = part < asked;
@@ -536,7 +536,7 @@ struct cursor {
 /* Copies up to one record and up to `room` bytes, and advances the cursor. */
 static size_t gather(struct cursor *from, uint8_t out[RECORD_LEN], size_t room)
 {
-    size_t max = room < RECORD_LEN ? room : RECORD_LEN;
+    size_t max = MIN(room, RECORD_LEN);
     size_t len = 0;
     while (from->iov < from->end && len < max) {
         if (from->skip >= from->iov->len) {
@@ -545,7 +545,7 @@ static size_t gather(struct cursor *from, uint8_t out[RECORD_LEN], size_t room)
             continue;
         }
         size_t part = from->iov->len - from->skip;
-        part = part < max - len ? part : max - len;
+        part = MIN(part, max - len);
         memcpy(out + len, (const uint8_t *)from->iov->data + from->skip, part);
         len += part;
         from->skip += part;

@@ -90,11 +90,6 @@ static bool is_proven(const struct backup *backup)
                CONTAINER_OF_CONST(backup, struct backup_service, backup)->recorder);
 }
 
-static int64_t max_revision(int64_t a, int64_t b)
-{
-    return a > b ? a : b;
-}
-
 /* ---- the directory --------------------------------------------------------------------------- */
 
 static void begin_upkeep(struct backup_service *service)
@@ -355,8 +350,7 @@ static void accept_cluster(struct backup_service *service, uint64_t proof_ns)
     uint64_t pause_ns = AUDIT_PAUSE_FACTOR * proof_ns;
     move(service, BACKUP_RECORDING);
     service->proof_ended = loop_now(backup->loop);
-    service->audit_due =
-        service->proof_ended + (pause_ns < AUDIT_PAUSE_MAX_NS ? pause_ns : AUDIT_PAUSE_MAX_NS);
+    service->audit_due = service->proof_ended + MIN(pause_ns, AUDIT_PAUSE_MAX_NS);
     recorder_release(service->recorder); /* This can change the state again. */
     /* The proof covers only keys. After a restore, the same auth revision may stand for other users. */
     if (service->may_be_restored && backup->auth.revision > 1) {
@@ -391,7 +385,7 @@ static void on_proof_due(struct backup_service *service, const struct backup_eve
         return;
     }
     int64_t last = recorder_last(service->recorder);
-    int64_t revision = max_revision(last, service->backup.status.snapshot.revision);
+    int64_t revision = MAX(last, service->backup.status.snapshot.revision);
     snapshots_limit(service->snapshots, revision);
     prover_attempt(service->prover, last, revision);
 }
@@ -400,8 +394,8 @@ static void on_cluster_hashed(struct backup_service *service, const struct backu
 {
     struct buf held = {0};
     int64_t released = recorder_copy_held(service->recorder, &held);
-    prover_hash_files(service->prover,
-                      max_revision(released, service->backup.status.snapshot.revision), &held);
+    prover_hash_files(service->prover, MAX(released, service->backup.status.snapshot.revision),
+                      &held);
 }
 
 static void on_proven(struct backup_service *service, const struct backup_event *event)
@@ -504,8 +498,8 @@ static void check_poll(struct backup_service *service, const struct backup_event
 
 static void on_poll_sent(struct backup_service *service, const struct backup_event *event)
 {
-    int64_t last = max_revision(recorder_last(service->recorder), service->resume.from);
-    service->had = max_revision(last, service->backup.status.snapshot.revision);
+    int64_t last = MAX(recorder_last(service->recorder), service->resume.from);
+    service->had = MAX(last, service->backup.status.snapshot.revision);
 }
 
 static void on_polled(struct backup_service *service, const struct backup_event *event)

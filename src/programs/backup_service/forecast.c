@@ -16,32 +16,22 @@ struct model {
     int64_t *left_ms;    /* until each existing file expires */
 };
 
-static int64_t longer(int64_t a_ms, int64_t b_ms)
-{
-    return a_ms > b_ms ? a_ms : b_ms;
-}
-
-static int64_t shorter(int64_t a_ms, int64_t b_ms)
-{
-    return a_ms < b_ms ? a_ms : b_ms;
-}
-
 static void set_tiers(struct model *model, const struct retention *retention)
 {
     /* The oldest revision needs the snapshot before it. */
     model->ends_ms[TIER_ALL] =
         retention->all_ms == 0 ? 2 * HORIZON_MS : retention->all_ms + retention->interval_ms;
-    model->ends_ms[TIER_HOURLY] = longer(model->ends_ms[TIER_ALL], retention->hourly_ms);
-    model->ends_ms[TIER_DAILY] = longer(model->ends_ms[TIER_HOURLY], retention->daily_ms);
-    model->spacing_ms[TIER_ALL] = longer(retention->interval_ms, 1);
-    model->spacing_ms[TIER_HOURLY] = longer(retention->interval_ms, HOUR_MS);
-    model->spacing_ms[TIER_DAILY] = longer(retention->interval_ms, DAY_MS);
+    model->ends_ms[TIER_HOURLY] = MAX(model->ends_ms[TIER_ALL], retention->hourly_ms);
+    model->ends_ms[TIER_DAILY] = MAX(model->ends_ms[TIER_HOURLY], retention->daily_ms);
+    model->spacing_ms[TIER_ALL] = MAX(retention->interval_ms, 1);
+    model->spacing_ms[TIER_HOURLY] = MAX(retention->interval_ms, HOUR_MS);
+    model->spacing_ms[TIER_DAILY] = MAX(retention->interval_ms, DAY_MS);
 }
 
 static void read_files(struct model *model, const struct backup_folder *folder, const int64_t *ages)
 {
     /* Within the first hour, a burst of writes must not look like a rate. */
-    int64_t observed_ms = shorter(HOUR_MS, model->ends_ms[TIER_ALL]);
+    int64_t observed_ms = MIN(HOUR_MS, model->ends_ms[TIER_ALL]);
     int64_t previous_ms = -DAY_MS;
     int64_t age = 0; /* A change file has that of the snapshot before it. */
     double changes = 0;
@@ -52,24 +42,24 @@ static void read_files(struct model *model, const struct backup_folder *folder, 
             tier = file->ms / HOUR_MS != previous_ms / HOUR_MS ? TIER_HOURLY : tier;
             tier = file->ms / DAY_MS != previous_ms / DAY_MS ? TIER_DAILY : tier;
             previous_ms = file->ms;
-            age = longer(ages[i], 0);
+            age = MAX(ages[i], 0);
             model->snapshot_bytes = (double)backup_file_bytes(file);
-        } else if (age <= longer(RATE_WINDOW_MS, model->spacing_ms[TIER_ALL]) &&
+        } else if (age <= MAX(RATE_WINDOW_MS, model->spacing_ms[TIER_ALL]) &&
                    file->timeline == folder->all[folder->all_count - 1].timeline) {
             changes += (double)file->size;
-            observed_ms = longer(observed_ms, age);
+            observed_ms = MAX(observed_ms, age);
         }
-        model->left_ms[i] = longer(model->ends_ms[tier] - age, 1);
+        model->left_ms[i] = MAX(model->ends_ms[tier] - age, 1);
     }
     model->bytes_per_ms = changes / (double)observed_ms;
 }
 
 static double bytes_after(const struct model *model, const struct backup_folder *folder, int64_t ms)
 {
-    double bytes = model->bytes_per_ms * (double)shorter(ms, model->ends_ms[TIER_ALL]);
+    double bytes = model->bytes_per_ms * (double)MIN(ms, model->ends_ms[TIER_ALL]);
     int64_t begin_ms = 0;
     for (int tier = 0; tier < TIER_COUNT; tier++) {
-        int64_t end_ms = shorter(ms, model->ends_ms[tier]);
+        int64_t end_ms = MIN(ms, model->ends_ms[tier]);
         bytes +=
             model->snapshot_bytes * (double)(end_ms - begin_ms) / (double)model->spacing_ms[tier];
         begin_ms = end_ms;
@@ -103,7 +93,7 @@ struct forecast forecast_make(const struct retention *retention, const struct ba
                           ? UINT64_MAX
                           : (uint64_t)needed;
     for (int64_t ms = 0; ms < HORIZON_MS && forecast.full_in_ms == INT64_MAX;
-         ms += longer(HOUR_MS, ms / 16)) {
+         ms += MAX(HOUR_MS, ms / 16)) {
         forecast.full_in_ms = bytes_after(&model, folder, ms) > (double)limit ? ms : INT64_MAX;
     }
     mem_free(expires);

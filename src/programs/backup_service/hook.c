@@ -62,7 +62,7 @@ static void failed(struct hook_runner *runner, const char *why)
     runner->backup->hook_failures++;
     timer_start(loop, &runner->again, loop_now(loop) + runner->pause_ns);
     uint64_t max = PAUSE_MAX_POLLS * runner->backup->poll_ns;
-    runner->pause_ns = 2 * runner->pause_ns > max ? max : 2 * runner->pause_ns;
+    runner->pause_ns = MIN(2 * runner->pause_ns, max);
     backup__signal(runner->backup, EVENT_UPLOAD_FAILED);
 }
 

@@ -82,7 +82,7 @@ static void probe_compaction(struct probes *probes, int64_t revision)
     if (probes->read != NULL) {
         return;
     }
-    probes->low = backup->compact_revision > 1 ? backup->compact_revision : 1;
+    probes->low = MAX(backup->compact_revision, 1);
     probes->high = revision;
     probes->read_connects = backup->connects;
     if (probes->low < probes->high) {

@@ -167,7 +167,7 @@ static struct changefile_point at_last(const struct recorder *recorder)
 static int64_t compacted_by(const struct recorder *recorder, int64_t revision)
 {
     int64_t compacted = recorder->backup->compact_revision;
-    return compacted < revision ? compacted : revision;
+    return MIN(compacted, revision);
 }
 
 static void note_stall(struct recorder *recorder, struct changefile_point point)
@@ -187,7 +187,7 @@ static struct changefile_point stamp(struct recorder *recorder, struct changefil
         note_stall(recorder, point);
         point.is_after_step = recorder->is_after_step;
         recorder->is_after_step = false;
-        recorder->latest_ms = point.ms > recorder->latest_ms ? point.ms : recorder->latest_ms;
+        recorder->latest_ms = MAX(point.ms, recorder->latest_ms);
     }
     return point;
 }
@@ -217,7 +217,7 @@ static void end_file(struct recorder *recorder)
         .timeline = recorder->origin.timeline,
         .after = recorder->begin,
         .last = recorder->last,
-        .ms = ms > recorder->latest_ms ? ms : recorder->latest_ms,
+        .ms = MAX(ms, recorder->latest_ms),
     };
     recorder->origin.checksum = changefile_writer_checksum(recorder->writer);
     recorder->backup->restore_bytes += changefile_writer_len(recorder->writer);

@@ -11,7 +11,7 @@ static void convert_sent(struct backup_status *status, struct backup_folder *fol
     if (newest == NULL) {
         return;
     }
-    int64_t last = status->sent.revision < newest->last ? status->sent.revision : newest->last;
+    int64_t last = MIN(status->sent.revision, newest->last);
     if (last > 0) {
         uploads_add(&status->uploads, &(struct backup_file){.last = last});
     }

@@ -59,9 +59,8 @@ FALLIBLE backup_service_open(struct env *env, struct loop *loop,
     backup->loop = loop;
     backup->log = options->log;
     backup->options = *options;
-    backup->poll_ns = options->flush_ns < POLL_MIN_NS   ? POLL_MIN_NS
-                      : options->flush_ns > POLL_MAX_NS ? POLL_MAX_NS
-                                                        : options->flush_ns;
+    backup->poll_ns =
+        options->flush_ns < POLL_MIN_NS ? POLL_MIN_NS : MIN(options->flush_ns, POLL_MAX_NS);
     arena_init(&backup->arena);
     enum err err = open_folder(service, why);
     if (err != ERR_OK) {

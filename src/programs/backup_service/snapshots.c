@@ -112,7 +112,7 @@ static void failed(struct snapshots *snapshots, const char *why)
     discard(snapshots);
     plan(snapshots, snapshots->again_ns);
     snapshots->again_ns *= 2;
-    snapshots->again_ns = snapshots->again_ns > AGAIN_MAX_NS ? AGAIN_MAX_NS : snapshots->again_ns;
+    snapshots->again_ns = MIN(snapshots->again_ns, AGAIN_MAX_NS);
 }
 
 static struct backup_notes make_notes(const struct snapshots *snapshots)
@@ -249,8 +249,7 @@ void snapshots_resume(struct snapshots *snapshots)
     snapshots->deletes_sent = status->deletes_sent;
     snapshots->gap_after = backup->gap_after;
     snapshots->ended = backup->ended;
-    snapshots->lowest =
-        backup->needed > status->snapshot.revision ? backup->needed : status->snapshot.revision;
+    snapshots->lowest = MAX(backup->needed, status->snapshot.revision);
     if (snapshots->lowest < snapshots->covered) {
         snapshots->lowest = snapshots->covered;
     }
@@ -345,7 +344,7 @@ void snapshots_plan(struct snapshots *snapshots, uint64_t wait_ns)
 
 void snapshots_limit(struct snapshots *snapshots, int64_t revision)
 {
-    snapshots->limit = revision < snapshots->limit ? revision : snapshots->limit;
+    snapshots->limit = MIN(revision, snapshots->limit);
 }
 
 void snapshots_cancel(struct snapshots *snapshots)

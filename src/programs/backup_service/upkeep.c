@@ -166,7 +166,7 @@ static FALLIBLE merge_some(struct upkeep *upkeep, struct errbuf *why)
     int64_t last = joining.files[joining.count - 1]->last;
     enum err err = joining_do(folder, &joining, why);
     if (err == ERR_OK) {
-        upkeep->joined = last > upkeep->joined ? last : upkeep->joined;
+        upkeep->joined = MAX(last, upkeep->joined);
     } else if (folder->unreadable != NULL) {
         err = quarantine(upkeep, why);
     }
@@ -258,10 +258,9 @@ static void check_chain(struct upkeep *upkeep)
     if (backup_check_newest(&upkeep->folder, upkeep->stored, upkeep->snapshot,
                             status->deletes_sent ? &status->uploads : NULL, &why) != ERR_OK) {
         int64_t last = backup_folder_last(&upkeep->folder);
-        backup__report(backup, (struct backup_event){
-                                   .kind = EVENT_FILES_LOST,
-                                   .why = why.text,
-                                   .revision = last > upkeep->stored ? last : upkeep->stored});
+        backup__report(backup, (struct backup_event){.kind = EVENT_FILES_LOST,
+                                                     .why = why.text,
+                                                     .revision = MAX(last, upkeep->stored)});
     }
 }
 
@@ -318,7 +317,7 @@ static void on_done(struct job *job)
 static bool is_clock_settled(const struct backup *backup, mono_ns now)
 {
     int64_t keep_ms = backup->options.retention.all_ms;
-    int64_t pause_ms = keep_ms < STEP_PAUSE_MS ? keep_ms : STEP_PAUSE_MS;
+    int64_t pause_ms = MIN(keep_ms, STEP_PAUSE_MS);
     return backup->clock_steps == 0 || now >= backup->stepped + (uint64_t)pause_ms * NS_PER_MS;
 }
 

@@ -19,19 +19,9 @@
  * could ever replace them. So one is taken when they exceed this fraction of the capacity. */
 #define TAIL_FRACTION 8
 
-static uint64_t smaller(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
-static uint64_t larger(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
-
 static uint64_t minus(uint64_t a, uint64_t b)
 {
-    return a - smaller(a, b);
+    return a - MIN(a, b);
 }
 
 void volume_fini(struct volume *volume)
@@ -86,10 +76,9 @@ static FALLIBLE measure(const struct backup_service_options *options, struct bac
     parts += part_bytes(folder, BACKUP_SNAPSHOT_PART);
     TRY(backup_folder_open(folder->disk, folder->path, &listed, why));
     int64_t after = options->free_bytes(options->ctx, options->path);
-    uint64_t room =
-        backup_folder_bytes(&listed) + parts + (uint64_t)(before > after ? before : after);
+    uint64_t room = backup_folder_bytes(&listed) + parts + (uint64_t)MAX(before, after);
     backup_folder_fini(&listed);
-    *room_out = after < 0 ? UNLIMITED : smaller(room, UNLIMITED);
+    *room_out = after < 0 ? UNLIMITED : MIN(room, UNLIMITED);
     return ERR_OK;
 }
 
@@ -117,7 +106,7 @@ static struct demand find_demand(const struct volume *volume, const struct backu
     uint64_t snapshot = backup->options.compresses ? compressed : volume->database_bytes;
     /* `coming` assumes the largest tail and merge. With their present sizes, each snapshot would withdraw notices. */
     return (struct demand){.tail = tail,
-                           .reserve = download + smaller(changes, volume->merge_bytes),
+                           .reserve = download + MIN(changes, volume->merge_bytes),
                            .coming = download + volume->merge_bytes + NOTICE_POINTS * snapshot +
                                      minus(volume->space.capacity / TAIL_FRACTION, tail)};
 }
@@ -173,12 +162,12 @@ FALLIBLE volume_make_room(struct volume *volume, const struct backup *backup,
     uint64_t size = backup_folder_bytes(folder);
     uint64_t room = 0;
     TRY(measure(&backup->options, folder, &room, why));
-    volume->room = volume->may_shrink && !has_deleted ? room : larger(room, volume->room);
-    uint64_t capacity = smaller(volume->room, has_budget ? volume->space.max_size : UNLIMITED);
+    volume->room = volume->may_shrink && !has_deleted ? room : MAX(room, volume->room);
+    uint64_t capacity = MIN(volume->room, has_budget ? volume->space.max_size : UNLIMITED);
     volume->space.capacity = capacity;
     /* A backup that exceeds its budget must not stop merging, or take a snapshot after every write. */
-    uint64_t scale = larger(capacity, size);
-    volume->merge_bytes = smaller(JOINING_BYTES_MAX, scale / 16);
+    uint64_t scale = MAX(capacity, size);
+    volume->merge_bytes = MIN(JOINING_BYTES_MAX, scale / 16);
     struct demand demand = find_demand(volume, backup, folder);
     volume->wants_snapshot = demand.tail > scale / TAIL_FRACTION;
     thinning->target = minus(capacity, demand.reserve);
@@ -192,7 +181,7 @@ FALLIBLE volume_make_room(struct volume *volume, const struct backup *backup,
     /* While no snapshot fits, changes must not take the last of the volume. They could never be deleted, so there would
      * be no room for a snapshot even after a flooded database has shrunk again. */
     volume->is_full = has_budget && minus(volume->room, volume->space.size) <
-                                        smaller(volume->database_bytes, scale / TAIL_FRACTION);
+                                        MIN(volume->database_bytes, scale / TAIL_FRACTION);
     /* The next job tries again, and a restart before that only prolongs the notices. */
     (void)!ledger_write(ledger, folder, NULL);
     return err;

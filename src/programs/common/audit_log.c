@@ -145,8 +145,8 @@ static void note(struct reading *reading, int64_t revision, bool is_foreign)
     int64_t distance = distance_of(reading, change);
     bool is_rival = change->who != NULL && !slice_eq_str(who, change->who);
     if (is_rival) {
-        int64_t farther = distance > change->distance_ms ? distance : change->distance_ms;
-        change->rival_ms = farther < change->rival_ms ? farther : change->rival_ms;
+        int64_t farther = MAX(distance, change->distance_ms);
+        change->rival_ms = MIN(farther, change->rival_ms);
     }
     if (distance >= change->distance_ms) {
         return;
@@ -155,7 +155,7 @@ static void note(struct reading *reading, int64_t revision, bool is_foreign)
     change->who = mem_printf("%.*s", (int)who.len, who.len == 0 ? "" : (const char *)who.data);
     change->distance_ms = distance;
     size_t columns = width_of(who);
-    log->columns = columns > log->columns ? columns : log->columns;
+    log->columns = MAX(columns, log->columns);
 }
 
 static void take_line(struct reading *reading, struct slice line)

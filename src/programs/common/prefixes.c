@@ -39,7 +39,7 @@ static bool has_prefix(const struct map_node *node, const void *key)
 
 void prefixes_add(struct prefixes *prefixes, struct slice prefix, uint64_t bytes)
 {
-    prefix.len = prefix.len < PREFIX_BYTES_MAX ? prefix.len : PREFIX_BYTES_MAX;
+    prefix.len = MIN(prefix.len, PREFIX_BYTES_MAX);
     uint64_t hash = hash64(prefixes->seed, prefix);
     struct map_node *node = map_find(&prefixes->map, hash, has_prefix, &prefix);
     prefixes->total++;

@@ -168,7 +168,7 @@ static FALLIBLE check_is_latest(struct ctl *ctl, struct backup_folder *folder, s
             continue;
         }
         if (file->timeline == folder->timeline) {
-            own_ms = file->ms > own_ms ? file->ms : own_ms;
+            own_ms = MAX(file->ms, own_ms);
         } else if (latest == NULL || file->ms > latest->ms) {
             latest = file;
         }
@@ -237,9 +237,7 @@ static enum err offer_nearest(struct ctl *ctl, struct restore_point *moment, int
     while (backup_span_behind(&moment->folder, span.last, &next) && next.first->last <= wanted) {
         span = next;
     }
-    int64_t nearest = wanted < span.first->last ? span.first->last
-                      : wanted > span.last      ? span.last
-                                                : wanted;
+    int64_t nearest = wanted < span.first->last ? span.first->last : MIN(wanted, span.last);
     const char *flags =
         restore_point_offer(ctl, moment->wish->use, moment->folder.timeline, nearest);
     add_advice(why, arena_printf(&ctl->arena, "for the nearest state, use %s%s", flags,
@@ -307,7 +305,7 @@ static FALLIBLE find_time(struct ctl *ctl, const struct restore_point_wish *wish
     const struct changefile_point *covered = &out->status.covered;
     if (found.next_ms == 0 && out->status.timeline == found.timeline &&
         covered->revision == found.point.revision && covered->ms > found.point.ms) {
-        found.point.ms = covered->ms < out->ms ? covered->ms : out->ms;
+        found.point.ms = MIN(covered->ms, out->ms);
     }
     bool is_unchanged =
         found.next_ms != 0 && !found.is_uncertain && found.next_revision == found.point.revision;

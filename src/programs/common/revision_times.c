@@ -204,7 +204,7 @@ static bool find_earliest(const struct revision_times *times, int64_t revision, 
             (!is_verified || timeline->points[at + 1].confirmed_ms != 0)) {
             const struct timeline_point *before = &timeline->points[at];
             is_known = is_known || timeline_is_known(before[0], before[1], times->members[i].now);
-            earliest_ms = before[1].ms < earliest_ms ? before[1].ms : earliest_ms;
+            earliest_ms = MIN(before[1].ms, earliest_ms);
         }
     }
     *ms_out = is_known ? earliest_ms : *ms_out;

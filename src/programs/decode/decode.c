@@ -137,7 +137,7 @@ static void write_encrypted(struct slice value, struct buf *out)
 static void write_hex(struct slice value, size_t end, struct buf *out)
 {
     for (size_t at = 0; at < value.len && out->len <= end; at += HEX_LINE_BYTES) {
-        size_t count = value.len - at < HEX_LINE_BYTES ? value.len - at : HEX_LINE_BYTES;
+        size_t count = MIN(value.len - at, HEX_LINE_BYTES);
         buf_printf(out, "%08zx", at);
         for (size_t i = 0; i < HEX_LINE_BYTES; i++) {
             buf_append_str(out, i % 8 == 0 ? "  " : " ");

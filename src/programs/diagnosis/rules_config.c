@@ -73,7 +73,7 @@ static double check_exported(struct evaluation *e, const struct member_sample *m
         if ((is_ca && has_later_ca(e, member, series)) != is_spare) {
             continue;
         }
-        earliest = series->value < earliest ? series->value : earliest;
+        earliest = MIN(series->value, earliest);
         if ((first == NULL || series->value < first->value) && !is_fresh(e, member, series)) {
             first = series;
         }
@@ -321,7 +321,7 @@ static const char *difference(const struct evaluation *e, const struct member_sa
             votes += is_equal(values[i], values[k]) && member_is_voter(&e->now->members[k]);
         }
         common = votes > most ? i : common;
-        most = votes > most ? votes : most;
+        most = MAX(votes, most);
     }
     return own == NULL || most == 0 || is_equal(own, values[common])
                ? NULL

@@ -371,7 +371,7 @@ void rule_watcher_ahead(struct evaluation *e, const struct member_sample *member
     double revision = 0;
     FOR_EACH_MEMBER (e->now, other) {
         double own = member_metric(other, "etcd_debugging_mvcc_current_revision");
-        revision = own > revision ? own : revision;
+        revision = MAX(own, revision);
     }
     if (member_has_leader(member) && member_metric(member, gauge) >= start &&
         start > revision + AHEAD_REVISIONS) {

@@ -344,7 +344,7 @@ void rule_descriptors(struct evaluation *e, const struct member_sample *member)
         return;
     }
     double usable = limit > 2 * FILE_DESCRIPTORS ? limit - FILE_DESCRIPTORS : limit;
-    usable -= usable / 4 < PEER_DESCRIPTORS ? usable / 4 : PEER_DESCRIPTORS;
+    usable -= MIN(usable / 4, PEER_DESCRIPTORS);
     check_usage(
         e, member, open / usable, "file descriptors are running out",
         arena_printf(

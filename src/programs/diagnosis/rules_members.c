@@ -17,7 +17,7 @@ double outage_seconds(const struct evaluation *e)
     double timeout = 1;
     FOR_EACH_MEMBER (e->now, member) {
         double own = strtod(text_of(e, member_setting(member, "election-timeout")), NULL) / 1000;
-        timeout = own > timeout ? own : timeout;
+        timeout = MAX(own, timeout);
     }
     return OUTAGE_ELECTION_TIMEOUTS * timeout;
 }
@@ -305,7 +305,7 @@ static void check_unlisted_quorum(struct evaluation *e)
 {
     struct unlisted unlisted = count_unlisted(e);
     size_t all = unlisted.running + unlisted.peers;
-    size_t down = unlisted.refusing < unlisted.lost ? unlisted.refusing : unlisted.lost;
+    size_t down = MIN(unlisted.refusing, unlisted.lost);
     if (unlisted.lost == 0 || 2 * unlisted.lost < all ||
         (2 * unlisted.peers > all && 2 * down < all) ||
         sample_lasted(e, is_leaderless, NULL) < outage_seconds(e)) {
@@ -534,7 +534,7 @@ static const char *summarize_down(const struct evaluation *e, const struct membe
     }
     /* These errors need a process that responds, or are not the member's fault. */
     bool is_absent = code >= CONN_ERROR_LOOKUP && code != CONN_ERROR_UNKNOWN;
-    code = conn_error_of(rejection) < code ? conn_error_of(rejection) : code;
+    code = MIN(conn_error_of(rejection), code);
     if (!is_absent && code < CONN_ERROR_LOOKUP) {
         return conn_error_summary(code);
     }

@@ -104,7 +104,7 @@ const char *describe_timing(const struct evaluation *e, const struct member_samp
     double timeout = strtod(text_of(e, member_setting(member, "election-timeout")), NULL) / 1000;
     double longest = 0;
     EXPOSITION_FOR_EACH (member->metrics, "etcdc_network_peer_round_trip_seconds", series) {
-        longest = series->value > longest ? series->value : longest;
+        longest = MAX(series->value, longest);
     }
     if (!(timeout > 0) ||
         (timeout >= ELECTION_SECONDS_MIN && timeout >= ELECTION_ROUND_TRIPS * longest)) {
@@ -493,8 +493,8 @@ static struct offset offset_of(const struct evaluation *e, const struct member_s
             !(then->clock_min <= offset.max && then->clock_max >= offset.min)) {
             break;
         }
-        offset.min = then->clock_min > offset.min ? then->clock_min : offset.min;
-        offset.max = then->clock_max < offset.max ? then->clock_max : offset.max;
+        offset.min = MAX(then->clock_min, offset.min);
+        offset.max = MIN(then->clock_max, offset.max);
     }
     return offset;
 }

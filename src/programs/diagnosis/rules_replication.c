@@ -28,8 +28,8 @@ static double committed_of(const struct sample *sample)
     FOR_EACH_MEMBER (sample, member) {
         double applied = applied_of(member);
         double committed = member_metric(member, "etcd_server_proposals_committed_total");
-        highest = applied > highest ? applied : highest;
-        highest = committed > highest ? committed : highest;
+        highest = MAX(applied, highest);
+        highest = MAX(committed, highest);
     }
     return highest;
 }
@@ -86,13 +86,12 @@ static void check_failed_writes(struct evaluation *e, const struct member_sample
     }
     if (applied == 0 ? failed > 0 || 2 * stuck > e->count
                      : failed >= 2 && failed > FAILED_WRITES_SHARE * applied) {
-        rule_report_symptom(e, SEVERITY_WARNING, member,
-                            applied == 0 && stuck > 0 ? summarize_stall(member)
-                                                      : "writes fail or time out",
-                            arena_printf(e->arena, "in %s, %.0f failed and %.0f were applied",
-                                         text_seconds(e, member_seconds(member, before)),
-                                         failed > 0 ? failed : 0, applied),
-                            READ_LOG);
+        rule_report_symptom(
+            e, SEVERITY_WARNING, member,
+            applied == 0 && stuck > 0 ? summarize_stall(member) : "writes fail or time out",
+            arena_printf(e->arena, "in %s, %.0f failed and %.0f were applied",
+                         text_seconds(e, member_seconds(member, before)), MAX(failed, 0), applied),
+            READ_LOG);
     } else if (applied == 0 && timeout != NULL) {
         rule_report_symptom(
             e, timeout->age <= FRESH_TIMEOUT_NS ? SEVERITY_WARNING : SEVERITY_INFO, member,
@@ -165,7 +164,7 @@ void rule_elections(struct evaluation *e)
         const struct member_sample *before = member_before(e, member);
         double own = recent_elections(e, member);
         double seen = member_increase(member, before, "etcd_server_leader_changes_seen_total");
-        recent = own > recent ? own : recent;
+        recent = MAX(own, recent);
         timing = timing[0] != 0 ? timing : describe_timing(e, member);
         sampled = before != NULL && seen > sampled ? seen : sampled;
     }
@@ -174,7 +173,7 @@ void rule_elections(struct evaluation *e)
                             arena_printf(e->arena,
                                          "%.0f changes within 15 minutes, %.0f during the sample; "
                                          "%s",
-                                         recent > sampled ? recent : sampled, sampled,
+                                         MAX(recent, sampled), sampled,
                                          timing[0] != 0
                                              ? timing
                                              : "planned ones, such as by move-leader, count too"),

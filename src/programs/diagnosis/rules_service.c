@@ -147,7 +147,7 @@ static struct tally tally_of(const struct evaluation *e, const struct member_sam
         tally.slow += outcome.has_passed && outcome.took_ns > SLOW_TEST_NS;
         tally.failed += outcome.error != NULL;
         tally.error = outcome.error != NULL ? outcome.error : tally.error;
-        tally.longest_ns = outcome.took_ns > tally.longest_ns ? outcome.took_ns : tally.longest_ns;
+        tally.longest_ns = MAX(outcome.took_ns, tally.longest_ns);
     }
     return tally;
 }

@@ -397,8 +397,7 @@ void rule_slow_disk(struct evaluation *e, const struct member_sample *member)
 static double history_of(const struct member_sample *member)
 {
     double compacted = member_metric(member, "etcd_debugging_mvcc_compact_revision");
-    return member_metric(member, "etcd_debugging_mvcc_current_revision") -
-           (compacted < 0 ? 0 : compacted);
+    return member_metric(member, "etcd_debugging_mvcc_current_revision") - MAX(compacted, 0);
 }
 
 static bool is_compacted_regularly(const struct evaluation *e, const struct member_sample *member)
@@ -594,7 +593,7 @@ static double growth_of(const struct evaluation *e, const struct member_sample *
     }
     double first = growth_between(half, before);
     double second = growth_between(member, half);
-    return first < second ? first : second;
+    return MIN(first, second);
 }
 
 static void check_growth(struct evaluation *e, const struct member_sample *member)

@@ -123,7 +123,7 @@ static int revision_columns(const struct history *history)
         times == NULL || times->count == 0 ? 0 : times->points[times->count - 1].revision;
     char text[U64_TEXT_MAX];
     int digits = (int)u64_text((uint64_t)newest, text);
-    return digits > (int)strlen("REVISION") ? digits : (int)strlen("REVISION");
+    return MAX(digits, (int)strlen("REVISION"));
 }
 
 /* Appends a number that is not negative, aligned to the right, and the gap after its column. */
@@ -155,8 +155,8 @@ static void show_time(struct history *history, int64_t revision, struct buf *out
 
 static size_t who_columns(const struct history *history)
 {
-    size_t widest = history->who.columns < WHO_COLUMNS ? history->who.columns : WHO_COLUMNS;
-    return widest < strlen("WHO") ? strlen("WHO") : widest;
+    size_t widest = MIN(history->who.columns, WHO_COLUMNS);
+    return MAX(widest, strlen("WHO"));
 }
 
 static void show_who(const struct history *history, int64_t revision, struct buf *out)

@@ -36,7 +36,7 @@ static void print_priority_state(struct ctl *ctl, const struct health *health)
         const Etcdcpb__Leadership *state = leadership_of(&health->members[i]);
         if (state != NULL) {
             unsupported_by = state->unsupported_by != 0 ? state->unsupported_by : unsupported_by;
-            hold_s = state->hold_seconds > hold_s ? state->hold_seconds : hold_s;
+            hold_s = MAX(state->hold_seconds, hold_s);
         }
     }
     if (unsupported_by != 0) {

@@ -448,7 +448,7 @@ static FALLIBLE open_client(struct ctl2 *ctl, const struct urfave_call *call,
     TRY(parse_endpoints(ctl, text, &urls, &count, why));
     TRY(open_tls_for(ctl, call, urls, count, why));
     options->http = ctl->http;
-    options->connect_ns = total_ns < CONNECT_NS ? total_ns : CONNECT_NS;
+    options->connect_ns = MIN(total_ns, CONNECT_NS);
     options->head_ns = head_ns > 0 ? (uint64_t)head_ns : 0;
     options->answer_max = ANSWER_MAX;
     options->trace = urfave_global_bool(call, "debug") ? trace : NULL;

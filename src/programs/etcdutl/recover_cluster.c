@@ -104,7 +104,7 @@ static void print_comparison(struct plan *plan)
 
 static void note_source(struct plan *plan, const struct recover_source *source, bool is_newer)
 {
-    plan->highest = source->revision > plan->highest ? source->revision : plan->highest;
+    plan->highest = MAX(source->revision, plan->highest);
     if (source->is_ignored || is_newer) {
         plan->passed = add_label(plan, plan->passed, source->label);
     }

@@ -191,7 +191,7 @@ static struct restore_id new_id(const struct restore_point *moment,
     ASSERT(folder->all_count > 0);
     return (struct restore_id){.snapshot_revision = moment->chain.snapshot->last,
                                .snapshot_s = moment->chain.snapshot->ms / 1000,
-                               .bump_base = base > options->bump_base ? base : options->bump_base,
+                               .bump_base = MAX(base, options->bump_base),
                                .generation = folder->all[folder->all_count - 1].timeline};
 }
 

@@ -40,7 +40,7 @@ static int charge_step(pcre2_callout_block *block, void *ctx)
     uint64_t cost =
         STEP_COST + (now > matcher->position ? now - matcher->position : matcher->position - now);
     matcher->position = now;
-    matcher->budget -= cost < matcher->budget ? cost : matcher->budget;
+    matcher->budget -= MIN(cost, matcher->budget);
     return matcher->budget == 0 ? PCRE2_ERROR_CALLOUT : 0;
 }
 
@@ -187,7 +187,6 @@ FALLIBLE matcher_find(struct matcher *matcher, struct slice line, uint64_t *budg
     }
     const PCRE2_SIZE *offsets = pcre2_get_ovector_pointer(matcher->data);
     /* Before PCRE2 10.38, \K in a lookahead could put the start after the end. */
-    *out = (struct matcher_span){.start = offsets[0] < offsets[1] ? offsets[0] : offsets[1],
-                                 .end = offsets[1]};
+    *out = (struct matcher_span){.start = MIN(offsets[0], offsets[1]), .end = offsets[1]};
     return ERR_OK;
 }

@@ -92,9 +92,9 @@ static FALLIBLE fill(struct spool_reader *reader, uint64_t len, struct errbuf *w
     if (missing > left) {
         return errf(why, ERR_CORRUPT, "data that was spilled to a temporary file is corrupt");
     }
-    size_t count = (size_t)(missing + READ_LEN < left ? missing + READ_LEN : left);
+    size_t count = (size_t)MIN(missing + READ_LEN, left);
     uint64_t in_file = reader->offset < spool->file_len ? spool->file_len - reader->offset : 0;
-    size_t from_file = (size_t)(count < in_file ? count : in_file);
+    size_t from_file = (size_t)MIN(count, in_file);
     if (from_file > 0) {
         size_t got = 0;
         TRY(file_pread(spool->file, buf_extend(window, from_file), from_file, reader->offset, &got,

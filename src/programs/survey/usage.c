@@ -72,7 +72,7 @@ bool usage_subtract(const Etcdcpb__Usage *before, const Etcdcpb__Usage *after, s
 void usage_limit(struct usage_delta *delta, size_t count)
 {
     Etcdcpb__ClientUsage *others = &delta->others;
-    delta->count = count < delta->count ? count : delta->count;
+    delta->count = MIN(count, delta->count);
     *others = delta->total;
     for (size_t i = 0; i < delta->count; i++) {
         subtract_counters(others, &delta->clients[i]);

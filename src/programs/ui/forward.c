@@ -137,7 +137,7 @@ static mono_ns deadline_of(const struct grpc_call *call)
                       ? UINT64_MAX
                       : loop_now(ui->options.loop) + ui->options.timeout_ns;
     mono_ns asked = grpc_call_deadline(call);
-    return asked < own ? asked : own;
+    return MIN(asked, own);
 }
 
 static void unary_message(struct grpc_call *call, struct slice message)

@@ -67,7 +67,7 @@ static size_t character_start(struct slice text, size_t offset)
     while (offset > 0 && offset < text.len && (text.data[offset] & 0xc0) == 0x80) {
         offset--;
     }
-    return offset < text.len ? offset : text.len;
+    return MIN(offset, text.len);
 }
 
 static void append_excerpt(const struct search_hit *hit, struct buf *out)

@@ -228,7 +228,7 @@ static void skip_too_large(struct undo *undo, const char *error)
                     (applier->pass == PASS_PROBE && !undo->request.accepts_partial);
     if (is_final && applier->is_planned[applier->first]) {
         size_t bytes = bytes_of(change);
-        applier->refused_bytes = bytes < applier->refused_bytes ? bytes : applier->refused_bytes;
+        applier->refused_bytes = MIN(bytes, applier->refused_bytes);
         undo->outcome.too_large++;
         undo__remark(undo, TOPIC_TOO_LARGE,
                      "cannot write %s (%zu bytes, from revision %" PRId64 "): %s.",
@@ -428,7 +428,7 @@ static bool apply_step(struct undo *undo)
     }
     struct arena arena;
     size_t left = applier->count - applier->first;
-    applier->part = applier->part < left ? applier->part : left;
+    applier->part = MIN(applier->part, left);
     arena_init(&arena);
     const Etcdserverpb__TxnRequest *txn = new_txn(undo, &arena);
     mono_ns deadline = undo_store_deadline(target);

@@ -79,10 +79,10 @@ static bool follow_owners(const struct object_graph *graph, struct object_node *
         const struct object_node *owner = bsearch(
             &wanted, graph->nodes.data, object_graph_count(graph), sizeof(wanted), compare_uids);
         unsigned earliest = owner == NULL ? STAGE_UNKNOWN_OWNER : owner->stage + 1U;
-        stage = earliest > stage ? earliest : stage;
+        stage = MAX(earliest, stage);
         has_owner = has_owner || owner == NULL || !owner->is_skipped;
     }
-    stage = stage < STAGE_MAX ? stage : STAGE_MAX;
+    stage = MIN(stage, STAGE_MAX);
     bool becomes_orphan = !has_owner && !node->is_present && !node->is_skipped;
     bool has_changed = stage != node->stage || becomes_orphan;
     node->stage = (uint8_t)stage;

@@ -113,7 +113,7 @@ static bool add_create(struct undo *undo)
     if (at != 0 && (keys->first_deletion == 0 || at < keys->first_deletion)) {
         keys->first_deletion = at;
     }
-    keys->last_deletion = at > keys->last_deletion ? at : keys->last_deletion;
+    keys->last_deletion = MAX(at, keys->last_deletion);
     return undo__add(undo, &change);
 }
 
@@ -192,8 +192,7 @@ static bool search_step(struct undo *undo)
         return undo__fail(undo, "%s", keys->probe.error.text);
     }
     if (row != NULL && kube_object_is_terminating(row->value)) {
-        keys->high = row->mod_revision < keys->probe.pager.revision ? row->mod_revision
-                                                                    : keys->probe.pager.revision;
+        keys->high = MIN(row->mod_revision, keys->probe.pager.revision);
         return start_probe(undo);
     }
     keys->low = keys->probe.pager.revision + 1;

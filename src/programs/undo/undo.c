@@ -19,8 +19,7 @@ struct undo_text undo__show(struct slice bytes)
 {
     struct undo_text shown;
     struct buf quoted = {0};
-    struct slice part =
-        slice_of(bytes.data, bytes.len < SHOWN_BYTES_MAX ? bytes.len : SHOWN_BYTES_MAX);
+    struct slice part = slice_of(bytes.data, MIN(bytes.len, SHOWN_BYTES_MAX));
     go_quote(part, &quoted);
     struct slice text = part.len > 0 && quoted.len == part.len + 2 ? part : buf_slice(&quoted);
     snprintf(shown.text, sizeof(shown.text), "%.*s%s", (int)text.len, (const char *)text.data,

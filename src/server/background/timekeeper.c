@@ -250,7 +250,7 @@ static struct timeline_point point_at(const struct timekeeper *keeper, int64_t m
                                       int64_t confirmed_ms)
 {
     return (struct timeline_point){
-        .ms = ms, .revision = keeper->seen, .confirmed_ms = confirmed_ms < ms ? confirmed_ms : ms};
+        .ms = ms, .revision = keeper->seen, .confirmed_ms = MIN(confirmed_ms, ms)};
 }
 
 static void save_last(struct timekeeper *keeper)
@@ -397,7 +397,7 @@ static int64_t read_clock(struct timekeeper *keeper)
     }
     keeper->clock.offset_ms = clock.offset_ms;
     keeper->clock_read_at = loop_now(keeper->server->loop);
-    keeper->seen_ms = keeper->seen_ms < now ? keeper->seen_ms : now;
+    keeper->seen_ms = MIN(keeper->seen_ms, now);
     keeper->confirmed_ms = keeper->confirmed_ms <= now ? keeper->confirmed_ms : 0;
     keeper->index_ms = keeper->index_ms <= now ? keeper->index_ms : 0;
     return now;
@@ -492,7 +492,7 @@ bool timekeeper_read_index(struct server *server, raft_index index, struct slice
         keeper->index_ms == 0) {
         int64_t ms = (int64_t)get_be64(context.data + 8);
         keeper->index = index;
-        keeper->index_ms = ms > 0 ? ms : 0;
+        keeper->index_ms = MAX(ms, 0);
         observe(keeper);
     }
     return true;
@@ -593,7 +593,7 @@ void server__times(struct server *server, struct server_request *request)
     out->header->revision = header.revision;
     out->header->raft_term = header.raft_term;
     int64_t compacted = mvcc_compact_revision(server->machine->mvcc);
-    out->compact_revision = compacted > 0 ? compacted : 0;
+    out->compact_revision = MAX(compacted, 0);
     out->earliest = earliest(keeper, compacted);
     out->now = now;
     if (timeline->discarded_from_ms != 0) {

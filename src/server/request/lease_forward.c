@@ -54,7 +54,7 @@ static void resize_window(struct server *server)
     uint64_t steps = (now - window->grown_at) / GROW_NS;
     window->grown_at += steps * GROW_NS;
     if (steps > 0 && !net_is_crowded(server->options.env->net) && !PLANTED(lease_window_fixed)) {
-        window->extra += (size_t)budget_least(steps, WINDOW_MAX - size);
+        window->extra += (size_t)MIN(steps, WINDOW_MAX - size);
     }
 }
 

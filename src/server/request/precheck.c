@@ -33,10 +33,8 @@ static void add_traits(const Etcdserverpb__TxnRequest *txn, struct txn_traits *t
         } else if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE &&
                    op->request_range->revision != 0) {
             int64_t revision = op->request_range->revision;
-            traits->revision_min =
-                revision < traits->revision_min ? revision : traits->revision_min;
-            traits->revision_max =
-                revision > traits->revision_max ? revision : traits->revision_max;
+            traits->revision_min = MIN(revision, traits->revision_min);
+            traits->revision_max = MAX(revision, traits->revision_max);
         }
     }
 }

@@ -155,7 +155,7 @@ uint8_t *read_ahead_begin(struct read_ahead *ahead, uint64_t left, size_t *room_
 {
     bool is_short = ahead->pool->bytes >= READ_AHEAD_BYTES_MAX / 2;
     size_t window = is_short ? WINDOW_MIN : ahead->window;
-    size_t cap = (size_t)budget_least(window / 2, left);
+    size_t cap = (size_t)MIN(window / 2, left);
     if (cap == 0 || ahead->bytes + cap > window ||
         ahead->pool->bytes + cap > READ_AHEAD_BYTES_MAX) {
         return NULL;
@@ -222,7 +222,7 @@ bool read_ahead_take(struct read_ahead *ahead, size_t want, struct reply_piece *
     if (batch == NULL || batch->read != NULL) {
         return false;
     }
-    size_t len = (size_t)budget_least(want, batch->len - ahead->taken);
+    size_t len = (size_t)MIN(want, batch->len - ahead->taken);
     *out = (struct reply_piece){
         .bytes = slice_of(batch->bytes + ahead->taken, len), .release = batch_unref, .ctx = batch};
     batch->refs++;

@@ -86,7 +86,7 @@ static void take_step(struct server *server, struct server_request *request)
 {
     struct server_read *read = request->read;
     uint64_t allowed = server->left.reads > 0 ? server->left.reads : server->per_turn.reads;
-    uint64_t units = budget_least(allowed, READ_STEP_UNITS);
+    uint64_t units = MIN(allowed, READ_STEP_UNITS);
     uint64_t left = units;
     bool is_done = read->step(server, request, &left);
     ASSERT(left <= units);

@@ -55,7 +55,7 @@ static bool has_time(struct server *server)
         bool is_shared = loop_now(server->loop) - server->requests->asked_at < SERVER_SHARED_NS;
         uint64_t slice_ns = is_shared ? SERVER_SOURCE_SHARED_NS : SERVER_SOURCE_NS;
         uint64_t rest_ns = turn_ns < SERVER_TURN_NS ? SERVER_TURN_NS - turn_ns : 0;
-        server->requests->sources_until = now + budget_least(slice_ns, rest_ns);
+        server->requests->sources_until = now + MIN(slice_ns, rest_ns);
     }
     return now < server->requests->sources_until;
 }
@@ -65,7 +65,7 @@ static uint64_t step_units(struct server *server)
 {
     uint64_t spent = server->per_turn.sources - server->left.sources;
     bool may_go_on = has_time(server) || spent < FIRST_UNITS;
-    return may_go_on ? budget_least(server->left.sources, STEP_UNITS) : 0;
+    return may_go_on ? MIN(server->left.sources, STEP_UNITS) : 0;
 }
 
 /* Lays out as much as fits, and as the turn has work for. */

@@ -155,7 +155,7 @@ FALLIBLE boot__defragment(struct boot *boot)
  * data. */
 static uint64_t scrub_interval(const struct config *config)
 {
-    int64_t scrub = config->scrub_interval_ns > 0 ? config->scrub_interval_ns : 0;
+    int64_t scrub = MAX(config->scrub_interval_ns, 0);
     int64_t check = config->corrupt_check_time_ns;
     return (uint64_t)(check > 0 && (scrub == 0 || check < scrub) ? check : scrub);
 }

@@ -36,7 +36,7 @@ static bool count_key(void *ctx, struct slice key, const struct key_space *space
 {
     struct prefix_page *page = ctx;
     Etcdcpb__PrefixesResponse *out = page->response;
-    size_t base_len = (size_t)budget_least(page->request->base_length, key.len);
+    size_t base_len = (size_t)MIN(page->request->base_length, key.len);
     struct slice prefix = page->request->depth == 0
                               ? slice_of(key.data, base_len)
                               : prefixes_part(key, base_len, page->request->depth);

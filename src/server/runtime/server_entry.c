@@ -61,8 +61,8 @@ static bool continue_entry(struct server *server, bool is_first)
     server->runtime->entry_turn = server->runtime->turn;
     server__charge(server, request);
     do {
-        uint64_t units = budget_least(server->left.apply, STEP_UNITS);
-        uint64_t first = budget_least(server->per_turn.apply, FIRST_UNITS);
+        uint64_t units = MIN(server->left.apply, STEP_UNITS);
+        uint64_t first = MIN(server->per_turn.apply, FIRST_UNITS);
         if (is_first && units < first) {
             units = first;
         }

@@ -49,7 +49,7 @@ static uint64_t steady_ticks_max(const struct server *server)
 
 static uint64_t delay_limit(const struct server *server, const struct wait *wait)
 {
-    uint64_t ticks = budget_least(2 * wait->usual, steady_ticks_max(server));
+    uint64_t ticks = MIN(2 * wait->usual, steady_ticks_max(server));
     return ticks > DELAY_TICKS && !PLANTED(slow_is_stalled) ? ticks : DELAY_TICKS;
 }
 
@@ -78,7 +78,7 @@ static void restart(const struct server *server, struct wait *wait, raft_index t
 static void follow(const struct server *server, struct wait *wait, raft_index own,
                    raft_index others, bool is_tick)
 {
-    wait->target = budget_least(wait->target, others);
+    wait->target = MIN(wait->target, others);
     if (own < wait->target) {
         wait->age += is_tick;
     } else if (is_tick || is_delayed(server, wait)) {
@@ -170,8 +170,7 @@ static enum evidence judge_with_contact(struct server *server, bool is_tick)
         return EVIDENCE_DELAY; /* A heartbeat of upstream etcd does not show how far the cluster is. */
     }
     raft_index commit = raft.hard_state.commit;
-    follow(server, &state->log, raft.usable,
-           commit > state->leader_commit ? commit : state->leader_commit, is_tick);
+    follow(server, &state->log, raft.usable, MAX(commit, state->leader_commit), is_tick);
     follow(server, &state->apply, applied, state->leader_applied, is_tick);
     if (is_overdue(server, &state->log) || is_overdue(server, &state->apply)) {
         bool waits_for_wal = raft.stable != 0 && raft.stable < state->log.target &&

@@ -86,11 +86,6 @@ bool keyindex__place_settle(struct keyindex_place *place)
     return true;
 }
 
-static int64_t later_of(int64_t a, int64_t b)
-{
-    return a > b ? a : b;
-}
-
 /* Adds the difference that revision `main` makes to what the ancestors of the place know. */
 static void place_count(struct keyindex *index, struct keyindex_place *place, int64_t main,
                         struct key_count before, struct key_count after)
@@ -99,12 +94,12 @@ static void place_count(struct keyindex *index, struct keyindex_place *place, in
         struct keyindex_inner *inner = inner_of(place->node[level]);
         unsigned slot = place->slot[level];
         inner->sum[slot] = count_sub(count_add(inner->sum[slot], after), before);
-        inner->newest[slot] = later_of(inner->newest[slot], main);
+        inner->newest[slot] = MAX(inner->newest[slot], main);
         if (after.keys == 0) {
-            inner->deleted[slot] = later_of(inner->deleted[slot], main);
+            inner->deleted[slot] = MAX(inner->deleted[slot], main);
         }
     }
-    index->newest = later_of(index->newest, main);
+    index->newest = MAX(index->newest, main);
     index->total = count_sub(count_add(index->total, after), before);
     index->stats.keys_live = index->total.keys;
 }
@@ -250,8 +245,8 @@ static void merge_right(struct keyindex *index, struct keyindex_inner *parent, u
     keyindex__node_fit(target);
     parent->sum[left] = count_add(parent->sum[left], parent->sum[left + 1]);
     parent->footprint[left] = footprint_add(parent->footprint[left], parent->footprint[left + 1]);
-    parent->newest[left] = later_of(parent->newest[left], parent->newest[left + 1]);
-    parent->deleted[left] = later_of(parent->deleted[left], parent->deleted[left + 1]);
+    parent->newest[left] = MAX(parent->newest[left], parent->newest[left + 1]);
+    parent->deleted[left] = MAX(parent->deleted[left], parent->deleted[left + 1]);
     bounds_add(&parent->bounds[left], &parent->bounds[left + 1]);
     keyindex__node_remove(&parent->node, left + 1);
     keyindex__node_free(index, source);

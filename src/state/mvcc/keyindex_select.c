@@ -75,9 +75,9 @@ static int64_t rank_of(const struct key_selection *selection, const struct key_b
     struct revision_span allowed =
         selection->is_by_create ? selection->filter.create : selection->filter.mod;
     if (selection->is_descending) {
-        return ~(own.max < allowed.max ? own.max : allowed.max);
+        return ~MIN(own.max, allowed.max);
     }
-    return own.min > allowed.min ? own.min : allowed.min;
+    return MAX(own.min, allowed.min);
 }
 
 static bool precedes(struct candidate a, struct candidate b)

@@ -271,7 +271,7 @@ bool mvcc_tidy(struct mvcc *store, size_t budget)
 void mvcc_release_changes(struct mvcc *store)
 {
     ASSERT(!store->is_writing);
-    size_t count = budget_least(store->change_count, MVCC_CHANGES_MAX);
+    size_t count = MIN(store->change_count, MVCC_CHANGES_MAX);
     for (size_t i = 0; i < count; i++) {
         chunk_unref(store->changes[i].chunk);
     }

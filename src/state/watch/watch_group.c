@@ -116,7 +116,7 @@ static void group_free(struct watch_hub *hub, struct watch_group *group)
     size_t count = hub->ranges.count;
     hub->groups[group->place] = hub->groups[count];
     hub->groups[group->place]->place = group->place;
-    hub->stale_groups = hub->stale_groups < count ? hub->stale_groups : count;
+    hub->stale_groups = MIN(hub->stale_groups, count);
     if (hub->group_cap > GROUPS_CAP_MIN && count < hub->group_cap / 4) {
         groups_resize(hub, hub->group_cap / 2);
     }

@@ -51,7 +51,7 @@ const struct recent_body *watch__recent_find(const struct watch_hub *hub,
     bool wants_prev = (watcher->flags & WATCH_PREV_KV) != 0;
     /* Compaction changes what history holds: a prev_kv needs the revision before its event. */
     int64_t from = mvcc_compact_revision(hub->store) + 1;
-    from = from > watcher->next ? from : watcher->next;
+    from = MAX(from, watcher->next);
     for (size_t at = 0; at < hub->recent.count; at++) {
         const struct recent_body *one = &hub->recent.all[at];
         if (one->group == watcher->group && one->wants_prev == wants_prev &&

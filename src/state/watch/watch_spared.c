@@ -130,7 +130,7 @@ static void entry_add(struct watch_hub *hub, struct spared_entry *added)
     list_add_tail(&spared->entries, &added->link);
     spared->bytes += added->len;
     spared->hand_bytes += HAND_SPEED * added->len;
-    spared->hand_bytes = spared->hand_bytes < spared->bytes ? spared->hand_bytes : spared->bytes;
+    spared->hand_bytes = MIN(spared->hand_bytes, spared->bytes);
     while (!list_empty(&spared->entries) && oldest_entry(hub)->len <= spared->hand_bytes) {
         struct spared_entry *entry = oldest_entry(hub);
         spared->hand_bytes -= entry->len;

@@ -258,7 +258,7 @@ struct backend_read *backend_read_start(struct read_list *list, backend_done_fn 
     backend__expire_cached(backend);
     bool is_cold = list->is_cold || list->count == 0 || is_likely_cold(list);
     enum lane lane = list->is_urgent ? LANE_URGENT : (is_cold ? LANE_COLD : LANE_WARM);
-    size_t row_parts = (size_t)budget_least(is_cold ? COLD_PARTS : 1, list->count);
+    size_t row_parts = (size_t)MIN(is_cold ? COLD_PARTS : 1, list->count);
     size_t parts = row_parts + (list->scan_from.main > 0);
     struct backend_read *read = mem_zalloc(sizeof(*read) + parts * sizeof(read->parts[0]));
     *read = (struct backend_read){

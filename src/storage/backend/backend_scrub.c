@@ -94,8 +94,8 @@ static FALLIBLE record_decode(struct scrub *scrub, struct slice bytes)
     }
     wall_ns now = env_now_wall(options->env);
     uint64_t down_ns = now > saved_wall ? (uint64_t)now - (uint64_t)saved_wall : 0;
-    scrub->waited_ns = budget_least(waited_ns, options->scrub_interval_ns) +
-                       budget_least(down_ns, options->scrub_interval_ns);
+    scrub->waited_ns =
+        MIN(waited_ns, options->scrub_interval_ns) + MIN(down_ns, options->scrub_interval_ns);
     return ERR_OK;
 }
 
@@ -142,7 +142,7 @@ static void wait_for(struct scrub *scrub, uint64_t ns)
 
 static uint64_t period_ns(const struct scrub *scrub)
 {
-    return budget_least(scrub->backend->options.scrub_interval_ns / PERIOD_SHARE, PERIOD_MAX_NS);
+    return MIN(scrub->backend->options.scrub_interval_ns / PERIOD_SHARE, PERIOD_MAX_NS);
 }
 
 static bool is_due(const struct scrub *scrub)
@@ -157,7 +157,7 @@ static void wait_between_passes(struct scrub *scrub)
     ASSERT(!is_due(scrub));
     uint64_t left_ns = options->scrub_interval_ns - scrub->waited_ns;
     uint64_t save_ns = period_ns(scrub) > SAVE_MIN_NS ? period_ns(scrub) : SAVE_MIN_NS;
-    wait_for(scrub, options->scrub_dir == NULL ? left_ns : budget_least(left_ns, save_ns));
+    wait_for(scrub, options->scrub_dir == NULL ? left_ns : MIN(left_ns, save_ns));
 }
 
 static void count_slice(struct scrub *scrub)

@@ -55,11 +55,6 @@ struct shrink {
 
 /* ---- how much is too much -------------------------------------------------------------------- */
 
-static uint64_t least_of(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 /* What has been given back was part of what was free all the time. */
 static void look(struct backend *backend)
 {
@@ -67,10 +62,10 @@ static void look(struct backend *backend)
     mono_ns now = backend__now(backend);
     uint64_t size = bolt_tx_size(backend->tree);
     uint64_t given = size < shrink->size ? shrink->size - size : 0;
-    shrink->least -= least_of(given, shrink->least);
-    shrink->least_before -= least_of(given, shrink->least_before);
+    shrink->least -= MIN(given, shrink->least);
+    shrink->least_before -= MIN(given, shrink->least_before);
     shrink->size = size;
-    shrink->least = least_of(shrink->least, shrink->free);
+    shrink->least = MIN(shrink->least, shrink->free);
     if (now - shrink->window_start >= shrink->delay_ns) {
         shrink->least_before = shrink->least;
         shrink->least = shrink->free;
@@ -87,7 +82,7 @@ static bool has_old_surplus(const struct backend *backend)
 
 static bool is_too_much(const struct shrink *shrink)
 {
-    uint64_t spare = least_of(shrink->least, shrink->least_before);
+    uint64_t spare = MIN(shrink->least, shrink->least_before);
     if (shrink->is_urgent) {
         return shrink->free > shrink->size / SHARE_END_URGENT;
     }

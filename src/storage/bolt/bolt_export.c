@@ -171,7 +171,7 @@ static FALLIBLE used_len(struct bolt_tx *tx, const struct bolt_page *page, size_
         TRY(check_reference(tx, page, &elem));
         size_t begin = (size_t)(elem.key.data - page->data);
         size_t end = begin + elem.key.len + elem.value.len;
-        used = end > used ? end : used;
+        used = MAX(end, used);
         if (i == 0) {
             has_checksum = begin != elements_end;
         }
@@ -214,7 +214,7 @@ static FALLIBLE verify_part(struct bolt_tx *tx, const struct piece *piece, uint6
         return ERR_OK;
     }
     uint32_t shift = tx->db->page_shift;
-    uint64_t from = start > piece->first ? start : piece->first;
+    uint64_t from = MAX(start, piece->first);
     const uint8_t *data = piece->data + ((from - piece->first) << shift);
     if (start == from) {
         struct bolt_page page;
@@ -231,7 +231,7 @@ static FALLIBLE verify_part(struct bolt_tx *tx, const struct piece *piece, uint6
     }
     TRY(measure_page(tx, start));
     *used_out = tx->export->last_used;
-    uint64_t end = tx->export->last_end < piece->end ? tx->export->last_end : piece->end;
+    uint64_t end = MIN(tx->export->last_end, piece->end);
     return end > from ? bolt__verify_blocks(tx, from, end - from, data) : ERR_OK;
 }
 
@@ -259,7 +259,7 @@ static FALLIBLE prepare_piece(struct bolt_tx *tx, const struct piece *piece)
             TRY(verify_part(tx, piece, start, &used));
             erase(piece, shift, done, start << shift);
             uint64_t used_end = (start << shift) + used;
-            done = used_end > done ? used_end : done;
+            done = MAX(used_end, done);
         }
     }
     erase(piece, shift, done, piece->end << shift);

@@ -82,7 +82,7 @@ static void fetch_overflow(const struct bolt_tx *tx, uint64_t pgno)
     const uint8_t *page = tx->view->map->base + (pgno << tx->db->page_shift);
     uint64_t count = get_le32(page + 12);
     if (count > 0 && count < tx->view->meta.hwm - pgno) {
-        fetch_pages(tx, pgno + 1, count < OVERFLOW_MAX ? count : OVERFLOW_MAX);
+        fetch_pages(tx, pgno + 1, MIN(count, OVERFLOW_MAX));
     }
 }
 

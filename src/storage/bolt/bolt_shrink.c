@@ -248,7 +248,7 @@ static FALLIBLE page_move(struct mover *mover, struct bolt_bucket *bucket,
         return ERR_OK;
     }
     *has_moved_out = true;
-    mover->taken_end = to + count > mover->taken_end ? to + count : mover->taken_end;
+    mover->taken_end = MAX(to + count, mover->taken_end);
     return leaf_move(mover, bucket, page, pgno, to);
 }
 
@@ -303,11 +303,11 @@ void bolt__hwm_lower(struct bolt_tx *tx)
 /* The first page that neither a meta page nor a reader can refer to. */
 static uint64_t reached_end(struct bolt *db)
 {
-    uint64_t end = db->meta_hwm[0] > db->meta_hwm[1] ? db->meta_hwm[0] : db->meta_hwm[1];
+    uint64_t end = MAX(db->meta_hwm[0], db->meta_hwm[1]);
     bolt__views_reclaim(db);
     LIST_FOR_EACH (&db->views, link) {
         const struct bolt_view *view = CONTAINER_OF(link, struct bolt_view, link);
-        end = view->meta.hwm > end ? view->meta.hwm : end;
+        end = MAX(view->meta.hwm, end);
     }
     return end;
 }
@@ -336,7 +336,7 @@ FALLIBLE bolt_truncate(struct bolt *db, bool *is_shorter_out, struct errbuf *why
     if (db->is_broken || surplus == 0) {
         return ERR_OK;
     }
-    uint64_t size = db->file_size - (surplus > CUT_MAX ? CUT_MAX : surplus);
+    uint64_t size = db->file_size - MIN(surplus, CUT_MAX);
     enum err err = file_truncate(db->file, size, why);
     if (err == ERR_NOSPACE) {
         return ERR_OK; /* some file systems need space to give it back */

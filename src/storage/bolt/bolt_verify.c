@@ -214,7 +214,7 @@ FALLIBLE bolt__verify_copy(struct bolt_tx *tx, struct slice source, const uint8_
         uint64_t pgno = (offset + done) >> tx->db->page_shift;
         const uint8_t *block = tx->view->map->base + pgno * size;
         size_t before = (size_t)(offset + done - pgno * size);
-        size_t len = source.len - done < size - before ? source.len - done : size - before;
+        size_t len = MIN(source.len - done, size - before);
         uint32_t crc = crc32c(crc32c(0, block, before), copy + done, len);
         TRY(block_compare(tx, pgno, crc32c(crc, block + before + len, size - before - len)));
         done += len;

@@ -35,7 +35,7 @@ static bool is_worth(const struct group_commit *gather)
 static uint64_t window_ns(const struct group_commit *gather)
 {
     uint64_t most = gather->sync_ns / 4 * 3;
-    return 2 * gather->return_ns < most ? 2 * gather->return_ns : most;
+    return MIN(2 * gather->return_ns, most);
 }
 
 void group_commit_synced(struct group_commit *gather, mono_ns now, uint64_t sync_ns, size_t count,

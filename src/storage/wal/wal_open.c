@@ -149,12 +149,12 @@ static FALLIBLE allocate_rest(struct wal *wal, uint64_t kept, uint64_t size, str
     uint64_t reserve = tail->offset + wal->segment_bytes / WAL_RESERVE_PART;
     uint64_t vote = tail->offset + WAL_RECORD_BYTES_SMALL;
     const uint64_t sizes[] = {tail->room, deletes, (deletes + reserve) / 2, reserve,
-                              size > vote ? size : vote};
+                              MAX(size, vote)};
     enum err err = ERR_NOSPACE;
     for (size_t i = 0; i < ARRAY_LEN(sizes) && err == ERR_NOSPACE; i++) {
         /* This also releases what a failed attempt has allocated. */
         TRY(file_truncate(tail->file, kept, why));
-        tail->room = sizes[i] > kept ? sizes[i] : kept;
+        tail->room = MAX(sizes[i], kept);
         err = sizes[i] > kept ? file_preallocate(tail->file, tail->room, why) : ERR_OK;
     }
     return err;
@@ -190,7 +190,7 @@ static FALLIBLE settle(struct wal *wal, struct errbuf *why)
     uint64_t usual_bytes = wal->segment_bytes;
     wal->segment_bytes = wal__fit_segment(tail->file, usual_bytes);
     wal->is_on_small_system = wal->segment_bytes < usual_bytes;
-    tail->room = size > wal->segment_bytes ? size : wal->segment_bytes;
+    tail->room = MAX(size, wal->segment_bytes);
     if (wal->is_on_small_system && tail->room > tail->offset + wal->segment_bytes) {
         /* A full-size segment, as upstream etcd leaves it, takes the space of the next ones. */
         tail->room = tail->offset + wal->segment_bytes;

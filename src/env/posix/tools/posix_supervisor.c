@@ -53,7 +53,7 @@ static long parent_of(long pid)
     }
     ssize_t len = read(fd, text, sizeof(text) - 1);
     close(fd);
-    text[len > 0 ? len : 0] = 0;
+    text[MAX(len, 0)] = 0;
     /* The line is "PID (NAME) STATE PARENT ...", and the name can contain parentheses. */
     const char *name_end = strrchr(text, ')');
     return name_end == NULL || strlen(name_end) < 5 ? 0 : strtol(name_end + 4, NULL, 10);
@@ -193,7 +193,7 @@ static struct ending supervise(pid_t program, int socket, int children, struct d
                 close(fd);
             }
         }
-        closefrom((socket > children ? socket : children) + 1);
+        closefrom(MAX(socket, children) + 1);
         struct ending ending = supervise(program, socket, children, deadlines);
         (void)send(socket, &ending, sizeof(ending), MSG_NOSIGNAL);
     }

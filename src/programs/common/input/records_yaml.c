@@ -90,7 +90,7 @@ static enum err feed_parser(void *ctx, void *data, size_t len, size_t *count_out
         TRY(records__read_more(records, why));
     }
     struct slice text = records__rest(records);
-    size_t count = text.len < len ? text.len : len;
+    size_t count = MIN(text.len, len);
     *count_out = count;
     if (count == 0) {
         return end_text(records, why);

@@ -317,9 +317,9 @@ static FALLIBLE reject_local(const char *problem, int64_t one_s, int64_t other_s
                              struct errbuf *why)
 {
     struct buf candidates = {0};
-    time_text_print(1000 * (one_s < other_s ? one_s : other_s), &candidates);
+    time_text_print(1000 * MIN(one_s, other_s), &candidates);
     buf_append_str(&candidates, "' or '");
-    time_text_print(1000 * (one_s < other_s ? other_s : one_s), &candidates);
+    time_text_print(1000 * MAX(one_s, other_s), &candidates);
     enum err err = errf(why, ERR_INVALID, "%s: use '%s'", problem, buf_cstr(&candidates));
     buf_fini(&candidates);
     return err;
@@ -423,8 +423,7 @@ FALLIBLE time_text_parse(struct slice text, int64_t now_ms, int64_t *out, struct
     struct errbuf problem = {"is in the future"};
     int64_t ms = 0;
     if (parse(text, now_ms, &ms, &problem) != ERR_OK || ms > now_ms) {
-        return errf(why, ERR_INVALID, "\"%.*s\" %s",
-                    (int)(text.len < QUOTED_MAX ? text.len : QUOTED_MAX),
+        return errf(why, ERR_INVALID, "\"%.*s\" %s", (int)MIN(text.len, QUOTED_MAX),
                     text.len == 0 ? "" : (const char *)text.data, problem.text);
     }
     *out = ms;

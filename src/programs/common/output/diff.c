@@ -59,7 +59,7 @@ static void path_print(struct yaml_path path, struct slice line, struct buf *out
     for (size_t i = 0; i < path.count && out->len <= 4 * PATH_COLUMNS; i++) {
         struct slice key = path.levels[i].key;
         buf_append_str(out, i == 0 ? "" : ".");
-        buf_append(out, key.data, key.len < 4 * PATH_COLUMNS ? key.len : 4 * PATH_COLUMNS);
+        buf_append(out, key.data, MIN(key.len, 4 * PATH_COLUMNS));
     }
 }
 

@@ -46,7 +46,7 @@ bool readable_is_yaml_text(struct slice text)
 void readable_line(struct slice bytes, size_t columns, struct buf *out)
 {
     bool is_plain = true;
-    size_t at = utf8_printable_len(slice_of(bytes.data, bytes.len < columns ? bytes.len : columns));
+    size_t at = utf8_printable_len(slice_of(bytes.data, MIN(bytes.len, columns)));
     size_t width = at;
     while (at < bytes.len && width < columns) {
         uint32_t rune = 0;

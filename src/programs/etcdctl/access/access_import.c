@@ -196,7 +196,7 @@ static bool takes_hashes(struct ctl *ctl)
             ctl__ask_status(ctl, member->clienturls[0], &rpc) == CTL_OK && rpc.reply != NULL &&
             version_read(slice_str(((const Etcdserverpb__StatusResponse *)rpc.reply)->version),
                          &version) == ERR_OK) {
-            oldest = version.minor < oldest ? version.minor : oldest;
+            oldest = MIN(version.minor, oldest);
         } else {
             is_any_silent = true;
         }

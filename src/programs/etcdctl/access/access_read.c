@@ -344,9 +344,8 @@ static FALLIBLE check_unique(const struct parser *parser)
         if (a->kind == b->kind && slice_eq(a->name, b->name)) {
             struct buf name = {0};
             access_write_name(a, &name);
-            enum err err =
-                reject(parser, a->line > b->line ? a->line : b->line, "%s is also on line %" PRIu64,
-                       buf_cstr(&name), a->line > b->line ? b->line : a->line);
+            enum err err = reject(parser, MAX(a->line, b->line), "%s is also on line %" PRIu64,
+                                  buf_cstr(&name), MIN(a->line, b->line));
             buf_fini(&name);
             return err;
         }

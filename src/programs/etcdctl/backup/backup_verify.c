@@ -220,7 +220,7 @@ static void note_passed(struct verification *v, const struct backup_file *file)
 static void show_checked(void *ctx, uint64_t done, uint64_t)
 {
     struct verification *v = ctx;
-    show_progress(v, v->done + done < v->total ? v->done + done : v->total, v->total);
+    show_progress(v, MIN(v->done + done, v->total), v->total);
 }
 
 static enum err check_replayed(void *ctx, const struct backup_file *file,
@@ -303,7 +303,7 @@ static void check_some(struct verification *v, const struct backup_span *span, b
             v->has_vanished = v->has_vanished || err == ERR_NOT_FOUND;
             found(v, "%s", why.text);
         }
-        v->done = v->done + file->size < v->total ? v->done + file->size : v->total;
+        v->done = MIN(v->done + file->size, v->total);
         show_progress(v, v->done, v->total);
     }
 }
@@ -432,7 +432,7 @@ static FALLIBLE check_splices(struct verification *v, const struct backup_span *
 {
     int64_t proven = 0;
     TRY(backup_check_splices(&v->folder, span, env_random_u64(v->ctl->env), &proven, why));
-    proven = v->confirmed > proven ? v->confirmed : proven;
+    proven = MAX(v->confirmed, proven);
     if (proven < span->last) {
         v->unproven = arena_printf(
             &v->ctl->arena,
@@ -574,7 +574,7 @@ static void on_trial_restored(void *ctx, const struct backup_file *snapshot)
 {
     struct verification *v = ctx;
     note_passed(v, snapshot);
-    v->done = v->done + snapshot->size < v->total ? v->done + snapshot->size : v->total;
+    v->done = MIN(v->done + snapshot->size, v->total);
 }
 
 static void on_trial_failed(void *ctx, enum err err, const char *message)

@@ -351,8 +351,7 @@ void bundle_begin(struct bundle *bundle, const struct surveyor *surveyor,
         source->endpoint = arena_printf(&bundle->ctl->arena, "%s", row->probe->endpoint);
         bundle->sources[bundle->count++] = source;
     }
-    start_fetches(bundle, sample, false,
-                  seconds < PROFILE_SECONDS_MAX ? seconds : PROFILE_SECONDS_MAX);
+    start_fetches(bundle, sample, false, MIN(seconds, PROFILE_SECONDS_MAX));
 }
 
 int bundle_finish(struct bundle *bundle, const struct checkup_result *result)

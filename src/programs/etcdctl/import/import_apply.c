@@ -207,7 +207,7 @@ static int apply_batch(struct applier *applier)
     size_t step = import->txn_keys_max;
     int code = CTL_OK;
     while (code == CTL_OK && first < batch->count) {
-        step = step < batch->count - first ? step : batch->count - first;
+        step = MIN(step, batch->count - first);
         if (!applier->is_probing && *applier->is_interrupted) {
             progress_end(&applier->progress);
             code = ctl__fail(import->ctl, CTL_INTERRUPTED, "the import was interrupted");

@@ -100,7 +100,7 @@ int import__look_up(struct import *import, const struct spool_entry *entries, si
     arena_init(&arena);
     while (count > 0 && code == CTL_OK) {
         struct ctl_rpc rpc;
-        step = step < count ? step : count;
+        step = MIN(step, count);
         arena_reset(&arena);
         if (send_ranges(ctl, entries, step, &arena, &rpc)) {
             code = visit_ranges(ctl, rpc.reply, entries, step, visit, ctx);

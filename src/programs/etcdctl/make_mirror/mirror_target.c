@@ -327,7 +327,7 @@ static int write_all(struct mirror *mirror)
             }
         } else {
             ctl__sleep(mirror->ctl, pause);
-            pause = pause * 2 > RETRY_MAX_NS ? RETRY_MAX_NS : pause * 2;
+            pause = MIN(pause * 2, RETRY_MAX_NS);
         }
         arena_reset(&arena);
     }

@@ -154,7 +154,7 @@ static void rows_add(struct client_rows *rows, const struct member *member, stru
     row->received += per_second(member, client->bytes_received);
     row->sent += per_second(member, client->bytes_sent);
     row->opened += per_second(member, client->connections_opened);
-    row->loop_share = loop_share > row->loop_share ? loop_share : row->loop_share;
+    row->loop_share = MAX(loop_share, row->loop_share);
     row->connections += client->connections;
     row->watches += client->watches;
 }
@@ -190,7 +190,7 @@ static void rows_collect(const struct members *members, size_t limit, struct cli
         }
     }
     qsort(rows->list, rows->count, sizeof(*rows->list), compare_rows);
-    rows->count = rows->count < limit ? rows->count : limit;
+    rows->count = MIN(rows->count, limit);
 }
 
 static void show_bytes(double bytes, struct buf *out)

@@ -223,9 +223,9 @@ static size_t name_columns(const struct members *members)
     size_t columns = sizeof("MEMBER") - 1;
     for (size_t i = 0; i < members->count; i++) {
         size_t width = width_of(slice_str(members->list[i].name));
-        columns = width > columns ? width : columns;
+        columns = MAX(width, columns);
     }
-    return columns < NAME_COLUMNS ? columns : NAME_COLUMNS;
+    return MIN(columns, NAME_COLUMNS);
 }
 
 /* The VERSION column has the etcd version that a member reports, which is the same for many of our releases. */
@@ -555,10 +555,10 @@ static void draw(struct top *top)
     /* Clients and prefixes share what is left. */
     size_t room = room_below(top, &text, OTHER_ROWS + CLIENT_OTHER_ROWS) / 2;
     if (room > 0) {
-        clients_show(&top->members, room < limit ? room : limit, &text);
+        clients_show(&top->members, MIN(room, limit), &text);
     }
     room = room_below(top, &text, OTHER_ROWS);
-    top->limit = room < limit ? room : limit;
+    top->limit = MIN(room, limit);
     show_prefixes(top, &text);
     top->limit = limit;
     live_draw(&top->live, buf_slice(&text));
@@ -570,7 +570,7 @@ static void draw(struct top *top)
 
 static void show_live(struct top *top)
 {
-    uint64_t timeout_ns = top->interval_ns > LIVE_TIMEOUT_NS ? top->interval_ns : LIVE_TIMEOUT_NS;
+    uint64_t timeout_ns = MAX(top->interval_ns, LIVE_TIMEOUT_NS);
     draw(top);
     while (!top->live.is_over) {
         look(top, timeout_ns);
@@ -627,8 +627,7 @@ static int top_run(const struct command_call *call)
     }
     bool is_once = pflag_bool(call->flags, "once") || ctl->printer.format == PRINT_JSON;
     prefixes_init(&top.prefixes, env_random_u64(ctl->env));
-    code = members_open(&top.members, ctl, true,
-                        top.interval_ns > WINDOW_NS ? top.interval_ns : WINDOW_NS);
+    code = members_open(&top.members, ctl, true, MAX(top.interval_ns, WINDOW_NS));
     if (code == CTL_OK) {
         /* The watch starts first, on a given endpoint: an advertised URL may lead to another cluster. */
         top.watcher = client_watcher_new(members_client(&top.members), true);

@@ -64,7 +64,7 @@ static void on_answer(void *ctx, const struct peer_answer *answer)
     hash->is_there = answer->status == 200 && read_answer(hash, answer->body);
     if (!hash->is_there) {
         struct errbuf why;
-        errf(&why, ERR_IO, "%.*s", (int)(answer->body.len < 200 ? answer->body.len : 200),
+        errf(&why, ERR_IO, "%.*s", (int)MIN(answer->body.len, 200),
              answer->why != NULL ? answer->why : (const char *)answer->body.data);
         LOG_WARN(&hashes->server->log, "failed hash kv request",
                  log_hex("local-member-id", hashes->server->machine->member_id),

@@ -368,7 +368,7 @@ static void keep_what_is_left(struct lease_desk *desk)
 static mono_ns expiry_horizon(const struct lease_desk *desk)
 {
     if (desk->was_stopped && !PLANTED(zombie_revoke)) {
-        return budget_least(desk->led_at, desk->paused_at);
+        return MIN(desk->led_at, desk->paused_at);
     }
     return is_in_doubt(desk) ? desk->led_at : UINT64_MAX;
 }
@@ -392,7 +392,7 @@ static void turn_late(struct server *server)
     }
     mono_ns horizon = expiry_horizon(desk);
     bool is_held_up = false;
-    if (lessor_due(lessor) <= budget_least(now, horizon)) {
+    if (lessor_due(lessor) <= MIN(now, horizon)) {
         lessor_set_horizon(lessor, horizon);
         lessor_step(lessor);
         is_held_up = let_run_out(desk) == 0 && lessor_ending(lessor) > 0;

@@ -124,7 +124,7 @@ static void schedule_first_poll(struct elections *elections)
         member_id id = voters->ids[i];
         if (id != self && id != server->leader && server__reaches(server, id)) {
             uint64_t ns = peers_streams(server->peers, id).round_trip_ns;
-            round_trip_ns = ns > round_trip_ns ? ns : round_trip_ns;
+            round_trip_ns = MAX(ns, round_trip_ns);
             rank += precedes(server, id, self);
             count++;
             elections->is_last_resort |=

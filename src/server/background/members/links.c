@@ -289,7 +289,7 @@ bool server_failure_tolerance(const struct server *server, struct server_toleran
         return false;
     }
     uint64_t voters = server->machine->conf_state.voters.count;
-    uint64_t size = server->config->cluster_size > voters ? server->config->cluster_size : voters;
+    uint64_t size = MAX(server->config->cluster_size, voters);
     /* While nothing is committed, no voter lags. */
     bool is_stuck = server_verdict(server).progress != NULL;
     *out = (struct server_tolerance){

@@ -140,8 +140,7 @@ static uint64_t priority_of(const struct server *server, member_id id)
     if (!release.has_priority) {
         return CONFIG_LEADER_PRIORITY_DEFAULT;
     }
-    return release.leader_priority < CONFIG_LEADER_PRIORITY_MAX ? release.leader_priority
-                                                                : CONFIG_LEADER_PRIORITY_MAX;
+    return MIN(release.leader_priority, CONFIG_LEADER_PRIORITY_MAX);
 }
 
 static void survey_voters(struct server *server)

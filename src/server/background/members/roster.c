@@ -124,9 +124,7 @@ static void on_done(struct server_request *request)
         roster->next_at = loop_now(roster->server->loop) + RETRY_NS;
         return;
     }
-    roster->pause_ns = is_done                               ? PAUSE_NS
-                       : roster->pause_ns * 2 > PAUSE_MAX_NS ? PAUSE_MAX_NS
-                                                             : roster->pause_ns * 2;
+    roster->pause_ns = is_done ? PAUSE_NS : MIN(roster->pause_ns * 2, PAUSE_MAX_NS);
     roster->next_at = loop_now(roster->server->loop) + roster->pause_ns;
 }
 

@@ -74,7 +74,7 @@ static uint64_t backoff_ns(unsigned failures)
     for (unsigned i = 2; i < failures && ns < BACKOFF_MAX_NS; i++) {
         ns *= 2;
     }
-    return ns < BACKOFF_MAX_NS ? ns : BACKOFF_MAX_NS;
+    return MIN(ns, BACKOFF_MAX_NS);
 }
 
 static void end_failed(struct delivery *delivery, uint64_t delay_ns)

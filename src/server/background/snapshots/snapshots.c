@@ -117,7 +117,7 @@ static raft_index held_by_all(const struct server *server, bool with_replicas)
 static uint64_t delivered_bytes_max(const struct server *server)
 {
     return admission_is_short(server->options.admission)
-               ? budget_least(KEPT_DELIVERED_MAX, server->memory.log)
+               ? MIN(KEPT_DELIVERED_MAX, server->memory.log)
                : KEPT_DELIVERED_MAX;
 }
 
@@ -145,13 +145,13 @@ static void compact_step(struct server *server)
     struct raft *raft = node_raft(server->node);
     struct raft_status status;
     raft_status(raft, &status);
-    raft_index to = budget_least(s->compact_to, status.first_index + COMPACT_MAX);
+    raft_index to = MIN(s->compact_to, status.first_index + COMPACT_MAX);
     uint64_t bytes = s->kept_bytes == 0 ? 0 : bytes_of(raft, status.first_index - 1, to);
     if (raft_compact(raft, to) != ERR_OK) {
         s->compact_to = 0; /* already gone, or replaced by another member's snapshot */
         return;
     }
-    s->kept_bytes -= budget_least(bytes, s->kept_bytes);
+    s->kept_bytes -= MIN(bytes, s->kept_bytes);
     if (to < s->compact_to && !PLANTED(log_compacted_once)) {
         server__kick(server);
         return;
@@ -176,13 +176,13 @@ static void compact_log(struct snapshotter *s)
     /* After a short absence entries are cheaper than a snapshot. */
     uint64_t kept_max = server->options.log_kept_bytes;
     kept_max = kept_max == 0 ? server->config->snapshot_catchup_bytes : kept_max;
-    kept_max = budget_least(kept_max, server->memory.log);
+    kept_max = MIN(kept_max, server->memory.log);
     raft_index to = s->record.index > keep ? s->record.index - keep : 1;
     to = forget_to(server, to, s->record.index, server->memory.log);
     /* Large entries are kept for catching up only while a member may lack them. */
     raft_index spare =
-        budget_least(forget_to(server, to, s->record.index, server->duties->log_bytes_max / 2),
-                     held_by_all(server, true));
+        MIN(forget_to(server, to, s->record.index, server->duties->log_bytes_max / 2),
+            held_by_all(server, true));
     to = spare > to ? spare : to;
     if (!machine_is_alone(server->machine)) {
         s->kept_bytes += bytes_of(raft, s->last_index, s->record.index);
@@ -194,7 +194,7 @@ static void compact_log(struct snapshotter *s)
             /* A replica may have used up the limit, which must not cost a voter its entries. */
             held_bytes = bytes_of(raft, held > first ? held : first, s->record.index);
         }
-        uint64_t replica_max = budget_least(KEPT_REPLICA_MAX, server->memory.log);
+        uint64_t replica_max = MIN(KEPT_REPLICA_MAX, server->memory.log);
         raft_index delivered = server__delivered_from(server, to, s->kept_bytes <= replica_max);
         to = kept_max > 0 && held_bytes <= kept_max && held < to ? held : to;
         to = s->kept_bytes <= delivered_bytes_max(server) && delivered < to ? delivered : to;
@@ -232,14 +232,13 @@ static void release_stored(struct server *server)
     raft_status(raft, &status);
     if (server->is_leader) {
         s->stored = s->applied_bytes > RELEASE_AFTER_BYTES
-                        ? budget_least(held_by_all(server, true), status.applied)
+                        ? MIN(held_by_all(server, true), status.applied)
                         : 0;
     }
     raft_index from = s->released > status.first_index ? s->released : status.first_index;
-    s->released = budget_least(budget_least(s->stored, from + COMPACT_MAX),
-                               budget_least(s->counted, status.applied));
-    uint64_t kept = raft_release(raft, budget_least(s->released, s->last_index));
-    s->kept_bytes -= budget_least(kept, s->kept_bytes);
+    s->released = MIN(MIN(s->stored, from + COMPACT_MAX), MIN(s->counted, status.applied));
+    uint64_t kept = raft_release(raft, MIN(s->released, s->last_index));
+    s->kept_bytes -= MIN(kept, s->kept_bytes);
     raft_release(raft, s->released);
 }
 
@@ -402,7 +401,7 @@ static void prepare(struct snapshotter *s, raft_index index, raft_term term, boo
 /* Whether entries behind the newest snapshot take more memory than they may. */
 static bool is_heavy(struct snapshotter *s)
 {
-    uint64_t max = budget_least(s->server->memory.share, s->server->duties->log_bytes_max);
+    uint64_t max = MIN(s->server->memory.share, s->server->duties->log_bytes_max);
     raft_index applied = s->server->machine->applied;
     uint64_t bytes = bytes_of(node_raft(s->server->node), s->counted, applied);
     s->fresh_bytes += bytes;

@@ -59,7 +59,7 @@ static uint64_t retention(const struct compactor *compactor)
 
 static uint64_t hour_of(uint64_t period)
 {
-    return period < PERIOD_MAX_NS ? period : PERIOD_MAX_NS;
+    return MIN(period, PERIOD_MAX_NS);
 }
 
 static void sample(struct compactor *compactor)
@@ -193,7 +193,7 @@ static void start(struct server *server)
     if (is_periodic(compactor)) {
         uint64_t period = retention(compactor);
         uint64_t interval = hour_of(period) / SAMPLES_PER_PERIOD;
-        compactor->interval = interval < SAMPLE_NS_MIN ? SAMPLE_NS_MIN : interval;
+        compactor->interval = MAX(interval, SAMPLE_NS_MIN);
         compactor->count_max = (size_t)(period / compactor->interval) + 1;
         compactor->succeeded = loop_now(server->loop);
         compactor->wait = period;

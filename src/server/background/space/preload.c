@@ -98,7 +98,7 @@ void server__preload(struct server *server)
                                 .thread = env_executor_new(env, "preload", 1),
                                 .job = {.run = read_step, .done = on_step},
                                 .file = file,
-                                .size = stats.size < FILE_BYTES_MAX ? stats.size : FILE_BYTES_MAX,
+                                .size = MIN(stats.size, FILE_BYTES_MAX),
                                 .buffer = mem_alloc(STEP_BYTES)};
     server->duties->preload = preload;
     executor_submit(preload->thread, &preload->job);

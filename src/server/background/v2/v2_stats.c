@@ -116,7 +116,7 @@ static void acknowledged(struct follower *follower, mono_ns now)
     double took = (double)(now - follower->sent_at) / (double)NS_PER_MS;
     follower->current = took;
     follower->minimum = count == 0 || took < follower->minimum ? took : follower->minimum;
-    follower->maximum = took > follower->maximum ? took : follower->maximum;
+    follower->maximum = MAX(took, follower->maximum);
     follower->average = (follower->average * count + took) / (count + 1);
     follower->average_square = (follower->average_square * count + took * took) / (count + 1);
     follower->successes++;
