@@ -17,7 +17,7 @@
  * SEED selects the first seed, SEEDS their number, and LOG prints the server logs. SIM_BUG plants a bug. */
 #include "cluster_fixture.h"
 
-#include "server/background/duty.h"
+#include "server/background/background.h"
 #include "server/background/members/members.h"
 #include "storage/wal/wal.h"
 

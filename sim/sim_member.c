@@ -2,7 +2,7 @@
 
 #include "env/resolver.h"
 #include "host_disk.h"
-#include "server/background/duty.h"
+#include "server/background/background.h"
 #include "server/background/integrity/integrity.h"
 #include "server/background/root_user.h"
 #include "server/background/snapshots/snapshots.h"

@@ -50,9 +50,9 @@ static void install_snapshot(struct growth *g)
 }
 GROWTH_CASE(installing_a_snapshot, .prepare = leave_follower_behind, .run = install_snapshot,
             .n = 1200, .members = 3, .flags = {SHORT_LOG},
-            .duties = {&takeover_duty, &snapshot_duty, &preload_duty, &publish_duty, &guard_duty,
-                       &standing_duty, &survey_duty, &forks_duty, &progress_duty, &electorate_duty,
-                       &refusals_duty})
+            .tasks = {&snapshot_install_task, &snapshot_task, &preload_task, &publish_task,
+                      &guard_task, &member_status_task, &survey_task, &forks_task, &progress_task,
+                      &electorate_task, &refusals_task})
 
 static void check_consistency(struct growth *g)
 {
@@ -64,8 +64,8 @@ GROWTH_CASE(consistency_checks, .prepare = fill_state, .run = check_consistency,
             .members = 3,
             .flags = {"--corrupt-check-time=5s", "--compact-hash-check-time=5s",
                       "--feature-gates=CompactHashCheck=true"},
-            .duties = {&checker_duty, &digests_duty, &comparison_duty, &divergence_duty,
-                       &upstream_check_duty})
+            .tasks = {&checker_task, &digests_task, &comparison_task, &divergence_task,
+                      &upstream_check_task})
 
 /* A follower gets a key that no entry has written. */
 static void corrupt_follower(struct growth *g)
@@ -87,7 +87,7 @@ static void repair_follower(struct growth *g)
     assert_int_equal(g->cluster.snapshots, 1);
 }
 GROWTH_CASE(resynchronization, .prepare = fill_state, .run = repair_follower, .n = 200,
-            .members = 3, .flags = {"--on-inconsistency=resync"}, .duties = {&resync_duty})
+            .members = 3, .flags = {"--on-inconsistency=resync"}, .tasks = {&resync_task})
 
 static void fence_follower(struct growth *g)
 {
@@ -95,7 +95,7 @@ static void fence_follower(struct growth *g)
     assert_true(standing_has_kept_data(cluster_server(&g->cluster, g->cluster.followers[0])));
 }
 GROWTH_CASE(safety_copy, .prepare = fill_state, .run = fence_follower, .n = 200, .members = 3,
-            .duties = {&safety_copy_duty})
+            .tasks = {&safety_copy_task})
 
 /* These tasks handle members, not data. */
 static void stay_idle(struct growth *g)
@@ -109,8 +109,8 @@ static void stay_idle(struct growth *g)
 }
 GROWTH_CASE(idle_cluster, .prepare = fill_state, .run = stay_idle, .n = 200, .members = 3,
             .is_logarithmic = true,
-            .duties = {&links_duty, &roster_duty, &priority_duty, &health_metrics_duty,
-                       &root_user_duty, &verdict_duty})
+            .tasks = {&links_task, &roster_task, &priority_task, &health_metrics_task,
+                      &root_user_task, &verdict_task})
 
 /* Without upstream members, a cluster records its version only at its bootstrap. */
 static void record_version(struct growth *g)
@@ -138,7 +138,7 @@ static void change_leader(struct growth *g)
     growth_call(g, "LeaseTimeToLive ID=1 keys=1");
 }
 GROWTH_CASE(leader_changes, .prepare = fill_state, .run = change_leader, .n = 200, .members = 3,
-            .duties = {&transfer_duty, &election_duty, &versions_duty, &dialects_duty})
+            .tasks = {&transfer_task, &election_task, &versions_task, &dialects_task})
 
 static void change_members(struct growth *g)
 {
@@ -160,4 +160,4 @@ static void change_members(struct growth *g)
     cluster_run(cluster, 3 * NS_PER_SEC);
 }
 GROWTH_CASE(membership_changes, .prepare = fill_state, .run = change_members, .n = 200,
-            .duties = {&peers_duty, &replicas_duty, &leaving_duty})
+            .tasks = {&peers_task, &replicas_task, &leaving_task})

@@ -22,7 +22,7 @@
 
 #include "client/client_stream.h"
 #include "codec/proto/methods.h"
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 #include "unit.h"
 
 /* About 3 ms. An iteration has several budgets of up to 1 ms each (server/server_priv.h). */
@@ -61,8 +61,8 @@ struct growth_case {
     /* For an exception that invariant 10 of ARCHITECTURE.md states: one iteration may take this
      * many more steps for each of the N items. */
     unsigned turn_steps_per_item;
-    const struct duty *duties[20]; /* background tasks that `run` gives work to */
-    uint64_t kinds;                /* the harness's: growth.kinds of the last run */
+    const struct background_task *tasks[20]; /* background tasks that `run` gives work to */
+    uint64_t kinds;                          /* the harness's: growth.kinds of the last run */
     bool has_passed;
     struct growth_case *next;
 };

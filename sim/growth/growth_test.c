@@ -29,11 +29,11 @@ TEST(growth, every_kind_of_request_succeeds_in_some_case)
     assert_int_equal(missing, 0);
 }
 
-static bool has_case(const struct duty *duty)
+static bool has_case(const struct background_task *task)
 {
     for (const struct growth_case *c = growth_cases(); c != NULL; c = c->next) {
-        for (size_t i = 0; i < ARRAY_LEN(c->duties); i++) {
-            if (c->duties[i] == duty) {
+        for (size_t i = 0; i < ARRAY_LEN(c->tasks); i++) {
+            if (c->tasks[i] == task) {
                 return true;
             }
         }
@@ -43,9 +43,9 @@ static bool has_case(const struct duty *duty)
 
 TEST(growth, every_background_task_is_named_by_some_case)
 {
-    for (size_t i = 0; duties_at(i) != NULL; i++) {
-        if (!has_case(duties_at(i))) {
-            fail_msg("no case names row %zu of the table in src/server/background/duties.c", i);
+    for (size_t i = 0; background_task_at(i) != NULL; i++) {
+        if (!has_case(background_task_at(i))) {
+            fail_msg("no case names row %zu of the table in src/server/background/tasks.c", i);
         }
     }
 }

@@ -115,7 +115,7 @@ static void delete_all(struct growth *g)
     growth_call(g, "Compact revision=%u physical=1", 3 + g->n / 100);
 }
 GROWTH_CASE(delete_and_compact, .prepare = growth_put_keys, .run = delete_all, .n = 3000,
-            .duties = {&history_duty, &compact_hash_duty, &backpressure_duty})
+            .tasks = {&history_task, &compact_hash_task, &backpressure_task})
 
 static void put_revisions(struct growth *g)
 {
@@ -130,7 +130,7 @@ static void wait_for_compactor(struct growth *g)
 }
 GROWTH_CASE(revisions_of_one_key, .prepare = put_revisions, .run = wait_for_compactor,
             .flags = {"--auto-compaction-retention=3s"},
-            .duties = {&compactor_duty, &timekeeper_duty})
+            .tasks = {&compactor_task, &timekeeper_task})
 
 /* Every key is a prefix of its own, so the responses are as large as they get. */
 static void measure_space(struct growth *g)
@@ -156,7 +156,7 @@ static void maintain(struct growth *g)
     growth_call(g, "Defragment");
 }
 GROWTH_CASE(hashes_snapshot_and_defragmentation, .prepare = growth_put_keys, .run = maintain,
-            .n = 3000, .duties = {&space_duty, &space_quorum_duty})
+            .n = 3000, .tasks = {&space_task, &space_quorum_task})
 
 /* Half of the operations are in nested transactions, whose keys are checked against each other. */
 static void send_large_txn(struct growth *g)

@@ -49,7 +49,7 @@ static void let_leases_expire(struct growth *g)
     assert_int_equal(lease_count(g), 0);
 }
 GROWTH_CASE(checkpoints_and_expiry, .prepare = grant_leases_with_keys, .run = let_leases_expire,
-            .duties = {&lease_duty})
+            .tasks = {&lease_task})
 
 static void attach_keys(struct growth *g)
 {

@@ -75,7 +75,7 @@ static void use_v2_directory(struct growth *g)
     call_v2(g, 1, "DELETE", "keys/d", "recursive=true");
 }
 GROWTH_CASE(v2_directory, .prepare = put_v2_keys, .run = use_v2_directory, .n = 500,
-            .flags = {"--enable-v2", "--snapshot-count=450"}, .duties = {&v2_stats_duty})
+            .flags = {"--enable-v2", "--snapshot-count=450"}, .tasks = {&v2_stats_task})
 
 static void put_v2_keys_with_ttl(struct growth *g)
 {
@@ -88,4 +88,4 @@ static void let_v2_keys_expire(struct growth *g)
     assert_true(call_v2(g, 1, "GET", "keys/d", "") < 200);
 }
 GROWTH_CASE(v2_expiry, .prepare = put_v2_keys_with_ttl, .run = let_v2_keys_expire, .n = 500,
-            .flags = {"--enable-v2"}, .duties = {&v2_duty})
+            .flags = {"--enable-v2"}, .tasks = {&v2_task})

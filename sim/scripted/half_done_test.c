@@ -431,7 +431,7 @@ OPERATION(a_slow_response, .visibility = IS_APPLIED, .prepare = put_large_values
 static void hold_own_snapshot(void)
 {
     stall("pool");
-    snapshotter_force(stage.server->duties->snapshotter);
+    snapshotter_force(stage.server->tasks->snapshotter);
     run_as_root(delete_some());
 }
 

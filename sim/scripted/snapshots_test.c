@@ -1,7 +1,7 @@
 /* server/background/snapshots/takeover.c and datadir/recover.c: the snapshots of upstream 3.8, which have no v2 store. */
 #include "stage.h"
 
-#include "server/background/duty.h"
+#include "server/background/background.h"
 #include "server/background/snapshots/snapshots.h"
 #include "storage/snap.h"
 

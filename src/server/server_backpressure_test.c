@@ -152,7 +152,7 @@ TEST(server_backpressure, the_raft_log_in_memory_is_bounded_in_bytes)
     memset(value, 'v', VALUE_LEN);
     config->snapshot_catchup_entries = 5000;
     world_open(&w, config, sim_disk_new());
-    w.server->duties->log_bytes_max = (uint64_t)LIMIT_ENTRIES * VALUE_LEN;
+    w.server->tasks->log_bytes_max = (uint64_t)LIMIT_ENTRIES * VALUE_LEN;
     for (unsigned i = 0; i < 10 * LIMIT_ENTRIES; i++) {
         struct raft_status raft;
         call_end(&w, call_submit(&w, call_put("key", value)), STATUS_OK);

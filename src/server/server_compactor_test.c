@@ -244,7 +244,7 @@ TEST(server_corruption, compactions_of_a_large_database_are_hashed_only_for_the_
         struct world w;
         open_with(&w, flags, has_check);
         for (unsigned is_large = 0; is_large < 2; is_large++) {
-            w.server->duties->compaction_hash_bytes_max =
+            w.server->tasks->compaction_hash_bytes_max =
                 is_large ? 1 : SERVER_COMPACTION_HASH_BYTES_MAX;
             put_for(&w, 1);
             call_end(&w,

@@ -2,7 +2,7 @@
 #ifndef SERVER_SERVER_FIXTURE_H
 #define SERVER_SERVER_FIXTURE_H
 
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 #include "server/request/requests_priv.h"
 #include "server/runtime/runtime.h"
 

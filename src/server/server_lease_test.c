@@ -1,5 +1,5 @@
 /* Leases in a whole member on a simulated clock: who lives how long, and what is answered. */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 #include "server/server_fixture.h"
 #include "state/mvcc/mvcc_check_fixture.h"
 
@@ -419,7 +419,7 @@ TEST(server_lease, d1_what_waits_in_vain_is_told_that_there_is_no_leader)
     grant(&w, 7, 600);
     w.server->is_leader = false;
     w.server->leader = 0;
-    lease_duty.leader_changed(w.server); /* and no leader comes: see below */
+    lease_task.leader_changed(w.server); /* and no leader comes: see below */
     struct call *call = call_submit(&w, call_renew(7));
     struct call *canceled = call_submit(&w, call_time(7, true));
     run_for(&w, 1 * NS_PER_SEC);
@@ -481,8 +481,8 @@ static void on_spy(struct hook *hook)
 {
     struct spy *spy = CONTAINER_OF(hook, struct spy, hook);
     struct server *server = spy->w->server;
-    lease_duty.turn(server);
-    lease_duty.turn_late(server);
+    lease_task.turn(server);
+    lease_task.turn_late(server);
     spy->ready += lessor_due(server->machine->lessor) <= loop_now(server->loop);
     assert_int_equal(lessor_ending(server->machine->lessor), 0);
 }
@@ -791,7 +791,7 @@ TEST(server_lease, a_stop_ends_what_waits)
     setup(&w);
     grant(&w, 7, 1000);
     w.server->is_leader = false;
-    lease_duty.leader_changed(w.server);
+    lease_task.leader_changed(w.server);
     struct call *call = call_submit(&w, call_renew(7));
     loop_turn(w.loop, false);
     world_close(&w);

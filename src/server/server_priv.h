@@ -4,7 +4,7 @@
  *   server/              this core, the Raft driver (node.h), and metrics
  *   server/request/      the queue of requests (requests.h); it reaches the later parts through hooks
  *   server/standing/     what this member may do, and the evidence for it (standing.h)
- *   server/background/   the background tasks (duty.h)
+ *   server/background/   the background tasks (background.h)
  *   server/runtime/      assembles the others, and passes them entries, messages and requests */
 #ifndef SERVER_SERVER_PRIV_H
 #define SERVER_SERVER_PRIV_H
@@ -89,7 +89,7 @@ struct server_backlog {
     size_t cap;
 };
 
-struct duties;
+struct background_tasks;
 struct requests;
 struct runtime;
 struct server_metrics;
@@ -116,8 +116,8 @@ struct server {
     /* Each of these is opaque outside its directory. */
     struct requests *requests;
     struct standing *standing;
-    struct duties *duties;
-    struct duty_memory *duty_memory; /* duty.c */
+    struct background_tasks *tasks;
+    struct background_memory *background_memory; /* background_task.c */
     struct runtime *runtime;
 
     /* Who leads. */

@@ -142,7 +142,7 @@ TEST(server_space, no_room_for_the_log_raises_the_alarm_and_takes_no_more_puts)
     }
     assert_true(puts >= 12); /* half of the segment was filled */
     pass(&w, 100);
-    assert_int_equal(w.server->duties->space->wal, WAL_SPACE_LOW);
+    assert_int_equal(w.server->tasks->space->wal, WAL_SPACE_LOW);
     frees_but_takes_not(&w, puts);
     /* The rest of the segment goes to deletes, and then to nothing but alarms. */
     unsigned deletes = 0;
@@ -155,7 +155,7 @@ TEST(server_space, no_room_for_the_log_raises_the_alarm_and_takes_no_more_puts)
     }
     assert_int_equal(status, STATUS_NO_SPACE);
     assert_true(deletes > 300);
-    assert_int_equal(w.server->duties->space->wal, WAL_SPACE_OUT);
+    assert_int_equal(w.server->tasks->space->wal, WAL_SPACE_OUT);
     call_end(&w, call_submit(&w, call_compact(3, false)), STATUS_NO_SPACE);
     assert_string_equal(world_get(&w, "first", false), "1");
     disarm(&w);
@@ -176,11 +176,11 @@ TEST(server_space, no_room_for_the_database_raises_the_alarm_and_what_it_lacks_w
     pass(&w, 200);
     /* Room for the log, but as soon as the database wants to grow there is none. */
     sim_disk_fail(w.disk, SIM_OP_ALLOCATE, "snap/db", 1, UINT64_MAX, ERR_NOSPACE);
-    while (w.server->duties->space->backend == BACKEND_SPACE_OK && puts < 3000) {
+    while (w.server->tasks->space->backend == BACKEND_SPACE_OK && puts < 3000) {
         assert_int_equal(put_large(&w, puts++ % 500, 60000), STATUS_OK);
         pass(&w, 100);
     }
-    assert_int_equal(w.server->duties->space->backend, BACKEND_SPACE_LOW);
+    assert_int_equal(w.server->tasks->space->backend, BACKEND_SPACE_LOW);
     pass(&w, 100);
     assert_true(has_alarm(&w));
     frees_but_takes_not(&w, puts);
@@ -217,7 +217,7 @@ TEST(server_space, a_database_that_cannot_grow_keeps_rows_in_memory_until_it_can
     sim_disk_fail(w.disk, SIM_OP_ALLOCATE, "snap/db", 1, UINT64_MAX, ERR_NOSPACE);
     fill_database(&w);
     pass(&w, 300);
-    assert_int_equal(w.server->duties->space->backend, BACKEND_SPACE_OUT);
+    assert_int_equal(w.server->tasks->space->backend, BACKEND_SPACE_OUT);
     assert_true(has_alarm(&w));
     call_end(&w, call_submit(&w, call_put("small", "1")), STATUS_NO_SPACE);
     assert_string_equal(world_get(&w, "first", false), "1");
@@ -249,7 +249,7 @@ TEST(server_space, a_member_without_space_stops_and_starts_again)
     fill_database(&w);
     struct call *compaction = call_submit(&w, call_compact(5, true));
     pass(&w, 300);
-    assert_int_equal(w.server->duties->space->backend, BACKEND_SPACE_OUT);
+    assert_int_equal(w.server->tasks->space->backend, BACKEND_SPACE_OUT);
     uint32_t hash = world_hash(&w);
     world_stop(&w);
     call_end(&w, compaction, STATUS_STOPPED);
@@ -281,7 +281,7 @@ TEST(server_space, a_stop_does_not_wait_for_snapshots_that_wait_for_space)
     sim_disk_fail(w.disk, SIM_OP_ALLOCATE, "snap/db", 1, UINT64_MAX, ERR_NOSPACE);
     fill_database(&w);
     pass(&w, 300);
-    assert_int_equal(w.server->duties->space->backend, BACKEND_SPACE_OUT);
+    assert_int_equal(w.server->tasks->space->backend, BACKEND_SPACE_OUT);
     struct server_pin *left = server_pin_begin(w.server, note_pinned, &pinned);
     struct server_pin *held = server_pin_begin(w.server, note_pinned, &pinned);
     pass(&w, 100);
@@ -321,7 +321,7 @@ static struct call *fill_while_copying(struct world *w)
     sim_disk_fail(w->disk, SIM_OP_ALLOCATE, "wal/", 1, UINT64_MAX, ERR_NOSPACE);
     struct call *copying = NULL;
     sim_env_delay_jobs(w->env, 50 * NS_PER_MS); /* a slice of the copy a turn */
-    for (unsigned i = 0; i < 60 && w->server->duties->space->wal < WAL_SPACE_LOW; i++) {
+    for (unsigned i = 0; i < 60 && w->server->tasks->space->wal < WAL_SPACE_LOW; i++) {
         if (!server_is_defragmenting(w->server)) {
             if (copying != NULL) {
                 call_end(w, copying, STATUS_OK);
@@ -330,7 +330,7 @@ static struct call *fill_while_copying(struct world *w)
         }
         assert_int_equal(put_large(w, i % 5, 30000), STATUS_OK);
     }
-    assert_int_equal(w->server->duties->space->wal, WAL_SPACE_LOW);
+    assert_int_equal(w->server->tasks->space->wal, WAL_SPACE_LOW);
     assert_int_equal(copying->done, 0);
     return copying;
 }
@@ -347,7 +347,7 @@ TEST(server_space, a_defragmentation_that_fills_the_disk_is_given_up_before_the_
     call_free(copying);
     assert_false(server_is_defragmenting(w.server));
     pass(&w, 3000);
-    assert_int_equal(w.server->duties->space->wal, WAL_SPACE_OK);
+    assert_int_equal(w.server->tasks->space->wal, WAL_SPACE_OK);
     assert_int_equal(server_alarm_count(w.server), 0);
     assert_int_equal(put_large(&w, 0, 10000), STATUS_OK);
     call_end(&w, call_submit(&w, call_defragment()), STATUS_OK);
@@ -361,7 +361,7 @@ TEST(server_space, a_disk_that_stays_full_after_a_defragmentation_was_given_up_h
     assert_int_equal(call_wait(&w, copying), STATUS_TOLD);
     call_free(copying);
     pass(&w, 3000);
-    assert_int_equal(w.server->duties->space->wal, WAL_SPACE_LOW);
+    assert_int_equal(w.server->tasks->space->wal, WAL_SPACE_LOW);
     assert_true(has_alarm(&w));
     call_end(&w, call_submit(&w, call_put("small", "1")), STATUS_NO_SPACE);
     disarm(&w);
@@ -382,8 +382,8 @@ TEST(server_space, an_alarm_that_was_lost_with_a_leader_is_raised_again)
     struct world w;
     config = world_config("10000");
     world_open_small(&w, config, sim_disk_new(), SEGMENT_BYTES);
-    w.server->duties->space->is_alarm_proposed = true; /* and the log does not have it */
-    w.server->duties->space->alarm_proposed_at = loop_now(w.loop);
+    w.server->tasks->space->is_alarm_proposed = true; /* and the log does not have it */
+    w.server->tasks->space->alarm_proposed_at = loop_now(w.loop);
     pass(&w, 1000);
     assert_false(has_alarm(&w)); /* it may be on its way */
     pass(&w, 10000);
@@ -405,11 +405,11 @@ TEST(server_space, a_snapshot_that_does_not_fit_is_made_when_there_is_room)
     raft_status(node_raft(w.server->node), &raft);
     raft_index before = raft.snapshot_index;
     sim_disk_fail(w.disk, SIM_OP_CREATE | SIM_OP_WRITE, "snap/tmp", 1, UINT64_MAX, ERR_NOSPACE);
-    for (unsigned i = 0; i < 20 && !w.server->duties->space->is_snapshot_short; i++) {
+    for (unsigned i = 0; i < 20 && !w.server->tasks->space->is_snapshot_short; i++) {
         call_end(&w, call_submit(&w, call_put("a", "1")), STATUS_OK);
         pass(&w, 300);
     }
-    assert_true(w.server->duties->space->is_snapshot_short);
+    assert_true(w.server->tasks->space->is_snapshot_short);
     assert_true(has_alarm(&w));
     call_end(&w, call_submit(&w, call_put("a", "2")), STATUS_NO_SPACE);
     call_end(&w, call_submit(&w, call_delete("a")), STATUS_OK);
@@ -419,7 +419,7 @@ TEST(server_space, a_snapshot_that_does_not_fit_is_made_when_there_is_room)
     recovers(&w, 1, SIM_CRASH_LOSE);
     sim_disk_heal(w.disk);
     pass(&w, 2500);
-    assert_false(w.server->duties->space->is_snapshot_short);
+    assert_false(w.server->tasks->space->is_snapshot_short);
     raft_status(node_raft(w.server->node), &raft);
     assert_true(raft.snapshot_index > before);
     goes_on(&w);
@@ -428,9 +428,9 @@ TEST(server_space, a_snapshot_that_does_not_fit_is_made_when_there_is_room)
 
 static bool has_space(const struct world *w)
 {
-    return w->server->duties->space->wal < WAL_SPACE_LOW &&
-           w->server->duties->space->backend == BACKEND_SPACE_OK &&
-           !w->server->duties->space->is_snapshot_short;
+    return w->server->tasks->space->wal < WAL_SPACE_LOW &&
+           w->server->tasks->space->backend == BACKEND_SPACE_OK &&
+           !w->server->tasks->space->is_snapshot_short;
 }
 
 /* Nothing on the disk but its own log and database, which is mostly old versions of keys. */
@@ -477,7 +477,7 @@ TEST(server_space, the_database_shrinks_without_its_delay_if_the_log_lacks_space
     call_end(&w, call_submit(&w, call_compact(mvcc_revision(w.server->machine->mvcc), true)),
              STATUS_OK);
     /* Another program takes all free space, also what the WAL releases. */
-    for (unsigned i = 0; w.server->duties->space->wal < WAL_SPACE_LOW; i++) {
+    for (unsigned i = 0; w.server->tasks->space->wal < WAL_SPACE_LOW; i++) {
         assert_true(i < 1000);
         sim_disk_set_capacity(w.disk, 1);
         (void)put_large(&w, 0, 10000);

@@ -11,7 +11,7 @@
  * interrupted, and if several members take the same step, only the first has an effect.
  *
  * Reading, hashing and removing a file block the loop once, before any client is served. */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "base/digest.h"
 #include "base/password.h"
@@ -68,7 +68,7 @@ static bool has_password_flag(const struct server *server)
 
 static bool lacks_authentication(const struct server *server)
 {
-    const struct root_user *root = server->duties->root_user;
+    const struct root_user *root = server->tasks->root_user;
     return (root->path[0] != 0 || root->password != NULL) && !server_auth_is_enabled(server);
 }
 
@@ -86,7 +86,7 @@ static bool is_new_cluster(const struct root_user *root)
 
 bool root_user_holds_clients(const struct server *server)
 {
-    const struct root_user *root = server->duties->root_user;
+    const struct root_user *root = server->tasks->root_user;
     return root->state != ROOT_DONE &&
            (root->reset != RESET_NONE || (lacks_authentication(server) && is_new_cluster(root)));
 }
@@ -323,7 +323,7 @@ static enum root_state (*const actions[ROOT_DONE + 1])(struct root_user *root) =
 /* A member that has published has applied everything that was committed before its start. */
 static void root_user_tick(struct server *server)
 {
-    struct root_user *root = server->duties->root_user;
+    struct root_user *root = server->tasks->root_user;
     while (actions[root->state] != NULL && server->has_published &&
            loop_now(server->loop) >= root->next_at && !releases_is_on_trial(server)) {
         root->state = actions[root->state](root);
@@ -368,13 +368,13 @@ static void use_join_password(struct root_user *root)
 
 static void root_user_load(struct server *server)
 {
-    struct root_user *root = DUTY_NEW(server, struct root_user);
+    struct root_user *root = BACKGROUND_NEW(server, struct root_user);
     struct errbuf why;
     root->server = server;
     root->path = server->config->initial_root_password_file;
-    duty_arena_init(server, &root->arena);
-    duty_arena_init(server, &root->request_arena);
-    server->duties->root_user = root;
+    background_arena_init(server, &root->arena);
+    background_arena_init(server, &root->request_arena);
+    server->tasks->root_user = root;
     if (server->config->enable_v2 && server->config->initial_root_password_file[0] != 0) {
         LOG_WARN(
             &server->log, "--initial-root-password-file does not protect the v2 API",
@@ -401,4 +401,4 @@ static void root_user_load(struct server *server)
     }
 }
 
-const struct duty root_user_duty = {.load = root_user_load, .tick = root_user_tick};
+const struct background_task root_user_task = {.load = root_user_load, .tick = root_user_tick};

@@ -22,7 +22,7 @@
  *
  * Threads:   loop thread; the file is written on the pool, where server->working counts it.
  * Failure:   points that cannot be written are kept in memory; the first failure is logged. */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "base/planted.h"
 #include "codec/proto/pb.h"
@@ -483,7 +483,7 @@ static void observe(struct timekeeper *keeper)
 
 bool timekeeper_read_index(struct server *server, raft_index index, struct slice context)
 {
-    struct timekeeper *keeper = server->duties->timekeeper;
+    struct timekeeper *keeper = server->tasks->timekeeper;
     if (context.len != CONTEXT_LEN) {
         return false;
     }
@@ -509,7 +509,7 @@ static void timekeeper_on_second(struct timer *timer)
 
 static void turn(struct server *server)
 {
-    struct timekeeper *keeper = server->duties->timekeeper;
+    struct timekeeper *keeper = server->tasks->timekeeper;
     if (keeper == NULL) {
         return;
     }
@@ -574,7 +574,7 @@ static void append_present(const struct timekeeper *keeper, const struct server_
 void server__times(struct server *server, struct server_request *request)
 {
     const Etcdcpb__PointsRequest *message = request->message;
-    struct timekeeper *keeper = server->duties->timekeeper;
+    struct timekeeper *keeper = server->tasks->timekeeper;
     int64_t now = read_clock(keeper);
     const struct timeline *timeline = &keeper->timeline;
     struct arena *arena = request->arena;
@@ -633,7 +633,7 @@ static void discard_outage(struct timekeeper *keeper)
 
 static void start(struct server *server)
 {
-    struct timekeeper *keeper = DUTY_NEW(server, struct timekeeper);
+    struct timekeeper *keeper = BACKGROUND_NEW(server, struct timekeeper);
     const char *folder = config_member_dir(server->config);
     keeper->server = server;
     keeper->path = side_file_path(folder, SIDE_FILE_TIMES);
@@ -641,7 +641,7 @@ static void start(struct server *server)
     keeper->id = id_generator_next(&server->ids);
     timer_init(&keeper->timer, timekeeper_on_second);
     read_file(keeper);
-    server->duties->timekeeper = keeper;
+    server->tasks->timekeeper = keeper;
     if (standing_began_forced(server)) {
         discard_outage(keeper);
     }
@@ -650,7 +650,7 @@ static void start(struct server *server)
 
 static void stop(struct server *server)
 {
-    struct timekeeper *keeper = server->duties->timekeeper;
+    struct timekeeper *keeper = server->tasks->timekeeper;
     timer_stop(server->loop, &keeper->timer);
     int64_t now = read_clock(keeper);
     keeper->confirmed_ms = keeper->is_alone ? now : keeper->confirmed_ms;
@@ -661,7 +661,7 @@ static void stop(struct server *server)
 
 static void timekeeper_close(struct server *server)
 {
-    struct timekeeper *keeper = server->duties->timekeeper;
+    struct timekeeper *keeper = server->tasks->timekeeper;
     if (keeper == NULL) {
         return;
     }
@@ -674,5 +674,5 @@ static void timekeeper_close(struct server *server)
     mem_free(keeper->path);
 }
 
-const struct duty timekeeper_duty = {
+const struct background_task timekeeper_task = {
     .start = start, .turn = turn, .stop = stop, .close = timekeeper_close};

@@ -4,7 +4,7 @@
 #ifndef SERVER_RUNTIME_RUNTIME_H
 #define SERVER_RUNTIME_RUNTIME_H
 
-#include "server/background/duty.h"
+#include "server/background/background.h"
 
 struct runtime {
     bool is_started;

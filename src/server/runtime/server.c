@@ -33,7 +33,7 @@ static void on_step(struct hook *hook)
 {
     struct server *server = CONTAINER_OF(hook, struct runtime, step_hook)->server;
     turn_begin(server);
-    duties_turn_begin(server);
+    background_turn_begin(server);
     server__begin_reads(server);
 }
 
@@ -57,12 +57,12 @@ static void on_persist(struct hook *hook)
     struct server *server = CONTAINER_OF(hook, struct runtime, persist_hook)->server;
     server__continue_entries(server);
     server__report_stored(server);
-    duties_turn(server);
+    background_turn(server);
     server__run_reads(server);
     server__charge(server, NULL);
-    duties_turn_late(server);
+    background_turn_late(server);
     server__call_done(server);
-    duties_turn_end(server);
+    background_turn_end(server);
     server__watch_flush(server);
 }
 
@@ -74,7 +74,7 @@ static void on_tick(struct timer *timer)
     server__time_out(server);
     server__give_up_sources(server);
     server__retry_read_index(server);
-    duties_tick(server);
+    background_tick(server);
     timer_start(server->loop, timer, node_next_tick(server->node));
 }
 
@@ -96,7 +96,7 @@ static void on_changed(void *ctx, const struct raft_soft_state *state)
     if (state->lead != RAFT_NONE) {
         server__ask_new_leader(server);
     }
-    duties_leader_changed(server);
+    background_leader_changed(server);
 }
 
 /* ---- what entries mean to the member -------------------------------------------------------- */
@@ -149,7 +149,7 @@ FALLIBLE server_open(const struct server_options *options, struct server **out, 
     server->runtime = NEW(struct runtime);
     server->runtime->server = server;
     requests_open(server, &server__request_hooks);
-    duties_open(server);
+    background_open(server);
     server->machine = new_machine(server);
     server->metrics = server_metrics_new(server);
     server__watch_open(server);
@@ -165,7 +165,7 @@ FALLIBLE server_open(const struct server_options *options, struct server **out, 
         return err;
     }
     server__peers_open(server);
-    duties_load(server);
+    background_load(server);
     id_generator_init(&server->ids, server->machine->member_id, env_now_wall(options->env));
     *out = server;
     return ERR_OK;
@@ -260,7 +260,7 @@ void server_start(struct server *server)
         server__members_changed(server, false);
     }
     ask_founders(server);
-    duties_start(server);
+    background_start(server);
     requests_reload(server);
     server__kick(server);
 }
@@ -269,7 +269,7 @@ void server_start(struct server *server)
 static void on_stopping(struct hook *hook)
 {
     struct server *server = CONTAINER_OF(hook, struct runtime, stop_hook)->server;
-    bool is_idle = duties_are_stopped(server);
+    bool is_idle = background_is_stopped(server);
     is_idle = is_idle && node_is_idle(server->node) && server->working == 0 &&
               !server__can_continue_entries(server) && peers_is_idle(server->peers) &&
               requests_are_idle(server);
@@ -291,7 +291,7 @@ void server_stop(struct server *server, void (*done)(void *ctx), void *ctx)
     server->runtime->stopped = done;
     server->runtime->stopped_ctx = ctx;
     timer_stop(server->loop, &server->runtime->tick);
-    duties_stop(server);
+    background_stop(server);
     requests_stop(server);
     founder_check_free(&server->runtime->founder_check);
     if (server->is_leader && machine_is_alone(server->machine)) {
@@ -329,7 +329,7 @@ void server_free(struct server **server)
     }
     machine_free(&s->machine);
     server_metrics_free(&s->metrics);
-    duties_free(s); /* last: what was closed above may have reported to them */
+    background_free(s); /* last: what was closed above may have reported to them */
     requests_free(s);
     mem_free(s->runtime);
     mem_free(s);

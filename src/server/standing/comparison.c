@@ -401,7 +401,7 @@ static void comparison_tick(struct server *server)
 
 static void comparison_load(struct server *server)
 {
-    struct comparison *comparison = DUTY_NEW(server, struct comparison);
+    struct comparison *comparison = BACKGROUND_NEW(server, struct comparison);
     struct metrics *metrics = server->options.metrics;
     comparison->server = server;
     comparison->incarnation = env_random_u64(server->options.env) | 1;
@@ -422,5 +422,5 @@ static void comparison_start(struct server *server)
         (backend_has_revisions(backend) && forks_data_origin(server) != ORIGIN_CLUSTER);
 }
 
-const struct duty comparison_duty = {
+const struct background_task comparison_task = {
     .load = comparison_load, .start = comparison_start, .tick = comparison_tick};

@@ -178,9 +178,9 @@ static void digests_turn(struct server *server)
 
 static void digests_load(struct server *server)
 {
-    server->standing->digests = DUTY_NEW(server, struct digests);
+    server->standing->digests = BACKGROUND_NEW(server, struct digests);
     server->standing->digests->server = server;
     server->standing->digests->first = 1;
 }
 
-const struct duty digests_duty = {.load = digests_load, .turn = digests_turn};
+const struct background_task digests_task = {.load = digests_load, .turn = digests_turn};

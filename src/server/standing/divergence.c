@@ -191,7 +191,7 @@ static void divergence_tick(struct server *server)
 
 static void divergence_load(struct server *server)
 {
-    server->standing->divergence = DUTY_NEW(server, struct divergence);
+    server->standing->divergence = BACKGROUND_NEW(server, struct divergence);
 }
 
-const struct duty divergence_duty = {.load = divergence_load, .tick = divergence_tick};
+const struct background_task divergence_task = {.load = divergence_load, .tick = divergence_tick};

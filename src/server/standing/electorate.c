@@ -67,7 +67,7 @@ static void electorate_tick(struct server *server)
 
 static void electorate_load(struct server *server)
 {
-    server->standing->electorate = DUTY_NEW(server, struct electorate);
+    server->standing->electorate = BACKGROUND_NEW(server, struct electorate);
 }
 
 static void electorate_stop(struct server *server)
@@ -77,5 +77,5 @@ static void electorate_stop(struct server *server)
     }
 }
 
-const struct duty electorate_duty = {
+const struct background_task electorate_task = {
     .load = electorate_load, .tick = electorate_tick, .stop = electorate_stop};

@@ -388,7 +388,7 @@ static bool is_outdated(const struct term_history *history, const struct raft *r
 
 static void forks_load(struct server *server)
 {
-    struct forks *forks = DUTY_NEW(server, struct forks);
+    struct forks *forks = BACKGROUND_NEW(server, struct forks);
     struct raft_status status;
     struct buf bytes = {0};
     server->standing->forks = forks;
@@ -428,9 +428,9 @@ static void forks_close(struct server *server)
     }
 }
 
-const struct duty forks_duty = {.load = forks_load,
-                                .tick = forks_tick,
-                                .leader_changed = forks_leader_changed,
-                                .stop = forks_stop,
-                                .is_stopped = forks_is_stopped,
-                                .close = forks_close};
+const struct background_task forks_task = {.load = forks_load,
+                                           .tick = forks_tick,
+                                           .leader_changed = forks_leader_changed,
+                                           .stop = forks_stop,
+                                           .is_stopped = forks_is_stopped,
+                                           .close = forks_close};

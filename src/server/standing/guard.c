@@ -210,11 +210,11 @@ static void guard_tick(struct server *server)
 
 static void guard_load(struct server *server)
 {
-    server->standing->guard = DUTY_NEW(server, struct guard);
+    server->standing->guard = BACKGROUND_NEW(server, struct guard);
     server->standing->guard->lost_index = server->standing->origin.lost_index;
     server->standing->guard->invalid_total =
         metrics_counter(server->options.metrics, "etcdc_server_invalid_raft_messages_total",
                         "Raft messages from other members that were dropped as invalid.", "");
 }
 
-const struct duty guard_duty = {.load = guard_load, .tick = guard_tick};
+const struct background_task guard_task = {.load = guard_load, .tick = guard_tick};

@@ -284,11 +284,11 @@ static void progress_tick(struct server *server)
 
 static void progress_load(struct server *server)
 {
-    struct keeping_up *state = DUTY_NEW(server, struct keeping_up);
+    struct keeping_up *state = BACKGROUND_NEW(server, struct keeping_up);
     state->contact = (struct wait){.age = 1, .is_unproven = true};
     forget_targets(state);
     server->standing->progress = state;
 }
 
-const struct duty progress_duty = {
+const struct background_task progress_task = {
     .load = progress_load, .turn = progress_turn, .tick = progress_tick};

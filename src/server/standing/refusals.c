@@ -182,7 +182,7 @@ void refusals_update(struct server *server)
 
 static void refusals_open(struct server *server)
 {
-    struct refusals *refusals = DUTY_NEW(server, struct refusals);
+    struct refusals *refusals = BACKGROUND_NEW(server, struct refusals);
     refusals->server = server;
     timer_init(&refusals->sweep, on_sweep);
     refusals->refused =
@@ -197,5 +197,5 @@ static void refusals_stop(struct server *server)
     timer_stop(server->loop, &server->standing->refusals->sweep);
 }
 
-const struct duty refusals_duty = {
+const struct background_task refusals_task = {
     .open = refusals_open, .start = refusals_update, .tick = refusals_tick, .stop = refusals_stop};

@@ -294,7 +294,7 @@ static void standing_tick(struct server *server)
 
 static void standing_open(struct server *server)
 {
-    server->standing = DUTY_NEW(server, struct standing);
+    server->standing = BACKGROUND_NEW(server, struct standing);
 }
 
 static void standing_load(struct server *server)
@@ -344,11 +344,11 @@ static void standing_close(struct server *server)
     state_file_close(&server->standing->file);
 }
 
-const struct duty standing_duty = {.open = standing_open,
-                                   .load = standing_load,
-                                   .start = standing_start,
-                                   .turn = standing_turn,
-                                   .tick = standing_tick,
-                                   .stop = standing_stop,
-                                   .is_stopped = standing_is_stopped,
-                                   .close = standing_close};
+const struct background_task member_status_task = {.open = standing_open,
+                                                   .load = standing_load,
+                                                   .start = standing_start,
+                                                   .turn = standing_turn,
+                                                   .tick = standing_tick,
+                                                   .stop = standing_stop,
+                                                   .is_stopped = standing_is_stopped,
+                                                   .close = standing_close};

@@ -13,21 +13,21 @@
 #define SERVER_STANDING_STANDING_H
 
 #include "peer/extensions.h"
-#include "server/duty.h"
+#include "server/background_task.h"
 #include "server/request/requests.h"
 #include "server/standing/transitions.h"
 
 /* The first must be loaded before the others, and freed after them. */
-extern const struct duty standing_duty;
-extern const struct duty comparison_duty;
-extern const struct duty digests_duty;
-extern const struct duty divergence_duty;
-extern const struct duty electorate_duty;
-extern const struct duty forks_duty;
-extern const struct duty guard_duty;
-extern const struct duty progress_duty;
-extern const struct duty refusals_duty;
-extern const struct duty survey_duty;
+extern const struct background_task member_status_task;
+extern const struct background_task comparison_task;
+extern const struct background_task digests_task;
+extern const struct background_task divergence_task;
+extern const struct background_task electorate_task;
+extern const struct background_task forks_task;
+extern const struct background_task guard_task;
+extern const struct background_task progress_task;
+extern const struct background_task refusals_task;
+extern const struct background_task survey_task;
 
 /* What the disk shows at the start. */
 struct standing_origin {

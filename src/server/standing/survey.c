@@ -101,8 +101,8 @@ static void survey_tick(struct server *server)
 
 static void survey_open(struct server *server)
 {
-    server->standing->survey = DUTY_NEW(server, struct survey);
+    server->standing->survey = BACKGROUND_NEW(server, struct survey);
 }
 
-const struct duty survey_duty = {
+const struct background_task survey_task = {
     .open = survey_open, .tick = survey_tick, .stop = end_survey, .close = end_survey};

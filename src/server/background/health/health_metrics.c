@@ -1,6 +1,6 @@
 /* Series that the rules of `etcdctl diagnose` need and upstream etcd lacks. They let a sample of a few seconds
  * show what Prometheus would derive from a long history, or could not see at all. */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "config/cert_auth.h"
 #include "server/background/space/space.h"
@@ -104,7 +104,7 @@ static void add_cert_auth(const struct server *server, enum config_port port, co
 static void health_metrics_collect(void *ctx)
 {
     const struct server *server = ctx;
-    const struct health_metrics *m = server->duties->health_metrics;
+    const struct health_metrics *m = server->tasks->health_metrics;
     size_t recent = 0;
     for (size_t i = 0; i < m->changes && i < RECENT_CHANGES_MAX; i++) {
         recent += loop_now(server->loop) - m->changed_at[i] < RECENT_NS;
@@ -112,7 +112,7 @@ static void health_metrics_collect(void *ctx)
     metric_set(m->recent_changes, (double)recent);
     metric_set(m->space_low, server_space_is_low(server) || space_lacks_for_snapshot(server));
     /* The WAL gives up its reserve for the data directory, even on another disk. */
-    const struct space *space = server->duties->space;
+    const struct space *space = server->tasks->space;
     bool is_data_full = server_space_is_low(server) &&
                         (space->backend != BACKEND_SPACE_OK || space->is_snapshot_short);
     metric_set(m->data_full, is_data_full || space_lacks_for_snapshot(server));
@@ -130,7 +130,7 @@ static void health_metrics_collect(void *ctx)
 /* A late tick also shows a pause between two iterations, such as that of a frozen virtual machine. */
 static void health_metrics_tick(struct server *server)
 {
-    struct health_metrics *m = server->duties->health_metrics;
+    struct health_metrics *m = server->tasks->health_metrics;
     mono_ns due = m->ticked_at + server->config->heartbeat_ms * NS_PER_MS;
     mono_ns now = loop_now(server->loop);
     if (m->ticked_at != 0 && now > due + PAUSE_NS) {
@@ -148,7 +148,7 @@ static void health_metrics_tick(struct server *server)
 /* The first leader after a start is no change, and neither is one that this member has only lost for a while. */
 static void health_metrics_leader_changed(struct server *server)
 {
-    struct health_metrics *m = server->duties->health_metrics;
+    struct health_metrics *m = server->tasks->health_metrics;
     if (server->leader == RAFT_NONE) {
         return;
     }
@@ -162,8 +162,8 @@ static void health_metrics_leader_changed(struct server *server)
 static void health_metrics_open(struct server *server)
 {
     struct metrics *metrics = server->options.metrics;
-    struct health_metrics *m = DUTY_NEW(server, struct health_metrics);
-    server->duties->health_metrics = m;
+    struct health_metrics *m = BACKGROUND_NEW(server, struct health_metrics);
+    server->tasks->health_metrics = m;
     m->leases = metrics_gauge(metrics, "etcdc_leases", "Number of leases.", "");
     m->leased_keys =
         metrics_gauge(metrics, "etcdc_lease_keys", "Number of keys that have a lease.", "");
@@ -193,6 +193,7 @@ static void health_metrics_open(struct server *server)
     metrics_on_collect(metrics, health_metrics_collect, server);
 }
 
-const struct duty health_metrics_duty = {.open = health_metrics_open,
-                                         .tick = health_metrics_tick,
-                                         .leader_changed = health_metrics_leader_changed};
+const struct background_task health_metrics_task = {.open = health_metrics_open,
+                                                    .tick = health_metrics_tick,
+                                                    .leader_changed =
+                                                        health_metrics_leader_changed};

@@ -6,8 +6,8 @@
  * A wait is a fault only if nothing completes during it, so disks that are merely slow fail no check. */
 #include "server/verdict.h"
 
-#include "server/background/duties.h"
 #include "server/background/space/space.h"
+#include "server/background/tasks.h"
 
 /* At this rate of 4 MB/s, the largest commit takes less than 10 s. */
 #define COMMIT_NS_PER_BYTE 250
@@ -50,7 +50,7 @@ static void pursue(struct pursuit *pursuit, raft_index index, bool is_behind, mo
 
 static void observe(struct server *server)
 {
-    struct vitals *vitals = server->duties->vitals;
+    struct vitals *vitals = server->tasks->vitals;
     mono_ns now = loop_now(server->loop);
     struct raft_status raft;
     raft_status(node_raft(server->node), &raft);
@@ -70,7 +70,7 @@ static bool is_stuck(const struct server *server, const struct pursuit *pursuit)
 
 static const char *progress_fault(const struct server *server)
 {
-    const struct vitals *vitals = server->duties->vitals;
+    const struct vitals *vitals = server->tasks->vitals;
     if (server_lacks_leader(server) || is_stuck(server, &vitals->contact)) {
         return "this member has no contact with a leader and its quorum";
     }
@@ -93,7 +93,7 @@ static const char *service_fault(const struct server *server)
     if (server_is_fenced(server)) {
         return "this member's data is inconsistent";
     }
-    if (server_is_left_behind(server) || is_stuck(server, &server->duties->vitals->applied)) {
+    if (server_is_left_behind(server) || is_stuck(server, &server->tasks->vitals->applied)) {
         return "this member is behind the cluster";
     }
     return server->has_published ? NULL : "this member has not joined its cluster since its start";
@@ -141,7 +141,7 @@ const char *server_fault(const struct server *server)
 /* This is the entry of upstream's alarm list, which has no effect in any release. Concurrent checks share it. */
 static void propose_test_entry(struct server *server)
 {
-    struct vitals *vitals = server->duties->vitals;
+    struct vitals *vitals = server->tasks->vitals;
     mono_ns now = loop_now(server->loop);
     if (vitals->proposed_after == vitals->committed.index &&
         now - vitals->proposed_at < server__election_ns(server)) {
@@ -159,7 +159,7 @@ static void propose_test_entry(struct server *server)
 /* Returns true once an entry after the request's read index is committed, and durable on this member. */
 static bool await_new_entry(struct server *server, const struct server_request *request)
 {
-    const struct vitals *vitals = server->duties->vitals;
+    const struct vitals *vitals = server->tasks->vitals;
     ASSERT(request->state == REQUEST_CONFIRMED);
     if (vitals->committed.index > request->read_index) {
         return vitals->stored.index > request->read_index;
@@ -188,7 +188,7 @@ bool verdict_admits_read(struct server *server, struct server_request *request)
     const char *fault = server_fault(server);
     if (fault == NULL &&
         (is_empty_list ? await_new_entry(server, request)
-                       : has_advanced_since(server->duties->vitals, request->started))) {
+                       : has_advanced_since(server->tasks->vitals, request->started))) {
         return true;
     }
     /* A fault may be about to end, as after a start, or to become an alarm. */
@@ -204,7 +204,7 @@ bool verdict_admits_read(struct server *server, struct server_request *request)
 
 static void verdict_tick(struct server *server)
 {
-    struct vitals *vitals = server->duties->vitals;
+    struct vitals *vitals = server->tasks->vitals;
     observe(server);
     bool is_healthy = server_fault(server) == NULL;
     if (is_healthy != vitals->was_healthy || server_is_learner(server) != vitals->was_learner ||
@@ -219,7 +219,7 @@ static void verdict_tick(struct server *server)
 static void verdict_collect(void *ctx)
 {
     const struct server *server = ctx;
-    const struct vitals *vitals = server->duties->vitals;
+    const struct vitals *vitals = server->tasks->vitals;
     struct verdict verdict = server_verdict(server);
     metric_set(vitals->progressing, verdict.progress == NULL);
     metric_set(vitals->serving, verdict.service == NULL);
@@ -229,8 +229,8 @@ static void verdict_collect(void *ctx)
 static void verdict_load(struct server *server)
 {
     struct metrics *metrics = server->options.metrics;
-    struct vitals *vitals = DUTY_NEW(server, struct vitals);
-    server->duties->vitals = vitals;
+    struct vitals *vitals = BACKGROUND_NEW(server, struct vitals);
+    server->tasks->vitals = vitals;
     vitals->progressing = metrics_gauge(metrics, "etcdc_server_progressing",
                                         "0 while this member has no leader, or entries are not "
                                         "committed or not applied, otherwise 1.",
@@ -246,4 +246,4 @@ static void verdict_load(struct server *server)
     metrics_on_collect(metrics, verdict_collect, server);
 }
 
-const struct duty verdict_duty = {.load = verdict_load, .tick = verdict_tick};
+const struct background_task verdict_task = {.load = verdict_load, .tick = verdict_tick};

@@ -5,7 +5,7 @@
  * Compatibility: etcd computes them while it removes the rows. Here a job hashes a view of the store, and
  * the removal waits for it: no page can be reused while the view is open, so the file would grow by all that
  * the removal copies. */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "server/background/integrity/integrity.h"
 
@@ -57,7 +57,7 @@ static bool is_too_costly(const struct server *server)
 {
     struct backend_stats stats;
     backend_stats(server->machine->backend, &stats);
-    return stats.size_in_use > server->duties->compaction_hash_bytes_max &&
+    return stats.size_in_use > server->tasks->compaction_hash_bytes_max &&
            !server->config->gates[CONFIG_GATE_COMPACT_HASH_CHECK];
 }
 
@@ -81,7 +81,7 @@ bool compact_hashes_begin(struct compact_hashes *hashes)
 
 bool compact_hashes_is_coming(const struct server *server, int64_t revision)
 {
-    const struct compact_hashes *hashes = server->duties->compact_hashes;
+    const struct compact_hashes *hashes = server->tasks->compact_hashes;
     const struct mvcc *store = server->machine->mvcc;
     return revision > 0 &&
            ((hashes->hash != NULL && hashes->revision == revision) ||
@@ -101,7 +101,7 @@ const struct mvcc_hash_result *compact_hashes_at(const struct compact_hashes *ha
 
 const struct mvcc_hash_result *compact_hashes_find(const struct server *server, int64_t revision)
 {
-    const struct compact_hashes *hashes = server->duties->compact_hashes;
+    const struct compact_hashes *hashes = server->tasks->compact_hashes;
     for (size_t i = 0; i < hashes->count; i++) {
         if (hashes->kept[i].hash_revision == revision) {
             return &hashes->kept[i];
@@ -112,8 +112,8 @@ const struct mvcc_hash_result *compact_hashes_find(const struct server *server, 
 
 static void load(struct server *server)
 {
-    server->duties->compact_hashes = DUTY_NEW(server, struct compact_hashes);
-    server->duties->compact_hashes->server = server;
+    server->tasks->compact_hashes = BACKGROUND_NEW(server, struct compact_hashes);
+    server->tasks->compact_hashes->server = server;
 }
 
-const struct duty compact_hash_duty = {.load = load};
+const struct background_task compact_hash_task = {.load = load};

@@ -15,7 +15,7 @@
  * A member whose data differ gets a CORRUPT alarm, under which writes are refused. A lone member has no other to
  * compare with; that its own data stay the same is still looked at, and the pages' checksums are read
  * as often as --corrupt-check-time says (boot_storage.c). */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "codec/proto/pb.h"
 #include "server/background/integrity/integrity.h"
@@ -367,7 +367,7 @@ void checker_healed(struct checker *checker)
 
 static void tick(struct server *server)
 {
-    struct checker *checker = server->duties->checker;
+    struct checker *checker = server->tasks->checker;
     if (checker->step != CHECK_NONE || server->is_stopping || server__runs_as_replica(server)) {
         return;
     }
@@ -417,10 +417,10 @@ static void compare_compacted(struct checker *checker)
 {
     struct server *server = checker->server;
     const struct mvcc_hash_result *kept =
-        compact_hashes_at(server->duties->compact_hashes, checker->age);
+        compact_hashes_at(server->tasks->compact_hashes, checker->age);
     while (kept != NULL && kept->hash_revision > checker->checked &&
            machine_is_alone(server->machine)) {
-        kept = compact_hashes_at(server->duties->compact_hashes, ++checker->age);
+        kept = compact_hashes_at(server->tasks->compact_hashes, ++checker->age);
     }
     if (kept == NULL || kept->hash_revision <= checker->checked || !server->is_leader) {
         log_compacted(checker, checker->age);
@@ -499,11 +499,11 @@ static void on_compacted(struct timer *timer)
 static void start(struct server *server)
 {
     const struct config *config = server->config;
-    struct checker *checker = DUTY_NEW(server, struct checker);
-    server->duties->checker = checker;
+    struct checker *checker = BACKGROUND_NEW(server, struct checker);
+    server->tasks->checker = checker;
     checker->server = server;
     checker->peers = peer_hashes_new(server);
-    duty_arena_init(server, &checker->arena);
+    background_arena_init(server, &checker->arena);
     timer_init(&checker->periodic, on_periodic);
     timer_init(&checker->compacted, on_compacted);
     if (config->gates[CONFIG_GATE_INITIAL_CORRUPT_CHECK] && server->is_restarted) {
@@ -528,7 +528,7 @@ static void start(struct server *server)
 
 static void turn(struct server *server)
 {
-    struct checker *checker = server->duties->checker;
+    struct checker *checker = server->tasks->checker;
     if (checker->is_initial_due && checker->step == CHECK_NONE && !server->is_stopping &&
         standing_may(server, MAY_VOTE)) {
         checker->is_initial_due = false;
@@ -538,13 +538,13 @@ static void turn(struct server *server)
 
 bool checker_holds_clients(const struct server *server)
 {
-    const struct checker *checker = server->duties->checker;
+    const struct checker *checker = server->tasks->checker;
     return checker != NULL && checker->holds_clients;
 }
 
 static void stop(struct server *server)
 {
-    struct checker *checker = server->duties->checker;
+    struct checker *checker = server->tasks->checker;
     timer_stop(server->loop, &checker->periodic);
     timer_stop(server->loop, &checker->compacted);
     peer_hashes_cancel(checker->peers);
@@ -552,10 +552,10 @@ static void stop(struct server *server)
 
 static void corruption_close(struct server *server)
 {
-    if (server->duties->checker != NULL) {
-        peer_hashes_free(&server->duties->checker->peers);
+    if (server->tasks->checker != NULL) {
+        peer_hashes_free(&server->tasks->checker->peers);
     }
 }
 
-const struct duty checker_duty = {
+const struct background_task checker_task = {
     .start = start, .turn = turn, .tick = tick, .stop = stop, .close = corruption_close};

@@ -1,6 +1,6 @@
 /* Hashes of the other members' data at one revision, as their peer ports give them out: GET
  * /members/hashkv with {"revision":N} (api/etcdhttp/peer_hash.c answers there). */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "codec/json/json.h"
 #include "server/background/integrity/integrity.h"

@@ -6,7 +6,7 @@
  *   reading -> placing   this member's WAL has the entries of the new database
  *
  * Before placing begins, a leader change or a timeout returns the member to the first state. */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "base/planted.h"
 #include "datadir/replaced_database.h"
@@ -76,12 +76,12 @@ static void set_step(struct resync *resync, enum resync_step step)
 
 bool resync_pauses_apply(const struct server *server)
 {
-    return !standing_may(server, MAY_RUN) || server->duties->resync->step != RESYNC_IDLE;
+    return !standing_may(server, MAY_RUN) || server->tasks->resync->step != RESYNC_IDLE;
 }
 
 bool resync_is_placing(const struct server *server)
 {
-    return server->duties->resync->step == RESYNC_PLACING;
+    return server->tasks->resync->step == RESYNC_PLACING;
 }
 
 static void end_attempt(struct resync *resync)
@@ -116,7 +116,7 @@ static void fail_attempt(struct resync *resync, const char *reason)
 /* The directory is listed on the event loop, which has no clients to delay. */
 static void begin_attempt(struct server *server)
 {
-    struct resync *resync = server->duties->resync;
+    struct resync *resync = server->tasks->resync;
     struct errbuf why;
     if (!standing_may(server, MAY_RESYNC) || resync->step != RESYNC_IDLE || server->is_stopping ||
         loop_now(server->loop) < resync->retry_at) {
@@ -153,7 +153,7 @@ static void resync_read_done(struct job *job)
 
 bool resync_take_snapshot(struct server *server, const struct raft_message *message)
 {
-    struct resync *resync = server->duties->resync;
+    struct resync *resync = server->tasks->resync;
     const struct raft_conf_state *own = &server->machine->conf_state;
     struct raft_snapshot *snapshot = message->snapshot;
     struct raft_status raft;
@@ -205,7 +205,7 @@ static void place(struct resync *resync)
     resync->retry_ns = RETRY_MIN_NS;
     resync->attempt_ns = ATTEMPT_MIN_NS;
     /* The earlier log may be of another history, and must not be replayed. */
-    snapshotter_force(server->duties->snapshotter);
+    snapshotter_force(server->tasks->snapshotter);
     LOG_INFO(&server->log, "resynchronized the database from the leader",
              log_u64("index", server->machine->applied));
 }
@@ -228,7 +228,7 @@ static const char *obstacle_of(const struct resync *resync)
 
 static void resync_turn(struct server *server)
 {
-    struct resync *resync = server->duties->resync;
+    struct resync *resync = server->tasks->resync;
     for (member_id id = comparison_take_request(server); id != RAFT_NONE;
          id = comparison_take_request(server)) {
         send_database(resync, id);
@@ -252,17 +252,17 @@ static void resync_turn(struct server *server)
 
 static void resync_load(struct server *server)
 {
-    struct resync *resync = DUTY_NEW(server, struct resync);
+    struct resync *resync = BACKGROUND_NEW(server, struct resync);
     resync->server = server;
     resync->retry_ns = RETRY_MIN_NS;
     resync->attempt_ns = ATTEMPT_MIN_NS;
-    server->duties->resync = resync;
+    server->tasks->resync = resync;
 }
 
 static bool resync_is_stopped(struct server *server)
 {
-    return server->duties->resync->snapshot == NULL;
+    return server->tasks->resync->snapshot == NULL;
 }
 
-const struct duty resync_duty = {
+const struct background_task resync_task = {
     .load = resync_load, .turn = resync_turn, .is_stopped = resync_is_stopped};

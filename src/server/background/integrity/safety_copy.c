@@ -15,7 +15,7 @@
  *
  * A copy that precedes the verdict is deleted if the data turns out to be the cluster's. Every other copy becomes a
  * replaced database (datadir/replaced_database.h), which only an operator deletes. */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "datadir/replaced_database.h"
 #include "server/background/integrity/integrity.h"
@@ -105,7 +105,7 @@ static bool waits_for_hold(const struct safety_copy *copy, enum data_doubt doubt
 
 bool safety_copy_delays(const struct server *server, const struct raft_entry *entry)
 {
-    const struct safety_copy *copy = server->duties->safety_copy;
+    const struct safety_copy *copy = server->tasks->safety_copy;
     enum data_doubt doubt = comparison_doubt(server);
     return doubt != DOUBT_NONE && lacks_copy(copy) && may_be_foreign(server, doubt, entry) &&
            (waits_for_copy(copy, doubt, entry) || waits_for_hold(copy, doubt, entry));
@@ -242,7 +242,7 @@ static void begin_step(struct safety_copy *copy, enum copy_step step)
 
 void safety_copy_on_install(struct server *server)
 {
-    struct safety_copy *copy = server->duties->safety_copy;
+    struct safety_copy *copy = server->tasks->safety_copy;
     copy->must_keep = true;
     if (copy->step == COPY_IDLE) {
         release(copy);
@@ -251,7 +251,7 @@ void safety_copy_on_install(struct server *server)
 
 static void safety_copy_turn(struct server *server)
 {
-    struct safety_copy *copy = server->duties->safety_copy;
+    struct safety_copy *copy = server->tasks->safety_copy;
     enum data_doubt doubt = comparison_doubt(server);
     copy->must_keep |= doubt == DOUBT_DIFFERENT;
     if (copy->step != COPY_IDLE || server->is_stopping) {
@@ -279,32 +279,32 @@ static void safety_copy_turn(struct server *server)
 
 static void safety_copy_load(struct server *server)
 {
-    struct safety_copy *copy = DUTY_NEW(server, struct safety_copy);
+    struct safety_copy *copy = BACKGROUND_NEW(server, struct safety_copy);
     struct raft_status raft;
     raft_status(node_raft(server->node), &raft);
     copy->server = server;
     copy->began_at = raft.last_index;
     copy->has_file = unconfirmed_database_exists(server->options.env->disk, server->config);
-    server->duties->safety_copy = copy;
+    server->tasks->safety_copy = copy;
 }
 
 /* Only a comparison that this process sees to its end may delete a copy. A forced cluster has none. */
 static void safety_copy_start(struct server *server)
 {
-    struct safety_copy *copy = server->duties->safety_copy;
+    struct safety_copy *copy = server->tasks->safety_copy;
     copy->must_keep = standing_began_forced(server) || comparison_doubt(server) == DOUBT_NONE;
 }
 
 static bool safety_copy_is_stopped(struct server *server)
 {
-    struct safety_copy *copy = server->duties->safety_copy;
+    struct safety_copy *copy = server->tasks->safety_copy;
     if (copy->step == COPY_IDLE) {
         release(copy);
     }
     return copy->step == COPY_IDLE;
 }
 
-const struct duty safety_copy_duty = {.load = safety_copy_load,
-                                      .start = safety_copy_start,
-                                      .turn = safety_copy_turn,
-                                      .is_stopped = safety_copy_is_stopped};
+const struct background_task safety_copy_task = {.load = safety_copy_load,
+                                                 .start = safety_copy_start,
+                                                 .turn = safety_copy_turn,
+                                                 .is_stopped = safety_copy_is_stopped};

@@ -5,7 +5,7 @@
  * index. This member has then applied all that the other one had, so a missing revision is a difference too. Upstream
  * reads its compact revision and its rows at different moments, so a difference is reported when a second round
  * confirms it. Rounds stay with a member that differs, until it agrees or no longer runs upstream etcd. */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "codec/proto/pb.h"
 #include "server/background/integrity/integrity.h"
@@ -35,7 +35,7 @@ struct upstream_check {
 
 raft_id upstream_check_differing(const struct server *server)
 {
-    const struct upstream_check *check = server->duties->upstream_check;
+    const struct upstream_check *check = server->tasks->upstream_check;
     return check->mismatches >= ROUNDS_TO_REPORT ? check->member : RAFT_NONE;
 }
 
@@ -92,7 +92,7 @@ void upstream_check_on_refusal(struct server *server, enum request_kind kind, en
 {
     if (request_type(kind)->needs != NULL && status != STATUS_LEASE_NOT_FOUND &&
         status != STATUS_KEY_NOT_FOUND && server->machine->dialects.own != DIALECT_NATIVE) {
-        server->duties->upstream_check->rounds_owed = server->connected.count;
+        server->tasks->upstream_check->rounds_owed = server->connected.count;
     }
 }
 
@@ -164,7 +164,7 @@ static raft_id next_member(struct upstream_check *check)
 
 static void upstream_check_tick(struct server *server)
 {
-    struct upstream_check *check = server->duties->upstream_check;
+    struct upstream_check *check = server->tasks->upstream_check;
     if (check->is_running || server->is_stopping) {
         return;
     }
@@ -186,27 +186,27 @@ static void upstream_check_tick(struct server *server)
 
 static void upstream_check_load(struct server *server)
 {
-    struct upstream_check *check = DUTY_NEW(server, struct upstream_check);
+    struct upstream_check *check = BACKGROUND_NEW(server, struct upstream_check);
     check->server = server;
     check->hashes = peer_hashes_new(server);
-    duty_arena_init(server, &check->arena);
+    background_arena_init(server, &check->arena);
     pause_rounds(check);
-    server->duties->upstream_check = check;
+    server->tasks->upstream_check = check;
 }
 
 static void upstream_check_stop(struct server *server)
 {
-    peer_hashes_cancel(server->duties->upstream_check->hashes);
+    peer_hashes_cancel(server->tasks->upstream_check->hashes);
 }
 
 static void upstream_check_close(struct server *server)
 {
-    if (server->duties->upstream_check != NULL) {
-        peer_hashes_free(&server->duties->upstream_check->hashes);
+    if (server->tasks->upstream_check != NULL) {
+        peer_hashes_free(&server->tasks->upstream_check->hashes);
     }
 }
 
-const struct duty upstream_check_duty = {.load = upstream_check_load,
-                                         .tick = upstream_check_tick,
-                                         .stop = upstream_check_stop,
-                                         .close = upstream_check_close};
+const struct background_task upstream_check_task = {.load = upstream_check_load,
+                                                    .tick = upstream_check_tick,
+                                                    .stop = upstream_check_stop,
+                                                    .close = upstream_check_close};

@@ -33,7 +33,7 @@
  * the log, so that the rows stay equal to those of upstream members.
  *
  * A member that does not lead asks the leader (server/request/lease_forward.c). */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "base/failpoint.h"
 #include "base/knob.h"
@@ -205,7 +205,7 @@ static void suspect_checkpoints(struct lease_desk *desk)
 
 bool lease_desk_read_index(struct server *server, struct slice context)
 {
-    struct lease_desk *desk = server->duties->leases;
+    struct lease_desk *desk = server->tasks->leases;
     if (!read_attempts_match(&desk->doubt, context)) {
         return false;
     }
@@ -230,7 +230,7 @@ static void look_after_waiting(struct lease_desk *desk);
 
 static void leader_changed(struct server *server)
 {
-    struct lease_desk *desk = server->duties->leases;
+    struct lease_desk *desk = server->tasks->leases;
     if (!server->is_leader) {
         lessor_demote(server->machine->lessor);
         desk->doubt.count = 0;
@@ -277,7 +277,7 @@ static void look_after_waiting(struct lease_desk *desk)
 
 static void tick(struct server *server)
 {
-    struct lease_desk *desk = server->duties->leases;
+    struct lease_desk *desk = server->tasks->leases;
     uint64_t now = loop_now(server->loop);
     uint64_t gap = DOUBT_TICKS * server->config->heartbeat_ms * NS_PER_MS;
     desk->was_stopped = now - desk->ticked > gap;
@@ -379,7 +379,7 @@ static mono_ns expiry_horizon(const struct lease_desk *desk)
  * revokes have been applied, when the pace allows it, or when one that got lost is due again. */
 static void turn_late(struct server *server)
 {
-    struct lease_desk *desk = server->duties->leases;
+    struct lease_desk *desk = server->tasks->leases;
     struct lessor *lessor = server->machine->lessor;
     uint64_t now = loop_now(server->loop);
     if (!is_ready(desk) || server->is_stopping) {
@@ -563,7 +563,7 @@ static bool try_answer(struct lease_desk *desk, struct server_request *request)
 
 void lease_desk_run(struct server *server, struct server_request *request)
 {
-    struct lease_desk *desk = server->duties->leases;
+    struct lease_desk *desk = server->tasks->leases;
     /* Compatibility: a renewal's header is taken before it is done, so that a lease revoked at
      * revision 3 is not said to live at 4. */
     request->lease.revision = mvcc_revision(server->machine->mvcc);
@@ -606,16 +606,16 @@ static void look_at_waiting(struct lease_desk *desk)
 
 static void turn(struct server *server)
 {
-    suspect_checkpoints(server->duties->leases);
-    lead(server->duties->leases);
+    suspect_checkpoints(server->tasks->leases);
+    lead(server->tasks->leases);
     if (!list_empty(requests_in(server, REQUEST_AWAITS_LEASE))) {
-        look_at_waiting(server->duties->leases);
+        look_at_waiting(server->tasks->leases);
     }
 }
 
 static void turn_end(struct server *server)
 {
-    server->duties->leases->was_stopped = false;
+    server->tasks->leases->was_stopped = false;
 }
 
 /* ---- life cycle ------------------------------------------------------------------------------- */
@@ -627,7 +627,7 @@ static void woken(struct timer *)
 
 static void load(struct server *server)
 {
-    struct lease_desk *desk = DUTY_NEW(server, struct lease_desk);
+    struct lease_desk *desk = BACKGROUND_NEW(server, struct lease_desk);
     desk->server = server;
     desk->ticked = loop_now(server->loop);
     /* Unless it writes a key, etcd 3.4 leaves the digest in place, and shows only as a later term in the WAL. */
@@ -637,22 +637,22 @@ static void load(struct server *server)
             ERR_OK &&
         last_term > backend_term(server->machine->backend);
     timer_init(&desk->timer, woken);
-    server->duties->leases = desk;
+    server->tasks->leases = desk;
 }
 
 static void stop(struct server *server)
 {
-    timer_stop(server->loop, &server->duties->leases->timer);
+    timer_stop(server->loop, &server->tasks->leases->timer);
 }
 
 static void leases_close(struct server *server)
 {
-    if (server->duties->leases != NULL) {
-        timer_stop(server->loop, &server->duties->leases->timer);
+    if (server->tasks->leases != NULL) {
+        timer_stop(server->loop, &server->tasks->leases->timer);
     }
 }
 
-const struct duty lease_duty = {
+const struct background_task lease_task = {
     .load = load,
     .turn_begin = turn_begin,
     .turn = turn,

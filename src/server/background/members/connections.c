@@ -1,5 +1,5 @@
 /* Whom this member is connected to follows from the applied membership, once the replay has made that current. */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "bootstrap/joining.h"
 #include "server/background/members/members.h"
@@ -24,7 +24,7 @@ void server__connect(struct server *server, const struct member_set *members)
         if (!raft_id_set_has(connected, member->id)) {
             peers_add(server->peers, member->id, urls, member->peer_urls.count);
             (void)raft_id_set_add(connected, member->id);
-        } else if (server->duties->has_new_urls) {
+        } else if (server->tasks->has_new_urls) {
             peers_update(server->peers, member->id, urls, member->peer_urls.count);
         }
     }
@@ -45,17 +45,17 @@ static void turn(struct server *server)
 {
     const struct member_set *members = server->machine->members;
     struct raft_id_set *connected = &server->connected;
-    if (!server->duties->has_new_members || !standing_may(server, MAY_VOTE)) {
+    if (!server->tasks->has_new_members || !standing_may(server, MAY_VOTE)) {
         return;
     }
     if (is_catching_up(server)) {
         server__connect(server, server->options.joined->members);
-        server->duties->has_new_members = false;
+        server->tasks->has_new_members = false;
         return;
     }
     server__connect(server, members);
-    server->duties->has_new_members = false;
-    server->duties->has_new_urls = false;
+    server->tasks->has_new_members = false;
+    server->tasks->has_new_urls = false;
     for (size_t i = connected->count; i-- > 0;) {
         raft_id id = connected->ids[i];
         if (member_set_find(members, id) == NULL) {
@@ -68,8 +68,8 @@ static void turn(struct server *server)
 
 void server__members_changed(struct server *server, bool has_new_urls)
 {
-    server->duties->has_new_members = true;
-    server->duties->has_new_urls |= has_new_urls;
+    server->tasks->has_new_members = true;
+    server->tasks->has_new_urls |= has_new_urls;
 }
 
 static void begin_dns_wait(struct server *server)
@@ -78,7 +78,7 @@ static void begin_dns_wait(struct server *server)
     for (size_t i = 0; i < urls->count; i++) {
         const char *host = urls->items[i].hostname;
         if (ip_parse(slice_str(host), NULL) == 0 && !config_is_loopback(host)) {
-            server->duties->dns_fresh_at = env_now_mono(server->options.env) + DNS_CACHE_NS;
+            server->tasks->dns_fresh_at = env_now_mono(server->options.env) + DNS_CACHE_NS;
         }
     }
 }
@@ -101,15 +101,16 @@ static bool misses_voter(const struct server *server, bool must_run)
  * other, so a rolling restart must not continue yet. */
 bool server__awaits_dns(const struct server *server)
 {
-    return loop_now(server->loop) < server->duties->dns_fresh_at && misses_voter(server, true);
+    return loop_now(server->loop) < server->tasks->dns_fresh_at && misses_voter(server, true);
 }
 
 static void end_dns_wait(struct server *server)
 {
-    if (loop_now(server->loop) < server->duties->dns_fresh_at && server->has_published &&
+    if (loop_now(server->loop) < server->tasks->dns_fresh_at && server->has_published &&
         !misses_voter(server, false)) {
-        server->duties->dns_fresh_at = 0;
+        server->tasks->dns_fresh_at = 0;
     }
 }
 
-const struct duty peers_duty = {.load = begin_dns_wait, .turn = turn, .tick = end_dns_wait};
+const struct background_task peers_task = {
+    .load = begin_dns_wait, .turn = turn, .tick = end_dns_wait};

@@ -12,7 +12,7 @@
  * The last two need --pre-vote. Nothing that a leader does may assume that it has no successor yet.
  *
  * Compatibility: etcd does the first. */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "base/planted.h"
 #include "server/background/members/members.h"
@@ -64,7 +64,7 @@ static void log_first(const struct server *server, size_t active)
 
 static void hasten_first(struct server *server)
 {
-    struct elections *elections = server->duties->elections;
+    struct elections *elections = server->tasks->elections;
     size_t active = 0;
     if (elections->started_at == 0) {
         elections->started_at = loop_now(server->loop);
@@ -85,7 +85,7 @@ static void hasten_first(struct server *server)
  * it is: a shorter one would mean more split votes where the round trip is long. */
 static void hasten_without_leader(struct server *server)
 {
-    struct elections *elections = server->duties->elections;
+    struct elections *elections = server->tasks->elections;
     raft_term term = raft_current_term(node_raft(server->node));
     if (server->leader == RAFT_NONE || server__reaches(server, server->leader) ||
         elections->down_term != term) {
@@ -194,15 +194,14 @@ static void follow_leader_loss(struct elections *elections)
     }
 }
 
-/* ---- the duty --------------------------------------------------------------------------------- */
+/* ---- the task --------------------------------------------------------------------------------- */
 
 static void tick(struct server *server)
 {
     if (machine_is_alone(server->machine) || server->is_leader || server__runs_as_replica(server)) {
         return;
     }
-    if (!server->duties->elections->is_past_first &&
-        server->config->initial_election_tick_advance) {
+    if (!server->tasks->elections->is_past_first && server->config->initial_election_tick_advance) {
         hasten_first(server);
     }
     if (server->config->pre_vote) {
@@ -217,14 +216,14 @@ static void turn(struct server *server)
     const struct machine *machine = server->machine;
     const struct raft_id_set *voters = &machine->conf_state.voters;
     struct raft_status raft;
-    follow_leader_loss(server->duties->elections);
-    if (server->duties->elections->has_campaigned) {
+    follow_leader_loss(server->tasks->elections);
+    if (server->tasks->elections->has_campaigned) {
         return;
     }
     raft_status(node_raft(server->node), &raft);
     if (voters->count == 1 && voters->ids[0] == machine->member_id &&
         machine->applied == raft.hard_state.commit) {
-        server->duties->elections->has_campaigned = true;
+        server->tasks->elections->has_campaigned = true;
         raft_campaign(node_raft(server->node));
         server__kick(server);
     }
@@ -232,17 +231,17 @@ static void turn(struct server *server)
 
 static void load(struct server *server)
 {
-    server->duties->elections = DUTY_NEW(server, struct elections);
-    server->duties->elections->server = server;
-    timer_init(&server->duties->elections->poll, election_on_poll);
+    server->tasks->elections = BACKGROUND_NEW(server, struct elections);
+    server->tasks->elections->server = server;
+    timer_init(&server->tasks->elections->poll, election_on_poll);
 }
 
 static void election_close(struct server *server)
 {
-    if (server->duties->elections != NULL) {
-        timer_stop(server->loop, &server->duties->elections->poll);
+    if (server->tasks->elections != NULL) {
+        timer_stop(server->loop, &server->tasks->elections->poll);
     }
 }
 
-const struct duty election_duty = {
+const struct background_task election_task = {
     .load = load, .turn = turn, .tick = tick, .close = election_close};

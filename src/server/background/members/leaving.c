@@ -1,5 +1,5 @@
 /* This member was removed from the cluster: it stops, after a moment. */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "server/background/members/members.h"
 #include "server/background/space/space.h"
@@ -32,7 +32,7 @@ static void announce_removal(struct server *server)
 void leaving_on_report(void *ctx, raft_id reporter)
 {
     struct server *server = ctx;
-    server->duties->leaving->is_confirmed |=
+    server->tasks->leaving->is_confirmed |=
         !raft_id_set_has(&server->machine->conf_state.learners, reporter);
     (void)standing_report(server, EVIDENCE_REMOVAL, NULL);
 }
@@ -41,7 +41,7 @@ void leaving_on_report(void *ctx, raft_id reporter)
  * so it neither acknowledges the removal nor exits before one of them has applied it. */
 static bool awaits_confirmation(const struct server *server)
 {
-    return server->duties->leaving->needs_confirmation && !server->duties->leaving->is_confirmed;
+    return server->tasks->leaving->needs_confirmation && !server->tasks->leaving->is_confirmed;
 }
 
 static void on_leave(struct timer *timer)
@@ -52,7 +52,7 @@ static void on_leave(struct timer *timer)
     }
     if (awaits_confirmation(server) ||
         (server__is_applying(server) &&
-         loop_now(server->loop) < server->duties->leaving->leave_by)) {
+         loop_now(server->loop) < server->tasks->leaving->leave_by)) {
         timer_start(server->loop, timer, loop_now(server->loop) + FOLLOWER_LEAVE_NS);
     } else {
         announce_removal(server);
@@ -75,7 +75,7 @@ static void confirm_own_removal(struct server *server)
 /* Nobody needs to hear from a follower, and until it stops, clients that repeat no call keep sending it requests. */
 static void begin_leaving(struct server *server)
 {
-    struct leaving *leaving = server->duties->leaving;
+    struct leaving *leaving = server->tasks->leaving;
     mono_ns now = loop_now(server->loop);
     bool follows = server->has_published && server->leader != RAFT_NONE &&
                    server->leader != server->machine->member_id;
@@ -95,7 +95,7 @@ static void begin_leaving(struct server *server)
  * ask another member. */
 static void turn_late(struct server *server)
 {
-    struct leaving *leaving = server->duties->leaving;
+    struct leaving *leaving = server->tasks->leaving;
     if (standing_state(server).phase != PHASE_REMOVED || server->is_stopping) {
         return;
     }
@@ -113,14 +113,14 @@ static void turn_late(struct server *server)
 
 static void open(struct server *server)
 {
-    server->duties->leaving = DUTY_NEW(server, struct leaving);
-    server->duties->leaving->server = server;
-    timer_init(&server->duties->leaving->timer, on_leave);
+    server->tasks->leaving = BACKGROUND_NEW(server, struct leaving);
+    server->tasks->leaving->server = server;
+    timer_init(&server->tasks->leaving->timer, on_leave);
 }
 
 static void stop(struct server *server)
 {
-    timer_stop(server->loop, &server->duties->leaving->timer);
+    timer_stop(server->loop, &server->tasks->leaving->timer);
 }
 
-const struct duty leaving_duty = {.open = open, .turn_late = turn_late, .stop = stop};
+const struct background_task leaving_task = {.open = open, .turn_late = turn_late, .stop = stop};

@@ -10,7 +10,7 @@
  * accept writes too. The cluster survives k more failures if k + 1 such voters are not fenced, and are each linked to enough
  * others to win an election without any k of them.
  * The result is exact for complete links and for three voters, and otherwise a lower bound. */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "codec/json/json.h"
 #include "server/background/members/members.h"
@@ -209,8 +209,8 @@ static size_t healthy_voters(const struct server *server, member_id added,
                              const struct member_view *out[RAFT_MEMBERS_MAX])
 {
     size_t count = 0;
-    for (size_t i = 0; i < server->duties->links->count; i++) {
-        const struct member_view *view = server->duties->links->views[i];
+    for (size_t i = 0; i < server->tasks->links->count; i++) {
+        const struct member_view *view = server->tasks->links->views[i];
         if ((view->id == added || raft_id_set_has(&server->machine->conf_state.voters, view->id)) &&
             is_healthy(view)) {
             out[count++] = view;
@@ -264,7 +264,7 @@ static void find_weakness(const struct server *server, struct errbuf *why)
     const struct member_view *voters[RAFT_MEMBERS_MAX];
     struct errbuf names[2];
     for (size_t i = 0; i < ids->count; i++) {
-        const char *weakness = weakness_of(find_view(server->duties->links, ids->ids[i]));
+        const char *weakness = weakness_of(find_view(server->tasks->links, ids->ids[i]));
         if (weakness != NULL) {
             errf(why, ERR_OK, "%s %s", member_label(server, ids->ids[i], &names[0]), weakness);
             return;
@@ -285,7 +285,7 @@ static void find_weakness(const struct server *server, struct errbuf *why)
 
 bool server_failure_tolerance(const struct server *server, struct server_tolerance *out)
 {
-    if (!server->is_leader || server->duties->links->count == 0) {
+    if (!server->is_leader || server->tasks->links->count == 0) {
         return false;
     }
     uint64_t voters = server->machine->conf_state.voters.count;
@@ -311,8 +311,7 @@ bool server_failure_tolerance(const struct server *server, struct server_toleran
 
 bool server_link(const struct server *server, member_id id, bool *is_up_out)
 {
-    const struct member_view *view =
-        server->is_leader ? find_view(server->duties->links, id) : NULL;
+    const struct member_view *view = server->is_leader ? find_view(server->tasks->links, id) : NULL;
     if (!raft_id_set_has(&server->connected, id)) {
         return false;
     }
@@ -323,12 +322,12 @@ bool server_link(const struct server *server, member_id id, bool *is_up_out)
 
 member_id links_witness(const struct server *server, member_id id)
 {
-    const struct member_view *target = find_view(server->duties->links, id);
+    const struct member_view *target = find_view(server->tasks->links, id);
     if (target != NULL && target->is_responsive) {
         return server->machine->member_id;
     }
-    for (size_t i = 0; i < server->duties->links->count; i++) {
-        const struct member_view *view = server->duties->links->views[i];
+    for (size_t i = 0; i < server->tasks->links->count; i++) {
+        const struct member_view *view = server->tasks->links->views[i];
         if (view->has_report && raft_id_set_has(&view->report.dialed, id)) {
             return view->id;
         }
@@ -345,7 +344,7 @@ bool links_has_quorum(const struct server *server)
 
 FALLIBLE links_check_promotion(const struct server *server, member_id id, struct errbuf *why)
 {
-    const struct member_view *learner = find_view(server->duties->links, id);
+    const struct member_view *learner = find_view(server->tasks->links, id);
     const struct member_view *voters[RAFT_MEMBERS_MAX];
     struct errbuf name;
     if (learner == NULL || !is_healthy(learner)) {
@@ -391,8 +390,8 @@ static void drop_view(struct links *links, size_t at)
 
 static void drop_views(struct server *server)
 {
-    while (server->duties->links != NULL && server->duties->links->count > 0) {
-        drop_view(server->duties->links, 0);
+    while (server->tasks->links != NULL && server->tasks->links->count > 0) {
+        drop_view(server->tasks->links, 0);
     }
 }
 
@@ -400,7 +399,7 @@ static void drop_views(struct server *server)
 static void update_view(struct server *server, const struct member *member,
                         const struct raft_peer_status *peer)
 {
-    struct links *links = server->duties->links;
+    struct links *links = server->tasks->links;
     struct member_view *view = find_view(links, member->id);
     mono_ns now = loop_now(server->loop);
     bool is_self = member->id == server->machine->member_id;
@@ -428,7 +427,7 @@ static void update_view(struct server *server, const struct member *member,
 
 static void links_tick(struct server *server)
 {
-    struct links *links = server->duties->links;
+    struct links *links = server->tasks->links;
     const struct raft *raft = node_raft(server->node);
     if (!server->is_leader) {
         drop_views(server);
@@ -456,25 +455,24 @@ static void links_collect(void *ctx)
     const struct server *server = ctx;
     struct server_tolerance tolerance;
     bool is_known = server_failure_tolerance(server, &tolerance);
-    metric_set(server->duties->links->tolerance, is_known ? (double)tolerance.failures : -1);
-    metric_set(server->duties->links->tolerance_max,
-               is_known ? (double)tolerance.failures_max : -1);
+    metric_set(server->tasks->links->tolerance, is_known ? (double)tolerance.failures : -1);
+    metric_set(server->tasks->links->tolerance_max, is_known ? (double)tolerance.failures_max : -1);
 }
 
 static void links_load(struct server *server)
 {
     struct metrics *metrics = server->options.metrics;
-    server->duties->links = DUTY_NEW(server, struct links);
-    server->duties->links->tolerance = metrics_gauge(
+    server->tasks->links = BACKGROUND_NEW(server, struct links);
+    server->tasks->links->tolerance = metrics_gauge(
         metrics, "etcdc_server_failure_tolerance",
         "How many more voters may fail, judged by links and progress; -1 unless this member leads.",
         "");
-    server->duties->links->tolerance_max = metrics_gauge(
+    server->tasks->links->tolerance_max = metrics_gauge(
         metrics, "etcdc_server_failure_tolerance_max",
         "The failure tolerance if all voters and links were healthy; -1 unless this member leads.",
         "");
     metrics_on_collect(metrics, links_collect, server);
 }
 
-const struct duty links_duty = {
+const struct background_task links_task = {
     .load = links_load, .tick = links_tick, .stop = drop_views, .close = drop_views};

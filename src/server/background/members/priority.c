@@ -15,10 +15,10 @@
  * Members that support priorities exchange the newest hold and their health (peer/extensions.h). */
 
 #include "base/planted.h"
-#include "server/background/duties.h"
 #include "server/background/members/members.h"
 #include "server/background/snapshots/snapshots.h"
 #include "server/background/space/space.h"
+#include "server/background/tasks.h"
 
 /* These times are in election timeouts, which operators scale with their network and disks. */
 #define WAIT_TIMEOUTS 10
@@ -107,7 +107,7 @@ static const struct raft_id_set *voter_ids(const struct server *server)
 /* Returns NULL unless `id` is a voter. A slot is reused once its member is no voter any more. */
 static struct voter *voter_of(const struct server *server, member_id id)
 {
-    struct voter *voters = server->duties->priorities->voters;
+    struct voter *voters = server->tasks->priorities->voters;
     if (!raft_id_set_has(voter_ids(server), id)) {
         return NULL;
     }
@@ -145,7 +145,7 @@ static uint64_t priority_of(const struct server *server, member_id id)
 
 static void survey_voters(struct server *server)
 {
-    struct priorities *state = server->duties->priorities;
+    struct priorities *state = server->tasks->priorities;
     const struct raft_id_set *ids = voter_ids(server);
     member_id unsupported_by = 0;
     bool differ = false;
@@ -172,13 +172,13 @@ static void survey_voters(struct server *server)
 
 uint64_t priority_in_effect(const struct server *server, member_id id)
 {
-    return server->duties->priorities->is_active ? priority_of(server, id)
-                                                 : CONFIG_LEADER_PRIORITY_DEFAULT;
+    return server->tasks->priorities->is_active ? priority_of(server, id)
+                                                : CONFIG_LEADER_PRIORITY_DEFAULT;
 }
 
 bool priority_can_lead(const struct server *server)
 {
-    return server->duties->priorities->health.can_lead;
+    return server->tasks->priorities->health.can_lead;
 }
 
 /* ---- health ---------------------------------------------------------------------------------- */
@@ -195,7 +195,7 @@ static mono_ns lag_update(struct lag *lag, raft_index index, raft_index leading,
 static struct peer_health measure_health(struct server *server)
 {
     const struct raft_id_set *ids = voter_ids(server);
-    mono_ns apply_lag = lag_update(&server->duties->priorities->apply_lag, server->machine->applied,
+    mono_ns apply_lag = lag_update(&server->tasks->priorities->apply_lag, server->machine->applied,
                                    server_commit_index(server), loop_now(server->loop));
     bool can_lead = server->has_published && !server->is_stopping &&
                     !server__is_handing_over(server) && standing_may(server, MAY_LEAD) &&
@@ -230,8 +230,8 @@ static enum fitness rate(struct server *server, struct voter *voter, raft_index 
     if (2 * (size_t)__builtin_popcountll(unreached) >= count) {
         return FITNESS_ISOLATED;
     }
-    return (unreached & ~server->duties->priorities->health.unreached) != 0 ? FITNESS_PARTIAL
-                                                                            : FITNESS_FULL;
+    return (unreached & ~server->tasks->priorities->health.unreached) != 0 ? FITNESS_PARTIAL
+                                                                           : FITNESS_FULL;
 }
 
 /* ---- holds ----------------------------------------------------------------------------------- */
@@ -239,7 +239,7 @@ static enum fitness rate(struct server *server, struct voter *voter, raft_index 
 static uint64_t hold_left_s(const struct server *server)
 {
     mono_ns now = loop_now(server->loop);
-    mono_ns until = server->duties->priorities->hold_until;
+    mono_ns until = server->tasks->priorities->hold_until;
     return until > now ? (until - now + NS_PER_SEC - 1) / NS_PER_SEC : 0;
 }
 
@@ -247,12 +247,12 @@ static uint64_t hold_left_s(const struct server *server)
 static bool is_held(const struct server *server)
 {
     return hold_left_s(server) > 0 &&
-           (server->config->leader_priority > 0 || server->duties->priorities->is_hold_at_zero);
+           (server->config->leader_priority > 0 || server->tasks->priorities->is_hold_at_zero);
 }
 
 void priority_hold(struct server *server, member_id target)
 {
-    struct priorities *state = server->duties->priorities;
+    struct priorities *state = server->tasks->priorities;
     uint64_t first = raft_current_term(node_raft(server->node)) * HOLDS_PER_TERM;
     state->hold_serial = state->hold_serial < first ? first : state->hold_serial + 1;
     state->hold_until = loop_now(server->loop) + (mono_ns)server->config->move_leader_hold_ns;
@@ -271,7 +271,7 @@ void priority_hold(struct server *server, member_id target)
 
 void priority_write(const struct server *server, raft_id to, struct peer_extensions *extensions)
 {
-    const struct priorities *state = server->duties->priorities;
+    const struct priorities *state = server->tasks->priorities;
     if (!supports_priorities(server, to)) {
         return;
     }
@@ -286,7 +286,7 @@ void priority_write(const struct server *server, raft_id to, struct peer_extensi
 void priority_read(struct server *server, const struct raft_message *message,
                    const struct peer_extensions *extensions)
 {
-    struct priorities *state = server->duties->priorities;
+    struct priorities *state = server->tasks->priorities;
     mono_ns now = loop_now(server->loop);
     /* Each hold is adopted once. Otherwise every round trip would extend it. */
     if (extensions->hold.serial > state->hold_serial) {
@@ -321,13 +321,13 @@ static void strike(const struct server *server, member_id id)
 
 static bool is_tenure_stable(const struct server *server)
 {
-    return loop_now(server->loop) - server->duties->priorities->last_leader_since >=
+    return loop_now(server->loop) - server->tasks->priorities->last_leader_since >=
            STABLE_TIMEOUTS * server__election_ns(server);
 }
 
 static void leader_changed(struct server *server)
 {
-    struct priorities *state = server->duties->priorities;
+    struct priorities *state = server->tasks->priorities;
     for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
         struct voter *voter = &state->voters[i];
         *voter = (struct voter){.id = voter->id, .strikes = voter->strikes};
@@ -351,7 +351,7 @@ static void leader_changed(struct server *server)
 
 static void settle_strikes(struct server *server)
 {
-    struct priorities *state = server->duties->priorities;
+    struct priorities *state = server->tasks->priorities;
     mono_ns patience = ATTEMPT_TIMEOUTS * server__election_ns(server);
     struct voter *leader = is_tenure_stable(server) ? voter_of(server, server->leader) : NULL;
     if (leader != NULL) {
@@ -373,7 +373,7 @@ uint64_t priority_rank(void *ctx, raft_id member)
     enum { RANK_UNFIT, RANK_ZERO, RANK_DOUBTFUL };
     const struct server *server = ctx;
     const struct voter *voter =
-        server->duties->priorities->is_active ? voter_of(server, member) : NULL;
+        server->tasks->priorities->is_active ? voter_of(server, member) : NULL;
     uint64_t priority = priority_of(server, member);
     if (voter == NULL || voter->fitness < FITNESS_PARTIAL) {
         return RANK_UNFIT;
@@ -397,7 +397,7 @@ raft_id priority_successor(struct server *server)
     raft_id best = raft_id_set_has(ids, self) ? self : RAFT_NONE;
     for (size_t i = 0; i < ids->count; i++) {
         raft_id id = ids->ids[i];
-        bool is_better = best == RAFT_NONE || (server->duties->priorities->is_active &&
+        bool is_better = best == RAFT_NONE || (server->tasks->priorities->is_active &&
                                                priority_of(server, id) > priority_of(server, best));
         if (is_better && id != server->leader && server__reaches(server, id)) {
             best = id;
@@ -430,14 +430,14 @@ static bool is_busy(const struct server *server, const struct raft_status *raft)
             return true;
         }
     }
-    return server->duties->priorities->attempt != 0 || raft->lead_transferee != RAFT_NONE ||
+    return server->tasks->priorities->attempt != 0 || raft->lead_transferee != RAFT_NONE ||
            !raft_takes_conf_change(node_raft(server->node)) || server->is_stopping ||
            server__is_handing_over(server);
 }
 
 static void hand_over_to(struct server *server, const struct voter *voter, raft_index match)
 {
-    struct priorities *state = server->duties->priorities;
+    struct priorities *state = server->tasks->priorities;
     struct raft_status raft;
     raft_status(node_raft(server->node), &raft);
     if (is_held(server) || is_busy(server, &raft)) {
@@ -461,7 +461,7 @@ static void hand_over_to(struct server *server, const struct voter *voter, raft_
 
 static void explain_wait(struct server *server, const struct voter *voter)
 {
-    struct priorities *state = server->duties->priorities;
+    struct priorities *state = server->tasks->priorities;
     mono_ns now = loop_now(server->loop);
     if (now < state->explain_at) {
         return;
@@ -505,7 +505,7 @@ static bool lead(struct server *server)
     if (ready != NULL) {
         hand_over_to(server, ready, ready_match);
     }
-    if (highest != NULL && server->duties->priorities->attempt == 0) {
+    if (highest != NULL && server->tasks->priorities->attempt == 0) {
         explain_wait(server, highest);
     }
     return highest != NULL;
@@ -513,7 +513,7 @@ static bool lead(struct server *server)
 
 static void tick(struct server *server)
 {
-    struct priorities *state = server->duties->priorities;
+    struct priorities *state = server->tasks->priorities;
     struct raft *raft = node_raft(server->node);
     survey_voters(server);
     settle_strikes(server);
@@ -532,7 +532,7 @@ static void tick(struct server *server)
 
 struct server_leadership server_leadership(const struct server *server)
 {
-    const struct priorities *state = server->duties->priorities;
+    const struct priorities *state = server->tasks->priorities;
     return (struct server_leadership){
         .priority = server->config->leader_priority,
         .hold_s = state->is_active ? hold_left_s(server) : 0,
@@ -552,7 +552,7 @@ static struct metric *transfer_counter(struct metrics *metrics, const char *labe
 static void load(struct server *server)
 {
     struct metrics *metrics = server->options.metrics;
-    struct priorities *state = DUTY_NEW(server, struct priorities);
+    struct priorities *state = BACKGROUND_NEW(server, struct priorities);
     metric_set(metrics_gauge(metrics, "etcdc_server_leader_priority",
                              "The value of --leader-priority on this member.", ""),
                (double)server->config->leader_priority);
@@ -567,7 +567,8 @@ static void load(struct server *server)
     state->outranked =
         metrics_gauge(metrics, "etcdc_server_leader_priority_outranked",
                       "1 if this member leads although a voter has a higher priority.", "");
-    server->duties->priorities = state;
+    server->tasks->priorities = state;
 }
 
-const struct duty priority_duty = {.load = load, .tick = tick, .leader_changed = leader_changed};
+const struct background_task priority_task = {
+    .load = load, .tick = tick, .leader_changed = leader_changed};

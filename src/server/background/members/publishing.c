@@ -1,6 +1,6 @@
 /* Publishing: once there is a leader, an entry tells all members this one's name and client URLs.
  * When that entry is applied here, clients may be served. */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "server/background/members/members.h"
 #include "server/background/releases/releases.h"
@@ -25,7 +25,7 @@ static bool may_publish(const struct server *server)
 static void publish(struct server *server)
 {
     struct raft_payload *payload = server__encode_publish(server, releases_metadata_form(server));
-    struct publisher *publisher = server->duties->publisher;
+    struct publisher *publisher = server->tasks->publisher;
     publisher->is_on = true;
     publisher->proposed_at = loop_now(server->loop);
     publisher->last_id = server__request_id(raft_payload_slice(payload));
@@ -33,14 +33,14 @@ static void publish(struct server *server)
     node_propose(server->node, payload, false);
     raft_payload_unref(&payload);
     if (machine_is_alone(server->machine)) {
-        versions_found(server->duties->versions);
+        versions_found(server->tasks->versions);
     }
 }
 
 static void tick(struct server *server)
 {
     mono_ns patience = (mono_ns)config_request_timeout_ns(server->config);
-    if (loop_now(server->loop) - server->duties->publisher->proposed_at >= patience &&
+    if (loop_now(server->loop) - server->tasks->publisher->proposed_at >= patience &&
         may_publish(server)) {
         publish(server);
     }
@@ -48,7 +48,7 @@ static void tick(struct server *server)
 
 static void leader_changed(struct server *server)
 {
-    server->duties->publisher->is_on = false;
+    server->tasks->publisher->is_on = false;
     if (may_publish(server)) {
         publish(server);
     }
@@ -57,7 +57,7 @@ static void leader_changed(struct server *server)
 /* Publishing may become possible some time after the leader is known. */
 static void turn(struct server *server)
 {
-    if (!server->duties->publisher->is_on && !server->is_stopping && may_publish(server)) {
+    if (!server->tasks->publisher->is_on && !server->is_stopping && may_publish(server)) {
         publish(server);
         server__kick(server);
     }
@@ -65,7 +65,7 @@ static void turn(struct server *server)
 
 void server__note_unpublished(struct server *server, const struct raft_entry *entry)
 {
-    struct publisher *publisher = server->duties->publisher;
+    struct publisher *publisher = server->tasks->publisher;
     ASSERT(!server->has_published);
     uint64_t id = entry->type == RAFT_ENTRY_NORMAL
                       ? server__request_id(raft_payload_slice(entry->payload))
@@ -78,7 +78,7 @@ void server__published(void *ctx, member_id id)
 {
     struct server *server = ctx;
     if (id == server->machine->member_id && !server->has_published &&
-        server->duties->publisher->is_applying_own) {
+        server->tasks->publisher->is_applying_own) {
         struct startup_log_member self = server__log_identity(server);
         startup_log_published(server->config, &self);
         server->has_published = true;
@@ -89,15 +89,15 @@ void server__published(void *ctx, member_id id)
 void server__publish_after_snapshot(struct server *server)
 {
     if (!server->has_published) {
-        server->duties->publisher->is_on = false; /* turn() publishes again. */
+        server->tasks->publisher->is_on = false; /* turn() publishes again. */
         server__kick(server);
     }
 }
 
 static void open(struct server *server)
 {
-    server->duties->publisher = DUTY_NEW(server, struct publisher);
+    server->tasks->publisher = BACKGROUND_NEW(server, struct publisher);
 }
 
-const struct duty publish_duty = {
+const struct background_task publish_task = {
     .open = open, .turn = turn, .tick = tick, .leader_changed = leader_changed};

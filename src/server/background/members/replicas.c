@@ -8,7 +8,7 @@
  * Other background tasks have their own rules for replicas: snapshots.c for the retention of the Raft
  * log, space.c for NOSPACE, comparison.c and corruption.c for data checks, versions.c for downgrades. */
 
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "server/background/members/members.h"
 #include "server/background/snapshots/snapshots.h"
@@ -126,7 +126,7 @@ static struct replica *record_of(struct replicas *replicas, member_id id)
 
 static bool may_send_snapshot(const struct server *server, const struct replica *replica)
 {
-    const struct replicas *replicas = server->duties->replicas;
+    const struct replicas *replicas = server->tasks->replicas;
     mono_ns now = loop_now(server->loop);
     for (size_t i = 0; i < server->connected.count; i++) {
         raft_id id = server->connected.ids[i];
@@ -147,7 +147,7 @@ bool replicas_withholds_message(struct server *server, const struct raft_message
 {
     mono_ns now = loop_now(server->loop);
     struct replica *replica = server__is_replica(server, message->to)
-                                  ? record_of(server->duties->replicas, message->to)
+                                  ? record_of(server->tasks->replicas, message->to)
                                   : NULL;
     if (replica == NULL) {
         return false;
@@ -159,7 +159,7 @@ bool replicas_withholds_message(struct server *server, const struct raft_message
         replica->heartbeat_at = now;
     } else if (message->type == RAFT_MSG_SNAP) {
         if (!may_send_snapshot(server, replica)) {
-            metric_add(server->duties->replicas->deferred, !replica->is_snapshot_deferred);
+            metric_add(server->tasks->replicas->deferred, !replica->is_snapshot_deferred);
             replica->is_snapshot_deferred = true;
             return true;
         }
@@ -172,8 +172,8 @@ bool replicas_withholds_message(struct server *server, const struct raft_message
 static void track_snapshots(struct server *server)
 {
     mono_ns now = loop_now(server->loop);
-    for (size_t i = 0; i < ARRAY_LEN(server->duties->replicas->of); i++) {
-        struct replica *replica = &server->duties->replicas->of[i];
+    for (size_t i = 0; i < ARRAY_LEN(server->tasks->replicas->of); i++) {
+        struct replica *replica = &server->tasks->replicas->of[i];
         if (replica->id == 0 || member_set_find(server->machine->members, replica->id) == NULL) {
             *replica = (struct replica){0};
             continue;
@@ -209,7 +209,7 @@ static void check_flag(const struct server *server)
 
 static void warn(struct server *server, const struct member *unsupported)
 {
-    struct replicas *replicas = server->duties->replicas;
+    struct replicas *replicas = server->tasks->replicas;
     mono_ns now = loop_now(server->loop);
     if (server->leader != RAFT_NONE && server__reaches(server, server->leader)) {
         replicas->leader_seen_at = now;
@@ -264,7 +264,7 @@ static void forget_silent_leader(struct server *server)
 
 static void tick(struct server *server)
 {
-    struct replicas *replicas = server->duties->replicas;
+    struct replicas *replicas = server->tasks->replicas;
     size_t count = member_set_replica_count(server->machine->members);
     const struct member *unsupported = count > 0 ? find_unsupported(server) : NULL;
     if (server->has_published && !replicas->has_checked_flag) {
@@ -285,7 +285,7 @@ static void tick(struct server *server)
 static void load(struct server *server)
 {
     struct metrics *metrics = server->options.metrics;
-    struct replicas *replicas = DUTY_NEW(server, struct replicas);
+    struct replicas *replicas = BACKGROUND_NEW(server, struct replicas);
     replicas->leader_seen_at = loop_now(server->loop);
     replicas->is_replica = metrics_gauge(metrics, "etcdc_server_is_read_replica",
                                          "1 if this member is a read replica, 0 otherwise.", "");
@@ -301,7 +301,7 @@ static void load(struct server *server)
         metrics, "etcdc_server_read_replica_snapshots_deferred_total",
         "Snapshots for read replicas that were postponed to protect the leader's uplink.", "");
     metric_set(replicas->is_replica, server__runs_as_replica(server));
-    server->duties->replicas = replicas;
+    server->tasks->replicas = replicas;
 }
 
-const struct duty replicas_duty = {.load = load, .tick = tick};
+const struct background_task replicas_task = {.load = load, .tick = tick};

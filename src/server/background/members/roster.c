@@ -18,7 +18,7 @@
  * voter more, which costs no safety: of 4 members with a dead one 3 have to live, of 3 with a dead one 2.
  *
  * Only the leader's own time counts: a new leader waits for the whole timeout. */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "base/planted.h"
 #include "bootstrap/join_match.h"
@@ -204,7 +204,7 @@ void roster_note_message(struct server *server, const struct raft_message *messa
     if (message->type != RAFT_MSG_PRE_VOTE && message->type != RAFT_MSG_VOTE) {
         return;
     }
-    struct campaign *campaigns = server->duties->roster->campaigns;
+    struct campaign *campaigns = server->tasks->roster->campaigns;
     struct campaign *slot = &campaigns[0];
     for (size_t i = 1; i < RAFT_MEMBERS_MAX && slot->id != message->from; i++) {
         bool is_better = campaigns[i].id == message->from || campaigns[i].at < slot->at;
@@ -217,7 +217,7 @@ void roster_note_message(struct server *server, const struct raft_message *messa
  * election timeouts. */
 static bool is_campaigning(const struct server *server, member_id id)
 {
-    const struct campaign *campaigns = server->duties->roster->campaigns;
+    const struct campaign *campaigns = server->tasks->roster->campaigns;
     for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
         if (campaigns[i].id == id) {
             return loop_now(server->loop) - campaigns[i].at < 3 * server__election_ns(server);
@@ -340,7 +340,7 @@ static FALLIBLE check_removal(const struct roster *roster, member_id id, struct 
 enum status roster_judge_removal(struct server *server, struct server_request *request,
                                  member_id id)
 {
-    struct roster *roster = server->duties->roster;
+    struct roster *roster = server->tasks->roster;
     bool decides = server->is_leader || request->has_old_leader;
     mono_ns now = loop_now(server->loop);
     struct errbuf why;
@@ -380,8 +380,8 @@ enum status roster_judge_removal(struct server *server, struct server_request *r
 void roster_note_proposal(struct server *server, const struct server_request *request)
 {
     if (request->kind == REQUEST_MEMBER_REMOVE && request->is_automatic &&
-        request != &server->duties->roster->request) {
-        metric_add(server->duties->roster->actions[ROSTER_REPLACE], 1);
+        request != &server->tasks->roster->request) {
+        metric_add(server->tasks->roster->actions[ROSTER_REPLACE], 1);
         LOG_WARN(&server->log, "removing a member because a joining host has taken its peer URL",
                  log_hex("member-id", request->changed_member));
     }
@@ -441,10 +441,10 @@ static FALLIBLE check_identity(const struct roster *roster, const struct member 
 bool roster_allows_promotion(struct server *server, const struct member *learner,
                              struct errbuf *why)
 {
-    bool is_allowed = check_identity(server->duties->roster, learner, why) == ERR_OK &&
+    bool is_allowed = check_identity(server->tasks->roster, learner, why) == ERR_OK &&
                       links_check_promotion(server, learner->id, why) == ERR_OK;
     if (!is_allowed) {
-        note_obstacle(server->duties->roster, learner->id, why->text);
+        note_obstacle(server->tasks->roster, learner->id, why->text);
     }
     return is_allowed;
 }
@@ -542,7 +542,7 @@ static bool wants_vote(const struct server *server)
 
 static void tick(struct server *server)
 {
-    struct roster *roster = server->duties->roster;
+    struct roster *roster = server->tasks->roster;
     const struct member *self =
         member_set_find(server->machine->members, server->machine->member_id);
     note_absences(roster);
@@ -576,7 +576,7 @@ static void load(struct server *server)
         [ROSTER_PROMOTE] = "action=\"promote\"",         [ROSTER_REPLACE] = "action=\"replace\"",
         [ROSTER_REMOVE_DEAD] = "action=\"remove_dead\"",
     };
-    struct roster *roster = DUTY_NEW(server, struct roster);
+    struct roster *roster = BACKGROUND_NEW(server, struct roster);
     for (size_t i = 0; i < ARRAY_LEN(labels); i++) {
         roster->actions[i] = metrics_counter(
             server->options.metrics, "etcdc_server_automatic_member_changes_total",
@@ -588,8 +588,8 @@ static void load(struct server *server)
         "Requests of joining hosts to replace a member that this member has refused.", "");
     roster->server = server;
     roster->pause_ns = PAUSE_NS;
-    duty_arena_init(server, &roster->arena);
-    server->duties->roster = roster;
+    background_arena_init(server, &roster->arena);
+    server->tasks->roster = roster;
 }
 
-const struct duty roster_duty = {.load = load, .tick = tick};
+const struct background_task roster_task = {.load = load, .tick = tick};

@@ -1,6 +1,6 @@
 /* Leadership goes from one member to another on purpose: because somebody asks for it (MoveLeader),
  * because the leader stops, because its disk does not answer, or because of priorities (priority.c). */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "base/planted.h"
 #include "rpc.pb-c.h"
@@ -106,7 +106,7 @@ void server__yield(struct server *server)
  * in which its own has finished nothing. Otherwise another leader would be no better. */
 static bool track_outpaced(struct server *server)
 {
-    struct transfers *transfers = server->duties->transfers;
+    struct transfers *transfers = server->tasks->transfers;
     mono_ns now = loop_now(server->loop);
     struct raft_status raft;
     raft_status(node_raft(server->node), &raft);
@@ -124,7 +124,7 @@ static bool track_outpaced(struct server *server)
 /* At the bound of its backlog, a leader stops the whole cluster until a large write ends. A burst is no reason to leave. */
 static bool track_backlog(struct server *server)
 {
-    struct transfers *transfers = server->duties->transfers;
+    struct transfers *transfers = server->tasks->transfers;
     transfers->ahead_ticks =
         node_storable(server->node) == UINT64_MAX ? 0 : transfers->ahead_ticks + 1;
     return transfers->ahead_ticks >= server->config->election_ticks &&
@@ -135,7 +135,7 @@ static bool track_backlog(struct server *server)
  * Returns true for a stall that began in this member's leadership, so that leadership does not circle if all disks hang. */
 static bool track_database(struct server *server)
 {
-    struct transfers *transfers = server->duties->transfers;
+    struct transfers *transfers = server->tasks->transfers;
     uint64_t bytes;
     mono_ns began = backend_commit_began(server->machine->backend, &bytes);
     uint64_t allowed_ns =
@@ -158,8 +158,8 @@ static void tick(struct server *server)
 {
     bool is_outpaced = track_outpaced(server);
     uint64_t hangs_ns = server_log_hangs_ns(server);
-    if ((hangs_ns > 0) != server->duties->transfers->was_hanging) {
-        server->duties->transfers->was_hanging = hangs_ns > 0;
+    if ((hangs_ns > 0) != server->tasks->transfers->was_hanging) {
+        server->tasks->transfers->was_hanging = hangs_ns > 0;
         if (hangs_ns > 0) {
             LOG_WARN(&server->log,
                      "the disk is stalled: a WAL write has taken longer than the election timeout; "
@@ -187,7 +187,7 @@ static void tick(struct server *server)
 
 static bool has_handed_over(struct server *server)
 {
-    struct transfers *transfers = server->duties->transfers;
+    struct transfers *transfers = server->tasks->transfers;
     mono_ns now = loop_now(server->loop);
     if (server->is_leader || server->leader == RAFT_NONE) {
         return false;
@@ -233,12 +233,12 @@ static void on_hand_over(struct timer *timer)
 
 bool server__is_handing_over(const struct server *server)
 {
-    return server->duties->transfers->done != NULL;
+    return server->tasks->transfers->done != NULL;
 }
 
 void server_hand_over(struct server *server, void (*done)(void *ctx), void *ctx)
 {
-    struct transfers *transfers = server->duties->transfers;
+    struct transfers *transfers = server->tasks->transfers;
     ASSERT(transfers->done == NULL);
     ASSERT(!server->is_stopping);
     transfers->has_led = server->is_leader && !machine_is_alone(server->machine);
@@ -252,9 +252,10 @@ void server_hand_over(struct server *server, void (*done)(void *ctx), void *ctx)
 
 static void load(struct server *server)
 {
-    server->duties->transfers = DUTY_NEW(server, struct transfers);
-    server->duties->transfers->server = server;
-    timer_init(&server->duties->transfers->timer, on_hand_over);
+    server->tasks->transfers = BACKGROUND_NEW(server, struct transfers);
+    server->tasks->transfers->server = server;
+    timer_init(&server->tasks->transfers->timer, on_hand_over);
 }
 
-const struct duty transfer_duty = {.load = load, .tick = tick, .leader_changed = answer_moved};
+const struct background_task transfer_task = {
+    .load = load, .tick = tick, .leader_changed = answer_moved};

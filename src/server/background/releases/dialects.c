@@ -10,7 +10,7 @@
  * The log does not name the release that proposed an entry, and an upstream snapshot would drop any record of it. The
  * choice is therefore local. member/dialect keeps it for the replay of the WAL, and a new member gets a snapshot
  * instead of such entries. A member that has never met upstream etcd has no such file. */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "datadir/state_file.h"
 #include "datadir/stored_dialects.h"
@@ -46,7 +46,7 @@ static bool set_dialects(struct server *server, struct dialects dialects)
     }
     *current = dialects;
     stored_dialects_encode(dialects, bytes);
-    state_file_store(server->duties->dialect_choice->file, slice_of(bytes, sizeof(bytes)));
+    state_file_store(server->tasks->dialect_choice->file, slice_of(bytes, sizeof(bytes)));
     return true;
 }
 
@@ -131,7 +131,7 @@ bool dialects_may_have_3_7(const struct server *server)
 
 bool dialects_pause_apply(const struct server *server)
 {
-    return !state_file_is_idle(server->duties->dialect_choice->file);
+    return !state_file_is_idle(server->tasks->dialect_choice->file);
 }
 
 /* Drops the beginning of the log, so that this member sends a snapshot to every new one. */
@@ -167,7 +167,7 @@ static void on_caught_up_with_upstream(struct server_request *request)
 
 static void dialects_tick(struct server *server)
 {
-    struct dialect_choice *choice = server->duties->dialect_choice;
+    struct dialect_choice *choice = server->tasks->dialect_choice;
     const struct machine *machine = server->machine;
     struct cluster_releases all = cluster_releases_of(server);
     if (server->is_stopping) {
@@ -195,10 +195,10 @@ static void dialects_tick(struct server *server)
 static void dialects_load(struct server *server)
 {
     struct buf stored = {0};
-    struct dialect_choice *choice = DUTY_NEW(server, struct dialect_choice);
-    server->duties->dialect_choice = choice;
+    struct dialect_choice *choice = BACKGROUND_NEW(server, struct dialect_choice);
+    server->tasks->dialect_choice = choice;
     choice->server = server;
-    duty_arena_init(server, &choice->arena);
+    background_arena_init(server, &choice->arena);
     choice->file = server__open_state_file(server, SIDE_FILE_DIALECT, &stored);
     stored_dialects_decode(buf_slice(&stored), &server->machine->dialects);
     buf_fini(&stored);
@@ -215,24 +215,24 @@ static void dialects_start(struct server *server)
 
 static void dialects_stop(struct server *server)
 {
-    state_file_stop(server->duties->dialect_choice->file);
+    state_file_stop(server->tasks->dialect_choice->file);
 }
 
 static bool dialects_are_stopped(struct server *server)
 {
-    return state_file_is_idle(server->duties->dialect_choice->file);
+    return state_file_is_idle(server->tasks->dialect_choice->file);
 }
 
 static void dialects_close(struct server *server)
 {
-    if (server->duties->dialect_choice != NULL) {
-        state_file_close(&server->duties->dialect_choice->file);
+    if (server->tasks->dialect_choice != NULL) {
+        state_file_close(&server->tasks->dialect_choice->file);
     }
 }
 
-const struct duty dialects_duty = {.load = dialects_load,
-                                   .start = dialects_start,
-                                   .tick = dialects_tick,
-                                   .stop = dialects_stop,
-                                   .is_stopped = dialects_are_stopped,
-                                   .close = dialects_close};
+const struct background_task dialects_task = {.load = dialects_load,
+                                              .start = dialects_start,
+                                              .tick = dialects_tick,
+                                              .stop = dialects_stop,
+                                              .is_stopped = dialects_are_stopped,
+                                              .close = dialects_close};

@@ -1,8 +1,8 @@
 #include "server/background/releases/releases.h"
 
 #include "codec/proto/pb.h"
-#include "server/background/duties.h"
 #include "server/background/snapshots/snapshots.h"
+#include "server/background/tasks.h"
 #include "server/cluster_releases.h"
 
 static const struct version v3_5 = {3, 5};

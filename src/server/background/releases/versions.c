@@ -15,7 +15,7 @@
  *
  * Compatibility: etcd's rules and log lines. Who is not connected leaves the version undecided: a new
  * cluster then begins with VERSION_MIN. */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "codec/proto/pb.h"
 #include "server/background/releases/releases.h"
@@ -138,14 +138,13 @@ static void tell(struct versions *versions)
 
 const char *server_cluster_version(const struct server *server)
 {
-    const struct versions *versions = server->duties->versions;
+    const struct versions *versions = server->tasks->versions;
     return versions->told[0] != '\0' ? versions->told : versions->stored;
 }
 
 const char *server_storage_version(const struct server *server)
 {
-    return server->duties->versions->is_ready ? server->duties->versions->told
-                                              : CONFIG_PEER_VERSION;
+    return server->tasks->versions->is_ready ? server->tasks->versions->told : CONFIG_PEER_VERSION;
 }
 
 struct version server_downgrade(const struct server *server)
@@ -174,7 +173,7 @@ static void propose(struct server *server, struct version version)
         server__encode_version(server, to, releases_version_form(server));
     node_propose_leading(server->node, payload, raft_current_term(node_raft(server->node)));
     raft_payload_unref(&payload);
-    server->duties->versions->proposed_at = loop_now(server->loop);
+    server->tasks->versions->proposed_at = loop_now(server->loop);
 }
 
 void versions_found(struct versions *versions)
@@ -222,12 +221,12 @@ static void end_downgrade(struct server *server)
              log_str("cluster-version", CONFIG_PEER_VERSION));
     node_propose_leading(server->node, payload, raft_current_term(node_raft(server->node)));
     raft_payload_unref(&payload);
-    server->duties->versions->proposed_at = loop_now(server->loop);
+    server->tasks->versions->proposed_at = loop_now(server->loop);
 }
 
 static void tick(struct server *server)
 {
-    struct versions *versions = server->duties->versions;
+    struct versions *versions = server->tasks->versions;
     raft_term term = raft_current_term(node_raft(server->node));
     mono_ns now = loop_now(server->loop);
     tell(versions);
@@ -254,7 +253,7 @@ static void tick(struct server *server)
 void server__versions_applied(void *ctx, bool is_new)
 {
     struct server *server = ctx;
-    struct versions *versions = server->duties->versions;
+    struct versions *versions = server->tasks->versions;
     struct version target = server->machine->downgrade;
     struct version recorded = recorded_of(server);
     /* Also when the log repeats it: then no snapshot is behind it yet. */
@@ -263,7 +262,7 @@ void server__versions_applied(void *ctx, bool is_new)
     if (is_lowered || (is_new && (is_set(target) || is_set(versions->downgrade)))) {
         versions->is_ready = false;
         versions->since = server->machine->applied + 1; /* the entry under way */
-        snapshotter_force(server->duties->snapshotter);
+        snapshotter_force(server->tasks->snapshotter);
     }
     versions->downgrade = target;
     versions->recorded = recorded;
@@ -303,7 +302,7 @@ static bool is_target(const struct server *server, struct version current, struc
 /* Not while another is under way. */
 static enum status judge(const struct server *server, struct version target)
 {
-    struct version current = version_of(server->duties->versions->told);
+    struct version current = version_of(server->tasks->versions->told);
     struct version files = version_of(SERVER_FILES_VERSION);
     if (member_set_replica_count(server->machine->members) > 0) {
         return STATUS_DOWNGRADE_WITH_REPLICAS;
@@ -332,7 +331,7 @@ static struct slice downgrade_reply(struct server *server, struct arena *arena)
     out->header->member_id = header.member_id;
     out->header->revision = header.revision;
     out->header->raft_term = header.raft_term;
-    minor_text(version_of(server->duties->versions->told), version);
+    minor_text(version_of(server->tasks->versions->told), version);
     out->version = version;
     return pb_encode_arena(out, arena);
 }
@@ -392,7 +391,7 @@ void server__downgrade(struct server *server, struct server_request *request)
 
 static void load(struct server *server)
 {
-    struct versions *versions = DUTY_NEW(server, struct versions);
+    struct versions *versions = BACKGROUND_NEW(server, struct versions);
     struct version told = told_with(server, recorded_of(server));
     versions->server = server;
     versions->downgrade = server->machine->downgrade;
@@ -408,9 +407,9 @@ static void load(struct server *server)
     }
     if (is_set(versions->downgrade)) {
         snapshotter_force(
-            server->duties->snapshotter); /* the last one may be older than the downgrade */
+            server->tasks->snapshotter); /* the last one may be older than the downgrade */
     }
-    server->duties->versions = versions;
+    server->tasks->versions = versions;
 }
 
-const struct duty versions_duty = {.load = load, .tick = tick};
+const struct background_task versions_task = {.load = load, .tick = tick};

@@ -17,7 +17,7 @@
  * failure in a row, Raft learns of it only after a growing delay.
  *
  * Compatibility: as etcd, whose Go members can be at the other end. Upstream retries without delay. */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "base/planted.h"
 #include "server/background/snapshots/snapshots.h"
@@ -33,7 +33,7 @@
 #define FAILURES_KEPT_NS (60 * NS_PER_SEC)
 
 struct delivery {
-    struct list link; /* server->duties->deliveries */
+    struct list link; /* server->tasks->deliveries */
     struct server *server;
     struct raft_message message;   /* owns its snapshot */
     struct server_pin *pin;        /* NULL: over */
@@ -117,7 +117,7 @@ static bool are_failures_stale(const struct delivery *delivery)
 static unsigned take_failures(struct server *server, raft_id to)
 {
     unsigned failures = 0;
-    LIST_FOR_EACH (&server->duties->deliveries, link) {
+    LIST_FOR_EACH (&server->tasks->deliveries, link) {
         struct delivery *delivery = CONTAINER_OF(link, struct delivery, link);
         if (delivery->has_failed && delivery->message.to == to) {
             failures = are_failures_stale(delivery) ? 0 : delivery->failures;
@@ -221,7 +221,7 @@ void server__deliver(struct server *server, const struct raft_message *message)
         raft_snapshot_new(machine->applied, machine->applied_term, &machine->conf_state, NULL);
     delivery->needs_after = machine->applied;
     delivery->copy = machine_document_new(server->machine);
-    list_add_tail(&server->duties->deliveries, &delivery->link);
+    list_add_tail(&server->tasks->deliveries, &delivery->link);
     delivery->pin = server_pin_begin(server, on_pinned, delivery);
     delivery->job = (struct job){.run = write_run, .done = write_done};
     server->working++;
@@ -231,7 +231,7 @@ void server__deliver(struct server *server, const struct raft_message *message)
 
 bool server__is_delivering(const struct server *server, raft_id to)
 {
-    LIST_FOR_EACH (&server->duties->deliveries, link) {
+    LIST_FOR_EACH (&server->tasks->deliveries, link) {
         const struct delivery *delivery = CONTAINER_OF(link, struct delivery, link);
         if (delivery->message.to == to && delivery->pin != NULL) {
             return true;
@@ -272,7 +272,7 @@ static bool track_catch_up(struct delivery *delivery, raft_index wanted)
 raft_index server__delivered_from(struct server *server, raft_index wanted, bool with_replicas)
 {
     raft_index from = UINT64_MAX;
-    LIST_FOR_EACH (&server->duties->deliveries, link) {
+    LIST_FOR_EACH (&server->tasks->deliveries, link) {
         struct delivery *delivery = CONTAINER_OF(link, struct delivery, link);
         if (delivery->has_failed) {
             if (are_failures_stale(delivery)) {
@@ -290,7 +290,7 @@ raft_index server__delivered_from(struct server *server, raft_index wanted, bool
 
 void server__drop_deliveries(struct server *server)
 {
-    LIST_FOR_EACH (&server->duties->deliveries, link) {
+    LIST_FOR_EACH (&server->tasks->deliveries, link) {
         delivery_free(CONTAINER_OF(link, struct delivery, link));
     }
 }

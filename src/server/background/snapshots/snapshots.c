@@ -14,7 +14,7 @@
  *
  * So a crash between any two leaves either an orphan file, which the next start removes, or a
  * record whose file is there. Old files and segments are purged every 30 seconds on the pool. */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "base/budget.h"
 #include "base/failpoint.h"
@@ -138,7 +138,7 @@ static raft_index forget_to(const struct server *server, raft_index to, raft_ind
 /* Drops the next slice of the entries up to `compact_to`, if there are any. */
 static void compact_step(struct server *server)
 {
-    struct snapshotter *s = server->duties->snapshotter;
+    struct snapshotter *s = server->tasks->snapshotter;
     if (s->compact_to == 0) {
         return;
     }
@@ -180,9 +180,8 @@ static void compact_log(struct snapshotter *s)
     raft_index to = s->record.index > keep ? s->record.index - keep : 1;
     to = forget_to(server, to, s->record.index, server->memory.log);
     /* Large entries are kept for catching up only while a member may lack them. */
-    raft_index spare =
-        MIN(forget_to(server, to, s->record.index, server->duties->log_bytes_max / 2),
-            held_by_all(server, true));
+    raft_index spare = MIN(forget_to(server, to, s->record.index, server->tasks->log_bytes_max / 2),
+                           held_by_all(server, true));
     to = spare > to ? spare : to;
     if (!machine_is_alone(server->machine)) {
         s->kept_bytes += bytes_of(raft, s->last_index, s->record.index);
@@ -208,7 +207,7 @@ static void compact_log(struct snapshotter *s)
 
 raft_index snapshotter_stored_by_all(const struct server *server)
 {
-    return server->duties->snapshotter->stored;
+    return server->tasks->snapshotter->stored;
 }
 
 /* Each heartbeat replaces the value, so that of an old machine with a longer history cannot outlive it. */
@@ -218,7 +217,7 @@ void snapshotter_note_stored(struct server *server, const struct raft_message *m
     const struct raft *raft = node_raft(server->node);
     if (message->type == RAFT_MSG_HEARTBEAT && message->from == raft_leader(raft) &&
         message->term == raft_current_term(raft)) {
-        server->duties->snapshotter->stored = index;
+        server->tasks->snapshotter->stored = index;
     }
 }
 
@@ -226,7 +225,7 @@ void snapshotter_note_stored(struct server *server, const struct raft_message *m
  * that is down holds `stored` back on all others, so whichever leads when it returns has what compact_log() keeps for it. */
 static void release_stored(struct server *server)
 {
-    struct snapshotter *s = server->duties->snapshotter;
+    struct snapshotter *s = server->tasks->snapshotter;
     struct raft *raft = node_raft(server->node);
     struct raft_status status;
     raft_status(raft, &status);
@@ -314,8 +313,8 @@ static void recorded(void *ctx)
     compact_log(s);
     s->last_index = s->record.index > s->last_index ? s->record.index : s->last_index;
     s->is_busy = false;
-    versions_saved(server->duties->versions, s->last_index);
-    if (server->duties->space->wal != WAL_SPACE_OK ||
+    versions_saved(server->tasks->versions, s->last_index);
+    if (server->tasks->space->wal != WAL_SPACE_OK ||
         wal_is_on_small_system(node_wal(server->node))) {
         s->is_purge_due = true;
     }
@@ -401,7 +400,7 @@ static void prepare(struct snapshotter *s, raft_index index, raft_term term, boo
 /* Whether entries behind the newest snapshot take more memory than they may. */
 static bool is_heavy(struct snapshotter *s)
 {
-    uint64_t max = MIN(s->server->memory.share, s->server->duties->log_bytes_max);
+    uint64_t max = MIN(s->server->memory.share, s->server->tasks->log_bytes_max);
     raft_index applied = s->server->machine->applied;
     uint64_t bytes = bytes_of(node_raft(s->server->node), s->counted, applied);
     s->fresh_bytes += bytes;
@@ -419,7 +418,7 @@ static bool crowds_disk(const struct server *server)
 
 void snapshotter_applied(struct server *server)
 {
-    struct snapshotter *s = server->duties->snapshotter;
+    struct snapshotter *s = server->tasks->snapshotter;
     const struct machine *machine = server->machine;
     ASSERT(machine->applied >= s->last_index);
     uint64_t count = machine->applied - s->last_index;
@@ -442,7 +441,7 @@ void snapshotter_force(struct snapshotter *s)
 
 bool snapshotter_drop_through(struct server *server, raft_index index)
 {
-    struct snapshotter *s = server->duties->snapshotter;
+    struct snapshotter *s = server->tasks->snapshotter;
     bool is_new = index > s->unwanted;
     s->unwanted = is_new ? index : s->unwanted;
     return is_new;
@@ -450,7 +449,7 @@ bool snapshotter_drop_through(struct server *server, raft_index index)
 
 static void snapshots_turn(struct server *server)
 {
-    struct snapshotter *s = server->duties->snapshotter;
+    struct snapshotter *s = server->tasks->snapshotter;
     compact_step(server);
     if (s->is_purge_due && !s->is_purging && !server->is_stopping &&
         !wal_is_releasing(node_wal(server->node))) {
@@ -461,7 +460,7 @@ static void snapshots_turn(struct server *server)
 
 static void snapshots_tick(struct server *server)
 {
-    struct snapshotter *s = server->duties->snapshotter;
+    struct snapshotter *s = server->tasks->snapshotter;
     release_stored(server);
     if (s->unwanted <= compacted_index(server) || s->unwanted > server->machine->applied) {
         return;
@@ -531,24 +530,24 @@ void snapshotter_installed(struct snapshotter *s, raft_index index)
 
 static bool is_stopped(struct server *server)
 {
-    return !server->duties->snapshotter->is_busy && !server->duties->snapshotter->is_purging;
+    return !server->tasks->snapshotter->is_busy && !server->tasks->snapshotter->is_purging;
 }
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
 void snapshotter_open(struct server *server, raft_index snapshot_index)
 {
-    struct snapshotter *s = DUTY_NEW(server, struct snapshotter);
+    struct snapshotter *s = BACKGROUND_NEW(server, struct snapshotter);
     s->server = server;
     s->last_index = s->counted = snapshot_index;
     timer_init(&s->purge_timer, on_purge);
     timer_start(server->loop, &s->purge_timer, loop_now(server->loop) + SERVER_PURGE_NS);
-    server->duties->snapshotter = s;
+    server->tasks->snapshotter = s;
 }
 
 static void snapshots_close(struct server *server)
 {
-    struct snapshotter *s = server->duties->snapshotter;
+    struct snapshotter *s = server->tasks->snapshotter;
     if (s == NULL) {
         return;
     }
@@ -558,7 +557,7 @@ static void snapshots_close(struct server *server)
     raft_payload_unref(&s->document);
 }
 
-const struct duty snapshot_duty = {.tick = snapshots_tick,
-                                   .turn = snapshots_turn,
-                                   .is_stopped = is_stopped,
-                                   .close = snapshots_close};
+const struct background_task snapshot_task = {.tick = snapshots_tick,
+                                              .turn = snapshots_turn,
+                                              .is_stopped = is_stopped,
+                                              .close = snapshots_close};

@@ -62,7 +62,7 @@ void takeover_end_read(struct takeover *takeover, const struct server *server);
 /* Removes the second name of this member's database, which will not be replaced after all. */
 void takeover_abandon(struct takeover *takeover, const struct server *server);
 /* One step of putting them into their place; until the last one this member's own state is there.
- * The last one also renews what other duties know of the former state, and ends the takeover.
+ * The last one also renews what other tasks know of the former state, and ends the takeover.
  *
  * ERR_AGAIN  another turn has to go on, and will come
  * others     this member is good for nothing any more */

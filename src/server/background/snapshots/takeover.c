@@ -13,7 +13,7 @@
  * A crash before 3 leaves files that are never used; one between 3 and 4 a database that the next
  * start puts in place (boot_storage.c). Files of snapshots that raft did not want go with the old
  * ones (snapshots.c). */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "base/failpoint.h"
 #include "base/planted.h"
@@ -175,14 +175,14 @@ FALLIBLE takeover_step(struct takeover *takeover, struct server *server)
     uint64_t auth_revision = server_auth_revision(server);
     enum err err = machine_install(server->machine, &takeover->state, &takeover->why);
     if (err == ERR_OK) {
-        metric_add(server->duties->installer->kept_total, takeover->kept_path != NULL);
+        metric_add(server->tasks->installer->kept_total, takeover->kept_path != NULL);
         takeover_drop(takeover);
         backpressure_limit_commits(server);
         standing_on_install(server);
         safety_copy_on_install(server);
         server__members_changed(server, true);
-        compact_hashes_forget(server->duties->compact_hashes);
-        checker_healed(server->duties->checker);
+        compact_hashes_forget(server->tasks->compact_hashes);
+        checker_healed(server->tasks->checker);
         server__preload(server);
         server__auth_installed(server, auth_revision);
         server__compact_soon(server); /* one that was under way where the database came from */
@@ -263,7 +263,7 @@ static void save_done(struct job *job)
 void server__save_snapshot(void *ctx, const struct raft_snapshot *snapshot)
 {
     struct server *server = ctx;
-    struct installer *installer = server->duties->installer;
+    struct installer *installer = server->tasks->installer;
     enum data_verdict data = standing_state(server).data;
     if ((data == DATA_OUTVOTED || data == DATA_DISSENTING) &&
         server->config->inconsistency_action == CONFIG_INCONSISTENCY_FENCE) {
@@ -302,7 +302,7 @@ static void save_when_committed(struct installer *installer)
 void server__install_snapshot(void *ctx, const struct raft_snapshot *snapshot)
 {
     struct server *server = ctx;
-    struct installer *installer = server->duties->installer;
+    struct installer *installer = server->tasks->installer;
     FAILPOINT(raftAfterSaveSnap);
     ASSERT(installer->takeover.snapshot == snapshot);
     installer->is_recorded = true;
@@ -311,7 +311,7 @@ void server__install_snapshot(void *ctx, const struct raft_snapshot *snapshot)
 
 static void installed(struct server *server, raft_index index)
 {
-    struct installer *installer = server->duties->installer;
+    struct installer *installer = server->tasks->installer;
     ASSERT(server->machine->applied == index);
     uint64_t took = env_now_mono(server->options.env) - installer->began;
     installer->is_recorded = false;
@@ -319,7 +319,7 @@ static void installed(struct server *server, raft_index index)
     FAILPOINT(raftBeforeApplySnap);
     node_snapshot_installed(server->node);
     FAILPOINT(raftAfterApplySnap);
-    snapshotter_installed(server->duties->snapshotter, index);
+    snapshotter_installed(server->tasks->snapshotter, index);
     FAILPOINT(raftAfterWALRelease);
     server__publish_after_snapshot(server);
     LOG_INFO(&server->log, "applied snapshot", log_u64("snapshot-index", index),
@@ -328,7 +328,7 @@ static void installed(struct server *server, raft_index index)
 
 static void turn(struct server *server)
 {
-    struct installer *installer = server->duties->installer;
+    struct installer *installer = server->tasks->installer;
     if (machine_tidy(server->machine)) {
         server__kick(server);
     }
@@ -349,7 +349,7 @@ static void turn(struct server *server)
 
 bool server__is_installing(const struct server *server)
 {
-    const struct installer *installer = server->duties->installer;
+    const struct installer *installer = server->tasks->installer;
     return installer->wanted != NULL || installer->takeover.snapshot != NULL;
 }
 
@@ -363,12 +363,12 @@ bool server__is_replacing(const struct server *server)
 
 static void open(struct server *server)
 {
-    server->duties->installer = DUTY_NEW(server, struct installer);
-    server->duties->installer->server = server;
-    server->duties->installer->in_progress =
+    server->tasks->installer = BACKGROUND_NEW(server, struct installer);
+    server->tasks->installer->server = server;
+    server->tasks->installer->in_progress =
         metrics_gauge(server->options.metrics, "etcd_server_snapshot_apply_in_progress_total",
                       "1 if the server is applying the incoming snapshot. 0 if none.", "");
-    server->duties->installer->kept_total = metrics_counter(
+    server->tasks->installer->kept_total = metrics_counter(
         server->options.metrics, "etcdc_server_replaced_databases_total",
         "Databases of this member that differed from the leader's, and were replaced and kept.",
         "");
@@ -379,4 +379,5 @@ static bool is_stopped(struct server *server)
     return !server__is_replacing(server);
 }
 
-const struct duty takeover_duty = {.open = open, .turn = turn, .is_stopped = is_stopped};
+const struct background_task snapshot_install_task = {
+    .open = open, .turn = turn, .is_stopped = is_stopped};

@@ -11,7 +11,7 @@
  *
  * Heartbeats, votes, read indexes and serializable reads are not affected. A linearizable read waits
  * for the entries before it, as always. */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "base/planted.h"
 #include "net/server/admission.h"
@@ -67,7 +67,7 @@ bool server__can_continue_entries(const struct server *server)
 
 bool backpressure_withholds(struct server *server, const struct raft_message *message)
 {
-    struct backpressure *state = server->duties->backpressure;
+    struct backpressure *state = server->tasks->backpressure;
     if (!state->is_withholding || message->type != RAFT_MSG_APP_RESP || message->reject ||
         PLANTED(acks_not_withheld)) {
         return false;
@@ -83,7 +83,7 @@ bool backpressure_withholds(struct server *server, const struct raft_message *me
 
 void backpressure_withhold_receipt(const struct server *server, struct raft_message *message)
 {
-    if (message->type == RAFT_MSG_HEARTBEAT_RESP && server->duties->backpressure->is_withholding &&
+    if (message->type == RAFT_MSG_HEARTBEAT_RESP && server->tasks->backpressure->is_withholding &&
         !PLANTED(acks_not_withheld)) {
         message->index = 0;
     }
@@ -105,7 +105,7 @@ static raft_index unapplied_entries(const struct server *server)
 
 static void turn(struct server *server)
 {
-    struct backpressure *state = server->duties->backpressure;
+    struct backpressure *state = server->tasks->backpressure;
     mono_ns now = loop_now(server->loop);
     if (state->is_paused) {
         metric_add(state->paused_seconds, (double)(now - state->turned_at) / (double)NS_PER_SEC);
@@ -137,14 +137,14 @@ static void turn(struct server *server)
 
 static void load(struct server *server)
 {
-    struct backpressure *state = DUTY_NEW(server, struct backpressure);
+    struct backpressure *state = BACKGROUND_NEW(server, struct backpressure);
     state->paused_seconds = metrics_counter(
         server->options.metrics, "etcdc_server_apply_paused_seconds_total",
         "Time for which committed entries have waited for the database or compaction.", "");
     state->withheld = metrics_counter(
         server->options.metrics, "etcdc_server_acks_withheld_total",
         "Acknowledgements to the leader that were delayed until applying had caught up.", "");
-    server->duties->backpressure = state;
+    server->tasks->backpressure = state;
 }
 
-const struct duty backpressure_duty = {.load = load, .turn = turn};
+const struct background_task backpressure_task = {.load = load, .turn = turn};

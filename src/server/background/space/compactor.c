@@ -11,7 +11,7 @@
  * Samples live in memory: a restarted member waits for a whole retention anew. The compactions go
  * through the log like a client's. In a cluster only the leader makes them: the others sample and
  * wait (due()). */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "codec/proto/pb.h"
 
@@ -185,9 +185,9 @@ static void start(struct server *server)
     if (server->config->compaction_retention <= 0) {
         return;
     }
-    struct compactor *compactor = DUTY_NEW(server, struct compactor);
+    struct compactor *compactor = BACKGROUND_NEW(server, struct compactor);
     compactor->server = server;
-    duty_arena_init(server, &compactor->arena);
+    background_arena_init(server, &compactor->arena);
     timer_init(&compactor->timer, on_timer);
     compactor->interval = REVISION_NS;
     if (is_periodic(compactor)) {
@@ -199,21 +199,22 @@ static void start(struct server *server)
         compactor->wait = period;
     }
     wait_on(compactor);
-    server->duties->compactor = compactor;
+    server->tasks->compactor = compactor;
 }
 
 static void stop(struct server *server)
 {
-    if (server->duties->compactor != NULL) {
-        timer_stop(server->loop, &server->duties->compactor->timer);
+    if (server->tasks->compactor != NULL) {
+        timer_stop(server->loop, &server->tasks->compactor->timer);
     }
 }
 
 static void compactor_close(struct server *server)
 {
-    if (server->duties->compactor != NULL) {
-        mem_free(server->duties->compactor->samples);
+    if (server->tasks->compactor != NULL) {
+        mem_free(server->tasks->compactor->samples);
     }
 }
 
-const struct duty compactor_duty = {.start = start, .stop = stop, .close = compactor_close};
+const struct background_task compactor_task = {
+    .start = start, .stop = stop, .close = compactor_close};

@@ -7,7 +7,7 @@
  *
  * It begins only when no watcher lags, or when none has used its reserve for WATCHERS_WAIT_NS. Upstream queues 128 responses for a stream,
  * which survive a compaction. Here a burst of large values leaves even a fast reader to read history. */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "base/knob.h"
 #include "server/background/integrity/integrity.h"
@@ -82,7 +82,7 @@ static void on_timer(struct timer *timer)
     bool is_busy = is_store_busy(server);
     if (!is_busy) {
         history->is_waiting =
-            !compact_hashes_begin(server->duties->compact_hashes) || waits_for_watchers(history);
+            !compact_hashes_begin(server->tasks->compact_hashes) || waits_for_watchers(history);
     }
     if (is_busy || history->is_waiting) {
         timer_start(server->loop, timer, loop_now(server->loop) + NS_PER_MS);
@@ -98,7 +98,7 @@ static void on_timer(struct timer *timer)
 
 void server__compact_soon(struct server *server)
 {
-    struct history *history = server->duties->history;
+    struct history *history = server->tasks->history;
     if (server->is_stopping) {
         return;
     }
@@ -117,7 +117,7 @@ void server__compact_soon(struct server *server)
 /* What the next steps can pay off. */
 static uint64_t payable_debt(const struct server *server)
 {
-    const struct history *history = server->duties->history;
+    const struct history *history = server->tasks->history;
     bool is_stepping = timer_running(&history->timer) && !history->is_waiting;
     return is_stepping ? mvcc_compact_debt(server->machine->mvcc) : 0;
 }
@@ -131,9 +131,9 @@ static void compaction_committed(void *ctx)
 {
     struct server *server = ctx;
     ASSERT(server->working > 0);
-    ASSERT(server->duties->history->commits > 0);
+    ASSERT(server->tasks->history->commits > 0);
     server->working--;
-    server->duties->history->commits--;
+    server->tasks->history->commits--;
     LIST_FOR_EACH (requests_in(server, REQUEST_REMOVING), link) {
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
         const Etcdserverpb__CompactionRequest *message = request->message;
@@ -150,28 +150,28 @@ void server__compacted(void *ctx, int64_t revision)
     backend_stats(server->machine->backend, &stats);
     LOG_INFO(
         &server->log, "finished scheduled compaction", log_i64("compact-revision", revision),
-        log_duration("took", (int64_t)(loop_now(server->loop) - server->duties->history->began)),
+        log_duration("took", (int64_t)(loop_now(server->loop) - server->tasks->history->began)),
         log_u64("current-db-size-bytes", stats.size),
         log_u64("current-db-size-in-use-bytes", stats.size_in_use));
     server_metrics_compacted(server->metrics);
     if (!list_empty(requests_in(server, REQUEST_REMOVING))) {
         server->working++;
-        server->duties->history->commits++;
+        server->tasks->history->commits++;
         backend_force_commit(server->machine->backend, compaction_committed, server);
     }
 }
 
 void server__compact_give_up(struct server *server)
 {
-    ASSERT(server->working >= server->duties->history->commits);
-    server->working -= server->duties->history->commits;
-    server->duties->history->commits = 0;
+    ASSERT(server->working >= server->tasks->history->commits);
+    server->working -= server->tasks->history->commits;
+    server->tasks->history->commits = 0;
 }
 
 static void turn(struct server *server)
 {
     if (payable_debt(server) > 0 && !is_store_busy(server)) {
-        timer_start(server->loop, &server->duties->history->timer, loop_now(server->loop));
+        timer_start(server->loop, &server->tasks->history->timer, loop_now(server->loop));
     }
     if (!server->machine->entry.is_on) {
         mvcc_release_changes(server->machine->mvcc);
@@ -184,17 +184,17 @@ static void turn(struct server *server)
 
 static void load(struct server *server)
 {
-    server->duties->history = DUTY_NEW(server, struct history);
-    server->duties->history->server = server;
-    timer_init(&server->duties->history->timer, on_timer);
+    server->tasks->history = BACKGROUND_NEW(server, struct history);
+    server->tasks->history->server = server;
+    timer_init(&server->tasks->history->timer, on_timer);
 }
 
 static void stop(struct server *server)
 {
-    timer_stop(server->loop, &server->duties->history->timer);
+    timer_stop(server->loop, &server->tasks->history->timer);
 }
 
-const struct duty history_duty = {
+const struct background_task history_task = {
     .load = load,
     .start = server__compact_soon, /* one that was under way at the last stop goes on */
     .turn = turn,

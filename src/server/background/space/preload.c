@@ -1,9 +1,9 @@
 /* Reads the database file into the page cache after it was opened.
  *
  * Opening a database drops its cached pages (storage/bolt/bolt.c), and loading the key index from its image reads no rows.
- * Without this duty, the first large Range would wait for one random disk read per key. Upstream etcd reads the whole
+ * Without this task, the first large Range would wait for one random disk read per key. Upstream etcd reads the whole
  * file before it serves; here the member serves meanwhile, and the file is read sequentially on a thread of its own. */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "server/background/space/space.h"
 
@@ -42,11 +42,11 @@ static void read_step(struct job *job)
 
 static void end_preload(struct server *server)
 {
-    struct preload *preload = server->duties->preload;
+    struct preload *preload = server->tasks->preload;
     if (preload == NULL) {
         return;
     }
-    server->duties->preload = NULL;
+    server->tasks->preload = NULL;
     preload->is_canceled = true;
     executor_close(&preload->thread);
     file_close(&preload->file);
@@ -100,9 +100,9 @@ void server__preload(struct server *server)
                                 .file = file,
                                 .size = MIN(stats.size, FILE_BYTES_MAX),
                                 .buffer = mem_alloc(STEP_BYTES)};
-    server->duties->preload = preload;
+    server->tasks->preload = preload;
     executor_submit(preload->thread, &preload->job);
 }
 
-const struct duty preload_duty = {
+const struct background_task preload_task = {
     .start = server__preload, .stop = end_preload, .close = end_preload};

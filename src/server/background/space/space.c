@@ -24,7 +24,7 @@
  * order of the list: so one at a time, and none while an earlier member still lacks space, which
  * keeps all from writing anyway. A removal or a restore leaves alarms without a member; any member
  * that has space disarms those. */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "server/background/releases/releases.h"
 #include "server/background/snapshots/snapshots.h"
@@ -47,7 +47,7 @@
 static void warn_as_replica(struct server *server)
 {
     mono_ns now = loop_now(server->loop);
-    mono_ns *warned_at = &server->duties->space->replica_warned_at;
+    mono_ns *warned_at = &server->tasks->space->replica_warned_at;
     if (*warned_at == 0 || now - *warned_at >= REPLICA_WARN_NS) {
         *warned_at = now;
         LOG_WARN(
@@ -66,13 +66,13 @@ void server__raise_nospace(struct server *server)
         return;
     }
     /* A member that is left behind would never see its alarm applied, and would repeat it after each disarm. */
-    if (server->duties->space->is_alarm_proposed || server->is_stopping ||
+    if (server->tasks->space->is_alarm_proposed || server->is_stopping ||
         server_is_left_behind(server)) {
         return;
     }
     struct raft_payload *payload = server__encode_nospace(server);
-    server->duties->space->is_alarm_proposed = true;
-    server->duties->space->alarm_proposed_at = loop_now(server->loop);
+    server->tasks->space->is_alarm_proposed = true;
+    server->tasks->space->alarm_proposed_at = loop_now(server->loop);
     LOG_WARN(&server->log, "alarm raised", log_str("alarm", "NOSPACE"),
              log_hex("from", server->machine->member_id));
     node_propose(server->node, payload, false);
@@ -136,7 +136,7 @@ static void disarm(struct server *server, uint64_t owner, uint64_t in_use)
     alarm.memberid = owner;
     alarm.alarm = ETCDSERVERPB__ALARM_TYPE__NOSPACE;
     struct raft_payload *payload = server__encode_own(server, REQUEST_ALARM, &alarm);
-    server->duties->space->disarmed_at = loop_now(server->loop);
+    server->tasks->space->disarmed_at = loop_now(server->loop);
     LOG_INFO(&server->log, "space is available again; disarming the NOSPACE alarm",
              log_str("alarm", "NOSPACE"), log_hex("from", owner),
              log_u64("db-size-in-use-bytes", in_use),
@@ -149,7 +149,7 @@ static void disarm(struct server *server, uint64_t owner, uint64_t in_use)
  * safer in the file, where no other program can take them. */
 static bool track_quota_alarm(struct server *server)
 {
-    struct space *space = server->duties->space;
+    struct space *space = server->tasks->space;
     uint64_t half_quota = (uint64_t)config_quota(server->config) / 2;
     space->has_quota_alarm =
         alarms_any(server->machine->alarms, ALARM_NOSPACE) &&
@@ -167,21 +167,21 @@ static void mind_mark(struct server *server)
     uint64_t owner = 0;
     bool is_next = is_next_to_disarm(server, &owner);
     bool is_waiting = config->nospace_disarm_threshold_percent > 0 && is_next;
-    bool is_wal_short = server->duties->space->wal_low_retries >= SHRINK_RETRIES;
+    bool is_wal_short = server->tasks->space->wal_low_retries >= SHRINK_RETRIES;
     struct backend_stats stats;
     backend_stats(server->machine->backend, &stats);
     /* Large values may not fit the free pages, and would then take the file to its quota. */
     bool is_hollow = delay > 0 && stats.size > (uint64_t)config_quota(config) / 8 * 7 &&
                      stats.size_in_use < stats.size / 2;
-    struct space *space = server->duties->space;
+    struct space *space = server->tasks->space;
     space->is_oversized = (server->has_tenants || space->is_oversized) &&
                           stats.size >= (uint64_t)config_quota(config);
     backend_set_shrink(server->machine->backend, (uint64_t)delay,
                        track_quota_alarm(server) || is_waiting || is_wal_short || is_hollow ||
                            (delay > 0 && space->is_oversized));
     mono_ns patience = (mono_ns)config_request_timeout_ns(config);
-    bool is_proposed = server->duties->space->disarmed_at > 0 &&
-                       loop_now(server->loop) - server->duties->space->disarmed_at < patience;
+    bool is_proposed = server->tasks->space->disarmed_at > 0 &&
+                       loop_now(server->loop) - server->tasks->space->disarmed_at < patience;
     if (!is_waiting || is_proposed || space_of_quorum(server) != SPACE_OK || server->is_stopping ||
         releases_is_on_trial(server) || !is_below_mark(server, &in_use)) {
         return;
@@ -191,7 +191,7 @@ static void mind_mark(struct server *server)
 
 static void raise_if_quorum_is_full(struct server *server)
 {
-    struct space *space = server->duties->space;
+    struct space *space = server->tasks->space;
     bool is_alarming = server_space_level(server) != SPACE_OK &&
                        (space_of_quorum(server) != SPACE_OK || server__runs_as_replica(server));
     if (is_alarming && !space->was_alarming) {
@@ -206,10 +206,10 @@ static void tick(struct server *server)
     mono_ns patience = (mono_ns)config_request_timeout_ns(server->config);
     raise_if_quorum_is_full(server);
     mind_mark(server);
-    if (server->duties->space->is_alarm_proposed &&
-        loop_now(server->loop) - server->duties->space->alarm_proposed_at >= patience &&
+    if (server->tasks->space->is_alarm_proposed &&
+        loop_now(server->loop) - server->tasks->space->alarm_proposed_at >= patience &&
         !is_raised(server)) {
-        server->duties->space->is_alarm_proposed = false;
+        server->tasks->space->is_alarm_proposed = false;
         server__raise_nospace(server);
     }
 }
@@ -217,10 +217,10 @@ static void tick(struct server *server)
 static bool is_out(const struct server *server)
 {
     struct backend_stats stats;
-    if (server->duties->space->wal == WAL_SPACE_OUT) {
+    if (server->tasks->space->wal == WAL_SPACE_OUT) {
         return true;
     }
-    if (server->duties->space->backend != BACKEND_SPACE_OUT) {
+    if (server->tasks->space->backend != BACKEND_SPACE_OUT) {
         return false;
     }
     backend_stats(server->machine->backend, &stats);
@@ -229,7 +229,7 @@ static bool is_out(const struct server *server)
 
 enum space_level server_space_level(const struct server *server)
 {
-    const struct space *space = server->duties->space;
+    const struct space *space = server->tasks->space;
     if (is_out(server)) {
         return SPACE_OUT;
     }
@@ -238,15 +238,15 @@ enum space_level server_space_level(const struct server *server)
 
 static void retry_soon(struct server *server)
 {
-    if (!timer_running(&server->duties->space->retry) && !server->is_stopping) {
-        timer_start(server->loop, &server->duties->space->retry, loop_now(server->loop) + RETRY_NS);
+    if (!timer_running(&server->tasks->space->retry) && !server->is_stopping) {
+        timer_start(server->loop, &server->tasks->space->retry, loop_now(server->loop) + RETRY_NS);
     }
 }
 
 /* Acts on the change that one of the reports below has told of. */
 static void changed(struct server *server, const char *what, const char *why)
 {
-    struct space *space = server->duties->space;
+    struct space *space = server->tasks->space;
     space->is_logged_full = is_low(space);
     if (!is_low(space)) {
         space->alarm_put_off = 0;
@@ -259,7 +259,7 @@ static void changed(struct server *server, const char *what, const char *why)
     LOG_WARN(&server->log, "the disk is full; free disk space", log_str("for", what),
              log_str("path", why));
     if (backend_is_defragmenting(server->machine->backend)) {
-        space->alarm_put_off = server->duties->space->is_alarm_proposed ? 0 : PUT_OFF_RETRIES;
+        space->alarm_put_off = server->tasks->space->is_alarm_proposed ? 0 : PUT_OFF_RETRIES;
         backend_defrag_cancel(
             server->machine->backend, ERR_NOSPACE,
             "the disk is full, and the remaining space is reserved for other writes");
@@ -272,16 +272,16 @@ static void changed(struct server *server, const char *what, const char *why)
 void server_space_wal(enum wal_space space, void *ctx)
 {
     struct server *server = ctx;
-    enum wal_space before = server->duties->space->wal;
-    server->duties->space->wal = space;
+    enum wal_space before = server->tasks->space->wal;
+    server->tasks->space->wal = space;
     if (space < WAL_SPACE_LOW) {
-        server->duties->space->wal_low_retries = 0;
+        server->tasks->space->wal_low_retries = 0;
     }
     if (before >= WAL_SPACE_LOW || space >= WAL_SPACE_LOW) {
         changed(server, "the log", config_wal_dir(server->config));
     }
     if (space == WAL_SPACE_TIGHT) {
-        snapshotter_make_room(server->duties->snapshotter);
+        snapshotter_make_room(server->tasks->snapshotter);
         retry_soon(server);
     }
 }
@@ -289,17 +289,17 @@ void server_space_wal(enum wal_space space, void *ctx)
 void server_space_backend(void *ctx, enum backend_space space, const char *why)
 {
     struct server *server = ctx;
-    server->duties->space->backend = space;
+    server->tasks->space->backend = space;
     changed(server, "the database", why);
 }
 
 void server_space_snapshot(struct server *server, bool is_short, const char *why)
 {
-    if (server->duties->space->is_snapshot_short != is_short) {
-        bool was_low = is_low(server->duties->space);
-        server->duties->space->is_snapshot_short = is_short;
+    if (server->tasks->space->is_snapshot_short != is_short) {
+        bool was_low = is_low(server->tasks->space);
+        server->tasks->space->is_snapshot_short = is_short;
         /* The shortage may have ended unlogged, when the WAL gave its reserve to the snapshot. */
-        if (was_low || is_low(server->duties->space) || server->duties->space->is_logged_full) {
+        if (was_low || is_low(server->tasks->space) || server->tasks->space->is_logged_full) {
             changed(server, "a snapshot", why);
         }
     }
@@ -309,9 +309,9 @@ void server_space_snapshot(struct server *server, bool is_short, const char *why
  * snapshot: without them the log cannot be made shorter. */
 void server_space_retry_wal(struct server *server)
 {
-    if (server->duties->space->backend == BACKEND_SPACE_OUT) {
+    if (server->tasks->space->backend == BACKEND_SPACE_OUT) {
         wal_give_back(node_wal(server->node), UINT64_MAX);
-    } else if (server->duties->space->is_snapshot_short) {
+    } else if (server->tasks->space->is_snapshot_short) {
         wal_give_back(node_wal(server->node), SNAPSHOT_BYTES);
     } else {
         wal_retry(node_wal(server->node));
@@ -322,24 +322,24 @@ static void on_retry(struct timer *timer)
 {
     struct server *server = CONTAINER_OF(timer, struct space, retry)->server;
     if (server->is_stopping ||
-        (!is_low(server->duties->space) && server->duties->space->wal == WAL_SPACE_OK)) {
+        (!is_low(server->tasks->space) && server->tasks->space->wal == WAL_SPACE_OK)) {
         return;
     }
     timer_start(server->loop, timer, loop_now(server->loop) + RETRY_NS);
-    if (server->duties->space->alarm_put_off > 0 &&
+    if (server->tasks->space->alarm_put_off > 0 &&
         !backend_is_defragmenting(server->machine->backend) &&
-        --server->duties->space->alarm_put_off == 0) {
+        --server->tasks->space->alarm_put_off == 0) {
         raise_if_quorum_is_full(server);
     }
-    server->duties->space->wal_low_retries += server->duties->space->wal >= WAL_SPACE_LOW;
+    server->tasks->space->wal_low_retries += server->tasks->space->wal >= WAL_SPACE_LOW;
     server_space_retry_wal(server);
     backend_retry(server->machine->backend);
-    snapshotter_make_room(server->duties->snapshotter);
+    snapshotter_make_room(server->tasks->snapshotter);
 }
 
 bool server_space_is_low(const struct server *server)
 {
-    return is_low(server->duties->space);
+    return is_low(server->tasks->space);
 }
 
 bool server_space_fits_quota(const struct server *server, uint64_t cost)
@@ -350,7 +350,7 @@ bool server_space_fits_quota(const struct server *server, uint64_t cost)
     }
     backend_stats(server->machine->backend, &stats);
     uint64_t quota = (uint64_t)config_quota(server->config);
-    if (server->has_tenants || server->duties->space->is_oversized) {
+    if (server->has_tenants || server->tasks->space->is_oversized) {
         return stats.size_live + cost < quota && (stats.size + cost) / 2 < quota;
     }
     return stats.size + cost < quota;
@@ -359,7 +359,7 @@ bool server_space_fits_quota(const struct server *server, uint64_t cost)
 void server_set_has_tenants(struct server *server, bool has_tenants)
 {
     if (server->has_tenants) {
-        server->duties->space->is_oversized = true; /* until the next tick has looked at the file */
+        server->tasks->space->is_oversized = true; /* until the next tick has looked at the file */
     }
     server->has_tenants = has_tenants;
 }
@@ -375,24 +375,24 @@ bool server_space_allows(const struct server *server, enum request_kind kind, ui
 
 void server_space_alarm_applied(struct server *server, bool is_raised)
 {
-    server->duties->space->is_alarm_proposed = is_raised;
+    server->tasks->space->is_alarm_proposed = is_raised;
 }
 
 static void open(struct server *server)
 {
-    server->duties->space = DUTY_NEW(server, struct space);
-    server->duties->space->server = server;
-    timer_init(&server->duties->space->retry, on_retry);
+    server->tasks->space = BACKGROUND_NEW(server, struct space);
+    server->tasks->space->server = server;
+    timer_init(&server->tasks->space->retry, on_retry);
 }
 
 /* What waits for the database to grow would hold up the stop for ever; the log has it. */
 static bool is_stopped(struct server *server)
 {
-    timer_stop(server->loop, &server->duties->space->retry);
-    if (server->duties->space->backend == BACKEND_SPACE_OUT) {
+    timer_stop(server->loop, &server->tasks->space->retry);
+    if (server->tasks->space->backend == BACKEND_SPACE_OUT) {
         backend_forget_waiters(server->machine->backend);
         server__compact_give_up(server);
-        snapshotter_give_up(server->duties->snapshotter);
+        snapshotter_give_up(server->tasks->snapshotter);
         server__give_up_pins(server);
     }
     return true;
@@ -400,8 +400,8 @@ static bool is_stopped(struct server *server)
 
 static void space_close(struct server *server)
 {
-    timer_stop(server->loop, &server->duties->space->retry);
+    timer_stop(server->loop, &server->tasks->space->retry);
 }
 
-const struct duty space_duty = {
+const struct background_task space_task = {
     .open = open, .tick = tick, .is_stopped = is_stopped, .close = space_close};

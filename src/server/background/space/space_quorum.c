@@ -8,7 +8,7 @@
  *   - At SPACE_OUT, it drops them, which to Raft is a lost message. It still votes and responds to heartbeats. The
  *     last reserve is used only if the quorum is at that level too, because reads need an entry of each new term. */
 
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "server/background/members/members.h"
 #include "server/background/snapshots/snapshots.h"
@@ -41,7 +41,7 @@ struct space_quorum {
 
 static struct full_member *report_of(const struct server *server, raft_id id)
 {
-    struct space_quorum *state = server->duties->space_quorum;
+    struct space_quorum *state = server->tasks->space_quorum;
     for (size_t i = 0; i < state->report_count; i++) {
         if (state->reports[i].id == id) {
             return &state->reports[i];
@@ -52,7 +52,7 @@ static struct full_member *report_of(const struct server *server, raft_id id)
 
 enum space_level space_of_member(const struct server *server, raft_id id)
 {
-    const struct space_notice *notice = &server->duties->space_quorum->notice;
+    const struct space_notice *notice = &server->tasks->space_quorum->notice;
     if (id == server->machine->member_id) {
         return server_space_level(server);
     }
@@ -68,7 +68,7 @@ enum space_level space_of_member(const struct server *server, raft_id id)
 enum space_level space_of_quorum(const struct server *server)
 {
     if (!server->is_leader) {
-        return (enum space_level)server->duties->space_quorum->notice.level;
+        return (enum space_level)server->tasks->space_quorum->notice.level;
     }
     const struct raft_id_set *voters = &server->machine->conf_state.voters;
     size_t counts[SPACE_OUT + 1] = {0};
@@ -91,7 +91,7 @@ static bool is_paused(const struct server *server)
 
 static struct space_notice notice_of_leader(const struct server *server)
 {
-    const struct space_quorum *state = server->duties->space_quorum;
+    const struct space_quorum *state = server->tasks->space_quorum;
     struct space_notice notice = {.level = space_of_quorum(server)};
     size_t count = 0;
     for (size_t i = 0; i < state->report_count && count < ARRAY_LEN(notice.out); i++) {
@@ -113,7 +113,7 @@ void space_write(const struct server *server, struct peer_extensions *extensions
 
 static void note_report(struct server *server, raft_id id, enum space_level level)
 {
-    struct space_quorum *state = server->duties->space_quorum;
+    struct space_quorum *state = server->tasks->space_quorum;
     struct full_member *report = report_of(server, id);
     if (report != NULL) {
         report->level = level;
@@ -133,14 +133,14 @@ static bool admit_entries(struct server *server, struct raft_message *message)
     }
     message->entry_count = wal_admit(node_wal(server->node), message->entries, message->entry_count,
                                      space_of_quorum(server) == SPACE_OUT,
-                                     &server->duties->space_quorum->admitted_bytes);
+                                     &server->tasks->space_quorum->admitted_bytes);
     return message->entry_count > 0;
 }
 
 bool space_admits(struct server *server, struct raft_message *message,
                   const struct peer_extensions *extensions)
 {
-    struct space_quorum *state = server->duties->space_quorum;
+    struct space_quorum *state = server->tasks->space_quorum;
     if (server->is_stopping || message->term < raft_current_term(node_raft(server->node))) {
         return true;
     }
@@ -181,14 +181,14 @@ FALLIBLE space_reserve(void *ctx, const struct raft_entry *entry)
     if (is_paused(server)) {
         return ERR_AGAIN; /* It waits for the successor. */
     }
-    uint64_t *admitted = &server->duties->space_quorum->admitted_bytes;
+    uint64_t *admitted = &server->tasks->space_quorum->admitted_bytes;
     return wal_admit(node_wal(server->node), entry, 1, uses_reserve, admitted) == 1 ? ERR_OK
                                                                                     : ERR_AGAIN;
 }
 
 static void retire_reports(struct server *server)
 {
-    struct space_quorum *state = server->duties->space_quorum;
+    struct space_quorum *state = server->tasks->space_quorum;
     for (size_t i = state->report_count; i-- > 0;) {
         struct full_member *report = &state->reports[i];
         if (report->needs_snapshot && report->level != SPACE_OUT) {
@@ -217,7 +217,7 @@ static void yield_if_fuller(struct server *server)
         raft_peer(raft, i, &peer);
         if (peer.id == successor && space_of_member(server, successor) < own &&
             !comparison_is_member_fenced(server, successor) &&
-            peer.match >= server->duties->space_quorum->leader_commit) {
+            peer.match >= server->tasks->space_quorum->leader_commit) {
             server__yield(server);
         }
     }
@@ -229,26 +229,26 @@ void space_on_snapshot_too_large(void *ctx, const struct raft_message *message)
 {
     struct server *server = ctx;
     if (message->from == server->leader) {
-        server->duties->space_quorum->lacks_for_snapshot = true;
-        server->duties->space_quorum->leader_commit = message->snapshot->index;
+        server->tasks->space_quorum->lacks_for_snapshot = true;
+        server->tasks->space_quorum->leader_commit = message->snapshot->index;
     }
 }
 
 bool space_lacks_for_snapshot(const struct server *server)
 {
-    return server->duties->space_quorum->lacks_for_snapshot;
+    return server->tasks->space_quorum->lacks_for_snapshot;
 }
 
 /* Until then, clients that fail over get refusals, and this member may free its own files. */
 bool server_is_left_behind(const struct server *server)
 {
-    return server->duties->space_quorum->behind_ticks > server->config->election_ticks;
+    return server->tasks->space_quorum->behind_ticks > server->config->election_ticks;
 }
 
 /* Free space alone does not end it, because clients would still get old data. */
 static void follow_lag(struct server *server)
 {
-    struct space_quorum *state = server->duties->space_quorum;
+    struct space_quorum *state = server->tasks->space_quorum;
     bool was_left = server_is_left_behind(server);
     struct raft_status raft;
     raft_status(node_raft(server->node), &raft);
@@ -272,7 +272,7 @@ static void follow_lag(struct server *server)
 
 static void space_quorum_tick(struct server *server)
 {
-    struct space_quorum *state = server->duties->space_quorum;
+    struct space_quorum *state = server->tasks->space_quorum;
     if (server->is_leader) {
         retire_reports(server);
         yield_if_fuller(server);
@@ -284,17 +284,17 @@ static void space_quorum_tick(struct server *server)
 
 static void space_quorum_turn_end(struct server *server)
 {
-    server->duties->space_quorum->admitted_bytes = 0;
+    server->tasks->space_quorum->admitted_bytes = 0;
 }
 
 static void space_quorum_leader_changed(struct server *server)
 {
-    server->duties->space_quorum->report_count = 0;
+    server->tasks->space_quorum->report_count = 0;
 }
 
 static void space_quorum_open(struct server *server)
 {
-    server->duties->space_quorum = DUTY_NEW(server, struct space_quorum);
+    server->tasks->space_quorum = BACKGROUND_NEW(server, struct space_quorum);
 }
 
 static void space_quorum_start(struct server *server)
@@ -302,8 +302,8 @@ static void space_quorum_start(struct server *server)
     wal_prepare(node_wal(server->node));
 }
 
-const struct duty space_quorum_duty = {.open = space_quorum_open,
-                                       .start = space_quorum_start,
-                                       .tick = space_quorum_tick,
-                                       .turn_end = space_quorum_turn_end,
-                                       .leader_changed = space_quorum_leader_changed};
+const struct background_task space_quorum_task = {.open = space_quorum_open,
+                                                  .start = space_quorum_start,
+                                                  .tick = space_quorum_tick,
+                                                  .turn_end = space_quorum_turn_end,
+                                                  .leader_changed = space_quorum_leader_changed};

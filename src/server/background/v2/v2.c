@@ -1,6 +1,6 @@
 /* The v2 store's place in the server (machine/apply_v2.h). Members answer from their own; the leader
  * tells them what has expired. */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "base/budget.h"
 #include "codec/proto/pb.h"
@@ -27,12 +27,12 @@ static void tick(struct server *server)
     mono_ns now = loop_now(server->loop);
     wall_ns cutoff = env_now_wall(server->options.env);
     if (!server->is_leader || v2store_next_expiry(server->machine->v2) > cutoff ||
-        (server->duties->v2_expiry->proposed_at != 0 &&
-         now - server->duties->v2_expiry->proposed_at < EXPIRE_NS) ||
+        (server->tasks->v2_expiry->proposed_at != 0 &&
+         now - server->tasks->v2_expiry->proposed_at < EXPIRE_NS) ||
         !releases_accept(server, ENTRY_V2_DATA)) {
         return;
     }
-    server->duties->v2_expiry->proposed_at = now;
+    server->tasks->v2_expiry->proposed_at = now;
     struct raft_payload *payload =
         server__encode_v2(server, sync, SLICE_EMPTY, SLICE_EMPTY, cutoff);
     node_propose_leading(server->node, payload, raft_current_term(node_raft(server->node)));
@@ -77,7 +77,7 @@ struct v2store *server_v2store(struct server *server)
 
 static void load(struct server *server)
 {
-    server->duties->v2_expiry = DUTY_NEW(server, struct v2_expiry);
+    server->tasks->v2_expiry = BACKGROUND_NEW(server, struct v2_expiry);
 }
 
 static bool is_stopped(struct server *server)
@@ -85,7 +85,7 @@ static bool is_stopped(struct server *server)
     return !machine_is_copying(server->machine);
 }
 
-const struct duty v2_duty = {
+const struct background_task v2_task = {
     .load = load,
     .turn_end = turn_end,
     .tick = tick,

@@ -3,7 +3,7 @@
  *
  * Compatibility: fields and rates as in etcd's v2stats. Its latency is that of writing a message to a
  * socket; this one is the time until the follower has acknowledged it. */
-#include "server/background/duties.h"
+#include "server/background/tasks.h"
 
 #include "base/text/gotext.h"
 #include "base/text/gotime.h"
@@ -74,7 +74,7 @@ static void add_sample(struct traffic *traffic, mono_ns now, uint64_t len)
 /* A new follower displaces those that are no longer members. NULL: there are too many. */
 static struct follower *follower_of(const struct server *server, raft_id id)
 {
-    struct server_stats *stats = server->duties->stats;
+    struct server_stats *stats = server->tasks->stats;
     for (size_t i = 0; i < stats->follower_count; i++) {
         if (stats->followers[i].id == id) {
             return &stats->followers[i];
@@ -95,7 +95,7 @@ static struct follower *follower_of(const struct server *server, raft_id id)
 
 void server_stats_sent(struct server *server, const struct raft_message *messages, size_t count)
 {
-    struct server_stats *stats = server->duties->stats;
+    struct server_stats *stats = server->tasks->stats;
     mono_ns now = loop_now(server->loop);
     for (size_t i = 0; stats != NULL && i < count; i++) {
         struct follower *follower =
@@ -125,7 +125,7 @@ static void acknowledged(struct follower *follower, mono_ns now)
 
 void server_stats_received(struct server *server, const struct raft_message *message)
 {
-    struct server_stats *stats = server->duties->stats;
+    struct server_stats *stats = server->tasks->stats;
     mono_ns now = loop_now(server->loop);
     if (stats == NULL) {
         return;
@@ -142,7 +142,7 @@ void server_stats_received(struct server *server, const struct raft_message *mes
 
 void server_stats_unreachable(struct server *server, raft_id id)
 {
-    struct follower *follower = server->duties->stats == NULL ? NULL : follower_of(server, id);
+    struct follower *follower = server->tasks->stats == NULL ? NULL : follower_of(server, id);
     if (follower != NULL) {
         follower->failures++;
         follower->sent_at = 0;
@@ -182,7 +182,7 @@ static void write_rates(struct buf *out, const struct traffic *traffic, mono_ns 
 
 void server_write_self_stats(const struct server *server, struct buf *out)
 {
-    const struct server_stats *stats = server->duties->stats;
+    const struct server_stats *stats = server->tasks->stats;
     wall_ns now = env_now_wall(server->options.env);
     buf_append_str(out, "{\"name\":");
     json_append_string(out, slice_str(server->config->name));
@@ -248,19 +248,19 @@ bool server_write_leader_stats(const struct server *server, struct buf *out)
 static void open(struct server *server)
 {
     if (server->config->enable_v2) {
-        server->duties->stats = DUTY_NEW(server, struct server_stats);
-        server->duties->stats->started_at = env_now_wall(server->options.env);
-        server->duties->stats->leader_since = server->duties->stats->started_at;
+        server->tasks->stats = BACKGROUND_NEW(server, struct server_stats);
+        server->tasks->stats->started_at = env_now_wall(server->options.env);
+        server->tasks->stats->leader_since = server->tasks->stats->started_at;
     }
 }
 
 static void leader_changed(struct server *server)
 {
-    struct server_stats *stats = server->duties->stats;
+    struct server_stats *stats = server->tasks->stats;
     if (stats != NULL && server->leader != RAFT_NONE && server->leader != stats->leader) {
         stats->leader = server->leader;
         stats->leader_since = env_now_wall(server->options.env);
     }
 }
 
-const struct duty v2_stats_duty = {.open = open, .leader_changed = leader_changed};
+const struct background_task v2_stats_task = {.open = open, .leader_changed = leader_changed};

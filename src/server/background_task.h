@@ -1,16 +1,16 @@
-/* A background task, with its callbacks. server/background/duties.c has the table of all of them.
+/* A background task, with its callbacks. server/background/tasks.c has the table of all of them.
  *
  * Threads: loop thread only. */
-#ifndef SERVER_DUTY_H
-#define SERVER_DUTY_H
+#ifndef SERVER_BACKGROUND_TASK_H
+#define SERVER_BACKGROUND_TASK_H
 
 #include "base/mem.h"
 
 struct server;
 
-/* Functions that a duty has no need of are NULL. */
-struct duty {
-    /* The data directory is about to be read: what reads it may tell this duty of it already. */
+/* Functions that a task has no need of are NULL. */
+struct background_task {
+    /* The data directory is about to be read: what reads it may tell this task of it already. */
     void (*open)(struct server *server);
     /* The member's state is loaded, and nothing runs yet. */
     void (*load)(struct server *server);
@@ -21,7 +21,7 @@ struct duty {
     void (*turn)(struct server *server);
     /* after reads were answered, before done() of requests is called; */
     void (*turn_late)(struct server *server);
-    /* after that, because done() may have given this duty work. */
+    /* after that, because done() may have given this task work. */
     void (*turn_end)(struct server *server);
     void (*tick)(struct server *server); /* in each tick of raft */
     /* server->leader is another one, or none, or this member begins or ends to lead. */
@@ -34,11 +34,11 @@ struct duty {
     void (*close)(struct server *server);
 };
 
-/* Returns zeroed state for a duty. The table of duties frees it after the last close(). */
-#define DUTY_NEW(server, type) ((type *)duty_adopt(server, NEW(type)))
-void *duty_adopt(struct server *server, void *state);
+/* Returns zeroed state for a task. The table of tasks frees it after the last close(). */
+#define BACKGROUND_NEW(server, type) ((type *)background_adopt(server, NEW(type)))
+void *background_adopt(struct server *server, void *state);
 /* Initializes an arena in such a state, and frees it then too. */
-void duty_arena_init(struct server *server, struct arena *arena);
-void duty_free_all(struct server *server);
+void background_arena_init(struct server *server, struct arena *arena);
+void background_free_all(struct server *server);
 
 #endif

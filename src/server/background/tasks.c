@@ -1,0 +1,184 @@
+/* The table of tasks, and the loops over it. */
+#include "server/background/tasks.h"
+
+/* Called from top to bottom, and closed in reverse.
+ *
+ * In a turn the state must be the right one before anything looks at it: a snapshot or a
+ * resynchronization replaces it first. Who is
+ * connected follows from the members in that state, and an election from who is connected. Leases
+ * come behind the election, because a leader lets them run out.
+ *
+ * The roster decides from the links of the same tick.
+ *
+ * At a stop space comes before the snapshots: it gives up what they wait for on a full disk.
+ *
+ * Elsewhere the order is of no consequence, but it is a fixed one: entries that several tasks
+ * propose go into the log in this order, and the same seed gives the same run. */
+static const struct background_task *const tasks[] = {
+    &member_status_task,
+    &snapshot_install_task,
+    &resync_task,
+    &digests_task,
+    &comparison_task,
+    &peers_task,
+    &history_task,
+    &election_task,
+    &publish_task,
+    &lease_task,
+    &versions_task,
+    &compact_hash_task,
+    &compactor_task,
+    &checker_task,
+    &transfer_task,
+    &leaving_task,
+    &space_task,
+    &snapshot_task,
+    &v2_task,
+    &v2_stats_task,
+    &timekeeper_task,
+    &links_task,
+    &roster_task,
+    &backpressure_task,
+    &preload_task,
+    &priority_task,
+    &replicas_task,
+    &guard_task,
+    &survey_task,
+    &divergence_task,
+    &forks_task,
+    &health_metrics_task,
+    &dialects_task,
+    &upstream_check_task,
+    &progress_task,
+    &electorate_task,
+    &refusals_task,
+    &root_user_task,
+    &space_quorum_task,
+    &verdict_task,
+    &safety_copy_task,
+};
+
+#define DO_ALL(server, what)                                                                       \
+    for (size_t i = 0; i < ARRAY_LEN(tasks); i++) {                                                \
+        if (tasks[i]->what != NULL) {                                                              \
+            tasks[i]->what(server);                                                                \
+        }                                                                                          \
+    }
+
+/* The functions for each moment of a turn, NULL behind the last one. Turns are many, and most tasks
+ * have nothing to do in them: looking through the whole table cost a turn 600 instructions. */
+typedef void turn_fn(struct server *server);
+struct task_turns {
+    turn_fn *begin[ARRAY_LEN(tasks) + 1];
+    turn_fn *middle[ARRAY_LEN(tasks) + 1];
+    turn_fn *late[ARRAY_LEN(tasks) + 1];
+    turn_fn *end[ARRAY_LEN(tasks) + 1];
+};
+
+static void add(turn_fn **functions, turn_fn *function)
+{
+    while (*functions != NULL) {
+        functions++;
+    }
+    *functions = function;
+}
+
+static void call(turn_fn *const *functions, struct server *server)
+{
+    for (; *functions != NULL; functions++) {
+        (*functions)(server);
+    }
+}
+
+const struct background_task *background_task_at(size_t index)
+{
+    return index < ARRAY_LEN(tasks) ? tasks[index] : NULL;
+}
+
+void background_open(struct server *server)
+{
+    ASSERT(server->tasks == NULL);
+    server->tasks = BACKGROUND_NEW(server, struct background_tasks);
+    server->tasks->log_bytes_max = SERVER_LOG_BYTES_MAX;
+    server->tasks->compaction_hash_bytes_max = SERVER_COMPACTION_HASH_BYTES_MAX;
+    list_init(&server->tasks->deliveries);
+    server->tasks->task_turns = BACKGROUND_NEW(server, struct task_turns);
+    for (size_t i = 0; i < ARRAY_LEN(tasks); i++) {
+        add(server->tasks->task_turns->begin, tasks[i]->turn_begin);
+        add(server->tasks->task_turns->middle, tasks[i]->turn);
+        add(server->tasks->task_turns->late, tasks[i]->turn_late);
+        add(server->tasks->task_turns->end, tasks[i]->turn_end);
+    }
+    DO_ALL(server, open);
+}
+
+void background_load(struct server *server)
+{
+    DO_ALL(server, load);
+}
+
+void background_start(struct server *server)
+{
+    DO_ALL(server, start);
+}
+
+void background_turn_begin(struct server *server)
+{
+    call(server->tasks->task_turns->begin, server);
+}
+
+void background_turn(struct server *server)
+{
+    call(server->tasks->task_turns->middle, server);
+}
+
+void background_turn_late(struct server *server)
+{
+    call(server->tasks->task_turns->late, server);
+}
+
+void background_turn_end(struct server *server)
+{
+    call(server->tasks->task_turns->end, server);
+}
+
+void background_tick(struct server *server)
+{
+    /* A member that rejoins is stopped from its tick. */
+    for (size_t i = 0; i < ARRAY_LEN(tasks) && !server->is_stopping; i++) {
+        if (tasks[i]->tick != NULL) {
+            tasks[i]->tick(server);
+        }
+    }
+}
+
+void background_leader_changed(struct server *server)
+{
+    DO_ALL(server, leader_changed);
+}
+
+void background_stop(struct server *server)
+{
+    DO_ALL(server, stop);
+}
+
+bool background_is_stopped(struct server *server)
+{
+    bool are_stopped = true;
+    for (size_t i = 0; i < ARRAY_LEN(tasks); i++) {
+        are_stopped &= tasks[i]->is_stopped == NULL || tasks[i]->is_stopped(server);
+    }
+    return are_stopped;
+}
+
+void background_free(struct server *server)
+{
+    for (size_t i = ARRAY_LEN(tasks); i-- > 0;) {
+        if (tasks[i]->close != NULL) {
+            tasks[i]->close(server);
+        }
+    }
+    background_free_all(server);
+    server->standing = NULL;
+    server->tasks = NULL;
+}
