@@ -6,7 +6,7 @@
 #include "server/background/integrity/integrity.h"
 #include "server/background/root_user.h"
 #include "server/background/snapshots/snapshots.h"
-#include "server/standing/standing.h"
+#include "server/member_status/member_status.h"
 #include "state/membership/member.h"
 
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* server/standing/comparison_leader.c: when a leader checks the members' data, and how it counts hashes. */
+/* server/member_status/comparison_leader.c: when a leader checks the members' data, and how it counts hashes. */
 #include "stage.h"
 
 enum { OTHER = 1001, THIRD = 1003 };
@@ -54,9 +54,9 @@ TEST(comparison_leader, the_verdict_needs_a_majority_of_voters_and_copies_count_
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         const char *row = cases[i];
         uint64_t hashes[128] = {['o'] = check(), ['x'] = OTHER, ['y'] = THIRD};
-        (void)standing_report(stage.server, EVIDENCE_LIKE_MAJORITY, NULL);
+        (void)member_status_report(stage.server, EVIDENCE_LIKE_MAJORITY, NULL);
         if (row[SELF] == 'O') {
-            standing_on_copy(stage.server);
+            member_status_on_copy(stage.server);
         }
         for (enum who who = ANN; who <= CAT; who++) {
             report(who, strchr("OX", row[who]) != NULL ? REPORT_IS_COPY : 0,
@@ -150,7 +150,7 @@ TEST(comparison_leader, a_new_leader_checks_again_if_it_knows_of_a_dispute_or_ha
         fake.of[BOB].extensions.notice.flags |= cause == DISPUTE ? NOTICE_DISPUTED : 0;
         stage_elect(BOB);
         if (cause == COPY) {
-            standing_on_copy(stage.server);
+            member_status_on_copy(stage.server);
         }
         stage_elect(SELF);
         stage_ticks(2);
@@ -214,7 +214,7 @@ TEST(comparison_leader, the_last_voter_is_its_own_majority)
     stage_open_leader(2, "--on-inconsistency=report");
     (void)check();
     report(ANN, 0, OTHER);
-    assert_true(standing_report(stage.server, EVIDENCE_UNLIKE_MAJORITY, NULL));
+    assert_true(member_status_report(stage.server, EVIDENCE_UNLIKE_MAJORITY, NULL));
     assert_true(is_disputed());
     assert_int_equal(stage_state().data, DATA_OUTVOTED);
     stage_change(RAFTPB_REMOVE_NODE, ANN);

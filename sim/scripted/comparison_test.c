@@ -1,4 +1,4 @@
-/* server/standing/comparison.c: what a follower concludes from its leader's digests and hashes. */
+/* server/member_status/comparison.c: what a follower concludes from its leader's digests and hashes. */
 #include "stage.h"
 
 enum { OTHER = 1001, THIRD = 1003 };
@@ -115,12 +115,12 @@ TEST(comparison, only_a_verdict_or_a_dispute_over_known_digests_fences)
 TEST(comparison, a_fenced_member_asks_each_new_leader_and_recovers_by_its_hash)
 {
     stage_open_follower(3, NULL);
-    assert_true(standing_report(stage.server, EVIDENCE_UNLIKE_LEADER, NULL));
+    assert_true(member_status_report(stage.server, EVIDENCE_UNLIKE_LEADER, NULL));
     stage_elect(ANN);
     assert_true(reports(REPORT_WANTS_CHECK));
     notice->hash = check(0);
     assert_false(reports(REPORT_FENCED));
-    assert_true(standing_report(stage.server, EVIDENCE_UNLIKE_MAJORITY, NULL));
+    assert_true(member_status_report(stage.server, EVIDENCE_UNLIKE_MAJORITY, NULL));
     assert_int_equal(stage_metric("etcdc_server_data_inconsistent"), 1);
     assert_true(reports(REPORT_FENCED));
     (void)check(notice->hash);
@@ -263,8 +263,8 @@ TEST(comparison, a_copied_database_says_so_across_restarts_until_a_majority_conf
     stage.digest_offset = 1;
     notice->verdict = OTHER;
     assert_true(reports(REPORT_FENCED));
-    standing_on_copy(stage.server);
-    standing_on_install(stage.server);
+    member_status_on_copy(stage.server);
+    member_status_on_install(stage.server);
     assert_false(comparison_has_doubt(stage.server));
     stage.digest_offset = 0;
     const uint64_t copy = REPORT_PRESENT | REPORT_SAME_DIGEST | REPORT_WANTS_CHECK | REPORT_IS_COPY;
@@ -278,7 +278,7 @@ TEST(comparison, a_copied_database_says_so_across_restarts_until_a_majority_conf
         stage_restart(NULL);
         stage_elect(ANN);
         assert_false(reports(REPORT_IS_COPY));
-        standing_on_copy(stage.server);
+        member_status_on_copy(stage.server);
     }
     stage_close();
 }

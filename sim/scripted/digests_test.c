@@ -1,11 +1,11 @@
-/* server/standing/digests.c: a digest or a state hash is that of the named entry, or there is none. */
+/* server/member_status/digests.c: a digest or a state hash is that of the named entry, or there is none. */
 #include "stage.h"
 
-#include "server/standing/digests.h"
+#include "server/member_status/digests.h"
 
 static struct digests *digests(void)
 {
-    return stage.server->standing->digests;
+    return stage.server->member_status->digests;
 }
 
 static raft_index applied(struct call *call)
@@ -74,7 +74,7 @@ TEST(digests, a_hash_in_progress_is_discarded_for_another_entry_or_another_datab
         stage_stall_disk(true);
         (void)hash_at(stage.server->machine->applied + ahead);
         backend_correct_digest(stage.server->machine->backend, 5);
-        standing_on_install(stage.server);
+        member_status_on_install(stage.server);
         uint64_t digest = 0;
         assert_true(digests_at(digests(), stage.server->machine->applied, &digest));
         assert_int_equal(digest, backend_digest(stage.server->machine->backend).sum);

@@ -1,4 +1,4 @@
-/* server/standing/divergence.c and guard.c: a member exits only on proof that its log is not the cluster's. */
+/* server/member_status/divergence.c and guard.c: a member exits only on proof that its log is not the cluster's. */
 #include "stage.h"
 
 static bool admits(enum who from, enum raft_message_type type, raft_term term)
@@ -181,7 +181,7 @@ TEST(guard, a_second_leader_of_the_term_stops_only_a_lone_voter_that_has_never_h
     assert_true(admits(EVE, RAFT_MSG_VOTE, stage.term));
     const struct raft_message misdirected = {
         .type = RAFT_MSG_APP, .from = 7, .to = 8, .term = stage.term};
-    assert_true(standing_admits(stage.server, &misdirected, &(struct peer_extensions){0}));
+    assert_true(member_status_admits(stage.server, &misdirected, &(struct peer_extensions){0}));
     stage_ticks(1);
     assert_false(admits(EVE, RAFT_MSG_APP, stage.term));
     stage_ticks(1);

@@ -1,9 +1,9 @@
-/* server/standing/forks.c: how members exchange, keep and compare their histories of terms.
+/* server/member_status/forks.c: how members exchange, keep and compare their histories of terms.
  *
  * In a new cluster of three, entries 1 to 3 have term 1, and the first leader's term 2 begins at 4. */
 #include "stage.h"
 
-#include "server/standing/forks.h"
+#include "server/member_status/forks.h"
 
 #define HISTORY(...)                                                                               \
     (&(const struct term_history){                                                                 \
@@ -22,7 +22,7 @@ static bool admits(enum who from, enum raft_message_type type, raft_term term,
 static const struct term_history *history_in(enum raft_message_type type)
 {
     const struct raft_message message = {.type = type, .to = fake.of[BOB].id, .term = stage.term};
-    return standing_extensions(stage.server, &message).history;
+    return member_status_extensions(stage.server, &message).history;
 }
 
 static struct term_record own_record(raft_term term)
@@ -105,7 +105,7 @@ TEST(forks, a_leader_omits_its_history_only_while_the_same_process_confirms_it)
     fake.of[BOB].family = PEER_UPSTREAM;
     assert_null(history_in(RAFT_MSG_HEARTBEAT));
     for (response.from = 1; response.from < 3 * RAFT_MEMBERS_MAX; response.from++) {
-        assert_true(standing_admits(stage.server, &response, &fake.of[BOB].extensions));
+        assert_true(member_status_admits(stage.server, &response, &fake.of[BOB].extensions));
     }
     stage_restart(NULL);
     fake.of[BOB].family = PEER_ETCDC;
@@ -147,7 +147,7 @@ TEST(forks, a_leader_of_another_history_must_prove_its_majority_unless_the_membe
         assert_int_equal(stage_count(BOB, RAFT_MSG_READ_INDEX), !only_reports);
         assert_int_equal(forks_has_crossed(stage.server), only_reports);
 
-        standing_on_install(stage.server); /* That leader's database ends the own history. */
+        member_status_on_install(stage.server); /* That leader's database ends the own history. */
         assert_false(forks_has_crossed(stage.server));
         assert_int_equal(own_record(2).first, 4);
         stage_ticks(1);

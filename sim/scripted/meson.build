@@ -24,7 +24,7 @@ units += [['scripted', files(
   'retries_test.c',
   'verdict_test.c',
   'snapshots_test.c',
-  'standing_test.c',
+  'member_status_test.c',
   'starved_test.c',
   'survey_test.c',
 ), [server_dep, offline_dep, declare_dependency(link_args: '-Wl,--wrap=mvcc_load')]]]

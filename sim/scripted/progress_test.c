@@ -1,4 +1,4 @@
-/* server/standing/progress.c and electorate.c: when a member holds writes, and when it sends clients away. */
+/* server/member_status/progress.c and electorate.c: when a member holds writes, and when it sends clients away. */
 #include "stage.h"
 
 #define CONTACT "/members/contact"
@@ -251,7 +251,7 @@ TEST(progress, a_restarted_member_catches_up_for_a_bounded_time_and_only_with_a_
     assert_false(progress_is_catching_up(stage.server));
 
     stage_restart(NULL);
-    assert_true(standing_report(stage.server, EVIDENCE_UNLIKE_MAJORITY, NULL));
+    assert_true(member_status_report(stage.server, EVIDENCE_UNLIKE_MAJORITY, NULL));
     assert_false(progress_is_catching_up(stage.server));
     stage_close();
 }

@@ -240,7 +240,7 @@ TEST(reads, a_fence_ends_the_responses_that_are_being_sent)
     stage_stall_disk(true);
     assert_int_equal(source->next(source->ctx, 100, &piece), ERR_AGAIN);
     assert_true(source->wait(source->ctx, count_wake, &wakes));
-    assert_true(standing_report(stage.server, EVIDENCE_UNLIKE_MAJORITY, NULL));
+    assert_true(member_status_report(stage.server, EVIDENCE_UNLIKE_MAJORITY, NULL));
     assert_int_equal(wakes, 1);
     assert_int_equal(source->next(source->ctx, 100, &piece), ERR_CANCELED);
     stage_stall_disk(false);

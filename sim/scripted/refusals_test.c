@@ -1,4 +1,4 @@
-/* server/standing/refusals.c: which requests a member that may not serve refuses, and when. */
+/* server/member_status/refusals.c: which requests a member that may not serve refuses, and when. */
 #include "stage.h"
 
 static struct call *fails_over(struct call *call)
@@ -90,7 +90,7 @@ TEST(refusals, a_fence_refuses_writes_and_gives_reads_its_own_error)
     struct call *moving = fails_over(call_get("k"));
     struct call *loyal = stage_submit(call_get("k"));
     struct call *forwarded = fails_over(call_put("k", "1"));
-    assert_true(standing_report(stage.server, EVIDENCE_UNLIKE_MAJORITY, NULL));
+    assert_true(member_status_report(stage.server, EVIDENCE_UNLIKE_MAJORITY, NULL));
     stage_settle();
     assert_ends(moving, STATUS_NOT_SERVING);
     assert_ends(loyal, STATUS_FENCED);
@@ -183,18 +183,18 @@ TEST(refusals, streams_hear_of_an_outage_while_it_lasts_and_of_a_fence_once)
     struct notifications seen = {0};
     stage_open_follower(3, NULL);
     server_on_service(stage.server, on_service, &seen);
-    assert_true(standing_report(stage.server, EVIDENCE_UNLIKE_MAJORITY, NULL));
+    assert_true(member_status_report(stage.server, EVIDENCE_UNLIKE_MAJORITY, NULL));
     stage_ticks(10);
     assert_in_range(seen.all, 10, 15);
     assert_int_equal(seen.fences, 1);
     seen.all = 0;
-    assert_true(standing_report(stage.server, EVIDENCE_LIKE_MAJORITY, NULL));
+    assert_true(member_status_report(stage.server, EVIDENCE_LIKE_MAJORITY, NULL));
     stage_ticks(10);
     assert_int_equal(seen.all, 2); /* the end of the refusals, and the next verdict */
 
     stage_restart("--client-failover=false");
     server_on_service(stage.server, on_service, &seen);
-    assert_true(standing_report(stage.server, EVIDENCE_UNLIKE_MAJORITY, NULL));
+    assert_true(member_status_report(stage.server, EVIDENCE_UNLIKE_MAJORITY, NULL));
     stage_settle();
     assert_int_equal(seen.fences, 2);
     stage_close();

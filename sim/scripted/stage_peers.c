@@ -37,7 +37,7 @@ bool stage_admits(enum who from, struct raft_message message)
         assert_int_equal(peer_extensions_take(&message, &history, &extensions), ERR_OK);
         peer_extensions_release(&extended);
     }
-    bool is_admitted = standing_admits(stage.server, &message, &extensions);
+    bool is_admitted = member_status_admits(stage.server, &message, &extensions);
     stage_settle();
     return is_admitted;
 }

@@ -1,4 +1,4 @@
-/* server/standing/survey.c: what a member concludes from the clusters that the endpoints of --join serve. */
+/* server/member_status/survey.c: what a member concludes from the clusters that the endpoints of --join serve. */
 #include "stage.h"
 
 #include "bootstrap/join_survey.h"
@@ -38,7 +38,7 @@ static bool exits_at(uint64_t cluster_id, uint64_t id)
 {
     running.cluster_id = cluster_id;
     running.member_id = id;
-    return stage_dies_in(respond) || !standing_may(stage.server, MAY_RUN);
+    return stage_dies_in(respond) || !member_status_may(stage.server, MAY_RUN);
 }
 
 /* Gives the member --join and --cluster-size, and returns how many surveys it begins in that time. */

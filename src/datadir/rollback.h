@@ -6,7 +6,7 @@
  *
  * A mark is one line of evidence. A second line binds it to the WAL that was judged, and the mark lapses when the WAL
  * ends with another entry. A mark without that line lapses only when the WAL is newly restored. After a tab,
- * the first line may name the lost entry, for server/standing/guard.c.
+ * the first line may name the lost entry, for server/member_status/guard.c.
  *
  * Threads: any; the functions block and hold no state. */
 #ifndef DATADIR_ROLLBACK_H

@@ -7,7 +7,7 @@
 
 #include "peer/term_history.h"
 
-/* ---- the comparison of data (server/standing/comparison.c); a hash of 0 stands for none ------- */
+/* ---- the comparison of data (server/member_status/comparison.c); a hash of 0 stands for none ------- */
 
 enum notice_flag {
     NOTICE_PRESENT = 1 << 0,

@@ -3,7 +3,7 @@
  *
  *   server/              this core, the Raft driver (node.h), and metrics
  *   server/request/      the queue of requests (requests.h); it reaches the later parts through hooks
- *   server/standing/     what this member may do, and the evidence for it (standing.h)
+ *   server/member_status/     what this member may do, and the evidence for it (member_status.h)
  *   server/background/   the background tasks (background.h)
  *   server/runtime/      assembles the others, and passes them entries, messages and requests */
 #ifndef SERVER_SERVER_PRIV_H
@@ -94,7 +94,7 @@ struct requests;
 struct runtime;
 struct server_metrics;
 struct server_watch;
-struct standing;
+struct member_status;
 
 /* State that only one part needs does not belong here, but in that part. */
 struct server {
@@ -115,7 +115,7 @@ struct server {
     struct server_metrics *metrics;
     /* Each of these is opaque outside its directory. */
     struct requests *requests;
-    struct standing *standing;
+    struct member_status *member_status;
     struct background_tasks *tasks;
     struct background_memory *background_memory; /* background_task.c */
     struct runtime *runtime;

@@ -179,6 +179,6 @@ void background_free(struct server *server)
         }
     }
     background_free_all(server);
-    server->standing = NULL;
+    server->member_status = NULL;
     server->tasks = NULL;
 }

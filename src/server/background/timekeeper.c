@@ -642,7 +642,7 @@ static void start(struct server *server)
     timer_init(&keeper->timer, timekeeper_on_second);
     read_file(keeper);
     server->tasks->timekeeper = keeper;
-    if (standing_began_forced(server)) {
+    if (member_status_began_forced(server)) {
         discard_outage(keeper);
     }
     start_clock(keeper);

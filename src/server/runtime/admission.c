@@ -155,7 +155,7 @@ static bool takes_read_index(struct server *server, raft_index index, struct sli
 
 static bool holds_writes(const struct server *server)
 {
-    return !standing_may(server, MAY_PROPOSE);
+    return !member_status_may(server, MAY_PROPOSE);
 }
 
 static bool is_out_of_space(const struct server *server, raft_id id)

@@ -62,7 +62,8 @@ FALLIBLE boot__found(struct boot *boot, struct raft *raft);
 /* Loads the members as of the snapshot. Without one the log has them all. */
 FALLIBLE boot__load_members(struct boot *boot);
 /* The database has the attributes of the members, too, which peers judge by. */
-struct standing_origin boot__origin_of(const struct boot *boot, const struct raft_status *raft);
+struct member_status_origin boot__origin_of(const struct boot *boot,
+                                            const struct raft_status *raft);
 
 /* server_boot.c */
 enum err boot__say_remedy(struct errbuf *why, enum err err, const char *remedy);

@@ -104,9 +104,9 @@ FALLIBLE boot__load_members(struct boot *boot)
                          : err_wrap(boot->why, err, "snapshot at %" PRIu64, boot->snap.index);
 }
 
-struct standing_origin boot__origin_of(const struct boot *boot, const struct raft_status *raft)
+struct member_status_origin boot__origin_of(const struct boot *boot, const struct raft_status *raft)
 {
-    struct standing_origin origin = {
+    struct member_status_origin origin = {
         .membership_at = boot__logged_index(boot),
         .is_restored = raft->last_index != 0 && raft->last_index == boot->summary.restored_at,
         .is_forced = boot->config->force_new_cluster ||

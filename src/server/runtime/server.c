@@ -109,7 +109,7 @@ static enum err on_conf_change(void *ctx, const struct raft_conf_change *change,
     TRY(raft_apply_conf_change(node_raft(server->node), change, out));
     if (change->changes[0].type == RAFT_CONF_REMOVE_NODE &&
         change->changes[0].node_id == server->machine->member_id) {
-        (void)standing_report(server, EVIDENCE_REMOVAL, NULL);
+        (void)member_status_report(server, EVIDENCE_REMOVAL, NULL);
     }
     return ERR_OK;
 }
@@ -214,7 +214,7 @@ static void may_found(void *ctx)
 /* With --join, this member's ID is on its disk. So the disk is an image from before the first start. */
 static void has_founded_before(void *ctx)
 {
-    (void)standing_report(
+    (void)member_status_report(
         ctx, EVIDENCE_LOST_ENTRIES,
         "the cluster records that this member has run before, but its WAL is empty");
 }

@@ -64,7 +64,7 @@ static void answer(struct server *server, struct server_request *request,
 {
     if (request->kind == REQUEST_MEMBER_REMOVE && done->status == STATUS_OK &&
         request->changed_member == server->machine->member_id &&
-        standing_state(server).phase == PHASE_REMOVED) {
+        member_status_state(server).phase == PHASE_REMOVED) {
         return; /* answered by confirm_own_removal() in server/background/members/leaving.c */
     }
     if (request->kind != REQUEST_DOWNGRADE_SET) { /* it has its answer since it was proposed */

@@ -116,7 +116,7 @@ static FALLIBLE boot_member(struct boot *boot)
         wal_defer_state(boot->wal, &status.hard_state);
     }
     boot->server->machine->replay_end = status.last_index;
-    standing_set_origin(boot->server, boot__origin_of(boot, &status));
+    member_status_set_origin(boot->server, boot__origin_of(boot, &status));
     struct node_options options = {
         .loop = boot->server->loop,
         .raft = raft,

@@ -24,7 +24,7 @@ static bool receive(struct server *server, struct raft_message *message)
                  log_hex("remote-member-id", message->from));
     }
     if (replicas_ignores_message(server, message) ||
-        !standing_admits(server, message, &extensions)) {
+        !member_status_admits(server, message, &extensions)) {
         return false;
     }
     priority_read(server, message, &extensions);
@@ -133,7 +133,7 @@ static void watch_heartbeats(struct server *server, const struct raft_message *m
 static void send_extended(struct server *server, struct raft_message *message)
 {
     struct raft_entry entries[PEER_EXTENSION_ENTRIES];
-    struct peer_extensions extensions = standing_extensions(server, message);
+    struct peer_extensions extensions = member_status_extensions(server, message);
     priority_write(server, message->to, &extensions);
     space_write(server, &extensions);
     backpressure_withhold_receipt(server, message);
@@ -147,7 +147,7 @@ void server__send(void *ctx, const struct raft_message *messages, size_t count)
 {
     struct server *server = ctx;
     size_t sent = 0;
-    if (!standing_may(server, MAY_VOTE)) {
+    if (!member_status_may(server, MAY_VOTE)) {
         return;
     }
     watch_heartbeats(server, messages, count);

@@ -212,7 +212,7 @@ static void verdict_tick(struct server *server)
         vitals->was_learner = server_is_learner(server);
         vitals->alarm_count = server_alarm_count(server);
         vitals->was_healthy = is_healthy;
-        standing_notify(server);
+        member_status_notify(server);
     }
 }
 

@@ -7,7 +7,7 @@
  *   compacted  the leader compares the hashes that compactions have left (server/background/integrity/compact_hash.c), the
  *              newest first, and looks for a majority
  *   alarmed    while there is a CORRUPT alarm each member compares itself with the others. One that differs
- *              from the majority requests a state check (server/standing/comparison.c). Once that has replaced its
+ *              from the majority requests a state check (server/member_status/comparison.c). Once that has replaced its
  *              database, the alarm is wrong, and the member disarms it
  *   replica    no member asks a read replica, whose alarm would stop the writes of the cluster. Every
  *              --corrupt-check-time it compares itself with the others, and requests a state check if it differs
@@ -530,7 +530,7 @@ static void turn(struct server *server)
 {
     struct checker *checker = server->tasks->checker;
     if (checker->is_initial_due && checker->step == CHECK_NONE && !server->is_stopping &&
-        standing_may(server, MAY_VOTE)) {
+        member_status_may(server, MAY_VOTE)) {
         checker->is_initial_due = false;
         ask(checker, CHECK_INITIAL, 0);
     }

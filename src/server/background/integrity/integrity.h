@@ -1,4 +1,4 @@
-/* Checks of this member's data against the others', and its repair. server/standing decides what a difference means.
+/* Checks of this member's data against the others', and its repair. server/member_status decides what a difference means.
  *
  * Threads: loop thread only. */
 #ifndef SERVER_BACKGROUND_INTEGRITY_H

@@ -76,7 +76,7 @@ static void set_step(struct resync *resync, enum resync_step step)
 
 bool resync_pauses_apply(const struct server *server)
 {
-    return !standing_may(server, MAY_RUN) || server->tasks->resync->step != RESYNC_IDLE;
+    return !member_status_may(server, MAY_RUN) || server->tasks->resync->step != RESYNC_IDLE;
 }
 
 bool resync_is_placing(const struct server *server)
@@ -97,7 +97,7 @@ static void fail_attempt(struct resync *resync, const char *reason)
     struct server *server = resync->server;
     ASSERT(resync->step != RESYNC_READING);
     ASSERT(resync->step != RESYNC_PLACING);
-    if (standing_may(server, MAY_RESYNC)) {
+    if (member_status_may(server, MAY_RESYNC)) {
         LOG_WARN(&server->log, "cannot resynchronize the database from the leader; will retry",
                  log_error(reason), log_duration("retry-in", (int64_t)resync->retry_ns));
         resync->retry_at = loop_now(server->loop) + resync->retry_ns;
@@ -118,8 +118,8 @@ static void begin_attempt(struct server *server)
 {
     struct resync *resync = server->tasks->resync;
     struct errbuf why;
-    if (!standing_may(server, MAY_RESYNC) || resync->step != RESYNC_IDLE || server->is_stopping ||
-        loop_now(server->loop) < resync->retry_at) {
+    if (!member_status_may(server, MAY_RESYNC) || resync->step != RESYNC_IDLE ||
+        server->is_stopping || loop_now(server->loop) < resync->retry_at) {
         return;
     }
     if (replaced_database_check_room(server->options.env->disk, server->config, &why) != ERR_OK) {
@@ -215,7 +215,7 @@ static const char *obstacle_of(const struct resync *resync)
 {
     const struct server *server = resync->server;
     const struct raft *raft = node_raft(server->node);
-    if (!standing_may(server, MAY_RESYNC) || server->is_stopping) {
+    if (!member_status_may(server, MAY_RESYNC) || server->is_stopping) {
         return "the member no longer needs it";
     }
     if (raft_current_term(raft) != resync->term || raft_leader(raft) == RAFT_NONE) {

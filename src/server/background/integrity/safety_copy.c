@@ -53,7 +53,7 @@ static enum config_inconsistency action_of(const struct server *server)
 
 static bool lacks_copy(const struct safety_copy *copy)
 {
-    return !copy->has_file && !standing_has_kept_data(copy->server);
+    return !copy->has_file && !member_status_has_kept_data(copy->server);
 }
 
 static bool is_compaction(const struct raft_entry *entry)
@@ -69,7 +69,7 @@ static bool may_be_foreign(const struct server *server, enum data_doubt doubt,
 {
     return entry->index > backend_consistent_index(server->machine->backend) &&
            (doubt == DOUBT_DIFFERENT || !machine_is_alone(server->machine) ||
-            standing_began_forced(server));
+            member_status_began_forced(server));
 }
 
 /* Rules 1 and 2. While the hashes are computed, a compaction relies on rule 3: waiting would stall a whole cluster. */
@@ -221,7 +221,7 @@ static void safety_copy_done(struct job *job)
                  log_str("path", copy->kept_path));
         mem_free(copy->kept_path);
         copy->kept_path = NULL;
-        standing_on_kept_data(server);
+        member_status_on_kept_data(server);
     }
 }
 
@@ -292,7 +292,7 @@ static void safety_copy_load(struct server *server)
 static void safety_copy_start(struct server *server)
 {
     struct safety_copy *copy = server->tasks->safety_copy;
-    copy->must_keep = standing_began_forced(server) || comparison_doubt(server) == DOUBT_NONE;
+    copy->must_keep = member_status_began_forced(server) || comparison_doubt(server) == DOUBT_NONE;
 }
 
 static bool safety_copy_is_stopped(struct server *server)

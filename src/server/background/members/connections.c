@@ -45,7 +45,7 @@ static void turn(struct server *server)
 {
     const struct member_set *members = server->machine->members;
     struct raft_id_set *connected = &server->connected;
-    if (!server->tasks->has_new_members || !standing_may(server, MAY_VOTE)) {
+    if (!server->tasks->has_new_members || !member_status_may(server, MAY_VOTE)) {
         return;
     }
     if (is_catching_up(server)) {

@@ -34,7 +34,7 @@ void leaving_on_report(void *ctx, raft_id reporter)
     struct server *server = ctx;
     server->tasks->leaving->is_confirmed |=
         !raft_id_set_has(&server->machine->conf_state.learners, reporter);
-    (void)standing_report(server, EVIDENCE_REMOVAL, NULL);
+    (void)member_status_report(server, EVIDENCE_REMOVAL, NULL);
 }
 
 /* A leader that commits its own removal may be the only one to know. If the others crash now, they need its vote,
@@ -47,7 +47,7 @@ static bool awaits_confirmation(const struct server *server)
 static void on_leave(struct timer *timer)
 {
     struct server *server = CONTAINER_OF(timer, struct leaving, timer)->server;
-    if (!standing_may(server, MAY_RUN)) {
+    if (!member_status_may(server, MAY_RUN)) {
         return;
     }
     if (awaits_confirmation(server) ||
@@ -96,7 +96,7 @@ static void begin_leaving(struct server *server)
 static void turn_late(struct server *server)
 {
     struct leaving *leaving = server->tasks->leaving;
-    if (standing_state(server).phase != PHASE_REMOVED || server->is_stopping) {
+    if (member_status_state(server).phase != PHASE_REMOVED || server->is_stopping) {
         return;
     }
     if (!leaving->is_on) {

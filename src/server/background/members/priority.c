@@ -198,7 +198,7 @@ static struct peer_health measure_health(struct server *server)
     mono_ns apply_lag = lag_update(&server->tasks->priorities->apply_lag, server->machine->applied,
                                    server_commit_index(server), loop_now(server->loop));
     bool can_lead = server->has_published && !server->is_stopping &&
-                    !server__is_handing_over(server) && standing_may(server, MAY_LEAD) &&
+                    !server__is_handing_over(server) && member_status_may(server, MAY_LEAD) &&
                     !server__is_replacing(server) && !server_space_is_low(server) &&
                     server_log_hangs_ns(server) == 0 && apply_lag <= server__election_ns(server);
     struct peer_health health = {.can_lead = can_lead};

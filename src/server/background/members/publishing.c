@@ -19,7 +19,7 @@ struct publisher {
 static bool may_publish(const struct server *server)
 {
     return server->leader != RAFT_NONE && !server->has_published &&
-           standing_may(server, MAY_PUBLISH) && !releases_are_pending(server);
+           member_status_may(server, MAY_PUBLISH) && !releases_are_pending(server);
 }
 
 static void publish(struct server *server)

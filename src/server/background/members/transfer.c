@@ -174,7 +174,7 @@ static void tick(struct server *server)
     bool is_database_stalled = track_database(server);
     if (track_backlog(server) || is_database_stalled ||
         (hangs_ns > 0 && (is_outpaced || PLANTED(busy_is_hung))) ||
-        !standing_may(server, MAY_LEAD)) {
+        !member_status_may(server, MAY_LEAD)) {
         server__yield(server);
     }
 }

@@ -155,7 +155,7 @@ static void send_if_ready(struct delivery *delivery)
     advance_message(delivery, index);
     struct raft_message message = delivery->message;
     struct raft_entry entries[PEER_EXTENSION_ENTRIES];
-    const struct peer_extensions extensions = standing_extensions(server, &message);
+    const struct peer_extensions extensions = member_status_extensions(server, &message);
     peer_extensions_put(&extensions, &message, entries);
     bool is_begun = peers_send_snapshot(server->peers, &message, delivery->tx, on_sent, delivery);
     peer_extensions_release(&message);

@@ -65,7 +65,7 @@ void takeover_begin(struct takeover *takeover, struct server *server,
         .needs_proof =
             forks_data_origin(server) != ORIGIN_CLUSTER || comparison_doubt(server) != DOUBT_NONE,
         .is_protected = (forks_data_origin(server) == ORIGIN_RESTORE ||
-                         standing_state(server).data == DATA_UNVERIFIED) &&
+                         member_status_state(server).data == DATA_UNVERIFIED) &&
                         server->config->inconsistency_action == CONFIG_INCONSISTENCY_FENCE,
         .unix_time = env_now_wall(server->options.env) / (int64_t)NS_PER_SEC,
     };
@@ -178,7 +178,7 @@ FALLIBLE takeover_step(struct takeover *takeover, struct server *server)
         metric_add(server->tasks->installer->kept_total, takeover->kept_path != NULL);
         takeover_drop(takeover);
         backpressure_limit_commits(server);
-        standing_on_install(server);
+        member_status_on_install(server);
         safety_copy_on_install(server);
         server__members_changed(server, true);
         compact_hashes_forget(server->tasks->compact_hashes);
@@ -254,7 +254,7 @@ static void save_done(struct job *job)
         cannot_take_over(installer);
     }
     if (installer->takeover.kept_path != NULL || installer->takeover.is_unconfirmed) {
-        standing_on_copy(installer->server);
+        member_status_on_copy(installer->server);
     }
     FAILPOINT(raftBeforeWALSaveSnaphot);
     node_snapshot_saved(installer->server->node);
@@ -264,7 +264,7 @@ void server__save_snapshot(void *ctx, const struct raft_snapshot *snapshot)
 {
     struct server *server = ctx;
     struct installer *installer = server->tasks->installer;
-    enum data_verdict data = standing_state(server).data;
+    enum data_verdict data = member_status_state(server).data;
     if ((data == DATA_OUTVOTED || data == DATA_DISSENTING) &&
         server->config->inconsistency_action == CONFIG_INCONSISTENCY_FENCE) {
         discard_received(server, snapshot->index);

@@ -1,6 +1,6 @@
 /* Tells an election from a partition. A member without contact to a leader asks the voters whether they have one. If
  * a quorum has none, no other member could serve its clients, and their watches need not move. */
-#include "server/standing/standing_priv.h"
+#include "server/member_status/member_status_priv.h"
 
 #define RESPONSE_LEN_MAX 256
 
@@ -33,7 +33,7 @@ bool electorate_is_leaderless(const struct server *server)
     const struct raft_id_set *voters = &server->machine->conf_state.voters;
     size_t count = 0;
     for (size_t i = 0; i < voters->count; i++) {
-        const struct elector *elector = &server->standing->electorate->of[i];
+        const struct elector *elector = &server->member_status->electorate->of[i];
         count +=
             voters->ids[i] == server->machine->member_id ||
             (elector->id == voters->ids[i] && loop_now(server->loop) < elector->leaderless_until);
@@ -43,7 +43,7 @@ bool electorate_is_leaderless(const struct server *server)
 
 static void electorate_tick(struct server *server)
 {
-    if (server->standing->state.service == SERVICE_NORMAL || server_has_contact(server)) {
+    if (server->member_status->state.service == SERVICE_NORMAL || server_has_contact(server)) {
         return;
     }
     const struct raft_id_set *voters = &server->machine->conf_state.voters;
@@ -53,7 +53,7 @@ static void electorate_tick(struct server *server)
                                            .answer_max = RESPONSE_LEN_MAX,
                                            .is_frequent = true};
     for (size_t i = 0; i < voters->count; i++) {
-        struct elector *elector = &server->standing->electorate->of[i];
+        struct elector *elector = &server->member_status->electorate->of[i];
         if (elector->id != voters->ids[i]) {
             peer_call_cancel(&elector->call);
             *elector = (struct elector){.server = server, .id = voters->ids[i]};
@@ -67,13 +67,13 @@ static void electorate_tick(struct server *server)
 
 static void electorate_load(struct server *server)
 {
-    server->standing->electorate = BACKGROUND_NEW(server, struct electorate);
+    server->member_status->electorate = BACKGROUND_NEW(server, struct electorate);
 }
 
 static void electorate_stop(struct server *server)
 {
     for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
-        peer_call_cancel(&server->standing->electorate->of[i].call);
+        peer_call_cancel(&server->member_status->electorate->of[i].call);
     }
 }
 

@@ -1,6 +1,6 @@
 /* The leader's side of the comparison (comparison.c): it starts state checks, counts the reported hashes, and
  * collects the requests of members that a majority has outvoted. */
-#include "server/standing/comparison_priv.h"
+#include "server/member_status/comparison_priv.h"
 
 #include "base/planted.h"
 
@@ -16,7 +16,7 @@ static const struct state_hash *own_hash(const struct comparison *comparison)
     static const struct state_hash none;
     return comparison->leader.check_id == 0
                ? &none
-               : digests_state_hash(comparison->server->standing->digests);
+               : digests_state_hash(comparison->server->member_status->digests);
 }
 
 static bool is_voter(const struct server *server, member_id id)
@@ -57,7 +57,7 @@ static bool has_majority(const struct comparison *comparison, uint64_t hash)
     const struct raft_conf_state *configuration = &server->machine->conf_state;
     bool is_own = own_hash(comparison)->hash == hash;
     size_t votes = is_own && is_voter(server, server->machine->member_id);
-    size_t copies = server->standing->is_copy ? votes : 0;
+    size_t copies = server->member_status->is_copy ? votes : 0;
     size_t responses = 1;
     for (size_t i = 0; i < comparison->leader.member_count; i++) {
         const struct examinee *member = &comparison->leader.members[i];
@@ -96,12 +96,12 @@ static void judge_self(struct comparison *comparison)
     }
     leader->is_confirmed = own->hash == leader->verdict;
     comparison->is_unvouched = false;
-    (void)standing_report(comparison->server,
-                          leader->is_confirmed ? EVIDENCE_LIKE_MAJORITY : EVIDENCE_UNLIKE_MAJORITY,
-                          NULL);
+    (void)member_status_report(
+        comparison->server,
+        leader->is_confirmed ? EVIDENCE_LIKE_MAJORITY : EVIDENCE_UNLIKE_MAJORITY, NULL);
     /* Starting from the hash keeps the digests of different databases apart. */
     if (leader->is_confirmed && !backend_digest(server->machine->backend).is_known) {
-        digests_rebase(server->standing->digests, own->hash);
+        digests_rebase(server->member_status->digests, own->hash);
     }
 }
 
@@ -155,7 +155,7 @@ static void begin_check(struct comparison *comparison)
         leader->members[i].report.hash = 0;
     }
     comparison->wants_check = false;
-    digests_hash_at(server->standing->digests, leader->check_index);
+    digests_hash_at(server->member_status->digests, leader->check_index);
     metric_add(comparison->checks_total, 1);
     LOG_INFO(&server->log, "comparing the data hashes of the members",
              log_u64("index", leader->check_index));
@@ -206,9 +206,9 @@ struct notice comparison__notice(struct comparison *comparison)
         .digest = own_hash(comparison)->digest,
         .verdict = leader->verdict,
     };
-    if (digests_at(server->standing->digests, digests_last(server->standing->digests),
+    if (digests_at(server->member_status->digests, digests_last(server->member_status->digests),
                    &notice.sample_digest)) {
-        notice.sample_index = digests_last(server->standing->digests);
+        notice.sample_index = digests_last(server->member_status->digests);
     }
     notice.flags |= backend_digest(server->machine->backend).is_known ? NOTICE_DIGEST_KNOWN : 0;
     notice.flags |= server_is_fenced(server) ? NOTICE_FENCED : 0;
@@ -220,7 +220,7 @@ struct notice comparison__notice(struct comparison *comparison)
 
 member_id comparison_take_request(struct server *server)
 {
-    struct comparison_leader *leader = &server->standing->comparison->leader;
+    struct comparison_leader *leader = &server->member_status->comparison->leader;
     if (leader->requests.count == 0 || !leader->is_confirmed || !server->is_leader ||
         leader->term != raft_current_term(node_raft(server->node))) {
         leader->requests.count = 0;
@@ -231,7 +231,7 @@ member_id comparison_take_request(struct server *server)
 
 bool comparison_is_member_fenced(const struct server *server, member_id id)
 {
-    const struct comparison_leader *leader = &server->standing->comparison->leader;
+    const struct comparison_leader *leader = &server->member_status->comparison->leader;
     for (size_t i = 0; i < leader->member_count; i++) {
         if (leader->members[i].id == id) {
             return (leader->members[i].report.flags & REPORT_FENCED) != 0;

@@ -18,10 +18,10 @@
  * ends, and is fenced in a dispute. A restored database has no known digest, and serves in a dispute like upstream.
  *
  * Members of upstream etcd take no part, and count as silent voters; see upstream_check.c. */
-#include "server/standing/comparison_priv.h"
+#include "server/member_status/comparison_priv.h"
 
 #include "base/planted.h"
-#include "server/standing/divergence.h"
+#include "server/member_status/divergence.h"
 
 /* A member that has not connected yet gets messages through the pipeline, and may run either program. */
 static bool only_reports(const struct server *server)
@@ -51,68 +51,68 @@ void comparison__set_disputed(struct comparison *comparison, bool is_disputed)
 
 void comparison_set_upstream_differs(struct server *server, bool differs)
 {
-    server->standing->comparison->upstream_differs = differs;
-    export_disputed(server->standing->comparison);
+    server->member_status->comparison->upstream_differs = differs;
+    export_disputed(server->member_status->comparison);
 }
 
 const char *comparison_error(const struct server *server)
 {
-    const struct comparison *comparison = server->standing->comparison;
-    if (server->standing->state.data == DATA_OUTVOTED) {
+    const struct comparison *comparison = server->member_status->comparison;
+    if (server->member_status->state.data == DATA_OUTVOTED) {
         return "data inconsistency detected: this member differs from the majority";
     }
-    if (comparison->is_disputed || server->standing->state.data == DATA_DISSENTING) {
+    if (comparison->is_disputed || server->member_status->state.data == DATA_DISSENTING) {
         return "data inconsistency detected: members differ, and no majority agrees";
     }
-    return server->standing->state.data == DATA_UNVERIFIED
+    return server->member_status->state.data == DATA_UNVERIFIED
                ? "member/standing is corrupt, and no majority has confirmed this member's data yet"
                : NULL;
 }
 
 bool comparison_take_offer(struct server *server)
 {
-    bool has_offer = server->standing->comparison->has_offer;
-    server->standing->comparison->has_offer = false;
+    bool has_offer = server->member_status->comparison->has_offer;
+    server->member_status->comparison->has_offer = false;
     return has_offer;
 }
 
 void comparison_set_resyncing(struct server *server, bool is_paused, bool wants_database)
 {
-    server->standing->comparison->is_paused = is_paused;
-    server->standing->comparison->wants_database = wants_database;
+    server->member_status->comparison->is_paused = is_paused;
+    server->member_status->comparison->wants_database = wants_database;
 }
 
 void comparison_request_check(struct server *server)
 {
-    server->standing->comparison->wants_check = true;
+    server->member_status->comparison->wants_check = true;
 }
 
 void comparison_on_install(struct server *server)
 {
-    struct comparison *comparison = server->standing->comparison;
+    struct comparison *comparison = server->member_status->comparison;
     struct comparison_follower *follower = &comparison->follower;
-    digests_forget(server->standing->digests);
+    digests_forget(server->member_status->digests);
     comparison->is_unvouched = false;
     follower->relation = RELATION_PENDING;
     follower->has_sample = follower->takes_part = follower->is_in_majority = false;
-    comparison->wants_check = server->standing->is_copy;
+    comparison->wants_check = server->member_status->is_copy;
 }
 
 bool comparison_has_doubt(const struct server *server)
 {
-    const struct comparison *comparison = server->standing->comparison;
+    const struct comparison *comparison = server->member_status->comparison;
     return comparison_error(server) != NULL || comparison->follower.relation == RELATION_DIFFERENT;
 }
 
 enum data_doubt comparison_doubt(const struct server *server)
 {
-    const struct comparison *comparison = server->standing->comparison;
-    enum data_verdict verdict = server->standing->state.data;
+    const struct comparison *comparison = server->member_status->comparison;
+    enum data_verdict verdict = server->member_status->state.data;
     if (verdict == DATA_OUTVOTED || verdict == DATA_DISSENTING) {
         return DOUBT_DIFFERENT;
     }
     if (!comparison->is_unvouched ||
-        standing__is_upstream(server, raft_leader(node_raft(server->node)))) {
+        member_status__is_upstream(server, raft_leader(node_raft(server->node)))) {
         return DOUBT_NONE;
     }
     if (comparison->is_disputed) {
@@ -166,7 +166,7 @@ static void set_relation(struct comparison *comparison, enum relation relation)
 
 static void compare_sample(struct comparison *comparison)
 {
-    const struct digests *digests = comparison->server->standing->digests;
+    const struct digests *digests = comparison->server->member_status->digests;
     struct comparison_follower *follower = &comparison->follower;
     uint64_t own = 0;
     if (!follower->has_sample || follower->sample_index > digests_last(digests)) {
@@ -179,7 +179,7 @@ static void compare_sample(struct comparison *comparison)
         comparison->is_unvouched &= !is_same;
         follower->is_verified |= is_same && follower->sample_index >= follower->session_commit;
         if (!is_same && PLANTED(digest_decides)) {
-            (void)standing_report(comparison->server, EVIDENCE_UNLIKE_MAJORITY, NULL);
+            (void)member_status_report(comparison->server, EVIDENCE_UNLIKE_MAJORITY, NULL);
         }
     }
 }
@@ -207,7 +207,7 @@ static void take_sample(struct comparison *comparison, const struct notice *noti
 
 bool comparison_holds_reads(struct server *server)
 {
-    struct comparison *comparison = server->standing->comparison;
+    struct comparison *comparison = server->member_status->comparison;
     const struct comparison_follower *follower = &comparison->follower;
     const struct raft *raft = node_raft(server->node);
     raft_id leader = raft_leader(raft);
@@ -222,7 +222,7 @@ bool comparison_holds_reads(struct server *server)
         return true;
     }
     /* A leader that is slow to apply has no sample that is recent enough, and must not stop all reads. */
-    return !follower->is_verified && !standing__is_upstream(server, leader) &&
+    return !follower->is_verified && !member_status__is_upstream(server, leader) &&
            loop_now(server->loop) - follower->session_began < server__election_ns(server);
 }
 
@@ -243,7 +243,7 @@ static void join_check(struct comparison *comparison, const struct notice *notic
     follower->check_index = notice->check_index;
     follower->has_rebased = false;
     /* A member that still waits for a judgement needs the new check, because the old one is gone. */
-    bool is_unsettled = server->standing->state.data != DATA_SOUND ||
+    bool is_unsettled = server->member_status->state.data != DATA_SOUND ||
                         follower->relation == RELATION_UNKNOWN ||
                         follower->relation == RELATION_DIFFERENT;
     follower->takes_part = notice->check_id != 0 && notice->check_index != 0 &&
@@ -251,7 +251,7 @@ static void join_check(struct comparison *comparison, const struct notice *notic
                            (comparison->wants_check || is_unsettled || lacks_vote(server, notice));
     if (follower->takes_part) {
         comparison->wants_check = false;
-        digests_hash_at(server->standing->digests, notice->check_index);
+        digests_hash_at(server->member_status->digests, notice->check_index);
     }
 }
 
@@ -261,7 +261,7 @@ static void judge(struct comparison *comparison, const struct notice *notice, ui
     struct comparison_follower *follower = &comparison->follower;
     bool is_like_leader = own == notice->hash;
     if (is_like_leader && (notice->flags & NOTICE_DIGEST_KNOWN) != 0 && !follower->has_rebased) {
-        digests_rebase(server->standing->digests, notice->digest);
+        digests_rebase(server->member_status->digests, notice->digest);
         follower->has_rebased = true;
         follower->relation = RELATION_PENDING;
     }
@@ -269,14 +269,14 @@ static void judge(struct comparison *comparison, const struct notice *notice, ui
     if (notice->verdict != 0) {
         follower->is_in_majority = own == notice->verdict && !comparison->wants_check;
         comparison->has_offer = own != notice->verdict && notice->hash == notice->verdict;
-        (void)standing_report(
+        (void)member_status_report(
             server, own == notice->verdict ? EVIDENCE_LIKE_MAJORITY : EVIDENCE_UNLIKE_MAJORITY,
             NULL);
     } else if (is_like_leader) {
-        (void)standing_report(server, EVIDENCE_LIKE_LEADER, NULL);
+        (void)member_status_report(server, EVIDENCE_LIKE_LEADER, NULL);
     } else if (notice->hash != 0 && (notice->flags & NOTICE_DISPUTED) != 0 &&
                follower->relation == RELATION_DIFFERENT) {
-        (void)standing_report(server, EVIDENCE_UNLIKE_LEADER, NULL);
+        (void)member_status_report(server, EVIDENCE_UNLIKE_LEADER, NULL);
     }
 }
 
@@ -284,7 +284,7 @@ static void on_notice(struct comparison *comparison, raft_id leader, const struc
 {
     struct server *server = comparison->server;
     struct comparison_follower *follower = &comparison->follower;
-    const struct state_hash *own = digests_state_hash(server->standing->digests);
+    const struct state_hash *own = digests_state_hash(server->member_status->digests);
     comparison__set_disputed(comparison, (notice->flags & NOTICE_DISPUTED) != 0);
     if (follower->incarnation != 0 && follower->incarnation != notice->incarnation) {
         begin_session(comparison);
@@ -295,7 +295,7 @@ static void on_notice(struct comparison *comparison, raft_id leader, const struc
         /* An upstream leader only suspends the doubt: it may be replaced by members with other data. Any other leader
          * ends it after a wait, because an etcd.c leader also takes a migrated member for upstream briefly. */
         comparison->is_unvouched &=
-            standing__is_upstream(server, leader) ||
+            member_status__is_upstream(server, leader) ||
             loop_now(server->loop) - follower->session_began < server__election_ns(server);
         follower->is_verified = true;
         return;
@@ -321,7 +321,7 @@ static void on_notice(struct comparison *comparison, raft_id leader, const struc
 static struct report report_of(const struct comparison *comparison)
 {
     const struct comparison_follower *follower = &comparison->follower;
-    const struct state_hash *own = digests_state_hash(comparison->server->standing->digests);
+    const struct state_hash *own = digests_state_hash(comparison->server->member_status->digests);
     struct report report = {.flags = REPORT_PRESENT, .check_id = follower->check_id};
     if (follower->takes_part) {
         report.hash = own->hash;
@@ -331,7 +331,7 @@ static struct report report_of(const struct comparison *comparison)
     report.flags |= comparison->wants_check && !comparison->is_paused ? REPORT_WANTS_CHECK : 0;
     report.flags |= comparison->wants_database ? REPORT_WANTS_DATABASE : 0;
     report.flags |= server_is_fenced(comparison->server) ? REPORT_FENCED : 0;
-    report.flags |= comparison->server->standing->is_copy ? REPORT_IS_COPY : 0;
+    report.flags |= comparison->server->member_status->is_copy ? REPORT_IS_COPY : 0;
     return report;
 }
 
@@ -340,9 +340,10 @@ static struct report report_of(const struct comparison *comparison)
 void comparison_write(struct server *server, const struct raft_message *message,
                       struct peer_extensions *extensions)
 {
-    struct comparison *comparison = server->standing->comparison;
+    struct comparison *comparison = server->member_status->comparison;
     const struct raft *raft = node_raft(server->node);
-    if (standing__is_upstream(server, message->to) || message->term != raft_current_term(raft)) {
+    if (member_status__is_upstream(server, message->to) ||
+        message->term != raft_current_term(raft)) {
         return;
     }
     if (message->type == RAFT_MSG_HEARTBEAT && raft_get_state(raft) == RAFT_LEADER) {
@@ -357,7 +358,7 @@ void comparison_write(struct server *server, const struct raft_message *message,
 void comparison_read(struct server *server, const struct raft_message *message,
                      const struct peer_extensions *extensions)
 {
-    struct comparison *comparison = server->standing->comparison;
+    struct comparison *comparison = server->member_status->comparison;
     const struct raft *raft = node_raft(server->node);
     bool is_heartbeat = message->type == RAFT_MSG_HEARTBEAT;
     bool is_leader = raft_get_state(raft) == RAFT_LEADER;
@@ -379,7 +380,7 @@ void comparison_read(struct server *server, const struct raft_message *message,
 /* The only voter is the majority, and may have nobody to exchange heartbeats with. */
 static void comparison_tick(struct server *server)
 {
-    struct comparison *comparison = server->standing->comparison;
+    struct comparison *comparison = server->member_status->comparison;
     const struct raft_conf_state *configuration = &server->machine->conf_state;
     if (server->is_leader && comparison->is_unvouched) {
         comparison->is_unvouched = comparison__expects_verdict(comparison);
@@ -388,14 +389,14 @@ static void comparison_tick(struct server *server)
         raft_id_set_has(&configuration->voters, server->machine->member_id)) {
         comparison__set_disputed(comparison, false);
         comparison->is_unvouched = false;
-        (void)standing_report(server, EVIDENCE_LIKE_MAJORITY, NULL);
+        (void)member_status_report(server, EVIDENCE_LIKE_MAJORITY, NULL);
     }
     /* Without peers, no check ever gives it a digest, and each start would discard the lease checkpoints as stale. A
      * primary has cleared those that were. */
     const struct machine *machine = server->machine;
     if (!backend_digest(machine->backend).is_known && machine_is_alone(machine) &&
         lessor_is_primary(machine->lessor)) {
-        digests_shift(server->standing->digests, comparison->incarnation);
+        digests_shift(server->member_status->digests, comparison->incarnation);
     }
 }
 
@@ -411,14 +412,14 @@ static void comparison_load(struct server *server)
     comparison->checks_total = metrics_counter(
         metrics, "etcdc_server_data_checks_total",
         "Comparisons of the members' data hashes that this leader has started.", "");
-    server->standing->comparison = comparison;
+    server->member_status->comparison = comparison;
 }
 
 static void comparison_start(struct server *server)
 {
     const struct backend *backend = server->machine->backend;
-    server->standing->comparison->is_unvouched =
-        !backend_digest(backend).is_known || server->standing->state.data == DATA_UNVERIFIED ||
+    server->member_status->comparison->is_unvouched =
+        !backend_digest(backend).is_known || server->member_status->state.data == DATA_UNVERIFIED ||
         (backend_has_revisions(backend) && forks_data_origin(server) != ORIGIN_CLUSTER);
 }
 

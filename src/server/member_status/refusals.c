@@ -2,7 +2,7 @@
  *
  * Such a client repeats even a write, so STATUS_NOT_SERVING promises that the request has had no effect and never
  * will. A request that can wait here does so until its may_refuse() agrees, which is asked in periodic sweeps. */
-#include "server/standing/standing_priv.h"
+#include "server/member_status/member_status_priv.h"
 
 /* A fenced or removed member refuses every attempt, one per sweep. clientv3 makes 100, so with a single endpoint they
  * last as long as a request would wait. */
@@ -19,7 +19,8 @@ struct refusals {
 
 static bool is_out_of_cluster(const struct server *server)
 {
-    return !standing_may(server, MAY_CAMPAIGN) && server->standing->state.phase != PHASE_REPLAYING;
+    return !member_status_may(server, MAY_CAMPAIGN) &&
+           server->member_status->state.phase != PHASE_REPLAYING;
 }
 
 const char *server_unavailable_reason(const struct server *server)
@@ -29,19 +30,20 @@ const char *server_unavailable_reason(const struct server *server)
         [SERVICE_STALLED] = "this member's disk is stalled",
         [SERVICE_BEHIND] = "this member is behind the cluster",
     };
-    if (standing_may(server, MAY_SERVE) || !server->config->client_failover) {
+    if (member_status_may(server, MAY_SERVE) || !server->config->client_failover) {
         return NULL;
     }
     if (is_out_of_cluster(server)) {
         return "this member is no longer part of the cluster";
     }
     return server_is_fenced(server) ? "this member's data is inconsistent"
-                                    : reasons[server->standing->state.service];
+                                    : reasons[server->member_status->state.service];
 }
 
 bool server_may_reach_leader(const struct server *server)
 {
-    return server->standing->state.service != SERVICE_CUT_OFF && standing_may(server, MAY_CAMPAIGN);
+    return server->member_status->state.service != SERVICE_CUT_OFF &&
+           member_status_may(server, MAY_CAMPAIGN);
 }
 
 static bool is_indispensable(const struct server *server)
@@ -60,8 +62,8 @@ static bool is_indispensable(const struct server *server)
 
 static void refusals_tick(struct server *server)
 {
-    struct refusals *refusals = server->standing->refusals;
-    if (server->standing->state.service == SERVICE_NORMAL) {
+    struct refusals *refusals = server->member_status->refusals;
+    if (server->member_status->state.service == SERVICE_NORMAL) {
         refusals->indispensable_ticks =
             is_indispensable(server) ? refusals->indispensable_ticks + 1 : 0;
     }
@@ -70,14 +72,14 @@ static void refusals_tick(struct server *server)
 /* Connections that broke just before the outage may be a part of this member's own fault. */
 bool server_others_may_serve(const struct server *server)
 {
-    return server->standing->state.service != SERVICE_CUT_OFF ||
-           server->standing->refusals->indispensable_ticks < server->config->election_ticks;
+    return server->member_status->state.service != SERVICE_CUT_OFF ||
+           server->member_status->refusals->indispensable_ticks < server->config->election_ticks;
 }
 
 const char *server_count_refusal(struct server *server)
 {
-    metric_add(server->standing->refusals->refused, 1);
-    return server->standing->refusals->reason;
+    metric_add(server->member_status->refusals->refused, 1);
+    return server->member_status->refusals->reason;
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
@@ -103,8 +105,8 @@ static bool needs_service(const struct server *server, const struct server_reque
 
 bool server_turns_away(struct server *server, struct server_request *request)
 {
-    if (request->may_refuse == NULL || !timer_running(&server->standing->refusals->sweep) ||
-        standing_may(server, MAY_SERVE) || !needs_service(server, request)) {
+    if (request->may_refuse == NULL || !timer_running(&server->member_status->refusals->sweep) ||
+        member_status_may(server, MAY_SERVE) || !needs_service(server, request)) {
         return false;
     }
     if (!can_hold(server)) {
@@ -140,7 +142,7 @@ void refusals_sweep(struct server *server)
 static void schedule_sweep(struct server *server)
 {
     uint64_t ns = (uint64_t)config_request_timeout_ns(server->config) / SWEEPS_PER_REQUEST_TIMEOUT;
-    timer_start(server->loop, &server->standing->refusals->sweep, loop_now(server->loop) + ns);
+    timer_start(server->loop, &server->member_status->refusals->sweep, loop_now(server->loop) + ns);
 }
 
 static void refuse_queued(struct server *server)
@@ -155,19 +157,19 @@ static void on_sweep(struct timer *timer)
     struct server *server = CONTAINER_OF(timer, struct refusals, sweep)->server;
     refuse_queued(server);
     refusals_sweep(server);
-    standing_notify(server);
+    member_status_notify(server);
     schedule_sweep(server);
 }
 
 void refusals_update(struct server *server)
 {
-    struct refusals *refusals = server->standing->refusals;
+    struct refusals *refusals = server->member_status->refusals;
     const char *reason = server_unavailable_reason(server);
     refusals->reason = reason != NULL ? reason : refusals->reason;
     if ((reason != NULL) == timer_running(&refusals->sweep) || server->is_stopping) {
         return;
     }
-    standing_notify(server);
+    member_status_notify(server);
     if (reason != NULL) {
         LOG_WARN(&server->log, "sending clients to other members", log_str("reason", reason));
         schedule_sweep(server);
@@ -188,13 +190,13 @@ static void refusals_open(struct server *server)
     refusals->refused =
         metrics_counter(server->options.metrics, "etcdc_server_refusals_total",
                         "Calls and streams that this member has sent to other members.", "");
-    server->standing->refusals = refusals;
+    server->member_status->refusals = refusals;
 }
 
 static void refusals_stop(struct server *server)
 {
-    server->standing->refusals->reason = "this member is stopping";
-    timer_stop(server->loop, &server->standing->refusals->sweep);
+    server->member_status->refusals->reason = "this member is stopping";
+    timer_stop(server->loop, &server->member_status->refusals->sweep);
 }
 
 const struct background_task refusals_task = {

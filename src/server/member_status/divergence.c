@@ -1,4 +1,4 @@
-#include "server/standing/divergence.h"
+#include "server/member_status/divergence.h"
 
 #include "base/planted.h"
 
@@ -27,7 +27,7 @@ struct divergence {
 
 static struct rival *find_rival(const struct server *server, raft_id id)
 {
-    struct divergence *divergence = server->standing->divergence;
+    struct divergence *divergence = server->member_status->divergence;
     for (size_t i = 0; i < divergence->count; i++) {
         if (divergence->rivals[i].id == id) {
             return &divergence->rivals[i];
@@ -58,7 +58,7 @@ static void request_read_index(struct server *server, struct rival *rival)
 
 static void question(struct server *server, raft_id id, raft_term term, bool is_contradicted)
 {
-    struct divergence *divergence = server->standing->divergence;
+    struct divergence *divergence = server->member_status->divergence;
     struct rival *rival = find_rival(server, id);
     struct raft_status raft;
     if (rival == NULL && divergence->count == ARRAY_LEN(divergence->rivals)) {
@@ -81,7 +81,7 @@ static void report_diverged(struct server *server, raft_id leader, raft_term ter
                             const char *detail)
 {
     /* An etcd.c leader drops this acknowledgement and logs the cause. An upstream leader would count it. */
-    if (standing_report(server, EVIDENCE_CONTRADICTED, detail) &&
+    if (member_status_report(server, EVIDENCE_CONTRADICTED, detail) &&
         peers_release(server->peers, leader).family == PEER_ETCDC) {
         const struct raft_message report = {.type = RAFT_MSG_APP_RESP,
                                             .from = server->machine->member_id,
@@ -177,7 +177,7 @@ bool divergence_intercepts(struct server *server, const struct raft_message *mes
 
 static void divergence_tick(struct server *server)
 {
-    struct divergence *divergence = server->standing->divergence;
+    struct divergence *divergence = server->member_status->divergence;
     mono_ns now = loop_now(server->loop);
     for (size_t i = divergence->count; i-- > 0;) {
         struct rival *rival = &divergence->rivals[i];
@@ -191,7 +191,7 @@ static void divergence_tick(struct server *server)
 
 static void divergence_load(struct server *server)
 {
-    server->standing->divergence = BACKGROUND_NEW(server, struct divergence);
+    server->member_status->divergence = BACKGROUND_NEW(server, struct divergence);
 }
 
 const struct background_task divergence_task = {.load = divergence_load, .tick = divergence_tick};

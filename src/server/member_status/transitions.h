@@ -5,8 +5,8 @@
  * changes at most one of the three, and the member may do what all of them permit.
  *
  * Threads: any; the functions hold no state. */
-#ifndef SERVER_STANDING_TRANSITIONS_H
-#define SERVER_STANDING_TRANSITIONS_H
+#ifndef SERVER_MEMBER_STATUS_TRANSITIONS_H
+#define SERVER_MEMBER_STATUS_TRANSITIONS_H
 
 #include "config/config.h"
 

@@ -9,10 +9,10 @@
  * comparison.c compares both between members.
  *
  * Threads: loop thread only. */
-#ifndef SERVER_STANDING_DIGESTS_H
-#define SERVER_STANDING_DIGESTS_H
+#ifndef SERVER_MEMBER_STATUS_DIGESTS_H
+#define SERVER_MEMBER_STATUS_DIGESTS_H
 
-#include "server/standing/standing_priv.h"
+#include "server/member_status/member_status_priv.h"
 
 enum state_hash_status {
     STATE_HASH_NONE,

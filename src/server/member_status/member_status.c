@@ -2,13 +2,13 @@
  *
  * Safety state is written on the event loop, before anything else can happen, unless the member serves clients both
  * before and after the change. A crash may then forget a confirmation or a mere report, which the next comparison repeats. */
-#include "server/standing/standing_priv.h"
+#include "server/member_status/member_status_priv.h"
 
 #include "base/planted.h"
 #include "datadir/rollback.h"
 #include "datadir/state_file.h"
-#include "server/standing/divergence.h"
-#include "server/standing/forks.h"
+#include "server/member_status/divergence.h"
+#include "server/member_status/forks.h"
 
 /* A sound member that can win an election does so within two election timeouts. */
 #define LEADERLESS_TIMEOUTS 3
@@ -17,36 +17,37 @@
 /* An exit waits this long for the last writes to the WAL, which the mark is bound to. */
 #define DRAIN_NS (2 * NS_PER_SEC)
 
-bool standing_may(const struct server *server, enum permission permission)
+bool member_status_may(const struct server *server, enum permission permission)
 {
-    return (server->standing->permissions & permission) != 0;
+    return (server->member_status->permissions & permission) != 0;
 }
 
-struct member_state standing_state(const struct server *server)
+struct member_state member_status_state(const struct server *server)
 {
-    return server->standing->state;
+    return server->member_status->state;
 }
 
 bool server_is_fenced(const struct server *server)
 {
-    return !standing_may(server, MAY_SHOW_DATA);
+    return !member_status_may(server, MAY_SHOW_DATA);
 }
 
 void server_on_service(struct server *server, void (*notify)(void *ctx, bool is_newly_fenced),
                        void *ctx)
 {
-    server->standing->on_service = notify;
-    server->standing->on_service_ctx = ctx;
+    server->member_status->on_service = notify;
+    server->member_status->on_service_ctx = ctx;
 }
 
 /* ---- the verdict on the data ----------------------------------------------------------------- */
 
 /* The corrupt file of an unverified member stays, and has the same effect at the next start. */
-static void store_verdict(const struct standing *standing, bool may_block)
+static void store_verdict(const struct member_status *member_status, bool may_block)
 {
-    const uint8_t bytes[] = {(uint8_t)standing->state.data, standing->is_copy, standing->is_kept};
-    if (standing->state.data != DATA_UNVERIFIED && !PLANTED(fence_not_stored)) {
-        (may_block ? state_file_store_now : state_file_store)(standing->file,
+    const uint8_t bytes[] = {(uint8_t)member_status->state.data, member_status->is_copy,
+                             member_status->is_kept};
+    if (member_status->state.data != DATA_UNVERIFIED && !PLANTED(fence_not_stored)) {
+        (may_block ? state_file_store_now : state_file_store)(member_status->file,
                                                               slice_of(bytes, sizeof(bytes)));
     }
 }
@@ -63,7 +64,7 @@ static void log_verdict(const struct server *server)
             "inconsistent until a majority confirms it; start all voters, or delete "
             "the file if \"etcdctl endpoint hashkv --cluster\" shows equal hashes",
     };
-    enum data_verdict verdict = server->standing->state.data;
+    enum data_verdict verdict = server->member_status->state.data;
     struct log_field remedy = {.kind = LOG_KIND_SKIP};
     if (verdict == DATA_OUTVOTED &&
         server->config->inconsistency_action != CONFIG_INCONSISTENCY_RESYNC) {
@@ -75,52 +76,53 @@ static void log_verdict(const struct server *server)
             log_str("remedy", "start all voters; if still no majority agrees, rebuild the cluster "
                               "from the right member with `etcdutl recover`");
     }
-    metric_set(server->standing->outvoted_metric, verdict == DATA_OUTVOTED);
+    metric_set(server->member_status->outvoted_metric, verdict == DATA_OUTVOTED);
     LOG_AT(&server->log, verdict == DATA_SOUND ? LOG_LEVEL_INFO : LOG_LEVEL_ERROR,
            messages[verdict], log_hex("local-member-id", server->machine->member_id),
            log_str("on-inconsistency", server->config->on_inconsistency), remedy);
 }
 
-void standing_on_copy(struct server *server)
+void member_status_on_copy(struct server *server)
 {
-    if (!server->standing->is_copy && !PLANTED(copy_votes)) {
-        server->standing->is_copy = true;
-        store_verdict(server->standing, true);
+    if (!server->member_status->is_copy && !PLANTED(copy_votes)) {
+        server->member_status->is_copy = true;
+        store_verdict(server->member_status, true);
     }
 }
 
 /* If a crash loses this record, the member makes a second copy. */
-void standing_on_kept_data(struct server *server)
+void member_status_on_kept_data(struct server *server)
 {
     if (comparison_doubt(server) == DOUBT_DIFFERENT) {
-        server->standing->is_kept = true;
-        store_verdict(server->standing, false);
+        server->member_status->is_kept = true;
+        store_verdict(server->member_status, false);
     }
 }
 
-bool standing_has_kept_data(const struct server *server)
+bool member_status_has_kept_data(const struct server *server)
 {
-    return server->standing->is_kept;
+    return server->member_status->is_kept;
 }
 
-void standing_on_install(struct server *server)
+void member_status_on_install(struct server *server)
 {
     comparison_on_install(server);
     forks_on_install(server);
-    (void)standing_report(server, EVIDENCE_NEW_DATA, NULL);
+    (void)member_status_report(server, EVIDENCE_NEW_DATA, NULL);
 }
 
 /* ---- exits ----------------------------------------------------------------------------------- */
 
-static enum side_file mark_of(const struct standing *standing)
+static enum side_file mark_of(const struct member_status *member_status)
 {
-    return standing->state.phase == PHASE_DIVERGED ? SIDE_FILE_DIVERGED : SIDE_FILE_ROLLED_BACK;
+    return member_status->state.phase == PHASE_DIVERGED ? SIDE_FILE_DIVERGED
+                                                        : SIDE_FILE_ROLLED_BACK;
 }
 
 static void write_mark(const struct server *server, bool binds)
 {
-    const struct rollback_mark mark = {.file = mark_of(server->standing),
-                                       .evidence = server->standing->detail.text,
+    const struct rollback_mark mark = {.file = mark_of(server->member_status),
+                                       .evidence = server->member_status->detail.text,
                                        .lost_index = guard_lost_index(server)};
     struct errbuf why;
     if (rollback_mark(server->config, server->options.env->disk, &mark, binds, &why) != ERR_OK) {
@@ -135,27 +137,27 @@ static void write_mark(const struct server *server, bool binds)
 /* The mark keeps a restarted member from voting, and from accepting a snapshot that would replace its data. */
 static void begin_exit(struct server *server, const char *detail)
 {
-    struct standing *standing = server->standing;
+    struct member_status *member_status = server->member_status;
     ASSERT(detail != NULL);
-    if (standing->state.phase == PHASE_SUPERSEDED) {
+    if (member_status->state.phase == PHASE_SUPERSEDED) {
         fatal("%s", detail);
     }
-    errf(&standing->detail, ERR_OK, "%s", detail);
+    errf(&member_status->detail, ERR_OK, "%s", detail);
     write_mark(server, false);
-    standing->exit_at =
-        loop_now(server->loop) + (standing->state.phase == PHASE_DIVERGED ? REPORT_NS : 0);
+    member_status->exit_at =
+        loop_now(server->loop) + (member_status->state.phase == PHASE_DIVERGED ? REPORT_NS : 0);
 }
 
 static void continue_exit(struct server *server)
 {
-    struct standing *standing = server->standing;
+    struct member_status *member_status = server->member_status;
     struct errbuf why;
     if (node_is_idle(server->node)) {
         write_mark(server, true);
-    } else if (loop_now(server->loop) < standing->exit_at + DRAIN_NS) {
+    } else if (loop_now(server->loop) < member_status->exit_at + DRAIN_NS) {
         return;
     }
-    rollback_explain(server->config, mark_of(standing), standing->detail.text, &why);
+    rollback_explain(server->config, mark_of(member_status), member_status->detail.text, &why);
     fatal("%s", why.text);
 }
 
@@ -168,26 +170,26 @@ static void update_candidacy(const struct server *server)
     bool is_needed =
         raft_leaderless_ticks(raft) >= LEADERLESS_TIMEOUTS * server->config->election_ticks &&
         !PLANTED(fenced_never_leads);
-    raft_set_barred(raft, !standing_may(server, is_needed ? MAY_CAMPAIGN : MAY_LEAD));
+    raft_set_barred(raft, !member_status_may(server, is_needed ? MAY_CAMPAIGN : MAY_LEAD));
 }
 
 /* Returns the permissions that the member has lost. */
 static unsigned enter(struct server *server, struct member_state state)
 {
-    struct standing *standing = server->standing;
-    unsigned before = standing->permissions;
-    standing->state = state;
-    standing->permissions = member_state_permits(state, server->config->inconsistency_action);
+    struct member_status *member_status = server->member_status;
+    unsigned before = member_status->permissions;
+    member_status->state = state;
+    member_status->permissions = member_state_permits(state, server->config->inconsistency_action);
     update_candidacy(server);
-    return before & ~standing->permissions;
+    return before & ~member_status->permissions;
 }
 
-bool standing_report(struct server *server, enum evidence evidence, const char *detail)
+bool member_status_report(struct server *server, enum evidence evidence, const char *detail)
 {
-    struct standing *standing = server->standing;
-    struct member_state from = standing->state;
+    struct member_status *member_status = server->member_status;
+    struct member_state from = member_status->state;
     struct member_state to = member_state_next(from, evidence);
-    bool confirms_copy = standing->is_copy && evidence == EVIDENCE_LIKE_MAJORITY;
+    bool confirms_copy = member_status->is_copy && evidence == EVIDENCE_LIKE_MAJORITY;
     if (to.phase == from.phase && to.data == from.data && to.service == from.service &&
         !confirms_copy) {
         return false;
@@ -195,9 +197,9 @@ bool standing_report(struct server *server, enum evidence evidence, const char *
     bool was_fenced = server_is_fenced(server);
     unsigned lost = enter(server, to);
     if (to.data != from.data || confirms_copy) {
-        standing->is_copy = standing->is_copy && !confirms_copy;
-        standing->is_kept = standing->is_kept && to.data != DATA_SOUND;
-        store_verdict(standing, was_fenced || server_is_fenced(server));
+        member_status->is_copy = member_status->is_copy && !confirms_copy;
+        member_status->is_kept = member_status->is_kept && to.data != DATA_SOUND;
+        store_verdict(member_status, was_fenced || server_is_fenced(server));
     }
     if (to.data != from.data) {
         log_verdict(server);
@@ -210,24 +212,24 @@ bool standing_report(struct server *server, enum evidence evidence, const char *
         refusals_sweep(server);
         server__interrupt(server, REQUEST_ON_FENCE, NULL);
         server__stop_sources(server);
-        standing->is_newly_fenced = true;
-        standing->has_news = true;
+        member_status->is_newly_fenced = true;
+        member_status->has_news = true;
     }
     server__kick(server);
     return true;
 }
 
-void standing_notify(struct server *server)
+void member_status_notify(struct server *server)
 {
-    server->standing->has_news = true;
+    server->member_status->has_news = true;
 }
 
 /* ---- messages -------------------------------------------------------------------------------- */
 
-bool standing_admits(struct server *server, const struct raft_message *message,
-                     const struct peer_extensions *extensions)
+bool member_status_admits(struct server *server, const struct raft_message *message,
+                          const struct peer_extensions *extensions)
 {
-    if (!standing_may(server, MAY_VOTE) || guard_intercepts(server, message) ||
+    if (!member_status_may(server, MAY_VOTE) || guard_intercepts(server, message) ||
         divergence_intercepts(server, message) || forks_reject(server, message, extensions)) {
         return false;
     }
@@ -236,8 +238,8 @@ bool standing_admits(struct server *server, const struct raft_message *message,
     return true;
 }
 
-struct peer_extensions standing_extensions(struct server *server,
-                                           const struct raft_message *message)
+struct peer_extensions member_status_extensions(struct server *server,
+                                                const struct raft_message *message)
 {
     struct peer_extensions extensions = {0};
     comparison_write(server, message, &extensions);
@@ -248,107 +250,108 @@ struct peer_extensions standing_extensions(struct server *server,
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
-void standing_set_origin(struct server *server, struct standing_origin origin)
+void member_status_set_origin(struct server *server, struct member_status_origin origin)
 {
-    server->standing->origin = origin;
+    server->member_status->origin = origin;
 }
 
-bool standing_began_forced(const struct server *server)
+bool member_status_began_forced(const struct server *server)
 {
-    return server->standing->origin.is_forced;
+    return server->member_status->origin.is_forced;
 }
 
 static void watch_own_log(struct server *server)
 {
-    const struct standing *standing = server->standing;
+    const struct member_status *member_status = server->member_status;
     const struct machine *machine = server->machine;
-    if (standing->state.phase == PHASE_REPLAYING &&
-        (machine->applied >= standing->origin.membership_at || PLANTED(replay_talks))) {
-        bool is_marked = standing->origin.lost_index != 0;
-        (void)standing_report(server, is_marked ? EVIDENCE_MARK : EVIDENCE_REPLAYED, NULL);
+    if (member_status->state.phase == PHASE_REPLAYING &&
+        (machine->applied >= member_status->origin.membership_at || PLANTED(replay_talks))) {
+        bool is_marked = member_status->origin.lost_index != 0;
+        (void)member_status_report(server, is_marked ? EVIDENCE_MARK : EVIDENCE_REPLAYED, NULL);
         if (member_set_is_removed(machine->members, machine->member_id) &&
             member_set_find(machine->members, machine->member_id) == NULL) {
-            (void)standing_report(server, EVIDENCE_REMOVAL, NULL);
+            (void)member_status_report(server, EVIDENCE_REMOVAL, NULL);
         }
     }
 }
 
-static void standing_turn(struct server *server)
+static void member_status_turn(struct server *server)
 {
-    struct standing *standing = server->standing;
+    struct member_status *member_status = server->member_status;
     watch_own_log(server);
-    if (standing->has_news && standing->on_service != NULL) {
-        standing->on_service(standing->on_service_ctx, standing->is_newly_fenced);
-        standing->has_news = false;
-        standing->is_newly_fenced = false;
+    if (member_status->has_news && member_status->on_service != NULL) {
+        member_status->on_service(member_status->on_service_ctx, member_status->is_newly_fenced);
+        member_status->has_news = false;
+        member_status->is_newly_fenced = false;
     }
 }
 
-static void standing_tick(struct server *server)
+static void member_status_tick(struct server *server)
 {
     update_candidacy(server);
-    if (server->standing->exit_at != 0 && loop_now(server->loop) >= server->standing->exit_at) {
+    if (server->member_status->exit_at != 0 &&
+        loop_now(server->loop) >= server->member_status->exit_at) {
         continue_exit(server);
     }
 }
 
-static void standing_open(struct server *server)
+static void member_status_open(struct server *server)
 {
-    server->standing = BACKGROUND_NEW(server, struct standing);
+    server->member_status = BACKGROUND_NEW(server, struct member_status);
 }
 
-static void standing_load(struct server *server)
+static void member_status_load(struct server *server)
 {
-    struct standing *standing = server->standing;
+    struct member_status *member_status = server->member_status;
     struct member_state state = {0};
     struct buf stored = {0};
-    standing->outvoted_metric =
+    member_status->outvoted_metric =
         metrics_gauge(server->options.metrics, "etcdc_server_data_inconsistent",
                       "1 if this member's data differs from that of the majority of voters.", "");
-    standing->file = server__open_state_file(server, SIDE_FILE_STANDING, &stored);
+    member_status->file = server__open_state_file(server, SIDE_FILE_STANDING, &stored);
     if (stored.len >= 2 && stored.data[0] <= DATA_OUTVOTED) {
         state.data = (enum data_verdict)stored.data[0];
-        standing->is_copy = stored.data[1] != 0;
-        standing->is_kept = stored.len >= 3 && stored.data[2] != 0;
-    } else if (stored.len > 0 || state_file_was_unreadable(standing->file)) {
+        member_status->is_copy = stored.data[1] != 0;
+        member_status->is_kept = stored.len >= 3 && stored.data[2] != 0;
+    } else if (stored.len > 0 || state_file_was_unreadable(member_status->file)) {
         state = member_state_next(state, EVIDENCE_VERDICT_LOST);
-        standing->is_copy = true; /* It may be one. */
+        member_status->is_copy = true; /* It may be one. */
     }
     buf_fini(&stored);
     (void)enter(server, state);
 }
 
-static void standing_start(struct server *server)
+static void member_status_start(struct server *server)
 {
-    if (standing_began_forced(server) || server->standing->origin.is_restored) {
-        (void)standing_report(server, EVIDENCE_NEW_DATA, NULL);
+    if (member_status_began_forced(server) || server->member_status->origin.is_restored) {
+        (void)member_status_report(server, EVIDENCE_NEW_DATA, NULL);
     }
-    if (server->standing->state.data != DATA_SOUND) {
+    if (server->member_status->state.data != DATA_SOUND) {
         log_verdict(server);
     }
     watch_own_log(server);
 }
 
-static void standing_stop(struct server *server)
+static void member_status_stop(struct server *server)
 {
-    state_file_stop(server->standing->file);
+    state_file_stop(server->member_status->file);
 }
 
-static bool standing_is_stopped(struct server *server)
+static bool member_status_is_stopped(struct server *server)
 {
-    return state_file_is_idle(server->standing->file);
+    return state_file_is_idle(server->member_status->file);
 }
 
-static void standing_close(struct server *server)
+static void member_status_close(struct server *server)
 {
-    state_file_close(&server->standing->file);
+    state_file_close(&server->member_status->file);
 }
 
-const struct background_task member_status_task = {.open = standing_open,
-                                                   .load = standing_load,
-                                                   .start = standing_start,
-                                                   .turn = standing_turn,
-                                                   .tick = standing_tick,
-                                                   .stop = standing_stop,
-                                                   .is_stopped = standing_is_stopped,
-                                                   .close = standing_close};
+const struct background_task member_status_task = {.open = member_status_open,
+                                                   .load = member_status_load,
+                                                   .start = member_status_start,
+                                                   .turn = member_status_turn,
+                                                   .tick = member_status_tick,
+                                                   .stop = member_status_stop,
+                                                   .is_stopped = member_status_is_stopped,
+                                                   .close = member_status_close};

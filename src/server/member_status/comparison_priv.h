@@ -1,8 +1,8 @@
 /* Shared by comparison.c, the follower's side of the comparison, and comparison_leader.c. */
-#ifndef SERVER_STANDING_COMPARISON_PRIV_H
-#define SERVER_STANDING_COMPARISON_PRIV_H
+#ifndef SERVER_MEMBER_STATUS_COMPARISON_PRIV_H
+#define SERVER_MEMBER_STATUS_COMPARISON_PRIV_H
 
-#include "server/standing/digests.h"
+#include "server/member_status/digests.h"
 
 /* The leader's record of one member. */
 struct examinee {
@@ -66,7 +66,7 @@ struct comparison {
 /* Returns true if this member waits for a majority to judge its data. */
 static inline bool comparison__needs_verdict(const struct server *server)
 {
-    return server->standing->state.data != DATA_SOUND || server->standing->is_copy;
+    return server->member_status->state.data != DATA_SOUND || server->member_status->is_copy;
 }
 
 /* comparison.c */

@@ -1,12 +1,12 @@
-/* What standing.c and the detectors share. */
-#ifndef SERVER_STANDING_STANDING_PRIV_H
-#define SERVER_STANDING_STANDING_PRIV_H
+/* What member_status.c and the detectors share. */
+#ifndef SERVER_MEMBER_STATUS_PRIV_H
+#define SERVER_MEMBER_STATUS_PRIV_H
 
-#include "server/standing/standing.h"
+#include "server/member_status/member_status.h"
 
-struct standing {
-    /* Only standing.c writes these. */
-    struct standing_origin origin;
+struct member_status {
+    /* Only member_status.c writes these. */
+    struct member_status_origin origin;
     struct member_state state;
     unsigned permissions;
     bool is_copy; /* The database is that of a leader whom no majority has confirmed since. */
@@ -34,14 +34,14 @@ struct standing {
 };
 
 /* Limits the rate of a log line that repeats with every message. */
-static inline bool standing__may_log(const struct server *server, mono_ns *next_at)
+static inline bool member_status__may_log(const struct server *server, mono_ns *next_at)
 {
     bool is_due = loop_now(server->loop) >= *next_at;
     *next_at = is_due ? loop_now(server->loop) + 10 * NS_PER_SEC : *next_at;
     return is_due;
 }
 
-static inline bool standing__is_upstream(const struct server *server, raft_id id)
+static inline bool member_status__is_upstream(const struct server *server, raft_id id)
 {
     return peers_release(server->peers, id).family == PEER_UPSTREAM;
 }

@@ -7,7 +7,7 @@
  * The last two compare with other members, so they end at once if all are equally slow. A wait is judged against
  * the recent ones, so a member that is slow but steady keeps its clients, which may have no other endpoint.
  * Time is counted in ticks: a pause of this process says nothing about its links or its disk. */
-#include "server/standing/standing_priv.h"
+#include "server/member_status/member_status_priv.h"
 
 #include "base/planted.h"
 #include "codec/proto/raftpb.h"
@@ -122,7 +122,7 @@ bool progress_hears_quorum(const struct server *server)
 
 static void follow_contact(struct server *server, bool is_tick)
 {
-    struct keeping_up *state = server->standing->progress;
+    struct keeping_up *state = server->member_status->progress;
     struct wait *wait = &state->contact;
     bool has_contact = server->is_leader ? progress_hears_quorum(server)
                                          : state->has_message && !state->is_unheard;
@@ -139,14 +139,14 @@ static void follow_contact(struct server *server, bool is_tick)
 
 bool server_has_contact(const struct server *server)
 {
-    return !is_delayed(server, &server->standing->progress->contact);
+    return !is_delayed(server, &server->member_status->progress->contact);
 }
 
 /* ---- the verdict ----------------------------------------------------------------------------- */
 
 static enum evidence judge_without_contact(struct server *server)
 {
-    struct keeping_up *state = server->standing->progress;
+    struct keeping_up *state = server->member_status->progress;
     if (!is_overdue(server, &state->contact)) {
         return EVIDENCE_DELAY;
     }
@@ -159,7 +159,7 @@ static enum evidence judge_without_contact(struct server *server)
 
 static enum evidence judge_with_contact(struct server *server, bool is_tick)
 {
-    struct keeping_up *state = server->standing->progress;
+    struct keeping_up *state = server->member_status->progress;
     raft_index applied = server->machine->applied;
     struct raft_status raft;
     raft_status(node_raft(server->node), &raft);
@@ -186,7 +186,7 @@ static enum evidence judge_with_contact(struct server *server, bool is_tick)
 static bool is_exempt(const struct server *server)
 {
     const struct raft_id_set *voters = &server->machine->conf_state.voters;
-    return !server->config->client_failover || !standing_may(server, MAY_CAMPAIGN) ||
+    return !server->config->client_failover || !member_status_may(server, MAY_CAMPAIGN) ||
            voters->count == 0 ||
            (voters->count == 1 && voters->ids[0] == server->machine->member_id);
 }
@@ -195,17 +195,17 @@ static void judge(struct server *server, bool is_tick)
 {
     follow_contact(server, is_tick);
     if (is_exempt(server)) {
-        (void)standing_report(server, EVIDENCE_PROGRESS, NULL);
+        (void)member_status_report(server, EVIDENCE_PROGRESS, NULL);
     } else if (server_has_contact(server)) {
-        (void)standing_report(server, judge_with_contact(server, is_tick), NULL);
+        (void)member_status_report(server, judge_with_contact(server, is_tick), NULL);
     } else {
-        (void)standing_report(server, judge_without_contact(server), NULL);
+        (void)member_status_report(server, judge_without_contact(server), NULL);
     }
 }
 
 bool progress_is_catching_up(const struct server *server)
 {
-    const struct keeping_up *state = server->standing->progress;
+    const struct keeping_up *state = server->member_status->progress;
     return !is_exempt(server) && (state->log.is_unproven || state->apply.is_unproven) &&
            !is_overdue(server, &state->contact) && !server_is_fenced(server) &&
            state->ticks < CATCH_UP_MS_MAX / server->config->heartbeat_ms;
@@ -220,16 +220,16 @@ static void look_for_removal(struct server *server, const struct raft_entry *ent
     if (entry->type == RAFT_ENTRY_CONF_CHANGE && !is_exempt(server) &&
         raftpb_conf_change_decode(raft_payload_slice(entry->payload), &change) == ERR_OK &&
         change.type == RAFTPB_REMOVE_NODE && change.node_id == server->machine->member_id) {
-        server->standing->progress->removal_at = entry->index;
-        server->standing->progress->removal_ticks = server->config->election_ticks;
-        (void)standing_report(server, EVIDENCE_DELAY, NULL);
+        server->member_status->progress->removal_at = entry->index;
+        server->member_status->progress->removal_ticks = server->config->election_ticks;
+        (void)member_status_report(server, EVIDENCE_DELAY, NULL);
     }
 }
 
 void progress_read(struct server *server, const struct raft_message *message,
                    const struct peer_extensions *extensions)
 {
-    struct keeping_up *state = server->standing->progress;
+    struct keeping_up *state = server->member_status->progress;
     if ((message->type != RAFT_MSG_APP && message->type != RAFT_MSG_HEARTBEAT) ||
         message->term < raft_current_term(node_raft(server->node))) {
         return;
@@ -266,15 +266,15 @@ void progress_write(struct server *server, const struct raft_message *message,
 
 static void progress_turn(struct server *server)
 {
-    if (server->standing->state.service != SERVICE_NORMAL) {
+    if (server->member_status->state.service != SERVICE_NORMAL) {
         judge(server, false);
     }
 }
 
 static void progress_tick(struct server *server)
 {
-    struct keeping_up *state = server->standing->progress;
-    if (!standing_may(server, MAY_VOTE)) {
+    struct keeping_up *state = server->member_status->progress;
+    if (!member_status_may(server, MAY_VOTE)) {
         return;
     }
     state->ticks++;
@@ -287,7 +287,7 @@ static void progress_load(struct server *server)
     struct keeping_up *state = BACKGROUND_NEW(server, struct keeping_up);
     state->contact = (struct wait){.age = 1, .is_unproven = true};
     forget_targets(state);
-    server->standing->progress = state;
+    server->member_status->progress = state;
 }
 
 const struct background_task progress_task = {

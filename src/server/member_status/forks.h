@@ -12,10 +12,10 @@
  * With --on-inconsistency=report a conflict is only reported, and a database that a snapshot replaces is kept.
  *
  * Threads: loop thread only. */
-#ifndef SERVER_STANDING_FORKS_H
-#define SERVER_STANDING_FORKS_H
+#ifndef SERVER_MEMBER_STATUS_FORKS_H
+#define SERVER_MEMBER_STATUS_FORKS_H
 
-#include "server/standing/standing_priv.h"
+#include "server/member_status/member_status_priv.h"
 
 void forks_write(struct server *server, const struct raft_message *message,
                  struct peer_extensions *extensions);

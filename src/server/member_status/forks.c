@@ -1,4 +1,4 @@
-#include "server/standing/forks.h"
+#include "server/member_status/forks.h"
 
 #include "base/planted.h"
 #include "datadir/state_file.h"
@@ -61,7 +61,7 @@ static void forget(struct forks *forks)
  * or a leader that sends no history has replaced it. */
 static void record(struct server *server, const struct term_record *fact)
 {
-    struct forks *forks = server->standing->forks;
+    struct forks *forks = server->member_status->forks;
     if (term_history_conflict(&forks->history, fact) != NULL) {
         LOG_WARN(&server->log,
                  "the recorded history of terms does not match the Raft log; discarding it",
@@ -89,7 +89,7 @@ static raft_index end_of_term(const struct raft *raft, raft_index low, raft_inde
 /* Records what has been committed since the last call. */
 static void observe(struct server *server)
 {
-    struct forks *forks = server->standing->forks;
+    struct forks *forks = server->member_status->forks;
     const struct raft *raft = node_raft(server->node);
     struct raft_status status;
     raft_status(raft, &status);
@@ -115,7 +115,7 @@ static void observe(struct server *server)
 /* A member without peers has nobody to compare with, and is spared the write. */
 static void save(struct server *server)
 {
-    struct forks *forks = server->standing->forks;
+    struct forks *forks = server->member_status->forks;
     struct buf bytes = {0};
     if (!forks->is_unsaved || server->is_stopping || machine_is_alone(server->machine)) {
         return;
@@ -131,7 +131,7 @@ static void save(struct server *server)
 static void adopt(struct server *server, const struct raft_message *heartbeat,
                   const struct term_history *leaders)
 {
-    struct forks *forks = server->standing->forks;
+    struct forks *forks = server->member_status->forks;
     const struct raft *raft = node_raft(server->node);
     struct raft_status status;
     raft_status(raft, &status);
@@ -154,16 +154,16 @@ static void adopt(struct server *server, const struct raft_message *heartbeat,
 
 bool forks_has_crossed(const struct server *server)
 {
-    return server->standing->forks->has_crossed;
+    return server->member_status->forks->has_crossed;
 }
 
 enum data_origin forks_data_origin(const struct server *server)
 {
-    const struct forks *forks = server->standing->forks;
+    const struct forks *forks = server->member_status->forks;
     if (server->machine->applied > forks->began_at) {
         return ORIGIN_CLUSTER;
     }
-    if (server->standing->origin.is_restored) {
+    if (server->member_status->origin.is_restored) {
         return ORIGIN_RESTORE;
     }
     return forks->began_without_history ? ORIGIN_UNKNOWN : ORIGIN_CLUSTER;
@@ -171,7 +171,7 @@ enum data_origin forks_data_origin(const struct server *server)
 
 void forks_on_install(struct server *server)
 {
-    struct forks *forks = server->standing->forks;
+    struct forks *forks = server->member_status->forks;
     if (forks->has_crossed) {
         forget(forks);
         forks->has_crossed = false;
@@ -193,7 +193,7 @@ static struct confirmation *find_confirmation(struct forks *forks, raft_id follo
 
 static void note_confirmation(struct server *server, const struct raft_message *response)
 {
-    struct forks *forks = server->standing->forks;
+    struct forks *forks = server->member_status->forks;
     if (!server->is_leader || response->term != raft_current_term(node_raft(server->node))) {
         return;
     }
@@ -211,7 +211,7 @@ static void note_confirmation(struct server *server, const struct raft_message *
 static bool is_confirmed(struct server *server, const struct raft_message *heartbeat)
 {
     const struct confirmation *confirmation =
-        find_confirmation(server->standing->forks, heartbeat->to, heartbeat->term);
+        find_confirmation(server->member_status->forks, heartbeat->to, heartbeat->term);
     mono_ns connected_at = 0;
     if (PLANTED(stale_leader_stops)) {
         return confirmation != NULL;
@@ -238,11 +238,11 @@ static bool is_from_leader(const struct raft_message *message)
 void forks_write(struct server *server, const struct raft_message *message,
                  struct peer_extensions *extensions)
 {
-    struct forks *forks = server->standing->forks;
+    struct forks *forks = server->member_status->forks;
     extensions->confirms_history = is_same(forks->adopted, message->to, message->term);
     if ((!is_vote_request(message) && !is_from_leader(message)) ||
         (message->type == RAFT_MSG_HEARTBEAT && is_confirmed(server, message)) ||
-        standing__is_upstream(server, message->to)) {
+        member_status__is_upstream(server, message->to)) {
         return;
     }
     observe(server);
@@ -252,8 +252,8 @@ void forks_write(struct server *server, const struct raft_message *message,
 static bool on_conflict(struct server *server, const struct raft_message *message, raft_term term)
 {
     bool only_reports = server->config->inconsistency_action == CONFIG_INCONSISTENCY_REPORT;
-    metric_add(server->standing->forks->conflicts_total, 1);
-    if (standing__may_log(server, &server->standing->forks->next_log_at)) {
+    metric_add(server->member_status->forks->conflicts_total, 1);
+    if (member_status__may_log(server, &server->member_status->forks->next_log_at)) {
         LOG_ERROR(&server->log,
                   "another member continues a different history of this cluster, as after a "
                   "restore or a revert to disk images",
@@ -262,9 +262,9 @@ static bool on_conflict(struct server *server, const struct raft_message *messag
                   log_str("remedy", "copy all data directories, and stop the members of the "
                                     "history that is to be discarded"));
     }
-    server->standing->forks->has_crossed |= only_reports && is_from_leader(message);
+    server->member_status->forks->has_crossed |= only_reports && is_from_leader(message);
     if (!only_reports && is_vote_request(message)) {
-        server->standing->forks->refused =
+        server->member_status->forks->refused =
             (struct leadership){.id = message->from, .term = message->term};
     }
     if (guard_detects_rival(server, message)) {
@@ -301,11 +301,11 @@ static raft_term find_foreign_tail(const struct raft *raft, const struct term_hi
 bool forks_reject(struct server *server, const struct raft_message *message,
                   const struct peer_extensions *extensions)
 {
-    struct forks *forks = server->standing->forks;
+    struct forks *forks = server->member_status->forks;
     const struct term_history *theirs = extensions->history;
     if (message->type == RAFT_MSG_APP) {
         raft_set_compares_content(node_raft(server->node),
-                                  standing__is_upstream(server, message->from) &&
+                                  member_status__is_upstream(server, message->from) &&
                                       server->config->inconsistency_action !=
                                           CONFIG_INCONSISTENCY_REPORT);
     }
@@ -339,7 +339,7 @@ bool forks_reject(struct server *server, const struct raft_message *message,
 
 bool forks_doubt_leader(const struct server *server, const struct raft_message *heartbeat)
 {
-    const struct forks *forks = server->standing->forks;
+    const struct forks *forks = server->member_status->forks;
     return forks->committer.id != RAFT_NONE &&
            !is_same(forks->committer, heartbeat->from, heartbeat->term) &&
            !is_same(forks->compared, heartbeat->from, heartbeat->term);
@@ -351,7 +351,7 @@ bool forks_doubt_leader(const struct server *server, const struct raft_message *
  * published itself: until that entry, the WALs of two restores or of two copies of an image can be equal. */
 static void forks_tick(struct server *server)
 {
-    struct forks *forks = server->standing->forks;
+    struct forks *forks = server->member_status->forks;
     uint64_t segment = wal_synced_point(node_wal(server->node)).segment;
     forks->is_unsaved |= segment != forks->bound_segment ||
                          server->has_published != forks->is_bound_after_publishing;
@@ -363,7 +363,7 @@ static void forks_tick(struct server *server)
 
 static void forks_leader_changed(struct server *server)
 {
-    struct forks *forks = server->standing->forks;
+    struct forks *forks = server->member_status->forks;
     raft_term term = raft_current_term(node_raft(server->node));
     if (!server->is_leader || is_same(forks->adopted, server->machine->member_id, term)) {
         return;
@@ -391,7 +391,7 @@ static void forks_load(struct server *server)
     struct forks *forks = BACKGROUND_NEW(server, struct forks);
     struct raft_status status;
     struct buf bytes = {0};
-    server->standing->forks = forks;
+    server->member_status->forks = forks;
     forks->conflicts_total = metrics_counter(
         server->options.metrics, "etcdc_server_history_conflicts_total",
         "Raft messages from members that continue a different history of this cluster.", "");
@@ -413,18 +413,18 @@ static void forks_load(struct server *server)
 
 static void forks_stop(struct server *server)
 {
-    state_file_stop(server->standing->forks->file);
+    state_file_stop(server->member_status->forks->file);
 }
 
 static bool forks_is_stopped(struct server *server)
 {
-    return state_file_is_idle(server->standing->forks->file);
+    return state_file_is_idle(server->member_status->forks->file);
 }
 
 static void forks_close(struct server *server)
 {
-    if (server->standing->forks != NULL) {
-        state_file_close(&server->standing->forks->file);
+    if (server->member_status->forks != NULL) {
+        state_file_close(&server->member_status->forks->file);
     }
 }
 

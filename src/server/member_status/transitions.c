@@ -1,4 +1,4 @@
-#include "server/standing/transitions.h"
+#include "server/member_status/transitions.h"
 
 #define IN(state) (1u << (state))
 #define ANY (~0u)

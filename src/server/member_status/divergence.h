@@ -16,10 +16,10 @@
  * A member that has diverged exits and keeps its data directory.
  *
  * Threads: loop thread only. */
-#ifndef SERVER_STANDING_DIVERGENCE_H
-#define SERVER_STANDING_DIVERGENCE_H
+#ifndef SERVER_MEMBER_STATUS_DIVERGENCE_H
+#define SERVER_MEMBER_STATUS_DIVERGENCE_H
 
-#include "server/standing/standing_priv.h"
+#include "server/member_status/member_status_priv.h"
 
 /* Returns true if `message` is not for Raft; the caller must then drop it. */
 bool divergence_intercepts(struct server *server, const struct raft_message *message);

@@ -1,24 +1,24 @@
-/* server/standing/standing.c: what a member stores about its state, and how it acts on it. */
+/* server/member_status/member_status.c: what a member stores about its state, and how it acts on it. */
 #include "stage.h"
 
 #include "datadir/rollback.h"
 #include "datadir/state_file.h"
-#include "server/standing/standing_priv.h"
+#include "server/member_status/member_status_priv.h"
 
 #define MARK "/data/member/rolled-back"
 
-TEST(standing, an_unreadable_or_unknown_verdict_fences_until_an_operator_chooses_the_data)
+TEST(member_status, an_unreadable_or_unknown_verdict_fences_until_an_operator_chooses_the_data)
 {
     const struct slice contents[] = {SLICE("\1"), SLICE("\7\1"), SLICE_EMPTY};
     for (size_t i = 0; i < ARRAY_LEN(contents); i++) {
         stage_open_follower(3, NULL);
-        state_file_store_now(stage.server->standing->file, contents[i]);
+        state_file_store_now(stage.server->member_status->file, contents[i]);
         if (contents[i].len == 0) {
             assert_true(sim_disk_flip(stage.disk, "/data/member/standing", 0, 0));
         }
         stage_restart(NULL);
         assert_int_equal(stage_state().data, DATA_UNVERIFIED);
-        assert_true(stage.server->standing->is_copy);
+        assert_true(stage.server->member_status->is_copy);
         assert_non_null(strstr(comparison_error(stage.server), "member/standing"));
         assert_ends(stage_submit(call_get("k")), STATUS_FENCED);
         stage_stop();
@@ -34,11 +34,11 @@ TEST(standing, an_unreadable_or_unknown_verdict_fences_until_an_operator_chooses
     }
 }
 
-TEST(standing, a_fenced_member_campaigns_only_after_three_election_timeouts_without_a_leader)
+TEST(member_status, a_fenced_member_campaigns_only_after_three_election_timeouts_without_a_leader)
 {
     stage_open_follower(3, NULL);
-    assert_true(standing_report(stage.server, EVIDENCE_UNLIKE_MAJORITY, NULL));
-    assert_false(standing_report(stage.server, EVIDENCE_UNLIKE_MAJORITY, NULL));
+    assert_true(member_status_report(stage.server, EVIDENCE_UNLIKE_MAJORITY, NULL));
+    assert_false(member_status_report(stage.server, EVIDENCE_UNLIKE_MAJORITY, NULL));
     stage_send(ANN, (struct raft_message){.type = RAFT_MSG_TIMEOUT_NOW, .term = stage.term});
     fake.of[ANN].is_silent = true;
     stage_ticks(29);
@@ -48,7 +48,7 @@ TEST(standing, a_fenced_member_campaigns_only_after_three_election_timeouts_with
     stage_close();
 }
 
-TEST(standing, a_removed_member_stays_removed_after_a_restart)
+TEST(member_status, a_removed_member_stays_removed_after_a_restart)
 {
     stage_open_follower(3, "--snapshot-count=1");
     stage_change(RAFTPB_REMOVE_NODE, SELF);
@@ -66,13 +66,13 @@ static uint64_t mark_size(void)
     return size;
 }
 
-TEST(standing, an_exit_binds_its_mark_to_the_wal_unless_a_write_hangs_for_two_seconds)
+TEST(member_status, an_exit_binds_its_mark_to_the_wal_unless_a_write_hangs_for_two_seconds)
 {
     for (int hangs = 0; hangs < 2; hangs++) {
         stage_open_follower(3, NULL);
         stage_stall_disk(true);
         stage_append(RAFT_ENTRY_NORMAL, NULL);
-        assert_true(standing_report(stage.server, EVIDENCE_LOST_ENTRIES, "the evidence"));
+        assert_true(member_status_report(stage.server, EVIDENCE_LOST_ENTRIES, "the evidence"));
         uint64_t unbound = mark_size();
         stage_ticks(19);
         stage_stall_disk(hangs);
@@ -83,7 +83,7 @@ TEST(standing, an_exit_binds_its_mark_to_the_wal_unless_a_write_hangs_for_two_se
     }
 }
 
-TEST(standing, a_marked_member_takes_part_only_after_a_read_index_below_its_lost_entry)
+TEST(member_status, a_marked_member_takes_part_only_after_a_read_index_below_its_lost_entry)
 {
     const struct rollback_mark mark = {SIDE_FILE_ROLLED_BACK, "the evidence", 50};
     for (raft_index index = 49; index <= 50; index++) {
@@ -109,7 +109,7 @@ TEST(standing, a_marked_member_takes_part_only_after_a_read_index_below_its_lost
     }
 }
 
-TEST(standing, a_removed_leader_exits_only_after_a_voter_has_reported_the_removal)
+TEST(member_status, a_removed_leader_exits_only_after_a_voter_has_reported_the_removal)
 {
     stage_open_leader(3, NULL);
     stage_change(RAFTPB_ADD_LEARNER_NODE, CAT);

@@ -19,13 +19,13 @@
  * majority has lost it too, and lifts the mark. At any other index the member exits again.
  *
  * Compatibility: upstream panics on such a heartbeat. */
-#include "server/standing/standing_priv.h"
+#include "server/member_status/member_status_priv.h"
 
 #include "base/planted.h"
 #include "datadir/rollback.h"
 #include "raft/conflict.h"
-#include "server/standing/divergence.h"
-#include "server/standing/forks.h"
+#include "server/member_status/divergence.h"
+#include "server/member_status/forks.h"
 
 #include <inttypes.h>
 
@@ -41,15 +41,16 @@ struct guard {
 
 static bool may_log_error(struct server *server)
 {
-    return standing__may_log(server, &server->standing->guard->next_error_at);
+    return member_status__may_log(server, &server->member_status->guard->next_error_at);
 }
 
 static void log_invalid(struct server *server)
 {
-    struct guard *guard = server->standing->guard;
+    struct guard *guard = server->member_status->guard;
     const struct raft_invalid *invalid = raft_last_invalid(node_raft(server->node));
     metric_set(guard->invalid_total, (double)invalid->count);
-    if (invalid->count == guard->logged_count || !standing__may_log(server, &guard->next_log_at)) {
+    if (invalid->count == guard->logged_count ||
+        !member_status__may_log(server, &guard->next_log_at)) {
         return;
     }
     LOG_WARN(&server->log, "dropped invalid Raft messages",
@@ -73,7 +74,7 @@ bool guard_is_alone_without(const struct server *server, member_id id)
 void guard_report_outgrown(struct server *server, member_id other)
 {
     struct errbuf detail;
-    if (server->standing->origin.was_recovered) {
+    if (server->member_status->origin.was_recovered) {
         if (may_log_error(server)) {
             LOG_ERROR(&server->log,
                       "a machine serves under the ID of this restored or forced cluster, but is no "
@@ -87,7 +88,7 @@ void guard_report_outgrown(struct server *server, member_id other)
          "this member was started on an old copy of its data directory, from before the cluster "
          "added member %" PRIx64,
          other);
-    (void)standing_report(server, EVIDENCE_LOST_ENTRIES, detail.text);
+    (void)member_status_report(server, EVIDENCE_LOST_ENTRIES, detail.text);
 }
 
 bool guard_detects_rival(struct server *server, const struct raft_message *message)
@@ -145,8 +146,8 @@ void guard_on_invalid_message(struct server *server, const struct raft_message *
              ") has lost acknowledged writes: it acknowledged entry %" PRIu64 " in term %" PRIu64
              ", but its WAL now ends at entry %" PRIu64,
              server->machine->member_id, message->commit, message->term, raft.last_index);
-        server->standing->guard->lost_index = message->commit;
-        (void)standing_report(server, EVIDENCE_LOST_ENTRIES, evidence.text);
+        server->member_status->guard->lost_index = message->commit;
+        (void)member_status_report(server, EVIDENCE_LOST_ENTRIES, evidence.text);
     }
 }
 
@@ -154,7 +155,7 @@ void guard_on_invalid_message(struct server *server, const struct raft_message *
 
 raft_index guard_lost_index(const struct server *server)
 {
-    return server->standing->guard->lost_index;
+    return server->member_status->guard->lost_index;
 }
 
 static void on_read_index(struct server *server, const struct raft_message *response)
@@ -164,7 +165,7 @@ static void on_read_index(struct server *server, const struct raft_message *resp
         errf(&text, ERR_OK,
              "this member (%" PRIx64 ") has lost entry %" PRIu64 ", which it had acknowledged",
              server->machine->member_id, guard_lost_index(server));
-        (void)standing_report(server, EVIDENCE_LOST_ENTRIES, text.text);
+        (void)member_status_report(server, EVIDENCE_LOST_ENTRIES, text.text);
         return;
     }
     LOG_WARN(&server->log, "the majority was rolled back too; this member continues",
@@ -173,13 +174,13 @@ static void on_read_index(struct server *server, const struct raft_message *resp
     if (rollback_clear(server->config, server->options.env->disk, &text) != ERR_OK) {
         fatal("cannot delete member/rolled-back: %s", text.text);
     }
-    server->standing->guard->lost_index = 0;
-    (void)standing_report(server, EVIDENCE_CLUSTER_REVERTED, NULL);
+    server->member_status->guard->lost_index = 0;
+    (void)member_status_report(server, EVIDENCE_CLUSTER_REVERTED, NULL);
 }
 
 bool guard_intercepts(struct server *server, const struct raft_message *message)
 {
-    struct guard *guard = server->standing->guard;
+    struct guard *guard = server->member_status->guard;
     if (guard->lost_index == 0) {
         return false;
     }
@@ -199,7 +200,7 @@ bool guard_intercepts(struct server *server, const struct raft_message *message)
 static void guard_tick(struct server *server)
 {
     log_invalid(server);
-    if (server->standing->state.phase == PHASE_MARKED && may_log_error(server)) {
+    if (server->member_status->state.phase == PHASE_MARKED && may_log_error(server)) {
         struct errbuf why;
         rollback_explain(server->config, SIDE_FILE_ROLLED_BACK, "from an earlier start", &why);
         LOG_ERROR(&server->log,
@@ -210,9 +211,9 @@ static void guard_tick(struct server *server)
 
 static void guard_load(struct server *server)
 {
-    server->standing->guard = BACKGROUND_NEW(server, struct guard);
-    server->standing->guard->lost_index = server->standing->origin.lost_index;
-    server->standing->guard->invalid_total =
+    server->member_status->guard = BACKGROUND_NEW(server, struct guard);
+    server->member_status->guard->lost_index = server->member_status->origin.lost_index;
+    server->member_status->guard->invalid_total =
         metrics_counter(server->options.metrics, "etcdc_server_invalid_raft_messages_total",
                         "Raft messages from other members that were dropped as invalid.", "");
 }

@@ -1,5 +1,5 @@
-/* Decides what this member may do. Detectors only report evidence, transitions.h turns it into a state, and standing.c
- * stores that state and acts on it. The rest of the server asks standing_may().
+/* Decides what this member may do. Detectors only report evidence, transitions.h turns it into a state, and member_status.c
+ * stores that state and acts on it. The rest of the server asks member_status_may().
  *
  *   forks.c        the sender continues another history of the Raft log
  *   divergence.c   a majority follows such a leader
@@ -9,13 +9,13 @@
  *   progress.c     this member does not keep up with the cluster; refusals.c then sends its clients away
  *
  * Threads: loop thread only. */
-#ifndef SERVER_STANDING_STANDING_H
-#define SERVER_STANDING_STANDING_H
+#ifndef SERVER_MEMBER_STATUS_H
+#define SERVER_MEMBER_STATUS_H
 
 #include "peer/extensions.h"
 #include "server/background_task.h"
+#include "server/member_status/transitions.h"
 #include "server/request/requests.h"
-#include "server/standing/transitions.h"
 
 /* The first must be loaded before the others, and freed after them. */
 extern const struct background_task member_status_task;
@@ -30,23 +30,23 @@ extern const struct background_task refusals_task;
 extern const struct background_task survey_task;
 
 /* What the disk shows at the start. */
-struct standing_origin {
+struct member_status_origin {
     raft_index membership_at; /* The applied membership may be obsolete before this entry. */
     bool is_restored;         /* The WAL has only the entries of a restore. */
     bool is_forced;           /* No election has followed a forced new cluster. */
     bool was_recovered;       /* The WAL shows a restore or a forced new cluster. */
     raft_index lost_index;    /* This committed entry is lost, says member/rolled-back; or 0. */
 };
-void standing_set_origin(struct server *server, struct standing_origin origin);
-bool standing_began_forced(const struct server *server);
+void member_status_set_origin(struct server *server, struct member_status_origin origin);
+bool member_status_began_forced(const struct server *server);
 
-bool standing_may(const struct server *server, enum permission permission);
-struct member_state standing_state(const struct server *server);
+bool member_status_may(const struct server *server, enum permission permission);
+struct member_state member_status_state(const struct server *server);
 /* Returns true if the state has changed. `detail` is one line for the operator; only evidence that ends the
  * process needs it. */
-bool standing_report(struct server *server, enum evidence evidence, const char *detail);
+bool member_status_report(struct server *server, enum evidence evidence, const char *detail);
 /* Schedules a call of the listener of server_on_service(). */
-void standing_notify(struct server *server);
+void member_status_notify(struct server *server);
 
 /* Returns true from the start until this member has caught up with a leader, or has found none. */
 bool progress_is_catching_up(const struct server *server);
@@ -58,11 +58,11 @@ void refusals_sweep(struct server *server);
 /* ---- messages -------------------------------------------------------------------------------- */
 
 /* Shows an incoming message to the detectors. Returns true if it is for Raft. */
-bool standing_admits(struct server *server, const struct raft_message *message,
-                     const struct peer_extensions *extensions);
+bool member_status_admits(struct server *server, const struct raft_message *message,
+                          const struct peer_extensions *extensions);
 /* Returns what the detectors add to an outgoing message; valid until the next call into this module. */
-struct peer_extensions standing_extensions(struct server *server,
-                                           const struct raft_message *message);
+struct peer_extensions member_status_extensions(struct server *server,
+                                                const struct raft_message *message);
 /* Call it after Raft has dropped `message` with ERR_INVALID. */
 void guard_on_invalid_message(struct server *server, const struct raft_message *message);
 
@@ -113,11 +113,11 @@ void comparison_set_resyncing(struct server *server, bool is_paused, bool wants_
 /* On a leader with the majority's data, returns each request for its database once; then RAFT_NONE. */
 member_id comparison_take_request(struct server *server);
 /* Records that a copy of the data is kept, until the data is consistent again. */
-void standing_on_kept_data(struct server *server);
-bool standing_has_kept_data(const struct server *server);
+void member_status_on_kept_data(struct server *server);
+bool member_status_has_kept_data(const struct server *server);
 /* Call it before a Raft snapshot installs data that may be the leader's alone. */
-void standing_on_copy(struct server *server);
+void member_status_on_copy(struct server *server);
 /* Call it when another member's database has replaced this one's. */
-void standing_on_install(struct server *server);
+void member_status_on_install(struct server *server);
 
 #endif

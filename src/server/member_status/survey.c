@@ -3,7 +3,7 @@
  *
  * A member exits if it is the only voter and its WAL shows no recovery. Others log what they find, because the
  * endpoints may lead to old machines. */
-#include "server/standing/standing_priv.h"
+#include "server/member_status/member_status_priv.h"
 
 #include "bootstrap/join_survey.h"
 
@@ -26,9 +26,9 @@ static bool is_undersized(const struct server *server)
 /* A member with other voters cannot tell which cluster is the old one: it may have joined a restored member. */
 static void on_foreign_cluster(struct server *server, const char *endpoint, uint64_t cluster_id)
 {
-    struct survey *survey = server->standing->survey;
+    struct survey *survey = server->member_status->survey;
     if (is_undersized(server) && server->machine->conf_state.voters.count == 1 &&
-        !server->standing->origin.was_recovered) {
+        !server->member_status->origin.was_recovered) {
         struct errbuf detail;
         errf(&detail, ERR_OK,
              "the hosts in --join have formed two separate clusters: %s serves cluster %" PRIx64
@@ -36,9 +36,9 @@ static void on_foreign_cluster(struct server *server, const char *endpoint, uint
              ", which has too few available voters for --cluster-size. Choose the cluster to "
              "keep, and move the data directories of the other cluster's members aside",
              endpoint, cluster_id, server->config->data_dir, server->machine->cluster_id);
-        (void)standing_report(server, EVIDENCE_OTHER_CLUSTER, detail.text);
+        (void)member_status_report(server, EVIDENCE_OTHER_CLUSTER, detail.text);
     }
-    if (standing__may_log(server, &survey->next_log_at)) {
+    if (member_status__may_log(server, &survey->next_log_at)) {
         LOG_ERROR(&server->log,
                   "an endpoint of --join serves another cluster, which shares no data with this "
                   "member",
@@ -51,7 +51,7 @@ static void on_foreign_cluster(struct server *server, const char *endpoint, uint
 static void on_survey_response(void *ctx, const char *endpoint, uint64_t cluster_id, uint64_t id)
 {
     struct server *server = ctx;
-    if (server->is_stopping || !standing_may(server, MAY_VOTE)) {
+    if (server->is_stopping || !member_status_may(server, MAY_VOTE)) {
         return;
     }
     if (cluster_id != server->machine->cluster_id) {
@@ -64,7 +64,8 @@ static void on_survey_response(void *ctx, const char *endpoint, uint64_t cluster
 /* Only a member that is alone, in too small a cluster or without a leader has a reason to ask. */
 static bool wants_survey(const struct server *server)
 {
-    if (server->config->join.count == 0 || server->is_stopping || !standing_may(server, MAY_VOTE)) {
+    if (server->config->join.count == 0 || server->is_stopping ||
+        !member_status_may(server, MAY_VOTE)) {
         return false;
     }
     uint64_t leaderless_ns = (uint64_t)raft_leaderless_ticks(node_raft(server->node)) *
@@ -75,12 +76,12 @@ static bool wants_survey(const struct server *server)
 
 static void end_survey(struct server *server)
 {
-    join_survey_free(&server->standing->survey->round);
+    join_survey_free(&server->member_status->survey->round);
 }
 
 static void survey_tick(struct server *server)
 {
-    struct survey *survey = server->standing->survey;
+    struct survey *survey = server->member_status->survey;
     struct errbuf why;
     if (loop_now(server->loop) < survey->next_survey_at) {
         return;
@@ -92,7 +93,7 @@ static void survey_tick(struct server *server)
     survey->next_survey_at = loop_now(server->loop) + SURVEY_NS;
     enum err err = join_survey_start(server->options.env, server->loop, server->config,
                                      on_survey_response, server, &survey->round, &why);
-    if (err != ERR_OK && standing__may_log(server, &survey->next_log_at)) {
+    if (err != ERR_OK && member_status__may_log(server, &survey->next_log_at)) {
         LOG_WARN(&server->log,
                  "cannot check whether the endpoints of --join belong to this member's cluster",
                  log_error(why.text));
@@ -101,7 +102,7 @@ static void survey_tick(struct server *server)
 
 static void survey_open(struct server *server)
 {
-    server->standing->survey = BACKGROUND_NEW(server, struct survey);
+    server->member_status->survey = BACKGROUND_NEW(server, struct survey);
 }
 
 const struct background_task survey_task = {

@@ -1,4 +1,4 @@
-#include "server/standing/digests.h"
+#include "server/member_status/digests.h"
 
 #include "base/digest.h"
 
@@ -116,7 +116,7 @@ const struct state_hash *digests_state_hash(const struct digests *digests)
 
 void digests_applied(struct server *server)
 {
-    struct digests *digests = server->standing->digests;
+    struct digests *digests = server->member_status->digests;
     const struct machine *machine = server->machine;
     raft_index index = machine->applied;
     ASSERT(index >= digests->last);
@@ -169,7 +169,7 @@ void digests_forget(struct digests *digests)
 
 static void digests_turn(struct server *server)
 {
-    struct digests *digests = server->standing->digests;
+    struct digests *digests = server->member_status->digests;
     if (digests->last != server->machine->applied && !server->machine->entry.is_on) {
         digests_applied(digests->server); /* The member has started from a snapshot. */
     }
@@ -178,9 +178,9 @@ static void digests_turn(struct server *server)
 
 static void digests_load(struct server *server)
 {
-    server->standing->digests = BACKGROUND_NEW(server, struct digests);
-    server->standing->digests->server = server;
-    server->standing->digests->first = 1;
+    server->member_status->digests = BACKGROUND_NEW(server, struct digests);
+    server->member_status->digests->server = server;
+    server->member_status->digests->first = 1;
 }
 
 const struct background_task digests_task = {.load = digests_load, .turn = digests_turn};

@@ -1,4 +1,4 @@
-#include "server/standing/transitions.h"
+#include "server/member_status/transitions.h"
 
 #include "unit.h"
 
