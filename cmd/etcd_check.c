@@ -3,7 +3,7 @@
 #include "api/audit.h"
 #include "base/password.h"
 #include "bootstrap/discovery_v3.h"
-#include "bootstrap/founding.h"
+#include "bootstrap/initial_cluster.h"
 #include "bootstrap/join_cluster.h"
 #include "bootstrap/join_contact.h"
 #include "bootstrap/join_survey.h"
@@ -100,7 +100,7 @@ static FALLIBLE check_new_member(const struct check *check, struct arena *arena,
     const struct config *config = check->config;
     struct env *env = check->env;
     struct url_map map;
-    struct founding founding;
+    struct initial_cluster initial_cluster;
     bool is_joining = false;
     TRY(config_check_first_start(config, why));
     /* An interrupted restore leaves a database without a WAL. */
@@ -126,8 +126,9 @@ static FALLIBLE check_new_member(const struct check *check, struct arena *arena,
         return discovery_v3_check(env, check->loop, config, why);
     }
     TRY(config_bootstrap(config, env->resolver, &map, why));
-    TRY(founding_init(&founding, &map, config->initial_cluster_token, config->name, why));
-    founding_fini(&founding);
+    TRY(initial_cluster_init(&initial_cluster, &map, config->initial_cluster_token, config->name,
+                             why));
+    initial_cluster_fini(&initial_cluster);
     return ERR_OK;
 }
 

@@ -344,8 +344,8 @@ static bool founders_know(struct world *world, uint64_t id)
 static void lose_disk(struct world *world)
 {
     struct world_member *member = faults__any_member(world);
-    bool is_founder = !member->is_added;
-    if (!places_lose_disk(world, member) || !is_founder || chance(world, 50) ||
+    bool is_initial_member = !member->is_added;
+    if (!places_lose_disk(world, member) || !is_initial_member || chance(world, 50) ||
         !founders_know(world, member->lost)) {
         return;
     }

@@ -51,16 +51,17 @@ void sim_member_join_itself(struct sim_member *member, const char *endpoint)
     sim_member_flag(member, "--join=%s", endpoint);
 }
 
-void sim_member_init(struct sim_member *member, struct sim *sim, unsigned number, unsigned founders)
+void sim_member_init(struct sim_member *member, struct sim *sim, unsigned number,
+                     unsigned initial_members)
 {
     char name[16];
     char cluster[256] = "";
     *member = (struct sim_member){.wal_segment_bytes = 65536};
     snprintf(name, sizeof(name), "m%u", number);
     member->host = sim_host_new(sim, name);
-    for (unsigned i = 1; i <= (founders == 0 ? number : founders); i++) {
+    for (unsigned i = 1; i <= (initial_members == 0 ? number : initial_members); i++) {
         size_t len = strlen(cluster);
-        if (founders > 0 || i == number) {
+        if (initial_members > 0 || i == number) {
             snprintf(cluster + len, sizeof(cluster) - len, "%sm%u=http://10.0.0.%u:2380",
                      len == 0 ? "" : ",", i, i);
         }

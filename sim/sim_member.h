@@ -37,7 +37,7 @@ struct sim_member {
 
 /* `founders`: how many members the cluster has, from number 1 on; 0: this one alone. */
 void sim_member_init(struct sim_member *member, struct sim *sim, unsigned number,
-                     unsigned founders);
+                     unsigned initial_members);
 __attribute__((format(printf, 2, 3))) void sim_member_flag(struct sim_member *member,
                                                            const char *format, ...);
 /* It joins a running cluster, `cluster` being its --initial-cluster: when it has no data, it asks the

@@ -655,10 +655,10 @@ static void world_init(struct world *w, uint64_t seed)
     weights_draw(w);
     w->applied_last = BASE;
     w->committed_last = BASE;
-    size_t founders = w->changes_members ? 1 + below(&w->rng, w->node_count) : w->node_count;
+    size_t initial_members = w->changes_members ? 1 + below(&w->rng, w->node_count) : w->node_count;
     for (size_t i = 0; i < w->node_count; i++) {
         w->nodes[i].id = i + 1;
-        if (i < founders) {
+        if (i < initial_members) {
             raft_id_set_add(&conf_state.voters, i + 1);
         }
     }

@@ -345,8 +345,8 @@ static bool find_cluster_to_adopt(struct bootstrap *bootstrap, struct joined *ou
             return false; /* This disk is an image from before the first start. */
         }
         cluster->member_id = self->id;
-        cluster->is_founder = !has_published_member(cluster->members);
-        if (!cluster->is_founder || cluster_id_of(cluster->members) == cluster->cluster_id) {
+        cluster->is_initial_member = !has_published_member(cluster->members);
+        if (!cluster->is_initial_member || cluster_id_of(cluster->members) == cluster->cluster_id) {
             found = cluster;
         }
     }
@@ -537,7 +537,7 @@ static FALLIBLE judge_round(struct bootstrap *bootstrap, struct joined *out, str
     }
     *out = bootstrap->plan;
     out->members = members;
-    out->is_founder = true;
+    out->is_initial_member = true;
     out->must_restore = restores;
     return ERR_OK;
 }

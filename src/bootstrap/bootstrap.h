@@ -46,8 +46,8 @@
  * Compatibility: an upstream member serves the client API, so it counts as a cluster. It never confirms.
  *
  * Threads: loop thread only. Writing the record blocks the loop, which serves nothing else yet. */
-#ifndef FOUNDING_BOOTSTRAP_H
-#define FOUNDING_BOOTSTRAP_H
+#ifndef BOOTSTRAP_BOOTSTRAP_H
+#define BOOTSTRAP_BOOTSTRAP_H
 
 #include "bootstrap/joining.h"
 #include "client/client.h"

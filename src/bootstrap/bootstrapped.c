@@ -21,13 +21,13 @@
 #define ANSWER_MAX ((size_t)1 << 20)
 
 struct founder_question {
-    struct founder_check *check;
+    struct bootstrap_check *check;
     struct peer_call *call;
 };
 
-struct founder_check {
-    struct founder_check_options options;
-    struct member_set *founders;
+struct bootstrap_check {
+    struct bootstrap_check_options options;
+    struct member_set *initial_members;
     struct task task;
     size_t waiting;
     bool has_objection;
@@ -39,7 +39,7 @@ struct founder_check {
  * files in the directory, such as an operator's copies, stay. */
 static void remove_segment(const char *name, void *ctx)
 {
-    const struct founder_check_options *options = ctx;
+    const struct bootstrap_check_options *options = ctx;
     char *path = mem_printf("%s/%s", config_wal_dir(options->config), name);
     const char *suffix = strrchr(name, '.');
     struct errbuf why;
@@ -50,7 +50,7 @@ static void remove_segment(const char *name, void *ctx)
     mem_free(path);
 }
 
-static void refuse(struct founder_check_options *options)
+static void refuse(struct bootstrap_check_options *options)
 {
     (void)!disk_list(options->disk, config_wal_dir(options->config), remove_segment, options, NULL);
     fatal("member %llx has already been bootstrapped; if its data is lost, remove it from the "
@@ -80,8 +80,8 @@ static bool lists_as_published(struct slice body, raft_id member)
 static void on_members(void *ctx, const struct peer_answer *answer)
 {
     struct founder_question *question = ctx;
-    struct founder_check *check = question->check;
-    struct founder_check_options *options = &check->options;
+    struct bootstrap_check *check = question->check;
+    struct bootstrap_check_options *options = &check->options;
     question->call = NULL;
     LOG_DEBUG(options->log, "requested the member list from another initial member",
               log_u64("status", answer->status), log_slice("members", answer->body),
@@ -98,7 +98,7 @@ static void on_members(void *ctx, const struct peer_answer *answer)
     }
 }
 
-static void ask(struct founder_check *check, const struct member *member)
+static void ask(struct bootstrap_check *check, const struct member *member)
 {
     const struct peer_question question = {
         .method = "GET", .path = "/members", .timeout_ns = ANSWER_NS, .answer_max = ANSWER_MAX};
@@ -115,9 +115,9 @@ static void ask(struct founder_check *check, const struct member *member)
 
 static void on_first_turn(struct task *task)
 {
-    struct founder_check *check = CONTAINER_OF(task, struct founder_check, task);
-    for (size_t i = 0; i < member_set_count(check->founders); i++) {
-        const struct member *member = member_set_at(check->founders, i);
+    struct bootstrap_check *check = CONTAINER_OF(task, struct bootstrap_check, task);
+    for (size_t i = 0; i < member_set_count(check->initial_members); i++) {
+        const struct member *member = member_set_at(check->initial_members, i);
         if (member->id != check->options.member_id) {
             ask(check, member);
         }
@@ -125,27 +125,27 @@ static void on_first_turn(struct task *task)
     ASSERT(check->waiting > 0);
 }
 
-struct founder_check *founder_check_begin(const struct founder_check_options *options,
-                                          struct member_set *founders)
+struct bootstrap_check *bootstrap_check_begin(const struct bootstrap_check_options *options,
+                                              struct member_set *initial_members)
 {
-    ASSERT(member_set_count(founders) > 1);
-    struct founder_check *check = NEW(struct founder_check);
+    ASSERT(member_set_count(initial_members) > 1);
+    struct bootstrap_check *check = NEW(struct bootstrap_check);
     check->options = *options;
-    check->founders = founders;
+    check->initial_members = initial_members;
     /* Not at once: opening a directory takes time, in which the loop's clock stands still. */
     task_init(&check->task, on_first_turn);
     loop_task_add(options->loop, LOOP_INPUT, &check->task);
     return check;
 }
 
-void founder_check_free(struct founder_check **check)
+void bootstrap_check_free(struct bootstrap_check **check)
 {
     if (*check != NULL) {
         for (size_t i = 0; i < (*check)->count; i++) {
             peer_call_cancel(&(*check)->questions[i].call);
         }
         loop_task_remove(&(*check)->task);
-        member_set_free(&(*check)->founders);
+        member_set_free(&(*check)->initial_members);
         mem_free(*check);
         *check = NULL;
     }

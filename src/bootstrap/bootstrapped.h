@@ -3,8 +3,8 @@
  *
  * Threads: loop thread only.
  * Failure: without `objected`, an objection ends the process, and leaves the log's folder as new. */
-#ifndef FOUNDING_BOOTSTRAPPED_H
-#define FOUNDING_BOOTSTRAPPED_H
+#ifndef BOOTSTRAP_BOOTSTRAPPED_H
+#define BOOTSTRAP_BOOTSTRAPPED_H
 
 #include "env/loop.h"
 #include "raft/types.h"
@@ -15,7 +15,7 @@ struct log;
 struct member_set;
 struct peers;
 
-struct founder_check_options {
+struct bootstrap_check_options {
     struct loop *loop;
     struct disk *disk;
     struct peers *peers;
@@ -27,11 +27,11 @@ struct founder_check_options {
     void *ctx;
 };
 
-struct founder_check;
+struct bootstrap_check;
 /* Takes `founders`: this member and at least one other. */
-struct founder_check *founder_check_begin(const struct founder_check_options *options,
-                                          struct member_set *founders);
+struct bootstrap_check *bootstrap_check_begin(const struct bootstrap_check_options *options,
+                                              struct member_set *initial_members);
 /* allowed() does not come then. NULLs; safe on NULL. */
-void founder_check_free(struct founder_check **check);
+void bootstrap_check_free(struct bootstrap_check **check);
 
 #endif

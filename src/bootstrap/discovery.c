@@ -10,7 +10,7 @@
 
 #include "base/mem.h"
 #include "base/text/gotext.h"
-#include "bootstrap/founding.h"
+#include "bootstrap/initial_cluster.h"
 #include "client/v2/keys2.h"
 #include "raft/types.h"
 #include "storage/wal/wal.h"
@@ -370,11 +370,11 @@ static FALLIBLE find_self(struct discovery *d, struct errbuf *why)
     const struct config *config = d->config;
     struct url_map_entry own = {.name = config->name, .urls = config->initial_advertise_peer_urls};
     struct url_map map = {.items = &own, .count = 1};
-    struct founding founding = {0};
-    TRY(founding_init(&founding, &map, config->discovery, config->name, why));
-    d->self = arena_printf(&d->arena, "%" PRIx64, founding.self);
+    struct initial_cluster initial_cluster = {0};
+    TRY(initial_cluster_init(&initial_cluster, &map, config->discovery, config->name, why));
+    d->self = arena_printf(&d->arena, "%" PRIx64, initial_cluster.self);
     d->own_urls = url_map_text(&d->arena, &map);
-    founding_fini(&founding);
+    initial_cluster_fini(&initial_cluster);
     return ERR_OK;
 }
 

@@ -10,8 +10,8 @@
  * the next start with it is refused.
  *
  * Threads: loop thread only. */
-#ifndef FOUNDING_DISCOVERY_H
-#define FOUNDING_DISCOVERY_H
+#ifndef BOOTSTRAP_DISCOVERY_H
+#define BOOTSTRAP_DISCOVERY_H
 
 #include "config/config.h"
 #include "env/loop.h"

@@ -10,7 +10,7 @@
 
 #include "base/mem.h"
 #include "base/text/gotext.h"
-#include "bootstrap/founding.h"
+#include "bootstrap/initial_cluster.h"
 #include "client/client_rpc.h"
 #include "client/watcher.h"
 #include "codec/proto/pb.h"
@@ -263,12 +263,12 @@ static FALLIBLE find_self(struct discovery_v3 *d, struct errbuf *why)
     const struct config *config = d->config;
     struct url_map_entry own = {.name = config->name, .urls = config->initial_advertise_peer_urls};
     struct url_map map = {.items = &own, .count = 1};
-    struct founding founding = {0};
-    TRY(founding_init(&founding, &map, config->discovery_token, config->name, why));
+    struct initial_cluster initial_cluster = {0};
+    TRY(initial_cluster_init(&initial_cluster, &map, config->discovery_token, config->name, why));
     d->folder = arena_printf(&d->arena, PREFIX "/%s/members/", config->discovery_token);
-    d->own_key = arena_printf(&d->arena, "%s%" PRIx64, d->folder, founding.self);
+    d->own_key = arena_printf(&d->arena, "%s%" PRIx64, d->folder, initial_cluster.self);
     d->own_urls = url_map_text(&d->arena, &map);
-    founding_fini(&founding);
+    initial_cluster_fini(&initial_cluster);
     return ERR_OK;
 }
 

@@ -6,8 +6,8 @@
  * Like discovery.h, which does the same with a v2 service, and used like it.
  *
  * Threads: loop thread only. */
-#ifndef FOUNDING_DISCOVERY_V3_H
-#define FOUNDING_DISCOVERY_V3_H
+#ifndef BOOTSTRAP_DISCOVERY_V3_H
+#define BOOTSTRAP_DISCOVERY_V3_H
 
 #include "bootstrap/discovery.h"
 

@@ -9,8 +9,8 @@
  * Compatibility: upstream members dial in the same way, so the proof does not depend on them.
  *
  * Threads: loop thread only. */
-#ifndef FOUNDING_JOIN_CLAIM_H
-#define FOUNDING_JOIN_CLAIM_H
+#ifndef BOOTSTRAP_JOIN_CLAIM_H
+#define BOOTSTRAP_JOIN_CLAIM_H
 
 #include "config/config.h"
 #include "env/loop.h"

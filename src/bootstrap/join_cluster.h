@@ -19,8 +19,8 @@
  * The new member is a learner. It becomes a voter by itself (server/background/members/roster.c).
  *
  * Threads: loop thread only. */
-#ifndef FOUNDING_JOIN_CLUSTER_H
-#define FOUNDING_JOIN_CLUSTER_H
+#ifndef BOOTSTRAP_JOIN_CLUSTER_H
+#define BOOTSTRAP_JOIN_CLUSTER_H
 
 #include "bootstrap/joining.h"
 

@@ -3,8 +3,8 @@
  * another cluster. Each attempt to join makes a new contact, so that names are resolved again.
  *
  * Threads: loop thread only. */
-#ifndef FOUNDING_JOIN_CONTACT_H
-#define FOUNDING_JOIN_CONTACT_H
+#ifndef BOOTSTRAP_JOIN_CONTACT_H
+#define BOOTSTRAP_JOIN_CONTACT_H
 
 #include "bootstrap/join_match.h"
 #include "client/client_rpc.h"

@@ -17,8 +17,8 @@
  *     this host's peer URL, because command lines get copied.
  *
  * Threads: any; the functions are pure. */
-#ifndef FOUNDING_JOIN_MATCH_H
-#define FOUNDING_JOIN_MATCH_H
+#ifndef BOOTSTRAP_JOIN_MATCH_H
+#define BOOTSTRAP_JOIN_MATCH_H
 
 #include "config/config.h"
 #include "state/membership/member.h"

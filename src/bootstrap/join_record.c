@@ -20,7 +20,7 @@ static FALLIBLE parse_record(struct slice text, struct joined *record)
     TRY(slice_hex_to_u64(word, &record->member_id));
     line = slice_split(line, ' ', &word);
     TRY(slice_hex_to_u64(word, &record->cluster_id));
-    record->is_founder = slice_eq_str(line, "founder");
+    record->is_initial_member = slice_eq_str(line, "founder");
     record->is_recorded = true;
     record->members = member_set_new(record->cluster_id);
     while (text.len > 0) {
@@ -66,7 +66,7 @@ FALLIBLE join_record_save(const struct config *config, struct disk *disk,
     struct buf text = {0};
     TRY(wal_create_dir(disk, dir, why));
     buf_printf(&text, "%" PRIx64 " %" PRIx64 " %s\n", record->member_id, record->cluster_id,
-               record->is_founder ? "founder" : "joiner");
+               record->is_initial_member ? "founder" : "joiner");
     for (size_t i = 0; i < member_set_count(record->members); i++) {
         member_encode_row(member_set_at(record->members, i), &text);
         buf_append_byte(&text, '\n');

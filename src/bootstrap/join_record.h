@@ -5,8 +5,8 @@
  * directory so that a host cannot lose its votes and keep its ID.
  *
  * Threads: any; the functions block and hold no state. */
-#ifndef FOUNDING_JOIN_RECORD_H
-#define FOUNDING_JOIN_RECORD_H
+#ifndef BOOTSTRAP_JOIN_RECORD_H
+#define BOOTSTRAP_JOIN_RECORD_H
 
 #include "bootstrap/joining.h"
 

@@ -2,8 +2,8 @@
  * and is linearizable, so only a member of a cluster with a quorum responds.
  *
  * Threads: loop thread only. */
-#ifndef FOUNDING_JOIN_SURVEY_H
-#define FOUNDING_JOIN_SURVEY_H
+#ifndef BOOTSTRAP_JOIN_SURVEY_H
+#define BOOTSTRAP_JOIN_SURVEY_H
 
 #include "config/config.h"
 #include "env/loop.h"

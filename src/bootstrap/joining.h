@@ -6,8 +6,8 @@
  *   }
  *
  * Threads: loop thread only. */
-#ifndef FOUNDING_JOINING_H
-#define FOUNDING_JOINING_H
+#ifndef BOOTSTRAP_JOINING_H
+#define BOOTSTRAP_JOINING_H
 
 #include "config/config.h"
 #include "env/loop.h"
@@ -19,7 +19,7 @@ struct joined {
     uint64_t cluster_id;
     struct member_set *members; /* all of them, this one too; who keeps the answer frees the set */
     bool
-        is_founder; /* The cluster is new, and this member writes the initial entries for `members`. */
+        is_initial_member; /* The cluster is new, and this member writes the initial entries for `members`. */
     bool
         is_recorded; /* It comes from join_record.h, so --join or `etcdutl recover` has added the member. */
     bool must_restore; /* This host has to carry out --restore-from, and to discard the rest. */

@@ -1,9 +1,9 @@
-founding_lib = static_library('founding', files(
+bootstrap_lib = static_library('bootstrap', files(
   'bootstrap.c',
   'bootstrapped.c',
   'discovery.c',
   'discovery_v3.c',
-  'founding.c',
+  'initial_cluster.c',
   'ids.c',
   'join_claim.c',
   'join_check.c',
@@ -20,11 +20,11 @@ founding_lib = static_library('founding', files(
   'tls_settings.c',
 ), include_directories: inc, dependencies: [proto_dep])
 
-founding_dep = declare_dependency(link_with: founding_lib,
+bootstrap_dep = declare_dependency(link_with: bootstrap_lib,
   dependencies: [peer_dep, net_dep, datadir_dep, client_dep, client2_dep])
 
 units += [
-  ['ids', files('ids_test.c'), founding_dep],
-  ['join_match', files('join_match_test.c'), founding_dep],
-  ['startup_log', files('startup_log_test.c'), founding_dep],
+  ['ids', files('ids_test.c'), bootstrap_dep],
+  ['join_match', files('join_match_test.c'), bootstrap_dep],
+  ['startup_log', files('startup_log_test.c'), bootstrap_dep],
 ]

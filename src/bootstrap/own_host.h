@@ -1,8 +1,8 @@
 /* This host's address, for a member whose flags do not give all of its URLs (config_set_host()).
  *
  * Threads: loop thread only, before anything is served: the functions block on the disk and on DNS. */
-#ifndef FOUNDING_OWN_HOST_H
-#define FOUNDING_OWN_HOST_H
+#ifndef BOOTSTRAP_OWN_HOST_H
+#define BOOTSTRAP_OWN_HOST_H
 
 #include "config/config.h"
 #include "env/env.h"

@@ -5,8 +5,8 @@
  * --peer-auto-tls is made here, below <data-dir>/fixtures, when it is not there yet, except with --check-config.
  *
  * ERR_INVALID with etcd's sentence when a certificate is missing; else as tls_new(). */
-#ifndef FOUNDING_TLS_SETTINGS_H
-#define FOUNDING_TLS_SETTINGS_H
+#ifndef BOOTSTRAP_TLS_SETTINGS_H
+#define BOOTSTRAP_TLS_SETTINGS_H
 
 #include "config/config.h"
 #include "env/loop.h"

@@ -428,7 +428,7 @@ FALLIBLE config_set_host(struct config *config, const char *host, struct errbuf 
 bool config_is_loopback(const char *host);
 
 /* The same for a member that a tool founds, without a configuration. */
-struct config_founding {
+struct config_bootstrap {
     struct arena *arena; /* of the result */
     const char *name;
     const char *initial_cluster;
@@ -437,8 +437,8 @@ struct config_founding {
     const struct resolver *resolver;   /* NULL: URLs are compared as texts */
     const struct log *log;             /* may be NULL */
 };
-FALLIBLE config_check_founding(const struct config_founding *founding, struct url_map *out,
-                               struct errbuf *why);
+FALLIBLE config_check_bootstrap(const struct config_bootstrap *initial_cluster, struct url_map *out,
+                                struct errbuf *why);
 
 /* ---- the data directory ---------------------------------------------------------------------- */
 

@@ -19,7 +19,7 @@ static bool list_has(const struct url_list *list, const char *text)
 }
 
 /* "name=url,..." of the URLs in `list` that `other` lacks, or NULL. */
-static const char *missing(const struct config_founding *f, const struct url_list *list,
+static const char *missing(const struct config_bootstrap *f, const struct url_list *list,
                            const struct url_list *other, const char *prefix)
 {
     struct buf text = {0};
@@ -37,7 +37,7 @@ static const char *missing(const struct config_founding *f, const struct url_lis
 }
 
 /* ServerConfig.advertiseMatchesCluster. */
-static enum err check_advertised(const struct config_founding *f, const struct url_list *initial,
+static enum err check_advertised(const struct config_bootstrap *f, const struct url_list *initial,
                                  struct errbuf *why)
 {
     struct arena *arena = f->arena;
@@ -87,8 +87,8 @@ static bool has_duplicate(const struct url_map *map)
     return false;
 }
 
-FALLIBLE config_check_founding(const struct config_founding *f, struct url_map *out,
-                               struct errbuf *why)
+FALLIBLE config_check_bootstrap(const struct config_bootstrap *f, struct url_map *out,
+                                struct errbuf *why)
 {
     struct url_map map;
     if (url_map_parse(f->arena, slice_str(f->initial_cluster), &map, why) != ERR_OK) {
@@ -125,7 +125,7 @@ FALLIBLE config_bootstrap(const struct config *config, const struct resolver *re
 {
     struct log log = config_log(config);
     bool joins = strcmp(config->initial_cluster_state, "existing") == 0;
-    struct config_founding founding = {
+    struct config_bootstrap initial_cluster = {
         .arena = &config->priv->arena,
         .name = config->name,
         .initial_cluster = config->initial_cluster,
@@ -134,7 +134,7 @@ FALLIBLE config_bootstrap(const struct config *config, const struct resolver *re
         .resolver = resolver,
         .log = &log,
     };
-    return config_check_founding(&founding, out, why);
+    return config_check_bootstrap(&initial_cluster, out, why);
 }
 
 void config_set_discovered(struct config *config, const char *cluster)

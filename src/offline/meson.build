@@ -10,4 +10,4 @@ offline_lib = static_library('offline', files(
   'stored_members.c',
 ), include_directories: inc, dependencies: [proto_dep])
 
-offline_dep = declare_dependency(link_with: offline_lib, dependencies: [backup_dep, datadir_dep, machine_dep, founding_dep])
+offline_dep = declare_dependency(link_with: offline_lib, dependencies: [backup_dep, datadir_dep, machine_dep, bootstrap_dep])

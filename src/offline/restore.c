@@ -15,7 +15,7 @@
 #include "base/digest.h"
 #include "base/mem.h"
 #include "base/text/url.h"
-#include "bootstrap/founding.h"
+#include "bootstrap/initial_cluster.h"
 #include "codec/proto/raftpb.h"
 #include "config/config.h"
 #include "machine/alarm.h"
@@ -62,13 +62,13 @@ struct restore {
 
 static FALLIBLE add_members(struct restore *r, const char *token)
 {
-    struct founding founding;
-    TRY(founding_init(&founding, &r->map, token, r->options->name, r->why));
+    struct initial_cluster initial_cluster;
+    TRY(initial_cluster_init(&initial_cluster, &r->map, token, r->options->name, r->why));
     member_set_free(&r->members);
     r->conf_state = (struct raft_conf_state){0};
-    r->members = founding.members;
-    r->cluster_id = founding.cluster_id;
-    r->member_id = founding.self;
+    r->members = initial_cluster.members;
+    r->cluster_id = initial_cluster.cluster_id;
+    r->member_id = initial_cluster.self;
     for (size_t i = 0; i < member_set_count(r->members); i++) {
         bool has_room = raft_id_set_add(&r->conf_state.voters, member_set_at(r->members, i)->id);
         ASSERT(has_room);
@@ -93,7 +93,7 @@ static FALLIBLE found_cluster(struct restore *r)
 {
     struct url_list advertised;
     TRY(url_list_parse(&r->arena, slice_str(r->options->peer_urls), &advertised, r->why));
-    struct config_founding founding = {
+    struct config_bootstrap initial_cluster = {
         .arena = &r->arena,
         .name = r->options->name,
         .initial_cluster = r->options->initial_cluster,
@@ -101,7 +101,7 @@ static FALLIBLE found_cluster(struct restore *r)
         .resolver = r->options->env->resolver,
         .log = r->options->log,
     };
-    TRY(config_check_founding(&founding, &r->map, r->why));
+    TRY(config_check_bootstrap(&initial_cluster, &r->map, r->why));
     return add_members(r, r->options->initial_cluster_token);
 }
 
@@ -566,7 +566,7 @@ static void append_entries(struct restore *r, struct wal *wal)
             .index = i + 1,
             .term = RESTORE_TERM,
             .type = RAFT_ENTRY_CONF_CHANGE,
-            .payload = founding_entry(member_set_at(r->members, i)),
+            .payload = initial_cluster_entry(member_set_at(r->members, i)),
         };
     }
     struct waiting_write waiting = {

@@ -210,9 +210,9 @@ FALLIBLE raft_propose_conf_change(struct raft *raft, const struct raft_conf_chan
 static FALLIBLE founder_decode(struct raft_payload *data, struct raft_conf_change *out)
 {
     TRY(raft_conf_change_decode(RAFT_ENTRY_CONF_CHANGE, raft_payload_slice(data), out));
-    bool is_founder =
+    bool is_initial_member =
         out->changes[0].type == RAFT_CONF_ADD_NODE && out->changes[0].node_id != RAFT_NONE;
-    return is_founder ? ERR_OK : ERR_INVALID;
+    return is_initial_member ? ERR_OK : ERR_INVALID;
 }
 
 FALLIBLE raft_bootstrap(struct raft *raft, struct raft_payload *const *changes, size_t count)

@@ -116,16 +116,17 @@ TEST(raft_start, only_a_blank_member_is_bootstrapped_and_only_with_voters)
         struct subject *s = NEW(struct subject);
         struct raft_config config = raft_config_default(1, 1);
         struct raft_conf_state conf = conf_state_of(cases[i].members);
-        struct raft_payload *founders[RAFT_MEMBERS_MAX + 1] = {founder_new(cases[i].founder)};
+        struct raft_payload *initial_members[RAFT_MEMBERS_MAX + 1] = {
+            founder_new(cases[i].founder)};
         for (size_t k = 1; k < cases[i].count; k++) {
-            founders[k] = founders[0];
+            initial_members[k] = initial_members[0];
         }
         config.conf_state = &conf;
         config.hard_state.term = cases[i].term;
         assert_int_equal(raft_new(&config, NULL, &s->raft), ERR_OK);
-        assert_int_equal(raft_bootstrap(s->raft, founders, cases[i].count), cases[i].err);
+        assert_int_equal(raft_bootstrap(s->raft, initial_members, cases[i].count), cases[i].err);
         assert_int_equal(subject_status(s).last_index, cases[i].err == ERR_OK ? cases[i].count : 0);
-        raft_payload_unref(&founders[0]);
+        raft_payload_unref(&initial_members[0]);
         subject_free(&s);
     }
 }

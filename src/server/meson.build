@@ -104,7 +104,7 @@ server_lib = static_library('server', files(
 ), include_directories: inc, dependencies: [proto_dep])
 
 server_dep = declare_dependency(link_with: server_lib,
-  dependencies: [machine_dep, peer_dep, founding_dep])
+  dependencies: [machine_dep, peer_dep, bootstrap_dep])
 
 units += [
   ['forwarding', files('forwarding_test.c'), server_dep],

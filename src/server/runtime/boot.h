@@ -4,7 +4,7 @@
 #ifndef SERVER_RUNTIME_BOOT_H
 #define SERVER_RUNTIME_BOOT_H
 
-#include "bootstrap/founding.h"
+#include "bootstrap/initial_cluster.h"
 #include "datadir/pairing.h"
 #include "server/runtime/runtime.h"
 
@@ -24,7 +24,7 @@ struct boot {
     struct wal *wal;
     struct wal_contents contents;
     struct raft_snapshot *snapshot;
-    struct founding founding; /* with members when the flags were asked */
+    struct initial_cluster initial_cluster; /* with members when the flags were asked */
 };
 
 /* boot_storage.c */
@@ -50,7 +50,7 @@ FALLIBLE boot__identity_from_flags(struct boot *boot);
 FALLIBLE boot__identity_again(struct boot *boot);
 /* The record of --join serves until the first entries are committed: from then on, the WAL has the members. */
 FALLIBLE boot__retire_join_record(struct boot *boot);
-bool boot__is_founder(const struct boot *boot);
+bool boot__is_initial_member(const struct boot *boot);
 FALLIBLE boot__create_log(struct boot *boot);
 
 /* boot_raft.c */

@@ -27,18 +27,21 @@ FALLIBLE boot__identity_from_flags(struct boot *boot)
     const struct joined *joined = boot->server->options.joined;
     if (joined != NULL) {
         machine_identify(boot->server->machine, joined->member_id, joined->cluster_id);
-        boot->founding.members = joined->is_founder ? member_set_new(joined->cluster_id) : NULL;
-        for (size_t i = 0; joined->is_founder && i < member_set_count(joined->members); i++) {
+        boot->initial_cluster.members =
+            joined->is_initial_member ? member_set_new(joined->cluster_id) : NULL;
+        for (size_t i = 0; joined->is_initial_member && i < member_set_count(joined->members);
+             i++) {
             enum err err =
-                member_set_add(boot->founding.members, member_set_at(joined->members, i));
+                member_set_add(boot->initial_cluster.members, member_set_at(joined->members, i));
             ASSERT(err == ERR_OK);
         }
         return ERR_OK;
     }
     TRY(config_bootstrap(config, boot->server->options.env->resolver, &map, boot->why));
-    TRY(founding_init(&boot->founding, &map, config->initial_cluster_token, config->name,
-                      boot->why));
-    machine_identify(boot->server->machine, boot->founding.self, boot->founding.cluster_id);
+    TRY(initial_cluster_init(&boot->initial_cluster, &map, config->initial_cluster_token,
+                             config->name, boot->why));
+    machine_identify(boot->server->machine, boot->initial_cluster.self,
+                     boot->initial_cluster.cluster_id);
     return ERR_OK;
 }
 
@@ -72,10 +75,10 @@ FALLIBLE boot__retire_join_record(struct boot *boot)
     return join_record_remove(boot->config, boot->disk, boot->why);
 }
 
-bool boot__is_founder(const struct boot *boot)
+bool boot__is_initial_member(const struct boot *boot)
 {
     const struct joined *joined = boot->server->options.joined;
-    return joined != NULL ? joined->is_founder
+    return joined != NULL ? joined->is_initial_member
                           : boot->config->join.count == 0 &&
                                 strcmp(boot->config->initial_cluster_state, "existing") != 0;
 }

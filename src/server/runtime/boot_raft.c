@@ -65,7 +65,7 @@ FALLIBLE boot__make_raft(struct boot *boot, struct raft **out)
     config.entry_count = boot->contents.entry_count;
     /* A power loss has torn the initial entries. They are written again, because the other hosts may be waiting
      * for this one's member list. Without a hard state, this member has neither voted nor acknowledged. */
-    if (server->options.joined != NULL && boot__is_founder(boot) &&
+    if (server->options.joined != NULL && boot__is_initial_member(boot) &&
         !boot->contents.has_hard_state) {
         config.entry_count = 0;
     }
@@ -83,9 +83,9 @@ FALLIBLE boot__make_raft(struct boot *boot, struct raft **out)
 FALLIBLE boot__found(struct boot *boot, struct raft *raft)
 {
     struct raft_payload *payloads[RAFT_MEMBERS_MAX];
-    size_t count = member_set_count(boot->founding.members);
+    size_t count = member_set_count(boot->initial_cluster.members);
     for (size_t i = 0; i < count; i++) {
-        payloads[i] = founding_entry(member_set_at(boot->founding.members, i));
+        payloads[i] = initial_cluster_entry(member_set_at(boot->initial_cluster.members, i));
     }
     enum err err = raft_bootstrap(raft, payloads, count);
     for (size_t i = 0; i < count; i++) {

@@ -8,8 +8,8 @@
 
 struct runtime {
     bool is_started;
-    struct member_set *founders; /* of a new cluster, until the start */
-    struct founder_check *founder_check;
+    struct member_set *initial_members; /* of a new cluster, until the start */
+    struct bootstrap_check *bootstrap_check;
     mono_ns heartbeat_at; /* when this leader sent its last; 0: none yet */
     mono_ns warn_at;      /* An invalid extension is not logged before this time. */
 

@@ -222,8 +222,9 @@ static void has_founded_before(void *ctx)
 /* One who founds a cluster with others takes part in nothing before they have been asked. */
 static void ask_founders(struct server *server)
 {
-    if (server->runtime->founders != NULL && member_set_count(server->runtime->founders) > 1) {
-        const struct founder_check_options options = {
+    if (server->runtime->initial_members != NULL &&
+        member_set_count(server->runtime->initial_members) > 1) {
+        const struct bootstrap_check_options options = {
             .loop = server->loop,
             .disk = server->options.env->disk,
             .peers = server->peers,
@@ -234,10 +235,11 @@ static void ask_founders(struct server *server)
             .objected = server->config->join.count > 0 ? has_founded_before : NULL,
             .ctx = server,
         };
-        server->runtime->founder_check = founder_check_begin(&options, server->runtime->founders);
-        server->runtime->founders = NULL;
+        server->runtime->bootstrap_check =
+            bootstrap_check_begin(&options, server->runtime->initial_members);
+        server->runtime->initial_members = NULL;
     }
-    member_set_free(&server->runtime->founders);
+    member_set_free(&server->runtime->initial_members);
 }
 
 void server_start(struct server *server)
@@ -254,8 +256,8 @@ void server_start(struct server *server)
     timer_init(&server->runtime->tick, on_tick);
     timer_start(server->loop, &server->runtime->tick,
                 loop_now(server->loop) + server->config->heartbeat_ms * NS_PER_MS);
-    if (server->runtime->founders != NULL) {
-        server__connect(server, server->runtime->founders);
+    if (server->runtime->initial_members != NULL) {
+        server__connect(server, server->runtime->initial_members);
     } else {
         server__members_changed(server, false);
     }
@@ -293,7 +295,7 @@ void server_stop(struct server *server, void (*done)(void *ctx), void *ctx)
     timer_stop(server->loop, &server->runtime->tick);
     background_stop(server);
     requests_stop(server);
-    founder_check_free(&server->runtime->founder_check);
+    bootstrap_check_free(&server->runtime->bootstrap_check);
     if (server->is_leader && machine_is_alone(server->machine)) {
         struct startup_log_member self = server__log_identity(server);
         startup_log_alone(server->config, &self, server->leader);
@@ -317,10 +319,10 @@ void server_free(struct server **server)
     if (s == NULL) {
         return;
     }
-    founder_check_free(&s->runtime->founder_check);
+    bootstrap_check_free(&s->runtime->bootstrap_check);
     peers_free(&s->peers);
     server__drop_deliveries(s);
-    member_set_free(&s->runtime->founders);
+    member_set_free(&s->runtime->initial_members);
     node_free(&s->node);
     server__backlog_free(s);
     server__watch_close(s);

@@ -99,12 +99,12 @@ static FALLIBLE boot_member(struct boot *boot)
     enum err err = boot__check_log_reaches_database(boot, status.last_index);
     /* A member that joins a running cluster gets everything from its leader, who knows this
      * member's URLs. */
-    bool founds = is_bare && boot__is_founder(boot);
+    bool founds = is_bare && boot__is_initial_member(boot);
     if (err == ERR_OK && founds) {
-        err = boot->founding.members == NULL ? boot__identity_again(boot) : ERR_OK;
+        err = boot->initial_cluster.members == NULL ? boot__identity_again(boot) : ERR_OK;
         err = err == ERR_OK ? boot__found(boot, raft) : err;
-        boot->server->runtime->founders = boot->founding.members;
-        boot->founding.members = NULL;
+        boot->server->runtime->initial_members = boot->initial_cluster.members;
+        boot->initial_cluster.members = NULL;
     }
     if (err != ERR_OK) {
         raft_free(&raft);
@@ -129,8 +129,8 @@ static FALLIBLE boot_member(struct boot *boot)
         .backlog_bytes_max = memory_bounds_queue(&boot->server->memory, NODE_BACKLOG_BYTES_MAX),
         .forwarded_ns = (uint64_t)config_request_timeout_ns(boot->config),
         .forward_sequence = (uint64_t)env_now_wall(boot->server->options.env),
-        .is_held = boot->server->runtime->founders != NULL &&
-                   member_set_count(boot->server->runtime->founders) > 1,
+        .is_held = boot->server->runtime->initial_members != NULL &&
+                   member_set_count(boot->server->runtime->initial_members) > 1,
         .hooks = server__node_hooks(boot->server),
     };
     boot->server->node = node_new(&options);
@@ -186,7 +186,7 @@ FALLIBLE server__boot(struct server *server, struct errbuf *why)
     wal_summary_fini(&boot.summary);
     wal_contents_fini(&boot.contents);
     raft_snapshot_unref(&boot.snapshot);
-    founding_fini(&boot.founding);
+    initial_cluster_fini(&boot.initial_cluster);
     snap_fini(&boot.snap);
     return err;
 }

@@ -551,7 +551,8 @@ static void tick(struct server *server)
         warn_if_alone(server);
         const struct joined *joined = server->options.joined;
         if (joined != NULL && server->config->join.count > 0) {
-            metric_add(roster->actions[joined->is_founder ? ROSTER_BOOTSTRAP : ROSTER_JOIN], 1);
+            metric_add(roster->actions[joined->is_initial_member ? ROSTER_BOOTSTRAP : ROSTER_JOIN],
+                       1);
         }
     }
     if (server->is_stopping || roster->is_busy || loop_now(server->loop) < roster->next_at ||
