@@ -1,4 +1,4 @@
-/* server/background/snapshots/takeover.c and datadir/recover.c: the snapshots of upstream 3.8, which have no v2 store. */
+/* server/background/snapshots/install.c and datadir/recover.c: the snapshots of upstream 3.8, which have no v2 store. */
 #include "stage.h"
 
 #include "server/background/background.h"

@@ -40,7 +40,7 @@ server_lib = static_library('server', files(
   'background/root_user.c',
   'background/snapshots/server_deliver.c',
   'background/snapshots/snapshots.c',
-  'background/snapshots/takeover.c',
+  'background/snapshots/install.c',
   'background/space/backpressure.c',
   'background/space/compactor.c',
   'background/space/history.c',

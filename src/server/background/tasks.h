@@ -71,7 +71,7 @@ extern const struct background_task safety_copy_task;      /* safety_copy.c */
 extern const struct background_task snapshot_task;         /* snapshots.c */
 extern const struct background_task space_task;            /* space.c */
 extern const struct background_task space_quorum_task;     /* space_quorum.c */
-extern const struct background_task snapshot_install_task; /* takeover.c */
+extern const struct background_task snapshot_install_task; /* install.c */
 extern const struct background_task timekeeper_task;       /* timekeeper.c */
 extern const struct background_task transfer_task;         /* transfer.c */
 extern const struct background_task upstream_check_task;   /* upstream_check.c */

@@ -38,7 +38,7 @@ struct resync {
     uint64_t retry_ns;
     uint64_t attempt_ns;
     struct raft_snapshot *snapshot; /* It is held from READING on. */
-    struct takeover takeover;
+    struct snapshot_install install;
     struct job job;
 };
 
@@ -87,7 +87,7 @@ bool resync_is_placing(const struct server *server)
 static void end_attempt(struct resync *resync)
 {
     set_step(resync, RESYNC_IDLE);
-    takeover_drop(&resync->takeover);
+    snapshot_install_drop(&resync->install);
     raft_snapshot_unref(&resync->snapshot);
     server__kick(resync->server);
 }
@@ -109,7 +109,7 @@ static void fail_attempt(struct resync *resync, const char *reason)
         resync->attempt_ns < ATTEMPT_MAX_NS) {
         resync->attempt_ns *= 2;
     }
-    takeover_abandon(&resync->takeover, server);
+    snapshot_install_abandon(&resync->install, server);
     end_attempt(resync);
 }
 
@@ -134,7 +134,7 @@ static void begin_attempt(struct server *server)
 static void resync_read_run(struct job *job)
 {
     struct resync *resync = CONTAINER_OF(job, struct resync, job);
-    takeover_read(&resync->takeover, resync->server);
+    snapshot_install_read(&resync->install, resync->server);
 }
 
 static void resync_read_done(struct job *job)
@@ -143,10 +143,10 @@ static void resync_read_done(struct job *job)
     struct server *server = resync->server;
     ASSERT(server->working > 0);
     server->working--;
-    takeover_end_read(&resync->takeover, server);
+    snapshot_install_end_read(&resync->install, server);
     set_step(resync, RESYNC_READ);
-    if (resync->takeover.err != ERR_OK) {
-        fail_attempt(resync, resync->takeover.why.text);
+    if (resync->install.err != ERR_OK) {
+        fail_attempt(resync, resync->install.why.text);
     }
     server__kick(server);
 }
@@ -171,7 +171,7 @@ bool resync_take_snapshot(struct server *server, const struct raft_message *mess
     } else if (snapshot->index >= server->machine->applied + server->machine->entry.is_on &&
                !server->is_stopping && !server__is_installing(server)) {
         resync->snapshot = raft_snapshot_ref(snapshot);
-        takeover_begin(&resync->takeover, server, snapshot);
+        snapshot_install_begin(&resync->install, server, snapshot);
         set_step(resync, RESYNC_READING);
         resync->job = (struct job){.run = resync_read_run, .done = resync_read_done};
         server->working++;
@@ -192,14 +192,14 @@ static void place(struct resync *resync)
 {
     struct server *server = resync->server;
     set_step(resync, RESYNC_PLACING);
-    enum err err = takeover_step(&resync->takeover, server);
+    enum err err = snapshot_install_step(&resync->install, server);
     if (err == ERR_AGAIN) {
         return;
     }
     if (err != ERR_OK) {
         fatal("cannot resynchronize the database from the leader: %s; replace this member if the "
               "error persists",
-              resync->takeover.why.text);
+              resync->install.why.text);
     }
     end_attempt(resync);
     resync->retry_ns = RETRY_MIN_NS;

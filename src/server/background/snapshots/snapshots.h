@@ -20,7 +20,7 @@ raft_index server__delivered_from(struct server *server, raft_index wanted, bool
 /* Frees the deliveries. Call it after peers_free(). */
 void server__drop_deliveries(struct server *server);
 
-/* ---- taking over another member's state: takeover.c ------------------------------------------ */
+/* ---- taking over another member's state: install.c ------------------------------------------ */
 
 void server__save_snapshot(void *ctx, const struct raft_snapshot *snapshot);    /* node_hooks */
 void server__install_snapshot(void *ctx, const struct raft_snapshot *snapshot); /* node_hooks */
@@ -34,7 +34,7 @@ const char *server__received_database(const struct config *config, raft_index in
                                       struct arena *arena);
 
 /* A database and a document of another member, on their way into the place of this one's. */
-struct takeover {
+struct snapshot_install {
     const struct raft_snapshot *snapshot; /* borrowed until the end; NULL: there is none */
     uint64_t hash_seed;
     enum err err; /* of reading them */
@@ -52,23 +52,23 @@ struct takeover {
     int64_t unix_time;
     char *kept_path; /* The replaced database has this second name; NULL: it is not kept. */
 };
-void takeover_begin(struct takeover *takeover, struct server *server,
-                    const struct raft_snapshot *snapshot);
+void snapshot_install_begin(struct snapshot_install *install, struct server *server,
+                            const struct raft_snapshot *snapshot);
 /* Opens the database, reads the document, and keeps this member's database if it holds writes that the other one
  * lacks. On the pool; `err` has what came of it. */
-void takeover_read(struct takeover *takeover, const struct server *server);
-/* Call it on the loop thread after takeover_read(). */
-void takeover_end_read(struct takeover *takeover, const struct server *server);
+void snapshot_install_read(struct snapshot_install *install, const struct server *server);
+/* Call it on the loop thread after snapshot_install_read(). */
+void snapshot_install_end_read(struct snapshot_install *install, const struct server *server);
 /* Removes the second name of this member's database, which will not be replaced after all. */
-void takeover_abandon(struct takeover *takeover, const struct server *server);
+void snapshot_install_abandon(struct snapshot_install *install, const struct server *server);
 /* One step of putting them into their place; until the last one this member's own state is there.
  * The last one also renews what other tasks know of the former state, and ends the takeover.
  *
  * ERR_AGAIN  another turn has to go on, and will come
  * others     this member is good for nothing any more */
-FALLIBLE takeover_step(struct takeover *takeover, struct server *server);
+FALLIBLE snapshot_install_step(struct snapshot_install *install, struct server *server);
 /* Lets go of what has been read; safe when there is nothing. */
-void takeover_drop(struct takeover *takeover);
+void snapshot_install_drop(struct snapshot_install *install);
 
 /* ---- snapshots of raft and the log behind them: snapshots.c ----------------------------------- */
 

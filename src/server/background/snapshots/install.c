@@ -29,7 +29,7 @@
 /* What raft wants. */
 struct installer {
     struct server *server;
-    struct takeover takeover;
+    struct snapshot_install install;
     const struct raft_snapshot *wanted; /* borrowed while step 2 waits for the commit */
     bool is_recorded;                   /* step 4 is due */
     mono_ns began;
@@ -48,12 +48,12 @@ const char *server__received_database(const struct config *config, raft_index in
     return arena_printf(arena, "%s/%s", config_snap_dir(config), snap_db_name(arena, index));
 }
 
-void takeover_begin(struct takeover *takeover, struct server *server,
-                    const struct raft_snapshot *snapshot)
+void snapshot_install_begin(struct snapshot_install *install, struct server *server,
+                            const struct raft_snapshot *snapshot)
 {
-    ASSERT(takeover->snapshot == NULL);
+    ASSERT(install->snapshot == NULL);
     ASSERT(snapshot->index > 0);
-    *takeover = (struct takeover){
+    *install = (struct snapshot_install){
         .snapshot = snapshot,
         .hash_seed = env_random_u64(server->options.env),
         .state = {.index = snapshot->index,
@@ -86,97 +86,97 @@ static FALLIBLE record_if_ahead(const struct machine_snapshot *state, const stru
 }
 
 /* An ordinary snapshot is a later state of this database, which then need not be kept. */
-static FALLIBLE keep_if_diverged(struct takeover *takeover, const struct server *server)
+static FALLIBLE keep_if_diverged(struct snapshot_install *install, const struct server *server)
 {
-    struct bolt_tx *received = bolt_read_begin(takeover->state.file);
-    enum database_relation relation = replaced_database_compare(takeover->own, received);
-    takeover->is_unconfirmed = !backend_snapshot_has_digest(received);
+    struct bolt_tx *received = bolt_read_begin(install->state.file);
+    enum database_relation relation = replaced_database_compare(install->own, received);
+    install->is_unconfirmed = !backend_snapshot_has_digest(received);
     bolt_read_end(&received);
-    if (relation == DATABASE_DIVERGED && takeover->is_protected) {
-        takeover->is_refused = true;
-        return errf(&takeover->why, ERR_EXISTS, "the data differs from the leader's");
+    if (relation == DATABASE_DIVERGED && install->is_protected) {
+        install->is_refused = true;
+        return errf(&install->why, ERR_EXISTS, "the data differs from the leader's");
     }
-    bool may_have_diverged = takeover->is_doubted || relation == DATABASE_DIVERGED ||
-                             (relation == DATABASE_UNKNOWN && takeover->needs_proof);
+    bool may_have_diverged = install->is_doubted || relation == DATABASE_DIVERGED ||
+                             (relation == DATABASE_UNKNOWN && install->needs_proof);
     if (!may_have_diverged || PLANTED(replaced_not_kept)) {
         return ERR_OK;
     }
-    return replaced_database_keep(server->options.env->disk, server->config, takeover->unix_time,
-                                  &takeover->kept_path, &takeover->why);
+    return replaced_database_keep(server->options.env->disk, server->config, install->unix_time,
+                                  &install->kept_path, &install->why);
 }
 
-static struct slice document_of(const struct takeover *takeover)
+static struct slice document_of(const struct snapshot_install *install)
 {
-    struct slice sent = raft_payload_slice(takeover->snapshot->data);
-    return sent.len > 0 ? sent : buf_slice(&takeover->rebuilt);
+    struct slice sent = raft_payload_slice(install->snapshot->data);
+    return sent.len > 0 ? sent : buf_slice(&install->rebuilt);
 }
 
-void takeover_read(struct takeover *takeover, const struct server *server)
+void snapshot_install_read(struct snapshot_install *install, const struct server *server)
 {
-    ASSERT(takeover->snapshot != NULL);
-    struct machine_snapshot *state = &takeover->state;
+    ASSERT(install->snapshot != NULL);
+    struct machine_snapshot *state = &install->state;
     struct arena arena;
     arena_init(&arena);
-    takeover->err = machine_open_received(
+    install->err = machine_open_received(
         server->machine, server__received_database(server->config, state->index, &arena),
-        &state->file, &takeover->why);
+        &state->file, &install->why);
     arena_fini(&arena);
-    if (takeover->err == ERR_OK && document_of(takeover).len == 0) {
-        takeover->err = recover_document(state->file, &takeover->rebuilt, &takeover->why);
+    if (install->err == ERR_OK && document_of(install).len == 0) {
+        install->err = recover_document(state->file, &install->rebuilt, &install->why);
     }
-    if (takeover->err == ERR_OK) {
-        takeover->err = machine_snapshot_read(server->machine->cluster_id, takeover->hash_seed,
-                                              document_of(takeover), state, &takeover->why);
+    if (install->err == ERR_OK) {
+        install->err = machine_snapshot_read(server->machine->cluster_id, install->hash_seed,
+                                             document_of(install), state, &install->why);
     }
-    if (takeover->err == ERR_OK) {
-        takeover->err = keep_if_diverged(takeover, server);
+    if (install->err == ERR_OK) {
+        install->err = keep_if_diverged(install, server);
     }
-    if (takeover->err == ERR_OK) {
-        takeover->err = record_if_ahead(state, server, &takeover->why);
+    if (install->err == ERR_OK) {
+        install->err = record_if_ahead(state, server, &install->why);
     }
 }
 
-void takeover_end_read(struct takeover *takeover, const struct server *server)
+void snapshot_install_end_read(struct snapshot_install *install, const struct server *server)
 {
-    backend_snapshot_end(takeover->own_backend, &takeover->own);
-    if (takeover->kept_path != NULL) {
+    backend_snapshot_end(install->own_backend, &install->own);
+    if (install->kept_path != NULL) {
         LOG_WARN(
             &server->log,
             "keeping this member's database, which may differ from the leader's that replaces it; "
             "it may hold the only copy of acknowledged writes",
-            log_str("path", takeover->kept_path));
+            log_str("path", install->kept_path));
     }
 }
 
-void takeover_abandon(struct takeover *takeover, const struct server *server)
+void snapshot_install_abandon(struct snapshot_install *install, const struct server *server)
 {
     struct errbuf why;
-    if (takeover->kept_path != NULL &&
-        disk_unlink(server->options.env->disk, takeover->kept_path, &why) != ERR_OK) {
+    if (install->kept_path != NULL &&
+        disk_unlink(server->options.env->disk, install->kept_path, &why) != ERR_OK) {
         LOG_WARN(&server->log, "cannot remove an unneeded link to the database",
                  log_error(why.text));
     }
 }
 
-void takeover_drop(struct takeover *takeover)
+void snapshot_install_drop(struct snapshot_install *install)
 {
-    ASSERT(takeover->own == NULL);
-    machine_snapshot_fini(&takeover->state);
-    buf_fini(&takeover->rebuilt);
-    mem_free(takeover->kept_path);
-    takeover->kept_path = NULL;
-    takeover->snapshot = NULL;
+    ASSERT(install->own == NULL);
+    machine_snapshot_fini(&install->state);
+    buf_fini(&install->rebuilt);
+    mem_free(install->kept_path);
+    install->kept_path = NULL;
+    install->snapshot = NULL;
 }
 
-FALLIBLE takeover_step(struct takeover *takeover, struct server *server)
+FALLIBLE snapshot_install_step(struct snapshot_install *install, struct server *server)
 {
-    ASSERT(takeover->snapshot != NULL);
-    ASSERT(takeover->err == ERR_OK);
+    ASSERT(install->snapshot != NULL);
+    ASSERT(install->err == ERR_OK);
     uint64_t auth_revision = server_auth_revision(server);
-    enum err err = machine_install(server->machine, &takeover->state, &takeover->why);
+    enum err err = machine_install(server->machine, &install->state, &install->why);
     if (err == ERR_OK) {
-        metric_add(server->tasks->installer->kept_total, takeover->kept_path != NULL);
-        takeover_drop(takeover);
+        metric_add(server->tasks->installer->kept_total, install->kept_path != NULL);
+        snapshot_install_drop(install);
         backpressure_limit_commits(server);
         member_status_on_install(server);
         safety_copy_on_install(server);
@@ -200,11 +200,11 @@ static void save_run(struct job *job)
     struct installer *installer = CONTAINER_OF(job, struct installer, save_job);
     const struct server *server = installer->server;
     FAILPOINT(raftBeforeSaveSnap);
-    takeover_read(&installer->takeover, server);
-    if (installer->takeover.err == ERR_OK) {
-        installer->snap.data = document_of(&installer->takeover);
+    snapshot_install_read(&installer->install, server);
+    if (installer->install.err == ERR_OK) {
+        installer->snap.data = document_of(&installer->install);
         installer->save_err = snap_save(server->options.env->disk, config_snap_dir(server->config),
-                                        &installer->snap, &installer->takeover.why);
+                                        &installer->snap, &installer->install.why);
     }
 }
 
@@ -212,7 +212,7 @@ static void save_run(struct job *job)
 {
     fatal("cannot install the snapshot of another member: %s; replace this member if the error "
           "persists",
-          installer->takeover.why.text);
+          installer->install.why.text);
 }
 
 /* Call it before an exit that repeats at each start, which would otherwise fill the disk with received databases. */
@@ -239,21 +239,21 @@ static void discard_received(const struct server *server, raft_index index)
 static void save_done(struct job *job)
 {
     struct installer *installer = CONTAINER_OF(job, struct installer, save_job);
-    takeover_end_read(&installer->takeover, installer->server);
+    snapshot_install_end_read(&installer->install, installer->server);
     if (installer->save_err != ERR_OK) {
         fatal("cannot save the snapshot of another member: %s; %s, then restart",
-              installer->takeover.why.text,
+              installer->install.why.text,
               installer->save_err == ERR_PERM ? "check the path"
                                               : "free disk space or repair the disk");
     }
-    if (installer->takeover.err != ERR_OK) {
+    if (installer->install.err != ERR_OK) {
         discard_received(installer->server, installer->snap.index);
-        if (installer->takeover.is_refused) {
+        if (installer->install.is_refused) {
             refuse_snapshot();
         }
         cannot_take_over(installer);
     }
-    if (installer->takeover.kept_path != NULL || installer->takeover.is_unconfirmed) {
+    if (installer->install.kept_path != NULL || installer->install.is_unconfirmed) {
         member_status_on_copy(installer->server);
     }
     FAILPOINT(raftBeforeWALSaveSnaphot);
@@ -290,7 +290,7 @@ static void save_when_committed(struct installer *installer)
         return;
     }
     installer->wanted = NULL;
-    takeover_begin(&installer->takeover, server, snapshot);
+    snapshot_install_begin(&installer->install, server, snapshot);
     installer->snap = (struct snap){
         .index = snapshot->index, .term = snapshot->term, .conf_state = snapshot->conf_state};
     installer->save_job = (struct job){.run = save_run, .done = save_done};
@@ -304,7 +304,7 @@ void server__install_snapshot(void *ctx, const struct raft_snapshot *snapshot)
     struct server *server = ctx;
     struct installer *installer = server->tasks->installer;
     FAILPOINT(raftAfterSaveSnap);
-    ASSERT(installer->takeover.snapshot == snapshot);
+    ASSERT(installer->install.snapshot == snapshot);
     installer->is_recorded = true;
     server__kick(server);
 }
@@ -336,9 +336,9 @@ static void turn(struct server *server)
     if (!installer->is_recorded || server__is_applying(server)) {
         return;
     }
-    raft_index index = installer->takeover.state.index;
+    raft_index index = installer->install.state.index;
     FAILPOINT(applyBeforeOpenSnapshot);
-    enum err err = takeover_step(&installer->takeover, server);
+    enum err err = snapshot_install_step(&installer->install, server);
     FAILPOINT_IF(err == ERR_OK, applyAfterOpenSnapshot);
     if (err == ERR_OK) {
         installed(server, index);
@@ -350,7 +350,7 @@ static void turn(struct server *server)
 bool server__is_installing(const struct server *server)
 {
     const struct installer *installer = server->tasks->installer;
-    return installer->wanted != NULL || installer->takeover.snapshot != NULL;
+    return installer->wanted != NULL || installer->install.snapshot != NULL;
 }
 
 bool server__is_replacing(const struct server *server)
