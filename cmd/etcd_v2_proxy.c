@@ -59,7 +59,7 @@ static FALLIBLE find_cluster(struct run *run, struct url_map *out, struct errbuf
     struct config *config = run->config;
     if (config->discovery[0] != 0) {
         struct discovery *discovery =
-            discovery_ask(run->env, run->loop, config, on_discovered, run);
+            discovery_request(run->env, run->loop, config, on_discovered, run);
         loop_run(run->loop);
         discovery_free(&discovery);
         if (run->cluster == NULL) {

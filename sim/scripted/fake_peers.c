@@ -90,7 +90,7 @@ size_t fake_call_count(enum who to, const char *prefix)
     return count;
 }
 
-void fake_answer(struct peer_call *call, const struct peer_answer *answer)
+void fake_answer(struct peer_call *call, const struct peer_response *answer)
 {
     assert_non_null(call);
     call->done(call->ctx, answer);
@@ -100,11 +100,11 @@ void fake_answer(struct peer_call *call, const struct peer_answer *answer)
 static void on_timeout(struct timer *timer)
 {
     fake_answer(CONTAINER_OF(timer, struct peer_call, timer),
-                &(struct peer_answer){.why = "timed out"});
+                &(struct peer_response){.why = "timed out"});
 }
 
-struct peer_call *peers_ask(struct peers *peers, raft_id id, const struct peer_question *question,
-                            peer_done_fn *done, void *ctx)
+struct peer_call *peers_call(struct peers *peers, raft_id id, const struct peer_request *question,
+                             peer_done_fn *done, void *ctx)
 {
     struct peer_call *call = NEW(struct peer_call);
     struct loop *loop = peers->options.loop;
@@ -118,10 +118,10 @@ struct peer_call *peers_ask(struct peers *peers, raft_id id, const struct peer_q
 }
 
 /* Nobody listens yet when a new member asks whether it has run before. */
-struct peer_call *peers_ask_url(struct peers *peers, const char *url,
-                                const struct peer_question *question, peer_done_fn *done, void *ctx)
+struct peer_call *peers_call_url(struct peers *peers, const char *url,
+                                 const struct peer_request *question, peer_done_fn *done, void *ctx)
 {
-    return peers_ask(peers, RAFT_NONE, &(struct peer_question){.path = url}, done, ctx);
+    return peers_call(peers, RAFT_NONE, &(struct peer_request){.path = url}, done, ctx);
 }
 
 void peer_call_cancel(struct peer_call **call)

@@ -57,6 +57,6 @@ const struct sent *fake_take(void);
 struct peer_call *fake_call(enum who to, const char *prefix);
 size_t fake_call_count(enum who to, const char *prefix);
 /* Completes and frees the request. */
-void fake_answer(struct peer_call *call, const struct peer_answer *answer);
+void fake_answer(struct peer_call *call, const struct peer_response *answer);
 
 #endif

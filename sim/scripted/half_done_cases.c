@@ -268,7 +268,7 @@ static const uint64_t varying_fields[REQUEST_KIND_COUNT] = {
 uint64_t reply_digest(const struct server_request *request)
 {
     if (request->kind == REQUEST_V2 || request->kind == REQUEST_V2_READ) {
-        const struct v2_answer *answer = (const void *)request->reply.data;
+        const struct v2_response *answer = (const void *)request->reply.data;
         return hash64(answer->index, answer->text);
     }
     uint64_t digest = 0;

@@ -68,10 +68,10 @@ void answer_forwarded(void)
 {
     /* Any response shows that this member has permitted the request. */
     while (fake_call(ANN, "/leases") != NULL) {
-        fake_answer(fake_call(ANN, "/leases"), &(struct peer_answer){.status = 404});
+        fake_answer(fake_call(ANN, "/leases"), &(struct peer_response){.status = 404});
     }
     if (fake_call(ANN, "/members/promote") != NULL) {
-        fake_answer(fake_call(ANN, "/members/promote"), &(struct peer_answer){.status = 200});
+        fake_answer(fake_call(ANN, "/members/promote"), &(struct peer_response){.status = 200});
     }
     stage_settle();
 }

@@ -64,7 +64,7 @@ TEST(leases, a_list_of_keys_for_which_the_leader_lacks_memory_is_not_requested_a
 {
     stage_open_follower(3, NULL);
     const struct call *call = ask_time();
-    fake_answer(fake_call(ANN, TIME), &(struct peer_answer){.status = 429});
+    fake_answer(fake_call(ANN, TIME), &(struct peer_response){.status = 429});
     stage_settle();
     assert_ends(call, STATUS_MEMORY_SHORT);
     stage_close();

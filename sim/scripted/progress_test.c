@@ -283,9 +283,9 @@ TEST(electorate, clients_stay_only_while_a_quorum_of_this_cluster_reports_no_lea
     assert_null(fake_call(ANN, CONTACT));
     assert_null(fake_call(DAN, CONTACT));
     assert_int_equal(fake_call_count(BOB, CONTACT), 1);
-    const struct peer_answer useless[] = {{200, SLICE("true"), fake.options.cluster_id, NULL},
-                                          {500, SLICE("false"), fake.options.cluster_id, NULL},
-                                          {200, SLICE("false"), 7, NULL}};
+    const struct peer_response useless[] = {{200, SLICE("true"), fake.options.cluster_id, NULL},
+                                            {500, SLICE("false"), fake.options.cluster_id, NULL},
+                                            {200, SLICE("false"), 7, NULL}};
     for (size_t i = 0; i < ARRAY_LEN(useless); i++) {
         stage_answer(BOB, CONTACT, 200, SLICE("false"));
         fake_answer(fake_call(CAT, CONTACT), &useless[i]);

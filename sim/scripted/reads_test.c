@@ -313,7 +313,7 @@ TEST(reads, a_defragmentation_reports_its_failure_or_the_stop)
     open_with_data(1);
     sim_disk_fail(stage.disk, SIM_OP_CREATE, "snap/", 1, 1, ERR_IO);
     const struct call *call = stage_submit(CALL(DEFRAGMENT, defragment, "{}"));
-    assert_ends(call, STATUS_TOLD);
+    assert_ends(call, STATUS_OWN_TEXT);
     assert_non_null(strstr(call->request.text, "snap/"));
     assert_int_equal(stage_metric("etcd_disk_defrag_inflight"), 0);
     stage_stall_disk(true);

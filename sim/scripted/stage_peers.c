@@ -202,7 +202,7 @@ bool stage__respond(void)
 void stage_answer(enum who from, const char *path_prefix, unsigned status, struct slice body)
 {
     fake_answer(fake_call(from, path_prefix),
-                &(struct peer_answer){
+                &(struct peer_response){
                     .status = status, .body = body, .cluster_id = fake.options.cluster_id});
     stage_settle();
 }

@@ -252,7 +252,7 @@ static FALLIBLE poll_hosts(struct bootstrap *bootstrap, struct errbuf *why)
     return ERR_OK;
 }
 
-static void on_peer_response(struct http_fetch *fetch, const struct http_fetch_answer *answer,
+static void on_peer_response(struct http_fetch *fetch, const struct http_fetch_response *answer,
                              void *ctx)
 {
     struct peer_poll *poll = ctx;
@@ -280,7 +280,7 @@ static void poll_peers(struct bootstrap *bootstrap)
             const struct http_fetch_options options = {.url = poll->url,
                                                        .method = "GET",
                                                        .target = "/members",
-                                                       .answer_max = RESPONSE_LEN_MAX,
+                                                       .response_max = RESPONSE_LEN_MAX,
                                                        .total_ns = RESPONSE_NS,
                                                        .done = on_peer_response,
                                                        .ctx = poll};

@@ -77,7 +77,7 @@ static bool lists_as_published(struct slice body, raft_id member)
     return is_published;
 }
 
-static void on_members(void *ctx, const struct peer_answer *answer)
+static void on_members(void *ctx, const struct peer_response *answer)
 {
     struct founder_question *question = ctx;
     struct bootstrap_check *check = question->check;
@@ -100,15 +100,15 @@ static void on_members(void *ctx, const struct peer_answer *answer)
 
 static void ask(struct bootstrap_check *check, const struct member *member)
 {
-    const struct peer_question question = {
-        .method = "GET", .path = "/members", .timeout_ns = ANSWER_NS, .answer_max = ANSWER_MAX};
+    const struct peer_request question = {
+        .method = "GET", .path = "/members", .timeout_ns = ANSWER_NS, .response_max = ANSWER_MAX};
     for (size_t i = 0; i < member->peer_urls.count; i++) {
         if (check->count < ARRAY_LEN(check->questions)) {
             struct founder_question *one = &check->questions[check->count++];
             one->check = check;
             check->waiting++;
-            one->call = peers_ask_url(check->options.peers, member->peer_urls.urls[i], &question,
-                                      on_members, one);
+            one->call = peers_call_url(check->options.peers, member->peer_urls.urls[i], &question,
+                                       on_members, one);
         }
     }
 }

@@ -137,7 +137,7 @@ static void finish(struct discovery *d)
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-static void on_answer(void *ctx, const struct client2_answer *answer);
+static void on_answer(void *ctx, const struct client2_response *answer);
 
 static void ask(struct discovery *d, enum step step)
 {
@@ -177,7 +177,7 @@ static void begin_round(struct discovery *d)
     ask(d, STEP_SIZE);
 }
 
-static void retry_later(struct discovery *d, const struct client2_answer *answer)
+static void retry_later(struct discovery *d, const struct client2_response *answer)
 {
     LOG_WARN(&d->log, "failed to get from discovery server", log_str("discovery-url", d->url),
              log_str("path", d->token), log_error(answer->why),
@@ -333,7 +333,7 @@ static void on_event(struct discovery *d, const struct keys2_event *event)
     UNREACHABLE();
 }
 
-static void on_answer(void *ctx, const struct client2_answer *answer)
+static void on_answer(void *ctx, const struct client2_response *answer)
 {
     struct discovery *d = ctx;
     struct keys2_result result;
@@ -403,7 +403,7 @@ static FALLIBLE open_client(struct discovery *d, struct errbuf *why)
     }
     use_proxy(d);
     const struct client2_options options = {
-        .http = d->http, .password = "", .connect_ns = CONNECT_NS, .answer_max = ANSWER_MAX};
+        .http = d->http, .password = "", .connect_ns = CONNECT_NS, .response_max = ANSWER_MAX};
     d->client = client2_new(d->env, &options);
     return client2_set_endpoints(d->client, &d->url, 1, why);
 }
@@ -455,8 +455,8 @@ struct discovery *discovery_start(struct env *env, struct loop *loop, const stru
     return start(env, loop, config, false, done, ctx);
 }
 
-struct discovery *discovery_ask(struct env *env, struct loop *loop, const struct config *config,
-                                discovery_done_fn *done, void *ctx)
+struct discovery *discovery_request(struct env *env, struct loop *loop, const struct config *config,
+                                    discovery_done_fn *done, void *ctx)
 {
     return start(env, loop, config, true, done, ctx);
 }

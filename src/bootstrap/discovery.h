@@ -32,8 +32,8 @@ typedef void discovery_done_fn(void *ctx, const char *cluster);
 struct discovery *discovery_start(struct env *env, struct loop *loop, const struct config *config,
                                   discovery_done_fn *done, void *ctx);
 /* Asks who the members are without becoming one, for a proxy. Waits until all are there. */
-struct discovery *discovery_ask(struct env *env, struct loop *loop, const struct config *config,
-                                discovery_done_fn *done, void *ctx);
+struct discovery *discovery_request(struct env *env, struct loop *loop, const struct config *config,
+                                    discovery_done_fn *done, void *ctx);
 /* Has discovery failed because the cluster has all its members already? */
 bool discovery_is_full(const struct discovery *discovery);
 /* NULLs; safe on NULL. Not from done(). */

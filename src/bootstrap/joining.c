@@ -179,7 +179,7 @@ static void ask(struct joining *joining, const char *url, const char *target,
         .url = url,
         .method = "GET",
         .target = target,
-        .answer_max = ANSWER_MAX,
+        .response_max = ANSWER_MAX,
         .total_ns = ANSWER_NS,
         .done = done,
         .ctx = joining,
@@ -189,7 +189,7 @@ static void ask(struct joining *joining, const char *url, const char *target,
 
 /* The version of the cluster is above this member's. No answer is no objection: the log has the version,
  * too, and a member that applies it ends there. */
-static bool is_too_new(struct joining *joining, const struct http_fetch_answer *answer)
+static bool is_too_new(struct joining *joining, const struct http_fetch_response *answer)
 {
     struct json *versions = NULL;
     struct version cluster;
@@ -203,7 +203,7 @@ static bool is_too_new(struct joining *joining, const struct http_fetch_answer *
            version_cmp(cluster, own) > 0;
 }
 
-static void on_version(struct http_fetch *, const struct http_fetch_answer *answer, void *ctx)
+static void on_version(struct http_fetch *, const struct http_fetch_response *answer, void *ctx)
 {
     struct joining *joining = ctx;
     struct joined joined = joining->joined;
@@ -217,7 +217,7 @@ static void on_version(struct http_fetch *, const struct http_fetch_answer *answ
     joining->done(joining->ctx, &joined, NULL);
 }
 
-static void on_answer(struct http_fetch *fetch, const struct http_fetch_answer *answer, void *ctx)
+static void on_answer(struct http_fetch *fetch, const struct http_fetch_response *answer, void *ctx)
 {
     struct joining *joining = ctx;
     struct json *members = NULL;

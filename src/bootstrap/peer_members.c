@@ -41,8 +41,8 @@ static FALLIBLE read_member_list(struct arena *arena, struct slice body, struct 
 }
 
 struct member_set *peer_members_read(const struct http_fetch *fetch,
-                                     const struct http_fetch_answer *response, struct arena *arena,
-                                     uint64_t *cluster_id_out)
+                                     const struct http_fetch_response *response,
+                                     struct arena *arena, uint64_t *cluster_id_out)
 {
     struct slice id = SLICE_EMPTY;
     if (response->err != ERR_OK || response->status != 200 ||

@@ -11,7 +11,7 @@
 /* Returns NULL unless the response is a valid list of at least one member. The caller owns the result. The arena is
  * for temporary data. */
 struct member_set *peer_members_read(const struct http_fetch *fetch,
-                                     const struct http_fetch_answer *response, struct arena *arena,
-                                     uint64_t *cluster_id_out);
+                                     const struct http_fetch_response *response,
+                                     struct arena *arena, uint64_t *cluster_id_out);
 
 #endif

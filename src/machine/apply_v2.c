@@ -81,7 +81,7 @@ static struct buf *new_text(struct machine *machine)
 static struct slice answer_of(const struct v2_outcome *outcome, struct buf *text,
                               struct v2_image *image, struct arena *arena)
 {
-    struct v2_answer *answer = ARENA_NEW(arena, struct v2_answer);
+    struct v2_response *answer = ARENA_NEW(arena, struct v2_response);
     answer->image = image;
     answer->error = outcome->error;
     answer->index = outcome->index;

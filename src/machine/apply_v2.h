@@ -21,7 +21,7 @@ struct arena;
 struct machine;
 
 /* What a request is answered with: the reply of REQUEST_V2 and REQUEST_V2_READ is one of these. */
-struct v2_answer {
+struct v2_response {
     enum v2_error error;
     enum v2_action action; /* without an error */
     bool creates;          /* something came to be */
@@ -31,7 +31,7 @@ struct v2_answer {
     struct v2_image *image;
 };
 
-/* GET and HEAD of this member's own store. *reply_out is a struct v2_answer in the arena. False: it is
+/* GET and HEAD of this member's own store. *reply_out is a struct v2_response in the arena. False: it is
  * `is_hasty` and would take an image that holds entries up. */
 bool machine_read_v2(struct machine *machine, const Etcdserverpb__Request *request, bool is_hasty,
                      struct arena *arena, struct slice *reply_out);

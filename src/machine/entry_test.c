@@ -289,6 +289,7 @@ TEST(entry, v2_attributes_of_an_unknown_member_are_not_stored)
     assert_true(world_apply(&w, entry->v2, UINT64_MAX));
     assert_null(member_set_find(w.machine->members, 9));
     assert_true(machine_read_v2(w.machine, entry->v2, false, &w.arena, &reply));
-    assert_int_equal(((const struct v2_answer *)(const void *)reply.data)->error, V2_KEY_NOT_FOUND);
+    assert_int_equal(((const struct v2_response *)(const void *)reply.data)->error,
+                     V2_KEY_NOT_FOUND);
     teardown(&w);
 }

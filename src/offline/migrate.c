@@ -165,7 +165,7 @@ static FALLIBLE read_tree(struct migration *m, const struct keys2_node **out)
     struct buf text = {0};
     struct keys2_result result = {0};
     v2store_get(m->machine->v2, &read, &outcome, &text);
-    const struct client2_answer answer = {.status = 200, .body = buf_slice(&text)};
+    const struct client2_response answer = {.status = 200, .body = buf_slice(&text)};
     enum err err = keys2_read(&m->arena, &answer, &result, m->why);
     *out = result.event.node;
     buf_fini(&text);

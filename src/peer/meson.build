@@ -1,7 +1,7 @@
 # peer: the connections to the other members of the cluster.
 peer_lib = static_library('peer', files(
   'extensions.c',
-  'peer_ask.c',
+  'peer_call.c',
   'peer_codec.c',
   'peer_health.c',
   'peer_in.c',

@@ -88,7 +88,7 @@ static void refused(struct peer_in *in)
     peer__deactivate(peer, "dial", peers__stream_name(in->kind), why.text);
     redial_later(in);
     if (in->status == 410) {
-        peer__told_removed(peer);
+        peer__report_removed(peer);
     }
 }
 

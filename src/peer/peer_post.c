@@ -121,7 +121,7 @@ static void on_end(struct http_call *, enum err err, const char *trouble, void *
         peer__drained(peer);
     }
     if (was_removed) {
-        peer__told_removed(peer);
+        peer__report_removed(peer);
     }
 }
 

@@ -399,7 +399,7 @@ struct heard {
     uint64_t cluster_id;
 };
 
-static void on_answer(void *ctx, const struct peer_answer *answer)
+static void on_answer(void *ctx, const struct peer_response *answer)
 {
     struct heard *heard = ctx;
     heard->count++;
@@ -414,18 +414,18 @@ TEST(peer_serve, a_question_is_answered_by_the_first_url_that_serves)
 {
     static const char *const urls[] = {"http://10.9.9.9:2380", "http://10.0.0.2:2380"};
     struct peer_world *w = peer_world_new();
-    const struct peer_question question = {
-        .method = "GET", .path = "/version", .timeout_ns = NS_PER_SEC, .answer_max = 8};
-    struct peer_question narrow = question;
+    const struct peer_request question = {
+        .method = "GET", .path = "/version", .timeout_ns = NS_PER_SEC, .response_max = 8};
+    struct peer_request narrow = question;
     struct heard heard[5] = {0};
     struct peers *peers = w->hosts[0].peers;
-    narrow.answer_max = 7;
+    narrow.response_max = 7;
     peers_add(peers, 0xa2, urls, 2);
-    peers_ask(peers, 0xa2, &question, on_answer, &heard[0]);
-    peers_ask(peers, 0xb2, &question, on_answer, &heard[1]);
-    peers_ask_url(peers, urls[1], &narrow, on_answer, &heard[2]);
-    peers_ask_url(peers, urls[0], &question, on_answer, &heard[3]);
-    struct peer_call *call = peers_ask(peers, 0xa2, &question, on_answer, &heard[4]);
+    peers_call(peers, 0xa2, &question, on_answer, &heard[0]);
+    peers_call(peers, 0xb2, &question, on_answer, &heard[1]);
+    peers_call_url(peers, urls[1], &narrow, on_answer, &heard[2]);
+    peers_call_url(peers, urls[0], &question, on_answer, &heard[3]);
+    struct peer_call *call = peers_call(peers, 0xa2, &question, on_answer, &heard[4]);
     peer_call_cancel(&call);
     assert_int_equal(heard[0].count + heard[1].count, 0);
     peer_world_run(w, 10 * NS_PER_MS);
@@ -445,11 +445,11 @@ TEST(peer_serve, a_question_is_answered_by_the_first_url_that_serves)
 TEST(peer_serve, a_question_to_a_hung_peer_ends_in_time)
 {
     struct peer_world *w = peer_world_new();
-    const struct peer_question question = {
-        .method = "GET", .path = "/version", .timeout_ns = NS_PER_SEC, .answer_max = 100};
+    const struct peer_request question = {
+        .method = "GET", .path = "/version", .timeout_ns = NS_PER_SEC, .response_max = 100};
     struct heard heard = {0};
     w->hosts[1].is_paused = true;
-    peers_ask_url(w->hosts[0].peers, "http://10.0.0.2:2380", &question, on_answer, &heard);
+    peers_call_url(w->hosts[0].peers, "http://10.0.0.2:2380", &question, on_answer, &heard);
     peer_world_run(w, 990 * NS_PER_MS);
     assert_int_equal(heard.count, 0);
     peer_world_run(w, 20 * NS_PER_MS);

@@ -230,7 +230,7 @@ static void break_off(struct peer_snapshot *snapshot, const char *why)
     }
 }
 
-static void on_arrived(void *ctx, const struct peer_answer *answer)
+static void on_arrived(void *ctx, const struct peer_response *answer)
 {
     struct peer_snapshot *snapshot = ctx;
     struct peers *peers = snapshot->peers;
@@ -268,9 +268,9 @@ static void on_timer(struct timer *timer)
         return;
     }
     snprintf(path, sizeof(path), "/raft/snapshot?transfer=%" PRIx64, snapshot->id);
-    const struct peer_question question = {
-        .method = "GET", .path = path, .timeout_ns = ASK_TIMEOUT_NS, .answer_max = ANSWER_MAX};
-    snapshot->question = peers_ask(snapshot->peers, snapshot->to, &question, on_arrived, snapshot);
+    const struct peer_request question = {
+        .method = "GET", .path = path, .timeout_ns = ASK_TIMEOUT_NS, .response_max = ANSWER_MAX};
+    snapshot->question = peers_call(snapshot->peers, snapshot->to, &question, on_arrived, snapshot);
 }
 
 /* ---- the answer ------------------------------------------------------------------------------ */

@@ -576,7 +576,7 @@ void peers__received(struct peers *peers, const struct raft_message *message)
     }
 }
 
-void peer__told_removed(const struct peer *peer)
+void peer__report_removed(const struct peer *peer)
 {
     peer->peers->options.hooks.removed(peer->peers->options.hooks.ctx, peer->id);
 }

@@ -185,32 +185,32 @@ struct peer_release peers_release(const struct peers *peers, raft_id id);
 #define PEERS_KEPT_CONNECTIONS_MAX 2048
 
 struct peer_call;
-struct peer_answer {
+struct peer_response {
     unsigned status;     /* 0: there was no answer, and `why` says what happened */
     struct slice body;   /* valid until done() returns */
     uint64_t cluster_id; /* the answer's X-Etcd-Cluster-ID; 0: none */
     const char *why;
 };
-typedef void peer_done_fn(void *ctx, const struct peer_answer *answer);
+typedef void peer_done_fn(void *ctx, const struct peer_response *answer);
 
-struct peer_question {
+struct peer_request {
     const char *method;       /* "GET", "POST"; borrowed, static */
     const char *path;         /* copied */
     const char *content_type; /* of the body; NULL without; borrowed, static */
     struct slice body;        /* copied */
     struct slice token;       /* a client's, for the Authorization header; may be empty; copied */
     uint64_t timeout_ns;      /* for everything */
-    size_t answer_max;        /* bytes of the answer's body */
+    size_t response_max;      /* bytes of the answer's body */
     bool is_frequent;         /* connections are kept between such questions */
 };
 /* Each of the peer's URLs is tried in turn until one answers, whatever the status. done() is called
  * once, never from inside; the call is gone when it returns. */
-struct peer_call *peers_ask(struct peers *peers, raft_id id, const struct peer_question *question,
-                            peer_done_fn *done, void *ctx);
+struct peer_call *peers_call(struct peers *peers, raft_id id, const struct peer_request *question,
+                             peer_done_fn *done, void *ctx);
 /* Someone who is not a peer (yet): before a member has joined or was opened. */
-struct peer_call *peers_ask_url(struct peers *peers, const char *url,
-                                const struct peer_question *question, peer_done_fn *done,
-                                void *ctx);
+struct peer_call *peers_call_url(struct peers *peers, const char *url,
+                                 const struct peer_request *question, peer_done_fn *done,
+                                 void *ctx);
 /* done() does not come. NULLs; safe on NULL. */
 void peer_call_cancel(struct peer_call **call);
 

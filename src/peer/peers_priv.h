@@ -7,7 +7,7 @@
  *   peer_probe.c round trips and clocks
  *   peer_health.c last errors and restarts
  *   peer_serve.c requests at the peer port
- *   peer_ask.c   questions
+ *   peer_call.c   questions
  *   peer_snapshot_out.c, peer_snapshot_in.c   databases */
 #ifndef PEER_PEERS_PRIV_H
 #define PEER_PEERS_PRIV_H
@@ -199,7 +199,7 @@ uint64_t peers__dial_ns(const struct peers *peers);
 void peers__received(struct peers *peers, const struct raft_message *message);
 /* False: it was not for us. */
 bool peers__accepts(struct peers *peers, const struct raft_message *message);
-void peer__told_removed(const struct peer *peer);
+void peer__report_removed(const struct peer *peer);
 void peer__activate(struct peer *peer);
 /* "failed to <action> <peer> on <source> (<why>)" */
 void peer__deactivate(struct peer *peer, const char *action, const char *source, const char *why);

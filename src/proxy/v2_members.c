@@ -208,7 +208,7 @@ static void ask_next(struct v2_members *members);
 
 /* False: that is no list of members. */
 static bool take_answer(struct v2_members *members, struct http_fetch *fetch,
-                        const struct http_fetch_answer *answer)
+                        const struct http_fetch_response *answer)
 {
     struct urls peers = {0};
     struct urls clients = {0};
@@ -236,7 +236,7 @@ static bool take_answer(struct v2_members *members, struct http_fetch *fetch,
     return true;
 }
 
-static void on_answer(struct http_fetch *fetch, const struct http_fetch_answer *answer, void *ctx)
+static void on_answer(struct http_fetch *fetch, const struct http_fetch_response *answer, void *ctx)
 {
     struct v2_members *members = ctx;
     members->fetch = NULL;
@@ -264,7 +264,7 @@ static void ask_next(struct v2_members *members)
         .url = members->peers.items[members->asked++],
         .method = "GET",
         .target = "/members",
-        .answer_max = ANSWER_MAX,
+        .response_max = ANSWER_MAX,
         .total_ns = ANSWER_NS,
         .done = on_answer,
         .ctx = members,

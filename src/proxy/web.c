@@ -149,7 +149,7 @@ struct question {
 
 static void ask(struct question *question);
 
-static void on_answer(struct http_fetch *fetch, const struct http_fetch_answer *answer, void *ctx)
+static void on_answer(struct http_fetch *fetch, const struct http_fetch_response *answer, void *ctx)
 {
     struct question *question = ctx;
     struct slice type = SLICE("text/plain; version=0.0.4");
@@ -175,7 +175,7 @@ static void ask(struct question *question)
                                          proxy->web->is_secure ? "https" : "http", endpoint),
         .method = "GET",
         .target = question->path,
-        .answer_max = ANSWER_MAX,
+        .response_max = ANSWER_MAX,
         .connect_ns = FETCH_NS,
         .total_ns = 2 * FETCH_NS,
         .done = on_answer,

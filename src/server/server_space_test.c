@@ -342,7 +342,7 @@ TEST(server_space, a_defragmentation_that_fills_the_disk_is_given_up_before_the_
     struct call *copying = fill_while_copying(&w);
     sim_disk_heal(w.disk);
     assert_int_equal(put_large(&w, 0, 10000), STATUS_OK); /* out of what there is in advance */
-    assert_int_equal(call_wait(&w, copying), STATUS_TOLD);
+    assert_int_equal(call_wait(&w, copying), STATUS_OWN_TEXT);
     assert_non_null(strstr(copying->request.text, "full"));
     call_free(copying);
     assert_false(server_is_defragmenting(w.server));
@@ -358,7 +358,7 @@ TEST(server_space, a_disk_that_stays_full_after_a_defragmentation_was_given_up_h
 {
     struct world w;
     struct call *copying = fill_while_copying(&w);
-    assert_int_equal(call_wait(&w, copying), STATUS_TOLD);
+    assert_int_equal(call_wait(&w, copying), STATUS_OWN_TEXT);
     call_free(copying);
     pass(&w, 3000);
     assert_int_equal(w.server->tasks->space->wal, WAL_SPACE_LOW);

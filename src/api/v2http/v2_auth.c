@@ -20,7 +20,7 @@
     "{\"role\":\"guest\",\"permissions\":{\"kv\":{\"read\":[\"/*\"],\"write\":[\"/*\"]}}}"
 
 struct auth_call;
-typedef void auth_next_fn(struct auth_call *call, const struct v2_answer *answer);
+typedef void auth_next_fn(struct auth_call *call, const struct v2_response *answer);
 
 struct auth_call {
     const struct web *web;
@@ -68,7 +68,7 @@ __attribute__((format(printf, 3, 4))) static void refuse(struct auth_call *call,
 #define NAME(slice) (int)((slice).len < 256 ? (slice).len : 256), (const char *)(slice).data
 
 /* An error that has no sentence of its own here. */
-static void reply_store_error(struct auth_call *call, const struct v2_answer *answer)
+static void reply_store_error(struct auth_call *call, const struct v2_response *answer)
 {
     const struct http_field fields[] = {
         {SLICE("Content-Type"), SLICE("application/json")},
@@ -142,7 +142,7 @@ static void look_up(struct auth_call *call, const char *folder, struct slice nam
     ask(call, &message, next);
 }
 
-static void make_directories(struct auth_call *call, const struct v2_answer *answer)
+static void make_directories(struct auth_call *call, const struct v2_response *answer)
 {
     static const char *const paths[] = {"/2", "/2/users/", "/2/roles/", "/2/enabled"};
     if (answer != NULL && answer->error != V2_OK && answer->error != V2_KEY_EXISTS) {
@@ -355,7 +355,7 @@ static void hash_password(struct auth_call *call, void (*next)(struct auth_call 
 
 /* ---- users ----------------------------------------------------------------------------------- */
 
-static void user_changed(struct auth_call *call, const struct v2_answer *answer)
+static void user_changed(struct auth_call *call, const struct v2_response *answer)
 {
     struct buf text = {0};
     struct v2_user user = call->merged_user;
@@ -427,7 +427,7 @@ static void merge_user(struct auth_call *call)
 }
 
 /* Behind the look-up this member has the newest record. */
-static void user_looked_up(struct auth_call *call, const struct v2_answer *answer)
+static void user_looked_up(struct auth_call *call, const struct v2_response *answer)
 {
     bool is_change = call->user.grant.count > 0 || call->user.revoke.count > 0;
     if (answer->error == V2_OK) {
@@ -459,7 +459,7 @@ static void change_user(struct auth_call *call)
     }
 }
 
-static void user_deleted(struct auth_call *call, const struct v2_answer *answer)
+static void user_deleted(struct auth_call *call, const struct v2_response *answer)
 {
     if (answer->error == V2_KEY_NOT_FOUND) {
         refuse(call, 404, "auth: User %.*s does not exist", NAME(call->name));
@@ -481,7 +481,7 @@ static void delete_user(struct auth_call *call)
 
 /* ---- roles ----------------------------------------------------------------------------------- */
 
-static void role_changed(struct auth_call *call, const struct v2_answer *answer)
+static void role_changed(struct auth_call *call, const struct v2_response *answer)
 {
     struct buf text = {0};
     if (answer->error == V2_KEY_EXISTS) {
@@ -505,7 +505,7 @@ static void put_role(struct auth_call *call, bool exists)
     buf_fini(&text);
 }
 
-static void role_looked_up(struct auth_call *call, const struct v2_answer *answer)
+static void role_looked_up(struct auth_call *call, const struct v2_response *answer)
 {
     struct arena *arena = http_arena(call->http);
     struct v2_role old;
@@ -561,7 +561,7 @@ static void change_role(struct auth_call *call)
     }
 }
 
-static void role_deleted(struct auth_call *call, const struct v2_answer *answer)
+static void role_deleted(struct auth_call *call, const struct v2_response *answer)
 {
     if (answer->error == V2_KEY_NOT_FOUND) {
         refuse(call, 404, "auth: Role %.*s doesn't exist.", NAME(call->name));
@@ -591,7 +591,7 @@ static void show_enabled(struct auth_call *call)
     buf_fini(&text);
 }
 
-static void switched(struct auth_call *call, const struct v2_answer *answer)
+static void switched(struct auth_call *call, const struct v2_response *answer)
 {
     if (answer->error != V2_OK) {
         reply_store_error(call, answer);
@@ -608,7 +608,7 @@ static void switch_to(struct auth_call *call, const char *value)
     buf_fini(&text);
 }
 
-static void guest_created(struct auth_call *call, const struct v2_answer *answer)
+static void guest_created(struct auth_call *call, const struct v2_response *answer)
 {
     if (answer->error != V2_OK && answer->error != V2_KEY_EXISTS) {
         reply_store_error(call, answer);
@@ -617,7 +617,7 @@ static void guest_created(struct auth_call *call, const struct v2_answer *answer
     }
 }
 
-static void guest_looked_up(struct auth_call *call, const struct v2_answer *answer)
+static void guest_looked_up(struct auth_call *call, const struct v2_response *answer)
 {
     struct buf text = {0};
     if (answer->error == V2_OK) {
@@ -629,7 +629,7 @@ static void guest_looked_up(struct auth_call *call, const struct v2_answer *answ
     buf_fini(&text);
 }
 
-static void root_looked_up(struct auth_call *call, const struct v2_answer *answer)
+static void root_looked_up(struct auth_call *call, const struct v2_response *answer)
 {
     if (answer->error != V2_OK) {
         refuse(call, 409, "auth: No root user available, please create one");

@@ -61,11 +61,11 @@ static void on_done(struct server_request *request)
         return;
     }
     if (request->status != STATUS_OK) {
-        refuse(call,
-               request->status == STATUS_TOLD ? request->text : status_row(request->status)->text);
+        refuse(call, request->status == STATUS_OWN_TEXT ? request->text
+                                                        : status_row(request->status)->text);
         return;
     }
-    const struct v2_answer *answer = (const void *)request->reply.data;
+    const struct v2_response *answer = (const void *)request->reply.data;
     if (answer->error != V2_OK) {
         refuse(call, v2_error_text(answer->error));
     } else if (call->has_directory) {

@@ -217,11 +217,11 @@ static void on_done(struct server_request *request)
     }
     if (request->status != STATUS_OK) {
         const char *text =
-            request->status == STATUS_TOLD ? request->text : status_row(request->status)->text;
+            request->status == STATUS_OWN_TEXT ? request->text : status_row(request->status)->text;
         v2__reply_error(call->web, call->http, V2_RAFT_INTERNAL, text, 0);
         return;
     }
-    const struct v2_answer *answer = (const void *)request->reply.data;
+    const struct v2_response *answer = (const void *)request->reply.data;
     const struct http_field fields[] = {
         {SLICE("Content-Type"), SLICE("application/json")},
         {SLICE("X-Etcd-Cluster-Id"), v2__cluster_id(call->web, call->http)},

@@ -103,7 +103,7 @@ static void call_free(struct client2_call *call)
     mem_free(call);
 }
 
-static void tell(struct client2_call *call, const struct client2_answer *answer)
+static void tell(struct client2_call *call, const struct client2_response *answer)
 {
     call->is_telling = true;
     call->done(call->ctx, answer);
@@ -127,7 +127,7 @@ static void pin(struct client2_call *call, size_t index)
 /* Ends a call: all endpoints have failed, or the only one that may be asked. */
 static void give_up(struct client2_call *call)
 {
-    struct client2_answer answer = {.err = ERR_IO, .is_connection = call->is_connection};
+    struct client2_response answer = {.err = ERR_IO, .is_connection = call->is_connection};
     if (call->request.is_once) {
         answer.why = call->first_why;
         pin(call, endpoint_index(call, call->tried));
@@ -181,10 +181,10 @@ static bool is_connection_failure(const char *why)
     return strncmp(why, "dial ", 5) == 0 || strncmp(why, "read ", 5) == 0;
 }
 
-static void on_failure(struct client2_call *call, const struct http_fetch_answer *answer)
+static void on_failure(struct client2_call *call, const struct http_fetch_response *answer)
 {
     if (strcmp(answer->why, HTTP_FETCH_LATE) == 0) {
-        const struct client2_answer late = {
+        const struct client2_response late = {
             .err = ERR_TIMEOUT, .why = HTTP_FETCH_LATE, .is_connection = true};
         tell(call, &late);
         return;
@@ -197,7 +197,8 @@ static void on_failure(struct client2_call *call, const struct http_fetch_answer
     fail(call, why, is_connection_failure(why));
 }
 
-static void on_fetched(struct http_fetch *fetch, const struct http_fetch_answer *answer, void *ctx)
+static void on_fetched(struct http_fetch *fetch, const struct http_fetch_response *answer,
+                       void *ctx)
 {
     struct client2_call *call = ctx;
     struct slice index = SLICE_EMPTY;
@@ -207,7 +208,7 @@ static void on_fetched(struct http_fetch *fetch, const struct http_fetch_answer 
     } else if (answer->status / 100 == 5) {
         on_server_error(call, answer->status);
     } else {
-        struct client2_answer whole = {.status = answer->status, .body = answer->body};
+        struct client2_response whole = {.status = answer->status, .body = answer->body};
         if (http_fetch_field(fetch, "X-Etcd-Index", &index) &&
             slice_to_u64(index, &whole.index) != ERR_OK) {
             whole.index = 0;
@@ -266,7 +267,7 @@ static void ask_next(struct client2_call *call)
         .fields = fields,
         .field_count = field_count,
         .body = call->request.body,
-        .answer_max = options->answer_max,
+        .response_max = options->response_max,
         .connect_ns = options->connect_ns,
         .head_ns = call->request.is_long_poll ? 0 : options->head_ns,
         .total_ns = call->total_at == UINT64_MAX ? 0

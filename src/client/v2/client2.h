@@ -20,7 +20,7 @@ struct client2_options {
     const char *password;
     uint64_t connect_ns; /* until a connection stands */
     uint64_t head_ns;    /* of one endpoint, until its answer begins; not for long polls; 0: none */
-    size_t answer_max;   /* bytes */
+    size_t response_max; /* bytes */
     client2_trace_fn *trace; /* may be NULL */
     void *trace_ctx;
 };
@@ -48,7 +48,7 @@ struct client2_request {
     uint64_t total_ns; /* 0: no limit */
 };
 
-struct client2_answer {
+struct client2_response {
     /* ERR_OK: a server has answered, and not with 5xx. */
     enum err err;
     const char *why;    /* else a sentence */
@@ -59,7 +59,7 @@ struct client2_answer {
     struct slice body;
     uint64_t index; /* X-Etcd-Index; 0: none */
 };
-typedef void client2_done_fn(void *ctx, const struct client2_answer *answer);
+typedef void client2_done_fn(void *ctx, const struct client2_response *answer);
 
 struct client2_call;
 /* done() comes once; the answer dies when it returns, and so does the call. */

@@ -90,7 +90,7 @@ static void world_init(struct world *w)
         .username = "root",
         .password = "pw",
         .head_ns = NS_PER_SEC,
-        .answer_max = 1000,
+        .response_max = 1000,
         .trace = trace,
         .trace_ctx = w,
     };
@@ -127,7 +127,7 @@ static void use(struct world *w, const char *first, const char *second)
     arena_fini(&arena);
 }
 
-static void on_answer(void *ctx, const struct client2_answer *answer)
+static void on_answer(void *ctx, const struct client2_response *answer)
 {
     struct result *result = ctx;
     assert_false(result->is_over);

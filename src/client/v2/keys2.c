@@ -201,7 +201,7 @@ static FALLIBLE read_refusal(const struct json *json, struct keys2_error *out, s
                 (const char *)out->cause.data, out->index);
 }
 
-FALLIBLE keys2_read(struct arena *arena, const struct client2_answer *answer,
+FALLIBLE keys2_read(struct arena *arena, const struct client2_response *answer,
                     struct keys2_result *out, struct errbuf *why)
 {
     struct json *json = NULL;

@@ -96,7 +96,7 @@ struct keys2_result {
  *              "100: Key not found (/x) [7]"
  * ERR_EOF      an empty body: a long poll that has ended without an event
  * ERR_CORRUPT  no answer of etcd's */
-FALLIBLE keys2_read(struct arena *arena, const struct client2_answer *answer,
+FALLIBLE keys2_read(struct arena *arena, const struct client2_response *answer,
                     struct keys2_result *out, struct errbuf *why);
 
 /* The event as Go's encoding/json writes client.Response. Appends, without a newline. */

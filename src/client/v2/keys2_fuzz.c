@@ -13,7 +13,7 @@ static void check_again(struct arena *arena, const struct keys2_event *event)
     struct keys2_result result;
     struct errbuf why;
     keys2_event_json(event, &first);
-    const struct client2_answer answer = {.status = 200, .body = buf_slice(&first)};
+    const struct client2_response answer = {.status = 200, .body = buf_slice(&first)};
     ASSERT(keys2_read(arena, &answer, &result, &why) == ERR_OK);
     keys2_event_json(&result.event, &second);
     ASSERT(slice_eq(buf_slice(&first), buf_slice(&second)));
@@ -29,8 +29,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (size == 0) {
         return 0;
     }
-    const struct client2_answer answer = {.status = data[0] == 'e' ? 404 : 200,
-                                          .body = slice_of(data + 1, size - 1)};
+    const struct client2_response answer = {.status = data[0] == 'e' ? 404 : 200,
+                                            .body = slice_of(data + 1, size - 1)};
     arena_init(&arena);
     enum err err = keys2_read(&arena, &answer, &result, &why);
     ASSERT(err == ERR_OK || why.text[0] != 0);

@@ -55,7 +55,7 @@ TEST(keys2, requests_are_queries_and_forms_sorted_by_name)
 static enum err read(struct arena *arena, unsigned status, const char *body,
                      struct keys2_result *out, struct errbuf *why)
 {
-    const struct client2_answer answer = {.status = status, .body = slice_str(body), .index = 9};
+    const struct client2_response answer = {.status = status, .body = slice_str(body), .index = 9};
     return keys2_read(arena, &answer, out, why);
 }
 

@@ -160,7 +160,7 @@ static const struct status_row rows[STATUS_COUNT] = {
         OTHER(GRPC_FAILED_PRECONDITION,
               "etcdserver: the permission was added, but upstream members keep the previous one "
               "for this range; revoke the range, and grant it again"),
-    [STATUS_TOLD] = OTHER(GRPC_UNKNOWN, "etcdserver: failed"),
+    [STATUS_OWN_TEXT] = OTHER(GRPC_UNKNOWN, "etcdserver: failed"),
 };
 
 const struct status_row *status_row(enum status status)

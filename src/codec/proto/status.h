@@ -95,7 +95,7 @@ enum status {
     STATUS_APPLIED_WITHOUT_READS,
     STATUS_PERMISSION_KEPT,   /* The grant was applied, but an older permission allows more. */
     STATUS_NEEDS_CERTIFICATE, /* --client-cert-optional, while authentication is disabled */
-    STATUS_TOLD,              /* the request's own text: what the system said about a file */
+    STATUS_OWN_TEXT,          /* the request's own text: what the system said about a file */
     STATUS_COUNT,
 };
 

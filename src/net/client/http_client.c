@@ -7,7 +7,7 @@
 
 #include "base/mem.h"
 #include "base/text/url.h"
-#include "codec/http/http1_answer.h"
+#include "codec/http/http1_reader.h"
 #include "net/client/http_proxy.h"
 #include "net/stream.h"
 
@@ -49,7 +49,7 @@ struct http_call {
     void *ctx;
     struct dial *dial; /* NULL in CALL_DIALING: the URL makes no sense */
     struct buf request;
-    struct http1_answer *answer;
+    struct http1_reader *answer;
     char *address; /* for sentences: "tcp 10.0.0.1:2380" */
     struct errbuf why;
     struct timer timer;
@@ -73,7 +73,7 @@ struct http_call {
 
 static void call_free(struct http_call *call)
 {
-    http1_answer_free(&call->answer);
+    http1_reader_free(&call->answer);
     buf_fini(&call->request);
     mem_free(call->address);
     mem_free(call->url);
@@ -133,7 +133,7 @@ static void call_rest(struct http_call *call)
     call->is_telling = true;
     call->handler->end(call, ERR_OK, "", call->ctx);
     call->is_telling = false;
-    http1_answer_free(&call->answer);
+    http1_reader_free(&call->answer);
     call->state = CALL_IDLE;
     client->call_count--;
     client->idle_count++;
@@ -238,7 +238,7 @@ static bool on_head(void *ctx)
 {
     struct http_call *call = ctx;
     if (call->handler->head != NULL) {
-        call->handler->head(call, http1_answer_status(call->answer), call->ctx);
+        call->handler->head(call, http1_reader_status(call->answer), call->ctx);
     }
     return call->state == CALL_UP;
 }
@@ -262,8 +262,8 @@ static void on_input(struct stream *stream, struct slice bytes)
         return;
     }
     call->heard_at = loop_now(call->client->loop);
-    enum err err = http1_answer_feed(call->answer, bytes, &why);
-    if (err == ERR_OK && call->keeps && http1_answer_keeps(call->answer) && stream->out.len == 0 &&
+    enum err err = http1_reader_feed(call->answer, bytes, &why);
+    if (err == ERR_OK && call->keeps && http1_reader_keeps(call->answer) && stream->out.len == 0 &&
         call->client->idle_count < call->client->idle_max) {
         call_rest(call);
     } else if (err != ERR_AGAIN && err != ERR_CANCELED) {
@@ -318,7 +318,7 @@ static void on_lost(struct stream *stream, enum err err)
         return;
     }
     if (err == ERR_EOF) {
-        err = http1_answer_end(call->answer, &why);
+        err = http1_reader_end(call->answer, &why);
     } else {
         errf(&why, err, "read %s: %s", call->address,
              err == ERR_TIMEOUT ? "i/o timeout" : "connection reset by peer");
@@ -462,7 +462,7 @@ struct http_call *http_call_start(struct http_client *client,
         call->keeps = options->keeps;
         call->url = options->keeps ? mem_strdup(options->url) : NULL;
     }
-    struct http1_answer_options answer = {
+    struct http1_reader_options answer = {
         .head_max = HTTP_CLIENT_HEAD_MAX,
         .field_max = HTTP_CLIENT_FIELDS_MAX,
         .is_head = strcmp(options->method, "HEAD") == 0,
@@ -476,7 +476,7 @@ struct http_call *http_call_start(struct http_client *client,
     call->handler = options->handler;
     call->ctx = options->ctx;
     call->is_open = options->handler->room != NULL;
-    call->answer = http1_answer_new(&answer);
+    call->answer = http1_reader_new(&answer);
     call->connect_ns = options->connect_ns;
     call->silence_ns = options->silence_ns;
     call->write_ns = options->write_ns;
@@ -528,13 +528,13 @@ bool http_call_was_sent(const struct http_call *call)
 
 bool http_call_field(const struct http_call *call, const char *name, struct slice *out)
 {
-    return http1_answer_field(call->answer, name, out);
+    return http1_reader_field(call->answer, name, out);
 }
 
 bool http_call_field_at(const struct http_call *call, size_t index, struct http_field *out)
 {
     struct http1_field field;
-    if (!http1_answer_field_at(call->answer, index, &field)) {
+    if (!http1_reader_field_at(call->answer, index, &field)) {
         return false;
     }
     *out = (struct http_field){field.name, field.value};

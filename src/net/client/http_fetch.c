@@ -12,9 +12,9 @@ struct http_fetch {
     mono_ns head_at; /* UINT64_MAX: never */
     mono_ns total_at;
     struct buf body;
-    struct http_fetch_answer answer; /* what the head has told */
+    struct http_fetch_response answer; /* what the head has told */
     unsigned redirects;
-    struct http_fetch_answer refusal; /* what the timer tells when there is no call */
+    struct http_fetch_response refusal; /* what the timer tells when there is no call */
     bool is_telling;
 };
 
@@ -37,7 +37,7 @@ static void fetch_free(struct http_fetch *fetch)
     mem_free(fetch);
 }
 
-static void tell(struct http_fetch *fetch, const struct http_fetch_answer *answer)
+static void tell(struct http_fetch *fetch, const struct http_fetch_response *answer)
 {
     fetch->is_telling = true;
     fetch->options.done(fetch, answer, fetch->options.ctx);
@@ -48,7 +48,7 @@ static void tell(struct http_fetch *fetch, const struct http_fetch_answer *answe
 static void refuse(struct http_fetch *fetch, enum err err, const char *why)
 {
     http_call_cancel(&fetch->call);
-    fetch->refusal = (struct http_fetch_answer){.err = err, .why = why};
+    fetch->refusal = (struct http_fetch_response){.err = err, .why = why};
     timer_start(fetch->loop, &fetch->timer, loop_now(fetch->loop));
 }
 
@@ -98,9 +98,9 @@ static void on_head(struct http_call *call, unsigned status, void *ctx)
 {
     struct http_fetch *fetch = ctx;
     fetch->answer =
-        (struct http_fetch_answer){.status = status,
-                                   .certificate_expiry = http_call_certificate_expiry(call),
-                                   .head_at = loop_now(fetch->loop)};
+        (struct http_fetch_response){.status = status,
+                                     .certificate_expiry = http_call_certificate_expiry(call),
+                                     .head_at = loop_now(fetch->loop)};
     if (!is_redirect(fetch)) {
         timer_stop(fetch->loop, &fetch->timer);
     }
@@ -109,7 +109,7 @@ static void on_head(struct http_call *call, unsigned status, void *ctx)
 static void on_body(struct http_call *, struct slice bytes, void *ctx)
 {
     struct http_fetch *fetch = ctx;
-    if (bytes.len > fetch->options.answer_max - fetch->body.len) {
+    if (bytes.len > fetch->options.response_max - fetch->body.len) {
         refuse(fetch, ERR_TOO_LARGE, "the HTTP response body exceeds the size limit");
     } else {
         buf_append_slice(&fetch->body, bytes);
@@ -134,7 +134,7 @@ static void on_timer(struct timer *timer)
     struct http_fetch *fetch = CONTAINER_OF(timer, struct http_fetch, timer);
     if (fetch->call != NULL) {
         http_call_cancel(&fetch->call);
-        fetch->refusal = (struct http_fetch_answer){.err = ERR_TIMEOUT, .why = HTTP_FETCH_SILENT};
+        fetch->refusal = (struct http_fetch_response){.err = ERR_TIMEOUT, .why = HTTP_FETCH_SILENT};
     }
     tell(fetch, &fetch->refusal);
 }

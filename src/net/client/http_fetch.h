@@ -15,11 +15,11 @@
 #define HTTP_FETCH_REDIRECTS_MAX 10
 
 struct http_fetch;
-struct http_fetch_answer {
+struct http_fetch_response {
     /* ERR_OK        there is an answer, whatever its status; else `why` is a sentence:
      * ERR_TIMEOUT   nothing was answered within head_ns (HTTP_FETCH_SILENT), or total_ns is over
      *               (HTTP_FETCH_LATE), or the connection took too long
-     * ERR_TOO_LARGE the answer is longer than answer_max
+     * ERR_TOO_LARGE the answer is longer than response_max
      * others        as of http_call_handler.end() */
     enum err err;
     const char *why;
@@ -31,7 +31,7 @@ struct http_fetch_answer {
 #define HTTP_FETCH_SILENT "exceeded header timeout"
 #define HTTP_FETCH_LATE "context deadline exceeded"
 
-typedef void http_fetch_done_fn(struct http_fetch *fetch, const struct http_fetch_answer *answer,
+typedef void http_fetch_done_fn(struct http_fetch *fetch, const struct http_fetch_response *answer,
                                 void *ctx);
 
 struct http_fetch_options {
@@ -41,7 +41,7 @@ struct http_fetch_options {
     const struct http_field *fields;
     size_t field_count;
     struct slice body; /* {NULL, 0}: none */
-    size_t answer_max;
+    size_t response_max;
     bool ignores_redirects; /* A redirect is a response like any other. */
     bool keeps;             /* as in http_call_options */
     uint64_t connect_ns;    /* as in http_call_options; 0: no limit, here and below */

@@ -108,7 +108,7 @@ static void world_fini(struct world *w)
     sim_net_free(&w->net);
 }
 
-static void on_done(struct http_fetch *fetch, const struct http_fetch_answer *answer, void *ctx)
+static void on_done(struct http_fetch *fetch, const struct http_fetch_response *answer, void *ctx)
 {
     struct result *result = ctx;
     struct slice sign;
@@ -134,7 +134,7 @@ static void start(struct world *w, struct result *result, const char *target)
         .method = "POST",
         .target = target,
         .body = SLICE("form"),
-        .answer_max = 100,
+        .response_max = 100,
         .head_ns = NS_PER_SEC,
         .total_ns = 5 * NS_PER_SEC,
         .done = on_done,

@@ -470,7 +470,7 @@ static const char *connection_text(struct http_request *request, enum http1_fram
 }
 
 static enum http1_framing framing_of(const struct http_request *request,
-                                     const struct http_answer *answer)
+                                     const struct http_response_head *answer)
 {
     return !answer->has_body  ? HTTP1_NONE
            : answer->is_whole ? HTTP1_LENGTH
@@ -478,7 +478,7 @@ static enum http1_framing framing_of(const struct http_request *request,
                               : HTTP1_CHUNKED;
 }
 
-static void wire_head(struct http_request *request, const struct http_answer *answer)
+static void wire_head(struct http_request *request, const struct http_response_head *answer)
 {
     enum http1_framing framing = framing_of(request, answer);
     if (answer->is_whole) {

@@ -224,7 +224,7 @@ static int by_name(const void *a, const void *b)
 }
 
 static void head_write(struct http_request *request, const struct http_field *fields,
-                       struct http_answer *answer)
+                       struct http_response_head *answer)
 {
     struct http1_field sorted[REPLY_FIELDS_MAX];
     ASSERT(answer->field_count <= REPLY_FIELDS_MAX);
@@ -268,11 +268,11 @@ void http_reply(struct http_request *request, unsigned status, const struct http
         /* The body of a response to HEAD may be only a length. */
         http_note_failure(request, status, request->is_head ? SLICE_EMPTY : body);
     }
-    struct http_answer answer = {.status = status,
-                                 .field_count = field_count,
-                                 .has_body = has_body(status),
-                                 .is_whole = true,
-                                 .body_len = body.len};
+    struct http_response_head answer = {.status = status,
+                                        .field_count = field_count,
+                                        .has_body = has_body(status),
+                                        .is_whole = true,
+                                        .body_len = body.len};
     if (http__can_write(request)) {
         head_write(request, fields, &answer);
         if (answer.has_body && !request->is_head && body.len > 0) {
@@ -297,7 +297,7 @@ void http_reply_begin(struct http_request *request, unsigned status,
                       void *ctx)
 {
     ASSERT(!request->has_begun);
-    struct http_answer answer = {
+    struct http_response_head answer = {
         .status = status, .field_count = field_count, .has_body = has_body(status)};
     request->has_begun = true;
     request->on_event = on_event;

@@ -11,7 +11,7 @@
 #define HTTP_OUT_LOW ((size_t)64 * 1024)
 
 /* The head of an answer. */
-struct http_answer {
+struct http_response_head {
     unsigned status;
     const struct http1_field *fields; /* sorted by name, as Go writes them */
     size_t field_count;
@@ -22,7 +22,7 @@ struct http_answer {
 
 /* Only end() comes when http__can_write() is false. */
 struct http_wire {
-    void (*head)(struct http_request *request, const struct http_answer *answer);
+    void (*head)(struct http_request *request, const struct http_response_head *answer);
     void (*body)(struct http_request *request, struct slice bytes); /* at least one; copied */
     /* Frees the request. Not whole: the client must see that the body was cut. */
     void (*end)(struct http_request *request, bool is_whole);

@@ -39,7 +39,7 @@ static struct slice one_line(struct arena *arena, struct slice value)
     return slice_of(out, value.len);
 }
 
-static void wire_head(struct http_request *request, const struct http_answer *answer)
+static void wire_head(struct http_request *request, const struct http_response_head *answer)
 {
     struct grpc_call *call = request->call;
     struct arena *arena = &call->arena;

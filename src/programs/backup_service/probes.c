@@ -178,7 +178,7 @@ static void probe_auth(struct probes *probes)
 /* ---- the v2 API ------------------------------------------------------------------------------ */
 
 /* The root directory lists "nodes" only if it has keys. Status 401 means that v2 users exist. */
-static void on_v2(struct http_fetch *, const struct http_fetch_answer *answer, void *ctx)
+static void on_v2(struct http_fetch *, const struct http_fetch_response *answer, void *ctx)
 {
     struct probes *probes = ctx;
     struct backup *backup = probes->backup;
@@ -214,7 +214,7 @@ static void probe_v2(struct probes *probes)
     const struct http_fetch_options options = {.url = url,
                                                .method = "GET",
                                                .target = "/v2/keys/",
-                                               .answer_max = V2_RESPONSE_MAX,
+                                               .response_max = V2_RESPONSE_MAX,
                                                .total_ns = BACKUP_RESPONSE_NS,
                                                .done = on_v2,
                                                .ctx = probes};

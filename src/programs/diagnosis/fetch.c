@@ -18,7 +18,7 @@ double fetch_parse_date(struct slice text)
 }
 
 static void take_answer(struct fetch *fetch, const struct http_fetch *call,
-                        const struct http_fetch_answer *answer)
+                        const struct http_fetch_response *answer)
 {
     struct slice field;
     /* The server read its clock between the request and the head of its response, and truncated it to seconds. */
@@ -36,7 +36,8 @@ static void take_answer(struct fetch *fetch, const struct http_fetch *call,
     }
 }
 
-static void fetch_on_end(struct http_fetch *call, const struct http_fetch_answer *answer, void *ctx)
+static void fetch_on_end(struct http_fetch *call, const struct http_fetch_response *answer,
+                         void *ctx)
 {
     struct fetch *fetch = ctx;
     if (answer->err != ERR_OK) {
@@ -61,7 +62,7 @@ void fetch_start(struct fetch *fetch, struct env *env, const struct surveyor *su
     /* A member that has run out of descriptors still serves a connection that is kept open. */
     const struct http_fetch_options options = {
         .target = path,
-        .answer_max = FETCH_LEN_MAX,
+        .response_max = FETCH_LEN_MAX,
         .fields = &gzip,
         .field_count = 1,
         .keeps = true,

@@ -56,7 +56,7 @@ int ctl2__fail(struct ctl2 *ctl, int code, const char *sentence)
     return code;
 }
 
-int ctl2__fail_answer(struct ctl2 *ctl, int code, const struct client2_answer *answer)
+int ctl2__fail_answer(struct ctl2 *ctl, int code, const struct client2_response *answer)
 {
     ctl2__fail(ctl, code, answer->why);
     if (answer->detail != NULL) {
@@ -117,11 +117,11 @@ void ctl2__sleep(struct ctl2 *ctl, uint64_t ns)
 
 struct waiting {
     struct ctl2 *ctl;
-    struct client2_answer answer;
+    struct client2_response answer;
     bool is_over;
 };
 
-static void on_answer(void *ctx, const struct client2_answer *answer)
+static void on_answer(void *ctx, const struct client2_response *answer)
 {
     struct waiting *waiting = ctx;
     struct ctl2 *ctl = waiting->ctl;
@@ -145,14 +145,14 @@ uint64_t ctl2__total_timeout_ns(const struct urfave_call *call)
 }
 
 /* A 404 from the v2 API itself has a JSON body; one from a server without that API does not. */
-static bool has_no_v2_api(const struct client2_answer *answer)
+static bool has_no_v2_api(const struct client2_response *answer)
 {
     return answer->err == ERR_OK && answer->status == 404 &&
            !slice_starts(answer->body, SLICE("{"));
 }
 
 void ctl2__ask(struct ctl2 *ctl, const struct urfave_call *call,
-               const struct client2_request *request, struct client2_answer *out)
+               const struct client2_request *request, struct client2_response *out)
 {
     struct waiting waiting = {.ctl = ctl};
     struct client2_request copy = *request;
@@ -166,9 +166,9 @@ void ctl2__ask(struct ctl2 *ctl, const struct urfave_call *call,
     ctl2__wait(ctl, &waiting.is_over);
     if (!waiting.is_over) {
         client2_cancel(&asked);
-        waiting.answer = (struct client2_answer){.err = ERR_CANCELED, .why = "context canceled"};
+        waiting.answer = (struct client2_response){.err = ERR_CANCELED, .why = "context canceled"};
     } else if (has_no_v2_api(&waiting.answer)) {
-        waiting.answer = (struct client2_answer){
+        waiting.answer = (struct client2_response){
             .err = ERR_UNSUPPORTED,
             .why = "the server does not serve the v2 API: start it with --enable-v2, or use the "
                    "commands for v3 (ETCDCTL_API=3)"};
@@ -176,7 +176,7 @@ void ctl2__ask(struct ctl2 *ctl, const struct urfave_call *call,
     *out = waiting.answer;
 }
 
-enum err ctl2__read_json(struct ctl2 *ctl, const struct client2_answer *answer, struct json **out,
+enum err ctl2__read_json(struct ctl2 *ctl, const struct client2_response *answer, struct json **out,
                          struct errbuf *why)
 {
     struct slice text = answer->body;
@@ -400,7 +400,7 @@ static bool is_same_set(struct ctl2 *ctl, const char *const *urls, size_t count)
 static int sync_endpoints(struct ctl2 *ctl, const struct urfave_call *call)
 {
     struct ctl2_members members = {NULL, 0};
-    struct client2_answer answer = {.err = ERR_OK};
+    struct client2_response answer = {.err = ERR_OK};
     struct errbuf why;
     size_t count = 0;
     if (!ctl2__list_members(ctl, call, &members, &answer, &why)) {
@@ -450,7 +450,7 @@ static FALLIBLE open_client(struct ctl2 *ctl, const struct urfave_call *call,
     options->http = ctl->http;
     options->connect_ns = MIN(total_ns, CONNECT_NS);
     options->head_ns = head_ns > 0 ? (uint64_t)head_ns : 0;
-    options->answer_max = ANSWER_MAX;
+    options->response_max = ANSWER_MAX;
     options->trace = urfave_global_bool(call, "debug") ? trace : NULL;
     options->trace_ctx = ctl;
     ctl->client = client2_new(ctl->env, options);

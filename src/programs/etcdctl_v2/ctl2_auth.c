@@ -9,7 +9,7 @@ static int ask(struct ctl2 *ctl, const struct urfave_call *call, const char *met
                const char *path, struct buf *body, const struct json **out)
 {
     struct client2_request request = {.method = method, .path = path, .query = ""};
-    struct client2_answer answer;
+    struct client2_response answer;
     struct json *json = NULL;
     struct errbuf why;
     if (body != NULL) {
@@ -291,7 +291,7 @@ int ctl2__role_add_run(const struct urfave_call *call)
 {
     struct ctl2 *ctl = ctl2_of(call);
     struct buf body = {0};
-    struct client2_answer answer;
+    struct client2_response answer;
     int code = open_with_name(ctl, call, NO_ROLE);
     if (code != CTL2_OK) {
         return code;

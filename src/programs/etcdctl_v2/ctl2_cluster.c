@@ -50,7 +50,7 @@ static struct ctl2_member member_of(struct ctl2 *ctl, const struct json *json)
 /* Asks for a JSON document. False: *why is the sentence, *answer the failure. */
 static bool ask_json(struct ctl2 *ctl, const struct urfave_call *call,
                      const struct client2_request *request, unsigned status,
-                     struct client2_answer *answer, struct json **out, struct errbuf *why)
+                     struct client2_response *answer, struct json **out, struct errbuf *why)
 {
     ctl2__ask(ctl, call, request, answer);
     if (answer->err != ERR_OK) {
@@ -65,10 +65,10 @@ static bool ask_json(struct ctl2 *ctl, const struct urfave_call *call,
 }
 
 bool ctl2__list_members(struct ctl2 *ctl, const struct urfave_call *call, struct ctl2_members *out,
-                        struct client2_answer *answer, struct errbuf *why)
+                        struct client2_response *answer, struct errbuf *why)
 {
     const struct client2_request request = {.method = "GET", .path = MEMBERS, .query = ""};
-    struct client2_answer own = {.err = ERR_OK};
+    struct client2_response own = {.err = ERR_OK};
     struct json *json = NULL;
     answer = answer == NULL ? &own : answer;
     if (!ask_json(ctl, call, &request, 200, answer, &json, why)) {
@@ -91,7 +91,7 @@ int ctl2__member_list_run(const struct urfave_call *call)
     const struct client2_request request = {
         .method = "GET", .path = MEMBERS "/leader", .query = ""};
     struct ctl2_members members;
-    struct client2_answer answer;
+    struct client2_response answer;
     struct json *leader = NULL;
     struct errbuf why;
     if (urfave_narg(call) != 0) {
@@ -143,7 +143,7 @@ static FALLIBLE set_peer_urls(struct ctl2 *ctl, const char *text, struct client2
 }
 
 /* What a refusal says: {"message":"..."}. */
-static int refuse_message(struct ctl2 *ctl, const struct client2_answer *answer)
+static int refuse_message(struct ctl2 *ctl, const struct client2_response *answer)
 {
     struct json *json = NULL;
     struct errbuf why;
@@ -183,7 +183,7 @@ int ctl2__member_add_run(const struct urfave_call *call)
 {
     struct ctl2 *ctl = ctl2_of(call);
     struct client2_request request = {.method = "POST", .path = MEMBERS, .query = ""};
-    struct client2_answer answer;
+    struct client2_response answer;
     struct ctl2_members members;
     struct json *json = NULL;
     struct errbuf why;
@@ -239,7 +239,7 @@ int ctl2__member_remove_run(const struct urfave_call *call)
 {
     struct ctl2 *ctl = ctl2_of(call);
     struct client2_request request = {.method = "DELETE", .query = ""};
-    struct client2_answer answer;
+    struct client2_response answer;
     struct ctl2_members members;
     struct errbuf why;
     if (urfave_narg(call) != 1) {
@@ -275,7 +275,7 @@ int ctl2__member_update_run(const struct urfave_call *call)
 {
     struct ctl2 *ctl = ctl2_of(call);
     struct client2_request request = {.method = "PUT", .query = ""};
-    struct client2_answer answer;
+    struct client2_response answer;
     struct errbuf why;
     if (urfave_narg(call) != 2) {
         return ctl2__refuse(ctl, "Provide an ID and a list of comma separated peerURL (0xabcd "
@@ -315,7 +315,7 @@ struct checkup {
     bool is_over;
 };
 
-static void on_health(struct http_fetch *, const struct http_fetch_answer *answer, void *ctx)
+static void on_health(struct http_fetch *, const struct http_fetch_response *answer, void *ctx)
 {
     struct checkup *checkup = ctx;
     struct ctl2 *ctl = checkup->ctl;
@@ -325,7 +325,7 @@ static void on_health(struct http_fetch *, const struct http_fetch_answer *answe
         errf(&checkup->why, answer->err, "%s", answer->why);
         return;
     }
-    const struct client2_answer copy = {.body = answer->body};
+    const struct client2_response copy = {.body = answer->body};
     if (ctl2__read_json(ctl, &copy, &json, &checkup->why) == ERR_OK) {
         const struct json *health = json_get(json, "health");
         checkup->is_healthy = slice_eq_str(json_string_or(health, SLICE_EMPTY), "true") ||
@@ -341,7 +341,7 @@ static void ask_health(struct ctl2 *ctl, const struct urfave_call *call, const c
         .url = url,
         .method = "GET",
         .target = "/health",
-        .answer_max = HEALTH_MAX,
+        .response_max = HEALTH_MAX,
         .total_ns = ctl2__total_timeout_ns(call),
         .done = on_health,
         .ctx = out,
@@ -401,7 +401,7 @@ static bool check_cluster(struct ctl2 *ctl, const struct urfave_call *call,
 int ctl2__cluster_health_run(const struct urfave_call *call)
 {
     struct ctl2 *ctl = ctl2_of(call);
-    struct client2_answer answer;
+    struct client2_response answer;
     struct ctl2_members members;
     struct errbuf why;
     bool is_forever = urfave_bool(call, "forever");

@@ -71,7 +71,7 @@ static void print_names(struct ctl2 *ctl, const struct keys2_node *node, bool ma
 int ctl2__ask_keys(struct ctl2 *ctl, const struct urfave_call *call,
                    const struct client2_request *request, struct keys2_event *out)
 {
-    struct client2_answer answer;
+    struct client2_response answer;
     struct keys2_result result;
     struct errbuf why;
     enum err err = ERR_EOF;

@@ -45,7 +45,7 @@ __attribute__((format(printf, 2, 3))) int ctl2__refuse(struct ctl2 *ctl, const c
 /* "Error:  <sentence>", and returns `code`. */
 int ctl2__fail(struct ctl2 *ctl, int code, const char *sentence);
 /* Likewise for a request that has failed, with a line for each endpoint. */
-int ctl2__fail_answer(struct ctl2 *ctl, int code, const struct client2_answer *answer);
+int ctl2__fail_answer(struct ctl2 *ctl, int code, const struct client2_response *answer);
 
 /* A password typed behind `prompt`. CTL2_OK, or the code after the error has been printed. */
 int ctl2__ask_password(struct ctl2 *ctl, const char *prompt, const char **out);
@@ -66,9 +66,9 @@ void ctl2__show_endpoints(struct ctl2 *ctl);
 /* Makes the request and waits, at most --total-timeout unless it is a long poll. The answer lives
  * until the next request. ERR_CANCELED: a signal has come. */
 void ctl2__ask(struct ctl2 *ctl, const struct urfave_call *call,
-               const struct client2_request *request, struct client2_answer *out);
+               const struct client2_request *request, struct client2_response *out);
 /* The answer's JSON. ERR_CORRUPT with the sentence of Go's encoding/json. */
-FALLIBLE ctl2__read_json(struct ctl2 *ctl, const struct client2_answer *answer, struct json **out,
+FALLIBLE ctl2__read_json(struct ctl2 *ctl, const struct client2_response *answer, struct json **out,
                          struct errbuf *why);
 /* A path below the API's, which may hold anything: "/v2/members" and "a/../b". */
 const char *ctl2__path(struct ctl2 *ctl, const char *prefix, const char *name);
@@ -103,7 +103,7 @@ struct ctl2_members {
 /* False: *why is the sentence; *answer (may be NULL) has the failure of a request that was not
  * answered, else ERR_OK. */
 bool ctl2__list_members(struct ctl2 *ctl, const struct urfave_call *call, struct ctl2_members *out,
-                        struct client2_answer *answer, struct errbuf *why);
+                        struct client2_response *answer, struct errbuf *why);
 /* URLs with commas between them; in the run's arena. */
 const char *ctl2__join(struct ctl2 *ctl, const char *const *items, const char *separator);
 

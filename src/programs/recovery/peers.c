@@ -62,7 +62,7 @@ static void start_fetch(struct contact *contact, struct http_fetch_options optio
 {
     options.url = contact->peer.url;
     options.method = "GET";
-    options.answer_max = RESPONSE_LEN_MAX;
+    options.response_max = RESPONSE_LEN_MAX;
     options.ignores_redirects = true;
     options.ctx = contact;
     contact->fetch = http_fetch_start(contact->survey->http, &options);
@@ -80,7 +80,7 @@ static void name_contact(struct contact *contact, const struct member *member)
     contact->peer.is_replica = member_is_replica(member);
 }
 
-static void contact_on_members(struct http_fetch *fetch, const struct http_fetch_answer *response,
+static void contact_on_members(struct http_fetch *fetch, const struct http_fetch_response *response,
                                void *ctx)
 {
     struct contact *contact = ctx;
@@ -213,7 +213,7 @@ static FALLIBLE start_client_survey(struct peer_survey *survey, struct env *env,
 /* ---- revisions ------------------------------------------------------------------------------- */
 
 /* The revision stays 0 after any failure, and the caller reports it as unknown. */
-static void contact_on_hash(struct http_fetch *, const struct http_fetch_answer *response,
+static void contact_on_hash(struct http_fetch *, const struct http_fetch_response *response,
                             void *ctx)
 {
     struct contact *contact = ctx;

@@ -443,7 +443,7 @@ static void classify(struct survey *survey)
 /* ---- links from /metrics --------------------------------------------------------------------- */
 
 /* After a failure the links stay unknown, and so the member in question is not declared down. */
-static void on_metrics(struct http_fetch *, const struct http_fetch_answer *answer, void *ctx)
+static void on_metrics(struct http_fetch *, const struct http_fetch_response *answer, void *ctx)
 {
     struct probe *probe = ctx;
     probe->scrape = NULL;
@@ -458,7 +458,7 @@ static void on_metrics(struct http_fetch *, const struct http_fetch_answer *answ
 static void scrape(struct probe *probe, uint64_t timeout_ns)
 {
     const struct http_fetch_options options = {.target = "/metrics",
-                                               .answer_max = METRICS_LEN_MAX,
+                                               .response_max = METRICS_LEN_MAX,
                                                .total_ns = timeout_ns,
                                                .done = on_metrics,
                                                .ctx = probe};

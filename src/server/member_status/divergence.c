@@ -36,7 +36,7 @@ static struct rival *find_rival(const struct server *server, raft_id id)
     return NULL;
 }
 
-void divergence_ask_read_index(struct server *server, raft_id leader, uint64_t context)
+void divergence_request_read_index(struct server *server, raft_id leader, uint64_t context)
 {
     uint8_t bytes[8];
     put_be64(bytes, context);
@@ -52,7 +52,7 @@ void divergence_ask_read_index(struct server *server, raft_id leader, uint64_t c
 
 static void request_read_index(struct server *server, struct rival *rival)
 {
-    divergence_ask_read_index(server, rival->id, rival->context);
+    divergence_request_read_index(server, rival->id, rival->context);
     rival->asked_at = loop_now(server->loop);
 }
 

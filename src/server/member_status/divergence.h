@@ -29,7 +29,7 @@ void divergence_on_conflict(struct server *server, const struct raft_message *me
 void divergence_suspect(struct server *server, raft_id leader);
 
 /* Sends a read index request that bypasses Raft, which may follow another leader or none. */
-void divergence_ask_read_index(struct server *server, raft_id leader, uint64_t context);
+void divergence_request_read_index(struct server *server, raft_id leader, uint64_t context);
 bool divergence_is_response(const struct raft_message *message, uint64_t context);
 
 #endif

@@ -17,7 +17,7 @@ struct electorate {
 
 /* A "true" leaves the previous response valid: the new leader's first message is then on its way here. A failed
  * request is no evidence, and src/peer logs the state of the link. */
-static void on_response(void *ctx, const struct peer_answer *answer)
+static void on_response(void *ctx, const struct peer_response *answer)
 {
     struct elector *elector = ctx;
     const struct server *server = elector->server;
@@ -47,11 +47,11 @@ static void electorate_tick(struct server *server)
         return;
     }
     const struct raft_id_set *voters = &server->machine->conf_state.voters;
-    const struct peer_question question = {.method = "GET",
-                                           .path = "/members/contact",
-                                           .timeout_ns = server__election_ns(server),
-                                           .answer_max = RESPONSE_LEN_MAX,
-                                           .is_frequent = true};
+    const struct peer_request question = {.method = "GET",
+                                          .path = "/members/contact",
+                                          .timeout_ns = server__election_ns(server),
+                                          .response_max = RESPONSE_LEN_MAX,
+                                          .is_frequent = true};
     for (size_t i = 0; i < voters->count; i++) {
         struct elector *elector = &server->member_status->electorate->of[i];
         if (elector->id != voters->ids[i]) {
@@ -60,7 +60,7 @@ static void electorate_tick(struct server *server)
         }
         if (elector->call == NULL && server__reaches(server, elector->id) &&
             peers_release(server->peers, elector->id).family == PEER_ETCDC) {
-            elector->call = peers_ask(server->peers, elector->id, &question, on_response, elector);
+            elector->call = peers_call(server->peers, elector->id, &question, on_response, elector);
         }
     }
 }

@@ -190,7 +190,7 @@ bool guard_intercepts(struct server *server, const struct raft_message *message)
                loop_now(server->loop) >= guard->next_request_at) {
         guard->context = guard->context != 0 ? guard->context : id_generator_next(&server->ids);
         guard->next_request_at = loop_now(server->loop) + SERVER_READ_RETRY_NS;
-        divergence_ask_read_index(server, message->from, guard->context);
+        divergence_request_read_index(server, message->from, guard->context);
     }
     return true;
 }

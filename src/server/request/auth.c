@@ -81,7 +81,7 @@ bool server__login_has_token(const struct server *server, const struct server_re
     return server->requests->signed_tokens != NULL || request->letters != NULL;
 }
 
-enum status server__answer_login(struct server *server, struct server_request *request)
+enum status server__complete_login(struct server *server, struct server_request *request)
 {
     const Etcdserverpb__InternalAuthenticateRequest *login = request->message;
     struct reply_header header = apply_header(server->machine->apply);
@@ -188,8 +188,8 @@ enum status server_password(const struct server *server, const char *name, struc
     return STATUS_OK;
 }
 
-enum status server__answer_password(const struct server *server,
-                                    const struct server_request *request)
+enum status server__complete_password(const struct server *server,
+                                      const struct server_request *request)
 {
     const Etcdserverpb__AuthUserChangePasswordRequest *change = request->message;
     const Authpb__User *user = auth_user(server->machine->auth, slice_str(change->name));

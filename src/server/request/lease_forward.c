@@ -123,7 +123,7 @@ static void on_time(struct lease_question *question, struct slice body)
     buf_fini(&fields);
 }
 
-static void on_answer(void *ctx, const struct peer_answer *answer)
+static void on_answer(void *ctx, const struct peer_response *answer)
 {
     struct lease_question *question = ctx;
     struct server *server = question->server;
@@ -170,18 +170,18 @@ static void ask(struct lease_question *question)
     ASSERT(question->leader != RAFT_NONE);
     mono_ns until = request->started + (mono_ns)config_request_timeout_ns(server->config);
     mono_ns now = loop_now(server->loop);
-    struct peer_question what = {
+    struct peer_request what = {
         .method = "POST",
         .path = request->kind == REQUEST_LEASE_RENEW ? "/leases" : "/leases/internal",
         .content_type = "application/protobuf",
         .body = encode_question(request),
         .timeout_ns = until > now ? until - now : 0,
-        .answer_max = ANSWER_MAX,
+        .response_max = ANSWER_MAX,
         .is_frequent = true,
     };
     list_del(&question->link);
     server->requests->lease_window.in_flight++;
-    question->call = peers_ask(server->peers, question->leader, &what, on_answer, question);
+    question->call = peers_call(server->peers, question->leader, &what, on_answer, question);
 }
 
 void server__ask_leader(struct server *server, struct server_request *request)

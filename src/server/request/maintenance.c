@@ -51,7 +51,7 @@ static void defragmented(void *ctx, enum err err, const char *why)
     } else {
         LOG_WARN(&server->log, "failed to defragment", log_error(why));
         request->text = arena_printf(request->arena, "%s", why);
-        status = STATUS_TOLD;
+        status = STATUS_OWN_TEXT;
     }
     mem_free(defragment);
     ASSERT(server->working > 0);

@@ -17,7 +17,7 @@ struct promotion {
 };
 
 /* Compatibility: etcd tells the two refusals of one status apart by their texts. */
-static enum status refusal_of(const struct peer_answer *answer)
+static enum status refusal_of(const struct peer_response *answer)
 {
     static const char not_learner[] = "membership: can only promote a learner member";
     if (answer->status == 404) {
@@ -29,7 +29,7 @@ static enum status refusal_of(const struct peer_answer *answer)
 
 /* The joining host retries after any refusal. */
 static void on_removal_answer(struct server *server, struct server_request *request,
-                              const struct peer_answer *answer)
+                              const struct peer_response *answer)
 {
     struct slice reason;
     if (answer->status == 404) { /* Upstream lacks the route. */
@@ -50,7 +50,7 @@ static void on_removal_answer(struct server *server, struct server_request *requ
     }
 }
 
-static void on_answer(void *ctx, const struct peer_answer *answer)
+static void on_answer(void *ctx, const struct peer_response *answer)
 {
     struct promotion *promotion = ctx;
     struct server *server = promotion->server;
@@ -98,15 +98,15 @@ static void ask(struct server *server, struct server_request *request)
         snprintf(path, sizeof(path), "/members/promote/%" PRIu64 "%s", promote->id,
                  request->is_automatic ? "?automatic" : "");
     }
-    struct peer_question question = {
+    struct peer_request question = {
         .method = "POST",
         .path = path,
         .token = request->token, /* an upstream leader checks the permission again */
         .timeout_ns = (uint64_t)config_request_timeout_ns(server->config),
-        .answer_max = ANSWER_MAX,
+        .response_max = ANSWER_MAX,
     };
     *promotion = (struct promotion){.server = server, .request = request};
-    request->call = peers_ask(server->peers, server->leader, &question, on_answer, promotion);
+    request->call = peers_call(server->peers, server->leader, &question, on_answer, promotion);
 }
 
 void server__promote_tick(struct server *server)

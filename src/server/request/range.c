@@ -41,7 +41,7 @@ static void answer_with_stream(struct server *server, struct server_request *req
         server__finish(server, request, STATUS_MEMORY_SHORT);
         return;
     }
-    server__answer_stream(server, request, stream);
+    server__complete_stream(server, request, stream);
 }
 
 static struct range *range_of(struct server_read *read)

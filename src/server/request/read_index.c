@@ -11,7 +11,7 @@ static uint64_t newest_context(const struct read_attempts *attempts)
     return count == 0 ? 0 : attempts->contexts[(count - 1) % ARRAY_LEN(attempts->contexts)];
 }
 
-void server__ask_read_index(struct server *server, struct read_attempts *attempts)
+void server__request_read_index(struct server *server, struct read_attempts *attempts)
 {
     uint8_t context[8];
     uint64_t id = id_generator_next(&server->ids);
@@ -46,7 +46,7 @@ void server__retry_read_index(struct server *server)
         LOG_WARN(&server->log, "waiting for ReadIndex response took too long, retrying",
                  log_u64("sent-request-id", newest_context(attempts)),
                  log_duration("retry-timeout", (int64_t)SERVER_READ_RETRY_NS));
-        server__ask_read_index(server, attempts);
+        server__request_read_index(server, attempts);
     }
 }
 
@@ -56,7 +56,7 @@ void server__ask_new_leader(struct server *server)
 {
     if (!list_empty(&server->requests->in_state[REQUEST_AWAITS_READ_INDEX])) {
         server_metrics_read_index(server->metrics, SERVER_READ_FAILED);
-        server__ask_read_index(server, &server->requests->read_attempts);
+        server__request_read_index(server, &server->requests->read_attempts);
     }
 }
 
@@ -71,7 +71,7 @@ void server__begin_reads(struct server *server)
             server__move(server, request, REQUEST_AWAITS_READ_INDEX);
         }
         server->requests->read_attempts.count = 0; /* earlier attempts precede these reads */
-        server__ask_read_index(server, &server->requests->read_attempts);
+        server__request_read_index(server, &server->requests->read_attempts);
     }
 }
 

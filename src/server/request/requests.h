@@ -74,7 +74,7 @@ void server__give_up(struct server *server, struct server_request *request, enum
 void server__begin_reads(struct server *server);
 void server__run_reads(struct server *server);
 /* Requests a read index; also once more, when the response may be lost. */
-void server__ask_read_index(struct server *server, struct read_attempts *attempts);
+void server__request_read_index(struct server *server, struct read_attempts *attempts);
 /* Returns true if `context` is that of one of the attempts. */
 bool read_attempts_match(const struct read_attempts *attempts, struct slice context);
 /* Call it when a new leader is known. */
@@ -112,14 +112,14 @@ void server__note_recipient(struct server *server, raft_id leader);
 void server__note_entry(struct server *server, const struct raft_entry *entry);
 
 /* auth.c */
-/* Returns true if the reply to a successful Authenticate needs server__answer_login(). */
+/* Returns true if the reply to a successful Authenticate needs server__complete_login(). */
 bool server__login_has_token(const struct server *server, const struct server_request *request);
 /* The reply to a client that has logged in at this member gets the token. STATUS_TOKEN_NOT_SIGNED. */
-enum status server__answer_login(struct server *server, struct server_request *request);
+enum status server__complete_login(struct server *server, struct server_request *request);
 /* The result of an applied password change. As upstream, the machine accepts and ignores one for a user with
  * no_password, but the client gets STATUS_PASSWORD_IGNORED. */
-enum status server__answer_password(const struct server *server,
-                                    const struct server_request *request);
+enum status server__complete_password(const struct server *server,
+                                      const struct server_request *request);
 /* A request of any member has been applied: tokens come and go. */
 void server__auth_applied(struct server *server, enum request_kind kind, const void *message);
 /* A snapshot has replaced the state, whose auth revision was `old_revision`. */
@@ -198,8 +198,8 @@ void server__await_rows(struct server *server, struct server_request *request,
 /* If it is a read that waits so, its rows are skipped and it ends with `status`. */
 void server__abandon_rows(struct server_request *request, enum status status);
 /* Answers with a stream, whose parts lie in the request's arena. */
-void server__answer_stream(struct server *server, struct server_request *request,
-                           struct reply_stream *stream);
+void server__complete_stream(struct server *server, struct server_request *request,
+                             struct reply_stream *stream);
 /* Gives up replies that nobody takes while compaction waits for their rows. */
 void server__give_up_sources(struct server *server);
 /* Gives up all replies that are being taken. */

@@ -274,8 +274,8 @@ static void answer_whole(struct server *server, struct server_request *request,
     }
 }
 
-void server__answer_stream(struct server *server, struct server_request *request,
-                           struct reply_stream *stream)
+void server__complete_stream(struct server *server, struct server_request *request,
+                             struct reply_stream *stream)
 {
     uint64_t len = reply_stream_len(stream);
     ASSERT(request->source.fill == NULL);

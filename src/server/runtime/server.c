@@ -81,7 +81,7 @@ static void on_tick(struct timer *timer)
 static void on_changed(void *ctx, const struct raft_soft_state *state)
 {
     struct server *server = ctx;
-    server__tell_leader(server, state->lead);
+    server__notify_leader(server, state->lead);
     if (state->lead != server->leader && state->lead != RAFT_NONE) {
         server->leader_since = loop_now(server->loop);
         server_metrics_leader_elected(server->metrics);

@@ -75,15 +75,15 @@ static void answer(struct server *server, struct server_request *request,
     }
     if (request->kind == REQUEST_AUTHENTICATE && done->status == STATUS_OK &&
         server__login_has_token(server, request)) {
-        server__finish(server, request, server__answer_login(server, request));
+        server__finish(server, request, server__complete_login(server, request));
         return;
     }
     if (request->kind == REQUEST_USER_PASSWORD && done->status == STATUS_OK) {
-        server__finish(server, request, server__answer_password(server, request));
+        server__finish(server, request, server__complete_password(server, request));
         return;
     }
     if (done->stream != NULL) {
-        server__answer_stream(server, request, done->stream);
+        server__complete_stream(server, request, done->stream);
         return;
     }
     if (request->kind == REQUEST_COMPACT && done->status == STATUS_OK) {

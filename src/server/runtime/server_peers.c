@@ -180,7 +180,7 @@ void server__send(void *ctx, const struct raft_message *messages, size_t count)
 
 /* ---- who leads ------------------------------------------------------------------------------- */
 
-void server__tell_leader(const struct server *server, raft_id leader)
+void server__notify_leader(const struct server *server, raft_id leader)
 {
     const struct log log = {.core = server->log.core, .name = "raft"};
     struct errbuf text;

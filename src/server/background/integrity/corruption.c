@@ -431,7 +431,7 @@ static void compare_compacted(struct checker *checker)
     checker->own.hash = kept->hash;
     checker->own.hash_revision = kept->hash_revision;
     checker->own.compact_revision = kept->compact_revision;
-    peer_hashes_ask(checker->peers, kept->hash_revision, on_peers, checker);
+    peer_hashes_request(checker->peers, kept->hash_revision, on_peers, checker);
 }
 
 static void on_hash(struct server_request *request)
@@ -457,7 +457,7 @@ static void on_hash(struct server_request *request)
         arena_reset(&checker->arena);
         /* 0: of the newest revision; at that of a compaction others may have kept an older hash. */
         int64_t revision = checker->step == CHECK_ALARMED ? 0 : checker->own.hash_revision;
-        peer_hashes_ask(checker->peers, revision, on_peers, checker);
+        peer_hashes_request(checker->peers, revision, on_peers, checker);
         return;
     }
     arena_reset(&checker->arena);

@@ -48,11 +48,11 @@ struct peer_hashes {
 struct peer_hashes *peer_hashes_new(struct server *server);
 void peer_hashes_free(struct peer_hashes **hashes);
 /* done() comes when all have answered, or at once when there are no others. Read replicas are not asked. */
-void peer_hashes_ask(struct peer_hashes *hashes, int64_t revision, void (*done)(void *ctx),
-                     void *ctx);
-/* The same for the newest revision of one member. */
-void peer_hashes_ask_one(struct peer_hashes *hashes, raft_id member, void (*done)(void *ctx),
+void peer_hashes_request(struct peer_hashes *hashes, int64_t revision, void (*done)(void *ctx),
                          void *ctx);
+/* The same for the newest revision of one member. */
+void peer_hashes_request_one(struct peer_hashes *hashes, raft_id member, void (*done)(void *ctx),
+                             void *ctx);
 void peer_hashes_cancel(struct peer_hashes *hashes); /* done() does not come */
 
 /* ---- the keys of upstream members: upstream_check.c ------------------------------------------ */

@@ -56,7 +56,7 @@ static bool read_answer(struct peer_hash *hash, struct slice body)
     return is_read;
 }
 
-static void on_answer(void *ctx, const struct peer_answer *answer)
+static void on_answer(void *ctx, const struct peer_response *answer)
 {
     struct peer_hash *hash = ctx;
     struct peer_hashes *hashes = hash->hashes;
@@ -85,13 +85,13 @@ static void ask_members(struct peer_hashes *hashes, raft_id only, int64_t revisi
     const struct member_set *members = server->machine->members;
     char body[48];
     int len = snprintf(body, sizeof(body), "{\"revision\":%lld}", (long long)revision);
-    const struct peer_question question = {
+    const struct peer_request question = {
         .method = "GET",
         .path = "/members/hashkv",
         .content_type = "application/json",
         .body = slice_of(body, (size_t)len),
         .timeout_ns = (uint64_t)config_request_timeout_ns(server->config),
-        .answer_max = ANSWER_MAX,
+        .response_max = ANSWER_MAX,
     };
     peer_hashes_cancel(hashes);
     hashes->revision = revision;
@@ -104,7 +104,7 @@ static void ask_members(struct peer_hashes *hashes, raft_id only, int64_t revisi
             struct peer_hash *hash = &hashes->of[hashes->count++];
             *hash = (struct peer_hash){.hashes = hashes, .member = id};
             hashes->waiting++;
-            hash->call = peers_ask(server->peers, id, &question, on_answer, hash);
+            hash->call = peers_call(server->peers, id, &question, on_answer, hash);
         }
     }
     if (hashes->waiting == 0) {
@@ -112,14 +112,14 @@ static void ask_members(struct peer_hashes *hashes, raft_id only, int64_t revisi
     }
 }
 
-void peer_hashes_ask(struct peer_hashes *hashes, int64_t revision, void (*done)(void *ctx),
-                     void *ctx)
+void peer_hashes_request(struct peer_hashes *hashes, int64_t revision, void (*done)(void *ctx),
+                         void *ctx)
 {
     ask_members(hashes, RAFT_NONE, revision, done, ctx);
 }
 
-void peer_hashes_ask_one(struct peer_hashes *hashes, raft_id member, void (*done)(void *ctx),
-                         void *ctx)
+void peer_hashes_request_one(struct peer_hashes *hashes, raft_id member, void (*done)(void *ctx),
+                             void *ctx)
 {
     ASSERT(member != RAFT_NONE);
     ask_members(hashes, member, 0, done, ctx);

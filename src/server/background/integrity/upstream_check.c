@@ -180,7 +180,7 @@ static void upstream_check_tick(struct server *server)
     check->member = check->mismatches > 0 ? check->member : next_member(check);
     if (check->member != RAFT_NONE) {
         check->is_running = true;
-        peer_hashes_ask_one(check->hashes, check->member, on_upstream_hash, check);
+        peer_hashes_request_one(check->hashes, check->member, on_upstream_hash, check);
     }
 }
 

@@ -222,7 +222,7 @@ static void request_confirmation(struct lease_desk *desk)
         desk->round++;
         desk->round_began = loop_now(desk->server->loop);
     }
-    server__ask_read_index(desk->server, &desk->doubt);
+    server__request_read_index(desk->server, &desk->doubt);
     server__kick(desk->server);
 }
 

@@ -115,7 +115,7 @@ static bool read_ids(const struct json *list, struct raft_id_set *out)
     return true;
 }
 
-static void on_link_report(void *ctx, const struct peer_answer *answer)
+static void on_link_report(void *ctx, const struct peer_response *answer)
 {
     struct member_view *view = ctx;
     struct arena arena;
@@ -142,11 +142,11 @@ static void on_link_report(void *ctx, const struct peer_answer *answer)
 
 static void poll_member(struct server *server, struct member_view *view, bool is_learner)
 {
-    static const struct peer_question question = {.method = "GET",
-                                                  .path = "/members/links",
-                                                  .timeout_ns = REPORT_TIMEOUT_NS,
-                                                  .answer_max = REPORT_LEN_MAX,
-                                                  .is_frequent = true};
+    static const struct peer_request question = {.method = "GET",
+                                                 .path = "/members/links",
+                                                 .timeout_ns = REPORT_TIMEOUT_NS,
+                                                 .response_max = REPORT_LEN_MAX,
+                                                 .is_frequent = true};
     mono_ns now = loop_now(server->loop);
     if (view->call != NULL || now < view->next_poll_at) {
         return;
@@ -158,7 +158,7 @@ static void poll_member(struct server *server, struct member_view *view, bool is
         return;
     }
     view->next_poll_at = now + (is_learner ? LEARNER_POLL_NS : POLL_NS);
-    view->call = peers_ask(server->peers, view->id, &question, on_link_report, view);
+    view->call = peers_call(server->peers, view->id, &question, on_link_report, view);
 }
 
 /* ---- links and health ------------------------------------------------------------------------ */

@@ -50,7 +50,7 @@ bool server__read_v2(struct server *server, struct server_request *request)
         budget_spend(&server->left.reads, STEP_UNITS);
         return false;
     }
-    const struct v2_answer *answer = (const void *)request->reply.data;
+    const struct v2_response *answer = (const void *)request->reply.data;
     budget_spend(&server->left.reads, answer->image != NULL
                                           ? STEP_UNITS
                                           : RANGE_ROW_UNITS + answer->text.len / TEXT_UNIT_BYTES);

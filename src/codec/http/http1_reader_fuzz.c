@@ -1,6 +1,6 @@
 /* Responses in arbitrary bytes; the first says whether they answer a HEAD. Property: the result
  * does not depend on how the bytes are cut: whole and one by one, the same head, body and end. */
-#include "codec/http/http1_answer.h"
+#include "codec/http/http1_reader.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -8,7 +8,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 #define FIELD_MAX 20
 
 struct result {
-    struct http1_answer *answer;
+    struct http1_reader *answer;
     struct buf text;
 };
 
@@ -16,8 +16,8 @@ static bool on_head(void *ctx)
 {
     struct result *result = ctx;
     struct slice value = SLICE_EMPTY;
-    bool has_type = http1_answer_field(result->answer, "content-type", &value);
-    buf_printf(&result->text, "%u %d ", http1_answer_status(result->answer), has_type);
+    bool has_type = http1_reader_field(result->answer, "content-type", &value);
+    buf_printf(&result->text, "%u %d ", http1_reader_status(result->answer), has_type);
     buf_append_slice(&result->text, value);
     buf_append_byte(&result->text, '\n');
     return true;
@@ -34,27 +34,27 @@ static bool on_body(void *ctx, struct slice bytes)
 static void parse(struct slice in, bool is_head, size_t step, struct buf *out)
 {
     struct result result = {0};
-    struct http1_answer_options options = {.head_max = HEAD_MAX,
+    struct http1_reader_options options = {.head_max = HEAD_MAX,
                                            .field_max = FIELD_MAX,
                                            .is_head = is_head,
                                            .on_head = on_head,
                                            .on_body = on_body,
                                            .ctx = &result};
     enum err err = ERR_AGAIN;
-    result.answer = http1_answer_new(&options);
+    result.answer = http1_reader_new(&options);
     while (in.len > 0 && err == ERR_AGAIN) {
         struct slice piece = slice_of(in.data, in.len < step ? in.len : step);
-        err = http1_answer_feed(result.answer, piece, NULL);
+        err = http1_reader_feed(result.answer, piece, NULL);
         in = slice_skip(in, piece.len);
     }
     if (err == ERR_AGAIN) {
-        err = http1_answer_end(result.answer, NULL);
+        err = http1_reader_end(result.answer, NULL);
         ASSERT(err == ERR_OK || err == ERR_EOF);
     } else if (err == ERR_OK && in.len > 0) {
         err = ERR_INVALID; /* as when it comes in one piece */
     }
     buf_printf(&result.text, "\n%s", err_name(err));
-    http1_answer_free(&result.answer);
+    http1_reader_free(&result.answer);
     *out = result.text;
 }
 

@@ -1,9 +1,9 @@
-#include "codec/http/http1_answer.h"
+#include "codec/http/http1_reader.h"
 
 #include "unit.h"
 
 struct seen {
-    struct http1_answer *answer;
+    struct http1_reader *answer;
     unsigned status;
     struct buf body;
     char type[64];
@@ -14,8 +14,8 @@ static bool on_head(void *ctx)
 {
     struct seen *seen = ctx;
     struct slice value = SLICE_EMPTY;
-    seen->status = http1_answer_status(seen->answer);
-    if (http1_answer_field(seen->answer, "CONTENT-TYPE", &value)) {
+    seen->status = http1_reader_status(seen->answer);
+    if (http1_reader_field(seen->answer, "CONTENT-TYPE", &value)) {
         snprintf(seen->type, sizeof(seen->type), "%.*s", (int)value.len, (const char *)value.data);
     }
     return true;
@@ -32,7 +32,7 @@ static bool on_body(void *ctx, struct slice bytes)
 static enum err read_it(struct seen *seen, const char *text, size_t step, bool is_head,
                         struct errbuf *why)
 {
-    struct http1_answer_options options = {.head_max = 300,
+    struct http1_reader_options options = {.head_max = 300,
                                            .field_max = 3,
                                            .is_head = is_head,
                                            .on_head = on_head,
@@ -40,20 +40,20 @@ static enum err read_it(struct seen *seen, const char *text, size_t step, bool i
                                            .ctx = seen};
     struct slice in = slice_str(text);
     enum err err = ERR_AGAIN;
-    *seen = (struct seen){.answer = http1_answer_new(&options), .body_max = 100};
+    *seen = (struct seen){.answer = http1_reader_new(&options), .body_max = 100};
     while (in.len > 0 && err == ERR_AGAIN) {
         struct slice piece = slice_of(in.data, in.len < step ? in.len : step);
-        err = http1_answer_feed(seen->answer, piece, why);
+        err = http1_reader_feed(seen->answer, piece, why);
         in = slice_skip(in, piece.len);
     }
     if (err == ERR_AGAIN) {
-        err = http1_answer_end(seen->answer, why);
+        err = http1_reader_end(seen->answer, why);
     }
-    http1_answer_free(&seen->answer);
+    http1_reader_free(&seen->answer);
     return err;
 }
 
-TEST(http1_answer, a_response_is_read_however_it_is_cut_and_framed)
+TEST(http1_reader, a_response_is_read_however_it_is_cut_and_framed)
 {
     static const struct {
         const char *text;
@@ -88,7 +88,7 @@ TEST(http1_answer, a_response_is_read_however_it_is_cut_and_framed)
     }
 }
 
-TEST(http1_answer, what_is_cut_off_wrong_or_too_large_is_refused_with_a_sentence)
+TEST(http1_reader, what_is_cut_off_wrong_or_too_large_is_refused_with_a_sentence)
 {
     static const struct {
         const char *text;
@@ -119,7 +119,7 @@ TEST(http1_answer, what_is_cut_off_wrong_or_too_large_is_refused_with_a_sentence
     }
 }
 
-TEST(http1_answer, a_head_without_end_meets_its_limit)
+TEST(http1_reader, a_head_without_end_meets_its_limit)
 {
     struct seen seen;
     struct buf text = {0};
@@ -133,7 +133,7 @@ TEST(http1_answer, a_head_without_end_meets_its_limit)
     buf_fini(&text);
 }
 
-TEST(http1_answer, who_has_enough_of_a_body_gets_no_more)
+TEST(http1_reader, who_has_enough_of_a_body_gets_no_more)
 {
     struct seen seen;
     struct buf text = {0};
@@ -147,7 +147,7 @@ TEST(http1_answer, who_has_enough_of_a_body_gets_no_more)
     buf_fini(&text);
 }
 
-TEST(http1_answer, a_request_is_written_with_its_fields_on_one_line_each)
+TEST(http1_reader, a_request_is_written_with_its_fields_on_one_line_each)
 {
     struct buf out = {0};
     const struct http1_field fields[] = {{SLICE("X-Raft-To"), SLICE("a\r\nInjected: yes")}};

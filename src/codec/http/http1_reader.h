@@ -5,8 +5,8 @@
  * dropped. Bytes behind the response are an error: nobody asked for them.
  *
  * Threads: one at a time. */
-#ifndef CODEC_HTTP1_ANSWER_H
-#define CODEC_HTTP1_ANSWER_H
+#ifndef CODEC_HTTP1_READER_H
+#define CODEC_HTTP1_READER_H
 
 #include "codec/http/http1.h"
 
@@ -18,7 +18,7 @@ void http1_request_head(struct buf *out, const char *method, const char *path, c
 /* False: no more of this response is wanted. */
 typedef bool http1_head_fn(void *ctx);
 typedef bool http1_piece_fn(void *ctx, struct slice bytes);
-struct http1_answer_options {
+struct http1_reader_options {
     size_t head_max;  /* bytes up to the body, interim responses included */
     size_t field_max; /* number of fields */
     bool is_head;     /* to a HEAD request: there is no body, whatever the fields say */
@@ -27,29 +27,29 @@ struct http1_answer_options {
     void *ctx;
 };
 
-struct http1_answer;
-struct http1_answer *http1_answer_new(const struct http1_answer_options *options);
-void http1_answer_free(struct http1_answer **answer); /* not from a callback */
+struct http1_reader;
+struct http1_reader *http1_reader_new(const struct http1_reader_options *options);
+void http1_reader_free(struct http1_reader **answer); /* not from a callback */
 
 /* ERR_OK        the response is whole
  * ERR_AGAIN     more is to come
  * ERR_CANCELED  a callback returned false
  * ERR_TOO_LARGE the head passes its limits
  * ERR_INVALID   no such response */
-FALLIBLE http1_answer_feed(struct http1_answer *answer, struct slice in, struct errbuf *why);
+FALLIBLE http1_reader_feed(struct http1_reader *answer, struct slice in, struct errbuf *why);
 /* The connection has ended. ERR_OK: that was the body's end; else "EOF" or "unexpected EOF", as Go
  * says before the head and behind it. */
-FALLIBLE http1_answer_end(struct http1_answer *answer, struct errbuf *why);
+FALLIBLE http1_reader_end(struct http1_reader *answer, struct errbuf *why);
 
 /* When the response is whole: may the connection carry another? */
-bool http1_answer_keeps(const struct http1_answer *answer);
+bool http1_reader_keeps(const struct http1_reader *answer);
 
 /* The status of the answer; known from on_head on. */
-unsigned http1_answer_status(const struct http1_answer *answer);
+unsigned http1_reader_status(const struct http1_reader *answer);
 /* The first field of that name, of any letter case. */
-bool http1_answer_field(const struct http1_answer *answer, const char *name, struct slice *out);
+bool http1_reader_field(const struct http1_reader *answer, const char *name, struct slice *out);
 /* Field number `index`; false when there are fewer. */
-bool http1_answer_field_at(const struct http1_answer *answer, size_t index,
+bool http1_reader_field_at(const struct http1_reader *answer, size_t index,
                            struct http1_field *out);
 
 #endif

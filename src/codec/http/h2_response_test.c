@@ -269,7 +269,7 @@ static void fail_one(struct pair *pair, struct slice message)
     h2_respond(pair->server.h2, newest(&pair->server)->id, fields, ARRAY_LEN(fields), false);
 }
 
-TEST(h2_answer, is_the_same_bytes_each_time)
+TEST(h2_response, is_the_same_bytes_each_time)
 {
     struct pair pair;
     setup(&pair);
@@ -279,7 +279,7 @@ TEST(h2_answer, is_the_same_bytes_each_time)
     teardown(&pair);
 }
 
-TEST(h2_answer, other_fields_in_between_move_the_table)
+TEST(h2_response, other_fields_in_between_move_the_table)
 {
     struct pair pair;
     setup(&pair);
@@ -294,7 +294,7 @@ TEST(h2_answer, other_fields_in_between_move_the_table)
     teardown(&pair);
 }
 
-TEST(h2_answer, an_answer_survives_what_is_sent_before_it)
+TEST(h2_response, an_answer_survives_what_is_sent_before_it)
 {
     struct pair pair;
     setup(&pair);
@@ -314,7 +314,7 @@ TEST(h2_answer, an_answer_survives_what_is_sent_before_it)
     teardown(&pair);
 }
 
-TEST(h2_answer, a_changed_size_of_the_table_is_obeyed)
+TEST(h2_response, a_changed_size_of_the_table_is_obeyed)
 {
     static const uint32_t sizes[] = {0, 4096, 60, 100, 4096, 65536};
     struct pair pair;
@@ -343,7 +343,7 @@ TEST(h2_answer, a_changed_size_of_the_table_is_obeyed)
     teardown(&pair);
 }
 
-TEST(h2_answer, an_output_with_little_room_changes_nothing)
+TEST(h2_response, an_output_with_little_room_changes_nothing)
 {
     for (size_t limit = 1; limit < 80; limit++) {
         struct pair pair;
@@ -364,7 +364,7 @@ TEST(h2_answer, an_output_with_little_room_changes_nothing)
     }
 }
 
-TEST(h2_answer, an_end_that_comes_later_has_trailers_of_its_own)
+TEST(h2_response, an_end_that_comes_later_has_trailers_of_its_own)
 {
     struct pair pair;
     setup(&pair);

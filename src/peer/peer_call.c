@@ -3,7 +3,7 @@
 
 struct peer_call {
     struct peers *peers;
-    struct peer_question question; /* path, body and token are copies */
+    struct peer_request question; /* path, body and token are copies */
     char *path;
     struct buf body;
     struct buf token;
@@ -40,11 +40,11 @@ static void call_free(struct peer_call *call)
 
 static void tell(struct peer_call *call, const char *why)
 {
-    struct peer_answer answer = {.why = why};
+    struct peer_response answer = {.why = why};
     if (why == NULL) {
-        answer = (struct peer_answer){.status = call->status,
-                                      .body = buf_slice(&call->answer),
-                                      .cluster_id = call->cluster_id};
+        answer = (struct peer_response){.status = call->status,
+                                        .body = buf_slice(&call->answer),
+                                        .cluster_id = call->cluster_id};
     }
     call->is_telling = true;
     call->done(call->ctx, &answer);
@@ -65,7 +65,7 @@ static void on_head(struct http_call *http, unsigned status, void *ctx)
 static void on_body(struct http_call *, struct slice bytes, void *ctx)
 {
     struct peer_call *call = ctx;
-    if (bytes.len > call->question.answer_max - call->answer.len) {
+    if (bytes.len > call->question.response_max - call->answer.len) {
         /* It is told from the timer: here the answer is being read. */
         call->is_too_large = true;
         http_call_cancel(&call->call);
@@ -136,7 +136,7 @@ static void on_timer(struct timer *timer)
 }
 
 static struct peer_call *ask(struct peers *peers, const char *const *urls, size_t url_count,
-                             const struct peer_question *question, peer_done_fn *done, void *ctx)
+                             const struct peer_request *question, peer_done_fn *done, void *ctx)
 {
     struct peer_call *call = NEW(struct peer_call);
     call->peers = peers;
@@ -159,8 +159,8 @@ static struct peer_call *ask(struct peers *peers, const char *const *urls, size_
     return call;
 }
 
-struct peer_call *peers_ask(struct peers *peers, raft_id id, const struct peer_question *question,
-                            peer_done_fn *done, void *ctx)
+struct peer_call *peers_call(struct peers *peers, raft_id id, const struct peer_request *question,
+                             peer_done_fn *done, void *ctx)
 {
     const struct peer *peer = peers__find(peers, id);
     if (peer == NULL) {
@@ -175,8 +175,8 @@ struct peer_call *peers_ask(struct peers *peers, raft_id id, const struct peer_q
     return call;
 }
 
-struct peer_call *peers_ask_url(struct peers *peers, const char *url,
-                                const struct peer_question *question, peer_done_fn *done, void *ctx)
+struct peer_call *peers_call_url(struct peers *peers, const char *url,
+                                 const struct peer_request *question, peer_done_fn *done, void *ctx)
 {
     struct peer_call *call = ask(peers, &url, 1, question, done, ctx);
     ask_next(call);

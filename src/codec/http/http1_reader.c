@@ -1,13 +1,13 @@
-#include "codec/http/http1_answer.h"
+#include "codec/http/http1_reader.h"
 
 #include "base/mem.h"
 #include "codec/http/http1_fields.h"
 
 #include <llhttp.h>
 
-struct http1_answer {
+struct http1_reader {
     llhttp_t llhttp;
-    struct http1_answer_options options;
+    struct http1_reader_options options;
     struct http1_fields fields;
     const struct http1_field *list;
     size_t list_count;
@@ -20,12 +20,12 @@ struct http1_answer {
     bool is_crowded; /* a field too many has begun */
 };
 
-static struct http1_answer *owner_of(llhttp_t *llhttp)
+static struct http1_reader *owner_of(llhttp_t *llhttp)
 {
-    return CONTAINER_OF(llhttp, struct http1_answer, llhttp);
+    return CONTAINER_OF(llhttp, struct http1_reader, llhttp);
 }
 
-static int stop(struct http1_answer *answer, enum err why)
+static int stop(struct http1_reader *answer, enum err why)
 {
     answer->refusal = why;
     return HPE_USER;
@@ -39,7 +39,7 @@ static int on_begin(llhttp_t *llhttp)
 
 static int on_field(llhttp_t *llhttp, const char *at, size_t len)
 {
-    struct http1_answer *answer = owner_of(llhttp);
+    struct http1_reader *answer = owner_of(llhttp);
     if (answer->status != 0) {
         return 0; /* a trailer */
     }
@@ -53,13 +53,13 @@ static int on_field(llhttp_t *llhttp, const char *at, size_t len)
  * result would depend on how the bytes are cut. */
 static int on_field_complete(llhttp_t *llhttp)
 {
-    struct http1_answer *answer = owner_of(llhttp);
+    struct http1_reader *answer = owner_of(llhttp);
     return answer->is_crowded ? stop(answer, ERR_TOO_LARGE) : 0;
 }
 
 static int on_value(llhttp_t *llhttp, const char *at, size_t len)
 {
-    struct http1_answer *answer = owner_of(llhttp);
+    struct http1_reader *answer = owner_of(llhttp);
     if (answer->status == 0) {
         http1_fields_value(&answer->fields, at, len);
     }
@@ -75,7 +75,7 @@ static int on_value_complete(llhttp_t *llhttp)
  * request here asks for. */
 static int on_headers_complete(llhttp_t *llhttp)
 {
-    struct http1_answer *answer = owner_of(llhttp);
+    struct http1_reader *answer = owner_of(llhttp);
     unsigned status = llhttp->status_code;
     if (llhttp->http_major != 1 || status < 100 || status == 101) {
         return stop(answer, ERR_INVALID);
@@ -100,7 +100,7 @@ static int on_headers_complete(llhttp_t *llhttp)
 
 static int on_body(llhttp_t *llhttp, const char *at, size_t len)
 {
-    struct http1_answer *answer = owner_of(llhttp);
+    struct http1_reader *answer = owner_of(llhttp);
     if (len > 0 && !answer->options.on_body(answer->options.ctx, slice_of(at, len))) {
         return stop(answer, ERR_CANCELED);
     }
@@ -109,7 +109,7 @@ static int on_body(llhttp_t *llhttp, const char *at, size_t len)
 
 static int on_message_complete(llhttp_t *llhttp)
 {
-    struct http1_answer *answer = owner_of(llhttp);
+    struct http1_reader *answer = owner_of(llhttp);
     if (answer->is_interim) {
         return 0;
     }
@@ -129,15 +129,15 @@ static const llhttp_settings_t settings = {
     .on_message_complete = on_message_complete,
 };
 
-struct http1_answer *http1_answer_new(const struct http1_answer_options *options)
+struct http1_reader *http1_reader_new(const struct http1_reader_options *options)
 {
-    struct http1_answer *answer = NEW(struct http1_answer);
+    struct http1_reader *answer = NEW(struct http1_reader);
     answer->options = *options;
     llhttp_init(&answer->llhttp, HTTP_RESPONSE, &settings);
     return answer;
 }
 
-void http1_answer_free(struct http1_answer **answer)
+void http1_reader_free(struct http1_reader **answer)
 {
     if (*answer != NULL) {
         http1_fields_fini(&(*answer)->fields);
@@ -146,7 +146,7 @@ void http1_answer_free(struct http1_answer **answer)
     }
 }
 
-static enum err refuse(struct http1_answer *answer, enum err err, struct errbuf *why)
+static enum err refuse(struct http1_reader *answer, enum err err, struct errbuf *why)
 {
     answer->refusal = err;
     if (err == ERR_CANCELED) {
@@ -159,7 +159,7 @@ static enum err refuse(struct http1_answer *answer, enum err err, struct errbuf 
     return errf(why, err, "malformed HTTP response");
 }
 
-FALLIBLE http1_answer_feed(struct http1_answer *answer, struct slice in, struct errbuf *why)
+FALLIBLE http1_reader_feed(struct http1_reader *answer, struct slice in, struct errbuf *why)
 {
     ASSERT(!answer->is_complete);
     if (answer->refusal != ERR_OK) {
@@ -190,7 +190,7 @@ FALLIBLE http1_answer_feed(struct http1_answer *answer, struct slice in, struct 
     return ERR_AGAIN;
 }
 
-FALLIBLE http1_answer_end(struct http1_answer *answer, struct errbuf *why)
+FALLIBLE http1_reader_end(struct http1_reader *answer, struct errbuf *why)
 {
     if (answer->status == 0) {
         return errf(why, ERR_EOF, answer->head_len == 0 ? "EOF" : "unexpected EOF");
@@ -202,17 +202,17 @@ FALLIBLE http1_answer_end(struct http1_answer *answer, struct errbuf *why)
     return ERR_OK;
 }
 
-bool http1_answer_keeps(const struct http1_answer *answer)
+bool http1_reader_keeps(const struct http1_reader *answer)
 {
     return answer->is_complete && answer->keeps;
 }
 
-unsigned http1_answer_status(const struct http1_answer *answer)
+unsigned http1_reader_status(const struct http1_reader *answer)
 {
     return answer->status;
 }
 
-bool http1_answer_field(const struct http1_answer *answer, const char *name, struct slice *out)
+bool http1_reader_field(const struct http1_reader *answer, const char *name, struct slice *out)
 {
     for (size_t i = 0; i < answer->list_count; i++) {
         if (http1_name_is(answer->list[i].name, name)) {
@@ -223,7 +223,7 @@ bool http1_answer_field(const struct http1_answer *answer, const char *name, str
     return false;
 }
 
-bool http1_answer_field_at(const struct http1_answer *answer, size_t index, struct http1_field *out)
+bool http1_reader_field_at(const struct http1_reader *answer, size_t index, struct http1_field *out)
 {
     if (index >= answer->list_count) {
         return false;
