@@ -58,9 +58,10 @@ static void on_request(struct http_request *request, void *ctx)
     host->posts += slice_eq_str(http_path(request), "/raft");
     if (host->proxy_status != 0) {
         http_reply(request, host->proxy_status, NULL, 0, SLICE_EMPTY);
-    } else if (host->is_upstream) {
-        const struct http_field version = {SLICE("X-Server-Version"), SLICE("3.6.0")};
-        http_reply(request, 200, &version, 1, SLICE_EMPTY);
+    } else if (host->is_upstream || host->is_outdated) {
+        const struct http_field fields[] = {{SLICE("X-Server-Version"), SLICE("3.6.0")},
+                                            {SLICE("X-Upstream-Dialect"), SLICE("0")}};
+        http_reply(request, 200, fields, host->is_outdated ? 2 : 1, SLICE_EMPTY);
     } else if (!peers_serve(host->peers, request)) {
         http_reply(request, 200, NULL, 0, http_path(request));
     }

@@ -19,6 +19,7 @@ struct peer_host {
     struct peers *peers;
     bool is_paused;        /* its loop does not turn */
     bool is_upstream;      /* It answers every request with an empty stream of upstream 3.6.0. */
+    bool is_outdated;      /* The same, but as an etcd.c without a protocol number. */
     unsigned proxy_status; /* If not 0, a proxy responds to every request with this status. */
 
     size_t posts; /* requests of a pipeline */

@@ -119,19 +119,20 @@ static void on_head(struct http_call *call, unsigned status, void *ctx)
         in->has_failed_dial |= status >= 502 && status <= 504 && in->refuser_cluster == 0;
         return;
     }
-    struct slice version;
-    if (http_call_field(call, "X-Server-Version", &version)) {
-        struct slice upstream = SLICE_EMPTY;
-        http_call_field(call, PEER_UPSTREAM_FIELD, &upstream);
-        peer__identify(peer, NULL, version, upstream);
-    }
-    if (closes_if_refused(in)) {
-        return;
-    }
     struct slice protocol;
     if (!http_call_field(call, PEER_PROTOCOL_FIELD, &protocol) ||
         slice_to_u64(protocol, &in->protocol) != ERR_OK) {
         in->protocol = 0;
+    }
+    struct slice version;
+    if (http_call_field(call, "X-Server-Version", &version)) {
+        struct slice upstream = SLICE_EMPTY;
+        bool is_etcdc = http_call_field(call, PEER_UPSTREAM_FIELD, &upstream);
+        peer->is_outdated = is_etcdc && in->protocol < PEER_PROTOCOL_MIN;
+        peer__identify(peer, NULL, version, upstream);
+    }
+    if (closes_if_refused(in)) {
+        return;
     }
     in->has_failed_dial = false;
     peer__activate(peer);
@@ -193,10 +194,12 @@ static void dial(struct peer_in *in)
     struct http_field fields[PEER_FIELDS_MAX];
     char path[64];
     char priority[24];
+    char protocol[24];
     size_t count = peers__fields(peers, fields);
     fields[count++] = (struct http_field){SLICE("X-Raft-To"), slice_str(peer->id_text)};
     fields[count++] = (struct http_field){SLICE(PEER_PROGRAM_FIELD), SLICE(PEER_PROGRAM)};
-    fields[count++] = (struct http_field){SLICE(PEER_DIALECTS_FIELD), SLICE("1")};
+    snprintf(protocol, sizeof(protocol), "%d", PEER_PROTOCOL);
+    fields[count++] = (struct http_field){SLICE(PEER_PROTOCOL_FIELD), slice_str(protocol)};
     snprintf(priority, sizeof(priority), "%llu",
              (unsigned long long)peers->options.leader_priority);
     fields[count++] = (struct http_field){SLICE(PEER_PRIORITY_FIELD), slice_str(priority)};

@@ -121,7 +121,8 @@ static void remember_remote(struct peers *peers, struct http_request *request, r
     }
 }
 
-/* Every supported release of etcd.c reports an upstream dialect. */
+/* An etcd.c that reports no upstream dialect has no protocol number either. Only its dial reveals that, because its
+ * responses look like upstream's. */
 static struct peer_release release_of_dial(const struct http_request *request)
 {
     struct slice value;
@@ -198,8 +199,14 @@ static void serve_stream(struct peers *peers, struct http_request *request, stru
         return;
     }
     const struct peer_release dialed = release_of_dial(request);
+    struct slice text;
+    uint64_t protocol = 0;
+    if (http_header(request, PEER_PROTOCOL_FIELD, &text) &&
+        slice_to_u64(text, &protocol) == ERR_OK) {
+        peer->is_outdated = protocol < PEER_PROTOCOL_MIN;
+    }
     identify_sender(peer, &dialed, request);
-    if (dialed.family == PEER_REFUSED) {
+    if (peer->release.family == PEER_REFUSED) {
         peers__refuse(peers, request, 412, PEER_REFUSED_TEXT);
         return;
     }

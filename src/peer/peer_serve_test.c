@@ -290,7 +290,7 @@ TEST(peer_serve, an_old_release_exchanges_no_message_until_it_is_upgraded)
     peer_world_add(w, 1, 0);
     ask(w, client, "GET", "/raft/stream/message/a1", fields, SLICE_EMPTY, &got);
     assert_int_equal(got.status, 412);
-    assert_non_null(strstr(buf_cstr(&got.body), "upgrade all members to 0.5 first"));
+    assert_non_null(strstr(buf_cstr(&got.body), "upgrade all members to 0.6 first"));
     buf_fini(&got.body);
 
     peer_encode_bare(&from_old, &body);
@@ -312,6 +312,70 @@ TEST(peer_serve, an_old_release_exchanges_no_message_until_it_is_upgraded)
     buf_fini(&body);
     http_client_free(&client);
     peer_world_free(&w);
+}
+
+/* The dials of 0.5 and 0.6 are the same, so the response to this member's own dial decides. */
+TEST(peer_serve, a_peer_below_the_minimum_protocol_is_refused_until_it_is_replaced)
+{
+    static const char *const old[] = {VERSION,
+                                      MIN_CLUSTER,
+                                      CLUSTER,
+                                      FROM,
+                                      TO,
+                                      "X-Server-Program: etcd.c",
+                                      "X-Upstream-Dialect: 0",
+                                      NULL};
+    static const char *const upstream[] = {VERSION, MIN_CLUSTER, CLUSTER, FROM, TO, NULL};
+    static const char *const upgraded[] = {VERSION,
+                                           MIN_CLUSTER,
+                                           CLUSTER,
+                                           FROM,
+                                           TO,
+                                           "X-Server-Program: etcd.c",
+                                           "X-Upstream-Dialect: 0",
+                                           "X-Peer-Protocol: 1",
+                                           NULL};
+    static const struct {
+        const char *const *dial; /* nullptr: only its response to a dial shows the replacement */
+        enum peer_family family;
+    } replacements[] = {{nullptr, PEER_ETCDC}, {upgraded, PEER_ETCDC}, {upstream, PEER_UPSTREAM}};
+    const struct raft_message heartbeat = {.type = RAFT_MSG_HEARTBEAT, .to = 0xa2, .from = 0xa1};
+    struct buf body = {0};
+    peer_encode_bare(&heartbeat, &body);
+    for (size_t i = 0; i < ARRAY_LEN(replacements); i++) {
+        struct peer_world *w = peer_world_new();
+        struct http_client *client = http_client_new(w->hosts[0].env, w->hosts[0].loop);
+        struct peers *peers = w->hosts[1].peers;
+        struct exchange got;
+        w->hosts[0].is_outdated = true;
+        peer_world_add(w, 1, 0);
+        peer_world_run(w, 200 * NS_PER_MS);
+        assert_int_equal(peers_release(peers, 0xa1).family, PEER_REFUSED);
+        ask(w, client, "GET", "/raft/stream/message/a1", old, SLICE_EMPTY, &got);
+        assert_int_equal(got.status, 412);
+        assert_non_null(strstr(buf_cstr(&got.body), "upgrade all members to 0.6 first"));
+        buf_fini(&got.body);
+        ask(w, client, "POST", "/raft", old, buf_slice(&body), &got);
+        assert_int_equal(got.status, 500);
+        assert_int_equal(w->hosts[1].message_count, 0);
+        buf_fini(&got.body);
+
+        w->hosts[0].is_outdated = false;
+        if (replacements[i].dial == nullptr) {
+            peer_world_add(w, 0, 1);
+            peer_world_run(w, 200 * NS_PER_MS);
+        } else {
+            w->hosts[0].proxy_status = 502;
+            ask(w, client, "GET", "/raft/stream/message/a1", replacements[i].dial, SLICE_EMPTY,
+                &got);
+            assert_int_equal(got.status, 200);
+            buf_fini(&got.body);
+        }
+        assert_int_equal(peers_release(peers, 0xa1).family, replacements[i].family);
+        http_client_free(&client);
+        peer_world_free(&w);
+    }
+    buf_fini(&body);
 }
 
 /* A proposal keeps its origin when a former leader forwards it. */

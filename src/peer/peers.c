@@ -462,13 +462,19 @@ void peer__identify(struct peer *peer, const struct peer_release *dialed, struct
     if (has_report && dialect != 0 && hooks->upstream_reported != NULL) {
         hooks->upstream_reported(hooks->ctx, (uint32_t)dialect);
     }
-    if (dialed == NULL && !infer_family(peer->release.family, has_report, &release)) {
+    if (has_report && peer->is_outdated) {
+        release = (struct peer_release){.family = PEER_REFUSED};
+    } else if (dialed == NULL && !infer_family(peer->release.family, has_report, &release)) {
         return;
     }
     if (release.family == PEER_REFUSED && peer->release.family != PEER_REFUSED) {
         LOG_ERROR(&peer->peers->log, "refused a peer that runs an unsupported release",
                   log_str("local-member-id", peer->peers->id_text),
                   log_str("remote-peer-id", peer->id_text), log_error(PEER_REFUSED_TEXT));
+        /* The peer then dials again, and logs the reason of the refusal. */
+        for (size_t i = 0; i < PEER_STREAM_COUNT; i++) {
+            peer_out__stop(&peer->out[i]);
+        }
     }
     peer->release = release;
     if (hooks->identified != NULL) {

@@ -141,10 +141,12 @@ bool peers_is_early(const struct peers *peers, const struct http_request *reques
 bool peers_active_since(const struct peers *peers, raft_id id, mono_ns *since_out);
 
 /* A member states this number in the response to each stream. It rises with each change that peers may rely on.
- * Upstream etcd and 0.5 state none, which counts as 0. */
+ * A missing number counts as 0. Upstream etcd states none, and PEER_PROTOCOL_MIN does not apply to it. */
 enum peer_protocol {
-    PEER_PROTOCOL_EARLY_ELECTION =
-        1, /* As the leader, it is correct however soon it is replaced. */
+    /* As the leader, the member is correct however soon it is replaced. */
+    PEER_PROTOCOL_EARLY_ELECTION = 1,
+    /* A member of etcd.c with a lower number is refused. */
+    PEER_PROTOCOL_MIN = PEER_PROTOCOL_EARLY_ELECTION,
     PEER_PROTOCOL = PEER_PROTOCOL_EARLY_ELECTION,
 };
 
@@ -166,8 +168,7 @@ struct peer_release {
     enum peer_family {
         PEER_UNIDENTIFIED,
         PEER_UPSTREAM,
-        /* This etcd.c is too old to run beside this one, and no message passes in either direction. As a leader it
-         * could relay a stamped proposal, which would then apply twice (server/request/resubmit.c). */
+        /* The peer runs an etcd.c below PEER_PROTOCOL_MIN, and no message passes in either direction. */
         PEER_REFUSED,
         PEER_ETCDC,
     } family;

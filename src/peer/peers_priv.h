@@ -133,6 +133,8 @@ struct peer {
     mono_ns active_since;
     bool is_unreachable; /* to be told */
     struct peer_release release;
+    /* The protocol number that it last stated as a member of etcd.c is below PEER_PROTOCOL_MIN. */
+    bool is_outdated;
     struct peer_metrics *metrics;
     struct peer_out out[PEER_STREAM_COUNT];
     struct peer_in in[PEER_STREAM_COUNT];
@@ -178,16 +180,15 @@ size_t peers__fields(struct peers *peers, struct http_field out[PEER_FIELDS_MAX]
 #define PEER_PROGRAM "etcd.c"
 /* This field carries --leader-priority in decimal. */
 #define PEER_PRIORITY_FIELD "X-Leader-Priority"
-/* Release 0.5 takes a peer that dials without this field for one whose entries state no dialect. */
-#define PEER_DIALECTS_FIELD "X-Dialects"
-/* This field of a stream's response carries PEER_PROTOCOL in decimal. */
+/* This field carries PEER_PROTOCOL in decimal, in the request and the response of a stream. Release 0.6 sends it only
+ * in the response. */
 #define PEER_PROTOCOL_FIELD "X-Peer-Protocol"
 /* This field carries peers_hooks.upstream_dialect in decimal, in requests and in the responses of streams. */
 #define PEER_UPSTREAM_FIELD "X-Upstream-Dialect"
 struct http_field peers__upstream_field(struct peers *peers);
 /* The reason for PEER_REFUSED, in the logs and diagnoses of both members. */
 #define PEER_REFUSED_TEXT                                                                          \
-    "etcd.c 0.3 or older cannot run beside this release; upgrade all members to 0.5 first, or "    \
+    "etcd.c 0.5 or older cannot run beside this release; upgrade all members to 0.6 first, or "    \
     "stop all members and upgrade them together"
 /* `version` and `upstream` are the values of X-Server-Version and PEER_UPSTREAM_FIELD, or empty. `dialed` has the
  * family and the priority that the peer's dial states, and is NULL for any other exchange. */

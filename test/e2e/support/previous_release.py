@@ -6,8 +6,8 @@ import subprocess
 
 from harness import LONG_ONLY, ROOT, Skip, scratch
 
-COMMIT = "4049a2a5"
-VERSION = "0.5.0"
+COMMIT = "1bcbb99c"
+VERSION = "0.6.0"
 CACHE = os.path.join(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "etcdc-releases")
 
 

@@ -6,8 +6,8 @@
  *   after a lost leader  when all its streams with the leader have closed and dialing again has failed, as after the
  *                        exit of a process. The voters then poll each other in a fixed order (raft_poll()), which
  *                        changes nothing unless a quorum has lost the leader too
- *   after a grace period if the leader stays unreachable, but may rely on the election timeout, as upstream etcd and 0.5
- *                        do, or if dialing it hangs
+ *   after a grace period if the leader stays unreachable, but may rely on the election timeout, as upstream etcd
+ *                        does, or if dialing it hangs
  *
  * The last two need --pre-vote. Nothing that a leader does may assume that it has no successor yet.
  *
