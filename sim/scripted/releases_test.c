@@ -134,17 +134,6 @@ TEST(releases, a_report_of_3_7_outweighs_an_outdated_member_list)
     stage_close();
 }
 
-TEST(releases, only_the_first_cluster_version_is_portable)
-{
-    stage_open_follower(3, NULL);
-    assert_int_equal(releases_version_form(stage.server), ENTRY_PORTABLE);
-    store_version(0);
-    assert_int_equal(releases_version_form(stage.server), ENTRY_V2_METADATA);
-    store_version(7);
-    assert_int_equal(releases_version_form(stage.server), ENTRY_V3_METADATA);
-    stage_close();
-}
-
 static struct raft_payload *alarm_entry(bool raises, Etcdserverpb__AlarmType type)
 {
     Etcdserverpb__AlarmRequest alarm = ETCDSERVERPB__ALARM_REQUEST__INIT;

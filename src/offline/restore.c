@@ -328,22 +328,6 @@ static FALLIBLE put_meta(const struct restore *r, struct bolt_bucket *meta)
     return err;
 }
 
-/* Upstream etcd takes these rows for revisions of the empty key, and compacts all but the newest. The server keeps
- * them, and with two of them, the HashKV of 0.4 differs from upstream's. */
-static FALLIBLE delete_earlier_bumps(struct bolt_bucket *keys)
-{
-    struct bolt_cursor cursor;
-    struct bolt_item item;
-    bolt_cursor_init(&cursor, keys);
-    enum err err = bolt_cursor_first(&cursor, &item);
-    for (; err == ERR_OK; err = bolt_cursor_next(&cursor, &item)) {
-        if (item.key.len == REVISION_LEN && item.value.len == 0) {
-            TRY(bolt_cursor_delete(&cursor));
-        }
-    }
-    return err == ERR_NOT_FOUND ? ERR_OK : err;
-}
-
 /* The last row of the bucket `key`. An empty store has revision 1, and no row. */
 struct last_row {
     struct revision revision;
@@ -439,9 +423,6 @@ static FALLIBLE bump_revision(struct restore *r, struct bolt_tx *tx, struct bolt
     if (r->options->report != NULL) {
         r->options->report->revision_bump = bump;
         r->options->report->new_revision = bumped.main;
-    }
-    if (r->options->mark_compacted) {
-        TRY(delete_earlier_bumps(keys));
     }
     TRY(bolt_put(keys, revision_encode(bumped, false, name), SLICE_EMPTY));
     if (!r->options->mark_compacted) {

@@ -30,13 +30,6 @@ struct term_record {
     raft_index last;
 };
 
-/* Compatibility: the ID is odd, because 0.4 takes an even one for the first term after a recovery. That release cannot be
- * told from 0.5, and so is not refused. */
-static inline uint64_t term_id_new(uint64_t random)
-{
-    return random | 1;
-}
-
 /* Zero-initialize it. Its records never contradict each other. */
 struct term_history {
     struct term_record records[TERM_HISTORY_MAX]; /* They are in ascending order of term. */

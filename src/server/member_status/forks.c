@@ -368,8 +368,7 @@ static void forks_leader_changed(struct server *server)
     if (!server->is_leader || is_same(forks->adopted, server->machine->member_id, term)) {
         return;
     }
-    struct term_record fact = {.term = term,
-                               .id = term_id_new(env_random_u64(server->options.env))};
+    struct term_record fact = {.term = term, .id = MAX(env_random_u64(server->options.env), 1)};
     forks->adopted = (struct leadership){.id = server->machine->member_id, .term = term};
     forks->confirmation_count = 0;
     record(server, &fact);

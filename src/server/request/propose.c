@@ -140,8 +140,8 @@ struct raft_payload *server__encode_nospace(struct server *server)
 }
 
 /* Encodes a request of the v2 API. Every scalar is written, as gogo does for proto2. */
-static struct raft_payload *v2_request(struct server *server, char *method, struct slice path,
-                                       struct slice value, wall_ns time, bool is_refresh)
+struct raft_payload *server__encode_v2(struct server *server, char *method, struct slice path,
+                                       struct slice value, wall_ns time)
 {
     Etcdserverpb__Request request = ETCDSERVERPB__REQUEST__INIT;
     request.has_id = request.has_dir = request.has_previndex = request.has_expiration =
@@ -151,7 +151,6 @@ static struct raft_payload *v2_request(struct server *server, char *method, stru
     request.id = id_generator_next(&server->ids);
     request.method = method;
     request.time = time;
-    request.has_refresh = request.refresh = is_refresh;
     request.path = pb_binary(path);
     request.val = pb_binary(value);
     struct buf encoded = {0};
@@ -161,20 +160,10 @@ static struct raft_payload *v2_request(struct server *server, char *method, stru
     return payload;
 }
 
-struct raft_payload *server__encode_v2(struct server *server, char *method, struct slice path,
-                                       struct slice value, wall_ns time)
-{
-    return v2_request(server, method, path, value, time, false);
-}
-
-/* A peer may run etcd.c 0.4, which cannot be told from 0.5. When that replays a portable entry, it also applies the v2
- * field, as an ordinary write. That would shift its v2 index, so the write is one that fails: the refresh of a missing
- * key. Upstream recognizes metadata by the path alone, and attributes whatever follows that word. */
-static struct raft_payload *v2_put(struct server *server, enum entry_form form, struct slice path,
-                                   struct slice value)
+static struct raft_payload *v2_put(struct server *server, struct slice path, struct slice value)
 {
     static char put[] = "PUT";
-    return v2_request(server, put, path, value, 0, form == ENTRY_PORTABLE);
+    return server__encode_v2(server, put, path, value, 0);
 }
 
 /* Replaces what is not UTF-8 by U+FFFD, as the JSON of the member's row does. */
@@ -211,7 +200,7 @@ static struct raft_payload *v3_publish(struct server *server)
     return payload;
 }
 
-static struct raft_payload *v2_publish(struct server *server, enum entry_form form)
+static struct raft_payload *v2_publish(struct server *server)
 {
     char path[64];
     struct buf value = {0};
@@ -222,9 +211,8 @@ static struct raft_payload *v2_publish(struct server *server, enum entry_form fo
                         slice_str(server->config->advertise_client_urls.items[i].text));
     }
     member_encode_attributes(&self, &value);
-    snprintf(path, sizeof(path), "/0/members/%" PRIx64 "/attributes%s", server->machine->member_id,
-             form == ENTRY_PORTABLE ? "-portable" : "");
-    struct raft_payload *payload = v2_put(server, form, slice_str(path), buf_slice(&value));
+    snprintf(path, sizeof(path), "/0/members/%" PRIx64 "/attributes", server->machine->member_id);
+    struct raft_payload *payload = v2_put(server, slice_str(path), buf_slice(&value));
     buf_fini(&value);
     member_fini(&self);
     return payload;
@@ -253,7 +241,7 @@ static struct raft_payload *metadata_in(enum entry_form form, struct raft_payloa
 
 struct raft_payload *server__encode_publish(struct server *server, enum entry_form form)
 {
-    struct raft_payload *v2 = v2_publish(server, form);
+    struct raft_payload *v2 = v2_publish(server);
     return metadata_in(form, v2, v3_publish(server));
 }
 
@@ -263,7 +251,7 @@ struct raft_payload *server__encode_version(struct server *server, char *version
     Membershippb__ClusterVersionSetRequest set;
     membershippb__cluster_version_set_request__init(&set);
     set.ver = version;
-    struct raft_payload *v2 = v2_put(server, form, SLICE("/0/version"), slice_str(version));
+    struct raft_payload *v2 = v2_put(server, SLICE("/0/version"), slice_str(version));
     return metadata_in(form, v2, server__encode_own(server, REQUEST_VERSION_SET, &set));
 }
 

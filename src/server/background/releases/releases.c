@@ -56,16 +56,6 @@ enum entry_form releases_metadata_form(const struct server *server)
                             : ENTRY_PORTABLE;
 }
 
-/* etcd.c 0.4 replays a portable entry correctly only for the first version (server/request/propose.c). A later one is
- * proposed when all members are known, and among members of etcd.c a snapshot follows it. */
-enum entry_form releases_version_form(const struct server *server)
-{
-    bool is_first = member_set_cluster_version(server->machine->members)[0] == '\0';
-    return is_first || cluster_releases_of(server).has_upstream
-               ? releases_metadata_form(server)
-               : if_accepted(server, recorded_minor(server) >= 5);
-}
-
 /* A running member identifies itself when it dials, and upstream dials every 100 ms. */
 bool releases_are_pending(const struct server *server)
 {

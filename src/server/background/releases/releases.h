@@ -49,10 +49,8 @@ void server__downgrade(struct server *server, struct server_request *request);
 /* The hook node_hooks.permits; `ctx` is the server. It logs a refusal. */
 bool releases_permit(void *ctx, struct slice entry);
 bool releases_accept(const struct server *server, enum entry_form form);
-/* Returns an accepted form for this member's attributes: if possible, that which the upstream members use. */
+/* Returns an accepted form for this member's attributes and the cluster version: if possible, that which the upstream members use. */
 enum entry_form releases_metadata_form(const struct server *server);
-/* The same for the cluster version. */
-enum entry_form releases_version_form(const struct server *server);
 /* Returns true for a short time after a leader is known, while the form of the attributes is likely to change. */
 bool releases_are_pending(const struct server *server);
 /* Returns true if this member is a learner, and another member runs upstream etcd. With --join it is about to vote

@@ -170,7 +170,7 @@ static void propose(struct server *server, struct version version)
     }
     version_write(version, to);
     struct raft_payload *payload =
-        server__encode_version(server, to, releases_version_form(server));
+        server__encode_version(server, to, releases_metadata_form(server));
     node_propose_leading(server->node, payload, raft_current_term(node_raft(server->node)));
     raft_payload_unref(&payload);
     server->tasks->versions->proposed_at = loop_now(server->loop);
