@@ -856,9 +856,7 @@ int main(int argc, char **argv)
          word = strtok(NULL, ",")) {
         endpoints[endpoint_count++] = word;
     }
-#ifdef ETCDCLIENT_VERSION_H /* not with the header of the first release, in client-0 */
     CHECK(strcmp(etcd_client_version(), ETCDCLIENT_VERSION) == 0);
-#endif
     setvbuf(stdout, NULL, _IOLBF, 0);
     for (size_t i = 0; i < sizeof(tests) / sizeof(tests[0]); i++) {
         if (argc < 3 || strcmp(argv[2], tests[i].name) == 0) {

@@ -62,10 +62,9 @@ if not get_option('tests').disabled()
   # What the public library promises, for test/e2e/library/client_library_test.py.
   etcdclient_check = executable('etcdclient_check', files('etcdclient_check.c'),
     dependencies: [etcdclient_dep, threads_dep])
-  # The same as a binary of the first days has it, which must go on: client-0 has the header of then.
-  executable('etcdclient_check_0', files('etcdclient_check.c'),
-    include_directories: include_directories('client-0'), link_with: etcdclient_lib,
-    dependencies: threads_dep)
+  # The same with the header of 0.6.0, to check that the library stays compatible with existing binaries.
+  executable('etcdclient_check_0_6', files('etcdclient_check.c'),
+    include_directories: include_directories('client-0.6'), dependencies: [etcdclient_dep, threads_dep])
   # For test/e2e/library/client_forms_test.py.
   foreach name : ['etcdclient_cluster', 'etcdclient_dispatch', 'etcdclient_forms', 'etcdclient_sessions', 'etcdclient_waiting']
     executable(name, files(name + '.c'), dependencies: [etcdclient_dep, threads_dep])

@@ -46,8 +46,8 @@ for each, promises in PROGRAMS.items():
 
 
 @test
-def a_binary_made_with_the_first_header_goes_on():
-    check("etcdclient_check_0")
+def a_program_compiled_with_the_header_of_0_6_runs():
+    check("etcdclient_check_0_6")
 
 
 if __name__ == "__main__":
