@@ -45,6 +45,11 @@ void crypto_skip_exit_cleanup(void)
     (void)OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL);
 }
 
+bool secret_equal(struct slice a, struct slice b)
+{
+    return a.len == b.len && CRYPTO_memcmp(a.data, b.data, a.len) == 0;
+}
+
 void sha1(struct slice data, uint8_t out[SHA1_LEN])
 {
     digest(EVP_sha1(), data, out);

@@ -23,6 +23,9 @@ uint64_t hash64(uint64_t seed, struct slice data);
  * before any use of OpenSSL; a library leaves the choice to its program. */
 void crypto_skip_exit_cleanup(void);
 
+/* Compares in a time that does not depend on where the contents differ. The lengths are not secret. */
+bool secret_equal(struct slice a, struct slice b);
+
 #define SHA1_LEN 20
 #define SHA256_LEN 32
 void sha1(struct slice data, uint8_t out[SHA1_LEN]);

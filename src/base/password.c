@@ -1,5 +1,6 @@
 #include "base/password.h"
 
+#include "base/digest.h"
 #include "base/mem.h"
 
 #include <crypt.h>
@@ -81,11 +82,8 @@ bool password_fits(const char *password, struct slice hashed)
     const char *again =
         hash_parse(hashed, &setting, &digest) ? run(password, buf_cstr(&setting), data) : NULL;
     bool is_complete = again != NULL && strlen(again) == setting.len + DIGEST_LEN;
-    unsigned difference = !is_complete;
-    for (size_t i = 0; is_complete && i < digest.len; i++) {
-        difference |= (unsigned)((uint8_t)again[setting.len + i] ^ digest.data[i]);
-    }
+    bool is_equal = is_complete && secret_equal(slice_of(again + setting.len, digest.len), digest);
     buf_fini(&setting);
     mem_free(data);
-    return difference == 0 && password[0] != '\0';
+    return is_equal && password[0] != '\0';
 }

@@ -11,6 +11,7 @@
 #include "base/text/gotext.h"
 #include "base/text/redact.h"
 
+#include <arpa/inet.h>
 #include <stdlib.h>
 
 /* What a percent escape may hide in, as net/url's encoding modes. */
@@ -689,109 +690,17 @@ FALLIBLE host_port_split(struct slice address, struct slice *host_out, struct sl
     return ERR_OK;
 }
 
-static bool parse_ip4(struct slice text, uint8_t bytes[4])
-{
-    for (int i = 0; i < 4; i++) {
-        struct slice part;
-        bool is_last = i == 3;
-        size_t dot = first_of(text, 0, '.');
-        if (is_last != (dot == text.len)) {
-            return false;
-        }
-        text = slice_split(text, '.', &part);
-        uint64_t value;
-        bool has_zero = part.len > 1 && part.data[0] == '0';
-        if (part.len > 3 || has_zero || slice_to_u64(part, &value) != ERR_OK || value > 255) {
-            return false;
-        }
-        bytes[i] = (uint8_t)value;
-    }
-    return true;
-}
-
-/* Up to four hexadecimal digits; false when there are none or more. */
-static bool take_group(struct slice *text, unsigned *out)
-{
-    unsigned value = 0;
-    size_t len = 0;
-    while (len < text->len && hex_value(text->data[len]) >= 0) {
-        value = value << 4 | (unsigned)hex_value(text->data[len]);
-        len++;
-        if (len > 4) {
-            return false;
-        }
-    }
-    *out = value;
-    *text = slice_skip(*text, len);
-    return len > 0;
-}
-
-/* Opens the "::" at `gap` with zeros. */
-static void spread(uint8_t bytes[16], size_t len, size_t gap)
-{
-    uint8_t spread_bytes[16] = {0};
-    ASSERT(gap <= len);
-    ASSERT(len <= 16);
-    size_t tail = len - gap;
-    memcpy(spread_bytes, bytes, gap);
-    memcpy(spread_bytes + (16 - tail), bytes + gap, tail);
-    memcpy(bytes, spread_bytes, sizeof(spread_bytes));
-}
-
-static bool parse_ip6(struct slice text, uint8_t bytes[16])
-{
-    size_t len = 0;
-    size_t gap = SIZE_MAX;
-    if (slice_starts(text, SLICE("::"))) {
-        gap = 0;
-        text = slice_skip(text, 2);
-    }
-    while (text.len > 0 && len < 16) {
-        struct slice before = text;
-        unsigned group;
-        if (!take_group(&text, &group)) {
-            return false;
-        }
-        if (slice_starts(text, SLICE("."))) { /* the last four bytes may be dotted */
-            if (len > 12 || (gap == SIZE_MAX && len != 12) || !parse_ip4(before, bytes + len)) {
-                return false;
-            }
-            len += 4;
-            text = SLICE_EMPTY;
-            break;
-        }
-        bytes[len++] = (uint8_t)(group >> 8);
-        bytes[len++] = (uint8_t)group;
-        if (text.len == 0) {
-            break;
-        }
-        if (text.data[0] != ':' || text.len == 1) {
-            return false;
-        }
-        text = slice_skip(text, 1);
-        if (text.data[0] == ':') {
-            if (gap != SIZE_MAX) {
-                return false;
-            }
-            gap = len;
-            text = slice_skip(text, 1);
-        }
-    }
-    if (text.len > 0 || (len == 16) != (gap == SIZE_MAX)) {
-        return false;
-    }
-    if (gap != SIZE_MAX) {
-        spread(bytes, len, gap);
-    }
-    return true;
-}
-
 int ip_parse(struct slice text, uint8_t bytes[16])
 {
+    char copy[INET6_ADDRSTRLEN] = "";
     uint8_t unused[16];
-    uint8_t *into = bytes == NULL ? unused : bytes;
-    if (parse_ip4(text, into)) {
+    uint8_t *into = bytes == nullptr ? unused : bytes;
+    if (text.len == 0 || text.len >= sizeof(copy) || memchr(text.data, '\0', text.len) != nullptr) {
+        return 0;
+    }
+    memcpy(copy, text.data, text.len);
+    if (inet_pton(AF_INET, copy, into) == 1) {
         return 4;
     }
-    return parse_ip6(text, into) ? 6 : 0;
+    return inet_pton(AF_INET6, copy, into) == 1 ? 6 : 0;
 }

@@ -1,5 +1,6 @@
 #include "programs/ui/guard.h"
 
+#include "base/digest.h"
 #include "base/text/url.h"
 
 #include <stdio.h>
@@ -47,17 +48,9 @@ void guard_init(struct guard *guard, const char *host, const char *port, bool is
     }
 }
 
-/* In a time that tells nothing about where they differ. */
 static bool is_secret(struct slice text, const char *secret)
 {
-    uint8_t differing = 0;
-    if (text.len != 2 * GUARD_SECRET_LEN) {
-        return false;
-    }
-    for (size_t i = 0; i < text.len; i++) {
-        differing = (uint8_t)(differing | (text.data[i] ^ (uint8_t)secret[i]));
-    }
-    return differing == 0;
+    return secret_equal(text, slice_of(secret, 2 * GUARD_SECRET_LEN));
 }
 
 /* "127.0.0.1:8080" is ours, as is "localhost:8080"; browsers leave the scheme's own port out. */

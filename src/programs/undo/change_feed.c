@@ -30,6 +30,7 @@
  * an upstream member may drop the proxy's progress requests, but it does not take silence for the end. */
 #include "programs/undo/change_feed.h"
 
+#include "base/version.h"
 #include "client/watcher.h"
 
 #include "etcdc.pb-c.h"
@@ -447,21 +448,15 @@ static void feed_on_timer(struct timer *timer)
 /* ---- before the watch ------------------------------------------------------------------------- */
 
 /* Returns true if a server of this version responds to a progress request only after the events. */
-static bool has_ordered_progress(const char *version)
+static bool has_ordered_progress(const char *text)
 {
-    unsigned numbers[3] = {0};
-    struct slice rest = slice_str(version);
-    for (size_t i = 0; i < ARRAY_LEN(numbers); i++) {
-        struct slice part;
-        uint64_t number = 0;
-        rest = slice_split(rest, i < 2 ? '.' : '-', &part);
-        if (slice_to_u64(part, &number) != ERR_OK || number > UINT16_MAX) {
-            return false;
-        }
-        numbers[i] = (unsigned)number;
+    struct version version;
+    uint32_t patch = 0;
+    if (version_read_patch(slice_str(text), &version, &patch) != ERR_OK) {
+        return false;
     }
-    return numbers[0] > 3 || numbers[1] > 5 || (numbers[1] == 5 && numbers[2] >= 13) ||
-           (numbers[1] == 4 && numbers[2] >= 31);
+    return version.major > 3 || version.minor > 5 || (version.minor == 5 && patch >= 13) ||
+           (version.minor == 4 && patch >= 31);
 }
 
 /* One member's version stands for all; they differ only during an upgrade. A server that does not
