@@ -16,7 +16,7 @@ struct login {
     uint8_t digest[SHA256_LEN];
     uint64_t password_hash; /* seeded: it only tells two passwords apart */
     size_t user_len;
-    uint8_t user[];
+    uint8_t user[] COUNTED_BY(user_len);
 };
 
 struct logins {
@@ -105,8 +105,8 @@ void logins_record(struct logins *logins, struct slice request, struct slice res
     }
     struct login *login = mem_zalloc(sizeof(*login) + user.len);
     memcpy(login->digest, digest, SHA256_LEN);
-    memcpy(login->user, user.data, user.len);
     login->user_len = user.len;
+    memcpy(login->user, user.data, user.len);
     login->password_hash = hash64(logins->seed, string_field(request, PASSWORD_FIELD));
     logins->user_bytes += user.len;
     list_init(&login->link);

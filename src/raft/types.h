@@ -38,7 +38,7 @@ struct raft_payload {
     uint32_t len;
     void *attached;         /* the proposer's decoded request; NULL when it came from elsewhere */
     raft_detach_fn *detach; /* runs as the last reference goes, if attached is still there */
-    uint8_t bytes[];        /* immutable once handed to raft */
+    uint8_t bytes[] COUNTED_BY(len); /* immutable once handed to raft */
 };
 
 /* Makes a payload with one reference; the bytes are uninitialised and the caller's to fill. */

@@ -40,7 +40,7 @@ struct lease_key {
     struct lease *lease;
     struct lease_key *child[2]; /* smaller, greater keys */
     uint32_t len;
-    uint8_t bytes[];
+    uint8_t bytes[] COUNTED_BY(len);
 };
 
 /* A map in parts, so that growing never moves more than a part at once: the pause of a million

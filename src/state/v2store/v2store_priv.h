@@ -11,7 +11,7 @@
 struct v2_value {
     atomic_size_t refs;
     size_t len;
-    uint8_t bytes[];
+    uint8_t bytes[] COUNTED_BY(len);
 };
 struct v2_value *v2_value__new(struct slice bytes); /* NULL: empty */
 /* Both accept NULL. */
