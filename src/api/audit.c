@@ -1,5 +1,5 @@
-/* loop:           line -> `filling`, up to a limit
- * thread "audit": `writing` -> the file, while `filling` gets the next lines */
+/* The audit log's writer. It uses two buffers: the event loop appends lines to `filling`, up to a limit, while the
+ * thread "audit" writes `writing` to the file. They are swapped when a write starts. */
 #include "api/audit.h"
 
 #include "base/log.h"
@@ -8,32 +8,32 @@
 
 #include <stdio.h>
 
-/* Some 30,000 lines: more than a second of them. */
+/* The buffer holds about 30,000 lines, which is more than a second's worth. Further lines are dropped and counted. */
 #define PENDING_MAX ((size_t)8 << 20)
 /* How long a line waits for others, so that many share the cost of a write. */
 #define DELAY_NS (100 * NS_PER_MS)
 
 struct lines {
     struct buf text;
-    uint64_t events; /* one for each line, and those that a line says are missing */
+    uint64_t events; /* one per line, plus the dropped events that its lines report */
 };
 
 struct audit {
     struct env *env;
     struct loop *loop;
-    struct log log; /* the member's, for complaints */
+    struct log log; /* the server log, for warnings */
     struct executor *thread;
     struct job job;
     struct timer timer;
     struct logging *file;
-    struct buf head; /* from the time to the method, of the turn at `head_at` */
+    struct buf head; /* the part of a line from "ts" to "msg", cached for the time `head_at` */
     mono_ns head_at;
     struct buf scratch;
     char cluster[40]; /* the JSON member that accompanies each revision */
     struct lines filling;
-    struct lines writing; /* the job's, while is_writing */
-    uint64_t missing;     /* events that no line has told of yet */
-    bool is_refused;      /* the job's: the file did not take `writing` */
+    struct lines writing; /* owned by the job while is_writing */
+    uint64_t missing;     /* dropped events that no line has reported yet */
+    bool is_refused;      /* set by the job: `writing` could not be written */
     bool is_writing;
     bool is_closing;
     bool must_reopen;
@@ -43,7 +43,7 @@ struct audit {
 
 /* ---- the thread ------------------------------------------------------------------------------ */
 
-/* In the place of standard error, where the log's own lines go when their file does not take them. */
+/* The logger's fallback sink, normally standard error. It is called when a write to the file fails. */
 static void on_refused(void *ctx, enum log_level, struct slice)
 {
     struct audit *audit = ctx;
@@ -112,12 +112,13 @@ static void on_written(struct job *job)
 
 /* ---- lines ----------------------------------------------------------------------------------- */
 
-/* What the line of another logger would name as its `caller`. */
+/* The `caller` field, so that audit lines have the same form as those of the server log. */
 #define TEXT_OF(x) #x
 #define LINE_TEXT(line) TEXT_OF(line)
 #define CALLER "\",\"caller\":\"api/audit.c:" LINE_TEXT(__LINE__) "\",\"msg\":"
 
-/* All lines of a turn have this in common: its clock is read once. */
+/* Returns the timestamp and caller fields. All lines of one event-loop iteration share them, so the clock is read
+ * once. */
 static struct slice turn_head(struct audit *audit)
 {
     mono_ns now = loop_now(audit->loop);
@@ -158,8 +159,8 @@ static void warn_missing(const struct audit *audit)
              log_u64("lines", audit->missing));
 }
 
-/* In front of the first line that there is room for again. */
-static void tell_missing(struct audit *audit)
+/* Appends a line with the number of dropped events, once at least half of the buffer is free again. */
+static void report_missing(struct audit *audit)
 {
     struct lines *lines = &audit->filling;
     if (audit->missing == 0 || lines->text.len > PENDING_MAX / 2) {
@@ -176,14 +177,14 @@ static void tell_missing(struct audit *audit)
 
 void audit_write(struct audit *audit, const struct audit_event *event)
 {
-    enum { NAMES_LEN = 256 }; /* of all that is not in the texts, numbers included */
+    enum { NAMES_LEN = 256 }; /* bounds field names, punctuation and numbers */
     struct buf *out = &audit->filling.text;
     struct slice head = turn_head(audit);
     struct slice method = slice_str(event->method);
     struct slice client = slice_str(event->client);
     struct slice error = slice_str(event->error == NULL ? "" : event->error);
     size_t text_len = method.len + event->user.len + client.len + event->request.len + error.len;
-    tell_missing(audit);
+    report_missing(audit);
     if (out->len >= PENDING_MAX) {
         audit->missing++;
         return;

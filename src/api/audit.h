@@ -1,8 +1,9 @@
-/* --audit-log: who has changed what, a JSON line for each change, login, refusal and snapshot download; with --audit-reads for reads, too.
- * The member that was asked writes it (audit_changes.h has the rest). Keys are in it, values, passwords and tokens never are.
+/* The audit log (--audit-log): one JSON line for each change, login, denied request and snapshot download, and with
+ * --audit-reads for each read. The member that received the request writes the line; audit_changes.h adds its
+ * effects. Lines contain keys, but never values, passwords or tokens.
  *
- * Lines are collected in memory and written by a thread of their own. What a full disk or a slow one does not take
- * costs lines, never a request: they are counted, and the log and the next line say how many are missing.
+ * Lines are buffered in memory and written by a dedicated thread. A full or slow disk drops lines, and never fails a
+ * request. The number of dropped lines is reported in the server log and in the next audit line.
  *
  * Threads: loop thread only. */
 #ifndef API_AUDIT_H
@@ -13,31 +14,31 @@
 
 struct audit;
 
-/* NULL in *out: the configuration asks for none. Errors are sentences about the file. */
+/* Opens the audit log. Sets *out to NULL if none is configured. */
 FALLIBLE audit_open(struct env *env, struct loop *loop, const struct config *config,
                     uint64_t cluster_id, struct audit **out, struct errbuf *why);
-/* Opens the file anew: another program has moved it away (logrotate). */
+/* Reopens the file after another program, such as logrotate, has renamed it. */
 void audit_reopen(struct audit *audit);
-/* Writes what is there, then closes. NULLs; safe on NULL. */
+/* Writes the buffered lines, closes the file and sets *audit to NULL. Safe on NULL. */
 void audit_close(struct audit **audit);
 
 /* One event. Texts are borrowed. */
 struct audit_event {
     const char *method;   /* "Put" */
-    const char *client;   /* its address */
-    struct slice user;    /* or whom the client's certificate names; empty: neither */
-    struct slice request; /* in words; empty: the method says enough */
-    int64_t revision;     /* that it has made; 0: no key has changed */
-    const char *error;    /* NULL: it was done */
+    const char *client;   /* the client's address */
+    struct slice user;    /* else the name in the client's certificate; may be empty */
+    struct slice request; /* the request as text; may be empty */
+    int64_t revision;     /* the revision that it created; 0: no key has changed */
+    const char *error;    /* NULL on success */
     struct slice fields;  /* further JSON members, each with a leading comma */
 };
 void audit_write(struct audit *audit, const struct audit_event *event);
-/* Empty, for the `request` of the next event: its memory is used again and again. */
+/* Returns an empty, reused buffer in which to build the `request` or `fields` of the next event. */
 struct buf *audit_scratch(struct audit *audit);
 /* Returns true while at least half of the buffer is free. Lines that can wait do so until then. */
 bool audit_has_room(const struct audit *audit);
-/* Ends the thread and writes the buffer on the caller's, which blocks. Later lines are written by the
- * next call or by audit_close(). */
+/* Stops the thread and writes the buffer on the calling thread, which blocks. Later lines are written by the next
+ * call or by audit_close(). */
 void audit_flush_at_exit(struct audit *audit);
 bool audit_has_reads(const struct audit *audit);
 

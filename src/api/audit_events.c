@@ -1,4 +1,4 @@
-/* What becomes a line of the audit log: each call once, at its end. */
+/* Decides which gRPC calls and v2 requests are audited, and describes them. A call is logged when it ends. */
 #include "api/audit_changes.h"
 #include "api/v2http/v2_priv.h"
 #include "api/v3rpc/rpc_priv.h"
@@ -11,8 +11,9 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-/* Lock and the like have a line for each change of theirs, when it is made, and one more only when they fail. */
-static bool is_told_by_change(const char *method)
+/* Returns true for lock and election methods. Each of their changes is logged when it is made, so the call itself is
+ * logged only if it fails. */
+static bool is_logged_per_change(const char *method)
 {
     static const char *const names[] = {"Lock", "Unlock", "Campaign", "Proclaim", "Resign"};
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
@@ -55,8 +56,8 @@ static void write_number(const char *name, uint64_t number, struct buf *out)
     }
 }
 
-/* `name:"ann" perm:<key:"a" >`: what a message says that has no words of its own. It must have no values: such messages
- * are about members, users, roles and watches. */
+/* Writes a message that has no text form of its own, such as `name:"ann" perm:<key:"a" >`. Use it only for messages
+ * without stored values: those about members, users, roles and watches. */
 static void write_fields(const ProtobufCMessage *message, struct buf *out)
 {
     const ProtobufCMessageDescriptor *type = message->descriptor;
@@ -97,7 +98,7 @@ static void write_fields(const ProtobufCMessage *message, struct buf *out)
     }
 }
 
-static void cut_blanks(struct buf *out)
+static void trim_spaces(struct buf *out)
 {
     while (out->len > 0 && out->data[out->len - 1] == ' ') {
         out->len--;
@@ -111,7 +112,7 @@ static void write_request(const struct server_request *request, struct buf *out)
     } else {
         write_fields(request->message, out);
     }
-    cut_blanks(out);
+    trim_spaces(out);
 }
 
 static bool is_wanted(const struct audit *audit, const char *method,
@@ -121,15 +122,15 @@ static bool is_wanted(const struct audit *audit, const char *method,
         return true;
     }
     if (strcmp(method, "LeaseKeepAlive") == 0 || strcmp(method, "Watch") == 0) {
-        return false; /* renewals keep what there is, and rpc__audit_watch() tells of each watch */
+        return false; /* Renewals change nothing, and rpc__audit_watch() logs each watch. */
     }
-    if (request == NULL && is_told_by_change(method)) {
+    if (request == NULL && is_logged_per_change(method)) {
         return status != GRPC_OK;
     }
     return audit_has_reads(audit);
 }
 
-/* `user` may be empty: then the client's certificate names it. */
+/* If `user` is empty, the name in the client's certificate is used. */
 static struct audit_event event_of(struct grpc_call *call, struct slice user, const char *error)
 {
     return (struct audit_event){
@@ -200,12 +201,12 @@ void rpc__audit(struct grpc_call *call, const struct server_request *request,
         audit_write(audit, &event);
         return;
     }
-    struct buf *words = audit_scratch(audit);
-    write_request(request, words);
-    /* A login is not done yet: `request` has the name. */
+    struct buf *description = audit_scratch(audit);
+    write_request(request, description);
+    /* A login has no authenticated user yet; the request text contains the name. */
     struct audit_event event = event_of(
         call, request->kind == REQUEST_AUTHENTICATE ? SLICE_EMPTY : request->who.user, error);
-    event.request = buf_slice(words);
+    event.request = buf_slice(description);
     event.revision = request->revision;
     audit_changes_write(options->audit_changes, &event, request->kind, request->message,
                         request->summary);
@@ -218,15 +219,15 @@ void rpc__audit_watch(struct grpc_call *call, const void *create, bool is_refuse
     if (audit == NULL || !(is_refused || audit_has_reads(audit))) {
         return;
     }
-    struct buf *words = audit_scratch(audit);
-    write_fields(create, words);
-    cut_blanks(words);
+    struct buf *description = audit_scratch(audit);
+    write_fields(create, description);
+    trim_spaces(description);
     struct audit_event event = event_of(call, user_of(call), error);
-    event.request = buf_slice(words);
+    event.request = buf_slice(description);
     audit_write(audit, &event);
 }
 
-/* "Basic dXNlcjpwYXNz": the name alone. */
+/* Returns the user name from a header such as "Authorization: Basic dXNlcjpwYXNz". It points into `pair`. */
 static struct slice basic_user(struct http_request *request, struct buf *pair)
 {
     struct slice field = SLICE_EMPTY;

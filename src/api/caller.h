@@ -1,7 +1,7 @@
-/* The client behind a request, and the one way by which its requests reach the server.
+/* The client that sent a request, and the only path by which client requests reach the server.
  *
- * A client is its user, else the name in its certificate, else its host. So more connections gain it
- * nothing in the scheduling of writes.
+ * A client is identified by its user, else by the name in its certificate, else by its host. So opening more
+ * connections gives it no advantage in the scheduling of writes.
  *
  * Threads: loop thread only. */
 #ifndef API_CALLER_H

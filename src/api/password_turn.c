@@ -3,7 +3,7 @@
 #include "base/digest.h"
 #include "base/mem.h"
 
-/* Turns that are settled in one turn of the loop: some 0.5 ms. */
+/* The maximum number of turns that are settled in one event-loop iteration: about 0.5 ms. */
 #define SETTLED_MAX 64
 
 enum { LEVEL_CLASS, LEVEL_USER, LEVEL_HOST, LEVEL_PASSWORD, LEVEL_COUNT };
@@ -16,7 +16,7 @@ struct password_group {
     struct list members; /* The groups of the next level, or turns. The first is served next. */
 };
 
-/* While some wait, PASSWORD_TURNS_MAX run or next_task is queued. */
+/* Invariant: while any turn waits, PASSWORD_TURNS_MAX turns are running or next_task is queued. */
 struct password_turns {
     struct loop *loop;
     struct executor *pool;
@@ -77,7 +77,7 @@ static void groups_leave(struct password_turn *turn)
     }
 }
 
-/* Returns the next turn, and moves each of its groups behind its siblings. */
+/* Returns the next turn, and moves each of its groups to the end of its siblings. */
 static struct password_turn *groups_rotate(struct password_turns *turns)
 {
     struct list *siblings = &turns->waiting;

@@ -1,26 +1,26 @@
-/* Passwords that are to be hashed take turns.
+/* A fair queue for password hashing. A turn is one bcrypt job in this queue.
  *
- * bcrypt takes 45 ms of a processor. It runs on the pool, PASSWORD_TURNS_MAX at a time; the others wait, so that
- * handshakes, snapshots and log segments find a thread of the pool free.
+ * bcrypt takes 45 ms of CPU time. At most PASSWORD_TURNS_MAX jobs run on the pool concurrently, and the others wait,
+ * so that one thread of the pool stays free.
  *
  * Waiting turns are served round robin on four levels: administrators and all others, the users of each class, the
  * hosts of each user, and the passwords from each host. Clients that repeat a stale password therefore delay
  * mostly themselves.
  *
- * Ownership: a turn is embedded in what waits for it. It belongs to the queue from password_turn_take() until
- *            done(), is_settled() or password_turn_leave().
+ * Ownership: a turn is embedded in the request that waits for it. It belongs to the queue from password_turn_take()
+ *            until done(), is_settled() or password_turn_leave().
  * Threads:   loop thread only; run() on the pool.
- * Failure:   what waits is bounded in memory; beyond that a turn is refused. */
+ * Failure:   the memory of waiting turns is bounded; beyond the bound a turn is rejected. */
 #ifndef API_PASSWORD_TURN_H
 #define API_PASSWORD_TURN_H
 
 #include "env/loop.h"
 
-/* Passwords hashed at once: one less than the pool has threads. */
+/* The number of passwords that are hashed concurrently: one less than the pool has threads. */
 #define PASSWORD_TURNS_MAX 3
 /* Memory that all waiting turns may take together. */
 #define PASSWORD_TURNS_BYTES ((uint64_t)32 * 1024 * 1024)
-/* Beyond that, this much is kept for the first turn of a user, or of an administrator's host or password. */
+/* Additional memory that is reserved for the first turn of a user, or of an administrator's host or password. */
 #define PASSWORD_TURNS_RESERVE_BYTES ((uint64_t)8 * 1024 * 1024)
 
 struct password_group;
@@ -29,30 +29,31 @@ struct password_turns;
 
 struct password_turn {
     /* Set by the caller. */
-    void (*run)(struct password_turn *turn);  /* hashes */
-    void (*done)(struct password_turn *turn); /* on the loop again */
-    /* Asked after a wait: true when there is nothing to hash any more, and the caller has seen to
-     * it. NULL: never. */
+    void (*run)(struct password_turn *turn);  /* hashes, on the pool */
+    void (*done)(struct password_turn *turn); /* called on the loop after run() */
+    /* Called after a wait, before run(). Returns true if no hash is needed any more and the callback has completed
+     * the request. May be NULL. */
     bool (*is_settled)(struct password_turn *turn);
-    uint64_t bytes;    /* of memory that its wait takes */
+    uint64_t bytes;    /* memory that the request holds while it waits */
     bool is_admin;     /* The user has the role root, or manages users. */
     uint64_t user;     /* a hash of the name */
     uint64_t host;     /* http_origin.client */
     uint64_t password; /* the start of its keyed digest; 0 unless it is a login */
 
-    /* The queue's. */
+    /* Private to the queue. */
     struct password_turns *turns;
     struct password_group *group; /* of its password, while it waits */
     struct job job;
-    struct list link; /* empty: it runs, or is over */
+    struct list link; /* empty unless the turn waits */
 };
 
 struct password_turns *password_turns_new(struct loop *loop, struct executor *pool);
 void password_turns_free(struct password_turns **turns); /* no turn waits or runs; safe on NULL */
 
-/* False: too many wait, and the turn is not taken. */
+/* Runs or queues the turn. Returns false if the queue is full. */
 bool password_turn_take(struct password_turns *turns, struct password_turn *turn);
-/* True: it waited, and is the caller's again. False: done() comes, or has come. */
+/* Removes a waiting turn from the queue and returns true. Returns false if it is not waiting; a running turn still
+ * gets done(). */
 bool password_turn_leave(struct password_turn *turn);
 
 size_t password_turns_waiting(const struct password_turns *turns);

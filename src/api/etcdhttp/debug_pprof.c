@@ -1,12 +1,12 @@
-/* /debug/pprof/, where Go programs serve profiles of themselves (--enable-pprof, and as in etcd
- * --log-level=debug): the same paths, read by `go tool pprof`.
+/* /debug/pprof/: the paths of Go's net/http/pprof, for `go tool pprof`. They are enabled by --enable-pprof or, as in
+ * upstream etcd, by --log-level=debug.
  *
- *   profile      where the processor's time went during `seconds` (30)
- *   goroutine    where each thread is now; threadcreate is the same
- *   heap         what malloc() has given out and keeps; allocs is the same
+ *   profile      CPU profile over `seconds` (default 30)
+ *   goroutine    the current stack of each thread; threadcreate is an alias
+ *   heap         memory that malloc() has allocated or retains; allocs is an alias
  *   cmdline, symbol
  *
- * Names of functions are read from files, so answers are made on the pool. */
+ * Function names are read from files, so responses are built on the thread pool. */
 #include "api/v3rpc/rpc_priv.h"
 #include "codec/proto/pprof.h"
 #include "env/profiler.h"
@@ -14,7 +14,7 @@
 #define RATE_HZ 100
 #define SECONDS_DEFAULT 30
 #define SECONDS_MAX 3600
-#define SYMBOLS_MAX 10000 /* of one question */
+#define SYMBOLS_MAX 10000 /* per request */
 
 enum pprof_kind {
     PPROF_CPU,
@@ -25,17 +25,17 @@ enum pprof_kind {
 
 struct pprof_run {
     struct job job;
-    struct timer timer;         /* the end of the samples; PPROF_CPU */
-    struct rpc_lasting lasting; /* likewise: a stop does not wait for it */
+    struct timer timer;         /* PPROF_CPU: ends the sampling */
+    struct rpc_lasting lasting; /* PPROF_CPU: ends the sampling at shutdown */
     const struct web *web;
     const struct profiler *profiler;
-    struct http_request *request; /* NULL: the client is gone */
+    struct http_request *request;
     enum pprof_kind kind;
-    bool is_text; /* for people: debug=1 */
+    bool is_text; /* debug=1: text instead of protobuf */
     wall_ns began;
     uint64_t duration_ns;
     struct profile profile;
-    struct slice asked; /* PPROF_SYMBOLS: "0x12+0x34", in the request */
+    struct slice addresses; /* PPROF_SYMBOLS: "0x12+0x34"; points into the request */
     struct buf out;
     struct errbuf why;
     enum err err;
@@ -43,7 +43,8 @@ struct pprof_run {
 
 /* ---- on the pool ----------------------------------------------------------------------------- */
 
-/* Behind the first one they are addresses to return to, which may belong to the next function. */
+/* Returns an address inside the function of a frame. All frames but the first hold return addresses, which may
+ * already belong to the next function. */
 static uint64_t called_from(const uint64_t *frames, size_t index)
 {
     return frames[index] - (index > 0);
@@ -118,10 +119,10 @@ static void write_heap(struct pprof_run *run)
     }
 }
 
-/* "0x401000+0x402000" to a line for each that has a name. */
+/* Writes one line for each address in "0x401000+0x402000" that belongs to a known function. */
 static void write_symbols(struct pprof_run *run, struct profile_names *names)
 {
-    struct slice rest = run->asked;
+    struct slice rest = run->addresses;
     buf_append_str(&run->out, "num_symbols: 1\n");
     for (size_t i = 0; rest.len > 0 && i < SYMBOLS_MAX; i++) {
         struct slice word;
@@ -215,7 +216,7 @@ static void cpu_stopped(struct rpc_lasting *lasting, enum status)
     cpu_end(CONTAINER_OF(lasting, struct pprof_run, lasting));
 }
 
-static void cpu_gone(struct http_request *, bool gone, void *ctx)
+static void cpu_on_disconnect(struct http_request *, bool gone, void *ctx)
 {
     if (gone) {
         cpu_end(ctx);
@@ -235,7 +236,7 @@ static void cpu_begin(struct pprof_run *run, uint64_t seconds)
     api__lasting_begin(api, &run->lasting, cpu_stopped);
     timer_init(&run->timer, cpu_timeout);
     timer_start(api->options.loop, &run->timer, loop_now(api->options.loop) + seconds * NS_PER_SEC);
-    http_on_gone(run->request, cpu_gone, run);
+    http_on_gone(run->request, cpu_on_disconnect, run);
 }
 
 /* ---- the paths ------------------------------------------------------------------------------- */
@@ -289,7 +290,7 @@ static void cmdline(const struct web *web, struct http_request *request)
     buf_fini(&out);
 }
 
-/* A whole number of the query; `otherwise` where there is none above 0. */
+/* Returns a query parameter that is a positive integer, or else `otherwise`. */
 static uint64_t number(struct http_request *request, const char *name, uint64_t otherwise)
 {
     struct slice text;
@@ -310,7 +311,7 @@ static void begin(const struct web *web, struct http_request *request, enum ppro
     run->kind = kind;
     run->is_text = kind != PPROF_CPU && number(request, "debug", 0) > 0;
     run->began = env_now_wall(web->api->options.env);
-    run->asked =
+    run->addresses =
         slice_eq_str(http_method(request), "POST") ? http_body(request) : http_query(request);
     if (kind == PPROF_CPU) {
         cpu_begin(run, MIN(seconds, SECONDS_MAX));

@@ -1,7 +1,7 @@
-/* GET /members/hashkv at the peer port: the hash of this member's data at a revision, for the checks of
- * others (server/background/integrity/peer_hash.c).
+/* GET /members/hashkv on the peer port: returns the hash of this member's data at a revision, for the corruption
+ * checks of other members (server/background/integrity/peer_hash.c).
  *
- * Compatibility: etcd's HashKVRequest and HashKVResponse in JSON, its statuses and words. */
+ * Compatibility: upstream's HashKVRequest and HashKVResponse in JSON, with its status codes and error messages. */
 #include "api/api_priv.h"
 
 #include "codec/json/json.h"
@@ -47,7 +47,7 @@ static void on_done(struct server_request *request)
     web__reply_with_cluster(call->web, call->http, "application/json", slice_str(body));
 }
 
-/* False, and answered, when the request is none for this member. */
+/* Parses the request. If it is invalid or meant for another cluster, responds with an error and returns false. */
 static bool read_request(const struct web *web, struct http_request *http, int64_t *revision_out)
 {
     struct json *json = NULL;

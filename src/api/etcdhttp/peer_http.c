@@ -1,8 +1,7 @@
-/* What other members, and tools that look at them, ask the peer port by short requests. What is under
- * /raft is answered in peer/.
+/* The short HTTP requests that other members and tools send to the peer port. Paths under /raft are served by
+ * src/peer.
  *
- * Compatibility: GET /members is how a member that joins or founds a cluster learns who there
- * is. */
+ * Compatibility: a member that joins or bootstraps a cluster gets the member list from GET /members. */
 #include "api/api_priv.h"
 
 #include "state/membership/member.h"
@@ -60,7 +59,7 @@ static void member_contact(const struct web *web, struct http_request *request)
     }
 }
 
-/* Whether a downgrade is under way. */
+/* Reports whether a downgrade is in progress. */
 static void downgrade(const struct web *web, struct http_request *request)
 {
     if (web__is_get(web, request)) {
@@ -70,9 +69,10 @@ static void downgrade(const struct web *web, struct http_request *request)
     }
 }
 
-/* Compatibility: who wants to join asks for this and for the cluster's version at the peer port. While a
- * downgrade is under way etcd joins only a cluster of the next minor version, the one before the
- * downgrade; its own members tell the lower one, and refuse by that whom the downgrade is for. */
+/* Returns the cluster version that the peer port reports to a joining member.
+ *
+ * Compatibility: during a downgrade, upstream etcd joins only a cluster that reports the minor version above the
+ * target. Upstream members report the target itself, and so reject the very release that the downgrade is for. */
 const char *web__version_to_join(const struct web *web, struct http_request *request)
 {
     struct version version = server_downgrade(web->api->server);
@@ -98,13 +98,13 @@ struct promotion {
     Etcdserverpb__MemberPromoteRequest message;
 };
 
-/* Compatibility: the statuses and texts by which etcd's members tell refusals apart. */
+/* Compatibility: upstream members recognize the errors by these status codes and messages. */
 static void on_promoted(struct server_request *request)
 {
     static const struct {
         enum status status;
         unsigned http;
-        const char *text; /* NULL: the status's own */
+        const char *text; /* NULL: the default message of the status */
     } refusals[] = {
         {STATUS_MEMBER_NOT_FOUND, 404, "membership: ID not found"},
         {STATUS_MEMBER_NOT_LEARNER, 412, "membership: can only promote a learner member"},

@@ -1,10 +1,11 @@
-/* Leases at the peer port: a member that does not lead forwards renewals and questions about a
- * lease's time (server/request/lease_forward.c).
+/* Lease requests on the peer port. A follower forwards renewals and time-to-live queries to the leader
+ * (server/request/lease_forward.c).
  *
  *   POST /leases            LeaseKeepAliveRequest -> LeaseKeepAliveResponse
  *   POST /leases/internal   LeaseInternalRequest  -> LeaseInternalResponse
  *
- * Compatibility: etcd's statuses and words (leasehttp), because Go members read them. */
+ * Compatibility: the status codes and error messages are upstream's (leasehttp), because upstream members parse
+ * them. */
 #include "api/api_priv.h"
 
 #include "codec/proto/pb.h"
@@ -52,8 +53,8 @@ static void on_done(struct server_request *request)
     web__reply_fields(call->web, call->http, 200, &type, 1, body);
 }
 
-static void ask(const struct web *web, struct http_request *http, enum request_kind kind,
-                const void *message)
+static void submit(const struct web *web, struct http_request *http, enum request_kind kind,
+                   const void *message)
 {
     struct lease_call *call = ARENA_NEW(http_arena(http), struct lease_call);
     *call = (struct lease_call){
@@ -86,7 +87,7 @@ void web__peer_renew(const struct web *web, struct http_request *request)
 {
     const void *message = decode(web, request, &etcdserverpb__lease_keep_alive_request__descriptor);
     if (message != NULL) {
-        ask(web, request, REQUEST_LEASE_RENEW, message);
+        submit(web, request, REQUEST_LEASE_RENEW, message);
     }
 }
 
@@ -97,6 +98,6 @@ void web__peer_lease_time(const struct web *web, struct http_request *request)
     if (message != NULL && message->leasetimetoliverequest == NULL) {
         web__reply_error(web, request, 400, "error unmarshalling request");
     } else if (message != NULL) {
-        ask(web, request, REQUEST_LEASE_TIME_TO_LIVE, message->leasetimetoliverequest);
+        submit(web, request, REQUEST_LEASE_TIME_TO_LIVE, message->leasetimetoliverequest);
     }
 }

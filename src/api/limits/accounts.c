@@ -14,9 +14,10 @@
 /* Even a client that may make no request needs tokens, for renewals and for each run of a health check. */
 #define LOGINS_PER_SECOND_MIN 10
 
-/* A connection that counts against an account, from its first request that can be limited until it closes. A
- * connection without a seat stays open, because it may carry renewals or the command that lifts the limit. */
-struct seat {
+/* A connection that counts against an account's connection limit, from its first request that can be limited until
+ * it closes. A connection without a slot stays open, because it may carry renewals or the command that lifts the
+ * limit. */
+struct connection_slot {
     struct map_node node;
     struct list link;
     struct http_close_hook hook;
@@ -37,21 +38,21 @@ static void account_unref(struct limit_account *account)
     }
 }
 
-static void seat_free(struct seat *seat)
+static void slot_free(struct connection_slot *slot)
 {
-    struct limit_account *account = seat->account;
-    map_remove(&account->rule->state->seats, &seat->node);
-    list_del(&seat->link);
-    list_del(&seat->hook.link);
-    mem_free(seat);
-    account->seat_count--;
+    struct limit_account *account = slot->account;
+    map_remove(&account->rule->state->connection_slots, &slot->node);
+    list_del(&slot->link);
+    list_del(&slot->hook.link);
+    mem_free(slot);
+    account->connection_count--;
     account_unref(account);
 }
 
 static void account_forget(struct limit_account *account)
 {
-    LIST_FOR_EACH (&account->seats, link) {
-        seat_free(CONTAINER_OF(link, struct seat, link));
+    LIST_FOR_EACH (&account->connection_slots, link) {
+        slot_free(CONTAINER_OF(link, struct connection_slot, link));
     }
     map_remove(&account->rule->accounts, &account->node);
     list_del(&account->link);
@@ -96,7 +97,7 @@ static struct limit_account *account_new(struct loaded_rule *rule, uint64_t clie
     struct limit_account *account = NEW(struct limit_account);
     mono_ns now = loop_now(state->loop);
     evict_idle_accounts(rule);
-    account->refs = 1; /* the rule's */
+    account->refs = 1; /* held by the rule */
     account->rule = rules__ref(rule);
     account->serial = ++state->account_serial;
     for (size_t i = 0; i < ARRAY_LEN(account->buckets); i++) {
@@ -106,7 +107,7 @@ static struct limit_account *account_new(struct loaded_rule *rule, uint64_t clie
     account->logins.tokens = login_rate(&rule->rule);
     account->logins.filled_at = now;
     list_init(&account->link);
-    list_init(&account->seats);
+    list_init(&account->connection_slots);
     list_init(&account->waiters);
     timer_init(&account->wake, streams__wake_waiters);
     map_insert(&rule->accounts, &account->node, client);
@@ -202,42 +203,43 @@ void accounts__release(struct limit_match *match)
 
 /* ---- connections ----------------------------------------------------------------------------- */
 
-static uint64_t seat_hash(const struct limit_account *account, const struct http_origin *origin)
+static uint64_t slot_hash(const struct limit_account *account, const struct http_origin *origin)
 {
     return hash64(account->serial, slice_of(&origin->connection, sizeof(origin->connection)));
 }
 
-static bool has_seat(const struct limit_account *account, const struct http_origin *origin)
+static bool has_slot(const struct limit_account *account, const struct http_origin *origin)
 {
-    uint64_t hash = seat_hash(account, origin);
-    return map_find(&account->rule->state->seats, hash, has_hash, &hash) != NULL;
+    uint64_t hash = slot_hash(account, origin);
+    return map_find(&account->rule->state->connection_slots, hash, has_hash, &hash) != NULL;
 }
 
-static bool has_free_seat(const struct limit_account *account)
+static bool has_free_slot(const struct limit_account *account)
 {
-    return account->seat_count < account->rule->rule.max[RULE_CONNECTIONS];
+    return account->connection_count < account->rule->rule.max[RULE_CONNECTIONS];
 }
 
-static void seat_closed(struct http_close_hook *hook)
+static void slot_on_close(struct http_close_hook *hook)
 {
-    seat_free(CONTAINER_OF(hook, struct seat, hook));
+    slot_free(CONTAINER_OF(hook, struct connection_slot, hook));
 }
 
-void accounts__take_seats(const struct limit_match *match, struct http_origin *origin)
+void accounts__count_connection(const struct limit_match *match, struct http_origin *origin)
 {
     for (size_t i = 0; i < match->count && !origin->is_closed; i++) {
         struct limit_account *account = match->accounts[i];
-        if ((match->bounds[i] & RULE_BIT(RULE_CONNECTIONS)) == 0 || !has_free_seat(account) ||
-            has_seat(account, origin)) {
+        if ((match->bounds[i] & RULE_BIT(RULE_CONNECTIONS)) == 0 || !has_free_slot(account) ||
+            has_slot(account, origin)) {
             continue;
         }
-        struct seat *seat = NEW(struct seat);
-        seat->account = account;
+        struct connection_slot *slot = NEW(struct connection_slot);
+        slot->account = account;
         account->refs++;
-        account->seat_count++;
-        list_add_tail(&account->seats, &seat->link);
-        map_insert(&account->rule->state->seats, &seat->node, seat_hash(account, origin));
-        http_origin_on_close(origin, &seat->hook, seat_closed);
+        account->connection_count++;
+        list_add_tail(&account->connection_slots, &slot->link);
+        map_insert(&account->rule->state->connection_slots, &slot->node,
+                   slot_hash(account, origin));
+        http_origin_on_close(origin, &slot->hook, slot_on_close);
     }
 }
 
@@ -290,7 +292,7 @@ static mono_ns due_of(struct limit_account *account, enum rule_bound bound,
         return account->watchers < rule->max[RULE_WATCHERS] ? 0 : UINT64_MAX;
     }
     if (bound == RULE_CONNECTIONS) {
-        return has_free_seat(account) || has_seat(account, caller->origin) ? 0 : UINT64_MAX;
+        return has_free_slot(account) || has_slot(account, caller->origin) ? 0 : UINT64_MAX;
     }
     bool is_login = demand->login != LOGIN_NONE;
     double rate = is_login ? login_rate(rule) : (double)rule->max[bound];
@@ -379,7 +381,7 @@ void accounts__charge(const struct limit_plan *plan, const struct caller *caller
             charge_demand(plan->match.accounts[i], plan->match.bounds[i], demand, 1);
         }
     }
-    accounts__take_seats(&plan->match, caller->origin);
+    accounts__count_connection(&plan->match, caller->origin);
 }
 
 void accounts__refund(const struct limit_match *match, const struct demand *demand)

@@ -1,4 +1,5 @@
-/* Admission: the guard of the rules' keys, then rates and counts, then pacing, then quotas and shares. */
+/* The admission of a request, in this order: protection of the keys that store rules, rate and count limits, pacing,
+ * and quotas and shares. A delayed request resumes at the step after the one that delayed it. */
 #include "api/limits/limits_priv.h"
 
 #include "codec/proto/pb.h"
@@ -19,8 +20,8 @@ struct limit_ticket {
     struct caller caller;
     struct limit_waiter waiter;
     struct paced_write paced;
-    request_done_fn *done;      /* the request's own */
-    struct limit_match readers; /* retained */
+    request_done_fn *done;      /* the request's original callback */
+    struct limit_match readers; /* the accounts charged for bytes read; retained */
     uint64_t read_bytes;        /* charged in advance */
     struct quota_write *write;  /* may be NULL */
 };
@@ -36,7 +37,7 @@ void limits_init(struct limits *limits, struct env *env, struct loop *loop, stru
     state->server = server;
     state->machine = server_machine(server);
     state->metrics = metrics;
-    map_init(&state->seats);
+    map_init(&state->connection_slots);
     streams__init(state);
     waits__init(state);
     quotas__open(state);
@@ -60,8 +61,8 @@ void limits_fini(struct limits *limits)
     quotas__close(state);
     pacing__fini(state);
     rules__fini(state);
-    ASSERT(state->seats.count == 0);
-    map_fini(&state->seats);
+    ASSERT(state->connection_slots.count == 0);
+    map_fini(&state->connection_slots);
     mem_free(state);
     *limits = (struct limits){0};
 }
@@ -297,7 +298,7 @@ bool limits_cancel(struct server_request *request, enum status why)
     return true;
 }
 
-/* ---- work that is no request to the server --------------------------------------------------- */
+/* ---- work that is not a server request ------------------------------------------------------- */
 
 /* The delay has no bound, because clientv3 never resumes a rejected watch or download. */
 static enum limit_verdict await_rates(struct limits *limits, const struct caller *caller,

@@ -1,7 +1,7 @@
 /* Enforces the limits and quotas of state/rule.h on this member's clients (docs/operations/noisy-clients.md).
  *
- * A request is admitted, delayed or rejected before the server sees it. Nothing here takes part in applying
- * an entry, so no rule can make members differ. Rates and counts are this member's own.
+ * A request is admitted, delayed or rejected before the server sees it. Nothing here takes part in applying an
+ * entry, so no rule can cause data inconsistency. Rates and counts are per member.
  *
  *   limits.c     admission of requests and logins
  *   shape.c      what a request costs, and whether it is exempt
@@ -63,7 +63,7 @@ uint64_t limits_read_rate(struct limits *limits, const struct caller *caller);
 /* Charges bytes that were not in the response of a request to the server. */
 void limits_charge_read(struct limits *limits, const struct caller *caller, uint64_t bytes);
 
-/* ---- work that is no request to the server --------------------------------------------------- */
+/* ---- work that is not a server request ------------------------------------------------------- */
 
 enum limit_verdict { LIMIT_ADMITTED, LIMIT_DELAYED, LIMIT_REJECTED };
 
@@ -75,7 +75,8 @@ struct limit_waiter {
     struct limit_match *payers; /* private: receives the charged accounts, retained; may be NULL */
 };
 
-/* Each charges the rates, and delays for as long as the caller's deadline allows. */
+/* Each limits_await_*() function charges the rate limits, and delays for at most as long as the caller's deadline
+ * allows. */
 enum limit_verdict limits_await_watcher(struct limits *limits, const struct caller *caller,
                                         size_t request_len, struct limit_waiter *waiter,
                                         struct errbuf *why);
@@ -104,7 +105,7 @@ struct limit_match {
 /* A call with watchers. It is registered while no rule exists too, because a new rule counts existing
  * watchers. Embed it; all zero is the same as ended. The fields are private. */
 struct limit_stream;
-/* It must only note that the stream may send again, and not end any stream. */
+/* The callback must only note that the stream may send again, and must not end any stream. */
 typedef void limit_wake_fn(struct limit_stream *stream);
 struct limit_stream {
     struct limit_state *state;

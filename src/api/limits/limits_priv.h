@@ -9,7 +9,7 @@
 #include "state/mvcc/footprint.h"
 #include "state/rule.h"
 
-/* A longer wait is cut, which only keeps the conversion to nanoseconds defined. */
+/* Longer waits are clamped, only so that the conversion to nanoseconds is defined. */
 #define WAIT_SECONDS_MAX 1e9
 
 /* Signed, because a write can shrink. */
@@ -25,10 +25,10 @@ struct share {
     uint64_t memory_in_flight;
     struct footprint footprint; /* as last measured, without narrower tenants */
     uint64_t in_flight;         /* the footprint of this member's writes */
-    uint64_t
-        unfreed; /* the footprint before the last compaction, plus this member's writes since */
-    uint64_t window_bytes; /* in use of its own window (pacing.c) */
-    uint64_t last_turn;    /* in the common window, by pacing.turn_count */
+    /* The footprint before the last compaction, plus this member's writes since. */
+    uint64_t unfreed;
+    uint64_t window_bytes; /* bytes in use of the tenant's own window (pacing.c) */
+    uint64_t last_turn;    /* pacing.turn_count when it last used the common window */
     struct metric *used;   /* may be NULL */
 };
 
@@ -42,12 +42,13 @@ struct shares {
     uint64_t in_flight;
     const struct mvcc *measured_store; /* NULL: the footprints are not known */
     uint64_t measured_turnover;
-    int64_t compaction;       /* the revision of the last one, or -1 */
-    uint64_t freed_at_commit; /* of the backend; UINT64_MAX while rows are being removed */
+    int64_t compaction; /* the revision of the last compaction, or -1 */
+    /* The backend's commit count at which that compaction's pages are free; UINT64_MAX while rows are being removed. */
+    uint64_t freed_at_commit;
 };
 
 struct pacing {
-    uint64_t common_bytes; /* in use of the common window */
+    uint64_t common_bytes; /* bytes in use of the common window */
     struct list turns;     /* struct pace_lane: the connections with waiting writes */
     uint64_t turn_count;
     struct map lanes;
@@ -62,7 +63,7 @@ struct quota {
     struct list reservations;   /* struct reservation, of this member's writes in flight */
     size_t put_count;           /* of those writes */
     struct growth full;         /* what they add if none of their keys exists */
-    /* This is the most that they add to the state with this revision and usage. */
+    /* The most that those writes add to the state at pending_revision and pending_usage. */
     struct growth pending;
     int64_t pending_revision;
     struct key_count pending_usage;
@@ -117,20 +118,20 @@ struct limit_state {
     struct metrics *metrics;
     struct metrics *series; /* the group of the rules in `all` */
     size_t series_count;
-    /* These count for rules without series of their own. The index is rule.is_report_only. */
+    /* Counters for the rules without series of their own. The index is rule.is_report_only. */
     struct metric *other_limits[2];
     struct metric *other_quotas[2];
     struct metric *other_delayed;
     struct metric *active_count;
     struct metric *ignored_count;
 
-    struct map seats;          /* struct seat, by account and connection */
-    uint64_t account_serial;   /* of the newest account */
-    struct list streams;       /* that match the current rules */
-    struct list stale_streams; /* that still have the accounts of earlier rules */
+    struct map connection_slots; /* struct connection_slot, by account and connection */
+    uint64_t account_serial;     /* of the newest account */
+    struct list streams;         /* that match the current rules */
+    struct list stale_streams;   /* that still have the accounts of earlier rules */
     struct task rematch;
 
-    /* These are struct limit_wait. */
+    /* Lists of struct limit_wait. */
     struct list waits;       /* that were judged by the current rules, in order of arrival */
     struct list stale_waits; /* that were judged by earlier rules */
     struct list ready_waits; /* that are due, and first in their lanes */
@@ -145,9 +146,9 @@ struct limit_state {
     struct pacing pacing;
     struct metric *overcommitted;
 
-    /* These are struct quota_write whose requests have ended while Raft had them. */
-    struct list abandoned; /* after the barrier was submitted */
-    struct list covered;   /* before that */
+    /* Lists of struct quota_write whose requests ended while Raft still had them (see the barrier in quotas.c). */
+    struct list abandoned; /* abandoned after the barrier was submitted */
+    struct list covered;   /* abandoned before the barrier was submitted */
     struct server_request barrier;
     struct arena barrier_arena;
     bool is_barrier_out;
@@ -188,13 +189,14 @@ void shape__each_op(const struct server_request *request, key_op_fn *each, void 
 
 /* What a request needs of a client's limits. */
 struct demand {
-    unsigned bounds; /* RULE_BIT() of those that can delay or reject it */
+    unsigned bounds; /* RULE_BIT() of the bounds that can delay or reject it */
     uint64_t requests;
     uint64_t write_bytes;
     uint64_t read_bytes; /* an estimate, which is corrected when the response is known */
-    uint64_t held_bytes; /* of memory while it waits */
+    uint64_t held_bytes; /* memory that it holds while it waits */
     uint64_t delay_max_ns;
-    bool is_ordered;    /* It is a write that stays behind the delayed writes of its connection. */
+    /* It is a write that must not overtake the delayed writes of its connection. */
+    bool is_ordered;
     bool is_watcher;    /* It is charged only after the delayed watchers of the same accounts. */
     bool skips_reports; /* Report-only rules count it at another time. */
     /* A login is charged to address ranges before its password is checked, and to the other accounts after it has
@@ -215,8 +217,8 @@ uint64_t shape__estimate_read(struct machine *machine, const struct server_reque
 
 /* ---- accounts.c ------------------------------------------------------------------------------ */
 
-/* It fills at its rate up to one second's worth. A charge is never split, so the balance may be negative: a
- * request that is larger than the allowance is served, and its client waits until the debt is repaid. */
+/* A token bucket. It fills at its rate up to one second's worth. A charge is never split, so the balance may be
+ * negative: a request that is larger than the allowance is served, and its client waits until the debt is repaid. */
 struct bucket {
     double tokens;
     mono_ns filled_at;
@@ -231,8 +233,8 @@ struct limit_account {
     struct bucket buckets[RULE_READ_BYTES + 1];
     struct bucket logins; /* A throttled client must still get the token that renews its leases. */
     uint64_t watchers;
-    struct list seats; /* struct seat: the connections that it may use */
-    uint64_t seat_count;
+    struct list connection_slots; /* struct connection_slot: the connections that it may use */
+    uint64_t connection_count;
     uint64_t waiting_bytes; /* of delayed requests */
     struct list waiters;    /* struct limit_stream, the longest waiting first */
     struct timer wake;
@@ -274,8 +276,8 @@ void accounts__charge(const struct limit_plan *plan, const struct caller *caller
 void accounts__refund(const struct limit_match *match, const struct demand *demand);
 /* A negative amount is a refund. */
 void accounts__charge_read(const struct limit_match *match, double bytes);
-/* Counts the connection in each account that has a free seat. */
-void accounts__take_seats(const struct limit_match *match, struct http_origin *origin);
+/* Counts the connection in each account that has a free connection slot. */
+void accounts__count_connection(const struct limit_match *match, struct http_origin *origin);
 
 /* ---- waits.c --------------------------------------------------------------------------------- */
 
@@ -295,7 +297,7 @@ enum limit_verdict waits__judge(struct limit_state *state, const struct caller *
 void streams__init(struct limit_state *state);
 void streams__fini(struct limit_state *state);
 void streams__rules_changed(struct limit_state *state);
-/* This is the function of account.wake. */
+/* The callback of the timer limit_account.wake. */
 void streams__wake_waiters(struct timer *timer);
 
 /* ---- shares.c -------------------------------------------------------------------------------- */
@@ -333,7 +335,7 @@ struct pace_slot {
 /* Embed it, zeroed, and set the first two fields. */
 struct paced_write {
     const struct server_request *request;
-    /* It ends a wait. Without a slot, the write must be rejected. */
+    /* Called when the wait ends. Without a slot, the write must be rejected. */
     void (*resume)(struct paced_write *write, bool has_slot);
     struct pace_slot slot;
     struct pace_slot wanted; /* while it waits; `tenant` is NULL if it needs no slot */
@@ -372,7 +374,7 @@ struct loaded_rule *quotas__narrowest(const struct limit_state *state, struct sl
 bool quotas__admit(struct limit_state *state, const struct caller *caller,
                    const struct server_request *request, struct quota_write **out,
                    struct errbuf *why);
-/* Call it when the request has completed. It takes the write, and empties the slot. */
+/* Call it when the request has completed. Takes ownership of `write`, and empties `slot`. */
 void quotas__complete(struct limit_state *state, struct quota_write *write, struct pace_slot *slot,
                       const struct server_request *request);
 /* Makes sure that abandoned writes will be released. */

@@ -13,7 +13,8 @@
 #include "codec/proto/pb.h"
 
 #define WINDOWS_DIVISOR 32
-/* This is about the server's own timeout of a write. After it, a put is rejected, and any other write proceeds. */
+/* The maximum wait, about the server's own timeout for a write. After it, a put is rejected, and any other write
+ * proceeds. */
 #define WAIT_NS (7 * NS_PER_SEC)
 /* One event-loop iteration releases about this many writes, and visits about this many lanes. */
 #define STEP_WRITES_MAX 256
@@ -21,6 +22,7 @@
 /* The revisions, version and lease of a row take at most this much. */
 #define ROW_FIELDS_BYTES 64
 
+/* The waiting writes of one user on one connection, in order of arrival. */
 struct pace_lane {
     struct list link; /* in pacing.turns */
     struct map_node node;

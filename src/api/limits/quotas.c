@@ -1,7 +1,8 @@
 /* Judges a write by how much it can grow each prefix that has a quota.
  *
  * Guarantee: the writes of this member never raise the usage above the larger of the quota and the usage before,
- * whichever of them are applied, in any order, with any outcome of their compares, and beside any deletes.
+ * whichever of them are applied, in any order, with any outcome of their compares, and concurrently with any
+ * deletes.
  *
  * Every put in flight is recorded with its size. The ceiling is the usage, plus what each of those puts would add to
  * the current state. No applied write raises the ceiling, and the usage stays below it. A write is admitted if:
@@ -21,12 +22,13 @@
 
 #include <inttypes.h>
 
-/* A further key or range pays for nothing, which can reject a Txn only while its prefix is full. */
+/* The maximum number of claims per quota. Further keys or ranges are not subtracted from a Txn's growth, which can
+ * reject it only while its prefix is full. */
 #define CLAIMS_MAX 1024
-/* This bounds the operations, claims and puts that one request looks at, to about a millisecond. Beyond it nothing
- * more can be claimed, and every key counts as claimed by another write. */
+/* Bounds the operations, claims and puts that one request examines, to about a millisecond. Beyond it nothing more
+ * can be claimed, and every key counts as claimed by another write. */
 #define STEPS_MAX 100000
-/* With more puts in flight, the ceiling has their whole size, because looking them up would take too long. */
+/* With more puts in flight, the ceiling includes their whole size, because looking them up would take too long. */
 #define LOOKUPS_MAX 8192
 
 struct put {
@@ -52,7 +54,7 @@ struct reservation {
     struct claim *claims;
 };
 
-/* It may outlive its request, so it has copies of the keys. */
+/* The puts and reservations of one write. It may outlive its request, so it has copies of the keys. */
 struct quota_write {
     struct list link;   /* once it is abandoned */
     struct arena arena; /* holds everything that it points to */
@@ -63,6 +65,7 @@ struct quota_write {
     struct pace_slot slot; /* once it is abandoned */
 };
 
+/* The state of quotas__admit() for one request. */
 struct judge {
     const struct limit_state *state;
     struct machine *machine;
@@ -425,9 +428,10 @@ static void write_free(struct quota_write *write)
 
 /* ---- abandoned writes ------------------------------------------------------------------------ */
 
-/* A write that is canceled or times out after Raft has taken it may still be applied, and nobody is told. But
- * this member's proposals keep their order (server/forwarding.h). So once a later one has been applied, the write
- * has been applied or is lost. That barrier lists the alarms, which upstream etcd does through the log too. */
+/* A write that is canceled or times out after Raft has accepted it may still be applied, without any notification.
+ * But this member's proposals keep their order (server/forwarding.h). So once a later proposal, the barrier, has
+ * been applied, the write has been applied or is lost. The barrier is a request to list the alarms, which upstream
+ * etcd also sends through the Raft log. */
 
 static void free_writes(struct limit_state *state, struct list *writes)
 {
@@ -440,7 +444,7 @@ static void free_writes(struct limit_state *state, struct list *writes)
 
 static void submit_barrier(struct limit_state *state);
 
-/* After a refusal the next write under a quota tries again, because trying here could spin. */
+/* If the barrier was rejected, the next write under a quota submits it again, because retrying here could spin. */
 static void barrier_done(struct server_request *request)
 {
     struct limit_state *state = CONTAINER_OF(request, struct limit_state, barrier);
@@ -583,7 +587,8 @@ static enum rule_bound exceeded_bound(const struct rule *rule, const struct fore
     return RULE_BOUND_COUNT;
 }
 
-/* Each estimate is closer and more expensive than the last, and is made only if that one does not fit. */
+/* Estimates the growth of a prefix in up to three steps. Each is more precise and more expensive than the previous
+ * one, and runs only if that one exceeds the quota. */
 static struct forecast estimate(struct judge *judge, struct loaded_rule *rule)
 {
     struct forecast forecast = {

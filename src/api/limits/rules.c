@@ -231,7 +231,7 @@ static void retire(struct loaded_rule *rule)
     rules__unref(&rule);
 }
 
-/* A key that is too long for a rule is kept cut, which still sorts and parses as too long. */
+/* Truncates a key that is too long for a rule. The result keeps its sort order, and still parses as too long. */
 static struct slice bounded_key(struct slice key)
 {
     const size_t len_max = 2 * (size_t)RULE_SUBJECT_MAX;
@@ -384,7 +384,7 @@ static size_t sort_by_scope(struct limit_state *state)
     return valid;
 }
 
-/* After the last rule is lifted, new writes must still stay behind those that wait. */
+/* Limits stay active after the last rule is deleted, because new writes must not overtake delayed ones. */
 void rules__note_activity(struct limit_state *state)
 {
     state->limits->is_active = state->is_stale || state->all.count > 0 || state->wait_count > 0 ||
@@ -475,7 +475,8 @@ static bool is_visible(const struct loaded_rule *rule, const struct identity *vi
     if (viewer == NULL || rule->rule.scope != RULE_QUOTA) {
         return viewer == NULL;
     }
-    const struct slice zero = slice_of("", 1); /* as a key the first one, as an end none */
+    /* "\0": as a key, the first key; as a range end, no end */
+    const struct slice zero = slice_of("", 1);
     const struct key_range *keys = &rule->quota.range;
     struct slice from = keys->from.len > 0 ? keys->from : zero;
     struct slice end = keys->kind == KEY_SPAN ? keys->end : zero;

@@ -1,4 +1,4 @@
-/* What a request means to limits: its keys, its cost, and whether it is exempt.
+/* Classifies a request for limits: the keys that it touches, its cost, and whether it is exempt.
  *
  * The recursion into a Txn is bounded by the depth that the decoder accepts from clients. */
 #include "api/limits/limits_priv.h"
@@ -7,7 +7,8 @@
 
 /* An exemption that depends on a key's name holds only up to this size, so that it moves no bulk data. */
 #define EXEMPT_BYTES_MAX 1024
-/* An exempt write without a key has a few numbers. Anything longer has unknown fields, which reach the log. */
+/* An exempt write without a key has only a few numbers. A longer one has unknown fields, which would reach the Raft
+ * log. */
 #define KEYLESS_BYTES_MAX 64
 
 static const char rule_prefix[] = RULE_PREFIX;
@@ -157,6 +158,7 @@ static const bool is_exempt_kind[REQUEST_KIND_COUNT] = {
     [REQUEST_LEASE_RENEW] = true,
 };
 
+/* A summary of the operations of one request. */
 struct survey {
     size_t counts[KEY_OP_DELETE + 1];
     size_t total;
@@ -191,7 +193,7 @@ bool shape__may_write(struct machine *machine, const struct server_request *requ
     return permit_keys_still(machine, &request->who, AUTH_WRITE, key, SLICE_EMPTY) == STATUS_OK;
 }
 
-/* A write that will be denied goes through the log too, and could be repeated forever. So it is never exempt. */
+/* A write that will be denied still goes through the Raft log, and could be repeated forever. So it is never exempt. */
 static bool is_small_and_permitted(struct machine *machine, const struct server_request *request,
                                    struct slice key)
 {

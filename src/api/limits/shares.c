@@ -48,9 +48,10 @@
  * requests, which are rejected when memory is short. */
 #define MEMORY_SHARES 16
 #define MEMORY_BORROWED 24
-/* Together the shares have at least this much, so that a small quota has space for history. */
+/* Together the shares have at least this many 32nds, so that a small quota has space for history. */
 #define SHARES_MIN 12
-/* The promise holds while the quotas sum to at most this. It sets only the metric and the advice. */
+/* The promise to tenants holds while the quotas sum to at most this many 32nds. It affects only the metric and the
+ * advice. */
 #define PROMISED_SUM 4
 /* If the quotas sum to more than half of the database, not all shares fit, and only this much is kept free for them. */
 #define SMALL_RESERVE 4
@@ -58,7 +59,7 @@
 #define STALE_DIVISOR 256
 /* The pages that a commit frees count as free from the next commit on, and one more may be in progress. */
 #define COMMITS_UNTIL_FREE 3
-/* Larger sizes are cut, so that their sums cannot overflow. */
+/* Larger sizes are clamped, so that their sums cannot overflow. */
 #define BYTES_MAX (UINT64_C(1) << 50)
 
 struct share_part {
@@ -136,7 +137,7 @@ void shares__measure(struct limit_state *state)
             continue;
         }
         share->footprint = mvcc_footprint(state->machine->mvcc, &rule->quota.range);
-        if (outer != NULL) { /* It precedes this one in key order. */
+        if (outer != NULL) { /* The outer tenant precedes this one in key order. */
             outer->quota.share.footprint =
                 footprint_sub(outer->quota.share.footprint, share->footprint);
         }

@@ -7,7 +7,7 @@
  * be half full, which leaves ranges a share. The stream that has waited longest then sends once in any case. */
 #include "api/limits/limits_priv.h"
 
-/* This takes about 0.3 ms. */
+/* Rematching this many streams takes about 0.3 ms. */
 #define REMATCHES_PER_TURN 1000
 
 static void count_watchers(struct limit_stream *stream, uint64_t watchers)
@@ -52,7 +52,7 @@ static void rematch_stale_streams(struct task *task)
             CONTAINER_OF(state->stale_streams.next, struct limit_stream, link);
         rematch(stream);
         if (stream->watchers > 0) {
-            accounts__take_seats(&stream->match, stream->caller.origin);
+            accounts__count_connection(&stream->match, stream->caller.origin);
         }
     }
     if (!list_empty(&state->stale_streams)) {

@@ -23,6 +23,7 @@
 #define STEP_WAITS_MAX 256
 #define STEP_BYTES_MAX ((uint64_t)1024 * 1024)
 
+/* One delayed request. It is rejected if it could not start by `latest`. */
 struct limit_wait {
     struct limit_state *state;
     struct limit_waiter *waiter;

@@ -1,4 +1,4 @@
-/* The v2 API's paths, and how all of it answers. */
+/* Routes the requests of the v2 API, and writes the responses that all its paths share. */
 #include "api/v2http/v2_priv.h"
 
 #include "codec/json/json.h"
@@ -67,7 +67,7 @@ void v2__reply_error(const struct web *web, struct http_request *request, enum v
 }
 
 void v2__reply_message(const struct web *web, struct http_request *request, unsigned status,
-                       bool is_early, const char *message)
+                       bool omits_cluster_id, const char *message)
 {
     struct buf text = {0};
     const struct http_field fields[] = {
@@ -77,7 +77,7 @@ void v2__reply_message(const struct web *web, struct http_request *request, unsi
     buf_append_str(&text, "{\"message\":");
     json_append_string(&text, slice_str(message));
     buf_append_byte(&text, '}');
-    web__reply_fields(web, request, status, fields, is_early ? 1 : 2, buf_slice(&text));
+    web__reply_fields(web, request, status, fields, omits_cluster_id ? 1 : 2, buf_slice(&text));
     buf_fini(&text);
 }
 
@@ -104,7 +104,7 @@ void v2__reply_json(const struct web *web, struct http_request *request, unsigne
     web__reply_fields(web, request, status, fields, ARRAY_LEN(fields), buf_slice(text));
 }
 
-/* Is the path `prefix`, or below it? *rest begins with the slash behind it, or is empty. */
+/* Returns true if `path` is `prefix` or below it. *rest is the remainder, which is empty or begins with a slash. */
 static bool is_under(struct slice path, const char *prefix, struct slice *rest)
 {
     struct slice head = slice_str(prefix);

@@ -1,11 +1,11 @@
-/* Permissions of the v2 API.
+/* Authentication and authorization in the v2 API.
  *
- * Users and roles lie in the v2 store itself, as JSON: /2/users/<name>, /2/roles/<name>, and whether
- * they count at all in /2/enabled. They have nothing to do with those of the v3 API. Compatibility:
- * looking at them counts as reading keys.
+ * Users and roles are JSON records in the v2 store itself: /2/users/<name> and /2/roles/<name>. The key /2/enabled
+ * turns authentication on. They are independent of the users and roles of the v3 API. Compatibility: looking them up
+ * counts as a read in the store's statistics.
  *
- * A client shows a name and a password with every request. bcrypt takes 45 ms of a processor, so a
- * password is compared on the pool, and one that was found good is known the next time. */
+ * A client sends its name and password with every request. bcrypt takes 45 ms of CPU time, so passwords are compared
+ * on the pool, and correct ones are cached. */
 #include "api/v2http/v2_priv.h"
 
 #include "base/digest.h"
@@ -22,8 +22,8 @@ bool v2_auth_is_enabled(const struct web *web)
            slice_eq_str(value, "true");
 }
 
-/* The user's or role's JSON in the store; NULL: there is none. */
-static const struct json *read_resource(struct v2_access *access, const char *folder,
+/* Returns the stored JSON record of a user or role, or NULL if there is none. */
+static const struct json *read_resource(struct v2_access *access, const char *directory,
                                         struct slice name)
 {
     struct v2store *store = server_v2store(access->web->api->server);
@@ -32,18 +32,18 @@ static const struct json *read_resource(struct v2_access *access, const char *fo
     struct json *json = NULL;
     struct buf path = {0};
     struct slice value;
-    buf_append_str(&path, folder);
+    buf_append_str(&path, directory);
     buf_append_slice(&path, name);
-    bool is_there = is_recheck ? v2store_value(store, buf_slice(&path), &value)
+    bool is_found = is_recheck ? v2store_value(store, buf_slice(&path), &value)
                                : v2store_read_value(store, buf_slice(&path), &value);
     buf_fini(&path);
-    return is_there && json_parse(arena, value, &json, NULL) == ERR_OK ? json : NULL;
+    return is_found && json_parse(arena, value, &json, NULL) == ERR_OK ? json : NULL;
 }
 
 /* ---- roles ----------------------------------------------------------------------------------- */
 
-/* A pattern is a key, or ends in '*' and is the beginning of keys. */
-static bool fits(struct slice pattern, struct slice key, bool is_recursive)
+/* A pattern is an exact key, or a prefix followed by '*'. */
+static bool pattern_matches(struct slice pattern, struct slice key, bool is_recursive)
 {
     if (pattern.len == 0) {
         return false;
@@ -70,14 +70,14 @@ static bool role_allows(struct v2_access *access, struct slice name, bool is_rec
     }
     for (const struct json *pattern = patterns->children.first; pattern != NULL;
          pattern = pattern->next) {
-        if (fits(json_string_or(pattern, SLICE_EMPTY), access->key, is_recursive)) {
+        if (pattern_matches(json_string_or(pattern, SLICE_EMPTY), access->key, is_recursive)) {
             return true;
         }
     }
     return false;
 }
 
-/* Compatibility: the user root has the role root, whatever its entry says. */
+/* Compatibility: the user root has the role root, regardless of its record. */
 static bool user_may(struct v2_access *access, const struct json *user)
 {
     struct slice name = json_string_or(json_get(user, "user"), SLICE_EMPTY);
@@ -100,10 +100,11 @@ static bool user_may(struct v2_access *access, const struct json *user)
 
 /* ---- users ----------------------------------------------------------------------------------- */
 
-static void answer(struct v2_access *access)
+/* Calls done() with the result of the permission check, once authentication has succeeded or failed. */
+static void finish_check(struct v2_access *access)
 {
     const struct json *user =
-        access->is_good ? read_resource(access, "/2/users/", access->user) : NULL;
+        access->is_authenticated ? read_resource(access, "/2/users/", access->user) : NULL;
     if (user != NULL) {
         usage_meter_identify(&http_request_origin(access->http)->meter, access->user);
     }
@@ -113,30 +114,30 @@ static void answer(struct v2_access *access)
 static void on_run(struct password_turn *turn)
 {
     struct v2_access *access = CONTAINER_OF(turn, struct v2_access, turn);
-    access->is_good = password_fits(access->password, access->hashed);
+    access->is_authenticated = password_fits(access->password, access->hashed);
 }
 
-/* Another request with the same password has been here. */
+/* Skips the hash if another request has verified the same password meanwhile. */
 static bool is_settled(struct password_turn *turn)
 {
     struct v2_access *access = CONTAINER_OF(turn, struct v2_access, turn);
-    access->is_good = api__password_is_known(access->web->api, access->digest);
-    if (access->is_good) {
-        answer(access);
+    access->is_authenticated = api__password_is_known(access->web->api, access->digest);
+    if (access->is_authenticated) {
+        finish_check(access);
     }
-    return access->is_good;
+    return access->is_authenticated;
 }
 
 static void on_done(struct password_turn *turn)
 {
     struct v2_access *access = CONTAINER_OF(turn, struct v2_access, turn);
-    if (access->is_good) {
+    if (access->is_authenticated) {
         api__password_remember(access->web->api, access->digest);
     }
-    answer(access);
+    finish_check(access);
 }
 
-/* "Basic dXNlcjpwYXNz" */
+/* Parses a header such as "Basic dXNlcjpwYXNz" into access->user and access->password. */
 static bool read_basic(struct v2_access *access, struct slice field)
 {
     static const char scheme[] = "basic ";
@@ -160,13 +161,13 @@ static bool read_basic(struct v2_access *access, struct slice field)
     return true;
 }
 
-/* Compares the password, perhaps on the pool. */
+/* Verifies the password, on the pool unless it is cached. */
 static void check_password(struct v2_access *access)
 {
     struct api *api = access->web->api;
     const struct json *user = read_resource(access, "/2/users/", access->user);
     struct slice hashed = json_string_or(json_get(user, "password"), SLICE_EMPTY);
-    /* A copy: the JSON may point into the store, which changes while a watch lasts. */
+    /* The hash is copied, because the JSON may point into the store, which can change during a watch. */
     access->hashed =
         slice_of(arena_dup(http_arena(access->http), hashed.data, hashed.len), hashed.len);
     if (user == NULL || access->hashed.len == 0) {
@@ -175,8 +176,8 @@ static void check_password(struct v2_access *access)
     }
     api__password_digest(api, access->hashed, access->password, access->digest);
     if (api__password_is_known(api, access->digest)) {
-        access->is_good = true;
-        answer(access);
+        access->is_authenticated = true;
+        finish_check(access);
         return;
     }
     access->turn = (struct password_turn){.run = on_run,
@@ -187,7 +188,7 @@ static void check_password(struct v2_access *access)
                                           .host = http_request_origin(access->http)->client};
     memcpy(&access->turn.password, access->digest, sizeof(access->turn.password));
     bool is_taken = password_turn_take(api->password_turns, &access->turn);
-    ASSERT(is_taken); /* its memory is counted where HTTP requests are */
+    ASSERT(is_taken); /* turn.bytes is 0: the HTTP server accounts for the memory */
 }
 
 static bool needs_password(const struct v2_access *access)
@@ -227,13 +228,13 @@ void v2_access_check(struct v2_access *access)
     }
     if (web->api->config->client_tls.client_cert_auth) {
         access->user = http_common_name(access->http);
-        access->is_good = access->user.len > 0;
+        access->is_authenticated = access->user.len > 0;
         if (read_resource(access, "/2/users/", access->user) != NULL) {
-            answer(access);
+            finish_check(access);
             return;
         }
     }
-    access->is_good = false;
+    access->is_authenticated = false;
     access->done(access, may_as_guest(access));
 }
 
@@ -254,7 +255,7 @@ bool v2_access_still_allows(struct v2_access *access)
     }
     arena_init(&arena);
     access->recheck = &arena;
-    bool is_allowed = access->is_good ? user_still_may(access) : may_as_guest(access);
+    bool is_allowed = access->is_authenticated ? user_still_may(access) : may_as_guest(access);
     access->recheck = NULL;
     arena_fini(&arena);
     return is_allowed;
@@ -268,7 +269,7 @@ struct caller v2_access_caller(const struct v2_access *access)
 {
     /* A request without a key administers users or members. Like those of v3, it is exempt from limits. */
     return (struct caller){.origin = http_request_origin(access->http),
-                           .user = access->is_good ? access->user : SLICE_EMPTY,
+                           .user = access->is_authenticated ? access->user : SLICE_EMPTY,
                            .deadline =
                                loop_now(access->web->api->options.loop) + ASSUMED_TIMEOUT_NS,
                            .is_prepaid = access->key.data == NULL};

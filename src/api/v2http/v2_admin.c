@@ -11,7 +11,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-/* ---- members, as texts ----------------------------------------------------------------------- */
+/* ---- members as JSON ------------------------------------------------------------------------- */
 
 static void write_urls(const char *name, const struct member_urls *urls, struct buf *out)
 {
@@ -60,12 +60,12 @@ static void show_leader(const struct web *web, struct http_request *request)
     buf_fini(&text);
 }
 
-/* ---- changes of the membership --------------------------------------------------------------- */
+/* ---- membership changes ---------------------------------------------------------------------- */
 
 struct members_call {
     const struct web *web;
     struct http_request *http;
-    struct slice name; /* behind /v2/members/ */
+    struct slice name; /* the path after /v2/members/ */
     struct v2_access access;
     struct server_request request;
     uint64_t id;
@@ -93,7 +93,7 @@ static void reply_added(struct members_call *call)
     buf_fini(&text);
 }
 
-/* Compatibility: who was removed before is told apart. */
+/* Compatibility: a member that was removed earlier gets 410 instead of 404. */
 static void reply_unknown(struct members_call *call)
 {
     bool was_removed = member_set_is_removed(server_members(call->web->api->server), call->id);
@@ -144,7 +144,7 @@ static void submit(struct members_call *call, enum request_kind kind, const void
     v2_access_submit(&call->access, &call->request);
 }
 
-/* Compatibility: etcd looks at the letters of a type only when something follows it. */
+/* Returns true if the media type, without its parameters, is exactly application/json. Otherwise responds with 415. */
 static bool is_json(struct members_call *call)
 {
     struct slice type = SLICE_EMPTY;
@@ -160,7 +160,8 @@ static bool is_json(struct members_call *call)
     return false;
 }
 
-/* {"peerURLs":["http://10.0.0.10:2380"]} */
+/* Parses a body such as {"peerURLs":["http://10.0.0.10:2380"]}. If it is invalid, responds with an error and returns
+ * false. */
 static bool read_urls(struct members_call *call, char ***urls_out, size_t *count_out)
 {
     struct arena *arena = http_arena(call->http);

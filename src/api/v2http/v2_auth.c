@@ -1,10 +1,10 @@
-/* /v2/auth: users, roles, and whether they count.
+/* /v2/auth: manages users and roles, and enables or disables authentication.
  *
- * What is asked for takes several requests to the store, one after the other: each has a function that
- * goes on with its answer. The first change of a member makes the directories if they are missing.
+ * An operation takes a sequence of requests to the store. Each names a callback (auth_next_fn) that continues with
+ * its response. The first change through a member creates the directories under /2 if they are missing.
  *
- * Compatibility: the same requests with the same results as etcd's v2auth; where it asks twice for the
- * same record, this asks once. */
+ * Compatibility: the requests and results are those of upstream's v2auth, except that a record that upstream reads
+ * twice is read once. */
 #include "api/v2http/v2_priv.h"
 
 #include "api/v2http/v2_record.h"
@@ -20,7 +20,7 @@
     "{\"role\":\"guest\",\"permissions\":{\"kv\":{\"read\":[\"/*\"],\"write\":[\"/*\"]}}}"
 
 struct auth_call;
-typedef void auth_next_fn(struct auth_call *call, const struct v2_response *answer);
+typedef void auth_next_fn(struct auth_call *call, const struct v2_response *response);
 
 struct auth_call {
     const struct web *web;
@@ -29,13 +29,13 @@ struct auth_call {
     const struct auth_route *route;
     struct slice name; /* of the user or the role; empty: all of them */
 
-    /* One request to the store. */
+    /* The store request in flight, and its continuation. */
     struct server_request request;
     Etcdserverpb__Request message;
     auth_next_fn *next;
 
-    /* A change that waits until the directories are there. */
-    unsigned made; /* of them */
+    /* A change that waits until the directories exist, and its continuation. */
+    unsigned directory_count; /* the number of directories created so far */
     Etcdserverpb__Request change;
     auth_next_fn *changed;
 
@@ -49,10 +49,10 @@ struct auth_call {
     char *password;
     uint8_t salt[PASSWORD_SALT_LEN];
     struct buf hashed;
-    void (*has_hashed)(struct auth_call *call);
+    void (*after_hash)(struct auth_call *call);
 };
 
-/* ---- answers --------------------------------------------------------------------------------- */
+/* ---- responses ------------------------------------------------------------------------------- */
 
 __attribute__((format(printf, 3, 4))) static void refuse(struct auth_call *call, unsigned status,
                                                          const char *format, ...)
@@ -67,20 +67,20 @@ __attribute__((format(printf, 3, 4))) static void refuse(struct auth_call *call,
 
 #define NAME(slice) (int)((slice).len < 256 ? (slice).len : 256), (const char *)(slice).data
 
-/* An error that has no sentence of its own here. */
-static void reply_store_error(struct auth_call *call, const struct v2_response *answer)
+/* Passes on a store error for which /v2/auth has no message of its own. */
+static void reply_store_error(struct auth_call *call, const struct v2_response *response)
 {
     const struct http_field fields[] = {
         {SLICE("Content-Type"), SLICE("application/json")},
         {SLICE("X-Etcd-Cluster-Id"), v2__cluster_id(call->web, call->http)},
         {SLICE("X-Etcd-Index"), slice_str(arena_printf(http_arena(call->http), "%llu",
-                                                       (unsigned long long)answer->index))},
+                                                       (unsigned long long)response->index))},
     };
-    web__reply_fields(call->web, call->http, v2_error_status(answer->error), fields,
-                      ARRAY_LEN(fields), answer->text);
+    web__reply_fields(call->web, call->http, v2_error_status(response->error), fields,
+                      ARRAY_LEN(fields), response->text);
 }
 
-static void reply_nothing(struct auth_call *call)
+static void reply_empty(struct auth_call *call)
 {
     const struct http_field fields[] = {
         {SLICE("Content-Type"), SLICE("application/json")},
@@ -101,7 +101,7 @@ static void on_done(struct server_request *request)
     call->next(call, (const void *)request->reply.data);
 }
 
-static void ask(struct auth_call *call, const Etcdserverpb__Request *message, auth_next_fn *next)
+static void submit(struct auth_call *call, const Etcdserverpb__Request *message, auth_next_fn *next)
 {
     struct server *server = call->web->api->server;
     struct arena *arena = http_arena(call->http);
@@ -120,11 +120,11 @@ static void ask(struct auth_call *call, const Etcdserverpb__Request *message, au
 }
 
 static Etcdserverpb__Request message_of(struct auth_call *call, const char *method,
-                                        const char *folder, struct slice name)
+                                        const char *directory, struct slice name)
 {
     Etcdserverpb__Request message = ETCDSERVERPB__REQUEST__INIT;
     struct buf path = {0};
-    buf_append_str(&path, folder);
+    buf_append_str(&path, directory);
     buf_append_slice(&path, name);
     message.method = arena_printf(http_arena(call->http), "%s", method);
     message.has_path = true;
@@ -134,41 +134,42 @@ static Etcdserverpb__Request message_of(struct auth_call *call, const char *meth
     return message;
 }
 
-/* As of now for the whole cluster. */
-static void look_up(struct auth_call *call, const char *folder, struct slice name,
+/* Reads a record with a quorum (linearizable) read. */
+static void look_up(struct auth_call *call, const char *directory, struct slice name,
                     auth_next_fn *next)
 {
-    Etcdserverpb__Request message = message_of(call, "QGET", folder, name);
-    ask(call, &message, next);
+    Etcdserverpb__Request message = message_of(call, "QGET", directory, name);
+    submit(call, &message, next);
 }
 
-static void make_directories(struct auth_call *call, const struct v2_response *answer)
+static void make_directories(struct auth_call *call, const struct v2_response *response)
 {
     static const char *const paths[] = {"/2", "/2/users/", "/2/roles/", "/2/enabled"};
-    if (answer != NULL && answer->error != V2_OK && answer->error != V2_KEY_EXISTS) {
-        reply_store_error(call, answer);
+    if (response != NULL && response->error != V2_OK && response->error != V2_KEY_EXISTS) {
+        reply_store_error(call, response);
         return;
     }
-    if (call->web->api->has_v2_auth || call->made == ARRAY_LEN(paths)) {
+    if (call->web->api->has_v2_auth || call->directory_count == ARRAY_LEN(paths)) {
         call->web->api->has_v2_auth = true;
-        ask(call, &call->change, call->changed);
+        submit(call, &call->change, call->changed);
         return;
     }
-    Etcdserverpb__Request message = message_of(call, "PUT", paths[call->made], SLICE_EMPTY);
+    Etcdserverpb__Request message =
+        message_of(call, "PUT", paths[call->directory_count], SLICE_EMPTY);
     message.has_prevexist = true;
-    message.has_dir = message.dir = call->made < 3;
-    message.has_val = call->made == 3;
+    message.has_dir = message.dir = call->directory_count < 3;
+    message.has_val = call->directory_count == 3;
     message.val = pb_binary(SLICE("false"));
-    call->made++;
-    ask(call, &message, make_directories);
+    call->directory_count++;
+    submit(call, &message, make_directories);
 }
 
-/* Puts a record, or removes it (`value` NULL). `exists`: there is one. */
-static void change(struct auth_call *call, const char *folder, struct slice name,
+/* Writes a record, or deletes it if `value` is NULL. `exists` is the precondition prevExist. */
+static void change(struct auth_call *call, const char *directory, struct slice name,
                    const struct buf *value, bool exists, auth_next_fn *next)
 {
     struct arena *arena = http_arena(call->http);
-    call->change = message_of(call, value == NULL ? "DELETE" : "PUT", folder, name);
+    call->change = message_of(call, value == NULL ? "DELETE" : "PUT", directory, name);
     call->change.has_prevexist = true;
     call->change.prevexist = exists;
     if (value != NULL) {
@@ -180,19 +181,19 @@ static void change(struct auth_call *call, const char *folder, struct slice name
     make_directories(call, NULL);
 }
 
-/* ---- records, as this member has them -------------------------------------------------------- */
+/* ---- records in the local store -------------------------------------------------------------- */
 
-/* A stored record is what etcd would write of it. */
-static bool stored(struct auth_call *call, const char *folder, struct slice name,
+/* Looks up a record. Its text is already the JSON that upstream would respond with. */
+static bool stored(struct auth_call *call, const char *directory, struct slice name,
                    struct slice *text_out)
 {
     struct buf path = {0};
-    buf_append_str(&path, folder);
+    buf_append_str(&path, directory);
     buf_append_slice(&path, name);
-    bool is_there =
+    bool is_found =
         v2store_value(server_v2store(call->web->api->server), buf_slice(&path), text_out);
     buf_fini(&path);
-    return is_there;
+    return is_found;
 }
 
 static bool stored_role(struct auth_call *call, struct slice name, struct slice *text_out)
@@ -215,9 +216,10 @@ static bool stored_user(struct auth_call *call, struct slice name, struct v2_use
     return true;
 }
 
-/* {"user":"ada","roles":[{"role":…}]}. False: it has a role that is gone; *gone_out is its name. */
+/* Writes {"user":"ada","roles":[{"role":…}]}. Returns false if one of the user's roles no longer exists, and sets
+ * *missing_out to its name. */
 static bool write_user(struct auth_call *call, const struct v2_user *user, struct buf *out,
-                       struct slice *gone_out)
+                       struct slice *missing_out)
 {
     struct v2_user plain = {.name = user->name};
     bool has_all = true;
@@ -227,7 +229,7 @@ static bool write_user(struct auth_call *call, const struct v2_user *user, struc
     for (size_t i = 0; i < user->roles.count; i++) {
         struct slice role;
         if (!stored_role(call, user->roles.items[i], &role)) {
-            *gone_out = user->roles.items[i];
+            *missing_out = user->roles.items[i];
             has_all = false;
             continue;
         }
@@ -247,10 +249,10 @@ static void list_users(struct auth_call *call)
     buf_append_str(&text, count == 0 ? "{\"users\":null" : "{\"users\":[");
     for (size_t i = 0; i < count; i++) {
         struct v2_user user;
-        struct slice gone;
+        struct slice missing;
         if (stored_user(call, names[i], &user)) {
             buf_append_str(&text, text.data[text.len - 1] == '[' ? "" : ",");
-            (void)write_user(call, &user, &text, &gone);
+            (void)write_user(call, &user, &text, &missing);
         }
     }
     buf_append_str(&text, count == 0 ? "}" : "]}");
@@ -287,12 +289,12 @@ static void list_roles(struct auth_call *call)
 static void show_user(struct auth_call *call)
 {
     struct v2_user user;
-    struct slice gone;
+    struct slice missing;
     struct buf text = {0};
     if (!stored_user(call, call->name, &user)) {
         refuse(call, 404, "auth: User %.*s does not exist.", NAME(call->name));
-    } else if (!write_user(call, &user, &text, &gone)) {
-        refuse(call, 404, "auth: Role %.*s does not exist.", NAME(gone));
+    } else if (!write_user(call, &user, &text, &missing)) {
+        refuse(call, 404, "auth: Role %.*s does not exist.", NAME(missing));
     } else {
         v2__reply_json(call->web, call->http, 200, &text);
     }
@@ -328,10 +330,10 @@ static void on_hashed(struct password_turn *turn)
     call->user.password = slice_of(
         arena_dup(http_arena(call->http), call->hashed.data, call->hashed.len), call->hashed.len);
     buf_fini(&call->hashed);
-    call->has_hashed(call);
+    call->after_hash(call);
 }
 
-/* The user's new password becomes its bcrypt text. */
+/* Replaces call->user.password, unless it is empty, with its bcrypt hash, and then calls next(). */
 static void hash_password(struct auth_call *call, void (*next)(struct auth_call *call))
 {
     struct api *api = call->web->api;
@@ -341,30 +343,30 @@ static void hash_password(struct auth_call *call, void (*next)(struct auth_call 
         return;
     }
     if (password.len > PASSWORD_LEN_MAX || memchr(password.data, 0, password.len) != NULL) {
-        refuse(call, 500, "Internal Server Error"); /* bcrypt's refusal, as in etcd */
+        refuse(call, 500, "Internal Server Error"); /* bcrypt rejects it, as upstream */
         return;
     }
     call->password =
         arena_strndup(http_arena(call->http), (const char *)password.data, password.len);
-    call->has_hashed = next;
+    call->after_hash = next;
     env_random(api->options.env, call->salt, sizeof(call->salt));
     call->turn = (struct password_turn){.run = on_run, .done = on_hashed, .is_admin = true};
     bool is_taken = password_turn_take(api->password_turns, &call->turn);
-    ASSERT(is_taken); /* its memory is counted where HTTP requests are */
+    ASSERT(is_taken); /* turn.bytes is 0: the HTTP server accounts for the memory */
 }
 
 /* ---- users ----------------------------------------------------------------------------------- */
 
-static void user_changed(struct auth_call *call, const struct v2_response *answer)
+static void user_changed(struct auth_call *call, const struct v2_response *response)
 {
     struct buf text = {0};
     struct v2_user user = call->merged_user;
-    if (answer->error == V2_KEY_EXISTS) {
+    if (response->error == V2_KEY_EXISTS) {
         refuse(call, 409, "auth: User %.*s already exists.", NAME(call->name));
         return;
     }
-    if (answer->error != V2_OK) {
-        reply_store_error(call, answer);
+    if (response->error != V2_OK) {
+        reply_store_error(call, response);
         return;
     }
     user.password = SLICE_EMPTY;
@@ -426,14 +428,14 @@ static void merge_user(struct auth_call *call)
     buf_fini(&after);
 }
 
-/* Behind the look-up this member has the newest record. */
-static void user_looked_up(struct auth_call *call, const struct v2_response *answer)
+/* After the quorum read, the local store has the latest record. */
+static void user_looked_up(struct auth_call *call, const struct v2_response *response)
 {
     bool is_change = call->user.grant.count > 0 || call->user.revoke.count > 0;
-    if (answer->error == V2_OK) {
+    if (response->error == V2_OK) {
         hash_password(call, merge_user);
-    } else if (answer->error != V2_KEY_NOT_FOUND) {
-        reply_store_error(call, answer);
+    } else if (response->error != V2_KEY_NOT_FOUND) {
+        reply_store_error(call, response);
     } else if (is_change) {
         refuse(call, 404, "auth: User %.*s does not exist.", NAME(call->name));
     } else {
@@ -451,7 +453,7 @@ static void change_user(struct auth_call *call)
     } else if (!slice_eq(user->name, call->name)) {
         refuse(call, 400, "User JSON name does not match the name in the URL");
     } else if (user->grant.count == 0 && user->revoke.count == 0 && user->roles.count > 0) {
-        create_user(call); /* Compatibility: and the answer is 200 */
+        create_user(call); /* Compatibility: the status is 200, not 201. */
     } else if (user->roles.count > 0) {
         refuse(call, 400, "User JSON contains both roles and grant/revoke");
     } else {
@@ -459,14 +461,14 @@ static void change_user(struct auth_call *call)
     }
 }
 
-static void user_deleted(struct auth_call *call, const struct v2_response *answer)
+static void user_deleted(struct auth_call *call, const struct v2_response *response)
 {
-    if (answer->error == V2_KEY_NOT_FOUND) {
+    if (response->error == V2_KEY_NOT_FOUND) {
         refuse(call, 404, "auth: User %.*s does not exist", NAME(call->name));
-    } else if (answer->error != V2_OK) {
-        reply_store_error(call, answer);
+    } else if (response->error != V2_OK) {
+        reply_store_error(call, response);
     } else {
-        reply_nothing(call);
+        reply_empty(call);
     }
 }
 
@@ -481,15 +483,15 @@ static void delete_user(struct auth_call *call)
 
 /* ---- roles ----------------------------------------------------------------------------------- */
 
-static void role_changed(struct auth_call *call, const struct v2_response *answer)
+static void role_changed(struct auth_call *call, const struct v2_response *response)
 {
     struct buf text = {0};
-    if (answer->error == V2_KEY_EXISTS) {
+    if (response->error == V2_KEY_EXISTS) {
         refuse(call, 409, "auth: Role %.*s already exists.", NAME(call->name));
         return;
     }
-    if (answer->error != V2_OK) {
-        reply_store_error(call, answer);
+    if (response->error != V2_OK) {
+        reply_store_error(call, response);
         return;
     }
     v2_role_write(&call->merged_role, &text);
@@ -505,7 +507,7 @@ static void put_role(struct auth_call *call, bool exists)
     buf_fini(&text);
 }
 
-static void role_looked_up(struct auth_call *call, const struct v2_response *answer)
+static void role_looked_up(struct auth_call *call, const struct v2_response *response)
 {
     struct arena *arena = http_arena(call->http);
     struct v2_role old;
@@ -514,8 +516,8 @@ static void role_looked_up(struct auth_call *call, const struct v2_response *ans
     const char *what = "";
     struct buf before = {0};
     struct buf after = {0};
-    if (answer->error != V2_OK && answer->error != V2_KEY_NOT_FOUND) {
-        reply_store_error(call, answer);
+    if (response->error != V2_OK && response->error != V2_KEY_NOT_FOUND) {
+        reply_store_error(call, response);
         return;
     }
     if (!stored(call, "/2/roles/", call->name, &stored_text) ||
@@ -561,14 +563,14 @@ static void change_role(struct auth_call *call)
     }
 }
 
-static void role_deleted(struct auth_call *call, const struct v2_response *answer)
+static void role_deleted(struct auth_call *call, const struct v2_response *response)
 {
-    if (answer->error == V2_KEY_NOT_FOUND) {
+    if (response->error == V2_KEY_NOT_FOUND) {
         refuse(call, 404, "auth: Role %.*s doesn't exist.", NAME(call->name));
-    } else if (answer->error != V2_OK) {
-        reply_store_error(call, answer);
+    } else if (response->error != V2_OK) {
+        reply_store_error(call, response);
     } else {
-        reply_nothing(call);
+        reply_empty(call);
     }
 }
 
@@ -581,7 +583,7 @@ static void delete_role(struct auth_call *call)
     change(call, "/2/roles/", call->name, NULL, true, role_deleted);
 }
 
-/* ---- on and off ------------------------------------------------------------------------------ */
+/* ---- enabling and disabling ------------------------------------------------------------------ */
 
 static void show_enabled(struct auth_call *call)
 {
@@ -591,12 +593,12 @@ static void show_enabled(struct auth_call *call)
     buf_fini(&text);
 }
 
-static void switched(struct auth_call *call, const struct v2_response *answer)
+static void switched(struct auth_call *call, const struct v2_response *response)
 {
-    if (answer->error != V2_OK) {
-        reply_store_error(call, answer);
+    if (response->error != V2_OK) {
+        reply_store_error(call, response);
     } else {
-        reply_nothing(call);
+        reply_empty(call);
     }
 }
 
@@ -608,19 +610,19 @@ static void switch_to(struct auth_call *call, const char *value)
     buf_fini(&text);
 }
 
-static void guest_created(struct auth_call *call, const struct v2_response *answer)
+static void guest_created(struct auth_call *call, const struct v2_response *response)
 {
-    if (answer->error != V2_OK && answer->error != V2_KEY_EXISTS) {
-        reply_store_error(call, answer);
+    if (response->error != V2_OK && response->error != V2_KEY_EXISTS) {
+        reply_store_error(call, response);
     } else {
         switch_to(call, "true");
     }
 }
 
-static void guest_looked_up(struct auth_call *call, const struct v2_response *answer)
+static void guest_looked_up(struct auth_call *call, const struct v2_response *response)
 {
     struct buf text = {0};
-    if (answer->error == V2_OK) {
+    if (response->error == V2_OK) {
         switch_to(call, "true");
         return;
     }
@@ -629,9 +631,9 @@ static void guest_looked_up(struct auth_call *call, const struct v2_response *an
     buf_fini(&text);
 }
 
-static void root_looked_up(struct auth_call *call, const struct v2_response *answer)
+static void root_looked_up(struct auth_call *call, const struct v2_response *response)
 {
-    if (answer->error != V2_OK) {
+    if (response->error != V2_OK) {
         refuse(call, 409, "auth: No root user available, please create one");
         return;
     }
@@ -661,7 +663,7 @@ static void disable(struct auth_call *call)
 static const struct auth_route {
     const char *path;
     bool has_names;
-    bool is_open; /* needs no user */
+    bool is_open; /* GET needs no credentials */
     void (*list)(struct auth_call *call);
     void (*show)(struct auth_call *call);
     void (*put)(struct auth_call *call);

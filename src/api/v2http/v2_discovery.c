@@ -1,8 +1,8 @@
-/* GET /new?size=3 (--enable-discovery-service): a new token for --discovery, as the public service gives them, in this
- * cluster's own v2 keys.
+/* GET /new?size=3 (--enable-discovery-service): creates a token for --discovery, like the public discovery service,
+ * in this cluster's own v2 store.
  *
- * A token is a directory /_etcd/registry/<32 hex digits> with the key _config/size. It has a time to live, which
- * clears away tokens that were never used and those whose clusters were founded long ago. There are at most TOKENS_MAX.
+ * A token is a directory /_etcd/registry/<32 hex digits> with the key _config/size. Its TTL removes tokens that were
+ * never used, and those whose clusters were bootstrapped long ago. At most TOKENS_MAX exist.
  *
  * Source: github.com/coreos/discovery.etcd.io, handlers/new.go. */
 #include "api/v2http/v2_priv.h"
@@ -37,7 +37,7 @@ static void refuse(struct token_call *call, const char *why)
                      arena_printf(http_arena(call->http), "Unable to generate token: %s", why));
 }
 
-/* Other machines are to use it, so it has the URL that is advertised to them. */
+/* Responds with the token's URL. Other hosts use it, so it is based on the advertised client URL. */
 static void reply(struct token_call *call)
 {
     const struct url_list *urls = &call->web->api->config->advertise_client_urls;
@@ -65,9 +65,9 @@ static void on_done(struct server_request *request)
                                                         : status_row(request->status)->text);
         return;
     }
-    const struct v2_response *answer = (const void *)request->reply.data;
-    if (answer->error != V2_OK) {
-        refuse(call, v2_error_text(answer->error));
+    const struct v2_response *response = (const void *)request->reply.data;
+    if (response->error != V2_OK) {
+        refuse(call, v2_error_text(response->error));
     } else if (call->has_directory) {
         reply(call);
     } else {
@@ -76,7 +76,7 @@ static void on_done(struct server_request *request)
     }
 }
 
-/* First the directory, then the size in it. */
+/* Creates the token's directory or, when called again, the size key in it. */
 static void create(struct token_call *call)
 {
     struct server *server = call->web->api->server;
@@ -86,7 +86,7 @@ static void create(struct token_call *call)
     call->message = v2__new_message();
     call->message.method = arena_printf(arena, "PUT");
     call->message.path = pb_binary(slice_str(path));
-    call->message.has_prevexist = true; /* it must not be there */
+    call->message.has_prevexist = true; /* prevExist=false */
     if (call->has_directory) {
         call->message.val = pb_binary(slice_str(arena_printf(arena, "%" PRId64, call->size)));
     } else {

@@ -1,4 +1,6 @@
-/* Source: Go's http.Request.ParseForm and url.ParseQuery, with their sentences. */
+/* Parses the parameters of a v2 request from its query and its form body.
+ *
+ * Source: Go's http.Request.ParseForm and url.ParseQuery, with their error messages. */
 #include "api/v2http/v2_priv.h"
 
 #include "base/text/gotext.h"
@@ -21,7 +23,7 @@ static const char *const names[V2_PARAM_COUNT] = {
 };
 #define NAME_MAX_LEN (3 * sizeof("noValueOnSuccess")) /* with every byte escaped */
 
-/* Are all escapes of the text whole? */
+/* Checks that every '%' is followed by two hexadecimal digits. */
 static FALLIBLE check_escapes(struct slice text, struct errbuf *why)
 {
     for (size_t i = 0; i < text.len; i++) {
@@ -57,7 +59,7 @@ static void take_pair(struct arena *arena, struct slice name, struct slice value
     }
 }
 
-/* Goes on behind what is wrong, and tells of the first of it. */
+/* Parses name=value pairs. Skips invalid pairs, and returns an error for them, as Go does. */
 static FALLIBLE read_pairs(struct arena *arena, struct slice text, struct v2_form *out,
                            struct errbuf *why)
 {

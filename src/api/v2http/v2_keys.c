@@ -1,8 +1,8 @@
-/* /v2/keys: a request becomes an etcdserverpb.Request, is checked, and goes to the store.
+/* /v2/keys: converts an HTTP request to an etcdserverpb.Request, validates it, and submits it to the store.
  *
- * What a client may send is limited here and not where entries are applied: there it is what some
- * member has accepted. A path has at most PARTS_MAX parts, because Go reads no JSON deeper than
- * 10,000 levels, and each directory takes two of them in a .snap file. */
+ * Limits are enforced here, because an entry that any member has accepted must be applied. A path has at most
+ * PARTS_MAX components, because Go parses no JSON deeper than 10,000 levels, and each directory takes two levels in
+ * a .snap file. */
 #include "api/v2http/v2_priv.h"
 
 #include "base/text/gotext.h"
@@ -23,7 +23,7 @@ struct keys_call {
 
 /* ---- parameters ------------------------------------------------------------------------------ */
 
-/* What is wrong with a request. */
+/* Why a request is invalid. */
 struct refusal {
     enum v2_error error;
     const char *cause;
@@ -50,7 +50,7 @@ static bool read_bool(const struct v2_form *form, enum v2_param param, protobuf_
     return true;
 }
 
-/* Reads the flags in the order in which etcd looks, because the first mistake is told. */
+/* Reads the flags in upstream's order, because only the first error is reported. */
 static bool read_flags(struct keys_call *call, const struct v2_form *form, struct refusal *out)
 {
     Etcdserverpb__Request *message = &call->message;
@@ -140,7 +140,7 @@ static bool read_rest(struct keys_call *call, const struct v2_form *form, struct
 
 /* ---- paths ----------------------------------------------------------------------------------- */
 
-/* "/foo/" is the store's "/1/foo". */
+/* Returns the path of a key in the store: "/foo/" becomes "/1/foo". */
 static struct slice store_path(struct http_request *http, struct slice key)
 {
     while (key.len > 0 && key.data[key.len - 1] == '/') {
@@ -154,8 +154,8 @@ static struct slice store_path(struct http_request *http, struct slice key)
     return slice_of(path, sizeof(V2_KEYS) - 1 + key.len);
 }
 
-/* Compatibility: a Go member that applies a PUT of ".../0/members/<id>/attributes" takes it for what a
- * member publishes of itself, wherever that stands in the path, and ends when it is not. */
+/* Compatibility: when an upstream member applies a PUT whose path contains "/0/members/<id>/attributes" anywhere, it
+ * parses the value as a member's published attributes, and exits if that fails. */
 static bool is_reserved(struct slice path)
 {
     static const char members[] = "/0/members/";
@@ -221,31 +221,30 @@ static void on_done(struct server_request *request)
         v2__reply_error(call->web, call->http, V2_RAFT_INTERNAL, text, 0);
         return;
     }
-    const struct v2_response *answer = (const void *)request->reply.data;
+    const struct v2_response *response = (const void *)request->reply.data;
     const struct http_field fields[] = {
         {SLICE("Content-Type"), SLICE("application/json")},
         {SLICE("X-Etcd-Cluster-Id"), v2__cluster_id(call->web, call->http)},
-        v2__number_field(call->http, SLICE("X-Etcd-Index"), answer->index),
+        v2__number_field(call->http, SLICE("X-Etcd-Index"), response->index),
         v2__number_field(call->http, SLICE("X-Raft-Index"), server_commit_index(server)),
         v2__number_field(call->http, SLICE("X-Raft-Term"), server_header(server).raft_term),
     };
-    if (answer->image != NULL) {
-        v2__reply_listing(&call->access, fields, ARRAY_LEN(fields), answer->image);
+    if (response->image != NULL) {
+        v2__reply_listing(&call->access, fields, ARRAY_LEN(fields), response->image);
         return;
     }
-    bool is_good = answer->error == V2_OK;
-    struct slice text = is_good && call->is_brief && has_brief_form(answer->action)
+    bool is_ok = response->error == V2_OK;
+    struct slice text = is_ok && call->is_brief && has_brief_form(response->action)
                             ? slice_str(arena_printf(arena, "{\"action\":\"%s\"}\n",
-                                                     v2_action_name(answer->action)))
-                            : answer->text;
+                                                     v2_action_name(response->action)))
+                            : response->text;
     struct errbuf why;
-    unsigned status = !is_good ? v2_error_status(answer->error) : answer->creates ? 201 : 200;
+    unsigned status = !is_ok ? v2_error_status(response->error) : response->creates ? 201 : 200;
     if (admission_may_take(call->web->api->options.admission, text.len, &why)) {
         const struct caller caller = v2_access_caller(&call->access);
         limits_charge_read(&call->web->api->limits, &caller, text.len);
-        web__reply_fields(call->web, call->http, status, fields, is_good ? 5 : 3, text);
-    } else if (is_good && request->kind == REQUEST_V2 &&
-               strcmp(call->message.method, "QGET") != 0) {
+        web__reply_fields(call->web, call->http, status, fields, is_ok ? 5 : 3, text);
+    } else if (is_ok && request->kind == REQUEST_V2 && strcmp(call->message.method, "QGET") != 0) {
         /* The write is applied, so it must not look refused. */
         web__reply_begin(call->web, call->http, status, fields, ARRAY_LEN(fields), NULL, NULL);
         http_reply_abort(call->http);

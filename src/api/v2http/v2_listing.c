@@ -1,9 +1,7 @@
-/* The answer to a GET of a large directory: its JSON is made on the pool, piece by piece, as the client
- * takes it.
+/* Streams the response to a GET of a large directory. Once the directory has been copied into an image
+ * (state/v2store/v2store.h), its JSON is encoded on the pool, one piece at a time, as fast as the client reads.
  *
- *   copied -> piece -> sent -> piece -> sent … -> end
- *
- * What it costs is the image (state/v2store/v2store.h), and that until the client has it all or has left. */
+ * The image stays in memory until the last piece is encoded or the client disconnects. */
 #include "api/v2http/v2_priv.h"
 
 #define PIECE_BYTES ((size_t)128 << 10)
@@ -12,12 +10,12 @@ struct listing {
     struct env *env;
     const struct v2_access *access;
     struct http_request *http;
-    struct v2_image *image; /* freed on the pool, with the last piece; NULL then */
+    struct v2_image *image; /* freed on the pool with the last piece, then NULL */
     struct job job;
     struct buf text;
-    bool is_working; /* the image is copied, or the pool has it */
-    bool is_gone;    /* the client */
-    bool is_dropped; /* the pool is to free the image only */
+    bool is_working; /* the image is being copied, or a job is running */
+    bool is_gone;    /* the client has disconnected */
+    bool is_dropped; /* the job only frees the image */
 };
 
 static void piece_run(struct job *job)
@@ -61,7 +59,7 @@ static void piece_done(struct job *job)
     }
 }
 
-/* Called when there is room again, or when the client has left. */
+/* Called when the response is writable again, or when the client has disconnected. */
 static void on_http(struct http_request *, bool is_gone, void *ctx)
 {
     struct listing *listing = ctx;

@@ -55,7 +55,7 @@ static int by_bytes(const void *a, const void *b)
     return slice_cmp(*(const struct slice *)a, *(const struct slice *)b);
 }
 
-/* Sorted, each once, and with room for `more`. */
+/* Returns a copy without duplicates, with capacity for `more` additional names. */
 static struct v2_names names_set(struct arena *arena, const struct v2_names *names, size_t more)
 {
     struct v2_names set = {.is_given = true};
@@ -258,7 +258,8 @@ bool v2_permissions_are_empty(const struct v2_permissions *permissions)
     return permissions->read.count == 0 && permissions->write.count == 0;
 }
 
-/* Compatibility: what is revoked and is not there is passed over, unlike a user's roles. */
+/* Compatibility: revoking a permission that the role lacks is ignored, whereas revoking a role that a user lacks is
+ * an error. */
 FALLIBLE v2_role_merge(struct arena *arena, const struct v2_role *old, const struct v2_role *change,
                        struct v2_role *out, struct slice *which_out, const char **what_out)
 {

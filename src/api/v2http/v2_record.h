@@ -3,11 +3,11 @@
  *   {"user":"ada","password":"$2a$…","roles":["writer"]}
  *   {"role":"writer","permissions":{"kv":{"read":["/app/a"],"write":[]}}}
  *
- * A request may have "grant" and "revoke" instead of what a record is to have.
+ * A request may contain "grant" and "revoke" instead of the complete lists.
  *
  * Compatibility: a list that was not given is null, and differs from an empty one.
  *
- * Ownership: everything lies in the caller's arena.
+ * Ownership: everything is allocated in the caller's arena.
  * Threads:   no shared state. */
 #ifndef API_V2_RECORD_H
 #define API_V2_RECORD_H
@@ -42,20 +42,22 @@ struct v2_role {
     struct v2_permissions revoke;
 };
 
-/* ERR_CORRUPT: no JSON, or of other types. */
+/* Both parsers return ERR_CORRUPT if the text is not JSON, or a field has the wrong type. */
 FALLIBLE v2_user_read(struct arena *arena, struct slice text, struct v2_user *out);
 FALLIBLE v2_role_read(struct arena *arena, struct slice text, struct v2_role *out);
-/* Without what is granted and revoked. Appends. */
+/* Both writers append the record, without `grant` and `revoke`. */
 void v2_user_write(const struct v2_user *user, struct buf *out);
 void v2_role_write(const struct v2_role *role, struct buf *out);
 
-/* The user root has the role root. */
+/* Adds the role root if the user is root. */
 void v2_user_attach_root(struct arena *arena, struct v2_user *user);
 bool v2_permissions_are_empty(const struct v2_permissions *permissions);
 
-/* What `old` becomes by `change`, whose password is hashed. ERR_EXISTS: what is granted is there
- * already; ERR_NOT_FOUND: what is revoked is not; *which_out is its name, and *what_out "read" or
- * "write" of a role. */
+/* Applies `change`, whose password is already hashed, to `old`. On failure, *which_out is the offending role or
+ * permission, and *what_out is "read" or "write".
+ *
+ * ERR_EXISTS      a granted role or permission is already present
+ * ERR_NOT_FOUND   the user lacks a revoked role */
 FALLIBLE v2_user_merge(struct arena *arena, const struct v2_user *old, const struct v2_user *change,
                        struct v2_user *out, struct slice *which_out);
 FALLIBLE v2_role_merge(struct arena *arena, const struct v2_role *old, const struct v2_role *change,

@@ -1,8 +1,8 @@
-/* GET /v2/keys/…?wait=true: the head of the answer goes at once, an event when there is one, and with
- * stream=true all that follow, a line each.
+/* GET /v2/keys/…?wait=true: the response header is sent immediately, and the body when an event occurs. With
+ * stream=true all later events follow, one per line.
  *
- * A client that does not take its events is let go of when EVENTS_MAX of them wait in front of a full
- * socket. Compatibility: etcd's channel has as many.
+ * The watch of a slow client ends when EVENTS_MAX events are queued for a full socket. Compatibility: upstream's
+ * channel has the same capacity.
  *
  * The v2 store keeps too little history to slow a stream, so one that exceeds a limit on bytes read or on memory ends too.
  *
@@ -24,7 +24,7 @@ struct watch_call {
     struct limit_waiter waiter;
     struct slice path; /* in the request's arena */
     uint64_t since;
-    unsigned waiting; /* events since there was room last */
+    unsigned waiting; /* events queued since the response was last writable */
 };
 
 static void unwatch(struct watch_call *call)
@@ -34,7 +34,7 @@ static void unwatch(struct watch_call *call)
     limit_stream_end(&call->limit);
 }
 
-static void end(struct watch_call *call)
+static void end_watch(struct watch_call *call)
 {
     unwatch(call);
     http_reply_end(call->http); /* frees the call */
@@ -46,7 +46,7 @@ static void on_event(struct v2_watcher *watcher, const struct v2_event *event)
     struct buf text = {0};
     call->waiting = http_reply_writable(call->http) ? 0 : call->waiting + 1;
     if (call->waiting > EVENTS_MAX || !v2_access_still_allows(call->access)) {
-        end(call);
+        end_watch(call);
         return;
     }
     v2_event_write(event, SLICE(V2_KEYS), &text);
@@ -54,14 +54,15 @@ static void on_event(struct v2_watcher *watcher, const struct v2_event *event)
     if (!admission_may_take(call->web->api->options.admission, text.len, NULL)) {
         buf_fini(&text);
         unwatch(call);
-        http_reply_abort(call->http); /* Clients take a clean end for a poll without events. */
+        /* Clients would mistake a clean end for a poll without events. */
+        http_reply_abort(call->http);
         return;
     }
     http_reply_write(call->http, buf_slice(&text));
     limit_stream_charge(&call->limit, text.len);
     buf_fini(&text);
     if (!watcher->is_stream || !limit_stream_may_send(&call->limit)) {
-        end(call);
+        end_watch(call);
     }
 }
 
@@ -70,13 +71,13 @@ static void on_http(struct http_request *, bool is_gone, void *ctx)
     struct watch_call *call = ctx;
     call->waiting = 0;
     if (is_gone) {
-        end(call);
+        end_watch(call);
     }
 }
 
 static void on_stop(struct rpc_lasting *lasting, enum status)
 {
-    end(CONTAINER_OF(lasting, struct watch_call, lasting));
+    end_watch(CONTAINER_OF(lasting, struct watch_call, lasting));
 }
 
 static void v2_watch_on_due(struct limit_waiter *waiter, const struct errbuf *rejection)
@@ -158,7 +159,8 @@ void v2__watch(struct v2_access *access, struct slice path, bool is_stream, uint
         .path = slice_of(arena_dup(arena, path.data, path.len), path.len),
         .since = since,
     };
-    /* The events of a v2 watch cannot be slowed, so its start waits for a debt of bytes. */
+    /* The events of a v2 watch cannot be throttled, so the watch starts only when the client is within its limit on
+     * bytes read. */
     enum limit_verdict verdict = limits_await_read(&api->limits, &caller, &call->waiter, &why);
     if (verdict == LIMIT_DELAYED) {
         api__lasting_begin(api, &call->lasting, delayed_on_stop);

@@ -1,12 +1,12 @@
-/* What an operator can follow of requests: a warning for each slow one, and at debug level a line for each
- * request, for each call that lasts or fails, and for each HTTP answer. Other levels cost a comparison.
+/* Request logging: a warning for each slow request and, at debug level, a line for each request, for each call that
+ * is long-lived or fails, and for each HTTP response. At other levels this costs only a comparison.
  *
  * Keys are shown, values, passwords and tokens are not. */
 #include "api/v3rpc/rpc_priv.h"
 
 #include "machine/request_text.h"
 
-/* etcd's line; behind its fields ours: who asked, how it ended and where the time went. */
+/* Logs upstream's "request stats" line, with additional fields: the time per stage, the user and the error. */
 void rpc__log_request(const struct grpc_call *call, const struct server_request *request,
                       uint64_t reply_len)
 {
@@ -14,8 +14,7 @@ void rpc__log_request(const struct grpc_call *call, const struct server_request 
     const struct log *log = server_log(api->server);
     int64_t limit = api->config->warning_unary_request_duration_ns;
     mono_ns now = loop_now(api->options.loop);
-    uint64_t took =
-        now - grpc_call_started(call); /* a password was hashed before the request began */
+    uint64_t took = now - grpc_call_started(call); /* includes the time to hash a password */
     bool is_slow = limit > 0 && took > (uint64_t)limit;
     if (!is_slow && !log_enabled(log, LOG_LEVEL_DEBUG)) {
         return;
@@ -45,7 +44,7 @@ void rpc__log_end(const struct grpc_call *call, enum grpc_status status, const c
     const struct rpc_method *method = rpc__method(call);
     const struct log *log = server_log(api->server);
     if (!log_enabled(log, LOG_LEVEL_DEBUG) || (status == GRPC_OK && method->handler == NULL)) {
-        return; /* rpc__log_request() tells of it */
+        return; /* rpc__log_request() logs it */
     }
     const struct log_field none = {.kind = LOG_KIND_SKIP};
     uint64_t took = loop_now(api->options.loop) - grpc_call_started(call);

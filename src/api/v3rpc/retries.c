@@ -13,36 +13,39 @@
 #define PAUSE_NS (2 * SLOT_NS)
 /* clientv3 repeats a call after 25 ms, and reopens a lease stream after 500 ms. */
 #define RETURN_NS (750 * NS_PER_MS)
-/* The time that is left to a call for its last attempts. */
+/* The time that a call keeps for its last attempts. */
 #define RESERVE_NS NS_PER_SEC
 /* A connection is undecided again this long after its last refusal, because its other endpoints may be back. */
 #define MEMORY_NS (30 * NS_PER_SEC)
 #define REFUSALS_MAX 65536
-/* A stream then stays, because the connections in a proxy's pool can all look as if their streams stayed away. */
+/* After this many refusals a stream is accepted, because every connection in a proxy's pool can look as if its
+ * streams had moved to another endpoint. */
 #define STREAM_REFUSALS_MAX 8
-/* A stream that returns after RETURN_NS looks new. So if a host's streams keep coming for this long, they stay for as long. */
+/* A stream that returns after RETURN_NS looks new. So if a host's streams keep arriving for this long, they are
+ * accepted for as long again. */
 #define STREAM_PERIOD_NS (10 * NS_PER_SEC)
 
-/* With two endpoints, every second call can return. So a departure outweighs several returns. */
+/* The votes that make up a connection's score. With two endpoints, every second call can return, so one departure
+ * outweighs several returns. */
 #define SCORE_DEPARTURE 4
 #define SCORE_RETURN (-1)
 #define SCORE_STREAM_RETURN (-2)
 #define SCORE_IMMOBILE (-4)
 #define SCORE_LIMIT 16
 
-/* It exists while one of its refusals does. */
+/* What is known about one client connection. It exists as long as one of its refusals is remembered. */
 struct connection {
     struct map_node node;
     size_t refusals;
-    uint64_t
-        timeout_ns; /* The longest of its refused calls. A later attempt shows only what is left. */
-    int score;      /* Above 0, the client has another endpoint. */
+    /* The longest timeout of its refused calls. A later attempt shows only the remaining time. */
+    uint64_t timeout_ns;
+    int score; /* Above 0, the client has another endpoint. */
     bool has_period;
-    bool keeps_coming;    /* A stream was refused in the second half of that period. */
+    bool keeps_coming;    /* Of a host: a stream was refused in the second half of its period. */
     mono_ns period_began; /* Of a host: the first refusal of a stream in its last period. */
 };
 
-/* The refusals of calls that cannot be told apart. */
+/* The refusals of calls that are indistinguishable: the same connection, content and deadline. */
 struct refusal {
     struct map_node node; /* in retries.absent, unless `absent` is 0 */
     struct list link;     /* retries.recent or retries.judged */

@@ -1,8 +1,8 @@
 /* Decides which calls an unavailable member may refuse, from what each client did after earlier refusals.
  *
- * A refusal helps only a client that has another endpoint, and no request says so. One return does not prove the
- * opposite, because concurrent calls share a round robin. So each refusal is remembered, and counts for or against
- * its connection: the call has either returned or stayed away.
+ * A refusal helps only a client that has another endpoint, which no request reveals. A single call that returns does
+ * not prove that there is none, because concurrent calls share a round robin. So each refusal is remembered, and
+ * counts for or against its connection, depending on whether the call returns to this member or stays away.
  *
  *   - While that is undecided, a call is refused once, and a stream twice.
  *   - If the calls of a connection return, none is refused.

@@ -10,7 +10,7 @@
 
 #include "etcdc.pb-c.h"
 
-#define ANSWER_BUCKETS (SERVER_ANSWER_BOUNDS + 1)
+#define LATENCY_BUCKETS (SERVER_ANSWER_BOUNDS + 1)
 
 struct activity {
     uint64_t instance;
@@ -33,8 +33,8 @@ void api__account(const struct caller *caller, struct server_request *request)
 }
 
 /* Both arrays must be zeroed. */
-static void count_latencies(const struct api *api, uint64_t reads[ANSWER_BUCKETS],
-                            uint64_t writes[ANSWER_BUCKETS])
+static void count_latencies(const struct api *api, uint64_t reads[LATENCY_BUCKETS],
+                            uint64_t writes[LATENCY_BUCKETS])
 {
     server_add_answers(api->server, REQUEST_RANGE, reads);
     server_add_answers(api->server, REQUEST_TXN_READ, reads);
@@ -74,13 +74,13 @@ static Etcdcpb__ClientUsage *write_account(const struct usage_account *account, 
 
 static void write_latencies(const struct api *api, struct arena *arena, Etcdcpb__Usage *out)
 {
-    uint64_t reads[ANSWER_BUCKETS] = {0};
-    uint64_t writes[ANSWER_BUCKETS] = {0};
+    uint64_t reads[LATENCY_BUCKETS] = {0};
+    uint64_t writes[LATENCY_BUCKETS] = {0};
     count_latencies(api, reads, writes);
     out->read_latencies = arena_dup(arena, reads, sizeof(reads));
-    out->n_read_latencies = ANSWER_BUCKETS;
+    out->n_read_latencies = LATENCY_BUCKETS;
     out->write_latencies = arena_dup(arena, writes, sizeof(writes));
-    out->n_write_latencies = ANSWER_BUCKETS;
+    out->n_write_latencies = LATENCY_BUCKETS;
     out->latency_bounds = arena_alloc(arena, SERVER_ANSWER_BOUNDS * sizeof(uint64_t));
     out->n_latency_bounds = SERVER_ANSWER_BOUNDS;
     for (size_t i = 0; i < SERVER_ANSWER_BOUNDS; i++) {
@@ -232,7 +232,7 @@ static void on_report(struct grpc_call *call, struct slice bytes)
 
 const struct grpc_handler rpc__report_handler = {.message = on_report, .cancel = errand_cancel};
 
-/* ---- life ------------------------------------------------------------------------------------ */
+/* ---- life cycle ------------------------------------------------------------------------------ */
 
 struct activity *activity_new(struct api *api)
 {

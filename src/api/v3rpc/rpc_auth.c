@@ -1,9 +1,9 @@
-/* Passwords on their way: hashed before they enter the log, compared before a token is given out; each in
- * its turn (api/password_turn.h). A password that was found good is remembered by a digest that is worth
- * nothing without this process's key; it saves the next login of the same client the hash and the wait.
+/* Password handling in the v3 API. A new password is hashed before it enters the Raft log, and that of a login is
+ * verified before a token is issued. Both wait in the queue of api/password_turn.h. A verified password is cached as
+ * a digest under a random key of this process, so the next login with it needs no hash and no wait.
  *
- * Users and rights are looked at when a request comes and again when its turn comes: a client that may
- * not add a user costs no hash, and one whose user has gone meanwhile gets no token. */
+ * Users and permissions are checked when a request arrives, and again when it leaves the queue. So a client that may
+ * not add a user causes no hashing, and a user who was deleted meanwhile gets no token. */
 #include "api/v3rpc/rpc_priv.h"
 
 #include "api/password_turn.h"
@@ -14,29 +14,29 @@
 
 #include "raft_internal.pb-c.h"
 
-/* Memory that a waiting request takes beside its bytes. */
+/* Memory that a waiting request takes in addition to its message. */
 #define WAITING_CALL_BYTES ((uint64_t)4096)
 #define KNOWN_COUNT 1024
 #define NAME_LOGGED_MAX ((size_t)256)
-#define LETTERS 23 /* of a token: 131 bits; etcd draws 16 */
+#define RANDOM_TEXT_LEN 23 /* the random part of a token: 131 bits; upstream uses 16 characters */
 
 struct passwords {
     uint8_t key[SHA256_LEN];
-    uint8_t known[KNOWN_COUNT][SHA256_LEN]; /* a ring */
+    uint8_t known[KNOWN_COUNT][SHA256_LEN]; /* a ring buffer of verified digests */
     size_t next;
 };
 
-/* Lives in the request's arena. */
+/* The hashing or verification of one request's password. It lives in the request's arena. */
 struct rpc_password {
     struct password_turn turn;
     struct api *api;
     struct server_request *request;
-    const void *message; /* the client's: the log gets another */
+    const void *message; /* the client's message; the Raft log gets a rewritten one */
     const char *password;
-    struct slice stored; /* to compare with; or */
+    struct slice stored; /* for a login: the hash to compare with */
     uint8_t salt[PASSWORD_SALT_LEN];
     unsigned cost;
-    struct buf hashed; /* the result */
+    struct buf hashed; /* for a new password: its hash, made with `salt` and `cost` */
     bool is_good;
     uint8_t digest[SHA256_LEN]; /* of stored and password */
 };
@@ -62,7 +62,7 @@ bool rpc__has_password(enum request_kind kind)
            kind == REQUEST_USER_PASSWORD;
 }
 
-/* ---- the log gets another message than the client sent --------------------------------------- */
+/* ---- rewriting the request for the Raft log -------------------------------------------------- */
 
 static void replace(struct server_request *request, const void *message)
 {
@@ -70,19 +70,19 @@ static void replace(struct server_request *request, const void *message)
     request->encoded = pb_encode_arena(message, request->arena);
 }
 
-/* Compatibility: the letters of etcd's simple tokens. */
-static char *draw_letters(struct api *api, struct arena *arena)
+/* Returns RANDOM_TEXT_LEN random characters. Compatibility: the alphabet is that of upstream's simple tokens. */
+static char *random_text(struct api *api, struct arena *arena)
 {
-    static const char letters[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
-    char *drawn = arena_zalloc(arena, LETTERS + 1);
-    for (size_t i = 0; i < LETTERS;) {
+    static const char alphabet[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
+    char *random_part = arena_zalloc(arena, RANDOM_TEXT_LEN + 1);
+    for (size_t i = 0; i < RANDOM_TEXT_LEN;) {
         uint8_t byte;
         env_random(api->options.env, &byte, 1);
-        if (byte < 4 * (sizeof(letters) - 1)) { /* each letter as often as any other */
-            drawn[i++] = letters[byte % (sizeof(letters) - 1)];
+        if (byte < 4 * (sizeof(alphabet) - 1)) { /* avoids modulo bias */
+            random_part[i++] = alphabet[byte % (sizeof(alphabet) - 1)];
         }
     }
-    return drawn;
+    return random_part;
 }
 
 static void replace_login(struct api *api, struct server_request *request)
@@ -93,13 +93,13 @@ static void replace_login(struct api *api, struct server_request *request)
     out->name = login->name;
     LOG_DEBUG(server_log(api->server), "password accepted; issuing a token",
               log_str("user", login->name));
-    char *drawn = draw_letters(api, request->arena);
-    out->simple_token = drawn;
+    char *random_part = random_text(api, request->arena);
+    out->simple_token = random_part;
     request->letters = NULL;
     if (server_hides_tokens(api->server)) {
-        request->letters = drawn;
+        request->letters = random_part;
         out->simple_token = arena_alloc(request->arena, TOKEN_DIGEST_LEN + 1);
-        tokens_digest(slice_str(drawn), out->simple_token);
+        tokens_digest(slice_str(random_part), out->simple_token);
     }
     replace(request, out);
 }
@@ -117,22 +117,23 @@ static void replace_password(struct api *api, struct server_request *request, co
     if (request->kind == REQUEST_USER_ADD) {
         Etcdserverpb__AuthUserAddRequest *out =
             arena_dup(request->arena, request->message, sizeof(*out));
-        out->password = draw_letters(api, request->arena);
+        out->password = random_text(api, request->arena);
         out->hashedpassword = copy;
         replace(request, out);
     } else {
         Etcdserverpb__AuthUserChangePasswordRequest *out =
             arena_dup(request->arena, request->message, sizeof(*out));
-        out->password = draw_letters(api, request->arena);
+        out->password = random_text(api, request->arena);
         out->hashedpassword = copy;
         replace(request, out);
     }
 }
 
-/* Compatibility: the log tells what the client is told, under the name of the part that found it. */
+/* Compatibility: upstream logs the client's error with the prefix "auth:" instead of "etcdserver:". */
 #define FAILED_LOGGED "auth: authentication failed, invalid user ID or password"
 
-/* etcd's line, for those who search logs for guessed passwords. */
+/* Completes the password step. A failed login is logged with upstream's message, which operators search for to
+ * detect password guessing. */
 static void finish(struct rpc_password *password, enum status status)
 {
     struct api *api = password->api;
@@ -234,7 +235,7 @@ static enum status password_of(struct api *api, struct server_request *request,
     return status;
 }
 
-/* Finishes a request that is refused, or has nothing to hash. False: it has. */
+/* Finishes a request that is rejected or needs no hash, and returns true. Returns false if a hash is needed. */
 static bool is_settled(struct password_turn *turn)
 {
     struct rpc_password *password = CONTAINER_OF(turn, struct rpc_password, turn);

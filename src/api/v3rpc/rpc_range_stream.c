@@ -1,14 +1,14 @@
-/* KV.RangeStream, new in etcd 3.7: the reply of a Range as many messages, none of them large.
+/* KV.RangeStream, new in etcd 3.7: the response to a Range, split into messages of bounded size.
  *
- * It is one Range, opened once, so all messages are as of one revision. The server gives its reply's
- * bytes as they are taken (struct reply_source); they are cut behind whole rows here. The header,
- * which comes first in the reply, waits for the last message; `more` and `count` are there by nature.
+ * The server runs a single Range, so all messages have the same revision. It produces the encoded response on demand
+ * (struct reply_source), and this file splits it between rows. The header comes first in that encoding, and is held
+ * back for the last message. `more` and `count` come last anyway.
  *
- *   done     a small reply is the only message; of a large one begin to read
- *   pump     read, cut and send while the call is writable; go on in the next turn of the loop when
- *            the server has given enough for this one, or when the call is writable again
+ *   on_done   sends a small response as the only message, or starts reading a large one
+ *   pump      reads, splits and sends while the call is writable; it resumes in the next event-loop iteration if the
+ *             server's budget is used up, or when the call is writable again
  *
- * Memory: one message in the making, and what the call may queue. */
+ * Memory: the message that is being built, and the call's send queue. */
 #include "api/v3rpc/rpc_priv.h"
 
 #include "api/v3rpc/check.h"
@@ -17,22 +17,25 @@
 /* rpc.proto: RangeStreamResponse.range_response, RangeResponse.header */
 #define RANGE_RESPONSE_FIELD 1
 #define HEADER_FIELD 1
-/* Room for the tag and length of range_response in front of the rows. */
+/* Space that is reserved before the rows for the tag and length of range_response. */
 #define HEAD_MAX ((size_t)(1 + PBWIRE_VARINT_MAX))
-/* The size that messages are cut to. A larger row is a message of its own. */
+/* The target size of a message. A larger row gets a message of its own. */
 #define MESSAGE_BYTES ((size_t)128 << 10)
 
 /* Lives in the call's arena. */
 struct range_stream {
     struct server_request request;
     struct grpc_call *call;
-    struct timer again;
+    struct timer pump_timer;
     struct rpc_guard guard; /* while is_reading */
     bool is_reading;        /* request.source is open */
     uint64_t left;          /* bytes of the reply that are still to be read */
-    struct slice header;    /* as a field of the reply; in the arena. Empty: not read yet */
+    /* the encoded header field, in the arena; empty until it has been read */
+    struct slice header;
 
-    uint8_t *bytes; /* [from, to) is read and not sent; HEAD_MAX bytes at least are free in front */
+    /* The buffer has `cap` bytes. [from, to) has been read and not yet sent, and at least HEAD_MAX bytes before it
+     * are free. */
+    uint8_t *bytes;
     size_t from;
     size_t to;
     size_t cap;
@@ -40,7 +43,8 @@ struct range_stream {
 
 /* ---- messages -------------------------------------------------------------------------------- */
 
-/* The tag and length of what lies at `from` and, `more` bytes long, elsewhere. Moves `from`. */
+/* Prepends the tag and length of range_response to [from, to), and moves `from` back. The length includes `more`
+ * bytes that are stored elsewhere. */
 static void put_head(struct range_stream *stream, size_t more)
 {
     size_t len = stream->to - stream->from + more;
@@ -49,7 +53,8 @@ static void put_head(struct range_stream *stream, size_t more)
     pbwire_put_head(stream->bytes + stream->from, RANGE_RESPONSE_FIELD, len);
 }
 
-static void give(struct range_stream *stream, size_t end)
+/* Sends [from, end) as one message. The call takes ownership of the buffer. */
+static void send_buffer(struct range_stream *stream, size_t end)
 {
     const struct grpc_chunk chunk = {.bytes =
                                          slice_of(stream->bytes + stream->from, end - stream->from),
@@ -72,7 +77,7 @@ static void buffer_new(struct range_stream *stream, size_t cap, struct slice beg
     stream->cap = HEAD_MAX + cap;
 }
 
-/* The end of the first field; 0: it is not all there. What the server has made is well-formed. */
+/* Returns the end of the field that starts at `from`, or 0 if it is incomplete. The server's encoding is trusted. */
 static size_t field_end(const struct range_stream *stream, size_t from)
 {
     const uint8_t *end = stream->bytes + stream->to;
@@ -82,7 +87,7 @@ static size_t field_end(const struct range_stream *stream, size_t from)
     const uint8_t *at = pbwire_get_varint(stream->bytes + from, end, &tag, &err);
     at = at == NULL ? NULL : pbwire_get_varint(at, end, &len, &err);
     if (at != NULL && (tag & 7) != PBWIRE_BYTES) {
-        len = 0; /* `more` or `count`: that was its value */
+        len = 0; /* `more` or `count`: the varint was the value, not a length */
     }
     return at == NULL || len > (uint64_t)(end - at) ? 0
                                                     : (size_t)(at - stream->bytes) + (size_t)len;
@@ -101,8 +106,8 @@ static void take_header(struct range_stream *stream)
     stream->from = end;
 }
 
-/* The whole rows that are read; the rest of the buffer begins the next one. Makes room if there is
- * no whole row. */
+/* Sends the complete rows in the buffer, and carries the rest over to a new one. Grows the buffer if it holds no
+ * complete row. */
 static void send_rows(struct range_stream *stream)
 {
     uint8_t *bytes = stream->bytes;
@@ -122,14 +127,14 @@ static void send_rows(struct range_stream *stream)
     rows.to = end;
     buffer_new(stream, MAX(MESSAGE_BYTES, 2 * rest.len), rest);
     put_head(&rows, 0);
-    give(&rows, end);
+    send_buffer(&rows, end);
 }
 
 /* ---- the life of a stream -------------------------------------------------------------------- */
 
 static void end_reading(struct range_stream *stream)
 {
-    timer_stop(rpc__api(stream->call)->options.loop, &stream->again);
+    timer_stop(rpc__api(stream->call)->options.loop, &stream->pump_timer);
     rpc__guard_end(&stream->guard);
     stream->request.source.close(stream->request.source.ctx);
     stream->is_reading = false;
@@ -137,7 +142,7 @@ static void end_reading(struct range_stream *stream)
     stream->bytes = NULL;
 }
 
-/* Header, last rows, `more` and `count`. */
+/* Sends the last message: the header, the remaining rows, `more` and `count`. */
 static void send_last(struct range_stream *stream)
 {
     struct slice rest = slice_of(stream->bytes + stream->from, stream->to - stream->from);
@@ -147,12 +152,12 @@ static void send_last(struct range_stream *stream)
     stream->to += rest.len;
     mem_free(bytes);
     put_head(stream, 0);
-    give(stream, stream->to);
+    send_buffer(stream, stream->to);
 }
 
 static void fail(struct range_stream *stream)
 {
-    /* A client so slow that compaction did not wait for it, or the server's end. */
+    /* Either the client was so slow that compaction did not wait for it, or the server is stopping. */
     const struct api *api = rpc__api(stream->call);
     enum status status = api->lasting.is_stopping ? STATUS_STOPPED : STATUS_COMPACTED;
     end_reading(stream);
@@ -170,7 +175,7 @@ static void pump_soon(void *ctx)
 {
     struct range_stream *stream = ctx;
     struct loop *loop = rpc__api(stream->call)->options.loop;
-    timer_start(loop, &stream->again, loop_now(loop));
+    timer_start(loop, &stream->pump_timer, loop_now(loop));
 }
 
 static void pump(struct range_stream *stream)
@@ -214,9 +219,9 @@ static void pump(struct range_stream *stream)
     }
 }
 
-static void on_again(struct timer *timer)
+static void on_pump_timer(struct timer *timer)
 {
-    pump(CONTAINER_OF(timer, struct range_stream, again));
+    pump(CONTAINER_OF(timer, struct range_stream, pump_timer));
 }
 
 static void on_done(struct server_request *request)
@@ -237,15 +242,15 @@ static void on_done(struct server_request *request)
     } else {
         buffer_new(stream, request->reply.len, request->reply);
         put_head(stream, 0);
-        give(stream, stream->to);
+        send_buffer(stream, stream->to);
         rpc__finish(stream->call, GRPC_OK, NULL);
     }
 }
 
 /* ---- the handler ----------------------------------------------------------------------------- */
 
-/* Compatibility: what etcd 3.7 refuses, in its words. A target without an order is taken, and sorts as in
- * a Range: the whole reply, where etcd sorts each message by itself. */
+/* Returns upstream 3.7's error message if it rejects the request, or NULL. Compatibility: a sort target without an
+ * order is accepted. It sorts the whole response, as in a Range, whereas upstream sorts each message separately. */
 static const char *unsupported(const Etcdserverpb__RangeRequest *range)
 {
     bool is_ordinary = range->sort_order == ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__NONE ||
@@ -278,7 +283,7 @@ static void on_message(struct grpc_call *call, struct slice bytes)
     }
     struct range_stream *stream = ARENA_NEW(arena, struct range_stream);
     stream->call = call;
-    timer_init(&stream->again, on_again);
+    timer_init(&stream->pump_timer, on_pump_timer);
     stream->request = (struct server_request){
         .kind = REQUEST_RANGE,
         .is_serializable = range->serializable,
@@ -302,7 +307,7 @@ static void on_message(struct grpc_call *call, struct slice bytes)
 static void on_writable(struct grpc_call *call)
 {
     struct range_stream *stream = grpc_call_data(call);
-    if (stream != NULL && stream->is_reading && !timer_running(&stream->again)) {
+    if (stream != NULL && stream->is_reading && !timer_running(&stream->pump_timer)) {
         pump(stream);
     }
 }

@@ -1,17 +1,16 @@
 /* Finds the user of a call by its token, or by its certificate.
  *
- * A token that another member gave out a moment ago is not known here yet, nor perhaps that there are users.
- * As in etcd a call waits until this member has applied the login. The unary calls of rpc.c, watches and
- * renewals of leases ask for that with rpc__await_token(). Other streams, locks and elections have
- * token_handler in front of their own handler: it passes events on, and holds the first one back until the
- * token is known. */
+ * This member may not yet know a token that another member has just issued, or even that authentication is enabled.
+ * As in upstream etcd, the call then waits until this member has applied the login. The unary calls of rpc.c,
+ * watches and lease renewals do so with rpc__await_token(). For other streams, locks and elections, token_handler
+ * wraps the method's handler: it forwards events, and holds the first message back until the token is known. */
 #include "api/v3rpc/rpc_priv.h"
 
-/* A wait until this member has applied the login that gave a token out. */
+/* A wait until this member has applied the login that issued a token. */
 struct rpc_token_wait {
     struct server_request request;
     struct arena arena;
-    struct grpc_call *call; /* NULL: it is over */
+    struct grpc_call *call; /* NULL: the call no longer waits */
     rpc_token_fn *due;
 };
 
@@ -50,7 +49,7 @@ enum status rpc__who_in(struct grpc_call *call, struct arena *arena, struct iden
     struct api *api = rpc__api(call);
     *out = (struct identity){.user = SLICE_EMPTY};
     if (!server_auth_is_enabled(api->server)) {
-        return rpc__check_anonymous(call); /* whatever token is shown */
+        return rpc__check_anonymous(call); /* any token is ignored */
     }
     struct slice token = grpc_call_token(call);
     if (token.len == 0 && api->config->client_tls.client_cert_auth) {
@@ -127,7 +126,7 @@ static struct held_call *held_of(struct grpc_call *call)
     return NULL;
 }
 
-/* Its own handler never hears of it. */
+/* Fails a held call. The method's own handler never sees it. */
 static void finish_held(struct grpc_call *call, enum status status)
 {
     rpc_counters_started(rpc__counters(call));

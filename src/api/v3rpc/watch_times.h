@@ -7,12 +7,12 @@
 #include "base/metrics.h"
 
 struct send_times {
-    struct histogram *events; /* a message with events */
-    struct histogram *event;  /* the same, for each event of it */
+    struct histogram *events; /* per message with events */
+    struct histogram *event;  /* the same time, divided by the number of events */
     struct histogram *control;
     struct histogram *progress;
     unsigned unmeasured; /* messages with events since the last that was measured */
-    uint64_t took_ns;    /* by that one */
+    uint64_t took_ns;    /* the duration of the last measured message */
 };
 
 void send_times_init(struct send_times *times, struct metrics *metrics);
