@@ -160,7 +160,7 @@ void usage__free(struct usage *usage)
     mem_free(usage);
 }
 
-/* What has been settled in between stays where it is: the accounts never decrease. */
+/* Counts that were settled in the meantime are not moved, so that accounts never decrease. */
 void usage_move_request(struct usage *from, struct usage *to, uint64_t len)
 {
     if (from != NULL && from->counts.requests > 0) {

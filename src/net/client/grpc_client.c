@@ -23,9 +23,9 @@
 void grpc__stream_release(struct grpc_stream *stream)
 {
     bool is_owned =
-        stream->unary != NULL ? !stream->is_told && !stream->is_orphan : !stream->is_orphan;
-    if (is_owned || stream->id != 0 || stream->is_telling ||
-        (stream->is_ended && !stream->is_told)) {
+        stream->unary != NULL ? !stream->is_end_reported && !stream->is_orphan : !stream->is_orphan;
+    if (is_owned || stream->id != 0 || stream->is_in_callback ||
+        (stream->is_ended && !stream->is_end_reported)) {
         return;
     }
     list_del(&stream->link);
@@ -75,7 +75,7 @@ static void tell_end(struct grpc_stream *stream)
         .message = (stream->message.len == 0 ? "" : buf_cstr(&stream->message)),
         .unseen = stream->unseen,
     };
-    stream->is_told = true;
+    stream->is_end_reported = true;
     if (stream->is_orphan) {
         return;
     }
@@ -98,9 +98,9 @@ static void tell_ends(struct grpc_conn *conn)
 {
     for (struct list *node = list_pop(&conn->ended); node != NULL; node = list_pop(&conn->ended)) {
         struct grpc_stream *stream = CONTAINER_OF(node, struct grpc_stream, link);
-        stream->is_telling = true;
+        stream->is_in_callback = true;
         tell_end(stream);
-        stream->is_telling = false;
+        stream->is_in_callback = false;
         if (stream->id != 0) {
             list_add_tail(&conn->lingering, &stream->link);
         }
@@ -112,8 +112,8 @@ static void tell_ends(struct grpc_conn *conn)
  * connection. */
 static void tell_draining(struct grpc_conn *conn)
 {
-    if (conn->is_draining && !conn->draining_told) {
-        conn->draining_told = true;
+    if (conn->is_draining && !conn->is_draining_reported) {
+        conn->is_draining_reported = true;
         if (conn->options.on_draining != NULL) {
             conn->options.on_draining(conn, conn->drain_why, conn->options.ctx);
         }
@@ -130,8 +130,8 @@ static void on_end_task(struct task *task)
     if (conn->is_draining && list_empty(&conn->streams) && list_empty(&conn->lingering)) {
         conn_lost(conn, "the connection is draining");
     }
-    if (conn->lost_why != NULL && !conn->lost_told) {
-        conn->lost_told = true;
+    if (conn->lost_why != NULL && !conn->is_loss_reported) {
+        conn->is_loss_reported = true;
         tell_state(conn, conn->lost_why);
     }
 }
@@ -744,7 +744,7 @@ void grpc_conn_close(struct grpc_conn **conn_ptr)
     /* Nobody is told any more; unary calls have no other owner. */
     for (struct list *node = list_pop(&conn->ended); node != NULL; node = list_pop(&conn->ended)) {
         struct grpc_stream *stream = CONTAINER_OF(node, struct grpc_stream, link);
-        stream->is_told = true;
+        stream->is_end_reported = true;
         stream->status = GRPC_CANCELED;
         stream->conn = NULL;
         grpc__stream_release(stream);

@@ -1,4 +1,4 @@
-/* Calls as their owners see them: begun, written to, paused, canceled, freed. */
+/* The caller's side of gRPC client calls: starting, sending, pausing, canceling and freeing them. */
 #include "net/client/grpc_client_priv.h"
 
 #include "base/mem.h"
@@ -13,7 +13,7 @@ void grpc__stream_submit(struct grpc_stream *stream)
     struct grpc_conn *conn = stream->conn;
     ASSERT(conn->state == CONN_UP && stream->id == 0 && !stream->is_ended);
     if (stream->deadline != UINT64_MAX) {
-        /* The last field: what is left of the time when it really leaves. */
+        /* grpc-timeout is added last, so that it has the time that remains when the request is sent. */
         char text[GRPC_TIMEOUT_TEXT];
         mono_ns now = loop_now(conn->loop);
         grpc_timeout_format(stream->deadline > now ? stream->deadline - now : 1, text);
@@ -116,7 +116,8 @@ static struct grpc_stream *stream_new(struct grpc_conn *conn, const char *path,
     return stream;
 }
 
-/* Now, or when the connection stands, or never. */
+/* Sends the request if the connection is up, or fails the call if it is draining or lost. While it is dialing, the
+ * call waits. */
 static void stream_begin(struct grpc_stream *stream)
 {
     struct grpc_conn *conn = stream->conn;
@@ -132,8 +133,8 @@ static void stream_begin(struct grpc_stream *stream)
     }
 }
 
-/* A message in a piece of its own size: thousands of calls may wait to leave, and each would hold a
- * whole block of the queue. */
+/* A message in an allocation of its own size. Thousands of calls may wait to be sent, and each would otherwise hold
+ * a whole block of the output queue. */
 struct body_piece {
     struct outq_owner owner;
     uint8_t data[];

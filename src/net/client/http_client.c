@@ -1,8 +1,8 @@
-/* A call's life: DIALING, then UP with a stream, then OVER. One timer serves all its deadlines.
- * One that keeps its connection is IDLE after its answer, and UP again as the next call.
+/* A call goes from DIALING to UP, where it has a stream, and then to OVER. A call that keeps its connection becomes
+ * IDLE after the response, and is UP again when the next call reuses it.
  *
- * Bytes that move restart nothing: the timer looks at its time whether anything has moved since,
- * and goes on from there. */
+ * One timer serves all deadlines of a call. Traffic does not restart it: when it fires, it checks whether any bytes
+ * have moved since, and if so, is set again. */
 #include "net/client/http_client.h"
 
 #include "base/mem.h"
@@ -14,10 +14,10 @@
 #include <stdio.h>
 
 #define USER_AGENT "etcd.c"
-/* Queued bytes of an open body at which the next piece is asked for. */
+/* room() requests the next piece of a streamed body when at most this many bytes are queued. */
 #define BODY_LOW ((uint64_t)128 * 1024)
-/* Connections without a call, and for how long: longer than from one probe of a peer to the next,
- * shorter than servers bear one that says nothing (etcd's for peers: 5 minutes; nginx: 75 s). */
+/* The number of idle connections, and how long each is kept. That is longer than the interval between probes of a
+ * peer, and shorter than the idle timeouts of servers (etcd's peer port: 5 minutes; nginx: 75 s). */
 #define IDLE_MAX 64
 #define IDLE_NS (30 * NS_PER_SEC)
 
@@ -47,40 +47,40 @@ struct http_call {
     enum call_state state;
     const struct http_call_handler *handler;
     void *ctx;
-    struct dial *dial; /* NULL in CALL_DIALING: the URL makes no sense */
+    struct dial *dial; /* NULL in CALL_DIALING: the URL is invalid, see `why` */
     struct buf request;
-    struct http1_reader *answer;
-    char *address; /* for sentences: "tcp 10.0.0.1:2380" */
+    struct http1_reader *response;
+    char *address; /* for error messages: "tcp 10.0.0.1:2380" */
     struct errbuf why;
     struct timer timer;
     uint64_t connect_ns;
     uint64_t silence_ns;
     uint64_t write_ns;
-    mono_ns total_at;   /* UINT64_MAX: never */
-    mono_ns heard_at;   /* when bytes last came, or the connection stood */
-    mono_ns ack_due_at; /* When to check that TCP has delivered the request; UINT64_MAX: never. */
-    bool is_telling;    /* end() runs */
-    bool is_open;       /* more of the request's body is to come */
-    bool is_asked;      /* room() was called, and the piece has not come */
+    mono_ns total_at;    /* UINT64_MAX: never */
+    mono_ns heard_at;    /* when bytes last arrived, or the connection was established */
+    mono_ns ack_due_at;  /* When to check that TCP has delivered the request; UINT64_MAX: never. */
+    bool is_in_callback; /* handler->end() is running */
+    bool is_open;        /* the request body is streamed, and not complete yet */
+    bool awaits_piece;   /* room() was called, and the piece has not been written yet */
     bool keeps;
     bool is_reused;
     bool was_sent;
-    char *url;        /* of one that keeps */
+    char *url;        /* only with `keeps`: identifies the connection for reuse */
     struct list link; /* client->idle */
 };
 
-/* ---- ends ------------------------------------------------------------------------------------ */
+/* ---- ending a call --------------------------------------------------------------------------- */
 
 static void call_free(struct http_call *call)
 {
-    http1_reader_free(&call->answer);
+    http1_reader_free(&call->response);
     buf_fini(&call->request);
     mem_free(call->address);
     mem_free(call->url);
     mem_free(call);
 }
 
-/* Closes everything; the memory goes with the stream, if there is one. */
+/* Closes the connection. If the call has a stream, it is freed when that is disposed of. */
 static void call_close(struct http_call *call)
 {
     bool has_stream = call->state == CALL_UP;
@@ -99,7 +99,7 @@ static void call_close(struct http_call *call)
 
 static void call_end(struct http_call *call, enum err err, const char *why)
 {
-    call->is_telling = true;
+    call->is_in_callback = true;
     call->handler->end(call, err, why, call->ctx);
     call_close(call);
 }
@@ -126,14 +126,14 @@ void http_client_close_idle(struct http_client *client, const char *url)
     }
 }
 
-/* Tells of the answer, and keeps the connection. */
-static void call_rest(struct http_call *call)
+/* Reports the end of the response, and keeps the connection for reuse. */
+static void call_keep_idle(struct http_call *call)
 {
     struct http_client *client = call->client;
-    call->is_telling = true;
+    call->is_in_callback = true;
     call->handler->end(call, ERR_OK, "", call->ctx);
-    call->is_telling = false;
-    http1_reader_free(&call->answer);
+    call->is_in_callback = false;
+    http1_reader_free(&call->response);
     call->state = CALL_IDLE;
     client->call_count--;
     client->idle_count++;
@@ -156,9 +156,9 @@ static struct http_call *idle_take(struct http_client *client, const char *url)
     return NULL;
 }
 
-/* ---- time ------------------------------------------------------------------------------------ */
+/* ---- timeouts -------------------------------------------------------------------------------- */
 
-/* The time at which the call has been silent for too long, if nothing moves; UINT64_MAX: never. */
+/* Returns the time at which the call times out unless bytes are transferred, or UINT64_MAX for never. */
 static mono_ns silent_at(const struct http_call *call)
 {
     /* A handshake needs CPU time at both ends. If the short limit of a dial ended it, busy peers
@@ -238,7 +238,7 @@ static bool on_head(void *ctx)
 {
     struct http_call *call = ctx;
     if (call->handler->head != NULL) {
-        call->handler->head(call, http1_reader_status(call->answer), call->ctx);
+        call->handler->head(call, http1_reader_status(call->response), call->ctx);
     }
     return call->state == CALL_UP;
 }
@@ -255,17 +255,17 @@ static void on_input(struct stream *stream, struct slice bytes)
     struct http_call *call = call_of(stream);
     struct errbuf why = {""};
     if (call->state == CALL_IDLE) {
-        idle_close(call); /* there was no request */
+        idle_close(call); /* data without a request */
         return;
     }
     if (call->state != CALL_UP) {
         return;
     }
     call->heard_at = loop_now(call->client->loop);
-    enum err err = http1_reader_feed(call->answer, bytes, &why);
-    if (err == ERR_OK && call->keeps && http1_reader_keeps(call->answer) && stream->out.len == 0 &&
-        call->client->idle_count < call->client->idle_max) {
-        call_rest(call);
+    enum err err = http1_reader_feed(call->response, bytes, &why);
+    if (err == ERR_OK && call->keeps && http1_reader_keeps(call->response) &&
+        stream->out.len == 0 && call->client->idle_count < call->client->idle_max) {
+        call_keep_idle(call);
     } else if (err != ERR_AGAIN && err != ERR_CANCELED) {
         call_end(call, err, why.text);
     }
@@ -275,19 +275,20 @@ static bool on_fill(struct stream *stream)
 {
     struct http_call *call = call_of(stream);
     call->was_sent = true; /* The stream writes after this function. */
-    if (call->state == CALL_UP && call->is_open && !call->is_asked && stream->out.len <= BODY_LOW) {
-        call->is_asked = true;
+    if (call->state == CALL_UP && call->is_open && !call->awaits_piece &&
+        stream->out.len <= BODY_LOW) {
+        call->awaits_piece = true;
         call->handler->room(call, call->ctx);
     }
-    return call->state == CALL_UP && call->is_open && !call->is_asked;
+    return call->state == CALL_UP && call->is_open && !call->awaits_piece;
 }
 
 /* A chunk of the body (RFC 9112 section 7.1). */
 void http_call_write(struct http_call *call, struct slice bytes)
 {
     char size[24];
-    ASSERT(call->is_asked);
-    call->is_asked = false;
+    ASSERT(call->awaits_piece);
+    call->awaits_piece = false;
     if (call->state != CALL_UP || bytes.len == 0) {
         return;
     }
@@ -300,8 +301,8 @@ void http_call_write(struct http_call *call, struct slice bytes)
 
 void http_call_write_end(struct http_call *call)
 {
-    ASSERT(call->is_asked);
-    call->is_asked = false;
+    ASSERT(call->awaits_piece);
+    call->awaits_piece = false;
     call->is_open = false;
     if (call->state == CALL_UP) {
         outq_append(&call->stream.out, "0\r\n\r\n", 5);
@@ -318,7 +319,7 @@ static void on_lost(struct stream *stream, enum err err)
         return;
     }
     if (err == ERR_EOF) {
-        err = http1_reader_end(call->answer, &why);
+        err = http1_reader_end(call->response, &why);
     } else {
         errf(&why, err, "read %s: %s", call->address,
              err == ERR_TIMEOUT ? "i/o timeout" : "connection reset by peer");
@@ -354,7 +355,7 @@ static void on_connect(struct sock *sock, const struct errbuf *why, void *ctx)
         return;
     }
     stream_init(&call->stream, &client->group, sock, &stream_events);
-    call->stream.reads_always = true; /* a server may answer or close before it has read the body */
+    call->stream.reads_always = true; /* the response or a close may precede the end of the body */
     send_request(call);
 }
 
@@ -385,7 +386,7 @@ static void dial(struct http_call *call, const struct http_proxy *proxy, const c
     net_connect_bind(call->dial, call->client->source_address);
 }
 
-/* The address that the URL names, and the request with it in Host. */
+/* Builds the request and, unless the connection is reused, dials the address in the URL. */
 static FALLIBLE dial_url(struct http_call *call, const struct http_call_options *options,
                          struct arena *arena, struct errbuf *why)
 {
@@ -436,10 +437,10 @@ static FALLIBLE dial_url(struct http_call *call, const struct http_call_options 
                        options->body.data == NULL ? UINT64_MAX : options->body.len);
     buf_append_slice(&call->request, options->body);
     if (call->state == CALL_IDLE) {
-        return ERR_OK; /* it is connected */
+        return ERR_OK; /* already connected */
     }
     if (is_unix) {
-        /* Its name is host and path together, as for a listener. */
+        /* The socket's name is the host and the path together, as for a listener. */
         const char *path =
             url.opaque[0] != '\0' ? url.opaque : arena_printf(arena, "%s%s", url.host, url.path);
         call->address = mem_printf("unix %s", path);
@@ -462,7 +463,7 @@ struct http_call *http_call_start(struct http_client *client,
         call->keeps = options->keeps;
         call->url = options->keeps ? mem_strdup(options->url) : NULL;
     }
-    struct http1_reader_options answer = {
+    struct http1_reader_options reader_options = {
         .head_max = HTTP_CLIENT_HEAD_MAX,
         .field_max = HTTP_CLIENT_FIELDS_MAX,
         .is_head = strcmp(options->method, "HEAD") == 0,
@@ -476,7 +477,7 @@ struct http_call *http_call_start(struct http_client *client,
     call->handler = options->handler;
     call->ctx = options->ctx;
     call->is_open = options->handler->room != NULL;
-    call->answer = http1_reader_new(&answer);
+    call->response = http1_reader_new(&reader_options);
     call->connect_ns = options->connect_ns;
     call->silence_ns = options->silence_ns;
     call->write_ns = options->write_ns;
@@ -501,7 +502,7 @@ struct http_call *http_call_start(struct http_client *client,
 
 void http_call_cancel(struct http_call **call)
 {
-    if (*call != NULL && !(*call)->is_telling) {
+    if (*call != NULL && !(*call)->is_in_callback) {
         call_close(*call);
     }
     *call = NULL;
@@ -528,13 +529,13 @@ bool http_call_was_sent(const struct http_call *call)
 
 bool http_call_field(const struct http_call *call, const char *name, struct slice *out)
 {
-    return http1_reader_field(call->answer, name, out);
+    return http1_reader_field(call->response, name, out);
 }
 
 bool http_call_field_at(const struct http_call *call, size_t index, struct http_field *out)
 {
     struct http1_field field;
-    if (!http1_reader_field_at(call->answer, index, &field)) {
+    if (!http1_reader_field_at(call->response, index, &field)) {
         return false;
     }
     *out = (struct http_field){field.name, field.value};

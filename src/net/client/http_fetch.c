@@ -5,17 +5,17 @@
 struct http_fetch {
     struct http_client *client;
     struct loop *loop;
-    struct arena arena;                /* of what the options point to */
+    struct arena arena;                /* holds the copies that `options` points to */
     struct http_fetch_options options; /* with url and target of the latest redirect */
-    struct http_call *call;            /* NULL: none, the timer will tell */
+    struct http_call *call;            /* NULL: the timer will report `refusal` */
     struct timer timer;
     mono_ns head_at; /* UINT64_MAX: never */
     mono_ns total_at;
     struct buf body;
-    struct http_fetch_response answer; /* what the head has told */
+    struct http_fetch_response response; /* filled in from the response header */
     unsigned redirects;
-    struct http_fetch_response refusal; /* what the timer tells when there is no call */
-    bool is_telling;
+    struct http_fetch_response refusal; /* the error that the timer reports */
+    bool is_in_callback;
 };
 
 static const char *copy(struct arena *arena, const char *text)
@@ -37,14 +37,14 @@ static void fetch_free(struct http_fetch *fetch)
     mem_free(fetch);
 }
 
-static void tell(struct http_fetch *fetch, const struct http_fetch_response *answer)
+static void finish(struct http_fetch *fetch, const struct http_fetch_response *response)
 {
-    fetch->is_telling = true;
-    fetch->options.done(fetch, answer, fetch->options.ctx);
+    fetch->is_in_callback = true;
+    fetch->options.done(fetch, response, fetch->options.ctx);
     fetch_free(fetch);
 }
 
-/* Told from the timer, so that done() never runs while an answer is being read or a call made. */
+/* Fails the fetch. The timer reports it, so that done() never runs while a response is being read or a call started. */
 static void refuse(struct http_fetch *fetch, enum err err, const char *why)
 {
     http_call_cancel(&fetch->call);
@@ -54,8 +54,9 @@ static void refuse(struct http_fetch *fetch, enum err err, const char *why)
 
 /* ---- redirects ------------------------------------------------------------------------------- */
 
-/* Takes "http://host:port/path?query#fragment" apart, or "/path?query" of the same server. */
-static void point_to(struct http_fetch *fetch, struct slice location)
+/* Sets the URL and the target from a Location: "http://host:port/path?query#fragment", or "/path?query" on the same
+ * server. */
+static void set_location(struct http_fetch *fetch, struct slice location)
 {
     struct http_fetch_options *options = &fetch->options;
     const char *text = arena_strndup(&fetch->arena, (const char *)location.data, location.len);
@@ -65,18 +66,18 @@ static void point_to(struct http_fetch *fetch, struct slice location)
         target = host + 3 + strcspn(host + 3, "/?#");
         options->url = arena_strndup(&fetch->arena, text, (size_t)(target - text));
     } else if (text[0] != '/') {
-        options->url = text; /* no such server: the call says so */
+        options->url = text; /* an invalid URL, which the call will report */
         target = "/";
     }
     options->target = arena_printf(&fetch->arena, "%s%.*s", target[0] == '/' ? "" : "/",
                                    (int)strcspn(target, "#"), target);
 }
 
-static void ask(struct http_fetch *fetch);
+static void send_request(struct http_fetch *fetch);
 
 static bool is_redirect(const struct http_fetch *fetch)
 {
-    return fetch->answer.status / 100 == 3 && !fetch->options.ignores_redirects;
+    return fetch->response.status / 100 == 3 && !fetch->options.ignores_redirects;
 }
 
 static void redirect(struct http_fetch *fetch)
@@ -87,8 +88,8 @@ static void redirect(struct http_fetch *fetch)
     } else if (++fetch->redirects > HTTP_FETCH_REDIRECTS_MAX) {
         refuse(fetch, ERR_INVALID, "client: too many redirects");
     } else {
-        point_to(fetch, location);
-        ask(fetch);
+        set_location(fetch, location);
+        send_request(fetch);
     }
 }
 
@@ -97,7 +98,7 @@ static void redirect(struct http_fetch *fetch)
 static void on_head(struct http_call *call, unsigned status, void *ctx)
 {
     struct http_fetch *fetch = ctx;
-    fetch->answer =
+    fetch->response =
         (struct http_fetch_response){.status = status,
                                      .certificate_expiry = http_call_certificate_expiry(call),
                                      .head_at = loop_now(fetch->loop)};
@@ -123,10 +124,10 @@ static void on_end(struct http_call *, enum err err, const char *why, void *ctx)
         redirect(fetch);
         return;
     }
-    fetch->answer.err = err;
-    fetch->answer.why = why;
-    fetch->answer.body = buf_slice(&fetch->body);
-    tell(fetch, &fetch->answer);
+    fetch->response.err = err;
+    fetch->response.why = why;
+    fetch->response.body = buf_slice(&fetch->body);
+    finish(fetch, &fetch->response);
 }
 
 static void on_timer(struct timer *timer)
@@ -136,12 +137,12 @@ static void on_timer(struct timer *timer)
         http_call_cancel(&fetch->call);
         fetch->refusal = (struct http_fetch_response){.err = ERR_TIMEOUT, .why = HTTP_FETCH_SILENT};
     }
-    tell(fetch, &fetch->refusal);
+    finish(fetch, &fetch->refusal);
 }
 
 static const struct http_call_handler handler = {.head = on_head, .body = on_body, .end = on_end};
 
-static void ask(struct http_fetch *fetch)
+static void send_request(struct http_fetch *fetch)
 {
     const struct http_fetch_options *options = &fetch->options;
     mono_ns now = loop_now(fetch->loop);
@@ -168,7 +169,7 @@ static void ask(struct http_fetch *fetch)
         .handler = &handler,
         .ctx = fetch,
     };
-    fetch->answer.status = 0;
+    fetch->response.status = 0;
     buf_reset(&fetch->body);
     fetch->call = http_call_start(fetch->client, &call);
     if (fetch->head_at != UINT64_MAX) {
@@ -199,13 +200,13 @@ struct http_fetch *http_fetch_start(struct http_client *client,
     mono_ns now = loop_now(fetch->loop);
     fetch->head_at = options->head_ns == 0 ? UINT64_MAX : now + options->head_ns;
     fetch->total_at = options->total_ns == 0 ? UINT64_MAX : now + options->total_ns;
-    ask(fetch);
+    send_request(fetch);
     return fetch;
 }
 
 void http_fetch_cancel(struct http_fetch **fetch)
 {
-    if (*fetch != NULL && !(*fetch)->is_telling) {
+    if (*fetch != NULL && !(*fetch)->is_in_callback) {
         fetch_free(*fetch);
     }
     *fetch = NULL;

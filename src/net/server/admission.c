@@ -4,16 +4,18 @@
 
 #include <inttypes.h>
 
-/* Memory is measured again after so long, for what other threads and libraries allocate. */
+/* Memory is measured again after this time, to include what other threads and libraries allocate. */
 #define MEASURE_NS (10 * NS_PER_MS)
-/* Memory of a request under way, in multiples of its bytes: as a log entry, and on its way to the disk. */
+/* The memory of a request in flight, as a multiple of its size: one copy as a Raft entry, and one on its way to the
+ * disk. */
 #define REQUEST_COST 2
 /* Returning free pages of the heap to the system takes at most a hundredth of the time. */
 #define TRIM_REST 100
-#define TRIM_LEAST_NS (200 * NS_PER_MS)
+#define TRIM_INTERVAL_MIN_NS (200 * NS_PER_MS)
 /* Larger requests count as writes, so that many unfinished ones cannot exceed a limit. */
 #define VITAL_BYTES_MAX ((uint64_t)8 * 1024)
-/* A vital request of this size is no larger than its stream, and the number of streams is limited. */
+/* A vital request of up to this size always passes: it is no larger than its stream's state, and the number of
+ * streams is limited. */
 #define VITAL_ALWAYS_MAX ((uint64_t)1024)
 /* Under derived bounds, any request passes while all in flight have at most this much. So a client that sends one request at
  * a time is served, whatever takes the memory. */
@@ -23,8 +25,8 @@
 #define DERIVED_REQUEST_COST 1
 /* The limit of a cgroup can change while its processes run, as when a pod is resized. */
 #define CGROUP_READ_NS (2 * NS_PER_SEC)
-/* Between two lines of the log. */
-#define SAY_NS (10 * NS_PER_SEC)
+/* The minimum interval between two warnings about the same limit. */
+#define LOG_INTERVAL_NS (10 * NS_PER_SEC)
 
 enum limit {
     LIMIT_REQUESTS,
@@ -35,17 +37,17 @@ enum limit {
 struct admission {
     struct admission_options options;
     struct memory_bounds bounds;
-    uint64_t held;      /* bytes of all requests under way */
-    uint64_t measured;  /* bytes of memory */
-    uint64_t allocated; /* mem_allocated() then */
+    uint64_t held;      /* bytes of all requests in flight */
+    uint64_t measured;  /* memory usage at the last measurement, in bytes */
+    uint64_t allocated; /* mem_allocated() at the last measurement */
     uint64_t granted;   /* since then, for output that other threads or libraries may allocate */
-    uint64_t cgroup;    /* bytes of its limit, if the bounds are derived */
+    uint64_t cgroup;    /* the cgroup's limit in bytes, if the bounds are derived */
     uint64_t stored;    /* see admission_set_stored() */
     mono_ns cgroup_read_at;
     mono_ns measured_at;
     mono_ns trim_at;
-    mono_ns said_at[LIMIT_COUNT];        /* 0: never */
-    uint64_t unsaid[LIMIT_COUNT];        /* refused since */
+    mono_ns logged_at[LIMIT_COUNT];      /* 0: never */
+    uint64_t unlogged[LIMIT_COUNT];      /* requests refused since the last warning */
     struct metric *refused[LIMIT_COUNT]; /* NULL without metrics */
     struct metric *held_gauge;
     struct metric *memory_gauge;
@@ -79,7 +81,7 @@ static void measure(struct admission *admission, mono_ns now)
         uint64_t began = loop_turn_ns(options->loop);
         mem_trim();
         uint64_t rest = (loop_turn_ns(options->loop) - began) * TRIM_REST;
-        admission->trim_at = now + MAX(rest, TRIM_LEAST_NS);
+        admission->trim_at = now + MAX(rest, TRIM_INTERVAL_MIN_NS);
         admission->measured = options->memory();
     }
     admission->measured_at = now;
@@ -121,7 +123,7 @@ static uint64_t share(uint64_t limit, enum admission_class class)
     UNREACHABLE();
 }
 
-/* Counts it, and says so now and then. */
+/* Counts a refusal, and logs a warning at most once per LOG_INTERVAL_NS. */
 static void refused(struct admission *admission, enum limit limit, uint64_t used, uint64_t max)
 {
     static const char *const messages[LIMIT_COUNT] = {
@@ -129,17 +131,17 @@ static void refused(struct admission *admission, enum limit limit, uint64_t used
         [LIMIT_MEMORY] = "rejecting requests: memory usage is near the limit",
     };
     mono_ns now = loop_now(admission->options.loop);
-    admission->unsaid[limit]++;
+    admission->unlogged[limit]++;
     if (admission->refused[limit] != NULL) {
         metric_add(admission->refused[limit], 1);
     }
-    if (admission->said_at[limit] != 0 && now - admission->said_at[limit] < SAY_NS) {
+    if (admission->logged_at[limit] != 0 && now - admission->logged_at[limit] < LOG_INTERVAL_NS) {
         return;
     }
     LOG_WARN(admission->options.log, messages[limit], log_u64("used-bytes", used),
-             log_u64("limit-bytes", max), log_u64("refused", admission->unsaid[limit]));
-    admission->said_at[limit] = now;
-    admission->unsaid[limit] = 0;
+             log_u64("limit-bytes", max), log_u64("refused", admission->unlogged[limit]));
+    admission->logged_at[limit] = now;
+    admission->unlogged[limit] = 0;
 }
 
 bool admission_is_short(struct admission *admission)
@@ -216,7 +218,7 @@ bool admission_may_keep(struct admission *admission, uint64_t bytes, struct errb
            admission_has_memory(admission, ADMISSION_WRITE, why);
 }
 
-/* `class` is that of its size, and `held` includes the request. */
+/* `class` is the class that the request's size gives it, and `held` includes the request. */
 static bool has_memory_for_vital(struct admission *admission, enum admission_class class,
                                  uint64_t bytes, uint64_t held, struct errbuf *why)
 {
@@ -288,7 +290,7 @@ struct loop *admission_loop(const struct admission *admission)
     return admission->options.loop;
 }
 
-/* ---- life ------------------------------------------------------------------------------------ */
+/* ---- life cycle ------------------------------------------------------------------------------ */
 
 static void collect(void *ctx)
 {

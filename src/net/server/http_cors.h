@@ -1,8 +1,8 @@
 /* Cross-origin requests: which web pages may use a listener.
  *
- * A browser sends some requests of a page without asking first, such as a POST of plain text or a WebSocket handshake.
- * Response headers would only hide the result, so the request itself is refused. A listener serves no pages, so its own
- * origin gets no exemption, which a page could obtain by DNS rebinding.
+ * A browser sends some requests of a page without a preflight, such as a POST of plain text or a WebSocket
+ * handshake. Response headers would only hide the result, so the request itself is refused. A listener serves no
+ * pages, so its own origin gets no exemption, which a page could obtain by DNS rebinding.
  *
  * Threads: loop thread only. */
 #ifndef NET_HTTP_CORS_H

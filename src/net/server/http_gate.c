@@ -1,4 +1,5 @@
-/* http_server_hold(): connections that get no byte until the server is released.
+/* Implements http_server_hold(): connections are accepted, but the server sends nothing on them until it is
+ * released, unless their first request is exempt.
  *
  * A gRPC client uses a connection only after the server's SETTINGS, so it stays with its other endpoints. */
 #include "net/server/http_priv.h"
@@ -10,6 +11,7 @@
 /* Bounds the work for a client that sends single bytes. */
 #define EXAMINED_BYTES_MAX ((size_t)4096)
 
+/* What a held connection is allowed to do, judged by its first bytes. */
 enum passage { PASSAGE_NONE, PASSAGE_ONE_REQUEST, PASSAGE_ALL };
 
 static enum passage passage_of(const struct http_server *server, struct slice input)

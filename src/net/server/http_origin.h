@@ -17,7 +17,7 @@ struct http_close_hook {
 
 struct http_origin {
     size_t refs;
-    uint64_t connection;      /* tells connections apart, also those of one Unix socket */
+    uint64_t connection;      /* a connection ID, unique even among those of one Unix socket */
     const char *address;      /* "127.0.0.1:41234", "[::1]:41234" or the path of a Unix socket */
     struct slice host;        /* "127.0.0.1", "::1" or that path */
     struct slice common_name; /* of the client's certificate; empty without one */
@@ -34,7 +34,7 @@ struct http_origin *http_origin_new(const char *address, struct slice common_nam
 /* Identifies the client with this name. A user who is named like a host differs from that host. */
 uint64_t http_origin_client_of(struct slice name);
 struct http_origin *http_origin_ref(struct http_origin *origin);
-/* Has closed() called once, when the connection closes. It must be open. */
+/* Registers closed(), which is called once when the connection closes. The connection must be open. */
 void http_origin_on_close(struct http_origin *origin, struct http_close_hook *hook,
                           void (*closed)(struct http_close_hook *hook));
 /* The connection calls this when it closes. */

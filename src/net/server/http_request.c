@@ -1,4 +1,5 @@
-/* What handlers see of a request, and the answers they give. */
+/* The handler's interface to an HTTP request: its accessors and the response. The protocol-specific work is done by
+ * a struct http_wire. */
 #include "net/server/http_request_priv.h"
 
 #include "base/mem.h"
@@ -59,8 +60,8 @@ bool http__request_has_secret(struct http_request *request)
 void http__request_gone(struct http_request *request)
 {
     request->is_gone = true;
-    if (request->on_event != NULL && !request->gone_told) {
-        request->gone_told = true;
+    if (request->on_event != NULL && !request->is_gone_reported) {
+        request->is_gone_reported = true;
         request->on_event(request, true, request->event_ctx);
     }
 }
@@ -82,8 +83,8 @@ struct slice http_method(const struct http_request *request)
     return request->method;
 }
 
-/* RFC 9112 section 3.2.2: a server accepts the absolute form as well, though only proxies get
- * it. */
+/* Strips "http://host" from a request target. RFC 9112 section 3.2.2: a server must accept this absolute form,
+ * although clients send it only to proxies. */
 static struct slice without_authority(struct slice target)
 {
     static const char scheme[] = "http://";
@@ -217,23 +218,23 @@ void http_on_gone(struct http_request *request, http_event_fn *on_event, void *c
 
 /* ---- replies ---------------------------------------------------------------------------- */
 
-/* Go writes the fields of a handler sorted by name, then its own. */
+/* Compatibility: Go writes the handler's header fields sorted by name, and then its own. */
 static int by_name(const void *a, const void *b)
 {
     return slice_cmp(((const struct http1_field *)a)->name, ((const struct http1_field *)b)->name);
 }
 
 static void head_write(struct http_request *request, const struct http_field *fields,
-                       struct http_response_head *answer)
+                       struct http_response_head *response)
 {
     struct http1_field sorted[REPLY_FIELDS_MAX];
-    ASSERT(answer->field_count <= REPLY_FIELDS_MAX);
-    for (size_t i = 0; i < answer->field_count; i++) {
+    ASSERT(response->field_count <= REPLY_FIELDS_MAX);
+    for (size_t i = 0; i < response->field_count; i++) {
         sorted[i] = (struct http1_field){.name = fields[i].name, .value = fields[i].value};
     }
-    qsort(sorted, answer->field_count, sizeof(sorted[0]), by_name);
-    answer->fields = sorted;
-    request->wire->head(request, answer);
+    qsort(sorted, response->field_count, sizeof(sorted[0]), by_name);
+    response->fields = sorted;
+    request->wire->head(request, response);
 }
 
 static bool has_body(unsigned status)
@@ -268,14 +269,14 @@ void http_reply(struct http_request *request, unsigned status, const struct http
         /* The body of a response to HEAD may be only a length. */
         http_note_failure(request, status, request->is_head ? SLICE_EMPTY : body);
     }
-    struct http_response_head answer = {.status = status,
-                                        .field_count = field_count,
-                                        .has_body = has_body(status),
-                                        .is_whole = true,
-                                        .body_len = body.len};
+    struct http_response_head response = {.status = status,
+                                          .field_count = field_count,
+                                          .has_body = has_body(status),
+                                          .is_whole = true,
+                                          .body_len = body.len};
     if (http__can_write(request)) {
-        head_write(request, fields, &answer);
-        if (answer.has_body && !request->is_head && body.len > 0) {
+        head_write(request, fields, &response);
+        if (response.has_body && !request->is_head && body.len > 0) {
             request->wire->body(request, body);
         }
     }
@@ -297,14 +298,14 @@ void http_reply_begin(struct http_request *request, unsigned status,
                       void *ctx)
 {
     ASSERT(!request->has_begun);
-    struct http_response_head answer = {
+    struct http_response_head response = {
         .status = status, .field_count = field_count, .has_body = has_body(status)};
     request->has_begun = true;
     request->on_event = on_event;
     request->event_ctx = ctx;
     if (http__can_write(request)) {
-        head_write(request, fields, &answer);
-        request->is_head = request->is_head || !answer.has_body;
+        head_write(request, fields, &response);
+        request->is_head = request->is_head || !response.has_body;
     }
 }
 

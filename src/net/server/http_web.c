@@ -1,14 +1,14 @@
-/* Requests that are no gRPC calls, on streams of HTTP/2: what browsers and curl send over TLS.
+/* Plain HTTP requests, as opposed to gRPC calls, on HTTP/2 streams. Browsers and curl send them over TLS.
  *
- * The stream is a grpc_call, whose queues and limits count for them too: a connection's streams, what it
- * holds of unfinished bodies, how many requests run at once, and how much of their answers waits. Its
- * `request` is there from the end of the header block until the answer is complete. */
+ * Each stream is still a grpc_call, so the same queues and limits apply: streams per connection, bytes of unfinished
+ * bodies, concurrent requests, and queued response bytes. call->request exists from the end of the header block
+ * until the response is complete. */
 #include "base/mem.h"
 #include "base/uninitialized.h"
 #include "net/server/grpc_call_priv.h"
 #include "net/server/http_request_priv.h"
 
-#define ANSWER_FIELDS_MAX 67 /* the handler's, and :status, content-length, date */
+#define RESPONSE_FIELDS_MAX 67 /* the handler's, and :status, content-length, date */
 
 static const struct http_wire wire;
 
@@ -18,7 +18,7 @@ bool http__web_is_here(const struct http_conn *conn)
     return options->on_request != NULL && (conn->is_secure || options->has_plain_web);
 }
 
-/* ---- answers ----------------------------------------------------------------------------- */
+/* ---- responses ------------------------------------------------------------------------------- */
 
 static struct slice lower(struct arena *arena, struct slice name)
 {
@@ -29,7 +29,7 @@ static struct slice lower(struct arena *arena, struct slice name)
     return slice_of(out, name.len);
 }
 
-/* Line breaks become blanks, as over HTTP/1. */
+/* Replaces line breaks and NUL bytes with spaces, as over HTTP/1. */
 static struct slice one_line(struct arena *arena, struct slice value)
 {
     uint8_t *out = arena_dup(arena, value.data, value.len);
@@ -39,29 +39,29 @@ static struct slice one_line(struct arena *arena, struct slice value)
     return slice_of(out, value.len);
 }
 
-static void wire_head(struct http_request *request, const struct http_response_head *answer)
+static void wire_head(struct http_request *request, const struct http_response_head *response)
 {
     struct grpc_call *call = request->call;
     struct arena *arena = &call->arena;
-    UNINITIALIZED struct h2_field fields[ANSWER_FIELDS_MAX];
+    UNINITIALIZED struct h2_field fields[RESPONSE_FIELDS_MAX];
     size_t count = 0;
     char *date = arena_alloc(arena, HTTP1_DATE_TEXT);
-    ASSERT(answer->field_count + 3 <= ANSWER_FIELDS_MAX);
+    ASSERT(response->field_count + 3 <= RESPONSE_FIELDS_MAX);
     fields[count++] = (struct h2_field){
-        .name = SLICE(":status"), .value = slice_str(arena_printf(arena, "%u", answer->status))};
-    for (size_t i = 0; i < answer->field_count; i++) {
-        fields[count++] = (struct h2_field){.name = lower(arena, answer->fields[i].name),
-                                            .value = one_line(arena, answer->fields[i].value)};
+        .name = SLICE(":status"), .value = slice_str(arena_printf(arena, "%u", response->status))};
+    for (size_t i = 0; i < response->field_count; i++) {
+        fields[count++] = (struct h2_field){.name = lower(arena, response->fields[i].name),
+                                            .value = one_line(arena, response->fields[i].value)};
     }
-    if (answer->has_body && answer->is_whole) {
-        char *text = arena_printf(arena, "%llu", (unsigned long long)answer->body_len);
+    if (response->has_body && response->is_whole) {
+        char *text = arena_printf(arena, "%llu", (unsigned long long)response->body_len);
         fields[count++] = (struct h2_field){
             .name = SLICE("content-length"), .value = slice_str(text), .is_passing = true};
     }
     http1_date(env_now_wall(request->server->env) / (int64_t)NS_PER_SEC, date);
     fields[count++] = (struct h2_field){.name = SLICE("date"), .value = slice_str(date)};
     bool has_body =
-        answer->has_body && !request->is_head && !(answer->is_whole && answer->body_len == 0);
+        response->has_body && !request->is_head && !(response->is_whole && response->body_len == 0);
     call->headers_sent = true;
     call->conn->has_sent = true;
     h2_respond(call->conn->h2, call->id, fields, count, has_body);
@@ -83,14 +83,14 @@ static void wire_body(struct http_request *request, struct slice bytes)
 static void wire_end(struct http_request *request, bool is_whole)
 {
     struct grpc_call *call = request->call;
-    bool is_there = http__can_write(request);
+    bool can_write = http__can_write(request);
     ASSERT(call->request == request && call->has_handler);
     call->request = NULL;
     call->has_handler = false;
     buf_fini(&request->held);
     http__request_free(request);
     grpc_call__run_end(call);
-    if (is_there) {
+    if (can_write) {
         grpc_call__hold(call, 0);
         call->is_finished = true;
         if (is_whole) {
@@ -118,7 +118,7 @@ static bool wire_is_stuck(const struct http_request *request, uint64_t ns)
     return request->call->body.len > 0 && loop_now(request->server->loop) >= request->moved_at + ns;
 }
 
-/* What came meanwhile is handed over in the output phase. */
+/* Input that arrived during the pause is delivered in the output phase. */
 static void wire_resume(struct http_request *request)
 {
     struct grpc_call *call = request->call;
@@ -145,7 +145,7 @@ bool http_admit_report(struct http_request *request, uint64_t len, struct errbuf
 
 /* ---- requests ---------------------------------------------------------------------------- */
 
-/* The request is the handler's from here on. */
+/* Transfers ownership of the request to the handler. */
 static struct http_request *hand_over(struct grpc_call *call)
 {
     ASSERT(!call->has_handler);
@@ -162,7 +162,7 @@ void http__web_run(struct grpc_call *call)
     options->on_request(hand_over(call), options->ctx);
 }
 
-static void answer_refusal(struct grpc_call *call)
+static void send_refusal(struct grpc_call *call)
 {
     struct http_field type = {SLICE("Content-Type"), SLICE("application/json")};
     struct http_request *request = hand_over(call);
@@ -173,8 +173,8 @@ static void answer_refusal(struct grpc_call *call)
     }
 }
 
-/* Refuses a request with 429 and `json`, or with 413 when it is "". The answer waits for the end of
- * the body, which is dropped: curl up to 7.88 loses one that comes sooner. */
+/* Refuses a request with 429 and `json`, or with 413 if that is "". The body is discarded, and the response waits
+ * for its end, because curl up to 7.88 loses an earlier one. */
 static void refuse(struct grpc_call *call, const char *json)
 {
     struct http_request *request = call->request;
@@ -198,8 +198,8 @@ static void refuse_busy(struct grpc_call *call, const char *why)
     buf_fini(&json);
 }
 
-/* Sets the fields as HTTP/1 would have brought them: what gRPC takes apart is put together
- * again. */
+/* Sets the request's header fields as HTTP/1 would have them. The gRPC parser has extracted Content-Type and
+ * Grpc-Timeout, so they are added back. */
 static void fields_set(struct http_request *request, struct grpc_call *call)
 {
     struct http1_field *fields =
@@ -259,8 +259,7 @@ void http__web_open(struct grpc_call *call)
 
 /* ---- bodies ------------------------------------------------------------------------------ */
 
-/* Passes a piece of the body to the handler of the request, or what has gathered while it was
- * paused. */
+/* Passes a piece of the body to the request's handler. */
 static void pass(struct grpc_call *call, struct slice bytes, bool is_last)
 {
     struct http_request *request = call->request;
@@ -328,7 +327,7 @@ void http__web_end(struct grpc_call *call)
         return;
     }
     if (request->refusal != NULL) {
-        answer_refusal(call);
+        send_refusal(call);
     } else if (!call->has_handler) {
         request->body = buf_slice(&request->held);
         grpc_call__hold(call, 0);

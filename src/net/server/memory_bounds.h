@@ -25,14 +25,14 @@ struct memory_bounds {
     bool has_limit;
     bool is_derived; /* from the cgroup */
 
-    /* Memory usage from which on: */
+    /* Thresholds of memory usage. At or above each: */
     uint64_t stall; /* messages that have stalled are discarded */
     uint64_t trim;  /* free heap pages return to the system */
     uint64_t bulk;  /* large requests and responses are refused */
     uint64_t read;  /* reads are refused, and queues shrink */
     uint64_t write; /* writes are refused; this is the limit */
-    uint64_t
-        vital; /* of the vital requests, only very small ones and those within `reserve` pass */
+    /* Above this usage, vital requests pass only if they are very small or within `reserve`. */
+    uint64_t vital;
 
     uint64_t stored; /* of the key index and the leases; writes that add to them are then refused */
     uint64_t reserve; /* while all requests in flight have less, a vital one of any size passes */

@@ -75,7 +75,7 @@ FALLIBLE tls__ssl_new(struct tls_sock *sock, SSL_CTX *context, uint64_t generati
     SSL_set_connect_state(sock->ssl);
     sock->peer.name = mem_strdup(name); /* the dial may end before a job does */
     if (!tls__is_address(name)) {
-        char host[256]; /* OpenSSL's macro takes no constant; it copies */
+        char host[256]; /* OpenSSL's macro takes a non-const string, and copies it */
         snprintf(host, sizeof(host), "%s", name);
         SSL_set_tlsext_host_name(sock->ssl, host);
     }

@@ -1,4 +1,4 @@
-/* Files become an SSL_CTX, and peers' certificates are judged by etcd's rules.
+/* Builds an SSL_CTX from the certificate files, and verifies peers' certificates by upstream etcd's rules.
  *
  * Source: etcd's client/pkg/transport: TLSInfo.baseConfig, ServerConfig, tlsListener.acceptLoop
  * (names and addresses of certificates). */
@@ -13,7 +13,7 @@ static bool has(const char *text)
     return text != NULL && text[0] != 0;
 }
 
-/* ---- what is in the files -------------------------------------------------------------------- */
+/* ---- parsing the files ----------------------------------------------------------------------- */
 
 /* Files are parsed on the loop thread at first, and on the pool when they are reloaded. */
 static bool may_log(const struct tls *tls)
@@ -54,7 +54,7 @@ static X509 *next_certificate(const struct tls *tls, enum tls_file file, struct 
     return cert;
 }
 
-/* ERR_INVALID when it has one. */
+/* Returns ERR_INVALID if the certificate has a common name. */
 static FALLIBLE check_nameless(X509 *cert, const char *path, struct errbuf *why)
 {
     struct buf name = {0};
@@ -86,7 +86,7 @@ static FALLIBLE use_certificate(SSL_CTX *context, const struct tls *tls, struct 
     } else if (options->is_nameless && check_nameless(cert, options->cert_file, why) != ERR_OK) {
         err = ERR_INVALID;
     } else if (X509_check_private_key(cert, key) != 1) {
-        /* A context takes a key of another kind than the certificate's, for another certificate. */
+        /* OpenSSL would accept a key of another type than the certificate's, as the key of a second certificate. */
         err = errf(why, ERR_INVALID, "%s: tls: private key does not match public key",
                    options->key_file);
     } else if (SSL_CTX_use_certificate(context, cert) != 1 ||
@@ -97,7 +97,7 @@ static FALLIBLE use_certificate(SSL_CTX *context, const struct tls *tls, struct 
         warn_of_caveat(tls, cert, options->cert_file, true);
     }
     X509_free(cert);
-    /* What follows leads from it to an authority. */
+    /* The remaining certificates are its chain of intermediate CAs. */
     while (err == ERR_OK && (cert = next_certificate(tls, TLS_FILE_CERT, &certs)) != NULL) {
         warn_of_caveat(tls, cert, options->cert_file, false);
         SSL_CTX_add1_chain_cert(context, cert);
@@ -117,8 +117,8 @@ static void warn_of_ca_file(const struct tls *tls, const char *message)
     }
 }
 
-/* Compatibility: upstream refuses PEM blocks other than certificates, but starts with a file that has no block.
- * A running server keeps the CAs that it has, because the file may be half written. */
+/* Compatibility: upstream refuses PEM blocks other than certificates, but starts with a file that has no block. A
+ * running server keeps its current CAs, because the file may be half written. */
 static FALLIBLE check_ca_without_certificate(const struct tls *tls, struct errbuf *why)
 {
     const struct tls_options *options = &tls->options;
@@ -157,7 +157,7 @@ static FALLIBLE use_authorities(SSL_CTX *context, const struct tls *tls, struct 
                      (X509_get_extension_flags(cert) & EXFLAG_SI) != 0;
         X509_STORE_add_cert(store, cert);
         if (tls->options.is_server) {
-            SSL_CTX_add_client_CA(context, cert); /* clients with several pick by these */
+            SSL_CTX_add_client_CA(context, cert); /* lets a client choose among its certificates */
         }
         X509_free(cert);
     }
@@ -169,7 +169,7 @@ static FALLIBLE use_authorities(SSL_CTX *context, const struct tls *tls, struct 
     return count > 0 ? ERR_OK : check_ca_without_certificate(tls, why);
 }
 
-/* ---- judging a peer's certificate ------------------------------------------------------------ */
+/* ---- verifying a peer's certificate ---------------------------------------------------------- */
 
 static bool has_common_name(X509 *cert, const struct tls_names *allowed)
 {
@@ -205,23 +205,23 @@ void tls__host_of(const char *address, char *out, size_t cap)
     out[len] = 0;
 }
 
-/* A certificate without alternative names may come from anywhere. If only its DNS names can match,
- * the result is true and the decision is left to the check of peer->unverified_names. */
+/* Checks that the certificate matches the peer's address. One without IP or DNS names matches any. If only its DNS
+ * names can match, the result is true, and the later check of peer->unverified_names decides. */
 static bool fits_origin(X509 *cert, struct tls_peer *peer)
 {
     GENERAL_NAMES *names = X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
     char host[160];
-    size_t asked = 0;
+    size_t name_count = 0;
     tls__host_of(peer->address, host, sizeof(host));
     /* IP addresses come first, so that a cluster that is configured with them does not depend on DNS. */
     bool fits = tls__is_address(host) && tls__is_for(cert, host);
     for (int i = 0; i < sk_GENERAL_NAME_num(names) && !fits; i++) {
         const GENERAL_NAME *name = sk_GENERAL_NAME_value(names, i);
         if (name->type == GEN_IPADD) {
-            asked++;
+            name_count++;
         } else if (name->type == GEN_DNS) {
             const char *text = (const char *)ASN1_STRING_get0_data(name->d.dNSName);
-            asked++;
+            name_count++;
             size_t len = (size_t)ASN1_STRING_length(name->d.dNSName);
             if (tls__is_address(host) && len > 0 && memchr(text, 0, len) == NULL) {
                 buf_append(&peer->unverified_names, text, len);
@@ -230,10 +230,10 @@ static bool fits_origin(X509 *cert, struct tls_peer *peer)
         }
     }
     GENERAL_NAMES_free(names);
-    return fits || asked == 0 || peer->unverified_names.len > 0;
+    return fits || name_count == 0 || peer->unverified_names.len > 0;
 }
 
-/* After the chain has been found good. */
+/* Checks the allowed names, the peer's address and revocation, after the chain has been verified. */
 static FALLIBLE check_peer(X509_STORE_CTX *store, struct tls_peer *peer)
 {
     const struct tls_options *options = &peer->tls->options;
@@ -368,9 +368,8 @@ static bool is_weak(const SSL_CIPHER *cipher)
            SSL_CIPHER_get_kx_nid(cipher) == NID_kx_rsa;
 }
 
-/* What the system's configuration of OpenSSL allows, without what only very old clients need: CBC, 3DES and
- * RC4 with SHA-1, and keys that a stolen one of the server opens later. Those of TLS 1.3 have a list of
- * their own. */
+/* Removes from the system's default cipher suites those that only very old clients need: CBC, 3DES and RC4 with
+ * SHA-1, and RSA key exchange, which has no forward secrecy. TLS 1.3 suites are configured separately. */
 static void drop_weak_ciphers(SSL_CTX *context)
 {
     struct buf list = {0};
@@ -388,8 +387,8 @@ static void drop_weak_ciphers(SSL_CTX *context)
     buf_fini(&list);
 }
 
-/* Names as in Go: the standard's, and two that lack their end. Those that OpenSSL does not have are
- * left out, as long as one is left. */
+/* The names are Go's: the IANA names, and two aliases without the suffix _SHA256. Suites that OpenSSL lacks are
+ * skipped, as long as one remains. */
 static FALLIBLE use_ciphers(SSL_CTX *context, const struct tls_names *names, struct errbuf *why)
 {
     struct buf list = {0};
@@ -414,8 +413,8 @@ static FALLIBLE use_ciphers(SSL_CTX *context, const struct tls_names *names, str
                : errf(why, ERR_INVALID, "tls: none of the configured cipher suites is supported");
 }
 
-/* As Go's server that knows h2 alone: it is chosen wherever the client has it; one that has HTTP/1.1 is
- * answered as if it had not asked. */
+/* ALPN, as in a Go server that offers only h2: h2 is chosen whenever the client offers it, and a client that offers
+ * only http/1.1 is treated as if it had not used ALPN. */
 static int choose_protocol(SSL *, const unsigned char **out, unsigned char *out_len,
                            const unsigned char *in, unsigned in_len, void *)
 {
@@ -454,8 +453,8 @@ static FALLIBLE fill(SSL_CTX *context, const struct tls *tls, struct errbuf *why
                                      SSL_OP_CLEANSE_PLAINTEXT);
     SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
     SSL_CTX_set_num_tickets(context, 0);
-    /* What is shown is what its file has, as in Go. Else OpenSSL looks for more among the authorities, and
-     * verifies the chain that it finds, in every handshake. */
+    /* As in Go, only the certificates in the file are presented. Without NO_AUTO_CHAIN, OpenSSL would complete the
+     * chain from the CAs and verify it, in every handshake. */
     SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
     /* This is Go's order of the TLS 1.3 suites. OpenSSL prefers AES-256, which takes more CPU per byte. */
     if (SSL_CTX_set_ciphersuites(context, "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:"
@@ -487,7 +486,7 @@ static FALLIBLE fill(SSL_CTX *context, const struct tls *tls, struct errbuf *why
     int absence = options->is_cert_optional ? 0 : SSL_VERIFY_FAIL_IF_NO_PEER_CERT;
     SSL_CTX_set_verify(context, verifies ? SSL_VERIFY_PEER | absence : SSL_VERIFY_NONE, NULL);
     SSL_CTX_set_cert_verify_callback(context, verify, NULL);
-    if (options->is_server && !options->checks_origin) { /* a session may come from anywhere */
+    if (options->is_server && !options->checks_origin) { /* a resumed session skips that check */
         tls__keep_sessions(context);
     }
     if (options->is_server) {
@@ -522,7 +521,7 @@ FALLIBLE tls__load(struct tls *tls, struct buf files[TLS_FILE_COUNT], struct err
                               "(openssl.cnf, OPENSSL_CONF)");
     tls->next = err == ERR_OK ? context : NULL;
     if (err != ERR_OK) {
-        swap(files, tls->files); /* looked at again next time */
+        swap(files, tls->files); /* so that the next reload tries the new files again */
         SSL_CTX_free(context);
     }
     for (size_t i = 0; i < TLS_FILE_COUNT; i++) {

@@ -1,8 +1,8 @@
 /* Certificate revocation lists: parsing a CRL file, and looking a certificate up in it.
  *
- * The file holds any number of CRLs, in PEM or DER. Other PEM blocks and comments are skipped. The
- * file is split here because OpenSSL's PEM reader cannot tell a damaged block from the end of the
- * input, and a CRL that is dropped silently admits the certificates that it revokes.
+ * The file holds any number of CRLs, in PEM or DER. Other PEM blocks and comments are skipped. The file is split
+ * here because OpenSSL's PEM reader cannot distinguish a corrupt block from the end of the input, and a CRL that is
+ * dropped silently admits the certificates that it revokes.
  *
  * Compatibility: as in upstream etcd (checkCRL), a CRL's signature and dates are not verified.
  * Threads: any; a store is complete before other threads see it. */

@@ -1,24 +1,23 @@
-/* Peers that come back: their certificates are not judged again from nothing, as long as the files that they were
- * judged by are the same.
+/* Caches for returning peers, which avoid a full verification while the TLS files are unchanged.
  *
- *   chains     A chain that was found good is remembered by its digest. A peer that shows it again is spared the
- *              signatures of the authorities, not the proof that it has the key, and no other check.
- *   sessions   A client that keeps sessions resumes one (RFC 8446, 2.2), and shows no certificate. OpenSSL keeps them
- *              here with the parsed certificate: one in an encrypted ticket it would parse twice a connection, which
- *              costs more than a whole handshake.
+ *   chains     A verified chain is cached by its digest. If a peer presents it again, the chain is not verified
+ *              again. The proof that it has the key, and all other checks, still apply.
+ *   sessions   A client may resume a session (RFC 8446, 2.2), and then presents no certificate. Sessions are stored
+ *              on the server with the parsed certificate. With an encrypted ticket, OpenSSL would parse it twice per
+ *              connection, which costs more than a full handshake.
  *
- * What must hold: neither outlasts a certificate of its chain, nor the files. Each handshake begins with the files as
- * they are (tls_sock.c). When one differs there is a new SSL_CTX without sessions, and a new generation, which is a
- * part of each digest. So who is revoked, or whose authority has gone, is refused at once. */
+ * Invariant: no cache entry outlives a certificate of its chain, or the files. Each handshake starts with the
+ * current files (tls_sock.c). A change creates a new SSL_CTX without sessions, and a new generation, which is part
+ * of each digest. So a revoked certificate, or one whose CA was removed, is rejected immediately. */
 #include "base/digest.h"
 #include "net/tls/tls_priv.h"
 
 #include <openssl/crypto.h>
 #include <time.h>
 
-#define CHAINS_MAX 256 /* of 48 bytes; a newer one takes the place of an older */
+#define CHAINS_MAX 256 /* 48 bytes each; a new one evicts the one in its slot */
 #define SESSION_SECONDS 600
-#define SESSIONS_MAX 1024 /* up to 8 KB each; the oldest goes when there are more */
+#define SESSIONS_MAX 1024 /* up to 8 KB each; beyond that the oldest is evicted */
 
 struct known_chain {
     uint8_t digest[SHA256_LEN];
@@ -46,7 +45,7 @@ void tls__known_free(struct tls_known **known)
     }
 }
 
-/* ---- how long a chain is good ---------------------------------------------------------------- */
+/* ---- validity periods ------------------------------------------------------------------------ */
 
 int64_t tls__seconds_of(const ASN1_TIME *time, int64_t otherwise)
 {
@@ -120,7 +119,7 @@ bool tls__verify_chain(X509_STORE_CTX *store, struct tls_peer *peer)
 
 /* ---- sessions -------------------------------------------------------------------------------- */
 
-/* Go's clients keep no sessions unless they are told to, and do not say that they would resume one. */
+/* Issues no ticket to a client that does not offer resumption, as Go's clients do not by default. */
 static int on_hello(SSL *ssl, int *, void *)
 {
     const unsigned char *modes = NULL;
@@ -155,7 +154,7 @@ static int on_ticket(SSL *ssl, void *)
     return SSL_SESSION_set1_ticket_appdata(session, &peer->validity, sizeof(peer->validity));
 }
 
-/* TLS 1.2: the session of a full handshake, which is used again as it is. */
+/* TLS 1.2: the session of a full handshake is reused unchanged. */
 static int on_session(SSL *ssl, SSL_SESSION *session)
 {
     const struct tls_peer *peer = SSL_get_app_data(ssl);

@@ -1,33 +1,34 @@
-/* The first byte of a connection says who gets it: a TLS client begins with a handshake record (RFC 8446,
- * 5.1), and no HTTP request begins with that byte.
+/* A listener that serves TLS and plaintext on one address. The first byte of a connection decides: a TLS client
+ * begins with a handshake record (RFC 8446, 5.1), and no HTTP request begins with that byte.
  *
- *   the address ── on_accept ──> struct opened ── on_first ──> the TLS listener ──> accept()
- *                                                     └──────── as it is ─────────> accept()
+ *   inner listener ── on_accept ──> struct sniffer ── on_first ──> TLS listener ──> accept()
+ *                                                         └─────── plaintext ─────> accept()
  *
- * The byte is given back: whoever reads next gets it before the others. */
+ * The byte is not lost: the next read of the socket returns it first. */
 #include "base/mem.h"
 #include "net/tls/tls.h"
 
 #define HANDSHAKE_RECORD 0x16
-/* A connection that has sent nothing for so long is closed, as one whose TLS handshake takes longer. */
+/* A connection that sends nothing for this long is closed, like one whose TLS handshake times out. */
 #define FIRST_NS (10 * NS_PER_SEC)
-#define SILENT_MAX 4096 /* the oldest is closed when there are more */
+#define SILENT_MAX 4096 /* connections without a first byte; beyond that the oldest is closed */
 
 struct mixed {
     struct listener listener;
-    struct listener source;  /* what the TLS listener takes connections from */
-    struct listener *inner;  /* the address */
+    struct listener source;  /* feeds connections to the TLS listener */
+    struct listener *inner;  /* the listening socket */
     struct listener *secure; /* the TLS listener */
     struct loop *loop;
     accept_fn *accept;
     void *ctx;
-    accept_fn *shake; /* the TLS listener's own */
-    void *shake_ctx;
-    struct list silent; /* of struct opened, the oldest first */
+    accept_fn *tls_accept; /* the TLS listener's callback */
+    void *tls_accept_ctx;
+    struct list silent; /* of struct sniffer, the oldest first */
     size_t silent_count;
 };
 
-struct opened {
+/* Wraps an accepted socket, to read its first byte and return that byte with the next read. */
+struct sniffer {
     struct sock sock;
     struct sock *inner;
     struct loop *loop;
@@ -36,83 +37,83 @@ struct opened {
     struct timer timer;
     struct sock_addr peer;
     uint8_t first;
-    bool has_first; /* it was read here, and its user lacks it */
+    bool has_first; /* `first` has been read here, but not yet by the user */
     bool wants_read;
-    struct task again; /* tells the user of the byte */
+    struct task again; /* notifies the user that `first` is readable */
     const struct sock_handler *handler;
     void *ctx;
 };
 
-static struct net opened_net;
+static struct net sniffer_net;
 static struct net source_net;
 
-static struct opened *opened_of(struct sock *sock)
+static struct sniffer *sniffer_of(struct sock *sock)
 {
-    return CONTAINER_OF(sock, struct opened, sock);
+    return CONTAINER_OF(sock, struct sniffer, sock);
 }
 
 /* ---- until the first byte -------------------------------------------------------------------- */
 
-static void leave_silent(struct opened *opened)
+static void leave_silent(struct sniffer *sniffer)
 {
-    if (opened->mixed != NULL) {
-        list_del(&opened->link);
-        opened->mixed->silent_count--;
-        opened->mixed = NULL;
-        timer_stop(opened->loop, &opened->timer);
+    if (sniffer->mixed != NULL) {
+        list_del(&sniffer->link);
+        sniffer->mixed->silent_count--;
+        sniffer->mixed = NULL;
+        timer_stop(sniffer->loop, &sniffer->timer);
     }
 }
 
-static void opened_close(struct opened *opened)
+static void sniffer_close(struct sniffer *sniffer)
 {
-    leave_silent(opened);
-    loop_task_remove(&opened->again);
-    sock_close(&opened->inner);
-    mem_free(opened);
+    leave_silent(sniffer);
+    loop_task_remove(&sniffer->again);
+    sock_close(&sniffer->inner);
+    mem_free(sniffer);
 }
 
 static void on_timer(struct timer *timer)
 {
-    opened_close(CONTAINER_OF(timer, struct opened, timer));
+    sniffer_close(CONTAINER_OF(timer, struct sniffer, timer));
 }
 
 static void on_first(struct sock *inner, void *ctx)
 {
-    struct opened *opened = ctx;
-    struct mixed *mixed = opened->mixed;
+    struct sniffer *sniffer = ctx;
+    struct mixed *mixed = sniffer->mixed;
     size_t len = 0;
-    enum err err = sock_read(inner, &opened->first, 1, &len);
+    enum err err = sock_read(inner, &sniffer->first, 1, &len);
     if (err == ERR_AGAIN) {
         return;
     }
     if (err != ERR_OK) {
-        opened_close(opened);
+        sniffer_close(sniffer);
         return;
     }
-    leave_silent(opened);
-    opened->has_first = true;
-    struct sock_addr peer = opened->peer; /* the callee may close the socket at once */
-    if (opened->first == HANDSHAKE_RECORD) {
-        mixed->shake(&opened->sock, &peer, mixed->shake_ctx);
+    leave_silent(sniffer);
+    sniffer->has_first = true;
+    struct sock_addr peer = sniffer->peer; /* the callee may close the socket */
+    if (sniffer->first == HANDSHAKE_RECORD) {
+        mixed->tls_accept(&sniffer->sock, &peer, mixed->tls_accept_ctx);
     } else {
-        mixed->accept(&opened->sock, &peer, mixed->ctx);
+        mixed->accept(&sniffer->sock, &peer, mixed->ctx);
     }
 }
 
 static void on_accept(struct sock *inner, const struct sock_addr *peer, void *ctx);
 
-/* ---- from then on: a socket like the one beneath --------------------------------------------- */
+/* ---- after the first byte: forwarding to the inner socket ------------------------------------ */
 
 static void on_readable(struct sock *, void *ctx)
 {
-    struct opened *opened = ctx;
-    opened->handler->readable(&opened->sock, opened->ctx);
+    struct sniffer *sniffer = ctx;
+    sniffer->handler->readable(&sniffer->sock, sniffer->ctx);
 }
 
 static void on_writable(struct sock *, void *ctx)
 {
-    struct opened *opened = ctx;
-    opened->handler->writable(&opened->sock, opened->ctx);
+    struct sniffer *sniffer = ctx;
+    sniffer->handler->writable(&sniffer->sock, sniffer->ctx);
 }
 
 static const struct sock_handler first_events = {.readable = on_first};
@@ -120,117 +121,118 @@ static const struct sock_handler events = {.readable = on_readable, .writable = 
 
 static void on_again(struct task *task)
 {
-    struct opened *opened = CONTAINER_OF(task, struct opened, again);
-    if (opened->has_first && opened->wants_read) {
-        opened->handler->readable(&opened->sock, opened->ctx);
+    struct sniffer *sniffer = CONTAINER_OF(task, struct sniffer, again);
+    if (sniffer->has_first && sniffer->wants_read) {
+        sniffer->handler->readable(&sniffer->sock, sniffer->ctx);
     }
 }
 
-static void tell_of_first(struct opened *opened)
+static void notify_first_byte(struct sniffer *sniffer)
 {
-    if (opened->has_first && opened->wants_read) {
-        loop_task_add(opened->loop, LOOP_INPUT, &opened->again);
+    if (sniffer->has_first && sniffer->wants_read) {
+        loop_task_add(sniffer->loop, LOOP_INPUT, &sniffer->again);
     }
 }
 
 static void on_accept(struct sock *inner, const struct sock_addr *peer, void *ctx)
 {
     struct mixed *mixed = ctx;
-    struct opened *opened = NEW(struct opened);
-    opened->sock.net = &opened_net;
-    opened->inner = inner;
-    opened->loop = mixed->loop;
-    opened->mixed = mixed;
-    opened->peer = *peer;
-    opened->wants_read = true;
-    task_init(&opened->again, on_again);
-    timer_init(&opened->timer, on_timer);
+    struct sniffer *sniffer = NEW(struct sniffer);
+    sniffer->sock.net = &sniffer_net;
+    sniffer->inner = inner;
+    sniffer->loop = mixed->loop;
+    sniffer->mixed = mixed;
+    sniffer->peer = *peer;
+    sniffer->wants_read = true;
+    task_init(&sniffer->again, on_again);
+    timer_init(&sniffer->timer, on_timer);
     if (mixed->silent_count == SILENT_MAX) {
-        opened_close(CONTAINER_OF(mixed->silent.next, struct opened, link));
+        sniffer_close(CONTAINER_OF(mixed->silent.next, struct sniffer, link));
     }
-    list_add_tail(&mixed->silent, &opened->link);
+    list_add_tail(&mixed->silent, &sniffer->link);
     mixed->silent_count++;
-    timer_start(mixed->loop, &opened->timer, loop_now(mixed->loop) + FIRST_NS);
-    sock_set_handler(inner, &first_events, opened);
+    timer_start(mixed->loop, &sniffer->timer, loop_now(mixed->loop) + FIRST_NS);
+    sock_set_handler(inner, &first_events, sniffer);
 }
 
-static void opened_set_handler(struct sock *base, const struct sock_handler *handler, void *ctx)
+static void sniffer_set_handler(struct sock *base, const struct sock_handler *handler, void *ctx)
 {
-    struct opened *opened = opened_of(base);
-    opened->handler = handler;
-    opened->ctx = ctx;
-    sock_set_handler(opened->inner, &events, opened);
-    tell_of_first(opened);
+    struct sniffer *sniffer = sniffer_of(base);
+    sniffer->handler = handler;
+    sniffer->ctx = ctx;
+    sock_set_handler(sniffer->inner, &events, sniffer);
+    notify_first_byte(sniffer);
 }
 
-static enum err opened_read(struct sock *base, void *data, size_t len, size_t *n_out)
+static enum err sniffer_read(struct sock *base, void *data, size_t len, size_t *n_out)
 {
-    struct opened *opened = opened_of(base);
-    if (!opened->has_first || len == 0) {
-        return sock_read(opened->inner, data, len, n_out);
+    struct sniffer *sniffer = sniffer_of(base);
+    if (!sniffer->has_first || len == 0) {
+        return sock_read(sniffer->inner, data, len, n_out);
     }
     size_t more = 0;
-    *(uint8_t *)data = opened->first;
-    opened->has_first = false;
-    /* What the socket cannot give at the moment it tells of later. */
+    *(uint8_t *)data = sniffer->first;
+    sniffer->has_first = false;
+    /* An error of this read is left for the next one to report. */
     enum err err =
-        len == 1 ? ERR_AGAIN : sock_read(opened->inner, (uint8_t *)data + 1, len - 1, &more);
+        len == 1 ? ERR_AGAIN : sock_read(sniffer->inner, (uint8_t *)data + 1, len - 1, &more);
     *n_out = err == ERR_OK ? 1 + more : 1;
     return ERR_OK;
 }
 
-static enum err opened_writev(struct sock *base, const struct iov *iov, size_t count, size_t *n_out)
+static enum err sniffer_writev(struct sock *base, const struct iov *iov, size_t count,
+                               size_t *n_out)
 {
-    return sock_writev(opened_of(base)->inner, iov, count, n_out);
+    return sock_writev(sniffer_of(base)->inner, iov, count, n_out);
 }
 
-static void opened_want_read(struct sock *base, bool wanted)
+static void sniffer_want_read(struct sock *base, bool wanted)
 {
-    struct opened *opened = opened_of(base);
-    opened->wants_read = wanted;
-    sock_want_read(opened->inner, wanted);
-    tell_of_first(opened);
+    struct sniffer *sniffer = sniffer_of(base);
+    sniffer->wants_read = wanted;
+    sock_want_read(sniffer->inner, wanted);
+    notify_first_byte(sniffer);
 }
 
-static void opened_want_write(struct sock *base, bool wanted)
+static void sniffer_want_write(struct sock *base, bool wanted)
 {
-    sock_want_write(opened_of(base)->inner, wanted);
+    sock_want_write(sniffer_of(base)->inner, wanted);
 }
 
-static void opened_shutdown(struct sock *base)
+static void sniffer_shutdown(struct sock *base)
 {
-    sock_shutdown(opened_of(base)->inner);
+    sock_shutdown(sniffer_of(base)->inner);
 }
 
-static void opened_stop_reading(struct sock *base)
+static void sniffer_stop_reading(struct sock *base)
 {
-    sock_stop_reading(opened_of(base)->inner);
+    sock_stop_reading(sniffer_of(base)->inner);
 }
 
-static size_t opened_unsent(struct sock *base)
+static size_t sniffer_unsent(struct sock *base)
 {
-    return sock_unsent(opened_of(base)->inner);
+    return sock_unsent(sniffer_of(base)->inner);
 }
 
-static uint64_t opened_unacked_ns(struct sock *base)
+static uint64_t sniffer_unacked_ns(struct sock *base)
 {
-    return sock_unacked_ns(opened_of(base)->inner);
+    return sock_unacked_ns(sniffer_of(base)->inner);
 }
 
-static void opened_local_addr(const struct sock *base, struct sock_addr *out)
+static void sniffer_local_addr(const struct sock *base, struct sock_addr *out)
 {
-    sock_local_addr(CONTAINER_OF_CONST(base, struct opened, sock)->inner, out);
+    sock_local_addr(CONTAINER_OF_CONST(base, struct sniffer, sock)->inner, out);
 }
 
-static struct sock *opened_wrapped(struct sock *base)
+static struct sock *sniffer_wrapped(struct sock *base)
 {
-    struct opened *opened = opened_of(base);
-    return opened->has_first ? NULL : opened->inner;
+    struct sniffer *sniffer = sniffer_of(base);
+    return sniffer->has_first ? NULL : sniffer->inner;
 }
 
-static void opened_end(struct sock *base)
+static void sniffer_end(struct sock *base)
 {
-    opened_close(opened_of(base));
+    sniffer_close(sniffer_of(base));
 }
 
 /* ---- the TLS listener's source --------------------------------------------------------------- */
@@ -243,8 +245,8 @@ static struct mixed *mixed_of_source(const struct listener *source)
 static void source_accept(struct listener *source, accept_fn *accept, void *ctx)
 {
     struct mixed *mixed = mixed_of_source(source);
-    mixed->shake = accept;
-    mixed->shake_ctx = ctx;
+    mixed->tls_accept = accept;
+    mixed->tls_accept_ctx = ctx;
 }
 
 static void source_addr(const struct listener *source, struct sock_addr *out)
@@ -254,7 +256,7 @@ static void source_addr(const struct listener *source, struct sock_addr *out)
 
 static void source_close(struct listener *)
 {
-    /* it is a part of the mixed one */
+    /* The source is part of struct mixed, and is freed with it. */
 }
 
 static const struct net_ops source_ops = {
@@ -294,37 +296,37 @@ static void mixed_close(struct listener *listener)
 {
     struct mixed *mixed = mixed_of(listener);
     while (!list_empty(&mixed->silent)) {
-        opened_close(CONTAINER_OF(mixed->silent.next, struct opened, link));
+        sniffer_close(CONTAINER_OF(mixed->silent.next, struct sniffer, link));
     }
     listener_close(&mixed->secure);
     listener_close(&mixed->inner);
     mem_free(mixed);
 }
 
-static const struct net_ops opened_ops = {
+static const struct net_ops sniffer_ops = {
     .listener_close = mixed_close,
     .listener_accept = mixed_accept,
     .listener_pause = mixed_pause,
     .listener_addr = mixed_addr,
-    .set_handler = opened_set_handler,
-    .read = opened_read,
-    .writev = opened_writev,
-    .want_read = opened_want_read,
-    .want_write = opened_want_write,
-    .shutdown = opened_shutdown,
-    .stop_reading = opened_stop_reading,
-    .unsent = opened_unsent,
-    .unacked_ns = opened_unacked_ns,
-    .local_addr = opened_local_addr,
-    .close = opened_end,
-    .wrapped = opened_wrapped,
+    .set_handler = sniffer_set_handler,
+    .read = sniffer_read,
+    .writev = sniffer_writev,
+    .want_read = sniffer_want_read,
+    .want_write = sniffer_want_write,
+    .shutdown = sniffer_shutdown,
+    .stop_reading = sniffer_stop_reading,
+    .unsent = sniffer_unsent,
+    .unacked_ns = sniffer_unacked_ns,
+    .local_addr = sniffer_local_addr,
+    .close = sniffer_end,
+    .wrapped = sniffer_wrapped,
 };
-static struct net opened_net = {.ops = &opened_ops};
+static struct net sniffer_net = {.ops = &sniffer_ops};
 
 struct listener *tls_mixed_listener(struct tls *tls, struct loop *loop, struct listener *inner)
 {
     struct mixed *mixed = NEW(struct mixed);
-    mixed->listener.net = &opened_net;
+    mixed->listener.net = &sniffer_net;
     mixed->source.net = &source_net;
     mixed->inner = inner;
     mixed->loop = loop;

@@ -1,13 +1,13 @@
-/* Whose certificate it is, by Go's rules (crypto/x509: VerifyHostname, and pkix.Name for the common name): what
- * it is for there it is for here. Bytes of a certificate come from whoever made it: a zero among them ends
- * nothing, and no length is assumed. */
+/* Matches certificates to host names and addresses, and reads their common names, by Go's rules (crypto/x509:
+ * VerifyHostname, and pkix.Name). The bytes of a certificate are untrusted: a NUL does not end a name, and no length
+ * is assumed. */
 #include "net/tls/tls_priv.h"
 
 #include <openssl/x509v3.h>
 
 #define ADDRESS_LEN 16
 
-/* Whether a name can be kept as a string: it is not empty and has no zero byte. */
+/* Returns true if the name is not empty and has no NUL byte. */
 static bool is_text(struct slice name)
 {
     return name.len > 0 && memchr(name.data, 0, name.len) == NULL;
@@ -15,7 +15,7 @@ static bool is_text(struct slice name)
 
 /* ---- addresses ------------------------------------------------------------------------------- */
 
-/* Takes an address of four bytes or of sixteen; one of IP version 4 is the same in both forms. */
+/* Stores an address of 4 or 16 bytes. IPv4 is stored in its IPv6-mapped form, so that both forms compare equal. */
 static bool address_set(const ASN1_OCTET_STRING *binary, uint8_t out[ADDRESS_LEN])
 {
     static const uint8_t mapped[12] = {[10] = 0xff, [11] = 0xff};
@@ -58,7 +58,7 @@ static bool are_same(struct slice a, struct slice b)
     return is_same;
 }
 
-static bool is_host_letter(uint8_t c)
+static bool is_host_char(uint8_t c)
 {
     return (lower(c) >= 'a' && lower(c) <= 'z') || (c >= '0' && c <= '9') || c == '_';
 }
@@ -66,39 +66,40 @@ static bool is_host_letter(uint8_t c)
 static bool is_label(struct slice label)
 {
     for (size_t i = 0; i < label.len; i++) {
-        if (!is_host_letter(label.data[i]) && (label.data[i] != '-' || i == 0)) {
+        if (!is_host_char(label.data[i]) && (label.data[i] != '-' || i == 0)) {
             return false;
         }
     }
     return label.len > 0;
 }
 
-/* Labels with points between them, perhaps behind "*.". */
+/* Returns true for dot-separated labels, which may follow "*." if `may_be_wild`. */
 static bool is_host(struct slice name, bool may_be_wild)
 {
     if (may_be_wild && slice_starts(name, SLICE("*."))) {
         name = slice_skip(name, 2);
     }
     for (;;) {
-        const uint8_t *point = name.len == 0 ? NULL : memchr(name.data, '.', name.len);
-        size_t len = point == NULL ? name.len : (size_t)(point - name.data);
+        const uint8_t *dot = name.len == 0 ? NULL : memchr(name.data, '.', name.len);
+        size_t len = dot == NULL ? name.len : (size_t)(dot - name.data);
         if (!is_label(slice_of(name.data, len))) {
             return false;
         }
-        if (point == NULL) {
+        if (dot == NULL) {
             return true;
         }
         name = slice_skip(name, len + 1);
     }
 }
 
-static struct slice behind_first_label(struct slice name)
+static struct slice after_first_label(struct slice name)
 {
-    const uint8_t *point = memchr(name.data, '.', name.len);
-    return point == NULL ? SLICE_EMPTY : slice_skip(name, (size_t)(point - name.data) + 1);
+    const uint8_t *dot = memchr(name.data, '.', name.len);
+    return dot == NULL ? SLICE_EMPTY : slice_skip(name, (size_t)(dot - name.data) + 1);
 }
 
-/* What is no host name fits by being the same; a star stands for one whole label, the first. */
+/* A wildcard matches exactly one label, the first. If either name is not a valid host name, they must be equal
+ * except for case. */
 static bool name_fits(struct slice name, struct slice host)
 {
     struct slice plain = host;
@@ -109,7 +110,7 @@ static bool name_fits(struct slice name, struct slice host)
         return is_text(name) && !slice_eq_str(name, ".") && are_same(name, host);
     }
     if (slice_starts(name, SLICE("*."))) {
-        struct slice rest = behind_first_label(plain);
+        struct slice rest = after_first_label(plain);
         return rest.len > 0 && are_same(slice_skip(name, 2), rest);
     }
     return are_same(name, plain);
@@ -150,10 +151,10 @@ bool tls__common_name(const X509 *cert, struct buf *out)
     int len = at < 0 ? -1
                      : ASN1_STRING_to_UTF8(
                            &text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at)));
-    bool is_there = len >= 0 && (len == 0 || memchr(text, 0, (size_t)len) == NULL);
-    if (is_there) {
+    bool is_found = len >= 0 && (len == 0 || memchr(text, 0, (size_t)len) == NULL);
+    if (is_found) {
         buf_append(out, text, (size_t)len);
     }
     OPENSSL_free(text);
-    return is_there;
+    return is_found;
 }

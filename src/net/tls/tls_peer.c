@@ -1,4 +1,4 @@
-/* What the certificates of a connection say. */
+/* Accessors for the certificates of a connection: common names and expiry. */
 #include "net/tls/tls_priv.h"
 
 bool tls_common_name(const struct sock *sock, struct buf *out)

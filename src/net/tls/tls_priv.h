@@ -1,4 +1,4 @@
-/* What tls_context.c (files, certificates) and tls_sock.c (sockets, handshakes) share. */
+/* The state and functions that the files of net/tls share. */
 #ifndef NET_TLS_PRIV_H
 #define NET_TLS_PRIV_H
 
@@ -28,7 +28,7 @@ struct tls {
     struct arena arena;
     size_t refs; /* the owner, and each socket, listener, dial and job */
     BIO_METHOD *bio;
-    SSL_CTX *context;    /* from the files as they were last usable */
+    SSL_CTX *context;    /* built from the last usable files */
     uint64_t generation; /* of `context` */
     struct tls_known *known;
     /* Reloading (tls_reload.c): a blocking call reads the files, then a job parses them if they differ. */
@@ -38,12 +38,13 @@ struct tls {
     struct timer overdue;
     struct job refresh;
     struct buf read[TLS_FILE_COUNT];  /* the job's input */
-    struct list waiting;              /* tls_sock.link: handshakes that wait for it */
+    struct list waiting;              /* tls_sock.wait: handshakes that wait for the reload */
     struct buf files[TLS_FILE_COUNT]; /* what `context` is made from; the job's while it runs */
-    SSL_CTX *next;                    /* the job's result; NULL: nothing has changed, or why_not */
-    bool is_ca_changed;               /* during tls__load() */
-    struct errbuf why_not;
-    struct errbuf told; /* the last why_not in the log: said once */
+    /* the job's result; NULL if nothing has changed, or on reload_error */
+    SSL_CTX *next;
+    bool is_ca_changed; /* during tls__load() */
+    struct errbuf reload_error;
+    struct errbuf logged_error; /* the last reload_error, so that it is logged only once */
     /* Called after `context` has been replaced; may be NULL. */
     void (*on_reload)(void *ctx, const struct tls *tls);
     void *on_reload_ctx;
@@ -62,10 +63,10 @@ BIO_METHOD *tls__bio_new(void);
 /* tls_sock.c: returns NULL unless the socket uses TLS. */
 const SSL *tls__ssl_of(const struct sock *sock);
 
-/* Into tls->arena. */
+/* Copies the options into tls->arena. */
 void tls__copy_options(struct tls *tls, const struct tls_options *options);
-/* Any thread, one at a time: makes tls->next from `files`, which it takes. They replace tls->files if
- * they are usable. */
+/* Builds tls->next from `files`, of which it takes ownership. They replace tls->files if they are usable. Any thread
+ * may call it, but only one at a time. */
 FALLIBLE tls__load(struct tls *tls, struct buf files[TLS_FILE_COUNT], struct errbuf *why);
 /* tls_sock.c: continues the handshakes in tls->waiting. */
 void tls__resume_waiting(struct tls *tls);
@@ -73,7 +74,7 @@ void tls__resume_waiting(struct tls *tls);
 FALLIBLE tls__read_files(const struct tls *tls, struct buf files[TLS_FILE_COUNT],
                          struct errbuf *why);
 
-/* Seconds since 1970 between which all certificates of a chain are good. */
+/* The period in which all certificates of a chain are valid, in seconds since 1970. */
 struct tls_validity {
     int64_t begins;
     int64_t ends;
@@ -82,10 +83,10 @@ struct tls_validity {
 /* The peer of a handshake, for checks of its certificate on the pool's threads. */
 struct tls_peer {
     const struct tls *tls;
-    char address[160];   /* "127.0.0.1:2379" */
-    char *name;          /* a server's certificate must be for it; NULL: whatever it is for */
-    uint64_t generation; /* of the context that judges it */
-    struct tls_validity validity; /* of its certificates; zero: it has shown none */
+    char address[160];            /* "127.0.0.1:2379" */
+    char *name;                   /* the name that a server's certificate must have; NULL: any */
+    uint64_t generation;          /* of the context that verifies it */
+    struct tls_validity validity; /* of its verified chain; unbounded if there is none */
     struct errbuf why;            /* what is wrong with its certificate */
     /* DNS names, each followed by a zero byte, of which one must belong to `address`. Empty: the
      * certificate needs no such check. */
@@ -95,9 +96,9 @@ struct tls_peer {
 void tls__host_of(const char *address, char *out, size_t cap);
 #define TLS_WRONG_ORIGIN "tls: \"%.160s\" does not match any of the names in its certificate"
 
-/* tls_known.c: what need not be done again for a peer that comes back. */
+/* tls_known.c: the cache of verified chains. */
 struct tls_known *tls__known_new(void);
-void tls__known_free(struct tls_known **known); /* NULLs; safe on NULL */
+void tls__known_free(struct tls_known **known); /* sets it to NULL; safe on NULL */
 /* Returns the result of tls__find_chain(), cached if possible. Any thread. */
 bool tls__verify_chain(X509_STORE_CTX *store, struct tls_peer *peer);
 /* Returns seconds since 1970, or `otherwise` for a malformed time. */
@@ -137,14 +138,14 @@ void tls__add_system_cas(struct disk *disk, X509_STORE *store);
 FALLIBLE tls__add_crls(X509_STORE *store, struct slice text, const char *path, struct errbuf *why);
 bool tls__is_revoked(X509_STORE *store, X509 *cert);
 
-/* tls_names.c. Is it an IP address, and no name? */
+/* tls_names.c: returns true if `host` is an IP address. */
 bool tls__is_address(const char *host);
-/* By its alternative names alone, never by the common name. */
+/* Returns true if a subject alternative name matches `host`. The common name is never used. */
 bool tls__is_for(const X509 *cert, const char *host);
-/* The last one, as in Go. False: none, or one with a zero inside. */
+/* Appends the last common name, as in Go. Returns false if there is none, or it contains a NUL byte. */
 bool tls__common_name(const X509 *cert, struct buf *out);
 
-/* Why the last operation of `ssl` on this thread failed. */
+/* Describes why the last operation of `ssl` on this thread failed. */
 void tls__reason(SSL *ssl, const struct tls_peer *peer, struct errbuf *out);
 
 #endif

@@ -10,12 +10,12 @@
 #include <stdio.h>
 #include <string.h>
 
-static FALLIBLE shake_hands(SSL_CTX *context, const char *host, uint16_t port, struct errbuf *why)
+static FALLIBLE handshake(SSL_CTX *context, const char *host, uint16_t port, struct errbuf *why)
 {
     SSL *ssl = NULL;
     BIO *bio = BIO_new_ssl_connect(context);
     char number[8];
-    char name[256]; /* OpenSSL's macros take no constant one */
+    char name[256]; /* OpenSSL's macros take non-const strings */
     snprintf(number, sizeof(number), "%u", port);
     snprintf(name, sizeof(name), "%s", host);
     BIO_get_ssl(bio, &ssl);
@@ -23,10 +23,10 @@ static FALLIBLE shake_hands(SSL_CTX *context, const char *host, uint16_t port, s
     BIO_set_conn_port(bio, number);
     SSL_set_tlsext_host_name(ssl, name);
     enum err err = ERR_OK;
-    bool is_good = BIO_do_connect(bio) == 1 && BIO_do_handshake(bio) == 1;
-    bool is_for = is_good && tls__is_for(SSL_get0_peer_certificate(ssl), host);
+    bool is_connected = BIO_do_connect(bio) == 1 && BIO_do_handshake(bio) == 1;
+    bool is_for = is_connected && tls__is_for(SSL_get0_peer_certificate(ssl), host);
     if (!is_for) {
-        long code = is_good ? X509_V_ERR_HOSTNAME_MISMATCH : SSL_get_verify_result(ssl);
+        long code = is_connected ? X509_V_ERR_HOSTNAME_MISMATCH : SSL_get_verify_result(ssl);
         err = errf(why, ERR_PERM, "%s",
                    code != X509_V_OK ? X509_verify_cert_error_string(code) : "no connection");
     }
@@ -59,7 +59,7 @@ FALLIBLE tls_probe(const char *host, uint16_t port, const char *ca_file, struct 
     SSL_CTX *context = SSL_CTX_new(TLS_client_method());
     SSL_CTX_set_verify(context, SSL_VERIFY_PEER, NULL);
     enum err err = trust_file(context, ca_file, why);
-    err = err == ERR_OK ? shake_hands(context, host, port, why) : err;
+    err = err == ERR_OK ? handshake(context, host, port, why) : err;
     SSL_CTX_free(context);
     return err;
 }

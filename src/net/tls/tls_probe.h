@@ -1,7 +1,7 @@
-/* Looks once whether a server shows a certificate for its name that one of the authorities has signed.
+/* Connects to a server once, and checks that its certificate is valid for `host` and signed by a CA in `ca_file`.
  *
- * Threads: any; blocks until the handshake is over.
- * Failure: ERR_PERM: it does not, or cannot be reached; ERR_INVALID: `ca_file` has no authorities. */
+ * Threads:   any; blocks until the handshake is over.
+ * Failure:   ERR_PERM if the check fails or the server is unreachable; ERR_INVALID if `ca_file` has no certificate. */
 #ifndef NET_TLS_PROBE_H
 #define NET_TLS_PROBE_H
 

@@ -75,15 +75,16 @@ FALLIBLE tls__read_files(const struct tls *tls, struct buf files[TLS_FILE_COUNT]
     return err;
 }
 
-/* Logs a new tls->why_not, continues the waiting handshakes, and drops the caller's reference. */
+/* Logs a new tls->reload_error, continues the waiting handshakes, and drops the caller's reference. */
 static void report_and_resume(struct tls *tls)
 {
-    if (tls->why_not.text[0] != 0 && strcmp(tls->why_not.text, tls->told.text) != 0) {
+    if (tls->reload_error.text[0] != 0 &&
+        strcmp(tls->reload_error.text, tls->logged_error.text) != 0) {
         LOG_WARN(tls->options.log,
                  "cannot reload the TLS files; keeping the last usable certificates",
-                 log_error(tls->why_not.text));
+                 log_error(tls->reload_error.text));
     }
-    tls->told = tls->why_not;
+    tls->logged_error = tls->reload_error;
     tls__resume_waiting(tls);
     tls__unref(tls);
 }
@@ -110,8 +111,8 @@ static void load_some(struct tls *tls, enum tls_file first, enum tls_file last)
         return;
     }
     tls->next = before;
-    if (tls->why_not.text[0] == 0) { /* An error of reading names the cause better. */
-        tls->why_not = why;
+    if (tls->reload_error.text[0] == 0) { /* A read error names the cause better. */
+        tls->reload_error = why;
     }
 }
 
@@ -152,8 +153,8 @@ static void on_read(enum err err, struct slice response, const char *why, void *
     tls->reading = NULL;
     tls->is_overdue = false;
     tls->refs++;
-    errf(&tls->why_not, err, "%s", err == ERR_OK ? "" : why);
-    if (response.len == 0 || !have_files_changed(tls, response)) { /* 0: no thread has read them */
+    errf(&tls->reload_error, err, "%s", err == ERR_OK ? "" : why);
+    if (response.len == 0 || !have_files_changed(tls, response)) { /* 0: the read never ran */
         finish_refresh(&tls->refresh);
         return;
     }
@@ -168,7 +169,7 @@ static void on_read_overdue(struct timer *timer)
     const struct tls_options *options = &tls->options;
     tls->is_overdue = true;
     tls->refs++;
-    errf(&tls->why_not, ERR_IO,
+    errf(&tls->reload_error, ERR_IO,
          "reading the TLS files timed out; check their file system (cert \"%s\", key \"%s\", CA "
          "\"%s\", CRL \"%s\")",
          options->cert_file, options->key_file, options->ca_file, options->crl_file);

@@ -9,7 +9,7 @@
 
 #define SERIAL_LEN 16
 
-/* "[::1]:2379" and "host:2379" without port and brackets; an address may come bare. */
+/* Appends a subject alternative name for "[::1]:2379", "host:2379" or a bare host, without port and brackets. */
 static void add_name(struct buf *names, const char *text)
 {
     char host[256];

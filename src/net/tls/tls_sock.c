@@ -1,17 +1,16 @@
-/* TLS sockets: handshakes on the pool, then a filter of bytes.
+/* TLS sockets. The handshake runs on the pool; after it, the socket encrypts and decrypts the bytes of an inner
+ * socket. Its stages are:
  *
- *   FRESH    waits for the files to be read        tls->context is current
- *   SHAKING  bytes go to and fro, jobs compute     the handshake ends, or its time does
- *            and the peer's DNS names are checked
- *   UP       its user has it                       close
+ *   FRESH       waits for a client's first bytes, and for the reload of the TLS files
+ *   HANDSHAKE   exchanges messages, with one job per step, and then checks the peer's DNS names
+ *   UP          belongs to its user, until that closes it
  *
- * A job has the whole socket while it runs: the loop neither reads nor writes it then, and if it is
- * closed meanwhile it goes when the job is back.
+ * A running job owns the whole socket: the loop neither reads nor writes it. If it is closed meanwhile, it is freed
+ * when the job completes.
  *
- * Writes: a socket that takes only a part of what was encrypted keeps the rest in `out`, and the
- * plain bytes count as not written until the rest has left (`owed`). So when all is written the
- * system has all of it, and the socket may be closed. The same bytes come again in the next write,
- * and are skipped.
+ * Writes: if the inner socket accepts only a part of the ciphertext, the rest stays in `out`, and its plaintext
+ * (`owed`) counts as unwritten until that has been sent. So once everything is reported as written, the kernel has
+ * it, and the socket may be closed. The caller passes the same plaintext to the next write, which skips it.
  *
  * net_read() and net_writev() may run on an I/O thread, so their buffers are on the stack. */
 #include "base/mem.h"
@@ -23,19 +22,19 @@
 #include <openssl/x509v3.h>
 #include <stdio.h>
 
-/* As Go's http.Transport gives it. */
+/* The handshake timeout, as in Go's http.Transport. */
 #define HANDSHAKE_NS (10 * NS_PER_SEC)
 #define UNFINISHED_MAX 4096
 /* A handshake that has begun takes about this much memory, plus twice its input. */
 #define HANDSHAKE_BYTES ((uint64_t)32 * 1024)
 /* Handshakes may always take this much, so that renewals and operators get through. */
 #define UNFINISHED_ALWAYS_BYTES ((uint64_t)8 << 20)
-/* Most bytes of a handshake that OpenSSL has not read yet. It refuses longer certificates itself. */
+/* The most handshake input that OpenSSL has not read yet. OpenSSL itself rejects longer certificates. */
 #define HANDSHAKE_IN_MAX ((size_t)256 * 1024)
 #define RECORD_LEN ((size_t)16384)
 #define READ_LEN ((size_t)64 * 1024)
 
-/* A connection that closes without a word (a port check) has no line in the log, as in etcd. */
+/* A connection that closes during the handshake, such as a port check, is not logged, as in upstream etcd. */
 #define CLOSED "EOF"
 
 struct tls_listener {
@@ -68,7 +67,7 @@ static struct tls_sock *sock_of(struct sock *sock)
 static void sock_free(struct tls_sock *sock)
 {
     if (sock->is_working || sock->is_calling) {
-        return; /* comes again behind it */
+        return; /* called again when the job or the callback returns */
     }
     if (tls_host_enter()) {
         SSL_free(sock->ssl);
@@ -104,8 +103,8 @@ static void sock_kill(struct tls_sock *sock)
     }
 }
 
-/* Writes `first` and then `out`, and keeps the rest in `out`. Returns false if a part stays or, with
- * *err_out, is lost. */
+/* Writes `first` and then `out`, and keeps the rest in `out`. Returns false if anything is unsent; *err_out is set
+ * if the write has failed. */
 static bool push(struct tls_sock *sock, struct slice first, enum err *err_out)
 {
     struct slice second = buf_slice(&sock->out);
@@ -146,7 +145,7 @@ static struct tls_dial dial_free(struct tls_dial *dial)
     return ended;
 }
 
-static void tell_dial(struct tls_sock *sock, const char *failure)
+static void finish_dial(struct tls_sock *sock, const char *failure)
 {
     struct tls_dial ended = dial_free(sock->dial);
     struct errbuf why = {{0}};
@@ -171,7 +170,7 @@ static void handshake_failed(struct tls_sock *sock, const char *why)
                  log_str("server-name", name == NULL ? "" : name), log_str("error", why));
     }
     if (sock->dial != NULL) {
-        tell_dial(sock, why);
+        finish_dial(sock, why);
     } else {
         sock_kill(sock);
     }
@@ -185,7 +184,7 @@ static void handshake_done(struct tls_sock *sock)
     sock->stage = STAGE_UP;
     sock_want_read(sock->inner, true);
     if (sock->dial != NULL) {
-        tell_dial(sock, NULL);
+        finish_dial(sock, NULL);
     } else {
         sock->listener->accept(&sock->sock, &address, sock->listener->ctx);
     }
@@ -213,7 +212,7 @@ static void check_names(struct tls_sock *sock)
         sock->tls->env, host, buf_slice(&sock->peer.unverified_names), on_names_checked, sock);
 }
 
-static void shake(struct tls_sock *sock)
+static void handshake_step(struct tls_sock *sock)
 {
     sock->feed = buf_slice(&sock->in);
     ERR_clear_error();
@@ -231,7 +230,7 @@ static void on_job_run(struct job *job)
 {
     struct tls_sock *sock = CONTAINER_OF(job, struct tls_sock, job);
     if (tls_host_enter()) {
-        shake(sock);
+        handshake_step(sock);
         tls_host_leave();
     } else {
         sock->outcome = OUTCOME_FAILED;
@@ -239,7 +238,7 @@ static void on_job_run(struct job *job)
     }
 }
 
-static void after_shaking(struct tls_sock *sock)
+static void after_handshake_step(struct tls_sock *sock)
 {
     enum err err;
     sock->is_working = false;
@@ -247,7 +246,7 @@ static void after_shaking(struct tls_sock *sock)
         sock_free(sock);
         return;
     }
-    push_rest(sock, &err); /* an alert, too */
+    push_rest(sock, &err); /* also sends the alert of a failure */
     if (sock->outcome == OUTCOME_FAILED) {
         handshake_failed(sock, sock->why.text);
     } else if (err != ERR_OK) {
@@ -263,11 +262,11 @@ static void after_shaking(struct tls_sock *sock)
 
 static void on_job_done(struct job *job)
 {
-    after_shaking(CONTAINER_OF(job, struct tls_sock, job));
+    after_handshake_step(CONTAINER_OF(job, struct tls_sock, job));
 }
 
-/* The context is current, and there is something to do. */
-static void work(struct tls_sock *sock)
+/* Starts the job for the next step of the handshake. tls->context must be current. */
+static void start_handshake_step(struct tls_sock *sock)
 {
     const struct tls *tls = sock->tls;
     if (sock->ssl == NULL && tls__ssl_new(sock, tls->context, tls->generation,
@@ -275,7 +274,7 @@ static void work(struct tls_sock *sock)
         handshake_failed(sock, "tls: OpenSSL cannot create a connection");
         return;
     }
-    sock->stage = STAGE_SHAKING;
+    sock->stage = STAGE_HANDSHAKE;
     sock->is_working = true;
     sock->job = (struct job){.run = on_job_run, .done = on_job_done};
     executor_submit(env_pool(tls->env, POOL_TLS), &sock->job);
@@ -287,7 +286,7 @@ void tls__resume_waiting(struct tls *tls)
     list_init(&waiting);
     list_splice(&waiting, &tls->waiting);
     for (struct list *node = list_pop(&waiting); node != NULL; node = list_pop(&waiting)) {
-        work(CONTAINER_OF(node, struct tls_sock, wait));
+        start_handshake_step(CONTAINER_OF(node, struct tls_sock, wait));
     }
 }
 
@@ -299,7 +298,7 @@ static void start_when_current(struct tls_sock *sock)
     if (tls->is_refreshing && !tls->is_overdue) {
         list_add_tail(&tls->waiting, &sock->wait);
     } else {
-        work(sock);
+        start_handshake_step(sock);
     }
 }
 
@@ -312,8 +311,8 @@ void tls_limit_handshakes(struct tls *tls, tls_memory_fn *has_memory, void *ctx)
     }
 }
 
-/* Counts `len` bytes of input. The pool allocates later, so the whole estimate has to fit beside the measured memory.
- * Returns false if the socket has been closed. */
+/* Counts `len` bytes of input. The pool allocates later, so the whole estimate has to fit in addition to the
+ * measured memory. Returns false if the socket has been closed. */
 static bool admit_input(struct tls_sock *sock, size_t len)
 {
     struct tls *tls = sock->tls;
@@ -330,7 +329,7 @@ static bool admit_input(struct tls_sock *sock, size_t len)
     return is_open;
 }
 
-static void on_shaking_readable(struct tls_sock *sock)
+static void on_handshake_readable(struct tls_sock *sock)
 {
     UNINITIALIZED uint8_t bytes[READ_LEN];
     size_t len = 0;
@@ -352,7 +351,7 @@ static void on_shaking_readable(struct tls_sock *sock)
     if (sock->stage == STAGE_FRESH) {
         start_when_current(sock);
     } else {
-        work(sock);
+        start_handshake_step(sock);
     }
 }
 
@@ -365,7 +364,7 @@ static void on_timer(struct timer *timer)
                   : "TLS handshake timeout: no response from DNS for the names in the certificate");
 }
 
-/* ---- the socket beneath ---------------------------------------------------------------------- */
+/* ---- the inner socket ------------------------------------------------------------------------ */
 
 static void call_readable(struct tls_sock *sock)
 {
@@ -393,7 +392,7 @@ static void on_readable(struct sock *, void *ctx)
     if (sock->stage == STAGE_UP) {
         call_readable(sock);
     } else if (!sock->is_working && sock->name_check == NULL) {
-        on_shaking_readable(sock);
+        on_handshake_readable(sock);
     }
 }
 
@@ -412,7 +411,7 @@ static void on_writable(struct sock *inner, void *ctx)
         sock_shutdown(inner);
     } else if (sock->wants_write) {
         sock->is_calling = true;
-        sock->handler->writable(&sock->sock, sock->ctx); /* learns of an error as it writes */
+        sock->handler->writable(&sock->sock, sock->ctx); /* its next write returns any error */
         sock->is_calling = false;
         if (sock->inner == NULL) {
             sock_free(sock);
@@ -448,7 +447,7 @@ static struct tls_sock *sock_new(struct tls *tls, struct sock *inner, const char
     return sock;
 }
 
-/* ---- what its user calls --------------------------------------------------------------------- */
+/* ---- the socket operations ------------------------------------------------------------------- */
 
 static void net_set_handler(struct sock *base, const struct sock_handler *handler, void *ctx)
 {
@@ -479,10 +478,10 @@ static enum err read_plain(struct tls_sock *sock, uint8_t cipher[READ_LEN], uint
             break; /* Another read would only return EAGAIN. */
         }
         if (failure == SSL_ERROR_WANT_READ) {
-            size_t asked = MIN(len - *got, READ_LEN);
-            TRY(sock_read(sock->inner, cipher, asked, &part));
+            size_t wanted = MIN(len - *got, READ_LEN);
+            TRY(sock_read(sock->inner, cipher, wanted, &part));
             sock->feed = slice_of(cipher, part);
-            is_drained = part < asked;
+            is_drained = part < wanted;
         } else if (failure == SSL_ERROR_ZERO_RETURN) {
             return ERR_EOF;
         } else if (failure != SSL_ERROR_NONE) {
@@ -627,8 +626,9 @@ static void net_want_write(struct sock *base, bool wanted)
     sock_want_write(sock->inner, wanted || sock->out.len > 0);
 }
 
-/* Tells the peer that nothing was cut off. */
-static bool say_end(struct tls_sock *sock)
+/* Sends close_notify, so that the peer knows that nothing was truncated. Returns true if all output has been
+ * written. */
+static bool send_close_notify(struct tls_sock *sock)
 {
     enum err err;
     if (tls_host_enter()) {
@@ -643,7 +643,7 @@ static void net_shutdown(struct sock *base)
 {
     struct tls_sock *sock = sock_of(base);
     sock->is_shutting = true;
-    if (say_end(sock)) {
+    if (send_close_notify(sock)) {
         sock_shutdown(sock->inner);
     }
 }
@@ -667,7 +667,7 @@ static void net_close(struct sock *base)
 {
     struct tls_sock *sock = sock_of(base);
     if (!sock->is_shutting) {
-        say_end(sock);
+        send_close_notify(sock);
     }
     sock_kill(sock);
 }

@@ -4,17 +4,18 @@
 
 #include "net/tls/tls_priv.h"
 
-/* Encrypted in one go before it is handed to the socket. With its overhead it fits into one offloaded TCP segment, which
- * has a little less than 64 KiB; a remainder would take a packet of its own. */
+/* The plaintext that is encrypted for one write to the socket. With its overhead it fits into one offloaded TCP
+ * segment, which has a little less than 64 KiB; a remainder would take a packet of its own. */
 #define BATCH_LEN ((size_t)63 * 1024)
 #define BATCH_OVERHEAD 512 /* The headers and tags of a batch; any excess goes to `out`. */
 
 enum stage {
     STAGE_FRESH,
-    STAGE_SHAKING,
+    STAGE_HANDSHAKE,
     STAGE_UP,
 };
 
+/* The result of one handshake step. OUTCOME_MORE needs more input. */
 enum outcome {
     OUTCOME_MORE,
     OUTCOME_DONE,
@@ -43,22 +44,22 @@ struct tls_sock {
     struct list wait;         /* tls->waiting */
     struct timer timer;       /* HANDSHAKE_NS */
     struct job job;           /* a step of the handshake */
-    enum outcome outcome;     /* the job's */
+    enum outcome outcome;     /* the result of the job */
     struct errbuf why;
     bool is_working;               /* the job runs */
     struct name_check *name_check; /* of peer.unverified_names; NULL: none is in flight */
-    /* Who is told of the end of the handshake: one of them. */
+    /* One of these two is notified when the handshake ends. */
     struct tls_listener *listener;
     struct tls_dial *dial;
-    /* Its user's. */
+    /* The callbacks of the socket's user. */
     const struct sock_handler *handler;
     void *ctx;
-    struct task again; /* there is more to read, though the socket beneath is empty */
+    struct task again; /* reports buffered input while the inner socket is empty */
     bool wants_read;
     bool wants_write;
-    bool is_shutting; /* FIN when `out` has left */
+    bool is_shutting; /* send FIN once `out` is written */
     bool at_eof;
-    bool is_calling; /* inside of a callback: freed behind it */
+    bool is_calling; /* a callback is running, so freeing is deferred */
 };
 
 /* Creates sock->ssl. A client verifies that the server's certificate is for `name`. */
