@@ -18,11 +18,10 @@ typedef void log_sweep_fn(struct log_compressor *compressor, void *ctx);
 /* ERR_IO: the thread cannot be started. */
 FALLIBLE log_compressor_open(struct disk *disk, log_sweep_fn *sweep, void *ctx,
                              struct log_compressor **out, struct errbuf *why);
-/* Interrupts the work for good; safe on NULL. Returns false if the thread is blocked in the file
- * system; the caller must then neither close the compressor nor free what sweep() uses. */
+/* Stops compression permanently; safe on NULL. Returns false if the thread is blocked in the file system; the caller
+ * must then neither close the compressor nor free what sweep() uses. */
 bool log_compressor_stop(struct log_compressor *compressor);
-void log_compressor_close(
-    struct log_compressor **compressor); /* after a stop; NULLs; safe on NULL */
+void log_compressor_close(struct log_compressor **compressor); /* call after a stop; safe on NULL */
 /* Requests a sweep, and does not wait for it. */
 void log_compressor_wake(struct log_compressor *compressor);
 

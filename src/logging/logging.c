@@ -14,19 +14,19 @@
 #define MEGABYTE ((uint64_t)1 << 20)
 #define DAY_NS (24 * GO_NS_PER_HOUR)
 #define MAXSIZE_DEFAULT_MB 100
-#define BACKUPS_MAX 10000 /* old files looked at */
-/* "-2006-01-02T15-04-05.000": what stands between name and extension of a rotated file. */
+#define BACKUPS_MAX 10000 /* rotated files that one sweep examines */
+/* The length of "-2006-01-02T15-04-05.000", the timestamp between the name and the extension of a rotated file. */
 #define STAMP_LEN 24
 #define JOURNAL "systemd/journal"
 
 struct rotation {
     bool on;
     uint64_t size_max;    /* bytes */
-    int64_t age_max_ns;   /* 0: any */
-    uint64_t backups_max; /* 0: any */
+    int64_t age_max_ns;   /* 0: no limit */
+    uint64_t backups_max; /* 0: no limit */
     bool local_time;
     bool compress;
-    const char *stranger; /* a name of --log-rotation-config-json that means nothing, or NULL */
+    const char *unknown_key; /* an unknown key in --log-rotation-config-json, or NULL */
 };
 
 struct output {
@@ -50,13 +50,12 @@ struct logging {
     size_t output_count;
     struct log log;
     struct log_queue *queue; /* NULL without options.is_queued */
-    const char *stranger;    /* as in struct rotation */
+    const char *unknown_key; /* as in struct rotation */
 };
 
-/* ---- rotation
- * --------------------------------------------------------------------------------------- */
+/* ---- rotation -------------------------------------------------------------------------------- */
 
-/* Directory, name and extension of a log file: "a/b.log" is "a", "b" and ".log". */
+/* Directory, name and extension of a log file: "a/b.log" is "a/", "b" and ".log". */
 struct name {
     struct slice dir; /* with its slash, or empty */
     struct slice stem;
@@ -77,7 +76,7 @@ static struct name split_name(const char *path)
     };
 }
 
-/* What the file is called once it is put away at `now_ns`; appends. */
+/* Appends the path that the file gets if it is rotated at `now_ns`. */
 static void backup_path(const struct output *output, int64_t now_ns, struct buf *path)
 {
     struct name name = split_name(output->path);
@@ -134,7 +133,8 @@ static int newest_first(const void *a, const void *b)
     return strcmp(*(const char *const *)b, *(const char *const *)a);
 }
 
-/* The base name a file put away at the age limit would have: names sort by time. */
+/* Returns the base name of a file that was rotated exactly at the age limit, or "" without a limit. Names sort by
+ * time, so all smaller ones have expired. */
 static const char *age_limit(const struct output *output, struct arena *arena, int64_t now_ns)
 {
     struct buf path = {0};
@@ -190,10 +190,10 @@ static void sweep_backups(struct output *output, struct log_compressor *compress
     struct backups *backups = ARENA_NEW(&arena, struct backups);
     *backups = (struct backups){.arena = &arena, .name = split_name(output->path)};
     const struct slice dir = backups->name.dir;
-    const char *folder =
+    const char *directory =
         dir.len == 0 ? "." : arena_strndup(&arena, (const char *)dir.data, dir.len);
     const char *limit = age_limit(output, &arena, now_ns);
-    if (disk_list(disk, folder, note_backup, backups, NULL) == ERR_OK && backups->count > 0) {
+    if (disk_list(disk, directory, note_backup, backups, NULL) == ERR_OK && backups->count > 0) {
         qsort(backups->names, backups->count, sizeof(backups->names[0]), newest_first);
     }
     size_t plain_len = backups->name.stem.len + STAMP_LEN + backups->name.extension.len;
@@ -242,7 +242,7 @@ static enum err open_file(struct output *output, struct errbuf *why)
     return file_size(output->file, &output->size, why);
 }
 
-/* Whoever could read the old file, such as a log shipper's group, can read the new one. */
+/* Copies group and mode, so that readers of the old file, such as a log shipper, can read the new one. */
 static void copy_permissions(struct output *output, const char *old_path)
 {
     struct disk *disk = output->logging->options.disk;
@@ -262,7 +262,7 @@ static void copy_permissions(struct output *output, const char *old_path)
     }
 }
 
-/* Names the full file after the time and begins a new one. */
+/* Renames the current file with a timestamp, and opens a new one. */
 static enum err rotate(struct output *output, int64_t now_ns)
 {
     struct disk *disk = output->logging->options.disk;
@@ -283,16 +283,16 @@ static enum err rotate(struct output *output, int64_t now_ns)
     return ERR_OK;
 }
 
-/* ---- files
- * ------------------------------------------------------------------------------------------ */
+/* ---- files ----------------------------------------------------------------------------------- */
 
-/* A full disk may have taken a part of the lines that are told to be missing. */
-static void cut_part(struct output *output)
+/* Removes what a failed write has left, because a full disk may accept a part of the lines that are reported as
+ * lost. */
+static void truncate_partial_write(struct output *output)
 {
     uint64_t size = 0;
     if (file_size(output->file, &size, NULL) == ERR_OK && size > output->size) {
         enum err err = file_truncate(output->file, output->size, NULL);
-        (void)err; /* then it stays */
+        (void)err; /* the partial line then stays */
     }
 }
 
@@ -329,7 +329,7 @@ static enum err write_line(struct output *output, struct slice line)
     }
     enum err err = file_pwrite(output->file, line.data, line.len, output->size, NULL);
     if (err != ERR_OK) {
-        cut_part(output);
+        truncate_partial_write(output);
         return err;
     }
     output->size += line.len;
@@ -362,7 +362,7 @@ static bool creates_directory(const struct logging *logging)
     return logging->options.rotate && !logging->options.needs_directory;
 }
 
-/* Whether the file could be written to, as far as that can be told without making it. */
+/* Checks that the file could be opened, as far as possible without creating it. */
 static enum err check_file(const struct logging *logging, const char *path, struct errbuf *why)
 {
     struct disk *disk = logging->options.disk;
@@ -371,16 +371,17 @@ static enum err check_file(const struct logging *logging, const char *path, stru
         return errf(why, ERR_INVALID, "open sink \"%s\": open %s: is a directory", path, path);
     }
     struct slice dir = split_name(path).dir;
-    char *folder =
+    char *directory =
         dir.len == 0 ? mem_strdup(".") : mem_printf("%.*s", (int)dir.len, (const char *)dir.data);
-    enum err err = creates_directory(logging) || disk_exists(disk, folder) ? ERR_OK : ERR_NOT_FOUND;
-    mem_free(folder);
+    enum err err =
+        creates_directory(logging) || disk_exists(disk, directory) ? ERR_OK : ERR_NOT_FOUND;
+    mem_free(directory);
     return err == ERR_OK
                ? ERR_OK
                : err_wrap(why, logging_open_error(err, path, why), "open sink \"%s\"", path);
 }
 
-/* zap's sentence, and the mode it opens with. */
+/* Opens a log file. Compatibility: the error message and the file mode are zap's. */
 static enum err add_file(struct logging *logging, const char *path, const struct rotation *rotation,
                          struct log_sink *out, struct errbuf *why)
 {
@@ -407,7 +408,7 @@ static enum err add_file(struct logging *logging, const char *path, const struct
     return ERR_OK;
 }
 
-/* zap takes outputs as URLs, too: "file:///var/log/etcd.log". */
+/* Returns the path of an output, which zap also accepts as a URL: "file:///var/log/etcd.log". */
 static const char *file_path(const char *output)
 {
     static const char *const prefixes[] = {"file://localhost/", "file:///"};
@@ -420,12 +421,11 @@ static const char *file_path(const char *output)
     return output;
 }
 
-/* ---- opening
- * ------------------------------------------------------------------------------------------ */
+/* ---- opening --------------------------------------------------------------------------------- */
 
-/* "stdout" and "stderr", also by the names they have as files: the stream that is open already is
- * written to. To open it again fails where it is a socket, as under systemd, and begins at the
- * start of a file that the shell has redirected it to. */
+/* Returns "stdout" or "stderr" if the output names that stream, also by a path, or else NULL. The open descriptor
+ * must be used: reopening fails for a socket, as under systemd, and would overwrite the start of a file that the
+ * shell has redirected it to. */
 static const char *stream_name(const char *output)
 {
     static const struct {
@@ -464,8 +464,8 @@ static const struct json *rotation_member(const struct json *root, const char *n
     return found;
 }
 
-/* The first name that means nothing, or NULL. */
-static const char *rotation_stranger(struct arena *arena, const struct json *root)
+/* Returns the first unknown key of the rotation settings, or NULL. */
+static const char *rotation_unknown_key(struct arena *arena, const struct json *root)
 {
     static const char *const names[] = {"maxsize", "maxage", "maxbackups", "localtime", "compress"};
     for (const struct json *child = root->children.first; child != NULL; child = child->next) {
@@ -515,7 +515,7 @@ static enum err parse_rotation(struct arena *arena, const char *text, struct rot
     TRY(rotation_number(root, "maxbackups", 1 << 20, &backups, why));
     *out = (struct rotation){
         .on = true,
-        .stranger = rotation_stranger(arena, root),
+        .unknown_key = rotation_unknown_key(arena, root),
         .size_max = (megabytes == 0 ? MAXSIZE_DEFAULT_MB : megabytes) * MEGABYTE,
         .age_max_ns = (int64_t)days * DAY_NS,
         .backups_max = backups,
@@ -549,7 +549,7 @@ static int by_text(const void *a, const void *b)
     return strcmp(*(const char *const *)a, *(const char *const *)b);
 }
 
-/* The sinks' names: sorted, each once; "/dev/null" alone when it is among them. */
+/* Returns the names of the outputs in `merged`, sorted and without duplicates. "/dev/null" among them disables all. */
 static enum err merge_outputs(struct logging *logging, const char **merged, size_t *count_out,
                               struct errbuf *why)
 {
@@ -617,7 +617,7 @@ static enum err parse_form(const struct logging_options *options, struct log_opt
     return log_level_parse(slice_str(options->level), &out->level, why);
 }
 
-/* Compatibility: etcd's priorities; what the journal does not take goes to standard error. */
+/* Compatibility: the priorities are upstream's, and a line that the journal rejects goes to standard error. */
 static void journal_sink(void *ctx, enum log_level level, struct slice line)
 {
     enum { CRITICAL = 2, ERROR = 3, WARNING = 4, INFO = 6, DEBUG = 7 };
@@ -642,7 +642,7 @@ static enum err open_sinks(struct logging *logging, struct log_options *out, str
     size_t count = 0;
     TRY(merge_outputs(logging, merged, &count, why));
     TRY(check_rotation(logging, &rotation, why));
-    logging->stranger = rotation.stranger;
+    logging->unknown_key = rotation.unknown_key;
     for (size_t i = 0; i < count; i++) {
         if (options->is_check) {
             bool is_file = logging_file_of(merged[i]) != NULL;
@@ -716,10 +716,10 @@ FALLIBLE logging_open(const struct logging_options *options, struct logging **ou
         logging_close(&logging);
         return err;
     }
-    if (logging->stranger != NULL) {
+    if (logging->unknown_key != NULL) {
         struct log log = log_handle(logging->core, NULL);
         LOG_WARN(&log, "ignoring an unsupported configuration setting",
-                 log_str("setting", logging->stranger),
+                 log_str("setting", logging->unknown_key),
                  log_str("reason", "log-rotation-config-json supports only maxsize, maxage, "
                                    "maxbackups, localtime and compress"));
     }
@@ -738,8 +738,8 @@ void logging_close(struct logging **logging)
         is_idle = log_compressor_stop((*logging)->outputs[i].compressor) && is_idle;
     }
     if (!is_idle || !posix_log_queue_close(&(*logging)->queue)) {
-        *logging =
-            NULL; /* a blocked thread still uses the memory, and the process is about to exit */
+        /* A blocked thread still uses the memory, and the process is about to exit. */
+        *logging = NULL;
         return;
     }
     log_core_free(&(*logging)->core);

@@ -1,16 +1,15 @@
-/* Where log lines go: --log-outputs, --log-format, --log-level and rotation made into a logger.
+/* Builds a logger from --log-outputs, --log-format, --log-level and the rotation settings.
  *
- * Outputs are "default" and "stderr" (standard error), "stdout", or paths of files, also as
- * "file:///path", which are appended to; "/dev/null" among them silences all. With rotation the one file is renamed to
- * name-<time>.ext when it would grow over its size, and old ones are removed by number and age,
- * as lumberjack does. With "compress" a thread then gzips them (log_compress.h).
+ * An output is "default" or "stderr" (standard error), "stdout", "systemd/journal", or a file to append to, as a
+ * path or as "file:///path". "/dev/null" among them disables all. With rotation, the single file is renamed to
+ * name-<time>.ext before it exceeds its size, and old files are removed by number and age, as lumberjack does. With
+ * "compress", a thread then gzips them (log_compress.h).
  *
- * A line that a file does not take goes to standard error instead.
+ * A line that cannot be written to a file goes to standard error instead.
  *
- * Ownership: logging_close() closes files and frees the core; no handle may be used after it.
- * Threads:   as base/log.h; files belong to the thread that logs, or with is_queued to their writer
- *            threads.
- * Failure:   etcd's own sentences. */
+ * Ownership: logging_close() closes the files and frees the core; no handle may be used after it.
+ * Threads:   as base/log.h; files belong to the thread that logs or, with is_queued, to their writer threads.
+ * Failure:   the error messages are those of upstream etcd. */
 #ifndef CONFIG_LOGGING_H
 #define CONFIG_LOGGING_H
 
@@ -27,10 +26,12 @@ struct logging_options {
     bool rotate;
     bool needs_directory;      /* a missing directory is an error even with rotation */
     const char *rotation_json; /* --log-rotation-config-json */
-    bool is_check;             /* every line goes to standard error; files are judged, not made */
+    /* validation only: files are checked but not created, and all lines go to standard error */
+    bool is_check;
     bool is_queued;      /* a blocked output does not block the caller (env/posix/posix_log.h) */
     bool defers_threads; /* until logging_start_threads(); lines are written directly meanwhile */
-    struct log warnings; /* takes errors of rotation; no core: this log, if it is queued */
+    /* receives rotation errors; if it has no core, this log does, provided that it is queued */
+    struct log warnings;
     struct disk *disk;
     log_clock_fn *clock;
     void *clock_ctx;
@@ -50,14 +51,14 @@ const struct logging_options *logging_options(const struct logging *logging);
 /* Returns the path of an output, or NULL if it is a stream, the journal or /dev/null. */
 const char *logging_file_of(const char *output);
 
-/* For lines that were made elsewhere: writes whole ones to every output, on any thread, one call at a time. Without a
- * line it only opens the files. */
+/* Writes complete, preformatted lines to every output. Any thread may call it, but only one at a time. With no lines
+ * it only opens the files. */
 void logging_write(struct logging *logging, struct slice lines);
 /* Reopens the files at the next write, after an external rotation. It needs options.warnings. */
 void logging_reopen(struct logging *logging);
 
-/* Puts the sentence in *why (may be NULL) in Go's words where it has a known cause: "open x: no
- * such file or directory". Returns `err`. For configuration files too. */
+/* For a missing file or a denied permission, rewrites *why (may be NULL) as Go's message: "open x: no such file or
+ * directory". Returns `err`. It is also used for configuration files. */
 enum err logging_open_error(enum err err, const char *path, struct errbuf *why);
 
 #endif
