@@ -38,7 +38,8 @@ struct check {
     const char *missing_usage;
 };
 
-static void judge(struct check *check, const char *title, enum err err, const struct errbuf *why)
+static void report_if_error(struct check *check, const char *title, enum err err,
+                            const struct errbuf *why)
 {
     if (err != ERR_OK) {
         config_log_suspects(check->config, why->text);
@@ -63,7 +64,7 @@ static FALLIBLE check_join(const struct check *check, struct arena *arena, struc
     if (err != ERR_OK) {
         return err_wrap(why, err, "cannot use --join-password-file");
     }
-    /* Reading would use up a pipe. */
+    /* Reading a pipe would consume its contents. */
     return posix_is_stream(config->join_password_file)
                ? ERR_OK
                : join_read_password(config, check->env->disk, arena, &password, why);
@@ -94,7 +95,7 @@ FALLIBLE etcd_check_start(struct disk *disk, const struct config *config, struct
     return bootstraps ? config_check_new_cluster(config, why) : ERR_OK;
 }
 
-/* Follows a member without data up to its first request to another host. */
+/* Checks what a member without data does at startup, up to its first request to another host. */
 static FALLIBLE check_new_member(const struct check *check, struct arena *arena, struct errbuf *why)
 {
     const struct config *config = check->config;
@@ -155,18 +156,20 @@ static void check_first_start(struct check *check)
     arena_init(&arena);
     if (check->is_proxy) {
         if (!v2_members_is_known(disk, arena_printf(&arena, "%s/proxy", config->data_dir))) {
-            judge(check, "cannot find the cluster", check_new_proxy(check, &arena, &why), &why);
+            report_if_error(check, "cannot find the cluster", check_new_proxy(check, &arena, &why),
+                            &why);
         }
     } else if (incomplete_refuse(disk, config->data_dir, &why) != ERR_OK ||
                etcd_check_start(disk, config, &why) != ERR_OK) {
-        judge(check, "the member cannot start", ERR_INVALID, &why);
+        report_if_error(check, "the member cannot start", ERR_INVALID, &why);
     } else {
         enum err err = wal_exists(disk, config_wal_dir(config), &has_wal, &why);
         /* The check may run as a user who cannot read the data. A member that was added then counts as started. */
-        judge(check, "cannot access the data directory", err == ERR_PERM ? ERR_OK : err, &why);
+        report_if_error(check, "cannot access the data directory", err == ERR_PERM ? ERR_OK : err,
+                        &why);
         if (!has_wal && (err == ERR_OK || strcmp(config->initial_cluster_state, "new") == 0)) {
-            judge(check, "cannot bootstrap the cluster", check_new_member(check, &arena, &why),
-                  &why);
+            report_if_error(check, "cannot bootstrap the cluster",
+                            check_new_member(check, &arena, &why), &why);
         }
     }
     arena_fini(&arena);
@@ -181,7 +184,7 @@ static struct tls *load_certificates(struct check *check, tls_reader *read)
     struct errbuf why = {{0}};
     struct tls *tls = NULL;
     enum err err = read(check->env, check->loop, check->config, &check->log, &tls, &why);
-    judge(check, "cannot load the TLS certificates", err, &why);
+    report_if_error(check, "cannot load the TLS certificates", err, &why);
     return tls;
 }
 
@@ -239,7 +242,7 @@ static void check_tokens(struct check *check)
     struct signed_tokens *tokens = NULL;
     enum err err = signed_tokens_new(check->env, check->loop, &check->log,
                                      check->config->auth_token, &tokens, &why);
-    judge(check, "cannot load the JWT key", err, &why);
+    report_if_error(check, "cannot load the JWT key", err, &why);
     signed_tokens_free(&tokens);
 }
 
@@ -268,7 +271,7 @@ static void check_audit_log(struct check *check)
     struct audit *audit = NULL;
     enum err err = audit_open(check->env, check->loop, check->config, 0, &audit, &why);
     if (err != ERR_NOT_FOUND || !is_parent_created(check->config, check->config->audit_log)) {
-        judge(check, "cannot open the audit log", err, &why);
+        report_if_error(check, "cannot open the audit log", err, &why);
     }
     audit_close(&audit);
 }
@@ -308,7 +311,8 @@ static void check_replay(const struct check *check)
     mem_free(snapshots);
 }
 
-/* A member of --join has recorded the address in its URLs. */
+/* Prints the equivalent settings for upstream etcd. A member that uses --join needs the address that it has
+ * recorded. */
 static FALLIBLE print_upstream(struct env *env, struct config *config, struct errbuf *why)
 {
     const struct url *unresolved = config->advertise_client_urls.items;
@@ -342,8 +346,8 @@ int etcd_check(struct env *env, struct loop *loop, struct config *config)
                           .is_proxy = config_is_proxy(config, env->disk)};
     struct errbuf why = {{0}};
     if (config_prints_upstream(config)) {
-        judge(&check, "cannot print the settings for upstream etcd",
-              print_upstream(env, config, &why), &why);
+        report_if_error(&check, "cannot print the settings for upstream etcd",
+                        print_upstream(env, config, &why), &why);
         if (!check.is_faulty) {
             check_replay(&check);
         }
@@ -351,7 +355,7 @@ int etcd_check(struct env *env, struct loop *loop, struct config *config)
     }
     enum err err = config->join.count > 0 ? config_assume_host(config, &why) : ERR_OK;
     err = err == ERR_OK ? embed_check_addresses(config, check.is_proxy, &why) : err;
-    judge(&check, "cannot listen on the configured address", err, &why);
+    report_if_error(&check, "cannot listen on the configured address", err, &why);
     check_first_start(&check);
     check_certificates(&check);
     if (!check.is_proxy) {

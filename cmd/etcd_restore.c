@@ -47,8 +47,8 @@ static void first_restore_init(struct first_restore *r, struct env *env,
     r->staged_wal = arena_printf(&r->arena, "%s/" STAGING_WAL, config_wal_dir(config));
 }
 
-/* Excludes other processes until r->lock is closed. The file may be deleted once the WAL exists, because whoever gets
- * a lock after that stops here. */
+/* Locks out other processes until r->lock is closed. The lock file may be deleted once the WAL exists, because a
+ * process that gets the lock after that finds the WAL and fails. */
 static FALLIBLE lock_restore(struct first_restore *r)
 {
     struct disk *disk = r->env->disk;
@@ -224,7 +224,7 @@ static FALLIBLE restore(struct first_restore *r)
     return complete(r);
 }
 
-/* Hosts that restored independently could not tell whether the cluster already exists. */
+/* Refuses to restore a multi-member cluster: hosts that restore independently cannot know whether it already exists. */
 static FALLIBLE check_is_alone(const struct config *config, struct arena *arena, struct errbuf *why)
 {
     struct url_map map = {0};
@@ -272,7 +272,7 @@ static FALLIBLE prepare(struct first_restore *r)
     return restore(r);
 }
 
-/* Errors name the flags of etcdutl, which have a prefix here. */
+/* Rewrites etcdutl's flag names in an error message to the server's, which begin with --restore. */
 static void rename_flags(struct errbuf *why)
 {
     static const char *const names[] = {"--timeline", "--to-", "--accept-"};
@@ -342,7 +342,7 @@ static FALLIBLE read_source(struct env *env, const struct config *config, struct
         return restore_point_check(env, &wish, why);
     }
     if (posix_is_stream(path)) {
-        return ERR_OK; /* Reading would use up a pipe. */
+        return ERR_OK; /* Reading a pipe would consume its contents. */
     }
     return backup_snapshot_check(env->disk, path, NULL, why);
 }

@@ -8,10 +8,10 @@
 #include <stdio.h>
 #include <string.h>
 
-/* Flags whose values are a few words. */
+/* The values that the shell completes for flags with a fixed set of choices. */
 static const struct {
     const char *flag;
-    const char *const words[7]; /* up to NULL */
+    const char *const words[7]; /* NULL-terminated */
 } choices[] = {
     {"auth-token", {"simple", "jwt"}},
     {"auto-compaction-mode", {"periodic", "revision"}},
@@ -87,7 +87,7 @@ static int complete(const char *const *args, size_t count)
             specs[at++] = spec_of(&flag);
         }
     }
-    /* The proxies' commands are there to be completed, not to be run. */
+    /* The proxy commands are listed for completion only; they are not run from here. */
     struct command commands[SHELL_COMMANDS + PROXY_COMMANDS];
     memcpy(commands, shell_commands, sizeof(shell_commands));
     memcpy(commands + SHELL_COMMANDS, proxy_commands, sizeof(proxy_commands));

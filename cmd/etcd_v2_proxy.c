@@ -22,7 +22,7 @@ struct run {
     struct log log;
     struct arena arena;
     const char *dir;     /* "<data-dir>/proxy" */
-    const char *cluster; /* as --initial-cluster says it; NULL: discovery has failed */
+    const char *cluster; /* in the format of --initial-cluster; NULL if discovery failed */
     struct tls *tls_for_clients;
     struct tls *tls_to_clients;
     struct tls *tls_to_peers;
@@ -147,11 +147,11 @@ static FALLIBLE listen_all(struct run *run, struct errbuf *why)
     return ERR_OK;
 }
 
-/* Far more than a timeout needs, and far from an overflow. */
+/* Converts to nanoseconds. The cap is far above any useful timeout, and prevents an overflow. */
 static uint64_t ns_of_ms(uint64_t ms)
 {
-    const uint64_t most = UINT64_C(1000000000);
-    return (MIN(ms, most)) * NS_PER_MS;
+    const uint64_t ms_max = UINT64_C(1000000000);
+    return (MIN(ms, ms_max)) * NS_PER_MS;
 }
 
 static FALLIBLE start(struct run *run, struct errbuf *why)
@@ -162,7 +162,7 @@ static FALLIBLE start(struct run *run, struct errbuf *why)
     enum config_dir kind;
     LOG_INFO(&run->log, "v2 API proxy starting");
     if (config_identify_dir(config, run->env->disk, &kind) != ERR_OK) {
-        return ERR_CANCELED; /* the log says why */
+        return ERR_CANCELED; /* The reason has been logged. */
     }
     TRY(listen_all(run, why));
     TRY(tls_to_clients(run->env, run->loop, config, &run->log, &run->tls_to_clients, why));

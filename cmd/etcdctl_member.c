@@ -2,15 +2,15 @@
 
 #include "base/mem.h"
 
-/* A restored directory is served once. The log of a few entries needs little space. */
-#define LOG_BYTES ((uint64_t)64 << 10)
+/* The WAL segment size. The temporary member writes only a few entries. */
+#define WAL_SEGMENT_BYTES ((uint64_t)64 << 10)
 
 static int64_t clock_now(void *ctx)
 {
     return env_now_wall(ctx);
 }
 
-/* What keeps the member from starting comes back as a sentence. */
+/* Discards the server log. Startup errors are returned to the caller instead. */
 static void drop_line(void *ctx, enum log_level level, struct slice line)
 {
     (void)ctx;
@@ -80,7 +80,7 @@ enum err own_member_serve(void *ctx, struct env *env, struct loop *loop, const c
         .loop = loop,
         .config = member->config,
         .cpu_count = 1,
-        .wal_segment_bytes = LOG_BYTES,
+        .wal_segment_bytes = WAL_SEGMENT_BYTES,
         .on_serving = on_serving,
         .ctx = member,
     };

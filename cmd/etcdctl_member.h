@@ -1,6 +1,6 @@
-/* A member of etcd inside of etcdctl, so that its commands can read a backup.
+/* A temporary etcd member inside the etcdctl process, so that etcdctl commands can read a backup.
  *
- * Threads: the loop's. */
+ * Threads: loop thread only. */
 #ifndef CMD_ETCDCTL_MEMBER_H
 #define CMD_ETCDCTL_MEMBER_H
 
@@ -15,7 +15,7 @@ struct own_member {
     bool has_stopped;
 };
 
-/* `serve` and `end_serving` of a struct terminal whose ctx is a struct own_member, all zero at first. */
+/* The `serve` and `end_serving` callbacks of a struct terminal. `ctx` is a zero-initialized struct own_member. */
 enum err own_member_serve(void *ctx, struct env *env, struct loop *loop, const char *data_dir,
                           const char *socket, struct errbuf *why);
 void own_member_end(void *ctx);
