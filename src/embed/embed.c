@@ -1,17 +1,16 @@
-/* The order of a start is the point of this file:
+/* Starts and stops a member. The startup order is:
  *
  *   bind every listener -> open the data directory -> API -> peers -> clients
  *
- * Compatibility: a listener is bound once and kept, as in etcd, so that a client that connects
- * while the member reads its directory waits in the socket's queue instead of being refused. It is
- * taken out of the queue when every write that may have been acknowledged before the start is
- * applied. A lone member's log may hold such writes behind the last commit index that was written
- * down; served earlier, a client would read the value before its own last write, and a watch would
- * be told that old write as a new one. The list of members has this one's client URLs by then: clients ask for it
- * first, to find the others.
+ * Compatibility: as in upstream etcd, a listener is bound once and kept, so a client that connects while the member
+ * reads its data directory waits in the listen backlog instead of being refused. The client is accepted once every
+ * write that may have been acknowledged before the start is applied. The WAL of a single-member cluster may hold
+ * such writes after the last stored commit index. If served earlier, a client could miss its own last write, and a
+ * watch would receive that old write as a new event. By then the member list also has this member's client URLs;
+ * clients request the list first, to find the other members.
  *
- * A member that cannot reach its cluster accepts connections too, but serves only probes and inspectors until it has
- * rejoined. */
+ * A member that cannot reach its cluster accepts connections too, but serves only probes, metrics and debug
+ * endpoints until it has rejoined. */
 #include "embed/embed.h"
 
 #include "api/api.h"
@@ -27,16 +26,16 @@
 #include "peer/peers.h"
 #include "trace/tracer.h"
 
-/* How long calls in progress may go on after embed_stop(): etcd's client listeners get as long. */
+/* How long calls in progress may continue after embed_stop(). Upstream etcd allows the same time. */
 #define DRAIN_NS (5 * NS_PER_SEC)
 #define FULL_LOG_INTERVAL_NS (60 * NS_PER_SEC)
 #define SOCKET_PATH_MAX 107 /* sun_path, without its NUL */
 #define KIND_COUNT (API_PEER + 1)
 
-/* An address of the configuration. */
+/* One configured listen address. */
 struct address {
     struct listener
-        *listener; /* NULL once an HTTP server has it, or when another URL has it, too */
+        *listener; /* NULL once an HTTP server owns it, or if it is shared with another URL */
     enum api_listener kind;
     struct sock_addr bound;
 };
@@ -45,8 +44,8 @@ struct embed {
     struct embed_options options;
     const struct config *config;
     struct log log;
-    struct join_check *join_check; /* NULL until `etcdctl diagnose` asks */
-    struct tls *tls_for_clients;   /* NULL where no address wants it, as the next one */
+    struct join_check *join_check; /* NULL until `etcdctl diagnose` requests it */
+    struct tls *tls_for_clients;   /* NULL if no address uses TLS, like tls_for_peers */
     struct tls *tls_for_peers;
     struct tls *tls_to_peers;
     struct tls_expiry *expiry;
@@ -56,22 +55,22 @@ struct embed {
     struct server *server;
     struct api *api;
     struct audit *audit;                  /* NULL without --audit-log */
-    struct audit_changes *audit_changes;  /* the same */
+    struct audit_changes *audit_changes;  /* NULL without --audit-log */
     struct tracer *tracer;                /* NULL without --enable-distributed-tracing */
     struct http_server *http[KIND_COUNT]; /* NULL where the configuration has no such address */
-    size_t http_open;                     /* of them, while stopping, not stopped yet */
+    size_t http_open;                     /* while stopping: client-side servers still running */
     struct address *addresses;            /* in the order of binding */
     size_t address_count;
     mono_ns next_full_log_at;
-    struct hook serve_hook; /* until all clients are served */
-    bool is_serving;        /* at least probes and inspectors */
+    struct hook serve_hook; /* installed until all clients are served */
+    bool is_serving;        /* At least probes, metrics and debug endpoints are served. */
     bool serves_all;
     struct hook repel_hook;
-    mono_ns repelled_at; /* when client connections were last closed; 0: they are welcome */
+    mono_ns repelled_at; /* when client connections were last closed; 0 while clients are served */
     struct task release_task;
     unsigned release_turns;
     uint64_t client_input; /* client_input() when release_task last ran */
-    bool is_published;     /* a leader is known and has this member's names */
+    bool is_published;     /* The cluster has applied this member's name and client URLs. */
     bool is_stopping;
     void (*stopped)(void *ctx);
     void *stopped_ctx;
@@ -79,8 +78,8 @@ struct embed {
 
 /* ---- binding --------------------------------------------------------------------------------- */
 
-/* Each try waits twice as long as the one before: when the link between two members is back after
- * some seconds, as many would pass until they hear from each other. */
+/* Caps the TCP retransmission interval of peer connections. The interval doubles with each try, so after an outage
+ * of several seconds two members would otherwise need as long again to resume. */
 #define PEER_RESEND_MAX_MS 1000
 
 static bool is_secure(const struct url *url)
@@ -113,8 +112,8 @@ FALLIBLE embed_listen(struct net *net, const struct url *url, const struct liste
     return ERR_OK;
 }
 
-/* The URL in the list that has the same address and differs in its scheme alone, or NULL.
- * Compatibility: etcd serves clients with TLS and without at such an address; members it does not. */
+/* Returns the URL in the list that differs from `url` only in whether it uses TLS, or NULL. Compatibility: upstream
+ * etcd serves clients, but not peers, both with and without TLS at such an address. */
 static const struct url *twin_of(const struct url_list *urls, const struct url *url)
 {
     for (size_t i = 0; i < urls->count; i++) {
@@ -127,7 +126,7 @@ static const struct url *twin_of(const struct url_list *urls, const struct url *
     return NULL;
 }
 
-/* What a listen URL occupies. */
+/* The socket path, or the IP address and port, that a listen URL occupies. */
 struct claim {
     const struct url *url;
     const char *path; /* NULL for TCP */
@@ -226,7 +225,8 @@ static void add_address(struct embed *member, const struct address *address)
     member->addresses[member->address_count++] = *address;
 }
 
-/* A client address that `urls` has with TLS and without, bound when the first of both URLs comes. */
+/* Binds a client address that `urls` lists both with and without TLS. The second of the two URLs shares the listener
+ * of the first. */
 static FALLIBLE bind_mixed(struct embed *member, enum api_listener kind,
                            const struct url_list *urls, size_t at,
                            const struct listen_options *options, struct errbuf *why)
@@ -358,9 +358,9 @@ static void make_http_servers(struct embed *member)
     }
 }
 
-/* Tells that the member serves. Programs that wait for these lines may send requests or signals at
- * once, so they come when both are handled. */
-static void tell_ready(struct embed *member)
+/* Logs that the member is ready, and calls on_ready(). Programs that wait for these log lines may send requests or
+ * signals immediately, so both must be handled by now. */
+static void report_ready(struct embed *member)
 {
     const struct config *config = member->config;
     bool is_split = config->listen_client_http_urls.count > 0;
@@ -381,11 +381,12 @@ static void on_published(void *ctx)
     struct embed *member = ctx;
     member->is_published = true;
     if (member->serves_all) {
-        tell_ready(member);
+        report_ready(member);
     }
 }
 
-/* An operator's request has at least this time between its first and its last bytes. */
+/* The interval at which client connections are closed. A probe or metrics request has at least this long to arrive
+ * in full. */
 #define REPEL_NS (100 * NS_PER_MS)
 /* Clients that keep arriving delay the first responses by at most this many iterations, which accept a backlog of 65,535
  * connections. A time limit would pass unused while the member gets no CPU. */
@@ -422,8 +423,8 @@ static void accept_clients(struct embed *member)
     }
 }
 
-/* At the end of each turn, when what is committed has been applied. A fenced member may never publish. It shows no
- * data, and its errors tell why. */
+/* Runs at the end of each turn, when the committed entries have been applied. A fenced member may never publish, so
+ * it serves regardless: it exposes no data, and its errors give the reason. */
 static void serve_clients_when_current(struct hook *hook)
 {
     struct embed *member = CONTAINER_OF(hook, struct embed, serve_hook);
@@ -446,11 +447,12 @@ static void serve_clients_when_current(struct hook *hook)
     loop_hook_remove(&member->serve_hook);
     loop_task_add(member->options.loop, LOOP_INPUT, &member->release_task);
     if (member->is_published) {
-        tell_ready(member);
+        report_ready(member);
     }
 }
 
-/* Upstream exits on a full disk, which moves clients of every kind to other members. So must a member that stays up. */
+/* Closes client connections while this member is behind for lack of disk space. Upstream etcd exits on a full disk,
+ * which makes every kind of client fail over. This member stays up, and has to achieve the same. */
 static void repel_clients_while_behind(struct hook *hook)
 {
     struct embed *member = CONTAINER_OF(hook, struct embed, repel_hook);
@@ -471,7 +473,7 @@ static void repel_clients_while_behind(struct hook *hook)
     }
 }
 
-/* It grows with each accepted connection and each byte that is read. */
+/* Returns a counter that grows with each accepted client connection and each byte read. */
 static uint64_t client_input(const struct embed *member)
 {
     uint64_t sum = 0;
@@ -485,8 +487,9 @@ static uint64_t client_input(const struct embed *member)
     return sum;
 }
 
-/* It runs in the input phase, because the held connections have requests. It waits for an iteration without input: the
- * listen backlog may have requests of clients that have left, whose close is read only after their data. */
+/* Releases the held client connections, in the input phase because they have pending requests. It first waits for an
+ * iteration without input: the listen backlog may have requests of clients that have disconnected, whose close is
+ * read only after their data. */
 static void release_clients(struct task *task)
 {
     struct embed *member = CONTAINER_OF(task, struct embed, release_task);
@@ -512,32 +515,31 @@ static bool is_locked(struct disk *disk, const char *path)
 {
     struct file *file;
     if (disk_open(disk, path, FILE_READ | FILE_WRITE, &file, NULL) != ERR_OK) {
-        return false; /* server_open() makes it, or says what is wrong with it */
+        return false; /* server_open() creates the file, or reports the error. */
     }
     enum err err = file_lock(file, FILE_LOCK_FLOCK_EXCLUSIVE, NULL);
     file_close(&file);
     return err == ERR_LOCKED;
 }
 
-/* Compatibility: etcd waits for as long as it takes. The lock is mostly held by the container that
- * had this directory before and is going away. Nothing may be read until then: it is still written
- * to. */
+/* Waits for the database lock without a time limit, as upstream etcd does. The holder is usually the previous
+ * container, which is shutting down. It may still write to the data directory, so nothing may be read until then. */
 static void wait_for_database(struct embed *member)
 {
     struct env *env = member->options.env;
     const char *path = config_backend_path(member->config);
     struct log log = config_log(member->config);
     mono_ns began = env_now_mono(env);
-    bool is_told = false;
+    bool is_logged = false;
     while (member->options.sleep_ms != NULL && is_locked(env->disk, path)) {
-        if (!is_told) {
+        if (!is_logged) {
             LOG_WARN(&log, "the database is in use by another process; waiting for its lock",
                      log_str("path", path));
-            is_told = true;
+            is_logged = true;
         }
         member->options.sleep_ms(LOCK_RETRY_MS);
     }
-    if (is_told) {
+    if (is_logged) {
         LOG_INFO(&log,
                  "another process has released its lock on the database file; continuing startup",
                  log_str("path", path), log_duration("took", (int64_t)(env_now_mono(env) - began)));
@@ -606,7 +608,7 @@ static FALLIBLE open_member(struct embed *member, struct errbuf *why)
     TRY(bind_all(member, why));
     wait_for_database(member);
     if (config_identify_dir(config, member->options.env->disk, &kind) != ERR_OK) {
-        return ERR_CANCELED; /* the log says why */
+        return ERR_CANCELED; /* The reason has been logged. */
     }
     if (member->options.on_bound != NULL) {
         TRY(member->options.on_bound(member->options.ctx, why));
@@ -666,7 +668,7 @@ static void start_member(struct embed *member)
                                           .cluster_id = server_cluster_id(member->server)};
     server_start(member->server);
     serve(member, API_PEER);
-    serve(member, API_METRICS); /* probes ask there while there is no leader yet */
+    serve(member, API_METRICS); /* Probes must work before there is a leader. */
     loop_hook_add(member->options.loop, LOOP_STEP, &member->repel_hook, repel_clients_while_behind);
     loop_hook_add(member->options.loop, LOOP_CLOSE, &member->serve_hook,
                   serve_clients_when_current);
@@ -744,7 +746,7 @@ static void on_handed_over(void *ctx)
                      on_peer_port_stopped, member);
 }
 
-/* Clients are gone; the others still need this member, if it leads them. */
+/* Once the last client port is closed, transfers leadership if this member has it. */
 static void on_client_port_stopped(void *ctx)
 {
     struct embed *member = ctx;

@@ -13,7 +13,7 @@ struct join_probes;
 /* Fails if an address is in use, or with the error of a TLS file. */
 FALLIBLE join_probes_open(struct env *env, struct loop *loop, const struct config *config,
                           struct join_probes **out, struct errbuf *why);
-/* Frees the addresses. Sets the pointer to NULL, and accepts NULL. */
+/* Closes the listeners. Sets the pointer to NULL, and accepts NULL. */
 void join_probes_close(struct join_probes **probes);
 
 #endif
