@@ -56,7 +56,7 @@ TEST(members, a_change_is_refused_if_it_could_cost_the_quorum)
         assert_int_equal(server__may_remove(server, fake.of[SELF].id), cases[i].remove_self);
         raft_id ann = cases[i].peers[0] == 0 ? 7 : fake.of[ANN].id;
         assert_int_equal(server__may_remove(server, ann), cases[i].remove_ann);
-        assert_int_equal(server__spares(server, ann), cases[i].spares_ann);
+        assert_int_equal(server__has_quorum_without(server, ann), cases[i].spares_ann);
         assert_int_equal(server__may_remove(server, fake.of[EVE].id), OK);
         assert_int_equal(server__may_promote(server, fake.of[EVE].id), cases[i].promote);
         assert_int_equal(is_ready_to_vote(EVE), cases[i].promotes_by_itself);

@@ -5,7 +5,7 @@
 struct background_memory {
     struct background_memory *older;
     void *state;
-    struct arena *arena; /* It lies in an older state. */
+    struct arena *arena; /* The arena is embedded in an older state, so it is freed first. */
 };
 
 void *background_adopt(struct server *server, void *state)

@@ -8,36 +8,36 @@
 
 struct server;
 
-/* Functions that a task has no need of are NULL. */
+/* Any callback may be NULL. */
 struct background_task {
-    /* The data directory is about to be read: what reads it may tell this task of it already. */
+    /* Called before the data directory is read, because reading it may already notify this task. */
     void (*open)(struct server *server);
-    /* The member's state is loaded, and nothing runs yet. */
+    /* Called when the member's state is loaded, before anything runs. */
     void (*load)(struct server *server);
     void (*start)(struct server *server);
-    /* In each turn of the loop: before requests and entries get their turn; */
+    /* Called in each turn of the event loop, before requests and entries are processed. */
     void (*turn_begin)(struct server *server);
-    /* after committed entries were applied, before reads are answered; */
+    /* Called in each turn after committed entries are applied, and before reads are served. */
     void (*turn)(struct server *server);
-    /* after reads were answered, before done() of requests is called; */
+    /* Called in each turn after reads are served, and before the done() callbacks of requests. */
     void (*turn_late)(struct server *server);
-    /* after that, because done() may have given this task work. */
+    /* Called in each turn after the done() callbacks, which may have given this task work. */
     void (*turn_end)(struct server *server);
-    void (*tick)(struct server *server); /* in each tick of raft */
-    /* server->leader is another one, or none, or this member begins or ends to lead. */
+    void (*tick)(struct server *server); /* Called at each Raft tick. */
+    /* Called when server->leader changes, or this member gains or loses leadership. */
     void (*leader_changed)(struct server *server);
-    /* The member stops: begins nothing more, and gives up what need not end. */
+    /* Called when the member stops. The task starts no new work, and abandons what need not finish. */
     void (*stop)(struct server *server);
-    /* At the end of each turn since then. False: this task still has work in progress. */
+    /* Polled at the end of each turn after stop(). Returns false while this task has work in progress. */
     bool (*is_stopped)(struct server *server);
-    /* Releases files, timers and buffers, also when the others were never called. */
+    /* Releases files, timers and buffers. It is called even if the other callbacks never were. */
     void (*close)(struct server *server);
 };
 
 /* Returns zeroed state for a task. The table of tasks frees it after the last close(). */
 #define BACKGROUND_NEW(server, type) ((type *)background_adopt(server, NEW(type)))
 void *background_adopt(struct server *server, void *state);
-/* Initializes an arena in such a state, and frees it then too. */
+/* Initializes an arena that is embedded in a task's state, and frees it along with that state. */
 void background_arena_init(struct server *server, struct arena *arena);
 void background_free_all(struct server *server);
 

@@ -26,7 +26,7 @@ void server__report_deletion(struct server *server, const struct machine_done *d
         return;
     }
     /* A leader proposes an expiry in root's name. After a restart or a leader change, that entry
-     * cannot be told from a revocation by root, so neither is attributed. */
+     * is indistinguishable from a revocation by root, so neither is attributed. */
     bool may_be_expiry = done->kind == REQUEST_LEASE_REVOKE &&
                          (summary->is_expiry || slice_eq_str(done->user, AUTH_ROOT));
     const struct server_deletion deletion = {

@@ -28,7 +28,7 @@ struct server_observer {
     void (*deleted)(void *ctx, const struct server_deletion *deletion);
     /* A v2 key or directory expired; `path` is the store's ("/1/foo"). */
     void (*v2_expired)(void *ctx, struct slice path);
-    /* The database, `size` bytes, begins to be sent to another member. */
+    /* Called when this member begins to send its database of `size` bytes to another member. */
     void (*sending_snapshot)(void *ctx, uint64_t member, uint64_t size);
 };
 

@@ -89,9 +89,11 @@ static void drop(struct proposal_queue *queue, struct queued *queued)
     release(queue, queued);
 }
 
-void proposal_queue_init(struct proposal_queue *queue, proposal_return_fn *give_back, void *ctx)
+void proposal_queue_init(struct proposal_queue *queue, proposal_return_fn *return_proposal,
+                         void *ctx)
 {
-    *queue = (struct proposal_queue){.fair = fair_queue_new(), .give_back = give_back, .ctx = ctx};
+    *queue = (struct proposal_queue){
+        .fair = fair_queue_new(), .return_proposal = return_proposal, .ctx = ctx};
     list_init(&queue->by_age);
     list_init(&queue->spare);
 }
@@ -233,7 +235,7 @@ static bool prune_one(struct proposal_queue *queue, struct queued *queued, mono_
         return false;
     }
     if (proposal->origin != RAFT_NONE) {
-        queue->give_back(queue->ctx, proposal);
+        queue->return_proposal(queue->ctx, proposal);
     }
     release(queue, queued);
     return true;

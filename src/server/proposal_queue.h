@@ -43,7 +43,8 @@ struct proposal {
     mono_ns queued_at;
 };
 
-/* Is given, oldest first, each proposal with an origin whose term has ended; borrows it. */
+/* Receives each proposal that must be returned to its origin because its term has ended, oldest first. It borrows
+ * the proposal. */
 typedef void proposal_return_fn(void *ctx, const struct proposal *proposal);
 
 #define PROPOSAL_QUITTER_SLOTS 256
@@ -62,7 +63,7 @@ struct proposal_queue {
     struct fair_queue *fair; /* holds the oldest `fair_count` proposals */
     size_t fair_count;
     int64_t oldest_credit; /* the cost that may be served by age */
-    proposal_return_fn *give_back;
+    proposal_return_fn *return_proposal;
     void *ctx;
     /* Payload that has left the queue since it was last served to its end. Clients time out in waves,
      * so the sums decay slowly. */
@@ -83,7 +84,8 @@ struct proposal_batch {
     uint64_t request_bytes_max;
 };
 
-void proposal_queue_init(struct proposal_queue *queue, proposal_return_fn *give_back, void *ctx);
+void proposal_queue_init(struct proposal_queue *queue, proposal_return_fn *return_proposal,
+                         void *ctx);
 /* Drops all proposals. */
 void proposal_queue_clear(struct proposal_queue *queue);
 void proposal_queue_fini(struct proposal_queue *queue);

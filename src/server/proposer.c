@@ -13,10 +13,10 @@
 #define FORWARDED_BYTES_MAX ((uint64_t)256 << 20)
 /* Payload of one raft_propose(), plus at most one entry. At a follower this is one message. */
 #define BATCH_BYTES KNOB(proposal_batch_bytes, (uint64_t)1 << 20)
-/* The least that a leader may have unapplied, whatever its throughput: an idle one starts from here
- * and doubles it with every commit. */
+/* The minimum limit on a leader's unapplied bytes, whatever its throughput. An idle leader starts here, and doubles
+ * the limit with every commit. */
 #define LOG_BYTES_MIN (2 * BATCH_BYTES)
-/* After a leader change, a follower waits this long for news of what it has forwarded before. */
+/* After a leader change, a follower waits this long for its forwarded proposals to be applied or returned. */
 #define SETTLE_NS (300 * NS_PER_MS)
 
 /* Membership changes of other members that may wait. Each etcd.c member forwards one at a time; a
@@ -470,8 +470,8 @@ static void keep_forwarded(struct proposer *proposer, const struct raft_message 
 
 /* Passes a forwarded message to Raft. ERR_AGAIN: it has to wait. It never overtakes a proposal of its kind
  * that waits, even if there is room now. */
-static FALLIBLE step_at_once(struct proposer *proposer, const struct raft_message *message,
-                             raft_id member)
+static FALLIBLE step_immediately(struct proposer *proposer, const struct raft_message *message,
+                                 raft_id member)
 {
     uint64_t cost = 0;
     uint64_t largest = 0;
@@ -512,7 +512,7 @@ static void take_back(struct proposer *proposer, const struct raft_message *mess
     }
     if (stamp->term == raft_current_term(proposer->raft)) {
         proposer->refused_term =
-            stamp->term; /* or they would bounce until the next leader is known */
+            stamp->term; /* Otherwise they would bounce until the next leader is known. */
     }
     for (size_t i = 0; i < message->entry_count && hooks->returned != NULL; i++) {
         hooks->returned(hooks->ctx, &message->entries[i], stamp->term, is_overtaken);
@@ -539,7 +539,7 @@ FALLIBLE proposer_step(struct proposer *proposer, const struct raft_message *mes
         return ERR_AGAIN;
     }
     pacer_forwarded(&proposer->pacer, message->from);
-    enum err err = step_at_once(proposer, message, member_of(message, &stamp));
+    enum err err = step_immediately(proposer, message, member_of(message, &stamp));
     if (err == ERR_AGAIN) {
         keep_forwarded(proposer, message, &stamp);
     }

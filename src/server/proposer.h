@@ -28,7 +28,7 @@ bool proposer_serve(struct proposer *proposer);
 /* The leader or this member's role has changed. */
 void proposer_changed(struct proposer *proposer);
 void proposer_tick(struct proposer *proposer);
-/* Tells Raft, too. */
+/* Records that entries up to `index` are applied, and notifies Raft. */
 void proposer_applied(struct proposer *proposer, raft_index index);
 /* Reports a MsgApp that this member has received. */
 void proposer_replicated(struct proposer *proposer, const struct raft_message *message);

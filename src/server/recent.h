@@ -34,7 +34,7 @@ struct recent_minute {
 };
 
 struct recent_events {
-    struct recent_minute minutes[RECENT_MINUTES]; /* This is a ring. */
+    struct recent_minute minutes[RECENT_MINUTES]; /* a ring buffer */
     uint64_t threshold_ns;                        /* A shorter event does not count. */
     mono_ns ended_at;                             /* of the last event */
     mono_ns began_at;                             /* of the condition, while it holds */

@@ -141,13 +141,13 @@ struct server_request {
             int64_t revision;   /* for the header of a renewal */
         } lease;
     };
-    struct backend_read *rows;       /* that a read waits for while it is WORKING, or NULL */
-    struct server_read *read;        /* while it is RANGING, once it has begun */
-    struct list lane_link;           /* while it is RANGING */
-    struct lease_question *question; /* to the leader, in AWAITS_LEASE */
-    struct peer_call *call;          /* the same in AWAITS_LEADER */
-    mono_ns handed_at;               /* Raft got its entry or read index request; or 0 */
-    mono_ns began_at;                /* when it was its turn to be applied or answered */
+    struct backend_read *rows;      /* that a read waits for while it is WORKING, or NULL */
+    struct server_read *read;       /* while it is RANGING, once it has begun */
+    struct list lane_link;          /* while it is RANGING */
+    struct lease_forward *question; /* to the leader, in AWAITS_LEASE */
+    struct peer_call *call;         /* the same in AWAITS_LEADER */
+    mono_ns handed_at;              /* Raft got its entry or read index request; or 0 */
+    mono_ns began_at;               /* when it was its turn to be applied or answered */
     mono_ns ended_at;
     /* The server records the times of a write's entry only while tracing is enabled; 0 is "not yet". */
     mono_ns wal_queued_at; /* set together with `wal_synced_at` */

@@ -32,7 +32,7 @@ TEST(request, every_kind_has_what_its_way_needs)
         bool is_read = type->way == REQUEST_BY_READ_INDEX || type->way == REQUEST_AT_ONCE;
         assert_non_null(type->name);
         assert_int_equal(type->field != 0, type->way == REQUEST_BY_LOG);
-        assert_true(!is_read || server__answers(kind));
+        assert_true(!is_read || server__can_run_read(kind));
         assert_true(type->method == METHOD_NONE ||
                     method_get(type->method)->spec.kind == GRPC_UNARY);
     }

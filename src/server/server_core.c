@@ -1,11 +1,11 @@
-/* What all parts of a member share: the loop, and files for their state. */
+/* Basics that all parts of the server use: initialization, waking the event loop, and opening state files. */
 #include "server/server_priv.h"
 
 #include "datadir/state_file.h"
 #include "net/server/admission.h"
 
-/* Sees to it that the hooks run soon: in this turn when their phase is still ahead, else without a
- * wait in between. */
+/* The task of server__kick(). It does nothing, but queuing it makes the loop run the hooks soon: in this turn if
+ * their phase is still ahead, and otherwise in the next turn without blocking. */
 static void kicked(struct task *)
 {
 }

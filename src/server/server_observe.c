@@ -1,4 +1,4 @@
-/* What others may ask about a member at any time (server.h, "observers"). */
+/* Read-only accessors for a member's state (server.h, "observers"). */
 #include "server/server_priv.h"
 
 bool server_is_defragmenting(const struct server *server)

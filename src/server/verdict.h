@@ -1,14 +1,15 @@
-/* The one verdict on this member's health (server/background/health/verdict.c). The probes, Status, the failure tolerance and the
- * metrics only report it.
+/* The single assessment of this member's health (server/background/health/verdict.c). The probes, Status, the
+ * failure tolerance and the metrics only report it.
  *
- * Threads: event loop only. */
+ * Threads: loop thread only. */
 #ifndef SERVER_VERDICT_H
 #define SERVER_VERDICT_H
 
 struct server;
 struct server_request;
 
-/* Each fact is NULL while it holds, and otherwise the reason: a static text that begins with "this member". */
+/* Each field is NULL while its condition holds, and otherwise the reason: a static string that begins with "this
+ * member". */
 struct verdict {
     const char *progress; /* It has a leader, and entries get committed and applied. */
     const char *service;  /* It accepts clients. */

@@ -11,9 +11,9 @@
 /* An efficient batch has one large proposal, or about 60 small puts, which share its system calls. This divided by
  * the cost of one proposal is the cost of such a batch. */
 #define BATCH_AREA ((uint64_t)100 << 20)
-/* Less in flight delays nobody much. It is about 150 small puts. */
+/* Less cost in flight than this, about 150 small puts, delays other writes too little to count as a backlog. */
 #define BACKLOG_COST ((uint64_t)192 << 10)
-/* The fastest small round of such a time is a sample of the base. */
+/* The fastest small round in this period is a sample of the base latency. */
 #define SAMPLE_NS (500 * NS_PER_MS)
 #define SAMPLE_ROUNDS 3
 /* A large proposal may take this long (25 MB/s) before the rest of its latency counts as the base. */
@@ -23,8 +23,8 @@
 #define RAISED_NS NS_PER_SEC
 #define RAISED_ROUNDS 32
 #define BACKLOG_NS NS_PER_SEC
-/* A flight that makes no progress for so long, and for twice the last round, may be lost. Or it waits for
- * a hung disk, which the other members do not need. It no longer counts then. */
+/* Proposals in flight that make no progress for this long, and for twice the last round, no longer count. They may
+ * be lost, or wait for a stalled disk that the other members do not need. */
 #define STALL_MIN_NS (200 * NS_PER_MS)
 #define STALL_MAX_NS (2 * NS_PER_SEC)
 
@@ -71,9 +71,9 @@ void write_window_replicated(struct write_window *window, uint64_t bytes)
     window->round_replicated += bytes;
 }
 
-static void keep_least(uint64_t *least, uint64_t ns)
+static void keep_min(uint64_t *min_ns, uint64_t ns)
 {
-    *least = *least == 0 ? ns : MIN(*least, ns);
+    *min_ns = *min_ns == 0 ? ns : MIN(*min_ns, ns);
 }
 
 static void end_round(struct write_window *window)
@@ -89,7 +89,7 @@ static void end_round(struct write_window *window)
         window->raised_base_ns = 0;
     } else if (window->is_round_small) {
         uint64_t transfer_ns = MIN(window->round_largest * TRANSFER_NS_PER_BYTE, ns - ns / 16);
-        keep_least(&window->fastest_ns, MAX(ns - transfer_ns, 1));
+        keep_min(&window->fastest_ns, MAX(ns - transfer_ns, 1));
         window->small_rounds++;
     }
 }
@@ -140,7 +140,7 @@ static void end_period(struct write_window *window, mono_ns now)
         MAX(WINDOW_BASES * MAX(window->base_ns, window->raised_base_ns), TARGET_MIN_NS);
     uint64_t cost = (uint64_t)(best_rate * (double)target_ns);
     uint64_t largest = window->period_largest != 0 ? window->period_largest : window->largest;
-    ASSERT(largest > 0); /* something was sent, or nothing could have left the flight */
+    ASSERT(largest > 0); /* Cost can only complete after it was sent. */
     uint64_t batch = MAX(largest + WINDOW_RESERVE / 4, BATCH_AREA / largest);
     cost = MAX(cost, OVERLAP * MIN(cost, batch));
     window->short_limit = MIN(MAX(cost, WINDOW_COST_MIN), WINDOW_COST_MAX);

@@ -1,6 +1,6 @@
 /* Limits the cost of the proposals that a member has appended or forwarded and not yet applied.
  *
- * Behind the proposal queue, everything is first in, first out: the connections, the WAL and the entries
+ * After the proposal queue, everything is first in, first out: the connections, the WAL and the entries
  * that wait to be applied. A write that the queue lets pass a backlog still waits for all that is in
  * flight. But large batches are the most efficient. So the window is short only while somebody gains by
  * that: while a light flow competes with heavy ones.
@@ -12,7 +12,7 @@
  * A disk or a link that has become slower makes the window fall to its minimum. The latency that remains
  * there is no backlog, and raises the base until a later measurement there.
  *
- * One batch after the other is timed; each is a round. Positions are sums of the cost that was sent.
+ * One batch at a time is timed; that measurement is a round. Positions are sums of the cost that was sent.
  *
  * Threads: loop thread only. */
 #ifndef SERVER_WRITE_WINDOW_H
@@ -41,7 +41,7 @@ struct write_window {
     mono_ns short_until;
     mono_ns backlog_until; /* much was in flight recently */
 
-    /* The round under way, if `round_end` is above `done`. */
+    /* The round in progress, if `round_end` is above `done`. */
     uint64_t round_end;
     mono_ns round_began;
     bool is_round_small; /* It began with no more in flight than the minimum and one proposal. */
@@ -58,7 +58,7 @@ struct write_window {
 
     /* Throughput, in periods of at least one tick and one round. */
     mono_ns period_began;
-    uint64_t period_cost;    /* that has left the flight */
+    uint64_t period_cost;    /* the cost completed in this period */
     uint64_t period_largest; /* cost of one proposal */
     bool was_full;
     bool was_measuring;
@@ -83,7 +83,7 @@ void write_window_sent(struct write_window *window, uint64_t cost, uint64_t larg
 /* Reports payload from the leader. A follower's large proposal waits there for those of other members, and such
  * a round says nothing about the base. */
 void write_window_replicated(struct write_window *window, uint64_t bytes);
-/* Everything up to `position` has left the flight. An earlier position than the last has no effect. */
+/* Reports that everything up to `position` is no longer in flight. An earlier position than the last has no effect. */
 void write_window_done(struct write_window *window, uint64_t position, mono_ns now);
 /* Call it at each of Raft's ticks. `has_light_flow`: fair_queue_sweep() has found one. */
 void write_window_tick(struct write_window *window, bool has_light_flow, mono_ns now);

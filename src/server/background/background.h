@@ -1,8 +1,8 @@
-/* What a member does by itself, besides answering requests: each such task is one file below this
- * directory, keeps its own state, and names in a `struct background_task` when it wants to be called.
+/* Background tasks: the work that a member does apart from serving requests. Each task is one file below this
+ * directory, keeps its own state, and declares its callbacks in a `struct background_task`.
  *
- * tasks.c has them in a table, in the order in which they are called. The server only goes through
- * the table; what other parts of the member ask of a task, or tell it, is declared in the header of its subject.
+ * tasks.c lists the tasks in calling order, and each function here calls one callback of every task. Functions
+ * through which other modules use a task are declared in the header of the task's directory.
  *
  * Threads: loop thread only. */
 #ifndef SERVER_BACKGROUND_H
@@ -20,7 +20,7 @@ void background_turn_end(struct server *server);
 void background_tick(struct server *server);
 void background_leader_changed(struct server *server);
 void background_stop(struct server *server);
-bool background_is_stopped(struct server *server); /* asks all of them */
+bool background_is_stopped(struct server *server); /* true once every task has stopped */
 void background_free(struct server *server);
 
 #endif

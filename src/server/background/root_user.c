@@ -25,7 +25,7 @@
 
 #include <inttypes.h>
 
-/* No password fits this hash. Unlike a user with the option no_password, such a root can be given one later. */
+/* No password matches this hash. Unlike a user with the option no_password, such a root can be given one later. */
 #define LOCKED_HASH "*"
 #define RETRY_NS (500 * NS_PER_MS)
 /* An older reset is discarded. Upstream etcd ignores the file, and a migration must not undo a later password change. */
@@ -316,7 +316,7 @@ static enum root_state finish(struct root_user *root)
     return ROOT_DONE;
 }
 
-/* Each returns the next state. The other two states wait: for the response, and for nothing. */
+/* Each action returns the next state. ROOT_REQUESTING waits for its response, and ROOT_DONE is final. */
 static enum root_state (*const actions[ROOT_DONE + 1])(struct root_user *root) = {
     [ROOT_STARTING] = decide, [ROOT_STEPPING] = step, [ROOT_FINISHING] = finish};
 

@@ -1,19 +1,16 @@
-/* The table of tasks, and the loops over it. */
+/* The table of background tasks, and the functions that call each task's callbacks. */
 #include "server/background/tasks.h"
 
-/* Called from top to bottom, and closed in reverse.
+/* Tasks are called from top to bottom, and closed in reverse. The order matters in these cases:
  *
- * In a turn the state must be the right one before anything looks at it: a snapshot or a
- * resynchronization replaces it first. Who is
- * connected follows from the members in that state, and an election from who is connected. Leases
- * come behind the election, because a leader lets them run out.
+ *   - Snapshot installation and resynchronization replace the state, so they precede the tasks that read it.
+ *   - Peer connections follow from the membership, and elections from the connections.
+ *   - Leases follow the election, because only the leader expires them.
+ *   - The roster uses the links of the same tick.
+ *   - At a stop, space_task precedes snapshot_task: on a full disk, it abandons the commits that snapshots wait for.
  *
- * The roster decides from the links of the same tick.
- *
- * At a stop space comes before the snapshots: it gives up what they wait for on a full disk.
- *
- * Elsewhere the order is of no consequence, but it is a fixed one: entries that several tasks
- * propose go into the log in this order, and the same seed gives the same run. */
+ * Elsewhere the order is arbitrary but fixed: entries that several tasks propose enter the Raft log in this order,
+ * so the same seed gives the same run. */
 static const struct background_task *const tasks[] = {
     &member_status_task,
     &snapshot_install_task,
@@ -65,8 +62,8 @@ static const struct background_task *const tasks[] = {
         }                                                                                          \
     }
 
-/* The functions for each moment of a turn, NULL behind the last one. Turns are many, and most tasks
- * have nothing to do in them: looking through the whole table cost a turn 600 instructions. */
+/* The callbacks for each phase of a turn, as NULL-terminated arrays. Most tasks have none, and scanning the whole
+ * table would cost 600 instructions per turn. */
 typedef void turn_fn(struct server *server);
 struct task_turns {
     turn_fn *begin[ARRAY_LEN(tasks) + 1];
@@ -144,7 +141,7 @@ void background_turn_end(struct server *server)
 
 void background_tick(struct server *server)
 {
-    /* A member that rejoins is stopped from its tick. */
+    /* A tick can stop the member, as when it has to rejoin. */
     for (size_t i = 0; i < ARRAY_LEN(tasks) && !server->is_stopping; i++) {
         if (tasks[i]->tick != NULL) {
             tasks[i]->tick(server);

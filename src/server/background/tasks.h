@@ -1,4 +1,4 @@
-/* The tasks by name, and their state; private to this directory. */
+/* Declares the background tasks and their state. Private to this directory. */
 #ifndef SERVER_BACKGROUND_TASKS_H
 #define SERVER_BACKGROUND_TASKS_H
 
@@ -6,7 +6,7 @@
 
 /* Each pointer is opaque outside the file of its task. */
 struct background_tasks {
-    struct task_turns *task_turns; /* which task has work in a turn: tasks.c */
+    struct task_turns *task_turns; /* the callbacks for each phase of a turn: tasks.c */
     struct backpressure *backpressure;
     struct preload *preload; /* NULL unless the database file is being read ahead */
     struct checker *checker; /* NULL: before the start */

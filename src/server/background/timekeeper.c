@@ -1,9 +1,9 @@
-/* Records which revision was current when, for clients that ask for the state as of a time.
+/* Records which revision was current when, for clients that request the state as of a time.
  *
  * Each member keeps its own points (state/timeline.h), by its own clock, in memory and in the file
  * member/times (docs/internals/formats/times.md). They are not replicated.
  *
- * A member that is paused, cut off or slow applies writes late, and cannot tell that from heartbeats,
+ * A member that is paused, cut off or slow applies writes late, and cannot detect that from heartbeats,
  * which may have waited in a socket. Only a round trip proves that it is up to date. So it requests a
  * read index every second: once it has applied that index, no member can have had a higher revision
  * at the time of the request. A revision gets a point only if such a confirmation is recent, so a
@@ -16,7 +16,7 @@
  * the points since the previous step, and clients compare its present clock with their own. If the
  * next step returns to the former clock, as after a boot with a wrong one, its points are valid again.
  *
- * The file is a log of points. It is written anew once half of it is compacted or thinned out, and
+ * The file is a log of points. It is rewritten once half of it is compacted or thinned out, and
  * after a failure. It is not synced: after a power cut its end may be missing, which a start finds
  * out by the checksums and by the revision that the store has reached.
  *
@@ -40,11 +40,12 @@
 #define CONTEXT_LEN 16
 /* A simulation of days confirms less often, to save time. */
 #define CONFIRM_EVERY_MS ((int64_t)KNOB(confirm_every_ms, TIMELINE_STEP_MS))
-/* While nothing is written, a point is saved this often: a crash makes so much unknown at most. */
+/* While nothing is written, a point is saved at this interval, which bounds the period that a crash leaves unknown. */
 #define QUIET_NS (60 * NS_PER_SEC)
 /* The loop looks for a step of the clock at most this often, and is not woken up for it. */
 #define CLOCK_CHECK_NS (100 * NS_PER_MS)
-/* After a failure the whole file is written: on a full disk not with each point. */
+/* The pause after a failed write. A retry rewrites the whole file, which should not happen for each point on a full
+ * disk. */
 #define FAILURE_NS (60 * NS_PER_SEC)
 
 /* A period without a step of the wall clock. */
@@ -58,37 +59,37 @@ struct timekeeper {
     struct server *server;
     struct timeline timeline;
     struct timer timer;      /* expires at the next whole second */
-    const struct mvcc *mvcc; /* another one has come with a snapshot */
-    int64_t seen;            /* its revision in the last turn */
+    const struct mvcc *mvcc; /* the store last seen; it changes when a snapshot is installed */
+    int64_t seen;            /* the store's revision in the last turn */
     int64_t seen_ms;         /* when this member applied that revision */
-    int64_t compacted;       /* up to here points are forgotten */
+    int64_t compacted;       /* Points up to this revision have been dropped. */
     mono_ns saved_at;        /* when a point was last queued for the file */
     bool is_last_unsaved;    /* The last point only extends a quiet period, and is not queued. */
 
     int64_t confirmed_ms; /* At this time no member had a revision above `seen`; 0: unknown. */
     bool is_alone;        /* It was confirmed as the only member, which needs no more proof. */
-    uint64_t id;          /* tells responses to this process from those to an earlier one */
-    mono_ns leader_since; /* of the leader that was asked last */
-    raft_index index;     /* The read index that has to be applied next, ... */
-    int64_t index_ms;     /* ... and when it was requested; 0: there is none. */
+    uint64_t id;          /* distinguishes responses to this process from those to an earlier one */
+    mono_ns leader_since; /* identifies the leader of the last read index request */
+    raft_index index;     /* the read index that has to be applied next */
+    int64_t index_ms;     /* when `index` was requested; 0 if there is none */
 
     struct steady_clock clock;
     mono_ns clock_read_at;
     struct steady_clock former_clock; /* before the last step */
-    struct timeline former_timeline;  /* likewise; without points if there is none */
+    struct timeline former_timeline;  /* before the last step; empty if there was none */
 
-    /* The file. */
-    bool is_outdated; /* It has points that were revised. */
+    /* The state of member/times. */
+    bool is_outdated; /* The file has points that were revised since. */
     char *path;
-    struct file *file;  /* NULL: it has to be written anew */
-    uint64_t size;      /* of its good part */
-    struct buf pending; /* not on its way yet */
+    struct file *file;  /* NULL: the file must be rewritten */
+    uint64_t size;      /* of the file's valid prefix */
+    struct buf pending; /* encoded points that wait for the next write */
     bool is_writing;
-    bool awaits_wal;          /* The job is not submitted until the WAL has ... */
-    raft_index writing_index; /* ... this entry, which covers its points. */
+    bool awaits_wal;          /* The job waits until the WAL has `writing_index`. */
+    raft_index writing_index; /* the entry that covers the points being written */
     bool has_failed;
     mono_ns failed_at;
-    struct job job; /* what follows belongs to it while it runs */
+    struct job job; /* The job owns the fields below while it runs. */
     struct buf writing;
     bool is_rewrite;
     enum err err;
@@ -158,7 +159,7 @@ static void write_pending(struct timekeeper *keeper)
         return;
     }
     if (keeper->has_failed && loop_now(keeper->server->loop) - keeper->failed_at < FAILURE_NS) {
-        buf_reset(&keeper->pending); /* the timeline has these points */
+        buf_reset(&keeper->pending); /* The timeline still has these points. */
         return;
     }
     uint64_t points = keeper->size / (2 * TIMELINE_RECORD_LEN);
@@ -218,7 +219,7 @@ static void read_file(struct timekeeper *keeper)
         err = disk_open(disk, keeper->path, FILE_READ | FILE_WRITE, &keeper->file, &why);
     }
     if (err == ERR_OK && keeper->file != NULL) {
-        /* Records behind a torn one would come to life when it is written over. */
+        /* Otherwise, records after a torn one would become valid again when it is overwritten. */
         err = file_truncate(keeper->file, keeper->size, &why);
     }
     if (err != ERR_OK) {
@@ -285,7 +286,7 @@ static void add_point(struct timekeeper *keeper, int64_t ms)
     }
 }
 
-/* Adds what is known about the revision that was seen last: when it came, and until when it stayed. */
+/* Records the points of the last seen revision: when it was applied, and until when it was confirmed to be current. */
 static void record(struct timekeeper *keeper)
 {
     if (keeper->confirmed_ms <= 0 || keeper->seen_ms - keeper->confirmed_ms > TIMELINE_WINDOW_MS) {
@@ -534,9 +535,9 @@ static void turn(struct server *server)
     }
 }
 
-/* ---- answers --------------------------------------------------------------------------------- */
+/* ---- responses ------------------------------------------------------------------------------- */
 
-/* When the first revision that can be read was current, as far as it is known. */
+/* Returns the earliest known time at which an uncompacted revision was current. */
 static int64_t earliest(const struct timekeeper *keeper, int64_t compacted)
 {
     const struct timeline *timeline = &keeper->timeline;
@@ -634,9 +635,9 @@ static void discard_outage(struct timekeeper *keeper)
 static void start(struct server *server)
 {
     struct timekeeper *keeper = BACKGROUND_NEW(server, struct timekeeper);
-    const char *folder = config_member_dir(server->config);
+    const char *dir = config_member_dir(server->config);
     keeper->server = server;
-    keeper->path = side_file_path(folder, SIDE_FILE_TIMES);
+    keeper->path = side_file_path(dir, SIDE_FILE_TIMES);
     keeper->job = (struct job){.run = write_run, .done = write_done};
     keeper->id = id_generator_next(&server->ids);
     timer_init(&keeper->timer, timekeeper_on_second);

@@ -3,7 +3,7 @@
  *
  *   1. Every heartbeat carries the leader's digest at one entry (digests.h). A follower whose own digest there is
  *      different or unknown requests a state check. The digest decides nothing else.
- *   2. The leader names an entry. All voters, and the learners that asked, report their state hashes there.
+ *   2. The leader names an entry. All voters, and learners that want a check, report their state hashes there.
  *   3. The verdict is the hash that more than half of the configured voters have reported.
  *   4. A member with another hash is outvoted. It is fenced, and may replace its database with that of a leader
  *      whose hash is the verdict.
@@ -23,7 +23,6 @@
 #include "base/planted.h"
 #include "server/member_status/divergence.h"
 
-/* A member that has not connected yet gets messages through the pipeline, and may run either program. */
 static bool only_reports(const struct server *server)
 {
     return server->config->inconsistency_action == CONFIG_INCONSISTENCY_REPORT;

@@ -7,9 +7,9 @@
 /* A check reads the whole database on every voter, so checks are this far apart, plus twice the time that the
  * last one took. */
 #define CHECK_PAUSE_NS (300 * NS_PER_MS)
-/* A member that takes this much longer than ten times the leader's own hash no longer delays the next check or
- * the report of a dispute. Its hash still counts if it arrives. */
-#define CHECK_PATIENCE_NS (30 * NS_PER_SEC)
+/* A member that needs more than this time plus ten times that of the leader's own hash no longer delays the next
+ * check or the report of a dispute. Its hash still counts if it arrives. */
+#define CHECK_TIMEOUT_NS (30 * NS_PER_SEC)
 
 static const struct state_hash *own_hash(const struct comparison *comparison)
 {
@@ -24,7 +24,7 @@ static bool is_voter(const struct server *server, member_id id)
     return raft_id_set_has(&server->machine->conf_state.voters, id);
 }
 
-static bool is_responsive(const struct server *server, const struct examinee *member)
+static bool is_responsive(const struct server *server, const struct checked_member *member)
 {
     return loop_now(server->loop) - member->heard_at < 2 * server__election_ns(server);
 }
@@ -60,7 +60,7 @@ static bool has_majority(const struct comparison *comparison, uint64_t hash)
     size_t copies = server->member_status->is_copy ? votes : 0;
     size_t responses = 1;
     for (size_t i = 0; i < comparison->leader.member_count; i++) {
-        const struct examinee *member = &comparison->leader.members[i];
+        const struct checked_member *member = &comparison->leader.members[i];
         bool agrees = member->report.hash == hash && is_voter(server, member->id);
         votes += agrees;
         copies += agrees && (member->report.flags & REPORT_IS_COPY) != 0;
@@ -120,27 +120,28 @@ static struct check_survey survey_members(const struct comparison *comparison)
     const struct comparison_leader *leader = &comparison->leader;
     const struct state_hash *own = own_hash(comparison);
     bool is_overdue =
-        loop_now(server->loop) - leader->check_began > CHECK_PATIENCE_NS + 10 * own->took_ns;
+        loop_now(server->loop) - leader->check_began > CHECK_TIMEOUT_NS + 10 * own->took_ns;
     bool wants = comparison->wants_check || own->status == STATE_HASH_MISSED;
     struct check_survey survey = {.is_running = own->status == STATE_HASH_PENDING,
                                   .is_wanted = wants};
     for (size_t i = 0; i < leader->member_count; i++) {
-        const struct examinee *member = &leader->members[i];
+        const struct checked_member *member = &leader->members[i];
         const struct report *report = &member->report;
         survey.has_difference |= report->hash != 0 && report->hash != own->hash;
         if (!is_responsive(server, member)) {
             continue;
         }
         bool is_current = report->check_id == leader->check_id;
-        bool is_asking = is_current && (report->flags & REPORT_WANTS_CHECK) != 0;
+        bool wants_check = is_current && (report->flags & REPORT_WANTS_CHECK) != 0;
         survey.is_running |= !is_overdue && (!is_current || (report->flags & REPORT_HASHING) != 0);
-        survey.is_wanted |= is_asking;
-        survey.is_wanted_by_voter |= is_asking && report->hash == 0 && is_voter(server, member->id);
+        survey.is_wanted |= wants_check;
+        survey.is_wanted_by_voter |=
+            wants_check && report->hash == 0 && is_voter(server, member->id);
     }
     return survey;
 }
 
-/* No member can have applied an entry after the end of the leader's log. */
+/* Starts a check at the leader's last index, because no member can have applied a later entry. */
 static void begin_check(struct comparison *comparison)
 {
     struct server *server = comparison->server;
@@ -255,9 +256,9 @@ void comparison__on_report(struct comparison *comparison, member_id from,
         return;
     }
     if (at == leader->member_count) {
-        leader->members[leader->member_count++] = (struct examinee){.id = from};
+        leader->members[leader->member_count++] = (struct checked_member){.id = from};
     }
-    struct examinee *member = &leader->members[at];
+    struct checked_member *member = &leader->members[at];
     uint64_t hash = report->check_id == leader->check_id ? report->hash : 0;
     /* A restart makes a member forget its hash, but does not end its difference. */
     if (hash == 0 && (report->flags & REPORT_SAME_DIGEST) == 0) {

@@ -5,7 +5,7 @@
 #include "server/member_status/digests.h"
 
 /* The leader's record of one member. */
-struct examinee {
+struct checked_member {
     member_id id;
     mono_ns heard_at;
     struct report report; /* The hash outlasts later reports that have none. */
@@ -19,16 +19,16 @@ struct comparison_leader {
     uint64_t verdict;
     bool is_confirmed; /* The last verdict of this term was the leader's own hash. */
     mono_ns check_began;
-    struct examinee members[RAFT_MEMBERS_MAX];
+    struct checked_member members[RAFT_MEMBERS_MAX];
     size_t member_count;
-    struct raft_id_set requests; /* These members have asked for the database. */
+    struct raft_id_set requests; /* members that have requested the database */
 };
 
 enum relation { RELATION_PENDING, RELATION_SAME, RELATION_UNKNOWN, RELATION_DIFFERENT };
 
 struct comparison_follower {
     raft_term term;
-    enum relation relation; /* This compares the own digest with the leader's. */
+    enum relation relation; /* of this member's digest to the leader's */
     bool has_sample;        /* The sample waits until its entry is applied. */
     raft_index sample_index;
     uint64_t sample_digest;
@@ -39,12 +39,13 @@ struct comparison_follower {
     bool is_in_majority;
 
     /* A session lasts while the term, the leader's process and the connection to it stay the same. */
-    uint64_t incarnation; /* This is 0 until the first heartbeat. */
+    uint64_t incarnation; /* of the leader's process; 0 until the first heartbeat */
     mono_ns connected_at;
     mono_ns session_began;
-    raft_index session_commit; /* This member had committed this entry before the session. */
+    raft_index session_commit; /* this member's commit index when the session began */
     bool has_heartbeat;
-    bool is_verified; /* The leader's history includes that entry, or nothing can tell. */
+    /* The leader's history includes `session_commit`, or that cannot be checked. */
+    bool is_verified;
 };
 
 struct comparison {
@@ -73,7 +74,7 @@ static inline bool comparison__needs_verdict(const struct server *server)
 void comparison__set_disputed(struct comparison *comparison, bool is_disputed);
 
 /* comparison_leader.c; only the leader calls these. */
-/* Returns false if the members have had time to ask for a check, and none is in one or has other data. */
+/* Returns false if the members have had time to request a check, and none is in one or has different data. */
 bool comparison__expects_verdict(struct comparison *comparison);
 struct notice comparison__notice(struct comparison *comparison);
 void comparison__on_report(struct comparison *comparison, member_id from,

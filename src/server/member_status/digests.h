@@ -23,8 +23,8 @@ enum state_hash_status {
 
 struct state_hash {
     enum state_hash_status status;
-    uint64_t hash;   /* This is 0 unless the status is DONE, and never 0 then. */
-    uint64_t digest; /* This is the digest at the same entry. */
+    uint64_t hash;   /* nonzero exactly if the status is STATE_HASH_DONE */
+    uint64_t digest; /* the digest at the same entry */
     uint64_t took_ns;
 };
 

@@ -9,14 +9,14 @@
 #define OPPOSITION_TIMEOUTS 5
 #define BEYOND_ANY_LOG ((raft_index)1 << 48)
 
-/* A leader whose history is in question. */
+/* A leader whose history is in doubt. */
 struct rival {
     raft_id id;
     raft_term term;
     bool is_contradicted; /* Otherwise only its log seems too short. */
-    raft_index commit;    /* This was the own commit index before the first request. */
+    raft_index commit;    /* this member's commit index before the first request */
     uint64_t context;     /* It identifies the read index requests to this leader. */
-    mono_ns asked_at;
+    mono_ns requested_at;
     mono_ns until;
 };
 
@@ -53,10 +53,11 @@ void divergence_request_read_index(struct server *server, raft_id leader, uint64
 static void request_read_index(struct server *server, struct rival *rival)
 {
     divergence_request_read_index(server, rival->id, rival->context);
-    rival->asked_at = loop_now(server->loop);
+    rival->requested_at = loop_now(server->loop);
 }
 
-static void question(struct server *server, raft_id id, raft_term term, bool is_contradicted)
+static void challenge_leader(struct server *server, raft_id id, raft_term term,
+                             bool is_contradicted)
 {
     struct divergence *divergence = server->member_status->divergence;
     struct rival *rival = find_rival(server, id);
@@ -111,13 +112,13 @@ void divergence_on_conflict(struct server *server, const struct raft_message *me
              "a leader contradicts entries that this member has committed; ignoring it unless a "
              "majority confirms it",
              log_hex("leader-id", message->from), log_u64("term", message->term));
-    question(server, message->from, message->term, true);
+    challenge_leader(server, message->from, message->term, true);
 }
 
 void divergence_suspect(struct server *server, raft_id leader)
 {
     if (find_rival(server, leader) == NULL) {
-        question(server, leader, raft_current_term(node_raft(server->node)), false);
+        challenge_leader(server, leader, raft_current_term(node_raft(server->node)), false);
     }
 }
 
@@ -183,7 +184,7 @@ static void divergence_tick(struct server *server)
         struct rival *rival = &divergence->rivals[i];
         if (now >= rival->until) {
             *rival = divergence->rivals[--divergence->count];
-        } else if (now - rival->asked_at >= SERVER_READ_RETRY_NS) {
+        } else if (now - rival->requested_at >= SERVER_READ_RETRY_NS) {
             request_read_index(server, rival);
         }
     }

@@ -1,5 +1,6 @@
-/* Tells an election from a partition. A member without contact to a leader asks the voters whether they have one. If
- * a quorum has none, no other member could serve its clients, and their watches need not move. */
+/* Distinguishes an election from a network partition. A member without contact to a leader queries the voters for
+ * whether they have one (GET /members/contact). If a quorum has none, no other member could serve its clients, and
+ * their watches need not move. */
 #include "server/member_status/member_status_priv.h"
 
 #define RESPONSE_LEN_MAX 256
@@ -8,7 +9,7 @@ struct elector {
     struct server *server;
     member_id id;
     struct peer_call *call;
-    mono_ns leaderless_until; /* Its last "false" counts until then. */
+    mono_ns leaderless_until; /* Its last response of "false" is valid until this time. */
 };
 
 struct electorate {
@@ -17,13 +18,13 @@ struct electorate {
 
 /* A "true" leaves the previous response valid: the new leader's first message is then on its way here. A failed
  * request is no evidence, and src/peer logs the state of the link. */
-static void on_response(void *ctx, const struct peer_response *answer)
+static void on_response(void *ctx, const struct peer_response *response)
 {
     struct elector *elector = ctx;
     const struct server *server = elector->server;
     elector->call = NULL;
-    if (answer->status == 200 && answer->cluster_id == server->machine->cluster_id &&
-        slice_eq_str(answer->body, "false")) {
+    if (response->status == 200 && response->cluster_id == server->machine->cluster_id &&
+        slice_eq_str(response->body, "false")) {
         elector->leaderless_until = loop_now(server->loop) + server__election_ns(server) / 2;
     }
 }
@@ -47,11 +48,11 @@ static void electorate_tick(struct server *server)
         return;
     }
     const struct raft_id_set *voters = &server->machine->conf_state.voters;
-    const struct peer_request question = {.method = "GET",
-                                          .path = "/members/contact",
-                                          .timeout_ns = server__election_ns(server),
-                                          .response_max = RESPONSE_LEN_MAX,
-                                          .is_frequent = true};
+    const struct peer_request request = {.method = "GET",
+                                         .path = "/members/contact",
+                                         .timeout_ns = server__election_ns(server),
+                                         .response_max = RESPONSE_LEN_MAX,
+                                         .is_frequent = true};
     for (size_t i = 0; i < voters->count; i++) {
         struct elector *elector = &server->member_status->electorate->of[i];
         if (elector->id != voters->ids[i]) {
@@ -60,7 +61,7 @@ static void electorate_tick(struct server *server)
         }
         if (elector->call == NULL && server__reaches(server, elector->id) &&
             peers_release(server->peers, elector->id).family == PEER_ETCDC) {
-            elector->call = peers_call(server->peers, elector->id, &question, on_response, elector);
+            elector->call = peers_call(server->peers, elector->id, &request, on_response, elector);
         }
     }
 }

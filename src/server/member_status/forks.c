@@ -49,7 +49,7 @@ static raft_term term_at(const struct raft *raft, raft_index index)
     return raft_entry_term(raft, index, &term) == ERR_OK ? term : 0;
 }
 
-/* ---- the own history ------------------------------------------------------------------------- */
+/* ---- this member's history ------------------------------------------------------------------- */
 
 static void forget(struct forks *forks)
 {
@@ -57,8 +57,8 @@ static void forget(struct forks *forks)
     forks->history.count = 0;
 }
 
-/* The log is the truth. It contradicts the history only if somebody has exchanged it and left member/terms behind,
- * or a leader that sends no history has replaced it. */
+/* Adds a fact to the history. The Raft log takes precedence: it contradicts the history only if the WAL was
+ * exchanged without member/terms, or a leader that sends no history has replaced it. */
 static void record(struct server *server, const struct term_record *fact)
 {
     struct forks *forks = server->member_status->forks;
@@ -98,7 +98,7 @@ static void observe(struct server *server)
         bool has_gap = forks->observed < base;
         struct term_record fact = {.first = has_gap ? base : forks->observed + 1};
         if (has_gap && !server->is_leader) {
-            /* A snapshot has skipped entries. The leader's history tells their terms. */
+            /* A snapshot has skipped entries. The leader's history supplies their terms. */
             forks->adopted = (struct leadership){0};
         }
         fact.term = term_at(raft, fact.first);
@@ -112,7 +112,7 @@ static void observe(struct server *server)
     }
 }
 
-/* A member without peers has nobody to compare with, and is spared the write. */
+/* Stores the history if it has changed. A single-member cluster has no peer to compare with, and skips the write. */
 static void save(struct server *server)
 {
     struct forks *forks = server->member_status->forks;
@@ -126,8 +126,9 @@ static void save(struct server *server)
     buf_fini(&bytes);
 }
 
-/* Takes the facts that hold for the own log, and no others: this member may yet continue another history without
- * the entries that it lacks. With one entry of the leader's term, it has all earlier entries of that leader. */
+/* Adopts the part of the leader's history that holds for this member's log, and no more: this member may yet
+ * continue another history without the entries that it lacks. With one entry of the leader's term, it has all
+ * earlier entries of that leader. */
 static void adopt(struct server *server, const struct raft_message *heartbeat,
                   const struct term_history *leaders)
 {

@@ -1,4 +1,4 @@
-/* Reports the Raft messages that were dropped as invalid, and detects that the own disk was rolled back.
+/* Reports the Raft messages that were dropped as invalid, and detects that this member's disk was rolled back.
  *
  * A leader's heartbeat commits no more than this member has acknowledged in the leader's term, and this member
  * acknowledges only when the term and the entries are durable. Within a term, no acknowledged entry is ever
@@ -14,9 +14,9 @@
  * An image from when its member was the only voter elects itself. It learns of the real cluster from that cluster's
  * leader, or from the endpoints of --join (survey.c).
  *
- * An operator who reverts all disks may start one host too early, which marks it. So a restarted member with that mark
- * asks the leader for a read index, and takes no part in Raft until then. An index below the lost entry proves that a
- * majority has lost it too, and lifts the mark. At any other index the member exits again.
+ * An operator who reverts all disks may start one host too early, which marks it. So a restarted member with that
+ * mark requests a read index from the leader, and takes no part in Raft until then. An index below the lost entry
+ * proves that a majority has lost it too, and lifts the mark. At any other index the member exits again.
  *
  * Compatibility: upstream panics on such a heartbeat. */
 #include "server/member_status/member_status_priv.h"

@@ -10,7 +10,7 @@
 #include "server/member_status/divergence.h"
 #include "server/member_status/forks.h"
 
-/* A sound member that can win an election does so within two election timeouts. */
+/* A healthy member that can win an election does so within two election timeouts. */
 #define LEADERLESS_TIMEOUTS 3
 /* The report of a diverged member to its leader needs time to leave. */
 #define REPORT_NS (500 * NS_PER_MS)
@@ -213,7 +213,7 @@ bool member_status_report(struct server *server, enum evidence evidence, const c
         server__interrupt(server, REQUEST_ON_FENCE, NULL);
         server__stop_sources(server);
         member_status->is_newly_fenced = true;
-        member_status->has_news = true;
+        member_status->is_notification_due = true;
     }
     server__kick(server);
     return true;
@@ -221,7 +221,7 @@ bool member_status_report(struct server *server, enum evidence evidence, const c
 
 void member_status_notify(struct server *server)
 {
-    server->member_status->has_news = true;
+    server->member_status->is_notification_due = true;
 }
 
 /* ---- messages -------------------------------------------------------------------------------- */
@@ -279,9 +279,9 @@ static void member_status_turn(struct server *server)
 {
     struct member_status *member_status = server->member_status;
     watch_own_log(server);
-    if (member_status->has_news && member_status->on_service != NULL) {
+    if (member_status->is_notification_due && member_status->on_service != NULL) {
         member_status->on_service(member_status->on_service_ctx, member_status->is_newly_fenced);
-        member_status->has_news = false;
+        member_status->is_notification_due = false;
         member_status->is_newly_fenced = false;
     }
 }
@@ -315,7 +315,7 @@ static void member_status_load(struct server *server)
         member_status->is_kept = stored.len >= 3 && stored.data[2] != 0;
     } else if (stored.len > 0 || state_file_was_unreadable(member_status->file)) {
         state = member_state_next(state, EVIDENCE_VERDICT_LOST);
-        member_status->is_copy = true; /* It may be one. */
+        member_status->is_copy = true; /* The database may be a copy. */
     }
     buf_fini(&stored);
     (void)enter(server, state);

@@ -1,9 +1,9 @@
-/* Decides what this member may do. Detectors only report evidence, transitions.h turns it into a state, and member_status.c
- * stores that state and acts on it. The rest of the server asks member_status_may().
+/* Decides what this member may do. Detectors only report evidence, transitions.h turns it into a state, and
+ * member_status.c stores that state and acts on it. The rest of the server calls member_status_may().
  *
  *   forks.c        the sender continues another history of the Raft log
  *   divergence.c   a majority follows such a leader
- *   guard.c        the own disk was rolled back
+ *   guard.c        this member's disk was rolled back
  *   survey.c       the hosts of --join serve without this member
  *   comparison.c   the data differs from that of other members
  *   progress.c     this member does not keep up with the cluster; refusals.c then sends its clients away
@@ -35,7 +35,7 @@ struct member_status_origin {
     bool is_restored;         /* The WAL has only the entries of a restore. */
     bool is_forced;           /* No election has followed a forced new cluster. */
     bool was_recovered;       /* The WAL shows a restore or a forced new cluster. */
-    raft_index lost_index;    /* This committed entry is lost, says member/rolled-back; or 0. */
+    raft_index lost_index;    /* the lost committed entry that member/rolled-back names, or 0 */
 };
 void member_status_set_origin(struct server *server, struct member_status_origin origin);
 bool member_status_began_forced(const struct server *server);
@@ -79,7 +79,7 @@ bool comparison_holds_reads(struct server *server);
 
 /* Call it after each applied entry. */
 void digests_applied(struct server *server);
-/* Asks the leader to compare the data of the members, because something else has found a difference. */
+/* Requests that the leader compare the members' data, because another check has found a difference. */
 void comparison_request_check(struct server *server);
 /* Reports whether an upstream member is known to have other keys, for the metric of disputes. */
 void comparison_set_upstream_differs(struct server *server, bool differs);

@@ -5,7 +5,7 @@
 #include "server/member_status/member_status.h"
 
 struct member_status {
-    /* Only member_status.c writes these. */
+    /* Only member_status.c writes the fields in this group. */
     struct member_status_origin origin;
     struct member_state state;
     unsigned permissions;
@@ -19,7 +19,7 @@ struct member_status {
     void *on_service_ctx;
     bool is_newly_fenced;
 
-    bool has_news; /* on_service() is due in this iteration of the loop. */
+    bool is_notification_due; /* on_service() is due in this iteration of the loop. */
 
     /* Each is opaque outside its detector. */
     struct comparison *comparison;
@@ -28,7 +28,7 @@ struct member_status {
     struct electorate *electorate;
     struct forks *forks;
     struct guard *guard;
-    struct keeping_up *progress;
+    struct member_progress *progress;
     struct refusals *refusals;
     struct survey *survey;
 };

@@ -26,17 +26,17 @@ struct wait {
     bool is_unproven;  /* No wait has ended in time since the start, or since a long outage. */
 };
 
-struct keeping_up {
+struct member_progress {
     struct wait contact;
     struct wait log;
     struct wait apply;
     bool has_message; /* of the leader, since the last tick */
-    bool is_unheard;  /* The leader's last heartbeat said so. */
+    bool is_unheard;  /* The leader's last heartbeat reported that it does not hear this member. */
     /* The leader's indexes, from its last messages; 0: unknown. */
     raft_index leader_commit;
     raft_index leader_applied;
     raft_index removal_at;  /* The entry that proposes this member's removal. */
-    uint64_t removal_ticks; /* that are left for it to be applied */
+    uint64_t removal_ticks; /* ticks left for that entry to be applied */
     uint64_t ticks;
 };
 
@@ -74,7 +74,8 @@ static void restart(const struct server *server, struct wait *wait, raft_index t
     wait->target = target;
 }
 
-/* Between ticks, only a delayed wait ends: that resumes service at once, and leaves the others their phase. */
+/* Advances a wait until `own` reaches its target, and then restarts it with the target `others`. Between ticks, only
+ * a delayed wait ends: service then resumes immediately, and other waits stay aligned with the ticks. */
 static void follow(const struct server *server, struct wait *wait, raft_index own,
                    raft_index others, bool is_tick)
 {
@@ -86,8 +87,8 @@ static void follow(const struct server *server, struct wait *wait, raft_index ow
     }
 }
 
-/* What this member knows of the cluster's progress is stale. */
-static void forget_targets(struct keeping_up *state)
+/* Resets the waits for the log and for applying, because this member's view of the cluster's progress is stale. */
+static void forget_targets(struct member_progress *state)
 {
     state->log = (struct wait){.age = 1, .target = UINT64_MAX, .is_unproven = true};
     state->apply = state->log;
@@ -122,7 +123,7 @@ bool progress_hears_quorum(const struct server *server)
 
 static void follow_contact(struct server *server, bool is_tick)
 {
-    struct keeping_up *state = server->member_status->progress;
+    struct member_progress *state = server->member_status->progress;
     struct wait *wait = &state->contact;
     bool has_contact = server->is_leader ? progress_hears_quorum(server)
                                          : state->has_message && !state->is_unheard;
@@ -146,7 +147,7 @@ bool server_has_contact(const struct server *server)
 
 static enum evidence judge_without_contact(struct server *server)
 {
-    struct keeping_up *state = server->member_status->progress;
+    struct member_progress *state = server->member_status->progress;
     if (!is_overdue(server, &state->contact)) {
         return EVIDENCE_DELAY;
     }
@@ -159,7 +160,7 @@ static enum evidence judge_without_contact(struct server *server)
 
 static enum evidence judge_with_contact(struct server *server, bool is_tick)
 {
-    struct keeping_up *state = server->member_status->progress;
+    struct member_progress *state = server->member_status->progress;
     raft_index applied = server->machine->applied;
     struct raft_status raft;
     raft_status(node_raft(server->node), &raft);
@@ -205,7 +206,7 @@ static void judge(struct server *server, bool is_tick)
 
 bool progress_is_catching_up(const struct server *server)
 {
-    const struct keeping_up *state = server->member_status->progress;
+    const struct member_progress *state = server->member_status->progress;
     return !is_exempt(server) && (state->log.is_unproven || state->apply.is_unproven) &&
            !is_overdue(server, &state->contact) && !server_is_fenced(server) &&
            state->ticks < CATCH_UP_MS_MAX / server->config->heartbeat_ms;
@@ -229,7 +230,7 @@ static void look_for_removal(struct server *server, const struct raft_entry *ent
 void progress_read(struct server *server, const struct raft_message *message,
                    const struct peer_extensions *extensions)
 {
-    struct keeping_up *state = server->member_status->progress;
+    struct member_progress *state = server->member_status->progress;
     if ((message->type != RAFT_MSG_APP && message->type != RAFT_MSG_HEARTBEAT) ||
         message->term < raft_current_term(node_raft(server->node))) {
         return;
@@ -273,7 +274,7 @@ static void progress_turn(struct server *server)
 
 static void progress_tick(struct server *server)
 {
-    struct keeping_up *state = server->member_status->progress;
+    struct member_progress *state = server->member_status->progress;
     if (!member_status_may(server, MAY_VOTE)) {
         return;
     }
@@ -284,7 +285,7 @@ static void progress_tick(struct server *server)
 
 static void progress_load(struct server *server)
 {
-    struct keeping_up *state = BACKGROUND_NEW(server, struct keeping_up);
+    struct member_progress *state = BACKGROUND_NEW(server, struct member_progress);
     state->contact = (struct wait){.age = 1, .is_unproven = true};
     forget_targets(state);
     server->member_status->progress = state;

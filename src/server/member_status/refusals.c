@@ -1,7 +1,7 @@
 /* While this member may not serve, it refuses the requests of clients that will try another member.
  *
  * Such a client repeats even a write, so STATUS_NOT_SERVING promises that the request has had no effect and never
- * will. A request that can wait here does so until its may_refuse() agrees, which is asked in periodic sweeps. */
+ * will. A request that can wait here does so until its may_refuse() agrees, which periodic sweeps call. */
 #include "server/member_status/member_status_priv.h"
 
 /* A fenced or removed member refuses every attempt, one per sweep. clientv3 makes 100, so with a single endpoint they
@@ -90,7 +90,8 @@ static bool can_hold(const struct server *server)
     return !server_is_fenced(server) && !is_out_of_cluster(server);
 }
 
-/* Clients repeat other reads after the fence's own error, which tells them more. */
+/* Returns true if the request is refused while this member may not serve. A fenced member fails other reads with its
+ * own, more specific error, which clients also retry. */
 static bool needs_service(const struct server *server, const struct server_request *request)
 {
     enum request_way way = request_type(request->kind)->way;

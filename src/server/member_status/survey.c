@@ -1,4 +1,4 @@
-/* Asks the endpoints of --join which cluster they serve, while this member has a reason to doubt its own. That finds a
+/* Checks which cluster the endpoints of --join serve, while this member has a reason to doubt its own. That finds a
  * host that first ran without the flag, and a disk image from before a restore or from when its member was alone.
  *
  * A member exits if it is the only voter and its WAL shows no recovery. Others log what they find, because the
@@ -23,7 +23,8 @@ static bool is_undersized(const struct server *server)
            server->machine->conf_state.voters.count < quorum_size(server->config->cluster_size);
 }
 
-/* A member with other voters cannot tell which cluster is the old one: it may have joined a restored member. */
+/* Handles an endpoint that serves another cluster. A member with other voters cannot know which cluster is the old
+ * one: it may have joined a restored member. */
 static void on_foreign_cluster(struct server *server, const char *endpoint, uint64_t cluster_id)
 {
     struct survey *survey = server->member_status->survey;
@@ -61,7 +62,7 @@ static void on_survey_response(void *ctx, const char *endpoint, uint64_t cluster
     }
 }
 
-/* Only a member that is alone, in too small a cluster or without a leader has a reason to ask. */
+/* Returns true if this member has a reason for doubt: it is alone, in too small a cluster, or without a leader. */
 static bool wants_survey(const struct server *server)
 {
     if (server->config->join.count == 0 || server->is_stopping ||

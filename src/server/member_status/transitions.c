@@ -38,8 +38,8 @@ static const struct transition {
 
 #define SERVES (MAY_SHOW_DATA | MAY_PROPOSE | MAY_SERVE)
 
-/* A marked member is connected, but guard.c passes no message to Raft. A removed member still tells the others that its removal is
- * committed. */
+/* A marked member is connected, but guard.c passes no message to Raft. A removed member still notifies the others
+ * that its removal is committed. */
 static const unsigned phase_permits[PHASE_COUNT] = {
     [PHASE_REPLAYING] = MAY_RUN | SERVES,
     [PHASE_MARKED] = MAY_RUN | MAY_VOTE | SERVES,

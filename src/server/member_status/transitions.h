@@ -69,8 +69,9 @@ enum permission {
     MAY_VOTE = 1 << 1,     /* It dials its peers, and exchanges Raft messages with them. */
     MAY_CAMPAIGN = 1 << 2, /* Without MAY_LEAD, only when the others elect nobody. */
     MAY_LEAD = 1 << 3,
-    MAY_PUBLISH = 1 << 4,   /* It tells the cluster that it has run. */
-    MAY_SHOW_DATA = 1 << 5, /* to clients and in snapshots. Without this, it is fenced. */
+    MAY_PUBLISH = 1 << 4, /* It publishes its name and client URLs to the cluster. */
+    /* It exposes data to clients and in snapshots. Without this, it is fenced. */
+    MAY_SHOW_DATA = 1 << 5,
     MAY_RESYNC = 1 << 6,
     MAY_PROPOSE = 1 << 7, /* Without this, new writes wait here, where they can still be refused. */
     MAY_SERVE = 1 << 8,   /* Without this, it sends clients to other members. */

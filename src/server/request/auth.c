@@ -1,5 +1,5 @@
-/* Users as the server meets them: whose token a request shows, what becomes of tokens when users
- * change, and what can be asked about users and roles. The rights are machine/permit.c's. */
+/* The server's part of authentication: identifies the user of a token, invalidates tokens when users change, and
+ * serves the read-only requests for users and roles. Permission checks are in machine/permit.c. */
 #include "server/request/requests_priv.h"
 
 #include "codec/proto/pb.h"
@@ -45,8 +45,8 @@ enum status server_identify(struct server *server, struct slice token, struct ar
     return STATUS_OK;
 }
 
-/* "letters.index", the index being that of the entry before (machine_token()); signed ones end
- * otherwise. */
+/* A simple token is "<random part>.<index>", where the index is that of the entry before the login's
+ * (machine_token()). A JWT has no index. */
 bool server_token_is_early(const struct server *server, struct slice token)
 {
     uint64_t index = 0;
@@ -62,7 +62,8 @@ bool server_token_is_early(const struct server *server, struct slice token)
 struct identity server_own_identity(const struct server *server)
 {
     struct identity self = {.is_member = true};
-    if (server_auth_is_enabled(server)) { /* for its entries: other members know nothing of it */
+    /* Other members cannot see `is_member`, so act as root. */
+    if (server_auth_is_enabled(server)) {
         self.user = SLICE(AUTH_ROOT);
         self.auth_revision = server_auth_revision(server);
     }
@@ -75,7 +76,7 @@ bool server_hides_tokens(const struct server *server)
     return !all.has_upstream && !all.has_unidentified;
 }
 
-/* The reply of the machine has no token that can be shown. */
+/* The state machine's reply has no usable token if tokens are JWTs, or if the entry holds only a digest. */
 bool server__login_has_token(const struct server *server, const struct server_request *request)
 {
     return server->requests->signed_tokens != NULL || request->letters != NULL;
@@ -90,9 +91,9 @@ enum status server__complete_login(struct server *server, struct server_request 
     enum status status = STATUS_OK;
     if (server->requests->signed_tokens == NULL) {
         buf_append_str(&token, machine_token(server->machine, request->arena, request->letters));
-    } else if (signed_tokens_give(server->requests->signed_tokens, slice_str(login->name),
-                                  server_auth_revision(server),
-                                  (int64_t)env_now_wall(server->options.env), &token) != ERR_OK) {
+    } else if (signed_tokens_issue(server->requests->signed_tokens, slice_str(login->name),
+                                   server_auth_revision(server),
+                                   (int64_t)env_now_wall(server->options.env), &token) != ERR_OK) {
         status = STATUS_TOKEN_NOT_SIGNED;
     }
     if (status == STATUS_OK) {
@@ -147,7 +148,7 @@ void server__auth_applied(struct server *server, enum request_kind kind, const v
         const Etcdserverpb__AuthUserChangePasswordRequest *change = message;
         tokens_drop_user(server->requests->tokens, slice_str(change->name));
     }
-    if (request_type(kind)->right == RIGHT_ADMIN_TWICE) { /* the changes of users and roles */
+    if (request_type(kind)->right == RIGHT_ADMIN_TWICE) { /* all changes of users and roles */
         report_auth_change(server, false);
     }
 }
@@ -196,9 +197,9 @@ enum status server__complete_password(const struct server *server,
     return user != NULL && auth_is_passwordless(user) ? STATUS_PASSWORD_IGNORED : STATUS_OK;
 }
 
-/* ---- questions ------------------------------------------------------------------------------- */
+/* ---- read-only requests ---------------------------------------------------------------------- */
 
-struct naming {
+struct name_list {
     struct arena *arena;
     char **names;
     size_t count;
@@ -207,17 +208,17 @@ struct naming {
 
 static void name_add(void *ctx, struct slice name)
 {
-    struct naming *naming = ctx;
-    if (naming->count == naming->cap) {
-        size_t cap = 2 * naming->cap + 16;
-        char **grown = arena_alloc(naming->arena, cap * sizeof(char *));
-        if (naming->count > 0) {
-            memcpy(grown, naming->names, naming->count * sizeof(char *));
+    struct name_list *name_list = ctx;
+    if (name_list->count == name_list->cap) {
+        size_t cap = 2 * name_list->cap + 16;
+        char **grown = arena_alloc(name_list->arena, cap * sizeof(char *));
+        if (name_list->count > 0) {
+            memcpy(grown, name_list->names, name_list->count * sizeof(char *));
         }
-        naming->names = grown;
-        naming->cap = cap;
+        name_list->names = grown;
+        name_list->cap = cap;
     }
-    naming->names[naming->count++] = pb_text_escape(naming->arena, name);
+    name_list->names[name_list->count++] = pb_text_escape(name_list->arena, name);
 }
 
 static Etcdserverpb__ResponseHeader *header_new(struct server *server, struct arena *arena)
@@ -231,7 +232,7 @@ static Etcdserverpb__ResponseHeader *header_new(struct server *server, struct ar
     return out;
 }
 
-static struct slice tell_status(struct server *server, struct arena *arena)
+static struct slice get_auth_status(struct server *server, struct arena *arena)
 {
     Etcdserverpb__AuthStatusResponse out = ETCDSERVERPB__AUTH_STATUS_RESPONSE__INIT;
     out.header = header_new(server, arena);
@@ -243,22 +244,22 @@ static struct slice tell_status(struct server *server, struct arena *arena)
 static struct slice list_users(struct server *server, struct arena *arena)
 {
     Etcdserverpb__AuthUserListResponse out = ETCDSERVERPB__AUTH_USER_LIST_RESPONSE__INIT;
-    struct naming naming = {.arena = arena};
-    auth_users(server->machine->auth, name_add, &naming);
+    struct name_list name_list = {.arena = arena};
+    auth_users(server->machine->auth, name_add, &name_list);
     out.header = header_new(server, arena);
-    out.users = naming.names;
-    out.n_users = naming.count;
+    out.users = name_list.names;
+    out.n_users = name_list.count;
     return pb_encode_arena(&out, arena);
 }
 
 static struct slice list_roles(struct server *server, struct arena *arena)
 {
     Etcdserverpb__AuthRoleListResponse out = ETCDSERVERPB__AUTH_ROLE_LIST_RESPONSE__INIT;
-    struct naming naming = {.arena = arena};
-    auth_roles(server->machine->auth, name_add, &naming);
+    struct name_list name_list = {.arena = arena};
+    auth_roles(server->machine->auth, name_add, &name_list);
     out.header = header_new(server, arena);
-    out.roles = naming.names;
-    out.n_roles = naming.count;
+    out.roles = name_list.names;
+    out.n_roles = name_list.count;
     return pb_encode_arena(&out, arena);
 }
 
@@ -311,7 +312,7 @@ static enum status read_auth(struct server *server, const struct server_request 
     if (request->kind == REQUEST_ROLE_GET) {
         return get_role(server, request->message, arena, out);
     }
-    *out = request->kind == REQUEST_AUTH_STATUS ? tell_status(server, arena)
+    *out = request->kind == REQUEST_AUTH_STATUS ? get_auth_status(server, arena)
            : request->kind == REQUEST_USER_LIST ? list_users(server, arena)
                                                 : list_roles(server, arena);
     return STATUS_OK;

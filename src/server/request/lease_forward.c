@@ -1,13 +1,13 @@
-/* Renewals, and questions about what is left of a lease, at a member that does not lead. The time of
- * leases is known to the leader alone, so it is asked at its peer port, as etcd's members ask each
- * other: POST /leases and POST /leases/internal (api/etcdhttp/peer_lease.c answers there).
+/* Forwards lease renewals and TimeToLive requests from a follower to the leader, which alone knows the remaining
+ * time of a lease. As in upstream etcd, they go to its peer port: POST /leases and POST /leases/internal (served by
+ * api/etcdhttp/peer_lease.c).
  *
- * Upstream's protocol takes one lease per HTTP/1.1 request, so throughput is the number of
- * connections per round trip. That window grows while requests queue, and so adapts to any round
- * trip without a storm of TLS handshakes at the leader.
+ * Upstream's protocol takes one lease per HTTP/1.1 request, so throughput is the number of connections per round
+ * trip. That window grows while requests queue, and so adapts to any round trip without a storm of TLS handshakes at
+ * the leader.
  *
- * Meanwhile the request stays in AWAITS_LEASE. What fails, or was sent to a member that leads no more, is
- * asked again at a later tick, until the request times out. A renewal done twice is done once. */
+ * Meanwhile the request stays in AWAITS_LEASE. A call that fails, or went to a former leader, is retried at a later
+ * tick until the request times out. Repeating a renewal is harmless. */
 #include "server/request/requests_priv.h"
 
 #include "base/budget.h"
@@ -17,26 +17,27 @@
 
 #include "lease.pb-c.h"
 
-/* Largest answer of the leader, which may list all keys of a lease. */
-#define ANSWER_MAX ((size_t)512 * 1024 * 1024)
+/* The maximum size of the leader's response, which may list all keys of a lease. */
+#define RESPONSE_MAX ((size_t)512 * 1024 * 1024)
 /* Requests in flight; further ones queue. The maximum allows 20,000 renewals per second at a round
  * trip of 100 ms. */
 #define WINDOW_MIN KNOB(lease_forwards, 32)
 #define WINDOW_MAX PEERS_KEPT_CONNECTIONS_MAX
-/* The window grows by one connection for each such time that requests queue. */
+/* While requests queue, the window grows by one connection per this interval. */
 #define GROW_NS (2 * NS_PER_MS)
-/* Spare connections have been closed by then (net/client/http_client.c), so the window starts over. */
+/* After this long at low use, spare connections have been closed (net/client/http_client.c), so the window starts
+ * over. */
 #define SHRINK_NS (30 * NS_PER_SEC)
 
-struct lease_question {
-    struct list link; /* server->requests->lease_questions, until it is asked */
+struct lease_forward {
+    struct list link; /* in server->requests->lease_forward_queue until it is sent */
     struct server *server;
     struct server_request *request;
-    struct peer_call *call; /* NULL: failed, to be asked again */
-    raft_id leader;         /* who was asked */
+    struct peer_call *call; /* NULL while queued, or after a failure that is to be retried */
+    raft_id leader;         /* the recipient */
 };
 
-static void ask(struct lease_question *question);
+static void send_forward(struct lease_forward *forward);
 
 /* Call it while requests are queued. */
 static void resize_window(struct server *server)
@@ -58,41 +59,41 @@ static void resize_window(struct server *server)
     }
 }
 
-static void ask_next(struct server *server)
+static void send_queued(struct server *server)
 {
     const struct lease_window *window = &server->requests->lease_window;
-    struct list *queue = &server->requests->lease_questions;
+    struct list *queue = &server->requests->lease_forward_queue;
     if (!list_empty(queue)) {
         resize_window(server);
     }
     while (window->in_flight < WINDOW_MIN + window->extra && !list_empty(queue)) {
-        ask(CONTAINER_OF(queue->next, struct lease_question, link));
+        send_forward(CONTAINER_OF(queue->next, struct lease_forward, link));
     }
 }
 
-static void on_renewed(struct lease_question *question, struct slice body)
+static void on_renewed(struct lease_forward *forward, struct slice body)
 {
-    struct server_request *request = question->request;
-    const Etcdserverpb__LeaseKeepAliveRequest *asked = request->message;
+    struct server_request *request = forward->request;
+    const Etcdserverpb__LeaseKeepAliveRequest *message = request->message;
     void *decoded = NULL;
     if (pb_decode(request->arena, &etcdserverpb__lease_keep_alive_response__descriptor, body,
                   &decoded, NULL) != ERR_OK) {
         return;
     }
-    const Etcdserverpb__LeaseKeepAliveResponse *answer = decoded;
-    if (answer->id == asked->id) {
-        server__reply_renewed(question->server, request, answer->ttl);
+    const Etcdserverpb__LeaseKeepAliveResponse *response = decoded;
+    if (response->id == message->id) {
+        server__reply_renewed(forward->server, request, response->ttl);
     }
 }
 
-static void on_time(struct lease_question *question, struct slice body)
+static void on_time_to_live(struct lease_forward *forward, struct slice body)
 {
-    struct server_request *request = question->request;
-    const Etcdserverpb__LeaseTimeToLiveRequest *asked = request->message;
+    struct server_request *request = forward->request;
+    const Etcdserverpb__LeaseTimeToLiveRequest *message = request->message;
     void *decoded = NULL;
-    if (asked->keys && body.len > question->server->memory.share &&
-        server__lacks_memory(question->server, request, body.len)) {
-        server__finish(question->server, request, STATUS_MEMORY_SHORT);
+    if (message->keys && body.len > forward->server->memory.share &&
+        server__lacks_memory(forward->server, request, body.len)) {
+        server__finish(forward->server, request, STATUS_MEMORY_SHORT);
         return;
     }
     if (pb_decode_limits(request->arena, &leasepb__lease_internal_response__descriptor, body,
@@ -100,57 +101,56 @@ static void on_time(struct lease_question *question, struct slice body)
         return;
     }
     const Leasepb__LeaseInternalResponse *outer = decoded;
-    const Etcdserverpb__LeaseTimeToLiveResponse *answer = outer->leasetimetoliveresponse;
-    if (answer == NULL || answer->id != asked->id) {
+    const Etcdserverpb__LeaseTimeToLiveResponse *response = outer->leasetimetoliveresponse;
+    if (response == NULL || response->id != message->id) {
         return;
     }
     struct buf fields = {0};
-    reply_put_uint(&fields, 3, (uint64_t)answer->ttl);
-    reply_put_uint(&fields, 4, (uint64_t)answer->grantedttl);
-    for (size_t i = 0; i < answer->n_keys; i++) {
+    reply_put_uint(&fields, 3, (uint64_t)response->ttl);
+    reply_put_uint(&fields, 4, (uint64_t)response->grantedttl);
+    for (size_t i = 0; i < response->n_keys; i++) {
         /* The request was authorized by this member's keys of the lease, which may be fewer. */
-        struct slice key = pb_bytes(answer->keys[i]);
-        enum status status = permit_keys_still(question->server->machine, &request->who, AUTH_READ,
-                                               key, SLICE_EMPTY);
+        struct slice key = pb_bytes(response->keys[i]);
+        enum status status =
+            permit_keys_still(forward->server->machine, &request->who, AUTH_READ, key, SLICE_EMPTY);
         if (status != STATUS_OK && !request->who.is_member) {
             buf_fini(&fields);
-            server__finish(question->server, request, status);
+            server__finish(forward->server, request, status);
             return;
         }
         reply_put_bytes(&fields, 5, key);
     }
-    server__reply_lease_time(question->server, request, buf_slice(&fields));
+    server__reply_lease_time(forward->server, request, buf_slice(&fields));
     buf_fini(&fields);
 }
 
-static void on_answer(void *ctx, const struct peer_response *answer)
+static void on_forward_response(void *ctx, const struct peer_response *response)
 {
-    struct lease_question *question = ctx;
-    struct server *server = question->server;
-    struct server_request *request = question->request;
+    struct lease_forward *forward = ctx;
+    struct server *server = forward->server;
+    struct server_request *request = forward->request;
     ASSERT(request->state == REQUEST_AWAITS_LEASE);
     ASSERT(server->requests->lease_window.in_flight > 0);
-    question->call = NULL;
+    forward->call = NULL;
     server->requests->lease_window.in_flight--;
-    if (answer->status == 404) {
+    if (response->status == 404) {
         server__reply_no_lease(server, request);
-    } else if (answer->status == 429 && request->kind == REQUEST_LEASE_TIME_TO_LIVE) {
-        server__finish(server, request,
-                       STATUS_MEMORY_SHORT); /* A repetition would add to the load. */
-    } else if (answer->status != 200) {
+    } else if (response->status == 429 && request->kind == REQUEST_LEASE_TIME_TO_LIVE) {
+        server__finish(server, request, STATUS_MEMORY_SHORT); /* A retry would add to the load. */
+    } else if (response->status != 200) {
         LOG_DEBUG(&server->log, "the leader did not respond to a forwarded lease request",
-                  log_hex("leader-member-id", question->leader), log_u64("status", answer->status),
-                  log_error(answer->why));
+                  log_hex("leader-member-id", forward->leader), log_u64("status", response->status),
+                  log_error(response->why));
     } else if (request->kind == REQUEST_LEASE_RENEW) {
-        on_renewed(question, answer->body);
+        on_renewed(forward, response->body);
     } else {
-        on_time(question, answer->body);
+        on_time_to_live(forward, response->body);
     }
-    ask_next(server);
+    send_queued(server);
     server__kick(server); /* done() is called at the end of a turn */
 }
 
-static struct slice encode_question(struct server_request *request)
+static struct slice encode_forward(struct server_request *request)
 {
     if (request->kind == REQUEST_LEASE_RENEW) {
         return pb_encode_arena(request->message, request->arena);
@@ -162,65 +162,64 @@ static struct slice encode_question(struct server_request *request)
     return pb_encode_arena(&outer, request->arena);
 }
 
-static void ask(struct lease_question *question)
+static void send_forward(struct lease_forward *forward)
 {
-    struct server *server = question->server;
-    struct server_request *request = question->request;
-    ASSERT(question->call == NULL);
-    ASSERT(question->leader != RAFT_NONE);
+    struct server *server = forward->server;
+    struct server_request *request = forward->request;
+    ASSERT(forward->call == NULL);
+    ASSERT(forward->leader != RAFT_NONE);
     mono_ns until = request->started + (mono_ns)config_request_timeout_ns(server->config);
     mono_ns now = loop_now(server->loop);
-    struct peer_request what = {
+    struct peer_request call = {
         .method = "POST",
         .path = request->kind == REQUEST_LEASE_RENEW ? "/leases" : "/leases/internal",
         .content_type = "application/protobuf",
-        .body = encode_question(request),
+        .body = encode_forward(request),
         .timeout_ns = until > now ? until - now : 0,
-        .response_max = ANSWER_MAX,
+        .response_max = RESPONSE_MAX,
         .is_frequent = true,
     };
-    list_del(&question->link);
+    list_del(&forward->link);
     server->requests->lease_window.in_flight++;
-    question->call = peers_call(server->peers, question->leader, &what, on_answer, question);
+    forward->call = peers_call(server->peers, forward->leader, &call, on_forward_response, forward);
 }
 
-void server__ask_leader(struct server *server, struct server_request *request)
+void server__forward_lease(struct server *server, struct server_request *request)
 {
-    struct lease_question *question = request->question;
+    struct lease_forward *forward = request->question;
     ASSERT(request->state == REQUEST_AWAITS_LEASE);
-    bool is_under_way =
-        question != NULL && (question->call != NULL || !list_empty(&question->link));
-    if (is_under_way && question->leader == server->leader) {
-        ask_next(server); /* in the place of those that were dropped */
+    bool is_pending = forward != NULL && (forward->call != NULL || !list_empty(&forward->link));
+    if (is_pending && forward->leader == server->leader) {
+        send_queued(server); /* Use the slots of dropped calls. */
         return;
     }
-    server__drop_question(request);
+    server__cancel_lease_forward(request);
     if (server->leader == RAFT_NONE || server->is_leader) {
         return;
     }
-    if (question == NULL) {
-        question = ARENA_NEW(request->arena, struct lease_question);
-        request->question = question;
+    if (forward == NULL) {
+        forward = ARENA_NEW(request->arena, struct lease_forward);
+        request->question = forward;
     }
-    *question =
-        (struct lease_question){.server = server, .request = request, .leader = server->leader};
-    if (list_empty(&server->requests->lease_questions)) {
+    *forward =
+        (struct lease_forward){.server = server, .request = request, .leader = server->leader};
+    if (list_empty(&server->requests->lease_forward_queue)) {
         server->requests->lease_window.grown_at = loop_now(server->loop);
     }
-    list_add_tail(&server->requests->lease_questions, &question->link);
-    ask_next(server);
+    list_add_tail(&server->requests->lease_forward_queue, &forward->link);
+    send_queued(server);
 }
 
-void server__drop_question(struct server_request *request)
+void server__cancel_lease_forward(struct server_request *request)
 {
-    struct lease_question *question = request->question;
-    if (question == NULL) {
+    struct lease_forward *forward = request->question;
+    if (forward == NULL) {
         return;
     }
-    list_del(&question->link);
-    if (question->call != NULL) {
-        ASSERT(question->server->requests->lease_window.in_flight > 0);
-        peer_call_cancel(&question->call);
-        question->server->requests->lease_window.in_flight--;
+    list_del(&forward->link);
+    if (forward->call != NULL) {
+        ASSERT(forward->server->requests->lease_window.in_flight > 0);
+        peer_call_cancel(&forward->call);
+        forward->server->requests->lease_window.in_flight--;
     }
 }

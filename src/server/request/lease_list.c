@@ -301,7 +301,7 @@ void server__lease_keys(struct server *server, struct server_request *request)
     keys->request = request;
     keys->machine = server->machine;
     keys->who = request->is_forwarded || request->who.is_member ? NULL : &request->who;
-    server__drop_question(request);
+    server__cancel_lease_forward(request);
     request->question = NULL;
     server__queue_read(server, request, &keys->read);
 }

@@ -1,4 +1,4 @@
-/* The responses to lease renewals and TimeToLive, for the leader and for a member that has asked it. */
+/* Builds the responses to lease renewals and TimeToLive, on the leader and on a member that has forwarded to it. */
 #include "server/request/requests_priv.h"
 
 #include "base/text/log_recent.h"
@@ -21,7 +21,8 @@ void server__reply_renewed(struct server *server, struct server_request *request
 {
     const Etcdserverpb__LeaseKeepAliveRequest *message = request->message;
     uint8_t bytes[96];
-    struct buf out = {.data = bytes, .cap = sizeof(bytes)}; /* six numbers: never grows */
+    /* enough for six numbers; never grows */
+    struct buf out = {.data = bytes, .cap = sizeof(bytes)};
     struct reply_header header = apply_header(server->machine->apply);
     header.revision = request->lease.revision;
     reply_put_header(&out, 1, &header);
@@ -35,8 +36,8 @@ void server__reply_renewed(struct server *server, struct server_request *request
     server__finish(server, request, STATUS_OK);
 }
 
-/* Answers that the lease is not there. A member that has forwarded the question is told by the
- * status, a client by the reply. */
+/* Responds that the lease does not exist: with an error status to a member that has forwarded the request, and with
+ * a TTL of 0 (renewal) or -1 (TimeToLive) to a client. */
 void server__reply_no_lease(struct server *server, struct server_request *request)
 {
     if (request->is_forwarded) {

@@ -12,8 +12,8 @@ static char **urls_dup(struct arena *arena, const struct member_urls *urls)
     return copy;
 }
 
-/* All answers of the Cluster service have these fields but MemberAdd's, which has the new member
- * between them. */
+/* Encodes the member list without the member `removed`. All responses of the Cluster service have the same fields,
+ * except that of MemberAdd, which also has the new member, `added`. Either ID may be 0. */
 static struct slice member_list(struct server *server, struct arena *arena, member_id added,
                                 member_id removed)
 {

@@ -7,7 +7,7 @@
 #include "machine/machine.h"
 #include "storage/bolt/bolt.h"
 
-/* What occurs in any branch of a Txn. */
+/* The properties of a Txn that the check needs, over all of its branches. */
 struct txn_traits {
     bool is_nested;
     bool deletes_tail; /* from a key to the last one */

@@ -1,7 +1,8 @@
 /* Finds writes that this member would refuse and that some release of upstream etcd would apply, or exit on. They must
  * not enter the log, even without upstream members: one may join later, or replay the WAL after a rollback.
  *
- * The member's state may be stale, so a doubt is no refusal; see server/request/held.c.
+ * The member's state may be stale, so a write that fails here is checked again after a read index; see
+ * server/request/held.c.
  *
  * Threads: loop thread only. */
 #ifndef SERVER_REQUEST_PRECHECK_H

@@ -1,4 +1,4 @@
-/* How requests become entries of the log: a client's, and the member's own. */
+/* Encodes requests as Raft entries, both those of clients and the member's own. */
 #include "server/request/requests_priv.h"
 
 #include "base/text/utf8.h"
@@ -65,7 +65,7 @@ static struct raft_payload *envelope(uint64_t id, const struct identity *who, di
     return payload;
 }
 
-/* Compatibility: a request of the v2 API stands in the log as it is, and begins with its id. */
+/* Compatibility: a v2 request is stored in the Raft log without an envelope, and begins with its ID. */
 static struct raft_payload *bare(uint64_t id, struct slice encoded)
 {
     ASSERT(id != 0);
@@ -218,7 +218,7 @@ static struct raft_payload *v2_publish(struct server *server)
     return payload;
 }
 
-/* Takes both payloads, which say the same, and returns them in `form`. */
+/* Takes ownership of two equivalent payloads, and returns the entry in `form`. */
 static struct raft_payload *metadata_in(enum entry_form form, struct raft_payload *v2,
                                         struct raft_payload *v3)
 {

@@ -1,8 +1,8 @@
-/* Where requests wait. A request is in one state, and on the list of that state; server__move()
- * takes it from one to the next, as states.c allows.
+/* The lists in which requests wait. Each request is on the list of its current state; server__move() changes the
+ * state, as states.c allows.
  *
- * done() of what is DONE is called at the end of the persist phase, before the output of this turn
- * leaves, and never from inside another function. */
+ * The done() callbacks of finished requests run at the end of the persist phase, before the output of the turn is
+ * sent, and never from inside another function. */
 #include "server/request/requests_priv.h"
 
 static_assert(REQUEST_KIND_COUNT <= 64, "succeeded_kinds has a bit for each");
@@ -23,9 +23,9 @@ void server__move(struct server *server, struct server_request *request, enum re
 
 /* ---- requests and their entries --------------------------------------------------------------- */
 
-/* The payload of an entry that this member appends as the leader points back at the request. One
- * that is forwarded to another leader returns as bytes, and is found by the id in them: so does one
- * of ours that another leader has taken over. A lone member has no need of the latter. */
+/* The payload of an entry that this member appends as the leader points back to its request. An entry that was
+ * forwarded, or that a later leader replicates back to this member, arrives as plain bytes, and its request is found
+ * by the ID in them. A single-member cluster does not need that map. */
 
 static bool has_id(const struct map_node *node, const void *id)
 {
@@ -35,7 +35,7 @@ static bool has_id(const struct map_node *node, const void *id)
 void server__attach(struct server *server, struct server_request *request,
                     struct raft_payload *payload)
 {
-    ASSERT(request->id != 0); /* no entry is found by it */
+    ASSERT(request->id != 0); /* 0 cannot be looked up */
     ASSERT(request->attachment == NULL);
     ASSERT(payload->attached == NULL);
     payload->attached = request;
@@ -74,14 +74,14 @@ struct server_request *server__proposer(struct server *server, const struct raft
     if (node == NULL) {
         return NULL;
     }
-    /* Members could in theory give out one id twice: what is applied is what the log says. */
+    /* Two members could in theory generate the same ID, so the bytes must match too. */
     struct server_request *request = CONTAINER_OF(node, struct server_request, by_id);
     bool is_same =
         slice_eq(raft_payload_slice(entry->payload), raft_payload_slice(request->attachment));
     return is_same ? request : NULL;
 }
 
-/* ---- ends ------------------------------------------------------------------------------------- */
+/* ---- finishing requests ----------------------------------------------------------------------- */
 
 void server__finish(struct server *server, struct server_request *request, enum status status)
 {
@@ -92,7 +92,7 @@ void server__finish(struct server *server, struct server_request *request, enum 
         request->read->drop(request->read);
         request->read = NULL;
     }
-    server__drop_question(request);
+    server__cancel_lease_forward(request);
     peer_call_cancel(&request->call);
     request->status = status;
     server->succeeded_kinds |= (uint64_t)(status == STATUS_OK) << request->kind;

@@ -14,7 +14,7 @@
 #define SPARES_MAX 4
 
 struct read_ahead_pool {
-    size_t refs; /* the owner's and the batches' */
+    size_t refs; /* one for the owner, and one per batch */
     uint64_t bytes;
     struct list spares;
     size_t spare_count;
@@ -25,9 +25,9 @@ struct read_ahead_pool {
 struct batch {
     struct list link;
     struct read_ahead_pool *pool;
-    struct read_ahead *owner;  /* NULL: it has let go */
-    uint32_t refs;             /* the owner's, the readers' and the pieces' */
-    struct backend_read *read; /* NULL: all its bytes are there */
+    struct read_ahead *owner;  /* NULL once the response has released the batch */
+    uint32_t refs;             /* held by the owner, by a read in flight, and by each piece */
+    struct backend_read *read; /* NULL once all rows have been read */
     size_t len;
     size_t cap;
     uint8_t bytes[];
@@ -134,7 +134,7 @@ static struct batch *first_batch(const struct read_ahead *ahead)
                                        : CONTAINER_OF(ahead->batches.next, struct batch, link);
 }
 
-static void let_go(struct read_ahead *ahead, struct batch *batch)
+static void release_batch(struct read_ahead *ahead, struct batch *batch)
 {
     list_del(&batch->link);
     ahead->bytes -= batch->cap;
@@ -146,7 +146,7 @@ static void let_go(struct read_ahead *ahead, struct batch *batch)
 void read_ahead_fini(struct read_ahead *ahead)
 {
     LIST_FOR_EACH (&ahead->batches, link) {
-        let_go(ahead, CONTAINER_OF(link, struct batch, link));
+        release_batch(ahead, CONTAINER_OF(link, struct batch, link));
     }
     ahead->wake = NULL;
 }
@@ -204,7 +204,7 @@ void read_ahead_end(struct read_ahead *ahead, size_t len, struct read_list *list
     batch->len = len;
     if (len == 0) {
         ASSERT(read_list_is_empty(list));
-        let_go(ahead, batch);
+        release_batch(ahead, batch);
     } else if (!read_list_is_empty(list)) {
         batch->refs++;
         batch->read = backend_read_start(list, on_batch_read, batch);
@@ -229,7 +229,7 @@ bool read_ahead_take(struct read_ahead *ahead, size_t want, struct reply_piece *
     ahead->taken += len;
     if (ahead->taken == batch->len) {
         ahead->taken = 0;
-        let_go(ahead, batch);
+        release_batch(ahead, batch);
         bool is_receiver_slow = !list_empty(&ahead->batches) &&
                                 CONTAINER_OF(ahead->batches.prev, struct batch, link)->read == NULL;
         if (is_receiver_slow && ahead->window > WINDOW_FIRST && is_in_demand(ahead->pool)) {

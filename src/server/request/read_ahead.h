@@ -25,12 +25,12 @@ uint64_t read_ahead_pool_bytes(const struct read_ahead_pool *pool);
 /* Frees the spare buffers if none was needed since the last call. */
 void read_ahead_pool_tick(struct read_ahead_pool *pool);
 
-/* Embed; all is private. */
+/* Embed it in the response; all fields are private. */
 struct read_ahead {
     struct read_ahead_pool *pool;
     struct list batches; /* oldest first */
-    size_t taken;        /* bytes of the first */
-    size_t bytes;        /* of the buffers of all */
+    size_t taken;        /* bytes already taken from the first batch */
+    size_t bytes;        /* the total capacity of the batches */
     size_t window;
     void (*wake)(void *arg); /* NULL: nobody waits */
     void *wake_arg;
@@ -40,17 +40,19 @@ void read_ahead_init(struct read_ahead *ahead, struct read_ahead_pool *pool);
 /* Drops the batches and wakes nobody. It may be called again. */
 void read_ahead_fini(struct read_ahead *ahead);
 
-/* Room for the next batch, of at most `left` bytes. NULL: the window or the pool is full. */
+/* Allocates the next batch, of at most `left` bytes, and returns its buffer. Returns NULL if the window or the pool
+ * is full. */
 uint8_t *read_ahead_begin(struct read_ahead *ahead, uint64_t left, size_t *room_out);
-/* The first `len` bytes of it are laid out, but for the rows in `list`, which is taken. */
+/* Completes the batch, whose first `len` bytes are written except for the rows in `list`. Takes ownership of the
+ * list, and starts to read its rows. */
 void read_ahead_end(struct read_ahead *ahead, size_t len, struct read_list *list);
 
 bool read_ahead_is_empty(const struct read_ahead *ahead);
-/* Up to `want` bytes. False: there is no batch, or the first is still being read. */
+/* Takes up to `want` bytes. Returns false if there is no batch, or the first is still being read. */
 bool read_ahead_take(struct read_ahead *ahead, size_t want, struct reply_piece *out);
-/* As reply_source.wait. */
+/* Implements reply_source.wait. */
 bool read_ahead_wait(struct read_ahead *ahead, void (*wake)(void *arg), void *arg);
-/* Calls whoever waits. */
+/* Calls the callback of read_ahead_wait(), if there is one. */
 void read_ahead_wake(struct read_ahead *ahead);
 
 #endif

@@ -1,10 +1,10 @@
-/* Reads, from their coming to their turn: linearizable ones share a read index, which raft's leader
- * confirms (server/request/states.c has the states). read_queue.c runs them. */
+/* ReadIndex for linearizable reads. Reads that arrive together share one read index, which the Raft leader confirms.
+ * states.c has their states, and read_queue.c runs them. */
 #include "server/request/requests_priv.h"
 
 #include "base/planted.h"
 
-/* 0 if there is none. */
+/* Returns the context of the latest attempt, or 0. */
 static uint64_t newest_context(const struct read_attempts *attempts)
 {
     size_t count = attempts->count;
@@ -50,9 +50,9 @@ void server__retry_read_index(struct server *server)
     }
 }
 
-/* The former leader does not answer any more. Compatibility: etcd fails these reads with
- * "leader changed"; any leader's read index is as good. */
-void server__ask_new_leader(struct server *server)
+/* Repeats the request, because the former leader will not respond. Compatibility: upstream etcd fails these reads
+ * with "leader changed", but the read index of any leader is valid for them. */
+void server__resend_read_index(struct server *server)
 {
     if (!list_empty(&server->requests->in_state[REQUEST_AWAITS_READ_INDEX])) {
         server_metrics_read_index(server->metrics, SERVER_READ_FAILED);
@@ -60,7 +60,7 @@ void server__ask_new_leader(struct server *server)
     }
 }
 
-/* One read index is under way at a time; reads that come meanwhile share the next. */
+/* One read index is in flight at a time; reads that arrive meanwhile share the next. */
 void server__begin_reads(struct server *server)
 {
     if (!list_empty(&server->requests->in_state[REQUEST_ASKING]) &&

@@ -15,7 +15,7 @@
 
 #include "rpc.pb-c.h"
 
-/* Between two looks at the clock. */
+/* The budget of one step. The clock is checked between steps. */
 #define READ_STEP_UNITS ((uint64_t)1000)
 /* The response with a row of this size is not much larger than its stream, and the number of streams is limited. */
 #define SMALL_ROW_BYTES 2048
@@ -24,7 +24,8 @@ static_assert(READ_LANES == 64, "busy_lanes has a bit for each");
 
 /* ---- reads in steps -------------------------------------------------------------------------- */
 
-/* An operator reads the rules to change them, and their number and size are bounded. */
+/* Returns true if the range covers only rule keys (limits and quotas). An operator must be able to read the rules to
+ * change them, and their number and size are bounded. */
 static bool reads_only_rules(const Etcdserverpb__RangeRequest *range)
 {
     struct slice end = pb_bytes(range->range_end);
@@ -93,7 +94,7 @@ static void take_step(struct server *server, struct server_request *request)
     budget_spend(&server->left.reads, units - left);
     if (is_done) {
         request->read = NULL;
-        read->answer(server, request, read);
+        read->respond(server, request, read);
     } else if (!request_is_write(request->kind) && server__lacks_memory(server, request, 0)) {
         /* Reads take turns, so all of them grow before the first one ends. */
         server__finish(server, request, STATUS_MEMORY_SHORT);
@@ -125,7 +126,8 @@ static struct server_request *next_in_lanes(struct requests *requests)
     }
 }
 
-/* The request stays in its list. In a lane that counts as a step, so that the lane does not spin. */
+/* Postpones a request whose permission check must wait for the entry being applied. In a lane that counts as a step,
+ * so that the lane does not spin. */
 static void await_entry(struct server *server, struct server_request *request)
 {
     if (request->state == REQUEST_RANGING) {

@@ -1,21 +1,22 @@
-/* Whether a change of the membership may be proposed, judged as etcd does.
+/* Checks whether a membership change may be proposed, by upstream etcd's rules.
  *
- * --strict-reconfig-check refuses what could leave the cluster without a quorum: a change while too
- * few members have ever started, or are connected.
+ * --strict-reconfig-check refuses a change that could leave the cluster without a quorum, because too few members
+ * have ever started, or are connected.
  *
- * The check that counts sees the membership that the change will apply to. A member checks its own change
- * when Raft can take it, and the leader checks a forwarded one again when every earlier change is applied. */
+ * The decisive check sees the membership that the change will apply to. A member checks its own change when Raft can
+ * accept it, and the leader checks a forwarded one again when every earlier change is applied. */
 #include "server/request/requests_priv.h"
 
 #include "base/planted.h"
 
-/* A connection that is younger may be lost again. Source: etcd's HealthInterval. */
+/* A member counts as connected only after this long, because a new connection may be lost again. Source: etcd's
+ * HealthInterval. */
 #define CONNECTED_NS (5 * NS_PER_SEC)
-/* A learner may become a voter when it has this part of the leader's log. Source: etcd's
+/* A learner may be promoted when it has this percentage of the leader's Raft log. Source: etcd's
  * readyPercentThreshold. */
 #define READY_PERCENT 90
 
-/* ---- the state of the others ----------------------------------------------------------------- */
+/* ---- counting voters ------------------------------------------------------------------------- */
 
 static bool is_started(const struct member *member)
 {
@@ -35,14 +36,14 @@ static bool is_connected(const struct server *server, member_id id, mono_ns min_
                                                 loop_now(server->loop) - since >= min_age_ns);
 }
 
-/* Counts the voters, without member `but`; 0: all. */
-static struct voters voters_of(const struct server *server, member_id but, mono_ns min_age_ns)
+/* Counts the voters other than `excluded`, which may be 0. One with a full disk does not count as connected. */
+static struct voters voters_of(const struct server *server, member_id excluded, mono_ns min_age_ns)
 {
     const struct member_set *members = server->machine->members;
     struct voters voters = {0};
     for (size_t i = 0; i < member_set_count(members); i++) {
         const struct member *member = member_set_at(members, i);
-        if (member->is_learner || member->id == but) {
+        if (member->is_learner || member->id == excluded) {
             continue;
         }
         voters.count++;
@@ -55,7 +56,7 @@ static struct voters voters_of(const struct server *server, member_id but, mono_
     return voters;
 }
 
-/* ---- may it be proposed? --------------------------------------------------------------------- */
+/* ---- checks ---------------------------------------------------------------------------------- */
 
 static enum status check_addition(const struct server *server, bool is_learner, mono_ns min_age_ns)
 {
@@ -65,8 +66,8 @@ static enum status check_addition(const struct server *server, bool is_learner, 
         return STATUS_OK;
     }
     if (is_learner) {
-        /* etcd wants all voters connected here, too. But a learner changes no quorum, and it is what takes the
-         * place of a dead voter. */
+        /* Upstream etcd requires all voters to be connected. But a learner does not change the quorum, and adding
+         * one is how a dead voter is replaced. */
         return voters.connected >= quorum_size(voters.count) ? STATUS_OK : STATUS_UNHEALTHY;
     }
     if (!is_first && voters.started < quorum_size(voters.count + 1)) {
@@ -89,7 +90,7 @@ static enum status check_removal(const struct server *server, member_id id, mono
         return STATUS_MEMBER_NOT_ENOUGH_STARTED;
     }
     if (!is_connected(server, id, 0) || server->requests->hooks.is_out_of_space(server, id)) {
-        return STATUS_OK; /* the quorum of today does without it */
+        return STATUS_OK; /* The current quorum already works without this member. */
     }
     return all.connected >= 1 + quorum_size(all.count - 1) ? STATUS_OK : STATUS_UNHEALTHY;
 }
@@ -104,7 +105,7 @@ enum status server__may_remove(const struct server *server, member_id id)
     return check_removal(server, id, CONNECTED_NS);
 }
 
-/* Only the leader can say yes: it alone knows how far the learner's log is. */
+/* Only the leader can allow a promotion, because only it knows the learner's progress. */
 enum status server__may_promote(struct server *server, member_id id)
 {
     const struct raft *raft = node_raft(server->node);
@@ -187,10 +188,11 @@ bool server__is_ready_to_vote(struct server *server, const struct member *learne
            server__may_promote(server, learner->id) == STATUS_OK;
 }
 
-bool server__spares(const struct server *server, member_id id)
+bool server__has_quorum_without(const struct server *server, member_id id)
 {
     struct voters rest = voters_of(server, id, CONNECTED_NS);
-    /* With the quorum of today. Else the change would wait in the log, and remove a member that is back. */
+    /* The others must form a quorum of the current membership. Otherwise the change would wait in the Raft log, and
+     * remove the member after it has returned. */
     return rest.connected >= quorum_size(voters_of(server, 0, 0).count) &&
            server__may_remove(server, id) == STATUS_OK;
 }

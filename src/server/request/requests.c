@@ -1,4 +1,4 @@
-/* The life cycle of the request path. */
+/* Creates, stops and frees the state of the request path (requests.h). */
 #include "server/request/requests_priv.h"
 
 #include "server/request/read_ahead.h"
@@ -18,7 +18,7 @@ void requests_open(struct server *server, const struct request_hooks *hooks)
         list_init(&requests->lanes[i]);
         list_init(&requests->held[i]);
     }
-    list_init(&requests->lease_questions);
+    list_init(&requests->lease_forward_queue);
     list_init(&requests->sources);
     list_init(&requests->pins);
     requests->read_ahead = read_ahead_pool_new();

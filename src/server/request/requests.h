@@ -1,8 +1,8 @@
-/* The ways of a request through the member: what this folder offers the rest of
- * the member. A request comes in through submit.c, waits in queue.c, and is answered from the log
- * (propose.c) or from this member's own state.
+/* The request path: the interface of this directory to the rest of the server. A request enters through submit.c,
+ * waits in queue.c, and is served through the Raft log (propose.c) or from this member's own state. The declarations
+ * are grouped by the file that defines them.
  *
- * It knows nothing of background tasks: they take part through `struct request_hooks`.
+ * The request path does not depend on background tasks; they take part through `struct request_hooks`.
  *
  * Threads: loop thread only. */
 #ifndef SERVER_REQUEST_REQUESTS_H
@@ -52,7 +52,7 @@ struct request_hooks {
 void requests_open(struct server *server, const struct request_hooks *hooks);
 /* Call it when the state is loaded. Errors are those of signed_tokens_new(). */
 FALLIBLE requests_load(struct server *server, struct errbuf *why);
-/* Reads the key of signed tokens. */
+/* Reloads the JWT key. */
 void requests_reload(struct server *server);
 void requests_turn_begin(struct server *server);
 /* Returns the requests in `state`, oldest first. Only server__move() changes the list. */
@@ -65,21 +65,21 @@ void requests_free(struct server *server);
 /* submit.c */
 /* Takes a new request into REQUEST_REFUSING. */
 void server__await_refusal(struct server *server, struct server_request *request);
-/* Ends a request before it is done; counts a write whose outcome stays unknown. */
+/* Finishes a request early with `status`. A write counts as a failed proposal, since its outcome is unknown. */
 void server__give_up(struct server *server, struct server_request *request, enum status status);
 
 /* read_index.c */
-/* Called in each turn. server__begin_reads() lets all reads that have come share a read index;
- * server__run_reads(), at the end of the turn, answers those whose read index is applied. */
+/* Called in each turn. server__begin_reads() requests one read index for all reads that have arrived;
+ * server__run_reads(), at the end of the turn, serves those whose read index is applied. */
 void server__begin_reads(struct server *server);
 void server__run_reads(struct server *server);
-/* Requests a read index; also once more, when the response may be lost. */
+/* Requests a read index, and adds the request to `attempts`. Call it again if the response may be lost. */
 void server__request_read_index(struct server *server, struct read_attempts *attempts);
 /* Returns true if `context` is that of one of the attempts. */
 bool read_attempts_match(const struct read_attempts *attempts, struct slice context);
 /* Call it when a new leader is known. */
-void server__ask_new_leader(struct server *server);
-/* Asks once more when the answer has not come for a while. */
+void server__resend_read_index(struct server *server);
+/* Repeats the request if there has been no response for SERVER_READ_RETRY_NS. */
 void server__retry_read_index(struct server *server);
 void server__on_read_index(void *ctx, raft_index index, struct slice context); /* node_hooks */
 
@@ -88,12 +88,12 @@ void server__time_out(struct server *server);
 
 /* queue.c */
 void server__move(struct server *server, struct server_request *request, enum request_state state);
-/* The request waits for the entry that `payload` becomes. */
+/* Links the request to `payload`, so that the request is found when the entry is applied. */
 void server__attach(struct server *server, struct server_request *request,
                     struct raft_payload *payload);
-/* The entry no longer belongs to the request: it is applied from its bytes, or has been applied. */
+/* Unlinks the request from its entry. If the entry is applied later, it is decoded from its bytes. */
 void server__detach(struct server *server, struct server_request *request);
-/* The request that waits for this entry, or NULL. */
+/* Returns the request that waits for this entry, or NULL. */
 struct server_request *server__proposer(struct server *server, const struct raft_entry *entry);
 void server__finish(struct server *server, struct server_request *request, enum status status);
 typedef bool request_filter_fn(const struct server *server, const struct server_request *request);
@@ -114,13 +114,14 @@ void server__note_entry(struct server *server, const struct raft_entry *entry);
 /* auth.c */
 /* Returns true if the reply to a successful Authenticate needs server__complete_login(). */
 bool server__login_has_token(const struct server *server, const struct server_request *request);
-/* The reply to a client that has logged in at this member gets the token. STATUS_TOKEN_NOT_SIGNED. */
+/* Builds the reply, with the token, for a client that has logged in at this member. Fails with
+ * STATUS_TOKEN_NOT_SIGNED. */
 enum status server__complete_login(struct server *server, struct server_request *request);
 /* The result of an applied password change. As upstream, the machine accepts and ignores one for a user with
  * no_password, but the client gets STATUS_PASSWORD_IGNORED. */
 enum status server__complete_password(const struct server *server,
                                       const struct server_request *request);
-/* A request of any member has been applied: tokens come and go. */
+/* Adds or invalidates tokens after any member's request has been applied. */
 void server__auth_applied(struct server *server, enum request_kind kind, const void *message);
 /* A snapshot has replaced the state, whose auth revision was `old_revision`. */
 void server__auth_installed(struct server *server, uint64_t old_revision);
@@ -132,52 +133,50 @@ enum status server__may_remove(const struct server *server, member_id id);
 enum status server__may_promote(struct server *server, member_id id);
 /* The hook node_hooks.admits_change; `ctx` is the server. It logs a rejection. */
 bool server__admits_forwarded_change(void *ctx, struct slice bytes);
-/* On the leader: may this learner become a voter without a risk for the quorum? */
+/* Returns true, on the leader, if this learner can be promoted without a risk to the quorum. */
 bool server__is_ready_to_vote(struct server *server, const struct member *learner);
-/* Is there a quorum without this member, which is away? */
-bool server__spares(const struct server *server, member_id id);
+/* Returns true if the cluster has a quorum without this unreachable member, and may remove it. */
+bool server__has_quorum_without(const struct server *server, member_id id);
 
-/* promote.c: in each tick, asks the leader for those who wait */
+/* promote.c: forwards waiting promotions and replacements to the leader. Call it at each tick. */
 void server__promote_tick(struct server *server);
 
 /* propose.c */
 struct raft_payload *server__encode(struct server *server, struct server_request *request);
-/* The id in the bytes of an entry that server__encode() has made, here or elsewhere; 0: none. */
+/* Returns the request ID in an entry that server__encode() has made on any member, or 0. */
 uint64_t server__request_id(struct slice entry);
-/* The id in the bytes of a ConfChange; 0: none. */
+/* Returns the request ID in an encoded ConfChange, or 0. */
 uint64_t server__change_id(struct slice entry);
 struct raft_payload *server__encode_publish(struct server *server, enum entry_form form);
-/* A request of the v2 API that the member itself makes. */
+/* Encodes a v2 request that the member itself makes. */
 struct raft_payload *server__encode_v2(struct server *server, char *method, struct slice path,
                                        struct slice value, wall_ns time);
 struct raft_payload *server__encode_version(struct server *server, char *version,
                                             enum entry_form form);
 struct raft_payload *server__encode_nospace(struct server *server);
 
-/* A member's own request, of kind `kind`. */
+/* Encodes a v3 request that the member itself makes. */
 struct raft_payload *server__encode_own(struct server *server, enum request_kind kind,
                                         const void *message);
 
 /* lease_forward.c */
-/* Asks the leader about the lease of a request in AWAITS_LEASE, unless that question is under
- * way. */
-void server__ask_leader(struct server *server, struct server_request *request);
-void server__drop_question(struct server_request *request);
+/* Forwards a request in AWAITS_LEASE to the leader, unless it is already queued or in flight to that leader. */
+void server__forward_lease(struct server *server, struct server_request *request);
+void server__cancel_lease_forward(struct server_request *request);
 
-/* lease_list.c: REQUEST_LEASE_LIST, and REQUEST_LEASE_TIME_TO_LIVE with the keys of a lease,
- * which exists */
+/* lease_list.c: serves REQUEST_LEASE_TIME_TO_LIVE with the keys of an existing lease, and REQUEST_LEASE_LIST. */
 void server__lease_keys(struct server *server, struct server_request *request);
 void server__lease_list(struct server *server, struct server_request *request);
 
 /* lease_reply.c */
-/* Answers to a renewal, and to a question about a lease's time with the fields behind its id. */
+/* Finish a renewal or a TimeToLive request. `fields` are the encoded response fields after the lease ID. */
 void server__reply_renewed(struct server *server, struct server_request *request, int64_t ttl);
 void server__reply_lease_time(struct server *server, struct server_request *request,
                               struct slice fields);
 void server__reply_no_lease(struct server *server, struct server_request *request);
 
 /* member_list.c */
-/* The answer to a change of the members, which is applied. */
+/* Returns the response to a membership change that has been applied. */
 struct slice server__members_reply(struct server *server, struct server_request *request);
 
 /* maintenance.c */
@@ -186,7 +185,7 @@ void server__defragment(struct server *server, struct server_request *request);
 void server__give_up_pins(struct server *server);
 
 /* range.c */
-/* Starts a Range, and finishes it at once if it is small. */
+/* Starts a Range, and finishes it immediately if it is small. */
 void server__run_range(struct server *server, struct server_request *request);
 void server__run_txn(struct server *server, struct server_request *request);
 
@@ -195,14 +194,14 @@ void server__run_txn(struct server *server, struct server_request *request);
  * runs again. */
 void server__await_rows(struct server *server, struct server_request *request,
                         struct read_list *list, bool is_reply);
-/* If it is a read that waits so, its rows are skipped and it ends with `status`. */
+/* If the request is a read that waits for rows, abandons them, and makes it finish with `status`. */
 void server__abandon_rows(struct server_request *request, enum status status);
-/* Answers with a stream, whose parts lie in the request's arena. */
+/* Finishes the request with the response in `stream`, whose parts are in the request's arena. */
 void server__complete_stream(struct server *server, struct server_request *request,
                              struct reply_stream *stream);
-/* Gives up replies that nobody takes while compaction waits for their rows. */
-void server__give_up_sources(struct server *server);
-/* Gives up all replies that are being taken. */
+/* Aborts large responses to slow clients while a compaction waits for their rows. */
+void server__abort_slow_sources(struct server *server);
+/* Aborts all large responses that are being sent. */
 void server__stop_sources(struct server *server);
 
 #endif

@@ -8,7 +8,7 @@
 struct lease_window {
     size_t in_flight;
     size_t extra;      /* allowed beyond the minimum */
-    raft_id leader;    /* for whom it has grown */
+    raft_id leader;    /* the leader that `extra` applies to */
     mono_ns grown_at;  /* waiting up to this time is accounted for in `extra` */
     mono_ns needed_at; /* when more than half of the window was last in use */
 };
@@ -17,21 +17,23 @@ struct lease_window {
 struct server_read {
     /* Works until the response is known (true), or *budget is used up. */
     bool (*step)(struct server *server, struct server_request *request, uint64_t *budget);
-    /* One of these ends it. answer() finishes the request or moves it on. */
-    void (*answer)(struct server *server, struct server_request *request, struct server_read *read);
+    /* Exactly one of these two ends the read. respond() finishes the request, or moves it to its next state. */
+    void (*respond)(struct server *server, struct server_request *request,
+                    struct server_read *read);
     void (*drop)(struct server_read *read);
 };
 
 /* read_queue.c */
-/* Many reads are admitted before the first one ends, so each asks again as it grows. A member's own requests, such as those
- * of /health, always pass. Sets the text of the refusal. */
+/* Returns true if the read must be refused for lack of memory, and sets request->text. Many reads are admitted
+ * before the first one ends, so each is checked again as it grows. A member's own requests, such as those of
+ * /health, always pass. */
 bool server__lacks_memory(struct server *server, struct server_request *request,
                           uint64_t reply_len);
 #define READ_LANES 64
 /* Queues `read` for its first step. */
 void server__queue_read(struct server *server, struct server_request *request,
                         struct server_read *read);
-/* The same, but takes the first step immediately. */
+/* Like server__queue_read(), but takes the first step immediately. */
 void server__begin_read(struct server *server, struct server_request *request,
                         struct server_read *read);
 /* Appends a request that has become RANGING to its lane. */
@@ -46,7 +48,7 @@ void server__check_held(struct server *server, struct server_request *request);
 void server__release_held(struct server *server);
 /* reconfig_check.c: checks the waiting membership changes again, until one is proposed. */
 void server__resume_changes(struct server *server);
-/* The request ends. It need not be held. */
+/* Removes the request from the held writes, if it is among them. */
 void server__end_hold(struct server *server, struct server_request *request);
 
 /* propose.c: `payload` is the result of server__encode(). */
@@ -65,10 +67,10 @@ struct resubmission {
 
 struct requests {
     struct request_hooks hooks;
-    struct list in_state[REQUEST_STATE_COUNT]; /* each in the order of their coming */
-    struct map proposed;                       /* writes of a member among others, by their id */
-    mono_ns asked_at;                          /* when the last request came */
-    struct read_attempts read_attempts;        /* for the requests in AWAITS_READ_INDEX */
+    struct list in_state[REQUEST_STATE_COUNT]; /* each in the order of arrival */
+    struct map proposed;  /* proposed writes by ID; unused in a single-member cluster */
+    mono_ns submitted_at; /* when the last request was submitted */
+    struct read_attempts read_attempts; /* for the requests in AWAITS_READ_INDEX */
 
     struct list lanes[READ_LANES]; /* the requests that are RANGING, by their connection */
     uint64_t busy_lanes;           /* bit i is set if lane i may have requests */
@@ -77,18 +79,18 @@ struct requests {
     uint64_t held_lanes;          /* bit i is set if held[i] may have requests */
     struct resubmission resubmission;
 
-    struct list lease_questions; /* for the leader, not asked yet */
+    struct list lease_forward_queue; /* lease requests that wait to be sent to the leader */
     struct lease_window lease_window;
     struct server_request
         *assured_list; /* may finish while memory is short (lease_list.c); or NULL */
 
-    struct list sources;                /* struct server_source: replies on their way out */
-    struct read_ahead_pool *read_ahead; /* their memory */
-    mono_ns sources_until;              /* for so long this turn works for sources */
+    struct list sources;                /* struct server_source: large responses being sent */
+    struct read_ahead_pool *read_ahead; /* the memory of `sources` */
+    mono_ns sources_until;              /* This turn works on sources until this time. */
     struct list pins;                   /* struct server_pin: those that wait for a commit */
 
     struct tokens *tokens;
-    struct signed_tokens *signed_tokens; /* NULL: `tokens` are given out */
+    struct signed_tokens *signed_tokens; /* NULL if simple tokens are used */
     server_auth_change_fn *auth_changed; /* server_on_auth_change() */
     void *auth_changed_ctx;
 };

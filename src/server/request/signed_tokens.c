@@ -21,9 +21,9 @@ enum option {
     OPTION_COUNT,
 };
 
-/* What the files of a key have become. */
+/* The result of loading the key files. */
 struct loaded {
-    struct jwt_key *key; /* NULL: the files are as they were, or `why` says what is wrong */
+    struct jwt_key *key; /* NULL if the files are unchanged, or `why` has an error */
     uint8_t digest[SHA256_LEN];
     struct errbuf why;
 };
@@ -35,14 +35,14 @@ struct signed_tokens {
     struct arena arena;
     const char *values[OPTION_COUNT];
     struct jwt_key *key;
-    uint8_t digest[SHA256_LEN]; /* of its files */
+    uint8_t digest[SHA256_LEN]; /* of the files of `key` */
     int64_t ttl_ns;
     struct timer timer;
     struct blocking_call *file_read; /* NULL: none is in flight */
-    struct buf files;                /* what it has read; the job's input */
+    struct buf files;                /* the contents that `file_read` has read; the job's input */
     struct job job;
-    struct loaded next; /* the job's while it runs */
-    struct errbuf told; /* the last trouble in the log: said once */
+    struct loaded next;         /* owned by the job while it runs */
+    struct errbuf logged_error; /* the last error, so that it is logged only once */
     bool is_reading;
     bool is_stopped;
 };
@@ -87,8 +87,7 @@ static void encode_paths(const struct signed_tokens *tokens, struct buf *out)
     buf_append(out, tokens->values[PUBLIC_KEY], strlen(tokens->values[PUBLIC_KEY]) + 1);
 }
 
-/* Makes tokens->next.key from tokens->files, which it frees, unless they are those of tokens->digest.
- * Any thread. */
+/* Builds tokens->next.key from tokens->files, unless they match tokens->digest, and frees them. Runs on any thread. */
 static FALLIBLE load_key(struct signed_tokens *tokens)
 {
     struct loaded *out = &tokens->next;
@@ -132,7 +131,7 @@ static FALLIBLE apply_options(struct signed_tokens *tokens, struct errbuf *why)
     return ERR_OK;
 }
 
-/* ---- reading the files anew ------------------------------------------------------------------- */
+/* ---- reloading the key files ------------------------------------------------------------------ */
 
 static void on_read(struct job *job)
 {
@@ -150,12 +149,12 @@ static void on_read_done(struct job *job)
     if (tokens->next.key != NULL) {
         use_key(tokens, &tokens->next);
         LOG_INFO(&tokens->log, "reloaded the JWT key");
-    } else if (why[0] != '\0' && strcmp(why, tokens->told.text) != 0) {
+    } else if (why[0] != '\0' && strcmp(why, tokens->logged_error.text) != 0) {
         LOG_WARN(&tokens->log,
                  "failed to reload the key file of --auth-token; keeping the last usable JWT key",
                  log_error(why));
     }
-    tokens->told = tokens->next.why;
+    tokens->logged_error = tokens->next.why;
     if (!tokens->is_stopped) {
         timer_start(tokens->loop, &tokens->timer, loop_now(tokens->loop) + REFRESH_NS);
     }
@@ -207,7 +206,7 @@ bool signed_tokens_is_idle(const struct signed_tokens *tokens)
     return tokens == NULL || !tokens->is_reading;
 }
 
-/* ---- life ------------------------------------------------------------------------------------ */
+/* ---- life cycle ------------------------------------------------------------------------------ */
 
 FALLIBLE signed_tokens_new(struct env *env, struct loop *loop, const struct log *log,
                            const char *setting, struct signed_tokens **out, struct errbuf *why)
@@ -252,8 +251,8 @@ void signed_tokens_free(struct signed_tokens **tokens)
 
 /* ---- tokens ---------------------------------------------------------------------------------- */
 
-FALLIBLE signed_tokens_give(const struct signed_tokens *tokens, struct slice user,
-                            uint64_t revision, int64_t now_ns, struct buf *out)
+FALLIBLE signed_tokens_issue(const struct signed_tokens *tokens, struct slice user,
+                             uint64_t revision, int64_t now_ns, struct buf *out)
 {
     struct buf claims = {0};
     buf_printf(&claims, "{\"exp\":%" PRId64 ",\"revision\":%" PRIu64 ",\"username\":",

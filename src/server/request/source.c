@@ -1,15 +1,14 @@
-/* Large replies, of reads and of writes, that are given out while the socket takes them.
+/* Sources: large responses, to reads and to writes, that are encoded as their socket drains.
  *
- * The reader threads copy the rows (server/request/read_ahead.h). A source costs its read-ahead and what
- * its socket's window holds, however large the reply is, and a client may take
- * its time: compaction does not wait for it, but copies the rows that it still needs into memory
- * (state/mvcc/mvcc_retain.c). Only when that memory is used up does compaction wait. Then a source that
- * has not moved for SOURCE_STALL_NS, or is not finished after SOURCE_HOLD_NS, is given up, and the
- * stream is reset when it is asked next.
+ * The reader threads copy the rows (server/request/read_ahead.h). However large the response is, a source needs
+ * memory only for its read-ahead and its socket's window. A client may be slow: compaction does not wait for it, but
+ * copies the rows that it still needs into memory (state/mvcc/mvcc_retain.c). Only when that memory is used up does
+ * compaction wait. Then a source that has not advanced for SOURCE_STALL_NS, or is not finished after SOURCE_HOLD_NS,
+ * is aborted, and its stream is reset when it is polled next.
  *
- * What one turn of the loop may spend on sources goes to those that are asked first: net/server/grpc_send.c
- * asks them in turns, so none starves. It ends by units or by time, whichever comes first; while
- * others ask, the time is short: a put takes three turns, and each would wait. */
+ * Each turn of the event loop has a budget for sources, which goes to those that are polled first;
+ * net/server/grpc_send.c polls them round-robin, so none starves. The budget is limited in units and in time. While
+ * other requests arrive, the time is short, because a put takes three turns and each would be delayed. */
 #include "server/request/requests_priv.h"
 
 #include "base/budget.h"
@@ -17,42 +16,42 @@
 #include "net/server/admission.h"
 #include "server/request/read_ahead.h"
 
-/* A reply up to this long is made whole: it takes less than a source's way through the layers. */
+/* A response up to this size is encoded in one piece, which is cheaper than a source. */
 #define WHOLE_MAX ((uint64_t)64 * 1024)
-/* The same while memory is short. The reply of a write cannot be refused. */
+/* Replaces WHOLE_MAX while memory is short, because the response to a write cannot be refused. */
 #define WHOLE_MAX_WHEN_SHORT ((uint64_t)1024)
-/* The first source of a turn gets so much however long the turn was: some 0.1 ms, or 20 KB in rows of
- * 256 bytes. With less, each write would carry little, and cost client and server more than the rows. */
+/* The minimum budget of a turn for sources, however long the turn has been: about 0.1 ms, or 20 KB in rows of 256
+ * bytes. With less, each socket write would cost client and server more than the rows that it carries. */
 #define FIRST_UNITS ((uint64_t)512)
-/* Between two looks at the clock: some 10 rows, which are 10 pages when each lies in another. */
+/* The budget between two checks of the clock: about 10 rows, which may be on 10 different pages. */
 #define STEP_UNITS ((uint64_t)256)
-/* Without a single byte. A source is asked when its connection's 256 KiB of output have drained, which
- * takes this long at 70 kbit/s. */
+/* The limit on the time without any progress. A source is polled when its connection's 256 KiB of output have
+ * drained, which takes this long at 70 kbit/s. */
 #define SOURCE_STALL_NS (30 * NS_PER_SEC)
-/* The history that accumulates meanwhile counts against the quota. */
+/* The limit on how long a source delays compaction. The history that accumulates meanwhile counts against the quota. */
 #define SOURCE_HOLD_NS (600 * NS_PER_SEC)
 
 struct server_source {
     struct server *server;
-    struct reply_stream *stream; /* once they are measured */
+    struct reply_stream *stream; /* the rows of the response */
     struct read_ahead ahead;
-    uint64_t left;    /* bytes that are not laid out yet */
+    uint64_t left;    /* bytes that are not encoded yet */
     struct list link; /* server->requests->sources */
-    bool is_lost;     /* given up: the pieces are closed already */
-    /* While compaction waits for it. */
+    bool is_aborted;  /* The source was aborted, and `stream` is closed. */
+    /* The fields below are valid while a compaction waits for this source. */
     bool is_waited_for;
     mono_ns waited_since;
-    mono_ns moved_at; /* the last tick since then before which it had moved */
+    mono_ns moved_at; /* the last tick that saw progress, or `waited_since` */
     bool has_moved;   /* since the last tick */
 };
 
-/* The clock runs from the first source that is asked in the turn. */
+/* Returns true while this turn has time for sources. The time starts when the first source is polled. */
 static bool has_time(struct server *server)
 {
     mono_ns now = env_now_mono(server->options.env);
     if (server->requests->sources_until == 0) {
         uint64_t turn_ns = loop_turn_ns(server->loop);
-        bool is_shared = loop_now(server->loop) - server->requests->asked_at < SERVER_SHARED_NS;
+        bool is_shared = loop_now(server->loop) - server->requests->submitted_at < SERVER_SHARED_NS;
         uint64_t slice_ns = is_shared ? SERVER_SOURCE_SHARED_NS : SERVER_SOURCE_NS;
         uint64_t rest_ns = turn_ns < SERVER_TURN_NS ? SERVER_TURN_NS - turn_ns : 0;
         server->requests->sources_until = now + MIN(slice_ns, rest_ns);
@@ -60,17 +59,17 @@ static bool has_time(struct server *server)
     return now < server->requests->sources_until;
 }
 
-/* A step's worth of units; none when the turn's are used up, or its time. */
+/* Returns the budget for one step, or 0 if the turn's units or time are used up. */
 static uint64_t step_units(struct server *server)
 {
     uint64_t spent = server->per_turn.sources - server->left.sources;
-    bool may_go_on = has_time(server) || spent < FIRST_UNITS;
-    return may_go_on ? MIN(server->left.sources, STEP_UNITS) : 0;
+    bool may_continue = has_time(server) || spent < FIRST_UNITS;
+    return may_continue ? MIN(server->left.sources, STEP_UNITS) : 0;
 }
 
-/* Lays out as much as fits, and as the turn has work for. */
-static size_t lay_out(struct server_source *job, uint8_t *at, size_t room,
-                      struct range_deferred *deferred)
+/* Encodes as much as fits into `room` and into the turn's budget. Returns the number of bytes. */
+static size_t encode_rows(struct server_source *job, uint8_t *at, size_t room,
+                          struct range_deferred *deferred)
 {
     struct server *server = job->server;
     size_t len = 0;
@@ -83,7 +82,7 @@ static size_t lay_out(struct server_source *job, uint8_t *at, size_t room,
         server->left.sources -= units - left;
         len += got;
         if (got == 0 && left == units) {
-            break; /* that was all of it */
+            break; /* The response is complete. */
         }
     }
     reply_stream_pause(job->stream);
@@ -100,7 +99,7 @@ static void read_ahead(struct server_source *job)
         if (at == NULL) {
             return;
         }
-        size_t len = lay_out(job, at, room, &deferred);
+        size_t len = encode_rows(job, at, room, &deferred);
         read_ahead_end(&job->ahead, len, &deferred.list);
         if (len < room) {
             return;
@@ -108,11 +107,11 @@ static void read_ahead(struct server_source *job)
     }
 }
 
-/* For when memory is short, or many stalled clients hold all the memory for reading ahead. */
+/* Reads rows on the loop thread. Used when memory is short, or stalled clients hold all the read-ahead memory. */
 static bool read_on_loop(struct server_source *job, size_t want, struct reply_piece *out)
 {
     uint8_t *bytes = mem_alloc(want);
-    size_t len = lay_out(job, bytes, want, NULL);
+    size_t len = encode_rows(job, bytes, want, NULL);
     if (len == 0) {
         mem_free(bytes);
         return false;
@@ -124,7 +123,7 @@ static bool read_on_loop(struct server_source *job, size_t want, struct reply_pi
 static enum err source_next(void *ctx, size_t want, struct reply_piece *out)
 {
     struct server_source *job = ctx;
-    if (job->is_lost) {
+    if (job->is_aborted) {
         return ERR_CANCELED;
     }
     if (!admission_is_short(job->server->options.admission)) {
@@ -156,33 +155,33 @@ static bool source_wait(void *ctx, void (*wake)(void *arg), void *arg)
 static void source_close(void *ctx)
 {
     struct server_source *job = ctx;
-    if (!job->is_lost) {
+    if (!job->is_aborted) {
         reply_stream_close(job->stream);
     }
     read_ahead_fini(&job->ahead);
     list_del(&job->link);
 }
 
-static void give_up(struct server_source *job)
+static void abort_source(struct server_source *job)
 {
-    ASSERT(!job->is_lost);
+    ASSERT(!job->is_aborted);
     reply_stream_close(job->stream);
     list_del(&job->link);
-    job->is_lost = true;
-    read_ahead_wake(&job->ahead); /* The receiver has to learn of it. */
+    job->is_aborted = true;
+    read_ahead_wake(&job->ahead); /* A waiting receiver has to see the error. */
     read_ahead_fini(&job->ahead);
 }
 
-static void give_up_slow(struct server_source *job, const char *why)
+static void abort_slow_source(struct server_source *job, const char *why)
 {
     LOG_WARN(&job->server->log,
              "aborted a range response to a slow client, so that compaction can continue",
              log_str("why", why), log_u64("size", reply_stream_len(job->stream)),
              log_i64("revision", reply_stream_revision(job->stream)));
-    give_up(job);
+    abort_source(job);
 }
 
-void server__give_up_sources(struct server *server)
+void server__abort_slow_sources(struct server *server)
 {
     mono_ns now = loop_now(server->loop);
     read_ahead_pool_tick(server->requests->read_ahead);
@@ -201,9 +200,9 @@ void server__give_up_sources(struct server *server)
         job->is_waited_for = true;
         job->has_moved = false;
         if (now - job->waited_since >= SOURCE_HOLD_NS) {
-            give_up_slow(job, "it exceeded the time limit");
+            abort_slow_source(job, "it exceeded the time limit");
         } else if (now - job->moved_at >= SOURCE_STALL_NS) {
-            give_up_slow(job, "the client stopped reading");
+            abort_slow_source(job, "the client stopped reading");
         }
     }
 }
@@ -211,7 +210,7 @@ void server__give_up_sources(struct server *server)
 void server__stop_sources(struct server *server)
 {
     LIST_FOR_EACH (&server->requests->sources, link) {
-        give_up(CONTAINER_OF(link, struct server_source, link));
+        abort_source(CONTAINER_OF(link, struct server_source, link));
     }
 }
 
@@ -230,7 +229,7 @@ static void on_rows_read(void *ctx)
     server->working--;
     request->rows = NULL;
     if (request->status != STATUS_OK) {
-        request->reply = SLICE_EMPTY; /* It has gaps. */
+        request->reply = SLICE_EMPTY; /* Some rows are missing. */
     }
     if (request->status != STATUS_OK || awaited->is_reply) {
         server__finish(server, request, request->status);
@@ -251,7 +250,7 @@ void server__await_rows(struct server *server, struct server_request *request,
     request->rows = backend_read_start(list, on_rows_read, awaited);
 }
 
-/* A write has happened, and is acknowledged as such. */
+/* A write is not abandoned: it has taken effect, and must be acknowledged. */
 void server__abandon_rows(struct server_request *request, enum status status)
 {
     if (request->rows != NULL && status != STATUS_OK && !request_is_write(request->kind)) {
@@ -260,8 +259,8 @@ void server__abandon_rows(struct server_request *request, enum status status)
     }
 }
 
-static void answer_whole(struct server *server, struct server_request *request,
-                         struct reply_stream *stream)
+static void respond_whole(struct server *server, struct server_request *request,
+                          struct reply_stream *stream)
 {
     struct range_deferred deferred = {0};
     budget_spend(&server->left.reads, RANGE_ROW_UNITS * (1 + reply_stream_rows(stream)) +
@@ -304,6 +303,6 @@ void server__complete_stream(struct server *server, struct server_request *reque
         request->ended_at = env_now_mono(server->options.env);
         server__finish(server, request, STATUS_OK);
     } else {
-        answer_whole(server, request, stream);
+        respond_whole(server, request, stream);
     }
 }

@@ -1,4 +1,5 @@
-/* The usual paths, each of which ends in DONE:
+/* The transition table of the request states (enum request_state in server/request.h). ASKING means that a request
+ * needs a read index, which has not been requested yet. The usual paths, each of which ends in DONE:
  *
  *   LOCAL -> RANGING, WORKING, AWAITS_LEASE or AWAITS_LEADER   this member's state
  *   ASKING -> AWAITS_READ_INDEX -> CONFIRMED -> the same       linearizable reads

@@ -1,10 +1,10 @@
-/* A request's life as one table: which state may follow which, whether the request may have had an effect there, and
- * what each interruption does to it.
+/* The request state machine as one table: which state may follow which, whether the request may have had an effect
+ * in each, and what each interruption does to it.
  *
- * Clients repeat even a write after STATUS_NOT_SERVING or STATUS_NO_LEADER. So a request that may have had an effect
- * never gets these, and server__finish() asserts that.
+ * Clients retry even a write after STATUS_NOT_SERVING or STATUS_NO_LEADER. So a request that may have had an effect
+ * never gets either status, and server__finish() asserts that.
  *
- * Threads: pure functions. */
+ * Threads: any; the functions hold no state. */
 #ifndef SERVER_REQUEST_STATES_H
 #define SERVER_REQUEST_STATES_H
 

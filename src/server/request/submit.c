@@ -1,5 +1,4 @@
-/* Requests come in: a write becomes a proposal, or is refused at once; a read waits for its turn.
- * Where requests wait: server/request/queue.c. */
+/* The entry point of requests: a write is proposed or refused immediately, and a read is queued (queue.c). */
 #include "server/request/requests_priv.h"
 
 #include "base/planted.h"
@@ -53,7 +52,7 @@ static bool is_checked_later(struct server *server, const struct server_request 
            !server->requests->hooks.is_fenced(server);
 }
 
-/* What refuses a request of any kind. */
+/* Returns the error that applies to a request of any kind, or STATUS_OK. */
 static enum status refusal(struct server *server, const struct server_request *request)
 {
     if (server->is_stopping) {
@@ -71,7 +70,7 @@ static enum status refusal(struct server *server, const struct server_request *r
                : STATUS_OK;
 }
 
-/* Sends the request on the way that its row names. */
+/* Dispatches the request according to the `way` of its type. */
 static void begin(struct server *server, struct server_request *request)
 {
     switch (request_type(request->kind)->way) {
@@ -87,7 +86,7 @@ static void begin(struct server *server, struct server_request *request)
     }
     /* A lease could expire while its renewal waits. leases.c waits only for entries that decide the response. */
     if (request->is_forwarded && request->kind != REQUEST_LEASE_RENEW) {
-        /* What the other member knows to be committed is to be applied here, too. */
+        /* Wait until this member has applied everything that is committed, as the forwarding member may have. */
         request->read_index = server_commit_index(server);
         server__move(server, request, REQUEST_CONFIRMED);
     } else {
@@ -139,14 +138,14 @@ void server__await_refusal(struct server *server, struct server_request *request
 void server_submit(struct server *server, struct server_request *request)
 {
     reset(request);
-    server->requests->asked_at = loop_now(server->loop);
+    server->requests->submitted_at = loop_now(server->loop);
     enum status status = refusal(server, request);
     if (status == STATUS_OK) {
         begin(server, request);
     } else {
         server__finish(server, request, status);
     }
-    server__kick(server); /* it may come after this turn's step */
+    server__kick(server); /* The request may arrive after this turn's step phase. */
 }
 
 void server_submit_own(struct server *server, struct server_request *request)

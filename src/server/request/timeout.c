@@ -1,7 +1,7 @@
-/* Requests that time out, and what their clients are told. */
+/* Times out requests, and chooses the error that their clients get. */
 #include "server/request/requests_priv.h"
 
-/* Compatibility: what etcd tells a client whose request has timed out. */
+/* Compatibility: returns upstream etcd's error for a request that has timed out. */
 static enum status timeout_of(const struct server *server, const struct server_request *request)
 {
     mono_ns elected = server->leader_since;
@@ -26,10 +26,10 @@ static enum status timeout_of(const struct server *server, const struct server_r
 static void time_out(struct server *server, enum request_state state)
 {
     mono_ns now = loop_now(server->loop);
-    mono_ns patience = (mono_ns)config_request_timeout_ns(server->config);
+    mono_ns timeout_ns = (mono_ns)config_request_timeout_ns(server->config);
     LIST_FOR_EACH (&server->requests->in_state[state], link) {
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
-        if (now - request->started >= patience) {
+        if (now - request->started >= timeout_ns) {
             server__give_up(server, request, timeout_of(server, request));
         } else if (state != REQUEST_AWAITS_LEASE) {
             return; /* The other lists are in the order of arrival. */
@@ -40,11 +40,11 @@ static void time_out(struct server *server, enum request_state state)
 /* A held write times out in every state, also in those in which a read would continue to wait. */
 static void time_out_held(struct server *server)
 {
-    mono_ns patience = (mono_ns)config_request_timeout_ns(server->config);
+    mono_ns timeout_ns = (mono_ns)config_request_timeout_ns(server->config);
     for (uint64_t lanes = server->requests->held_lanes; lanes != 0; lanes &= lanes - 1) {
         LIST_FOR_EACH (&server->requests->held[__builtin_ctzll(lanes)], link) {
             struct server_request *request = CONTAINER_OF(link, struct server_request, held_link);
-            if (loop_now(server->loop) - request->started < patience) {
+            if (loop_now(server->loop) - request->started < timeout_ns) {
                 break;
             }
             server__give_up(server, request, timeout_of(server, request));
@@ -52,10 +52,10 @@ static void time_out_held(struct server *server)
     }
 }
 
-/* What a former leader had, and what has not come when an entry of the new one's is applied, was
- * lost with it, unless it is still on its way from member to member. etcd lets the client wait for
- * the whole timeout. */
-static void give_up_lost(struct server *server)
+/* Fails the proposals that went to a former leader, and are still not applied an election timeout after the new
+ * leader's election, although an entry of its term is. They are lost, unless a member is still relaying them.
+ * Upstream etcd lets their clients wait for the whole request timeout. */
+static void fail_lost_proposals(struct server *server)
 {
     mono_ns elected = server->leader_since;
     bool is_settled = server->leader != RAFT_NONE &&
@@ -75,7 +75,7 @@ static void give_up_lost(struct server *server)
 void server__time_out(struct server *server)
 {
     enum request_event event = REQUEST_ON_TIMEOUT;
-    give_up_lost(server);
+    fail_lost_proposals(server);
     if (server_lacks_leader(server)) {
         server__interrupt(server, REQUEST_ON_NO_LEADER, NULL);
         event = REQUEST_ON_LEADERLESS_TIMEOUT;

@@ -4,24 +4,24 @@
 #include "base/digest.h"
 #include "base/mem.h"
 
-/* No letter of a token: what an entry has cannot be shown as one. */
+/* The first character of a digest. No token contains it, so a digest from an entry cannot be used as a token. */
 #define DIGEST_MARK '~'
-/* Against a client that logs in without end: the one that was shown longest ago goes. */
+/* Bounds the memory if clients log in endlessly. Beyond it, the least recently used token is dropped. */
 #define TOKENS_MAX 1000000
 /* Expired tokens that one call frees. The others are left for later calls, and are not accepted. */
 #define DROPS_MAX 16
 
 struct token {
-    struct map_node node; /* first: the map hands it back */
+    struct map_node node; /* must be first: has_text() casts it to the token */
     struct list link;     /* tokens->all */
-    mono_ns ends_at;
-    struct slice text; /* both lie behind it in memory */
+    mono_ns expires_at;
+    struct slice text; /* `text` and `user` are stored right after this struct. */
     struct slice user;
 };
 
 struct tokens {
     struct map by_text;
-    struct list all; /* the one that ends first is first */
+    struct list all; /* ordered by expiry, earliest first */
     uint64_t ttl_ns;
     uint64_t seed;
 };
@@ -58,11 +58,11 @@ static struct token *first(struct tokens *tokens)
     return list_empty(&tokens->all) ? NULL : CONTAINER_OF(tokens->all.next, struct token, link);
 }
 
-static void drop_ended(struct tokens *tokens, mono_ns now)
+static void drop_expired(struct tokens *tokens, mono_ns now)
 {
     struct token *token = first(tokens);
     for (unsigned i = 0; i < DROPS_MAX && token != NULL &&
-                         (token->ends_at <= now || tokens->by_text.count > TOKENS_MAX);
+                         (token->expires_at <= now || tokens->by_text.count > TOKENS_MAX);
          i++) {
         drop(tokens, token);
         token = first(tokens);
@@ -90,23 +90,23 @@ void tokens_add(struct tokens *tokens, struct slice text, struct slice user, mon
     if (user.len > 0) {
         memcpy(at + text.len, user.data, user.len);
     }
-    *token = (struct token){.ends_at = now + tokens->ttl_ns,
+    *token = (struct token){.expires_at = now + tokens->ttl_ns,
                             .text = slice_of(at, text.len),
                             .user = slice_of(at + text.len, user.len)};
     if (find(tokens, text) == NULL) {
         map_insert(&tokens->by_text, &token->node, hash64(tokens->seed, text));
         list_add_tail(&tokens->all, &token->link);
     } else {
-        mem_free(token); /* an entry gives out each index once */
+        mem_free(token); /* The token is already known. */
     }
-    drop_ended(tokens, now);
+    drop_expired(tokens, now);
 }
 
-void tokens_digest(struct slice letters, char out[TOKEN_DIGEST_LEN + 1])
+void tokens_digest(struct slice random_part, char out[TOKEN_DIGEST_LEN + 1])
 {
     uint8_t digest[SHA256_LEN];
     struct buf text = {0};
-    sha256(letters, digest);
+    sha256(random_part, digest);
     base64_encode(slice_of(digest, sizeof(digest)), &text);
     ASSERT(text.len + 1 == TOKEN_DIGEST_LEN);
     out[0] = DIGEST_MARK;
@@ -114,8 +114,9 @@ void tokens_digest(struct slice letters, char out[TOKEN_DIGEST_LEN + 1])
     buf_fini(&text);
 }
 
-/* "letters.index", given out with their digest in the entry, or with themselves. */
-static struct token *find_shown(struct tokens *tokens, struct slice text)
+/* Finds a client's token, "<random part>.<index>". It is stored with the digest of the random part, or with the
+ * random part itself, whichever its entry had. */
+static struct token *find_client_token(struct tokens *tokens, struct slice text)
 {
     char digest[TOKEN_DIGEST_LEN + 1];
     struct buf hidden = {0};
@@ -136,12 +137,12 @@ static struct token *find_shown(struct tokens *tokens, struct slice text)
 
 struct slice tokens_user(struct tokens *tokens, struct slice text, mono_ns now)
 {
-    drop_ended(tokens, now);
-    struct token *token = find_shown(tokens, text);
-    if (token == NULL || token->ends_at <= now) {
+    drop_expired(tokens, now);
+    struct token *token = find_client_token(tokens, text);
+    if (token == NULL || token->expires_at <= now) {
         return SLICE_EMPTY;
     }
-    token->ends_at = now + tokens->ttl_ns;
+    token->expires_at = now + tokens->ttl_ns;
     list_del(&token->link);
     list_add_tail(&tokens->all, &token->link);
     return token->user;

@@ -1,11 +1,11 @@
-/* The tokens of clients that have shown a password, and whose they are.
+/* Simple authentication tokens (--auth-token=simple), and the user of each.
  *
- * Each member has its own list, filled by the entries that gave them out, so that a token is good at
- * every member. It ends when it has not been shown to this one for --auth-token-ttl, with a restart,
- * and when its user, that one's password or the authentication goes.
+ * Each member has its own table, which it fills from the Authenticate entries, so a token is valid at every member.
+ * A member drops a token when it has not been used there for --auth-token-ttl, at a restart, when its user is
+ * deleted or changes password, and when authentication is disabled.
  *
- * An entry has the letters of a token, as etcd's, only while the cluster has a member of Go's etcd;
- * otherwise their digest, so that nobody can be that user who reads a log or a backup.
+ * An entry contains the random part of the token, as in upstream etcd, only while the cluster has an upstream
+ * member. Otherwise it contains a digest, so that reading a WAL or a backup does not allow impersonating the user.
  *
  * Threads: loop thread only. */
 #ifndef SERVER_TOKENS_H
@@ -20,11 +20,11 @@ struct tokens *tokens_new(uint64_t ttl_ns, uint64_t hash_seed);
 void tokens_free(struct tokens **tokens); /* safe on NULL */
 
 void tokens_add(struct tokens *tokens, struct slice token, struct slice user, mono_ns now);
-/* What an entry has in place of the letters. */
+/* Computes the digest that an entry contains instead of the token's random part. */
 #define TOKEN_DIGEST_LEN 45
-void tokens_digest(struct slice letters, char out[TOKEN_DIGEST_LEN + 1]);
-/* The user it was given to, and it lives on; empty: there is no such token. Valid until the next
- * call. */
+void tokens_digest(struct slice random_part, char out[TOKEN_DIGEST_LEN + 1]);
+/* Returns the token's user and extends its lifetime, or an empty slice if the token is unknown or expired. The
+ * result is valid until the next call. */
 struct slice tokens_user(struct tokens *tokens, struct slice token, mono_ns now);
 void tokens_drop_user(struct tokens *tokens, struct slice user);
 void tokens_drop_all(struct tokens *tokens);

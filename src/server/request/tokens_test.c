@@ -69,7 +69,7 @@ static void check_claims(const struct signed_tokens *tokens, int64_t ttl_s)
     static const char *const incomplete[] = {"{\"revision\":7}", "{\"username\":\"u\"}"};
     struct buf token = {0};
     struct jwt_key *key = NULL;
-    assert_int_equal(signed_tokens_give(tokens, SLICE("u"), 7, 0, &token), ERR_OK);
+    assert_int_equal(signed_tokens_issue(tokens, SLICE("u"), 7, 0, &token), ERR_OK);
     assert_true(accepts(tokens, &token, ttl_s - 1));
     assert_false(accepts(tokens, &token, ttl_s + 1));
     assert_int_equal(jwt_key_new("HS256", SLICE("secret"), SLICE_EMPTY, &key, NULL), ERR_OK);

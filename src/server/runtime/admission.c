@@ -1,5 +1,5 @@
-/* What the background tasks have to say about requests: the hooks of the request path, and whether clients
- * may be served at all. */
+/* Admission control: the hooks through which background tasks hold or refuse requests, and the conditions under
+ * which a starting member may serve clients. */
 #include "server/runtime/runtime.h"
 
 #include "codec/proto/pb.h"
@@ -16,7 +16,8 @@
 
 #define COMPACTION_TXN_BYTES_MAX 256
 
-/* A limit or a quota may use the reserves of disk and memory as a delete does, because it stops the client that takes them. */
+/* Returns true if the request puts a rule: a limit or a quota. Like a delete, it may use the disk and memory
+ * reserves, because it stops the client that consumes them. */
 static bool sets_rule(const struct server_request *request)
 {
     const Etcdserverpb__PutRequest *put = request->message;
@@ -24,7 +25,7 @@ static bool sets_rule(const struct server_request *request)
            rule_is_valid(pb_bytes(put->key), pb_bytes(put->value), put->lease);
 }
 
-/* Kubernetes compacts only after it has put this key. */
+/* Returns true for the Txn that puts compact_rev_key, without which Kubernetes does not compact. */
 static bool precedes_compaction(const struct server_request *request)
 {
     const Etcdserverpb__TxnRequest *txn = request->message;
@@ -35,7 +36,8 @@ static bool precedes_compaction(const struct server_request *request)
            slice_eq_str(pb_bytes(txn->success[0]->request_put->key), "compact_rev_key");
 }
 
-/* What puts with ignore_value copy, in both branches. Applying holds it until the Txn ends. */
+/* The old values that a Txn's puts with ignore_value copy, in both branches. They stay in memory until the Txn is
+ * applied. */
 struct copies {
     uint64_t count;
     uint64_t bytes;
@@ -107,8 +109,8 @@ static bool may_store_more(struct server *server, struct server_request *request
     return false;
 }
 
-/* What refuses a write before it costs anything. */
-static enum status refuses(struct server *server, struct server_request *request)
+/* Returns the error with which a write is refused before it is proposed, or STATUS_OK. */
+static enum status check_write(struct server *server, struct server_request *request)
 {
     if (request->kind == REQUEST_V2 && !releases_accept(server, ENTRY_V2_DATA)) {
         return STATUS_NOT_CAPABLE;
@@ -129,7 +131,7 @@ static enum status refuses(struct server *server, struct server_request *request
     if (fits_quota && server_space_allows(server, request->kind, cost)) {
         return STATUS_OK;
     }
-    /* A user must not stop the writes of all with one that would be denied anyway. */
+    /* A write that would be denied anyway must not raise the alarm, which stops the writes of all users. */
     if (server_space_is_low(server) ||
         (!fits_quota && permit_request(server->machine, &request->who, request->kind,
                                        request->message) == STATUS_OK)) {
@@ -141,7 +143,7 @@ static enum status refuses(struct server *server, struct server_request *request
 
 static enum status admit_write(struct server *server, struct server_request *request)
 {
-    enum status status = refuses(server, request);
+    enum status status = check_write(server, request);
     if (request->kind == REQUEST_LEASE_GRANT) {
         lease_desk_complete_grant(server, request);
     }
@@ -182,7 +184,7 @@ bool server_is_current(const struct server *server)
         return false;
     }
     if (server->has_published) {
-        return true; /* through the log, behind all that it held */
+        return true; /* Its publish entry is applied, and so are all earlier entries. */
     }
     struct raft_status raft;
     raft_status(node_raft(server->node), &raft);

@@ -45,7 +45,7 @@ FALLIBLE boot__identity_from_flags(struct boot *boot)
     return ERR_OK;
 }
 
-FALLIBLE boot__identity_again(struct boot *boot)
+FALLIBLE boot__resume_bootstrap(struct boot *boot)
 {
     struct server *server = boot->server;
     uint64_t own_id = server->machine->member_id;

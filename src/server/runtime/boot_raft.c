@@ -80,7 +80,7 @@ FALLIBLE boot__make_raft(struct boot *boot, struct raft **out)
     return err == ERR_OK ? ERR_OK : errf(boot->why, err, "%s", cause.text);
 }
 
-FALLIBLE boot__found(struct boot *boot, struct raft *raft)
+FALLIBLE boot__bootstrap_raft(struct boot *boot, struct raft *raft)
 {
     struct raft_payload *payloads[RAFT_MEMBERS_MAX];
     size_t count = member_set_count(boot->initial_cluster.members);

@@ -54,7 +54,7 @@ static FALLIBLE rebuild_snapshot(struct boot *boot)
                        "%s has no usable .snap file, and the member list cannot be recovered from "
                        "the database instead",
                        config_snap_dir(boot->config));
-        return boot__say_remedy(boot->why, err,
+        return boot__add_remedy(boot->why, err,
                                 "restore this member from a snapshot or replace it");
     }
     LOG_WARN(&boot->server->log,
@@ -144,15 +144,14 @@ FALLIBLE boot__defragment(struct boot *boot)
     machine_close(machine);
     enum err err = bolt_sync_defrag(boot->disk, options.path, NULL, NULL, NULL, boot->why);
     if (err == ERR_CORRUPT) {
-        return boot__say_remedy(boot->why, err,
+        return boot__add_remedy(boot->why, err,
                                 "restore this member from a snapshot or replace it");
     }
     TRY(err);
     return machine_open(machine, &options, boot->why);
 }
 
-/* Page checksums are verified at least as often as --corrupt-check-time asks for checks of the
- * data. */
+/* Returns the interval of page checksum verification, which is no longer than --corrupt-check-time. */
 static uint64_t scrub_interval(const struct config *config)
 {
     int64_t scrub = MAX(config->scrub_interval_ns, 0);
@@ -160,7 +159,7 @@ static uint64_t scrub_interval(const struct config *config)
     return (uint64_t)(check > 0 && (scrub == 0 || check < scrub) ? check : scrub);
 }
 
-/* --memory-mlock */
+/* Warns if --memory-mlock could not lock the whole database. */
 static void warn_of_unlocked(const struct server *server)
 {
     uint64_t all = 0;
@@ -182,8 +181,8 @@ static bool has_received(const struct boot *boot)
     return exists;
 }
 
-/* The database of the snapshot came from another member, and a crash has kept it from its place.
- * Source: etcd's recoverSnapshotBackend. */
+/* Moves a received snapshot's database into place, after a crash has interrupted its installation. Source: etcd's
+ * recoverSnapshotBackend. */
 static FALLIBLE place_received(struct boot *boot, const char *path)
 {
     struct arena arena;
@@ -203,7 +202,8 @@ static FALLIBLE open_database(struct boot *boot, const struct backend_options *o
     TRY(machine_open(machine, options, boot->why));
     if (boot->has_snap && backend_consistent_index(machine->backend) < boot->snap.index &&
         has_received(boot)) {
-        machine_close(machine); /* it had to be opened: its lock keeps others out */
+        /* It was opened first because its lock keeps other processes out. */
+        machine_close(machine);
         TRY(place_received(boot, options->path));
         TRY(machine_open(machine, options, boot->why));
     }
@@ -266,7 +266,7 @@ static FALLIBLE open_backend(struct boot *boot)
                     path);
     }
     if (err == ERR_CORRUPT) {
-        return boot__say_remedy(boot->why, err,
+        return boot__add_remedy(boot->why, err,
                                 "restore this member from a snapshot or replace it");
     }
     TRY(err);

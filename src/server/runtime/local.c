@@ -248,7 +248,7 @@ static read_fn *const reads[REQUEST_KIND_COUNT] = {
 #undef ROW
 };
 
-bool server__answers(enum request_kind kind)
+bool server__can_run_read(enum request_kind kind)
 {
     return reads[kind] != NULL;
 }
@@ -256,7 +256,7 @@ bool server__answers(enum request_kind kind)
 void server__run_read(struct server *server, struct server_request *request)
 {
     enum status status = STATUS_OK;
-    ASSERT(server__answers(request->kind));
+    ASSERT(server__can_run_read(request->kind));
     if (request->began_at == 0) {
         request->began_at = loop_now(server->loop);
     }

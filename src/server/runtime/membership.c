@@ -87,16 +87,16 @@ static enum status make_change(struct server *server, struct server_request *req
         return change_update(server, request, change, context);
     }
     if (request->kind == REQUEST_MEMBER_REMOVE) {
-        const Etcdserverpb__MemberRemoveRequest *gone = request->message;
+        const Etcdserverpb__MemberRemoveRequest *removal = request->message;
         change->type = RAFTPB_REMOVE_NODE;
-        change->node_id = gone->id;
+        change->node_id = removal->id;
         enum status status =
-            request->is_automatic ? roster_judge_removal(server, request, gone->id) : STATUS_OK;
+            request->is_automatic ? roster_judge_removal(server, request, removal->id) : STATUS_OK;
         if (status != STATUS_OK) {
             return status;
         }
-        return gone->id == RAFT_NONE ? STATUS_MEMBER_NOT_FOUND
-                                     : server__may_remove(server, gone->id);
+        return removal->id == RAFT_NONE ? STATUS_MEMBER_NOT_FOUND
+                                        : server__may_remove(server, removal->id);
     }
     ASSERT(request->kind == REQUEST_MEMBER_PROMOTE);
     const Etcdserverpb__MemberPromoteRequest *promote = request->message;
@@ -113,8 +113,9 @@ static enum status make_change(struct server *server, struct server_request *req
     return server__may_promote(server, promote->id);
 }
 
-/* A leader that is removed takes writes along that it has not committed, and the others miss it for an
- * election timeout: so another leads first. False when none has come forward for so long. */
+/* Transfers leadership before the leader is removed, and returns true while the removal waits for that. Removing an
+ * active leader would lose its uncommitted writes, and leave the cluster leaderless for an election timeout. Returns
+ * false if there is no successor after that long. */
 static bool yields_first(struct server *server, struct server_request *request, member_id removed)
 {
     mono_ns waits = loop_now(server->loop) - request->started;
@@ -184,7 +185,7 @@ void server__change_members(struct server *server, struct server_request *reques
         }
     } else if (status == STATUS_OK && change.type == RAFTPB_REMOVE_NODE &&
                yields_first(server, request, change.node_id)) {
-        /* It comes here again when another leads. */
+        /* The request is checked again once another member leads. */
     } else if (status == STATUS_OK && must_wait(server, request)) {
         server__move(server, request, REQUEST_AWAITS_CHANGE);
     } else if (status == STATUS_OK) {

@@ -14,7 +14,7 @@
 /* A response ends at either limit, and the client continues. */
 #define PREFIX_ROWS_MAX ((size_t)1000)
 #define PREFIX_NAME_BYTES_MAX ((size_t)256 * 1024)
-/* Operators need it while memory is short, too. Both limits are then divided by this. */
+/* Divides both limits while memory is short, because operators need this request then too. */
 #define SHORT_PAGE_DIVISOR 16
 /* Allocating and encoding one row. */
 #define PREFIX_ROW_UNITS 4

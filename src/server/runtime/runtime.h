@@ -10,11 +10,11 @@ struct runtime {
     bool is_started;
     struct member_set *initial_members; /* of a new cluster, until the start */
     struct bootstrap_check *bootstrap_check;
-    mono_ns heartbeat_at; /* when this leader sent its last; 0: none yet */
+    mono_ns heartbeat_at; /* when this leader sent its last heartbeat, or 0 */
     mono_ns warn_at;      /* An invalid extension is not logged before this time. */
 
     uint64_t turn;         /* counts the turns of the loop */
-    uint64_t entry_turn;   /* in which the large entry under way was worked on last */
+    uint64_t entry_turn;   /* the last turn that worked on the large entry in progress */
     raft_index prefetched; /* entries up to this one have been searched for cold rows */
     struct hook step_hook;
     struct hook persist_hook;
@@ -38,19 +38,19 @@ void server__report_stored(struct server *server);
 void server__peers_open(struct server *server);
 bool server__may_forward(void *ctx, raft_id leader);                             /* node_hooks */
 void server__send(void *ctx, const struct raft_message *messages, size_t count); /* node_hooks */
-/* Logs a change from server->leader, with the words that scripts wait for. */
+/* Logs a leader change with upstream's message, which scripts wait for. */
 void server__notify_leader(const struct server *server, raft_id leader);
 
 /* server_boot.c */
 FALLIBLE server__boot(struct server *server, struct errbuf *why);
 
-/* server_origin.c: the database is not of a newer etcd, and its peers can reach this member.
- * ERR_UNSUPPORTED, ERR_INVALID. */
+/* server_origin.c: checks that the database is not from a newer etcd, and that its peers can reach this member.
+ * Fails with ERR_UNSUPPORTED or ERR_INVALID. */
 FALLIBLE server__check_origin(struct server *server, struct errbuf *why);
 
 /* server_entry.c */
 raft_index server__apply_entries(void *ctx, const struct raft_entry *entries, size_t count);
-/* Goes on with what the last turn left. */
+/* Continues to apply the entries that the last turn has left. */
 void server__continue_entries(struct server *server);
 void server__backlog_free(struct server *server);
 
@@ -60,18 +60,18 @@ bool server__prefetch_entries(struct server *server, const struct raft_entry *en
                               size_t count);
 
 /* server_applied.c */
-/* machine_hooks.done: metrics, warnings, what the member has to do itself, and the answer. */
+/* machine_hooks.done: updates metrics, logs slow entries, starts follow-up work, and responds to the client. */
 void server__applied(void *ctx, const struct machine_done *done);
 
 /* local.c */
 void server__run_read(struct server *server, struct server_request *request);
-/* Whether server__run_read() has a function for this kind. */
-bool server__answers(enum request_kind kind);
+/* Returns true if server__run_read() can serve this kind of request. */
+bool server__can_run_read(enum request_kind kind);
 
 /* prefixes.c */
 void server__run_prefixes(struct server *server, struct server_request *request);
 
-/* membership.c. REQUEST_MEMBER_*: proposes it, or refuses. */
+/* membership.c: proposes or refuses a REQUEST_MEMBER_*. */
 void server__change_members(struct server *server, struct server_request *request);
 /* Updates the metric if this member leads, and `status` refuses a client's promotion of a learner. */
 void server__count_refused_promotion(struct server *server, const struct server_request *request,

@@ -1,5 +1,5 @@
-/* What follows when an entry was applied: metrics, a warning when it took long, what the member
- * itself has to do, and the answer to the client. */
+/* Handles the result of an applied entry: updates metrics, logs a warning if it was slow, starts follow-up work, and
+ * responds to the client. */
 #include "server/runtime/runtime.h"
 
 #include "machine/request_text.h"
@@ -36,7 +36,7 @@ static void follow_up(struct server *server, enum request_kind kind, const void 
     }
 }
 
-/* etcd's line, and behind its fields ours: where the time of the request went before. */
+/* Logs upstream etcd's warning. The additional fields at the end show where the request spent its time. */
 static void warn_slow(struct server *server, const struct machine_done *done, uint64_t took_ns)
 {
     struct buf request = {0};
@@ -59,15 +59,15 @@ static void warn_slow(struct server *server, const struct machine_done *done, ui
     buf_fini(&response);
 }
 
-static void answer(struct server *server, struct server_request *request,
-                   const struct machine_done *done)
+static void respond(struct server *server, struct server_request *request,
+                    const struct machine_done *done)
 {
     if (request->kind == REQUEST_MEMBER_REMOVE && done->status == STATUS_OK &&
         request->changed_member == server->machine->member_id &&
         member_status_state(server).phase == PHASE_REMOVED) {
-        return; /* answered by confirm_own_removal() in server/background/members/leaving.c */
+        return; /* confirm_own_removal() in leaving.c responds. */
     }
-    if (request->kind != REQUEST_DOWNGRADE_SET) { /* it has its answer since it was proposed */
+    if (request->kind != REQUEST_DOWNGRADE_SET) { /* whose reply was set when it was proposed */
         request->reply = done->reply;
     }
     if (request_changes_members(request->kind) && done->status == STATUS_OK) {
@@ -88,8 +88,7 @@ static void answer(struct server *server, struct server_request *request,
     }
     if (request->kind == REQUEST_COMPACT && done->status == STATUS_OK) {
         const Etcdserverpb__CompactionRequest *message = request->message;
-        if (message
-                ->physical) { /* answered by compaction_committed() in server/background/space/history.c */
+        if (message->physical) { /* compaction_committed() in history.c responds. */
             server__detach(server, request);
             server__move(server, request, REQUEST_REMOVING);
             return;
@@ -124,6 +123,6 @@ void server__applied(void *ctx, const struct machine_done *done)
     }
     follow_up(server, done->kind, done->message, done->status);
     if (request != NULL) {
-        answer(server, request, done);
+        respond(server, request, done);
     }
 }

@@ -51,7 +51,7 @@ static FALLIBLE make_dirs(struct boot *boot)
     return wal_exists(boot->disk, config_wal_dir(boot->config), &boot->has_log, boot->why);
 }
 
-enum err boot__say_remedy(struct errbuf *why, enum err err, const char *remedy)
+enum err boot__add_remedy(struct errbuf *why, enum err err, const char *remedy)
 {
     struct errbuf sentence = *why;
     return errf(why, err, "%s; %s", sentence.text, remedy);
@@ -101,8 +101,8 @@ static FALLIBLE boot_member(struct boot *boot)
      * member's URLs. */
     bool founds = is_bare && boot__is_initial_member(boot);
     if (err == ERR_OK && founds) {
-        err = boot->initial_cluster.members == NULL ? boot__identity_again(boot) : ERR_OK;
-        err = err == ERR_OK ? boot__found(boot, raft) : err;
+        err = boot->initial_cluster.members == NULL ? boot__resume_bootstrap(boot) : ERR_OK;
+        err = err == ERR_OK ? boot__bootstrap_raft(boot, raft) : err;
         boot->server->runtime->initial_members = boot->initial_cluster.members;
         boot->initial_cluster.members = NULL;
     }
@@ -151,14 +151,14 @@ static FALLIBLE boot_member(struct boot *boot)
 static void add_remedy(enum err err, struct errbuf *why)
 {
     if (err == ERR_PERM) {
-        boot__say_remedy(
+        boot__add_remedy(
             why, err,
             "give etcd read and write access (check owner, mode and read-only mounts), and "
             "restart");
     } else if (err == ERR_NOSPACE) {
-        boot__say_remedy(why, err, "free space on its file system, and restart");
+        boot__add_remedy(why, err, "free space on its file system, and restart");
     } else if (err == ERR_IO) {
-        boot__say_remedy(why, err,
+        boot__add_remedy(why, err,
                          "repair the disk, mount its file system again, and restart the member");
     }
 }

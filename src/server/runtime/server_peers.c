@@ -1,4 +1,5 @@
-/* The other members: what they send goes to raft, and what raft has for them goes out. */
+/* Connects the peer transport to Raft: passes incoming messages to Raft, and sends its outgoing ones. Background
+ * tasks may extend, withhold or drop them on the way. */
 #include "server/runtime/runtime.h"
 
 #include "server/background/integrity/integrity.h"
@@ -104,9 +105,10 @@ bool server__may_forward(void *ctx, raft_id leader)
     return (server__reaches(ctx, leader) || has_stream) && peers_has_room(server->peers, leader);
 }
 
-/* Followers that wait for long hold an election. Each heartbeat goes to all of them in one turn. */
-static void watch_heartbeats(struct server *server, const struct raft_message *messages,
-                             size_t count)
+/* Warns of late heartbeats, which can make followers start an election. A heartbeat goes to all followers in one
+ * turn. */
+static void warn_of_late_heartbeats(struct server *server, const struct raft_message *messages,
+                                    size_t count)
 {
     mono_ns now = loop_now(server->loop);
     uint64_t interval = server->config->heartbeat_ms * NS_PER_MS;
@@ -150,7 +152,7 @@ void server__send(void *ctx, const struct raft_message *messages, size_t count)
     if (!member_status_may(server, MAY_VOTE)) {
         return;
     }
-    watch_heartbeats(server, messages, count);
+    warn_of_late_heartbeats(server, messages, count);
     server_stats_sent(server, messages, count);
     for (size_t i = 0; i < count; i++) {
         if (backpressure_withholds(server, &messages[i]) || space_withholds(server, &messages[i]) ||
@@ -171,14 +173,14 @@ void server__send(void *ctx, const struct raft_message *messages, size_t count)
         }
         if (!is_snapshot) {
             send_extended(server, &own);
-        } else if (!server_is_fenced(server)) { /* else the next leader sends its own */
+        } else if (!server_is_fenced(server)) { /* Otherwise the next leader sends its own. */
             server__deliver(server, &own);
         }
     }
     peers_send(server->peers, messages + sent, count - sent);
 }
 
-/* ---- who leads ------------------------------------------------------------------------------- */
+/* ---- leader changes -------------------------------------------------------------------------- */
 
 void server__notify_leader(const struct server *server, raft_id leader)
 {

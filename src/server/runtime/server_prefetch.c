@@ -1,10 +1,10 @@
-/* Entries wait for their rows before they run, so that the loop does not wait while they do
- * (machine/prefetch.h). All of this is skipped while every row has been found in memory. */
+/* Prefetches the rows that committed entries will read, so that the event loop does not block on the disk while it
+ * applies them (machine/prefetch.h). It is skipped as long as every row has been found in memory. */
 #include "server/runtime/runtime.h"
 
 #include "machine/prefetch.h"
 
-/* One look ahead, about 1 ms of work. */
+/* The maximum number of entries per look-ahead, about 1 ms of work. */
 #define ENTRIES_MAX 256
 
 static void on_entries_prefetched(void *ctx)

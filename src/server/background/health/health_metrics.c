@@ -20,15 +20,15 @@ struct health_metrics {
     struct metric *leased_keys;
     struct metric *pauses;
     struct metric *paused;
-    mono_ns ticked_at; /* It is 0 before the first tick. */
+    mono_ns ticked_at; /* 0 before the first tick */
     struct metric *wal_stalled;
     struct metric *wal_backlog;
     struct metric *space_low;
     struct metric *wal_full;
     struct metric *data_full;
     struct metric *recent_changes;
-    raft_term term;                         /* The last known leader led in this term. */
-    mono_ns changed_at[RECENT_CHANGES_MAX]; /* This is a ring. */
+    raft_term term;                         /* the term of the last known leader */
+    mono_ns changed_at[RECENT_CHANGES_MAX]; /* a ring buffer */
     size_t changes;
 };
 
@@ -58,8 +58,8 @@ static void add_switch(const struct server *server, const char *name, bool value
     add_setting(server, name, slice_str(value ? "true" : "false"));
 }
 
-/* /metrics needs no login, so no path and no secret may be among these. Equal values have equal texts, however
- * they were spelled. */
+/* Exports the flags that should be equal on all voters. /metrics needs no authentication, so they must include no
+ * path and no secret. Values are normalized, so that equal values have equal text. */
 static void add_settings(const struct server *server)
 {
     const struct config *config = server->config;
@@ -145,7 +145,8 @@ static void health_metrics_tick(struct server *server)
     recent_follow(server_recent(server), RECENT_DISK_FULL, now, server_space_is_low(server));
 }
 
-/* The first leader after a start is no change, and neither is one that this member has only lost for a while. */
+/* Records a leader change. The first leader after a start does not count, nor does one that was only briefly
+ * unreachable. */
 static void health_metrics_leader_changed(struct server *server)
 {
     struct health_metrics *m = server->tasks->health_metrics;

@@ -12,21 +12,21 @@
 /* At this rate of 4 MB/s, the largest commit takes less than 10 s. */
 #define COMMIT_NS_PER_BYTE 250
 
-/* An index that follows another. */
-struct pursuit {
+/* Tracks an index that should catch up with another, to detect when it is stuck. */
+struct progress_tracker {
     raft_index index;
     bool is_behind;
-    mono_ns since; /* It last advanced then, or was not behind. */
+    mono_ns since; /* when it last advanced, or was last caught up */
 };
 
 struct vitals {
-    struct pursuit stored;
-    struct pursuit committed;
-    struct pursuit applied;
-    struct pursuit contact;    /* It has no index. */
-    raft_index proposed_after; /* the commit index when the last test entry was proposed */
+    struct progress_tracker stored;
+    struct progress_tracker committed;
+    struct progress_tracker applied;
+    struct progress_tracker contact; /* contact with the leader; `index` is unused */
+    raft_index proposed_after;       /* the commit index when the last test entry was proposed */
     mono_ns proposed_at;
-    /* What health watches depend on, as of the last tick. */
+    /* The state that health watches depend on, as of the last tick. */
     bool was_healthy;
     bool was_learner;
     size_t alarm_count;
@@ -35,16 +35,18 @@ struct vitals {
     struct metric *storing;
 };
 
-/* The default of 7 s leaves the leader time for a poll (links.c) within 10 s of a fault. */
+/* Returns how long a stall must last to be a fault. The default of 7 s leaves the leader time for a poll (links.c)
+ * within 10 s of the stall's start. */
 static uint64_t fault_ns(const struct server *server)
 {
     return (uint64_t)config_request_timeout_ns(server->config);
 }
 
-static void pursue(struct pursuit *pursuit, raft_index index, bool is_behind, mono_ns now)
+static void track_progress(struct progress_tracker *tracker, raft_index index, bool is_behind,
+                           mono_ns now)
 {
-    if (!is_behind || !pursuit->is_behind || index != pursuit->index) {
-        *pursuit = (struct pursuit){.index = index, .is_behind = is_behind, .since = now};
+    if (!is_behind || !tracker->is_behind || index != tracker->index) {
+        *tracker = (struct progress_tracker){.index = index, .is_behind = is_behind, .since = now};
     }
 }
 
@@ -55,15 +57,16 @@ static void observe(struct server *server)
     struct raft_status raft;
     raft_status(node_raft(server->node), &raft);
     raft_index commit = raft.hard_state.commit;
-    pursue(&vitals->stored, raft.stable, raft.stable < raft.last_index, now);
-    pursue(&vitals->committed, commit, commit < raft.last_index, now);
-    pursue(&vitals->applied, server->machine->applied, server->machine->applied < commit, now);
-    pursue(&vitals->contact, 0, !server_has_contact(server), now);
+    track_progress(&vitals->stored, raft.stable, raft.stable < raft.last_index, now);
+    track_progress(&vitals->committed, commit, commit < raft.last_index, now);
+    track_progress(&vitals->applied, server->machine->applied, server->machine->applied < commit,
+                   now);
+    track_progress(&vitals->contact, 0, !server_has_contact(server), now);
 }
 
-static bool is_stuck(const struct server *server, const struct pursuit *pursuit)
+static bool is_stuck(const struct server *server, const struct progress_tracker *tracker)
 {
-    return pursuit->is_behind && loop_now(server->loop) - pursuit->since >= fault_ns(server);
+    return tracker->is_behind && loop_now(server->loop) - tracker->since >= fault_ns(server);
 }
 
 /* ---- the facts ------------------------------------------------------------------------------- */
@@ -138,7 +141,8 @@ const char *server_fault(const struct server *server)
 
 /* ---- health checks --------------------------------------------------------------------------- */
 
-/* This is the entry of upstream's alarm list, which has no effect in any release. Concurrent checks share it. */
+/* Proposes the entry of upstream's alarm list request, which has no effect in any release. Concurrent checks share
+ * one entry. */
 static void propose_test_entry(struct server *server)
 {
     struct vitals *vitals = server->tasks->vitals;
@@ -170,7 +174,8 @@ static bool await_new_entry(struct server *server, const struct server_request *
     return false;
 }
 
-/* Probes need no login, so they must cause no write. They wait for the one in progress, if any. */
+/* Returns true if storing and committing have both advanced, or been idle, since `then`. Probes need no
+ * authentication, so they must cause no write, and only wait for one that is in progress. */
 static bool has_advanced_since(const struct vitals *vitals, mono_ns then)
 {
     return vitals->stored.since >= then && vitals->committed.since >= then;

@@ -1,10 +1,10 @@
-/* Hashes that compactions leave behind: of the rows up to the compaction's revision, as they were before it.
- * The last few are kept. A question for the hash at such a revision gets the same answer as before the
- * compaction, and members compare by them what they have compacted (server/background/integrity/corruption.c).
+/* Computes a hash at each compaction, over the rows up to the compaction's revision as they were before it, and
+ * keeps the last few. A HashKV request for such a revision thus gets the same response as before the compaction, and
+ * members can compare what they have compacted (corruption.c).
  *
- * Compatibility: etcd computes them while it removes the rows. Here a job hashes a view of the store, and
- * the removal waits for it: no page can be reused while the view is open, so the file would grow by all that
- * the removal copies. */
+ * Compatibility: upstream etcd computes the hash while it removes the rows. Here a job hashes a view of the store,
+ * and the removal waits for it: no page can be reused while the view is open, so the file would grow by every page
+ * that the removal copies. */
 #include "server/background/tasks.h"
 
 #include "server/background/integrity/integrity.h"
@@ -13,10 +13,10 @@
 
 struct compact_hashes {
     struct server *server;
-    struct mvcc_hash_result kept[KEPT]; /* ascending */
+    struct mvcc_hash_result kept[KEPT]; /* oldest first */
     size_t count;
-    struct mvcc_hash *hash; /* under way, or NULL */
-    int64_t revision;       /* of the hash under way; 0: of a store that was replaced */
+    struct mvcc_hash *hash; /* in progress, or NULL */
+    int64_t revision;       /* of the hash in progress; 0 if the store was replaced meanwhile */
     struct job job;
 };
 
@@ -48,11 +48,11 @@ static void hash_done(struct job *job)
     if (hashes->revision != 0) {
         keep(hashes, &result);
     }
-    server__kick(server); /* questions for this hash wait */
+    server__kick(server); /* Requests may be waiting for this hash. */
 }
 
-/* The hash reads the whole file. Members that compare hashes skip one without it, because it reports
- * another compact revision. */
+/* Returns true if the hash, which reads the whole file, should be skipped. Peers that compare hashes ignore a member
+ * without it, because that member reports a different compact revision. */
 static bool is_too_costly(const struct server *server)
 {
     struct backend_stats stats;

@@ -1,20 +1,20 @@
-/* Checks of the members' data against each other, as etcd makes them: at a restart
- * (InitialCorruptCheck), every --corrupt-check-time, and of the hashes of compactions
- * (CompactHashCheck).
+/* Corruption checks that compare key-value hashes between members. The first three are upstream etcd's.
  *
- *   initial    this member's hash against the others' at its revision; a difference ends the process
- *   periodic   the leader hashes its own data twice, around the others' and a linearizable read
- *   compacted  the leader compares the hashes that compactions have left (server/background/integrity/compact_hash.c), the
- *              newest first, and looks for a majority
- *   alarmed    while there is a CORRUPT alarm each member compares itself with the others. One that differs
- *              from the majority requests a state check (server/member_status/comparison.c). Once that has replaced its
- *              database, the alarm is wrong, and the member disarms it
- *   replica    no member asks a read replica, whose alarm would stop the writes of the cluster. Every
- *              --corrupt-check-time it compares itself with the others, and requests a state check if it differs
+ *   initial    At a restart (InitialCorruptCheck), this member compares its hash with the others' at its revision,
+ *              and exits if they differ.
+ *   periodic   Every --corrupt-check-time, the leader hashes its data, fetches the others' hashes, and hashes its
+ *              data again after a linearizable read.
+ *   compacted  With CompactHashCheck, the leader compares the hashes of compactions (compact_hash.c), newest first,
+ *              and looks for a majority.
+ *   alarmed    During a CORRUPT alarm, each member compares itself with the others. One that differs from the
+ *              majority requests a state check (server/member_status/comparison.c). Once that has replaced its
+ *              database, the member disarms the alarm.
+ *   replica    No member checks a read replica, because its alarm would stop the cluster's writes. Every
+ *              --corrupt-check-time the replica compares itself with the others, and requests a state check if it
+ *              differs.
  *
- * A member whose data differ gets a CORRUPT alarm, under which writes are refused. A lone member has no other to
- * compare with; that its own data stay the same is still looked at, and the pages' checksums are read
- * as often as --corrupt-check-time says (boot_storage.c). */
+ * An inconsistent member gets a CORRUPT alarm, which makes the cluster refuse writes. A single-member cluster only
+ * checks that its own two hashes agree, and verifies page checksums every --corrupt-check-time (boot_storage.c). */
 #include "server/background/tasks.h"
 
 #include "codec/proto/pb.h"
@@ -32,10 +32,10 @@ enum check {
     CHECK_ALARMED,
     CHECK_REPLICA,
 };
-/* Between a CORRUPT alarm and the first comparison, and between two. Compatibility: monitoring, and upstream's
- * tests, expect to find the alarm after the check that has raised it. */
+/* The interval between comparisons during a CORRUPT alarm, and the delay before the first. Compatibility: monitoring
+ * and upstream's tests expect the alarm to outlast the check that raised it. */
 #define ALARMED_NS (10 * NS_PER_SEC)
-/* The same for a member that has taken over another's data. */
+/* Replaces ALARMED_NS once this member has installed another member's database. */
 #define HEALED_NS NS_PER_SEC
 
 struct checker {
@@ -46,19 +46,19 @@ struct checker {
     enum check step; /* one check at a time */
     struct arena arena;
     struct server_request request;
-    Etcdserverpb__HashKVResponse own; /* its header is not kept */
+    Etcdserverpb__HashKVResponse own; /* this member's hash; its header is not valid */
     struct peer_hashes *peers;
-    bool holds_clients;  /* until the initial check is over */
-    size_t age;          /* of the compaction's hash that is compared: 0 the newest */
-    int64_t checked;     /* the newest revision whose hashes were the same everywhere */
-    bool is_healed;      /* the data are another member's; a CORRUPT alarm may be of those before */
-    bool is_sound;       /* under the present alarm this member was like the majority */
-    mono_ns compared_at; /* under an alarm; without one: now */
+    bool holds_clients;    /* until the initial check is over */
+    size_t age;            /* which compaction's hash is being compared; 0 is the newest */
+    int64_t checked;       /* the newest revision whose hashes were the same everywhere */
+    bool is_healed;        /* The database was replaced, so a CORRUPT alarm may be outdated. */
+    bool matches_majority; /* This member has matched the majority during the current alarm. */
+    mono_ns compared_at;   /* the last comparison during an alarm; otherwise the last tick */
 };
 
 static void on_hash(struct server_request *request);
 
-static void ask(struct checker *checker, enum check step, int64_t revision)
+static void request_own_hash(struct checker *checker, enum check step, int64_t revision)
 {
     struct server *server = checker->server;
     ASSERT(checker->step == CHECK_NONE); /* one request, one arena */
@@ -88,7 +88,7 @@ static void propose_corrupt(struct server *server, member_id id,
     raft_payload_unref(&payload);
 }
 
-/* 0: of the whole cluster, because it is not known whose data are wrong. */
+/* Raises a CORRUPT alarm for member `id`. An ID of 0 means that the inconsistent member is unknown. */
 static void raise_corrupt(struct server *server, member_id id)
 {
     propose_corrupt(server, id, ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE);
@@ -103,7 +103,7 @@ static void check_initial(struct checker *checker)
     bool differs = false;
     for (size_t i = 0; i < checker->peers->count; i++) {
         const struct peer_hash *peer = &checker->peers->of[i];
-        if (!peer->is_there || peer->hash == own->hash) {
+        if (!peer->has_hash || peer->hash == own->hash) {
             continue;
         }
         bool is_comparable = peer->compact_revision == own->compact_revision;
@@ -130,7 +130,7 @@ static void check_initial(struct checker *checker)
 
 /* ---- periodic -------------------------------------------------------------------------------- */
 
-/* What is wrong with a follower's answer, or NULL. `newest` is of the leader's second hash. */
+/* Returns what is wrong with a follower's hash, or NULL. `own` is the leader's first hash, and `newest` its second. */
 static const char *fault_of(const struct peer_hash *peer, const Etcdserverpb__HashKVResponse *own,
                             const Etcdserverpb__HashKVResponse *newest)
 {
@@ -164,8 +164,8 @@ static void check_periodic(struct checker *checker, const Etcdserverpb__HashKVRe
     }
     for (size_t i = 0; i < checker->peers->count; i++) {
         const struct peer_hash *peer = &checker->peers->of[i];
-        const char *fault = peer->is_there ? fault_of(peer, first, second) : NULL;
-        checked += peer->is_there;
+        const char *fault = peer->has_hash ? fault_of(peer, first, second) : NULL;
+        checked += peer->has_hash;
         if (fault == NULL) {
             continue;
         }
@@ -174,7 +174,7 @@ static void check_periodic(struct checker *checker, const Etcdserverpb__HashKVRe
                  log_u64("leader-hash", first->hash), log_i64("follower-revision", peer->revision),
                  log_i64("follower-compact-revision", peer->compact_revision),
                  log_u64("follower-hash", peer->hash), log_hex("follower-peer-id", peer->member));
-        if (!is_alarmed) { /* compatibility: one alarm a check */
+        if (!is_alarmed) { /* Compatibility: one alarm per check. */
             raise_corrupt(server, peer->member);
             is_alarmed = true;
         }
@@ -185,7 +185,7 @@ static void check_periodic(struct checker *checker, const Etcdserverpb__HashKVRe
 
 /* ---- after a compaction ---------------------------------------------------------------------- */
 
-/* Pause before a check is tried again while another one is under way. */
+/* The delay before a check is retried because another one is in progress. */
 #define BUSY_NS (100 * NS_PER_MS)
 
 static size_t count_of(const struct checker *checker, uint32_t hash)
@@ -193,12 +193,12 @@ static size_t count_of(const struct checker *checker, uint32_t hash)
     size_t count = checker->own.hash == hash;
     for (size_t i = 0; i < checker->peers->count; i++) {
         const struct peer_hash *peer = &checker->peers->of[i];
-        count += peer->is_there && peer->hash == hash;
+        count += peer->has_hash && peer->hash == hash;
     }
     return count;
 }
 
-/* Members whose hash is not that of the majority. Without a majority none can be called wrong. */
+/* Raises an alarm for each member whose hash differs from the majority's, or for member 0 if there is no majority. */
 static void raise_minority(struct checker *checker, size_t quorum)
 {
     struct server *server = checker->server;
@@ -223,13 +223,13 @@ static void raise_minority(struct checker *checker, size_t quorum)
     }
     for (size_t i = 0; i < checker->peers->count; i++) {
         const struct peer_hash *peer = &checker->peers->of[i];
-        if (peer->is_there && count_of(checker, peer->hash) < quorum) {
+        if (peer->has_hash && count_of(checker, peer->hash) < quorum) {
             raise_corrupt(server, peer->member);
         }
     }
 }
 
-/* False: a member could not be asked, and an older hash is to be compared. */
+/* Returns false if a member has supplied no comparable hash, so that an older one must be compared. */
 static bool check_compacted(struct checker *checker)
 {
     struct server *server = checker->server;
@@ -237,8 +237,8 @@ static bool check_compacted(struct checker *checker)
     size_t checked = 0;
     for (size_t i = 0; i < peers->count; i++) {
         struct peer_hash *peer = &peers->of[i];
-        peer->is_there &= peer->compact_revision == checker->own.compact_revision;
-        checked += peer->is_there;
+        peer->has_hash &= peer->compact_revision == checker->own.compact_revision;
+        checked += peer->has_hash;
     }
     if (count_of(checker, checker->own.hash) < checked + 1) {
         raise_minority(checker, quorum_size(peers->count + 1));
@@ -276,7 +276,7 @@ static void disarm(struct checker *checker, member_id id)
     propose_corrupt(server, id, ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE);
 }
 
-/* The alarms of members whose hash is this one's: a damaged leader may have blamed a sound member. */
+/* Disarms the alarms of all members with this member's hash: a corrupt leader may have blamed a consistent member. */
 static void disarm_equals(struct checker *checker)
 {
     const struct server *server = checker->server;
@@ -287,7 +287,7 @@ static void disarm_equals(struct checker *checker)
         bool is_equal = alarm.member_id == server->machine->member_id;
         for (size_t j = 0; j < peers->count && !is_equal; j++) {
             const struct peer_hash *peer = &peers->of[j];
-            is_equal = peer->member == alarm.member_id && peer->is_there &&
+            is_equal = peer->member == alarm.member_id && peer->has_hash &&
                        peer->hash == checker->own.hash;
         }
         if (alarm.type == ALARM_CORRUPT && is_equal) {
@@ -304,7 +304,7 @@ static bool is_hash_of_majority(const struct checker *checker, uint32_t hash)
     size_t count = checker->own.hash == hash && raft_id_set_has(voters, machine->member_id);
     for (size_t i = 0; i < checker->peers->count; i++) {
         const struct peer_hash *peer = &checker->peers->of[i];
-        count += peer->is_there && peer->hash == hash && raft_id_set_has(voters, peer->member);
+        count += peer->has_hash && peer->hash == hash && raft_id_set_has(voters, peer->member);
     }
     return count >= quorum_size(voters->count);
 }
@@ -313,24 +313,25 @@ static bool differs_from_a_peer(const struct checker *checker)
 {
     for (size_t i = 0; i < checker->peers->count; i++) {
         const struct peer_hash *peer = &checker->peers->of[i];
-        if (peer->is_there && peer->hash != checker->own.hash) {
+        if (peer->has_hash && peer->hash != checker->own.hash) {
             return true;
         }
     }
     return false;
 }
 
-/* No write is taken under the alarm, so sound members soon have one revision. */
+/* Compares the newest hashes. Writes are refused during the alarm, so consistent members soon reach the same
+ * revision. */
 static void check_alarmed(struct checker *checker)
 {
     struct peer_hashes *peers = checker->peers;
     for (size_t i = 0; i < peers->count; i++) {
         struct peer_hash *peer = &peers->of[i];
-        peer->is_there &= peer->revision == checker->own.hash_revision &&
+        peer->has_hash &= peer->revision == checker->own.hash_revision &&
                           peer->compact_revision == checker->own.compact_revision;
     }
     if (is_hash_of_majority(checker, checker->own.hash)) {
-        checker->is_sound = true;
+        checker->matches_majority = true;
         if (checker->is_healed && !releases_is_on_trial(checker->server)) {
             disarm_equals(checker);
         }
@@ -345,7 +346,7 @@ static void check_replica(struct checker *checker)
     struct server *server = checker->server;
     struct peer_hashes *peers = checker->peers;
     for (size_t i = 0; i < peers->count; i++) {
-        peers->of[i].is_there &= peers->of[i].compact_revision == checker->own.compact_revision;
+        peers->of[i].has_hash &= peers->of[i].compact_revision == checker->own.compact_revision;
     }
     if (differs_from_a_peer(checker) && !is_hash_of_majority(checker, checker->own.hash) &&
         comparison_error(server) == NULL) {
@@ -374,14 +375,14 @@ static void tick(struct server *server)
     mono_ns now = loop_now(server->loop);
     if (!alarms_any(server->machine->alarms, ALARM_CORRUPT)) {
         checker->compared_at = now;
-        checker->is_sound = false;
+        checker->matches_majority = false;
         return;
     }
     mono_ns pause = checker->is_healed ? HEALED_NS : ALARMED_NS;
-    if (now - checker->compared_at >= pause && (checker->is_healed || !checker->is_sound) &&
+    if (now - checker->compared_at >= pause && (checker->is_healed || !checker->matches_majority) &&
         !server_is_fenced(server)) {
         checker->compared_at = now;
-        ask(checker, CHECK_ALARMED, 0);
+        request_own_hash(checker, CHECK_ALARMED, 0);
     }
 }
 
@@ -395,7 +396,7 @@ static void on_peers(void *ctx)
     enum check step = checker->step;
     checker->step = CHECK_NONE;
     if (step == CHECK_FIRST) {
-        ask(checker, CHECK_SECOND, 0);
+        request_own_hash(checker, CHECK_SECOND, 0);
     } else if (step == CHECK_ALARMED) {
         check_alarmed(checker);
     } else if (step == CHECK_REPLICA) {
@@ -412,7 +413,7 @@ static void on_peers(void *ctx)
     }
 }
 
-/* The next hash that a compaction has left; those of a lone member are not compared, only counted. */
+/* Compares the hash of the compaction at checker->age. A single-member cluster only counts its hashes. */
 static void compare_compacted(struct checker *checker)
 {
     struct server *server = checker->server;
@@ -455,7 +456,7 @@ static void on_hash(struct server_request *request)
     } else {
         checker->own = *(const Etcdserverpb__HashKVResponse *)decoded;
         arena_reset(&checker->arena);
-        /* 0: of the newest revision; at that of a compaction others may have kept an older hash. */
+        /* 0 selects the newest revision. For the revision of a compaction, peers might return an older, stored hash. */
         int64_t revision = checker->step == CHECK_ALARMED ? 0 : checker->own.hash_revision;
         peer_hashes_request(checker->peers, revision, on_peers, checker);
         return;
@@ -470,10 +471,10 @@ static void on_periodic(struct timer *timer)
     timer_start(server->loop, timer,
                 loop_now(server->loop) + (uint64_t)server->config->corrupt_check_time_ns);
     if (server->is_leader && checker->step == CHECK_NONE) {
-        ask(checker, CHECK_FIRST, 0);
+        request_own_hash(checker, CHECK_FIRST, 0);
     } else if (server__runs_as_replica(server) && checker->step == CHECK_NONE &&
                !server_is_fenced(server)) {
-        ask(checker, CHECK_REPLICA, 0);
+        request_own_hash(checker, CHECK_REPLICA, 0);
     }
 }
 
@@ -532,7 +533,7 @@ static void turn(struct server *server)
     if (checker->is_initial_due && checker->step == CHECK_NONE && !server->is_stopping &&
         member_status_may(server, MAY_VOTE)) {
         checker->is_initial_due = false;
-        ask(checker, CHECK_INITIAL, 0);
+        request_own_hash(checker, CHECK_INITIAL, 0);
     }
 }
 

@@ -1,5 +1,5 @@
-/* Hashes of the other members' data at one revision, as their peer ports give them out: GET
- * /members/hashkv with {"revision":N} (api/etcdhttp/peer_hash.c answers there). */
+/* Fetches the other members' key-value hashes at one revision from their peer ports: GET /members/hashkv with the
+ * body {"revision":N}. api/etcdhttp/peer_hash.c serves that endpoint. */
 #include "server/background/tasks.h"
 
 #include "codec/json/json.h"
@@ -7,7 +7,7 @@
 
 #include <stdio.h>
 
-#define ANSWER_MAX ((size_t)64 * 1024)
+#define RESPONSE_MAX ((size_t)64 * 1024)
 
 struct peer_hashes *peer_hashes_new(struct server *server)
 {
@@ -34,14 +34,15 @@ void peer_hashes_cancel(struct peer_hashes *hashes)
     hashes->count = 0;
 }
 
-/* A compact revision may be -1; Go leaves zeros out. */
+/* Returns a signed field, since a compact revision may be -1. A missing field is 0, because upstream etcd omits
+ * zeros. */
 static int64_t number(const struct json *json, const char *name)
 {
     const struct json *value = json_get(json, name);
     return value != NULL && value->kind == JSON_INT ? value->integer : 0;
 }
 
-static bool read_answer(struct peer_hash *hash, struct slice body)
+static bool parse_response(struct peer_hash *hash, struct slice body)
 {
     struct arena arena;
     struct json *json = NULL;
@@ -56,16 +57,16 @@ static bool read_answer(struct peer_hash *hash, struct slice body)
     return is_read;
 }
 
-static void on_answer(void *ctx, const struct peer_response *answer)
+static void on_hash_response(void *ctx, const struct peer_response *response)
 {
     struct peer_hash *hash = ctx;
     struct peer_hashes *hashes = hash->hashes;
     hash->call = NULL;
-    hash->is_there = answer->status == 200 && read_answer(hash, answer->body);
-    if (!hash->is_there) {
+    hash->has_hash = response->status == 200 && parse_response(hash, response->body);
+    if (!hash->has_hash) {
         struct errbuf why;
-        errf(&why, ERR_IO, "%.*s", (int)MIN(answer->body.len, 200),
-             answer->why != NULL ? answer->why : (const char *)answer->body.data);
+        errf(&why, ERR_IO, "%.*s", (int)MIN(response->body.len, 200),
+             response->why != NULL ? response->why : (const char *)response->body.data);
         LOG_WARN(&hashes->server->log, "failed hash kv request",
                  log_hex("local-member-id", hashes->server->machine->member_id),
                  log_i64("requested-revision", hashes->revision),
@@ -78,20 +79,20 @@ static void on_answer(void *ctx, const struct peer_response *answer)
 }
 
 /* `only` is RAFT_NONE for all members. */
-static void ask_members(struct peer_hashes *hashes, raft_id only, int64_t revision,
-                        void (*done)(void *ctx), void *ctx)
+static void request_hashes(struct peer_hashes *hashes, raft_id only, int64_t revision,
+                           void (*done)(void *ctx), void *ctx)
 {
     struct server *server = hashes->server;
     const struct member_set *members = server->machine->members;
     char body[48];
     int len = snprintf(body, sizeof(body), "{\"revision\":%lld}", (long long)revision);
-    const struct peer_request question = {
+    const struct peer_request request = {
         .method = "GET",
         .path = "/members/hashkv",
         .content_type = "application/json",
         .body = slice_of(body, (size_t)len),
         .timeout_ns = (uint64_t)config_request_timeout_ns(server->config),
-        .response_max = ANSWER_MAX,
+        .response_max = RESPONSE_MAX,
     };
     peer_hashes_cancel(hashes);
     hashes->revision = revision;
@@ -104,7 +105,7 @@ static void ask_members(struct peer_hashes *hashes, raft_id only, int64_t revisi
             struct peer_hash *hash = &hashes->of[hashes->count++];
             *hash = (struct peer_hash){.hashes = hashes, .member = id};
             hashes->waiting++;
-            hash->call = peers_call(server->peers, id, &question, on_answer, hash);
+            hash->call = peers_call(server->peers, id, &request, on_hash_response, hash);
         }
     }
     if (hashes->waiting == 0) {
@@ -115,12 +116,12 @@ static void ask_members(struct peer_hashes *hashes, raft_id only, int64_t revisi
 void peer_hashes_request(struct peer_hashes *hashes, int64_t revision, void (*done)(void *ctx),
                          void *ctx)
 {
-    ask_members(hashes, RAFT_NONE, revision, done, ctx);
+    request_hashes(hashes, RAFT_NONE, revision, done, ctx);
 }
 
 void peer_hashes_request_one(struct peer_hashes *hashes, raft_id member, void (*done)(void *ctx),
                              void *ctx)
 {
     ASSERT(member != RAFT_NONE);
-    ask_members(hashes, member, 0, done, ctx);
+    request_hashes(hashes, member, 0, done, ctx);
 }

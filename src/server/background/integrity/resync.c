@@ -28,16 +28,16 @@ enum resync_step { RESYNC_IDLE, RESYNC_WAITING, RESYNC_READING, RESYNC_READ, RES
 
 struct resync {
     struct server *server;
-    member_id repaired; /* On a leader, this member was sent a database last. */
+    member_id repaired; /* on a leader: the member that was last sent the database */
     mono_ns repaired_at;
 
     enum resync_step step;
-    raft_term term; /* The leader of this term has been asked for its database. */
+    raft_term term; /* the term whose leader is to send its database */
     mono_ns began;
     mono_ns retry_at;
     uint64_t retry_ns;
     uint64_t attempt_ns;
-    struct raft_snapshot *snapshot; /* It is held from READING on. */
+    struct raft_snapshot *snapshot; /* held from RESYNC_READING on */
     struct snapshot_install install;
     struct job job;
 };

@@ -1,5 +1,5 @@
-/* Compares this member's keys with those of upstream members, which take no part in comparison.c. It runs whoever
- * leads, and only reports: two members cannot tell which of them is right.
+/* Compares this member's keys with those of upstream members, which take no part in comparison.c. It runs on leaders
+ * and followers, and only reports a difference: two members alone cannot decide which of them is right.
  *
  * A round fetches one member's HashKV at its newest revision, and then computes its own at that revision after a read
  * index. This member has then applied all that the other one had, so a missing revision is a difference too. Upstream
@@ -26,9 +26,9 @@ struct upstream_check {
     struct arena arena;
     struct server_request request;
     bool is_running;
-    size_t rounds_owed; /* after such a refusal: enough to reach every member */
+    size_t rounds_owed; /* rounds still due after such a refusal, enough to reach every member */
     mono_ns paused_at;
-    size_t cursor;       /* in server->connected */
+    size_t cursor;       /* the next index in server->connected */
     raft_id member;      /* of the current or last round */
     unsigned mismatches; /* with that member since it last agreed */
 };
@@ -129,7 +129,7 @@ static void on_upstream_hash(void *ctx)
     struct upstream_check *check = ctx;
     struct server *server = check->server;
     const struct peer_hash *theirs = &check->hashes->of[0];
-    if (check->hashes->count == 0 || !theirs->is_there || theirs->revision <= 0) {
+    if (check->hashes->count == 0 || !theirs->has_hash || theirs->revision <= 0) {
         pause_rounds(check);
         return;
     }

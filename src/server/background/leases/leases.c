@@ -264,7 +264,7 @@ static void wait_on(struct server *server, struct server_request *request)
     if (request->is_forwarded && !server->is_leader) {
         server__finish(server, request, STATUS_NOT_LEADER);
     } else {
-        server__ask_leader(server, request);
+        server__forward_lease(server, request);
     }
 }
 

@@ -6,11 +6,11 @@
 
 #include "server/server_priv.h"
 
-/* Takes the answer to a read index; false when it was not asked for here. */
+/* Handles a read index response. Returns false if another module requested it. */
 bool lease_desk_read_index(struct server *server, struct slice context);
 /* Chooses an id for a grant without one, and raises its TTL to this member's minimum. */
 void lease_desk_complete_grant(struct server *server, struct server_request *request);
-/* REQUEST_LEASE_LIST, _RENEW and _TIME_TO_LIVE: answers, or makes it wait. */
+/* Serves REQUEST_LEASE_LIST, _RENEW and _TIME_TO_LIVE: finishes the request, or makes it wait. */
 void lease_desk_run(struct server *server, struct server_request *request);
 
 #endif

@@ -1,4 +1,5 @@
-/* Whom this member is connected to follows from the applied membership, once the replay has made that current. */
+/* Keeps the peer connections in line with the applied membership, once WAL replay has made that current. Also delays
+ * readiness while peers may have a stale DNS record for this member. */
 #include "server/background/tasks.h"
 
 #include "bootstrap/joining.h"
@@ -30,9 +31,9 @@ void server__connect(struct server *server, const struct member_set *members)
     }
 }
 
-/* A member that joins applies the log from its beginning, or from an old snapshot. Until that has brought its
- * own addition, the list of members that it was given when it joined is newer: the others may have moved
- * since, and those that lead may have come later. */
+/* Returns true until a joining member has applied its own addition. It applies the Raft log from the beginning, or
+ * from an old snapshot, so until then the member list that it received when it joined is newer: URLs may have
+ * changed since, and the leader may have been added later. */
 static bool is_catching_up(const struct server *server)
 {
     const struct machine *machine = server->machine;
@@ -40,7 +41,7 @@ static bool is_catching_up(const struct server *server)
            member_set_find(machine->members, machine->member_id) == NULL;
 }
 
-/* Connects to who is a member now, and lets go of who is none any more. */
+/* Connects to new members, and disconnects from removed ones. */
 static void turn(struct server *server)
 {
     const struct member_set *members = server->machine->members;

@@ -19,19 +19,21 @@
 
 struct elections {
     bool has_campaigned; /* as the only voter, at start */
-    bool is_past_first;  /* the first election is not hastened any more */
-    mono_ns started_at;  /* the first tick among others */
-    raft_term down_term; /* of the leader that `down_ticks` is about */
-    uint64_t down_ticks; /* consecutive ticks at which it was unreachable */
+    bool is_past_first;  /* The first election is no longer accelerated. */
+    mono_ns started_at;  /* the first tick in a cluster of several members */
+    raft_term down_term; /* the term that `down_ticks` refers to */
+    uint64_t down_ticks; /* consecutive ticks at which the leader was unreachable */
     struct server *server;
     raft_term
-        streamed_term; /* Its leader had an open stream to this member, and allows early elections. */
-    raft_term lost_term; /* whose leader is lost; 0: none is */
+        /* the term whose leader had a stream to this member, and allows early elections */
+        streamed_term;
+    raft_term lost_term; /* the term whose leader is considered lost, or 0 */
     raft_term
-        heard_term; /* Its leader has sent a message while it counted as lost, as it can without streams. */
+        /* the term whose leader sent a message while considered lost, which is possible without streams */
+        heard_term;
     struct timer poll;
     bool is_last_resort; /* This member has priority 0, and reaches a voter with a higher one. */
-    uint64_t round_ns;   /* between this member's polls */
+    uint64_t round_ns;   /* the interval between this member's polls */
     mono_ns calm_until;  /* No leader counts as lost before then. */
 };
 
@@ -42,7 +44,7 @@ struct elections {
 #define GRACE_PERCENT 60
 /* The first voter waits this long before it polls, so that the others have noticed the loss too. */
 #define FIRST_POLL_NS (3 * NS_PER_MS)
-/* The next voter follows after two round trips and this time, in which its predecessor can ask for its vote. */
+/* Each further voter polls after two round trips plus this time, in which its predecessor can request its vote. */
 #define STEP_NS (15 * NS_PER_MS)
 
 static uint32_t ticks_to_skip(const struct server *server)
@@ -110,7 +112,8 @@ static bool precedes(const struct server *server, member_id a, member_id b)
                                                      : a < b;
 }
 
-/* Voters that this member cannot reach take no step. The others cannot know that it is unfit, so it takes a later step. */
+/* Schedules this member's first poll by its rank among the voters that it reaches. If it is unfit to lead, it polls
+ * after all of them, because the others cannot know that. */
 static void schedule_first_poll(struct elections *elections)
 {
     struct server *server = elections->server;
@@ -138,7 +141,7 @@ static void schedule_first_poll(struct elections *elections)
                 loop_now(server->loop) + FIRST_POLL_NS + rank * step_ns);
 }
 
-/* The rounds get longer, because a leader that only this member has lost stays for any time. */
+/* Polls at growing intervals, because a leader that only this member has lost may stay in office indefinitely. */
 static void election_on_poll(struct timer *timer)
 {
     struct elections *elections = CONTAINER_OF(timer, struct elections, poll);
@@ -209,8 +212,8 @@ static void tick(struct server *server)
     }
 }
 
-/* The only voter need not wait for an election timeout: nobody else could win. It may campaign once
- * it has applied what it knows to be committed, its own membership included. */
+/* Campaigns immediately if this member is the only voter, since no other could win. It must first have applied all
+ * entries that it knows to be committed, including membership changes. */
 static void turn(struct server *server)
 {
     const struct machine *machine = server->machine;

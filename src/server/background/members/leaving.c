@@ -1,4 +1,4 @@
-/* This member was removed from the cluster: it stops, after a moment. */
+/* Stops this member shortly after it has been removed from the cluster. */
 #include "server/background/tasks.h"
 
 #include "server/background/members/members.h"
@@ -8,14 +8,16 @@ struct leaving {
     struct server *server;
     bool is_on;
     bool needs_confirmation; /* Possibly no remaining voter knows that the removal is committed. */
-    bool is_confirmed; /* A voter has reported it. With etcd.c, the commit is then on its disk. */
+    /* A voter has reported the removal. If it runs etcd.c, the commit is on its disk. */
+    bool is_confirmed;
     mono_ns leave_by;
     struct timer timer;
 };
 
-/* The others may still need to hear that the removal is committed. Source: etcd's stopWithDelay. */
+/* The delay before stopping, in which the others can learn that the removal is committed. Source: etcd's
+ * stopWithDelay. */
 #define LEAVE_NS NS_PER_SEC
-/* A follower only applies the entries that it has, and responds to their requests. */
+/* The delay for a follower, which only has to apply its remaining entries and respond to their requests. */
 #define FOLLOWER_LEAVE_NS (50 * NS_PER_MS)
 
 static void announce_removal(struct server *server)
@@ -72,7 +74,8 @@ static void confirm_own_removal(struct server *server)
     }
 }
 
-/* Nobody needs to hear from a follower, and until it stops, clients that repeat no call keep sending it requests. */
+/* Starts the timer for the stop. A follower stops sooner: no member depends on it, and clients that do not retry
+ * keep sending it requests until then. */
 static void begin_leaving(struct server *server)
 {
     struct leaving *leaving = server->tasks->leaving;
@@ -91,8 +94,8 @@ static void begin_leaving(struct server *server)
     }
 }
 
-/* Refuses requests that wait for the others: they would wait in vain, and their clients do better to
- * ask another member. */
+/* After the removal, fails the requests that wait for other members. They cannot succeed, and their clients should
+ * retry on another member. */
 static void turn_late(struct server *server)
 {
     struct leaving *leaving = server->tasks->leaving;

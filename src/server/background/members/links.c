@@ -19,7 +19,7 @@
 #include <inttypes.h>
 
 #define POLL_NS (2 * NS_PER_SEC)
-#define LEARNER_POLL_NS (500 * NS_PER_MS) /* Its promotion waits for the report. */
+#define LEARNER_POLL_NS (500 * NS_PER_MS) /* shorter, because promotion waits for the report */
 #define REPORT_TIMEOUT_NS (5 * NS_PER_SEC)
 #define REPORT_LEN_MAX 8192
 /* A voter that takes longer than this plus an election timeout to store a committed entry could not stand in for
@@ -115,7 +115,7 @@ static bool read_ids(const struct json *list, struct raft_id_set *out)
     return true;
 }
 
-static void on_link_report(void *ctx, const struct peer_response *answer)
+static void on_link_report(void *ctx, const struct peer_response *response)
 {
     struct member_view *view = ctx;
     struct arena arena;
@@ -125,8 +125,8 @@ static void on_link_report(void *ctx, const struct peer_response *answer)
     view->call = NULL;
     view->is_polled = true;
     /* The URL may lead to another member, such as this one's successor on the same host. */
-    view->has_report = answer->status == 200 &&
-                       json_parse(&arena, answer->body, &json, NULL) == ERR_OK &&
+    view->has_report = response->status == 200 &&
+                       json_parse(&arena, response->body, &json, NULL) == ERR_OK &&
                        json_to_u64(json_get(json, "id"), &id) == ERR_OK && id == view->id &&
                        read_ids(json_get(json, "dialed"), &view->report.dialed) &&
                        read_ids(json_get(json, "accepted"), &view->report.accepted);
@@ -134,19 +134,19 @@ static void on_link_report(void *ctx, const struct peer_response *answer)
         view->report.has_disk_fault = json_get(json, "diskFault") != NULL;
     } else {
         LOG_DEBUG(&view->server->log, "a member has not reported which members it can reach",
-                  log_hex("member-id", view->id), log_u64("status-code", answer->status),
-                  log_error(answer->why));
+                  log_hex("member-id", view->id), log_u64("status-code", response->status),
+                  log_error(response->why));
     }
     arena_fini(&arena);
 }
 
 static void poll_member(struct server *server, struct member_view *view, bool is_learner)
 {
-    static const struct peer_request question = {.method = "GET",
-                                                 .path = "/members/links",
-                                                 .timeout_ns = REPORT_TIMEOUT_NS,
-                                                 .response_max = REPORT_LEN_MAX,
-                                                 .is_frequent = true};
+    static const struct peer_request request = {.method = "GET",
+                                                .path = "/members/links",
+                                                .timeout_ns = REPORT_TIMEOUT_NS,
+                                                .response_max = REPORT_LEN_MAX,
+                                                .is_frequent = true};
     mono_ns now = loop_now(server->loop);
     if (view->call != NULL || now < view->next_poll_at) {
         return;
@@ -158,12 +158,12 @@ static void poll_member(struct server *server, struct member_view *view, bool is
         return;
     }
     view->next_poll_at = now + (is_learner ? LEARNER_POLL_NS : POLL_NS);
-    view->call = peers_call(server->peers, view->id, &question, on_link_report, view);
+    view->call = peers_call(server->peers, view->id, &request, on_link_report, view);
 }
 
 /* ---- links and health ------------------------------------------------------------------------ */
 
-/* The dialing end is asked first, because only it notices within seconds that a stream has gone silent. */
+/* Prefers the report of the dialing member, because only it notices within seconds that a stream has gone silent. */
 static bool can_dial(const struct member_view *from, const struct member_view *to)
 {
     if (from->has_report) {
@@ -242,7 +242,7 @@ static uint32_t tolerance_with(const struct server *server, member_id added)
     }
 }
 
-/* Returns NULL for a voter that is in order. */
+/* Returns what is wrong with a voter, or NULL. */
 static const char *weakness_of(const struct member_view *view)
 {
     if (view == NULL || !view->is_responsive) {
@@ -257,7 +257,7 @@ static const char *weakness_of(const struct member_view *view)
     return is_fenced(view) ? "has inconsistent data" : NULL;
 }
 
-/* Describes the first voter or link that is not in order; `why` stays empty if there is none. */
+/* Describes the first unhealthy voter or broken link; `why` stays empty if there is none. */
 static void find_weakness(const struct server *server, struct errbuf *why)
 {
     const struct raft_id_set *ids = &server->machine->conf_state.voters;

@@ -1,4 +1,4 @@
-/* Who the members are, how they are connected, and which of them leads.
+/* Background tasks for membership, peer connections and leadership.
  *
  * Threads: loop thread only. */
 #ifndef SERVER_BACKGROUND_MEMBERS_H
@@ -30,7 +30,7 @@ void server__published(void *ctx, member_id id); /* machine_hooks.published */
 void server__publish_after_snapshot(struct server *server);
 /* REQUEST_MOVE_LEADER */
 void server__move_leader(struct server *server, struct server_request *request);
-/* Makes a leader hand over to another member, because its own state is not fit to lead. */
+/* Transfers leadership away, if this member has it. Call it when the member is unfit to lead. */
 void server__yield(struct server *server);
 /* Starts a leadership transfer to the voter `target`. */
 void server__transfer(struct server *server, raft_id target);
@@ -53,8 +53,8 @@ FALLIBLE links_check_promotion(const struct server *server, member_id id, struct
  * leaves it in `why`. */
 bool roster_allows_promotion(struct server *server, const struct member *learner,
                              struct errbuf *why);
-/* Judges a removal that no operator has requested. STATUS_NOT_LEADER means that the leader has to
- * decide. A refusal is explained in request->text. */
+/* Checks whether an automatic removal is allowed. STATUS_NOT_LEADER means that the leader has to decide. A refusal
+ * is explained in request->text. */
 enum status roster_judge_removal(struct server *server, struct server_request *request,
                                  member_id id);
 /* Call it for every message from a peer: a vote request proves that its sender runs. */
@@ -74,7 +74,7 @@ void roster_note_proposal(struct server *server, const struct server_request *re
 uint64_t priority_in_effect(const struct server *server, member_id id);
 /* Returns false if this member was unfit to lead at its last tick: fenced, stalled, lagging or short of space. */
 bool priority_can_lead(const struct server *server);
-/* The two functions exchange health and holds with a peer. */
+/* Write and read the peer message extensions for member health and for the --move-leader-hold. */
 void priority_write(const struct server *server, raft_id to, struct peer_extensions *extensions);
 void priority_read(struct server *server, const struct raft_message *message,
                    const struct peer_extensions *extensions);

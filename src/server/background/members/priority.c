@@ -69,7 +69,7 @@ struct voter {
     mono_ns health_at; /* 0: no report has arrived in this tenure */
     struct lag lag;
     enum fitness fitness;
-    mono_ns fit_since;     /* 0: it is not fit to take over from this leader */
+    mono_ns fit_since;     /* since when it has been fit to succeed this leader, or 0 */
     raft_index fit_commit; /* the commit index at `fit_since` */
 };
 
@@ -352,12 +352,12 @@ static void leader_changed(struct server *server)
 static void settle_strikes(struct server *server)
 {
     struct priorities *state = server->tasks->priorities;
-    mono_ns patience = ATTEMPT_TIMEOUTS * server__election_ns(server);
+    mono_ns timeout_ns = ATTEMPT_TIMEOUTS * server__election_ns(server);
     struct voter *leader = is_tenure_stable(server) ? voter_of(server, server->leader) : NULL;
     if (leader != NULL) {
         leader->strikes = 0;
     }
-    if (state->attempt != 0 && loop_now(server->loop) - state->attempt_at >= patience) {
+    if (state->attempt != 0 && loop_now(server->loop) - state->attempt_at >= timeout_ns) {
         LOG_WARN(&server->log, "failed to transfer leadership to a member with a higher priority",
                  log_hex("transferee-member-id", state->attempt));
         metric_add(state->failed, 1);

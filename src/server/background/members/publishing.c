@@ -1,5 +1,5 @@
-/* Publishing: once there is a leader, an entry tells all members this one's name and client URLs.
- * When that entry is applied here, clients may be served. */
+/* Publishes this member's name and client URLs through a Raft entry, once there is a leader. Clients may be served
+ * when this member has applied that entry. */
 #include "server/background/tasks.h"
 
 #include "server/background/members/members.h"
@@ -8,7 +8,7 @@
 
 struct publisher {
     bool is_on;          /* An entry has been proposed to the current leader. */
-    mono_ns proposed_at; /* it may be lost with a leader */
+    mono_ns proposed_at; /* for retries: the entry may be lost with its leader */
     /* The request IDs of this process's first and latest entry; 0 before the first. An entry of an earlier
      * process may still be in the log, and applying that one does not show that this member has caught up. */
     uint64_t first_id;
@@ -33,14 +33,14 @@ static void publish(struct server *server)
     node_propose(server->node, payload, false);
     raft_payload_unref(&payload);
     if (machine_is_alone(server->machine)) {
-        versions_found(server->tasks->versions);
+        versions_bootstrap(server->tasks->versions);
     }
 }
 
 static void tick(struct server *server)
 {
-    mono_ns patience = (mono_ns)config_request_timeout_ns(server->config);
-    if (loop_now(server->loop) - server->tasks->publisher->proposed_at >= patience &&
+    mono_ns timeout_ns = (mono_ns)config_request_timeout_ns(server->config);
+    if (loop_now(server->loop) - server->tasks->publisher->proposed_at >= timeout_ns &&
         may_publish(server)) {
         publish(server);
     }

@@ -18,10 +18,10 @@
 
 /* A snapshot transfer to one replica delays that to another by at most this long. */
 #define SNAPSHOT_TURN_NS (60 * NS_PER_SEC)
-/* A lasting problem is logged at this interval. */
+/* A persistent problem is logged at this interval. */
 #define WARN_NS (30 * NS_PER_SEC)
 
-/* This is the leader's record of one replica. */
+/* The leader's record of one replica. */
 struct replica {
     member_id id; /* 0: the slot is free */
     mono_ns heartbeat_at;

@@ -1,23 +1,24 @@
-/* Who votes, as far as the cluster decides that by itself. One change at a time, and each is judged as an
- * operator's would be (server/runtime/membership.c).
+/* Automatic membership changes. They are made one at a time, and pass the same checks as an operator's
+ * (server/runtime/membership.c).
  *
- *   --join                 this member is a learner: it asks the leader to make a voter of it
- *   --auto-promote         the leader makes voters of all learners that have caught up
- *   --dead-member-timeout  a member that no other has reached for this long is dead. A dead learner is
- *                          removed. While a voter is dead, learners are promoted too, and when more than
- *                          --cluster-size members vote, a dead one is removed
+ *   --join                 This member joins as a learner, and requests its own promotion.
+ *   --auto-promote         The leader promotes every learner that has caught up.
+ *   --dead-member-timeout  A member that no other has reached for this long is dead. A dead learner is removed.
+ *                          While a voter is dead, learners are promoted, and the dead voter is removed once there
+ *                          are more than --cluster-size voters.
  *
- * No automatic promotion reduces the failure tolerance (links.c) or duplicates a voter's identity. Read
- * replicas are not promoted, and never count as dead.
+ * No automatic promotion reduces the failure tolerance (links.c) or duplicates a voter's identity. Read replicas are
+ * not promoted, and never count as dead.
  *
- * Every automatic removal passes check_removal(), also the one with which a joining host replaces the member at
- * its peer URL. A member that anybody reaches is never removed that way, so the failure tolerance cannot drop.
+ * Every automatic removal passes check_removal(), including the one with which a joining host replaces the member at
+ * its peer URL. A member that any other reaches is never removed that way, so the failure tolerance cannot drop.
  *
- * So a dead voter goes only after another has taken its place: the cluster is never smaller than its
- * operator wants it, and needs no memory of what was under way when the leader changes. On the way it has one
- * voter more, which costs no safety: of 4 members with a dead one 3 have to live, of 3 with a dead one 2.
+ * A dead voter is thus removed only after its replacement is promoted. The cluster never shrinks below its
+ * configured size, and a new leader needs no record of a replacement in progress. The temporary extra voter costs no
+ * failure tolerance: with one dead voter, a cluster of 4 needs all 3 others, just as a cluster of 3 needs both
+ * others.
  *
- * Only the leader's own time counts: a new leader waits for the whole timeout. */
+ * Only the current leader's observations count: a new leader waits for the whole timeout. */
 #include "server/background/tasks.h"
 
 #include "base/planted.h"
@@ -30,9 +31,9 @@
 
 #include <inttypes.h>
 
-#define PAUSE_NS NS_PER_SEC /* between two changes; doubled while the cluster refuses */
+#define PAUSE_NS NS_PER_SEC /* between two changes; doubles after each refusal */
 #define PAUSE_MAX_NS (30 * NS_PER_SEC)
-#define RETRY_NS (500 * NS_PER_MS) /* A learner that is not ready asks again this soon. */
+#define RETRY_NS (500 * NS_PER_MS) /* the retry interval for a learner that is not ready */
 /* Every learner needs a moment to connect and catch up, so a shorter obstacle or absence is not logged. */
 #define QUIET_NS (3 * NS_PER_SEC)
 #define LOG_REPEAT_NS (30 * NS_PER_SEC)
@@ -52,9 +53,9 @@ struct absence {
     bool is_learner;
     bool is_replica;
     bool is_logged;
-    member_id witness; /* This other member reaches it, or RAFT_NONE. */
-    mono_ns lost_at;   /* The leader has reached it until this time. */
-    mono_ns since;     /* Some member has reached it until this time. */
+    member_id witness; /* another member that reaches it, or RAFT_NONE */
+    mono_ns lost_at;   /* when the leader last reached it */
+    mono_ns since;     /* when any member last reached it */
 };
 
 /* The last vote request of a member. */
@@ -72,21 +73,21 @@ struct obstacle {
 
 struct roster {
     struct server *server;
-    struct server_request request; /* the change under way */
+    struct server_request request; /* the change in progress */
     struct arena arena;
     Etcdserverpb__MemberPromoteRequest promote;
     Etcdserverpb__MemberRemoveRequest remove;
     bool has_begun;
     bool is_busy;
-    mono_ns next_at; /* no change before */
+    mono_ns next_at; /* the earliest time for the next change */
     mono_ns pause_ns;
-    struct absence absences[RAFT_MEMBERS_MAX]; /* noted by the leader */
+    struct absence absences[RAFT_MEMBERS_MAX]; /* maintained only on the leader */
     size_t absence_count;
     mono_ns noted_at;
     mono_ns started_at;
-    struct campaign campaigns[RAFT_MEMBERS_MAX]; /* The oldest makes room for a new one. */
+    struct campaign campaigns[RAFT_MEMBERS_MAX]; /* A new one replaces the oldest. */
     struct obstacle obstacle;
-    member_id announced; /* This learner's promotion was logged last. */
+    member_id announced; /* the learner whose promotion was logged last */
     mono_ns refusal_logged_at;
     struct metric *actions[ROSTER_ACTION_COUNT];
     struct metric *refusals;
@@ -157,11 +158,11 @@ static void promote(struct roster *roster, member_id id)
 
 static void remove_dead(struct roster *roster, const struct absence *absence)
 {
-    mono_ns away_ns = loop_now(roster->server->loop) - absence->since;
+    mono_ns absent_ns = loop_now(roster->server->loop) - absence->since;
     LOG_WARN(&roster->server->log,
              absence->is_learner ? "removing a learner that was unreachable for too long"
                                  : "removing a voter that was unreachable for too long",
-             log_hex("member-id", absence->id), log_duration("away", (int64_t)away_ns));
+             log_hex("member-id", absence->id), log_duration("away", (int64_t)absent_ns));
     roster->remove = (Etcdserverpb__MemberRemoveRequest)ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
     roster->remove.id = absence->id;
     change(roster, REQUEST_MEMBER_REMOVE, &roster->remove);
@@ -169,16 +170,16 @@ static void remove_dead(struct roster *roster, const struct absence *absence)
 
 /* ---- the leader ------------------------------------------------------------------------------ */
 
-static void ask_witnesses(struct roster *roster, struct absence *absence, member_id witness)
+static void note_witness(struct roster *roster, struct absence *absence, member_id witness)
 {
     const struct server *server = roster->server;
     mono_ns now = loop_now(server->loop);
     absence->witness = witness;
     absence->since = witness != RAFT_NONE ? now : absence->since;
     /* The others notice a dead member only when their streams time out. */
-    mono_ns patience_ns =
+    mono_ns log_delay_ns =
         QUIET_NS + (witness == RAFT_NONE ? 0 : 2 * (mono_ns)server->config->raft_read_timeout_ns);
-    if (absence->is_logged || absence->is_replica || now - absence->lost_at < patience_ns) {
+    if (absence->is_logged || absence->is_replica || now - absence->lost_at < log_delay_ns) {
         return;
     }
     if (witness != RAFT_NONE) {
@@ -250,7 +251,7 @@ static const struct absence *find_absence(const struct roster *roster, member_id
     return NULL;
 }
 
-/* Time during which this process stood still says nothing about the others. */
+/* Returns true if this process has been paused. Silence during a pause is no evidence against other members. */
 static bool has_been_paused(const struct roster *roster)
 {
     return loop_now(roster->server->loop) - roster->noted_at > server__election_ns(roster->server);
@@ -277,7 +278,7 @@ static void note_absences(struct roster *roster)
         now[count] = known != NULL ? *known : fresh;
         now[count].is_learner = member->is_learner;
         now[count].is_replica = member_is_replica(member);
-        ask_witnesses(roster, &now[count++], links_witness(server, member->id));
+        note_witness(roster, &now[count++], links_witness(server, member->id));
     }
     memcpy(roster->absences, now, count * sizeof(*now));
     roster->absence_count = count;
@@ -449,8 +450,8 @@ bool roster_allows_promotion(struct server *server, const struct member *learner
     return is_allowed;
 }
 
-/* An upstream leader checks neither identity nor links. The learner cannot tell a
- * dead voter from one that only it does not reach, so it then needs streams with all of them. */
+/* Makes the checks that an upstream leader omits: identity and links. The learner cannot distinguish a dead voter
+ * from one that only it does not reach, so it needs streams with all of them. */
 static FALLIBLE check_for_leader(const struct roster *roster, const struct member *self,
                                  struct errbuf *why)
 {
@@ -489,7 +490,7 @@ static void lead(struct roster *roster)
     const struct absence *removed = has_surplus ? dead : find_dead(roster, true);
     if (removed != NULL) {
         struct errbuf why;
-        if (server__spares(server, removed->id) &&
+        if (server__has_quorum_without(server, removed->id) &&
             check_removal(roster, removed->id, &why) == ERR_OK) {
             remove_dead(roster, removed);
         }
@@ -546,7 +547,7 @@ static void tick(struct server *server)
     const struct member *self =
         member_set_find(server->machine->members, server->machine->member_id);
     note_absences(roster);
-    if (server->has_published && !roster->has_begun) { /* it knows the membership of today */
+    if (server->has_published && !roster->has_begun) { /* The applied membership is now current. */
         roster->has_begun = true;
         warn_if_alone(server);
         const struct joined *joined = server->options.joined;
@@ -563,7 +564,7 @@ static void tick(struct server *server)
         lead(roster);
     } else if (self->is_learner && !member_is_replica(self) && wants_vote(server) &&
                server->has_published && !server__is_replacing(server)) {
-        /* What it has published came back through the log: so it has caught up. */
+        /* The member has applied its own publish entry, so it has caught up. */
         promote_self(roster, self);
     }
 }

@@ -1,28 +1,28 @@
-/* Leadership goes from one member to another on purpose: because somebody asks for it (MoveLeader),
- * because the leader stops, because its disk does not answer, or because of priorities (priority.c). */
+/* Leadership transfers: on request (MoveLeader), before the leader stops, when its disk stalls, or because of
+ * priorities (priority.c). */
 #include "server/background/tasks.h"
 
 #include "base/planted.h"
 #include "rpc.pb-c.h"
 #include "server/background/members/members.h"
 
-/* A commit of the database is not stalled while it may still be going at 1 MB/s. */
+/* A database commit does not count as stalled while it could still be progressing at 1 MB/s. */
 #define COMMIT_NS_PER_BYTE 1000
 
 struct transfers {
     struct server *server;
-    bool was_hanging; /* the log took no write at the last tick */
-    /* Since when a majority has had entries on disk after `stable`, this member's last durable one. */
-    mono_ns outpaced_since; /* 0: it has none */
+    bool was_hanging; /* The WAL was stalled at the last tick. */
+    /* Since when a majority has stored entries after `stable`, this member's last durable index, or 0. */
+    mono_ns outpaced_since;
     raft_index stable;
     bool was_database_stalled;
-    uint64_t ahead_ticks; /* in a row, at which this member had applied ahead of its disk */
+    uint64_t ahead_ticks; /* consecutive ticks with entries applied before they were durable */
 
-    /* Handing over before a stop. */
+    /* State of the transfer before a stop. */
     struct timer timer;
     mono_ns began;
-    mono_ns successor_since; /* 0: there is none yet */
-    bool has_led;            /* others, when it began */
+    mono_ns successor_since; /* when a new leader became known, or 0 */
+    bool has_led;            /* This member led other members when the stop began. */
     void (*done)(void *ctx);
     void *ctx;
 };
@@ -46,10 +46,10 @@ static void log_finished(struct server *server, raft_id from, mono_ns began)
              log_duration("took", (int64_t)(loop_now(server->loop) - began)));
 }
 
-/* ---- asked for ------------------------------------------------------------------------------- */
+/* ---- MoveLeader requests --------------------------------------------------------------------- */
 
-/* Answers whoever has waited for the member that leads now. */
-static void answer_moved(struct server *server)
+/* Finishes the MoveLeader requests whose target is now the leader. */
+static void finish_move_requests(struct server *server)
 {
     LIST_FOR_EACH (requests_in(server, REQUEST_AWAITS_LEADER), link) {
         struct server_request *request = CONTAINER_OF(link, struct server_request, link);
@@ -58,7 +58,7 @@ static void answer_moved(struct server *server)
             continue;
         }
         log_finished(server, request->former_leader, request->started);
-        server__finish(server, request, STATUS_OK); /* compatibility: without a header */
+        server__finish(server, request, STATUS_OK); /* Compatibility: the response has no header. */
     }
 }
 
@@ -77,18 +77,18 @@ void server__move_leader(struct server *server, struct server_request *request)
             server__transfer(server, target->id);
         }
         server__move(server, request, REQUEST_AWAITS_LEADER);
-        answer_moved(server);
+        finish_move_requests(server);
     }
 }
 
-/* ---- a disk that hangs ----------------------------------------------------------------------- */
+/* ---- stalled disks --------------------------------------------------------------------------- */
 
 uint64_t server_log_hangs_ns(const struct server *server)
 {
     return node_stalled_ns(server->node);
 }
 
-/* Raft gives a transfer up after an election timeout, and then the next is asked. */
+/* Raft abandons a transfer after an election timeout. The next call then chooses a successor again. */
 void server__yield(struct server *server)
 {
     struct raft_status raft;
@@ -121,7 +121,8 @@ static bool track_outpaced(struct server *server)
     return now - transfers->outpaced_since >= server__election_ns(server);
 }
 
-/* At the bound of its backlog, a leader stops the whole cluster until a large write ends. A burst is no reason to leave. */
+/* Returns true if the WAL backlog is near its limit, at which the leader would stall the whole cluster until a large
+ * write completes. A burst shorter than an election timeout does not count. */
 static bool track_backlog(struct server *server)
 {
     struct transfers *transfers = server->tasks->transfers;
@@ -153,7 +154,7 @@ static bool track_database(struct server *server)
            backend_room(server->machine->backend) != UINT64_MAX;
 }
 
-/* Makes a leader hand over whose log takes no write while those of the others do. */
+/* Logs WAL stalls, and transfers leadership away if this leader's disk holds the cluster back or it may not lead. */
 static void tick(struct server *server)
 {
     bool is_outpaced = track_outpaced(server);
@@ -181,8 +182,8 @@ static void tick(struct server *server)
 
 /* ---- before a stop --------------------------------------------------------------------------- */
 
-/* Others may not know the new leader yet, and what they forward here meanwhile is returned or relayed: so
- * this member stays for some ticks more. */
+/* This member stays up for this many ticks after a transfer, to return or relay what members that do not know the
+ * new leader yet forward to it. */
 #define LINGER_TICKS 3
 
 static bool has_handed_over(struct server *server)
@@ -200,26 +201,26 @@ static bool has_handed_over(struct server *server)
            LINGER_TICKS * server->config->heartbeat_ms * NS_PER_MS;
 }
 
-/* Several times a tick: raft gives a transfer up after an election timeout, and whoever is the most
- * advanced then is asked next. So is another one as soon as the connections to the first break. */
+/* Drives the transfer before a stop, several times per tick. If Raft abandons it after an election timeout, or the
+ * connections to the target break, it starts again with the best successor at that time. */
 static void on_hand_over(struct timer *timer)
 {
     struct transfers *transfers = CONTAINER_OF(timer, struct transfers, timer);
     struct server *server = transfers->server;
     ASSERT(transfers->done != NULL);
     mono_ns now = loop_now(server->loop);
-    mono_ns patience = (mono_ns)config_request_timeout_ns(server->config);
+    mono_ns timeout_ns = (mono_ns)config_request_timeout_ns(server->config);
     bool is_over =
-        !transfers->has_led || !server__has_company(server) || now - transfers->began >= patience;
+        !transfers->has_led || !server__has_company(server) || now - transfers->began >= timeout_ns;
     is_over = is_over || has_handed_over(server);
     struct raft_status raft;
     raft_status(node_raft(server->node), &raft);
     bool has_target =
         raft.lead_transferee != RAFT_NONE && server__reaches(server, raft.lead_transferee);
-    /* Raft may know already what server->is_leader is told at the end of this turn. */
+    /* Uses Raft's state, because server->is_leader is only updated at the end of the turn. */
     if (!is_over && raft.state == RAFT_LEADER && !has_target) {
         raft_id successor = node_successor(server->node);
-        is_over = successor == RAFT_NONE; /* nobody is there */
+        is_over = successor == RAFT_NONE; /* no voter is available */
         if (!is_over) {
             server__transfer(server, successor);
         }
@@ -258,4 +259,4 @@ static void load(struct server *server)
 }
 
 const struct background_task transfer_task = {
-    .load = load, .tick = tick, .leader_changed = answer_moved};
+    .load = load, .tick = tick, .leader_changed = finish_move_requests};

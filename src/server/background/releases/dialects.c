@@ -24,7 +24,7 @@ struct dialect_choice {
     struct server *server;
     struct state_file *file;
     struct arena arena;
-    struct server_request read; /* before the return to the native dialect */
+    struct server_request read; /* the read that precedes the return to the native dialect */
     bool is_reading;
 };
 
@@ -35,7 +35,7 @@ bool dialects_follow_upstream(const struct server *server)
     return server->machine->dialects.unstated_until == UINT64_MAX;
 }
 
-/* Returns true if they have changed. */
+/* Sets and stores the dialects. Returns true if they have changed. */
 static bool set_dialects(struct server *server, struct dialects dialects)
 {
     struct dialects *current = &server->machine->dialects;
@@ -62,7 +62,7 @@ static void follow_upstream(struct server *server, struct peer_release release)
     }
 }
 
-/* Returns 3.4, which etcd.c alone records, if there is none. */
+/* Returns the recorded cluster version. Without one it returns 3.4, which a cluster of only etcd.c records. */
 static struct version recorded_version(const struct server *server)
 {
     struct version recorded;
@@ -134,7 +134,7 @@ bool dialects_pause_apply(const struct server *server)
     return !state_file_is_idle(server->tasks->dialect_choice->file);
 }
 
-/* Drops the beginning of the log, so that this member sends a snapshot to every new one. */
+/* Truncates the beginning of the Raft log, so that this member sends every new member a snapshot instead of entries. */
 static void prevent_replay(struct server *server)
 {
     raft_term term;
@@ -175,7 +175,7 @@ static void dialects_tick(struct server *server)
     }
     follow_peers(server, &all);
     if (!server->has_published) {
-        return; /* it still replays old entries, under an old membership */
+        return; /* The member still replays old entries, under an old membership. */
     }
     bool is_mixed = dialects_follow_upstream(server);
     if (machine->has_unstated_auth || (is_mixed && auth_is_enabled(machine->auth))) {

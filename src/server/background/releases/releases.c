@@ -8,7 +8,8 @@
 static const struct version v3_5 = {3, 5};
 static const struct version v3_6 = {3, 6};
 
-/* No member is older. It is 0 until a leader has heard from all members, and 4 if all run etcd.c. */
+/* Returns the minor number of the recorded cluster version; no member is older. It is 0 until a leader has heard
+ * from all members, and 4 if all run etcd.c. */
 static uint32_t recorded_minor(const struct server *server)
 {
     struct version version;
@@ -33,7 +34,7 @@ bool releases_accept(const struct server *server, enum entry_form form)
         return (!all.has_upstream || version_cmp(all.oldest.version, v3_5) >= 0) &&
                (all.is_complete || recorded >= 5 || server->machine->downgrade.major != 0);
     }
-    /* The v2 API stays available while a member is down, so the recorded version speaks for that member. */
+    /* The v2 API stays available while a member is down, so the recorded version stands in for that member's. */
     bool allows_v2 = version_cmp(all.newest.version, v3_6) < 0 && recorded < 6;
     if (form == ENTRY_V2_DATA) {
         return allows_v2;

@@ -1,20 +1,21 @@
-/* The version of the cluster: what all of its members understand. Each member says its own when it
- * connects to another (peer/peers.h); the leader takes the lowest and writes it into the log.
+/* The cluster version: the highest version that all members support. Each member announces its own when it connects
+ * to another (peer/peers.h); the leader takes the lowest and writes it to the Raft log.
  *
- * Two versions are kept apart:
+ * There are two cluster versions:
  *
- *   recorded   in the log and the database. An etcd refuses a directory with a higher one than its own,
- *              so a cluster of etcd.c alone records SERVER_FILES_VERSION. Go's etcds tell their clients what
- *              is recorded: while there is one among the members it is the lowest version of all
- *   told       to clients, which choose features by it: the lowest of the members, or what is recorded
- *              where Go's etcds are among them and that is higher
+ *   recorded   in the Raft log and the database. Upstream etcd refuses a data directory with a higher version than
+ *              its own, so a cluster of only etcd.c records SERVER_FILES_VERSION. Upstream members report the
+ *              recorded version to their clients, so while there is one, the lowest version of all members is
+ *              recorded.
+ *   reported   to clients, which choose features by it: the lowest version of the members, or the recorded one if
+ *              that is higher and some members run upstream etcd.
  *
- * A downgrade (Maintenance.Downgrade) limits both to one minor version below, after which members of that
- * version may take over. Where etcd.c is alone an older one may do so without it. When a snapshot is on disk behind it, no older program meets an entry that it
- * does not know, and this member says that it is ready.
+ * A downgrade (Maintenance.Downgrade) limits both to the previous minor version, after which members can be replaced
+ * by that version. A cluster of only etcd.c needs no downgrade for that. Once a snapshot after the downgrade's entry
+ * is on disk, an older release replays no entry that it does not know, and this member logs that it is ready.
  *
- * Compatibility: etcd's rules and log lines. Who is not connected leaves the version undecided: a new
- * cluster then begins with VERSION_MIN. */
+ * Compatibility: the rules and log lines are upstream etcd's. A member that is not connected leaves the version
+ * undecided; a new cluster then begins with VERSION_MIN. */
 #include "server/background/tasks.h"
 
 #include "codec/proto/pb.h"
@@ -27,16 +28,16 @@
 #include <stdio.h>
 
 #define VERSION_MIN ((struct version){3, 0})
-/* How long a new cluster waits for its last members, and the leader for the version that it has proposed. */
-#define PATIENCE_NS (2 * NS_PER_SEC)
+/* How long a new cluster waits for its last members to connect, and a leader for its proposed version to be applied. */
+#define DECISION_TIMEOUT_NS (2 * NS_PER_SEC)
 
 struct versions {
     struct server *server;
-    char told[VERSION_TEXT];   /* "" while undecided */
-    char stored[VERSION_TEXT]; /* stands in for `told` in a restored cluster; "" in a new one */
-    struct version downgrade;  /* as of the last look */
-    struct version recorded;   /* the same */
-    raft_index since; /* the entry behind which a snapshot makes this member ready for it */
+    char reported[VERSION_TEXT]; /* "" while undecided */
+    char stored[VERSION_TEXT];   /* replaces `reported` in a restored cluster; "" in a new one */
+    struct version downgrade;    /* the target as of the last version entry */
+    struct version recorded;     /* as of the last version entry */
+    raft_index since; /* A snapshot at or after this index makes this member ready to downgrade. */
     bool is_ready;
     raft_term term; /* in which this member began to lead */
     mono_ns leads_since;
@@ -47,7 +48,7 @@ static struct version version_of(const char *text)
 {
     struct version version = {0};
     enum err err = version_read(slice_str(text), &version);
-    (void)err; /* none, then */
+    (void)err; /* An invalid text yields the zero version. */
     return version;
 }
 
@@ -61,16 +62,16 @@ static struct version older(struct version a, struct version b)
     return version_cmp(a, b) < 0 ? a : b;
 }
 
-/* "3.6" */
+/* Formats the version as major.minor, such as "3.6". */
 static const char *minor_text(struct version version, char out[VERSION_TEXT])
 {
     snprintf(out, VERSION_TEXT, "%u.%u", version.major, version.minor);
     return out;
 }
 
-/* ---- what the members say -------------------------------------------------------------------- */
+/* ---- the versions of the members ------------------------------------------------------------- */
 
-/* What all members understand, and those that a downgrade lets in. */
+/* Returns the highest version that all members support, limited to the target of a downgrade. */
 static struct version common_version(const struct server *server,
                                      const struct cluster_releases *all)
 {
@@ -80,8 +81,8 @@ static struct version common_version(const struct server *server,
     return is_set(target) ? older(lowest, target) : lowest;
 }
 
-/* What clients are told when `recorded` is. */
-static struct version told_with(const struct server *server, struct version recorded)
+/* Returns the version to report to clients, given the recorded one. */
+static struct version reported_version(const struct server *server, struct version recorded)
 {
     struct cluster_releases all = cluster_releases_of(server);
     struct version common = common_version(server, &all);
@@ -99,7 +100,7 @@ static struct version recorded_of(const struct server *server)
     return version_of(member_set_cluster_version(server->machine->members));
 }
 
-/* ---- what is told ---------------------------------------------------------------------------- */
+/* ---- the reported version -------------------------------------------------------------------- */
 
 static void log_change(const struct server *server, const char *from, const char *to)
 {
@@ -115,36 +116,37 @@ static void log_change(const struct server *server, const char *from, const char
     }
 }
 
-static void set_told(struct versions *versions, struct version version)
+static void set_reported(struct versions *versions, struct version version)
 {
     if (is_set(version)) {
-        version_write(version, versions->told);
-        server_metrics_cluster_version(versions->server->metrics, versions->told);
+        version_write(version, versions->reported);
+        server_metrics_cluster_version(versions->server->metrics, versions->reported);
     }
 }
 
-/* Looks again at what clients are to be told. */
-static void tell(struct versions *versions)
+/* Recomputes the version that is reported to clients, and logs a change. */
+static void update_reported(struct versions *versions)
 {
     struct server *server = versions->server;
-    struct version version = told_with(server, recorded_of(server));
+    struct version version = reported_version(server, recorded_of(server));
     char text[VERSION_TEXT];
     version_write(version, text);
-    if (is_set(version) && strcmp(text, versions->told) != 0) {
-        log_change(server, versions->told, text);
-        set_told(versions, version);
+    if (is_set(version) && strcmp(text, versions->reported) != 0) {
+        log_change(server, versions->reported, text);
+        set_reported(versions, version);
     }
 }
 
 const char *server_cluster_version(const struct server *server)
 {
     const struct versions *versions = server->tasks->versions;
-    return versions->told[0] != '\0' ? versions->told : versions->stored;
+    return versions->reported[0] != '\0' ? versions->reported : versions->stored;
 }
 
 const char *server_storage_version(const struct server *server)
 {
-    return server->tasks->versions->is_ready ? server->tasks->versions->told : CONFIG_PEER_VERSION;
+    return server->tasks->versions->is_ready ? server->tasks->versions->reported
+                                             : CONFIG_PEER_VERSION;
 }
 
 struct version server_downgrade(const struct server *server)
@@ -152,7 +154,7 @@ struct version server_downgrade(const struct server *server)
     return server->machine->downgrade;
 }
 
-/* ---- what is recorded ------------------------------------------------------------------------ */
+/* ---- the recorded version -------------------------------------------------------------------- */
 
 static void propose(struct server *server, struct version version)
 {
@@ -160,7 +162,7 @@ static void propose(struct server *server, struct version version)
     char to[VERSION_TEXT];
     struct version recorded = recorded_of(server);
     ASSERT(is_set(version));
-    minor_text(told_with(server, version), to);
+    minor_text(reported_version(server, version), to);
     if (is_set(recorded)) {
         LOG_INFO(&server->log, "updating cluster version using v3 API",
                  log_str("from", minor_text(recorded, from)), log_str("to", to));
@@ -176,14 +178,14 @@ static void propose(struct server *server, struct version version)
     server->tasks->versions->proposed_at = loop_now(server->loop);
 }
 
-void versions_found(struct versions *versions)
+void versions_bootstrap(struct versions *versions)
 {
     if (!is_set(recorded_of(versions->server))) {
         propose(versions->server, version_of(SERVER_FILES_VERSION));
     }
 }
 
-/* The version to record, by its leader; zero: it stays. */
+/* Returns the version that the leader should record, or zero for no change. */
 static struct version decide(const struct versions *versions, struct version recorded)
 {
     static const struct version none = {0};
@@ -199,7 +201,7 @@ static struct version decide(const struct versions *versions, struct version rec
         bool is_above = is_set(target) && version_cmp(recorded, target) > 0;
         return is_above || version_cmp(common, recorded) > 0 ? common : none;
     }
-    bool is_late = loop_now(server->loop) - versions->leads_since >= PATIENCE_NS;
+    bool is_late = loop_now(server->loop) - versions->leads_since >= DECISION_TIMEOUT_NS;
     return !is_set(target) && is_late && !is_set(recorded) ? VERSION_MIN : none;
 }
 
@@ -229,7 +231,7 @@ static void tick(struct server *server)
     struct versions *versions = server->tasks->versions;
     raft_term term = raft_current_term(node_raft(server->node));
     mono_ns now = loop_now(server->loop);
-    tell(versions);
+    update_reported(versions);
     if (!server->is_leader || server->machine->applied_term != term) {
         return;
     }
@@ -237,7 +239,7 @@ static void tick(struct server *server)
         versions->term = term;
         versions->leads_since = now;
     }
-    if (versions->proposed_at != 0 && now - versions->proposed_at < PATIENCE_NS) {
+    if (versions->proposed_at != 0 && now - versions->proposed_at < DECISION_TIMEOUT_NS) {
         return;
     }
     struct version wanted = decide(versions, recorded_of(server));
@@ -256,12 +258,12 @@ void server__versions_applied(void *ctx, bool is_new)
     struct versions *versions = server->tasks->versions;
     struct version target = server->machine->downgrade;
     struct version recorded = recorded_of(server);
-    /* Also when the log repeats it: then no snapshot is behind it yet. */
+    /* A lowering counts during a WAL replay too, because no snapshot covers its entry yet. */
     bool is_lowered = version_cmp(recorded, versions->recorded) < 0;
-    tell(versions);
+    update_reported(versions);
     if (is_lowered || (is_new && (is_set(target) || is_set(versions->downgrade)))) {
         versions->is_ready = false;
-        versions->since = server->machine->applied + 1; /* the entry under way */
+        versions->since = server->machine->applied + 1; /* the entry being applied */
         snapshotter_force(server->tasks->snapshotter);
     }
     versions->downgrade = target;
@@ -288,8 +290,9 @@ void versions_saved(struct versions *versions, raft_index index)
     }
 }
 
-/* Compatibility: one minor version below the cluster's. Without Go's etcds among the members nothing is
- * recorded that 3.5, the first one to know of downgrades, could not read: then that will do, too. */
+/* Returns true if `target` is a valid downgrade target. Compatibility: upstream allows only the previous minor
+ * version. Without upstream members, any version down to 3.5, the first with downgrades, is valid too: nothing is
+ * recorded that 3.5 could not read. */
 static bool is_target(const struct server *server, struct version current, struct version target)
 {
     static const struct version first = {3, 5};
@@ -299,16 +302,16 @@ static bool is_target(const struct server *server, struct version current, struc
                        !cluster_releases_of(server).has_upstream);
 }
 
-/* Not while another is under way. */
-static enum status judge(const struct server *server, struct version target)
+/* Returns STATUS_OK if a downgrade to `target` may begin, and otherwise the reason. */
+static enum status check_downgrade(const struct server *server, struct version target)
 {
-    struct version current = version_of(server->tasks->versions->told);
+    struct version current = version_of(server->tasks->versions->reported);
     struct version files = version_of(SERVER_FILES_VERSION);
     if (member_set_replica_count(server->machine->members) > 0) {
         return STATUS_DOWNGRADE_WITH_REPLICAS;
     }
-    /* An etcd 3.4 ends at an entry about a downgrade: who has not said its version could be one,
-     * unless the cluster has had a higher one since. */
+    /* etcd 3.4 exits on a downgrade entry. A member that has not announced its version could run 3.4, unless the
+     * cluster has recorded a higher one. */
     if (!is_set(current) || (cluster_releases_of(server).has_unidentified &&
                              version_cmp(recorded_of(server), files) <= 0)) {
         return STATUS_VERSION_UNKNOWN;
@@ -319,7 +322,7 @@ static enum status judge(const struct server *server, struct version target)
     return is_set(server->machine->downgrade) ? STATUS_DOWNGRADE_UNDER_WAY : STATUS_OK;
 }
 
-/* Compatibility: the answer has the version of before. */
+/* Compatibility: the response has the cluster version from before the downgrade. */
 static struct slice downgrade_reply(struct server *server, struct arena *arena)
 {
     char version[VERSION_TEXT];
@@ -331,12 +334,12 @@ static struct slice downgrade_reply(struct server *server, struct arena *arena)
     out->header->member_id = header.member_id;
     out->header->revision = header.revision;
     out->header->raft_term = header.raft_term;
-    minor_text(version_of(server->tasks->versions->told), version);
+    minor_text(version_of(server->tasks->versions->reported), version);
     out->version = version;
     return pb_encode_arena(out, arena);
 }
 
-/* The request becomes one that goes through the log. */
+/* Turns the request into a REQUEST_DOWNGRADE_SET, and proposes it. */
 static void propose_downgrade(struct server *server, struct server_request *request,
                               struct version target)
 {
@@ -363,14 +366,15 @@ void server__downgrade(struct server *server, struct server_request *request)
     const Etcdserverpb__DowngradeRequest *downgrade = request->message;
     bool cancels = downgrade->action == ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__CANCEL;
     bool enables = downgrade->action == ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__ENABLE;
-    bool asks = downgrade->action == ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__VALIDATE;
+    bool validates =
+        downgrade->action == ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__VALIDATE;
     struct version target = {0};
     enum status status = STATUS_OK;
-    if (!cancels && !enables && !asks) {
+    if (!cancels && !enables && !validates) {
         status = STATUS_UNKNOWN_METHOD;
     } else if (!cancels) {
         enum err err = version_read_short(slice_str(downgrade->version), &target);
-        status = err == ERR_OK ? judge(server, target) : STATUS_DOWNGRADE_BAD_FORMAT;
+        status = err == ERR_OK ? check_downgrade(server, target) : STATUS_DOWNGRADE_BAD_FORMAT;
     }
     if (status == STATUS_OK) {
         request->reply = downgrade_reply(server, request->arena);
@@ -392,22 +396,22 @@ void server__downgrade(struct server *server, struct server_request *request)
 static void load(struct server *server)
 {
     struct versions *versions = BACKGROUND_NEW(server, struct versions);
-    struct version told = told_with(server, recorded_of(server));
+    struct version reported = reported_version(server, recorded_of(server));
     versions->server = server;
     versions->downgrade = server->machine->downgrade;
     versions->recorded = recorded_of(server);
-    set_told(versions, told);
+    set_reported(versions, reported);
     /* Compatibility: a restore keeps the version only in the database, and upstream reports that one. */
     struct slice row;
     struct version stored;
     if (backend_get(server->machine->backend, BUCKET_CLUSTER, SLICE("clusterVersion"), &row) &&
         version_read(row, &stored) == ERR_OK) {
         bool is_ours = version_cmp(stored, version_of(SERVER_FILES_VERSION)) == 0;
-        version_write(is_ours ? told_with(server, stored) : stored, versions->stored);
+        version_write(is_ours ? reported_version(server, stored) : stored, versions->stored);
     }
     if (is_set(versions->downgrade)) {
         snapshotter_force(
-            server->tasks->snapshotter); /* the last one may be older than the downgrade */
+            server->tasks->snapshotter); /* The last snapshot may predate the downgrade. */
     }
     server->tasks->versions = versions;
 }

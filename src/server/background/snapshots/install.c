@@ -1,18 +1,18 @@
-/* The state of another member takes the place of this one's. Two ask for it: raft, when the leader's
- * log no longer leads to this member, and the comparison of members, when this one differs
- * (resync.c). For raft it goes like this:
+/* Snapshot installation: replaces this member's state with another member's. Raft requires it when the leader no
+ * longer has the entries that this member lacks, and resync.c when this member's data is inconsistent. For Raft, the
+ * steps are:
  *
- *   1. its database has come (peer/peer_snapshot_in.c), and raft wants it
- *   2. this member commits what it has applied; then the database and the document are read, and its
- *      .snap file is written and synced (on the pool)
- *   3. its record is in the log, with the hard state that makes it count
- *   4. what was committed before is applied, then the machine takes the database over: in steps,
- *      between which this member answers from its old state
- *   5. raft goes on behind it
+ *   1. The database arrives (peer/peer_snapshot_in.c), and Raft accepts the snapshot.
+ *   2. This member commits what it has applied. A pool thread then reads the database and the snapshot's document
+ *      (members and v2 store), and writes and syncs the .snap file.
+ *   3. The snapshot record is written to the WAL, with the hard state that makes it valid.
+ *   4. Earlier committed entries are applied, and the state machine switches to the new database. That takes several
+ *      steps, between which this member serves reads from its old state.
+ *   5. Raft continues after the snapshot's index.
  *
- * A crash before 3 leaves files that are never used; one between 3 and 4 a database that the next
- * start puts in place (boot_storage.c). Files of snapshots that raft did not want go with the old
- * ones (snapshots.c). */
+ * A crash before step 3 leaves files that are never used. A crash between steps 3 and 4 leaves a database that the
+ * next start moves into place (boot_storage.c). The files of snapshots that Raft has rejected are purged with the
+ * old ones (snapshots.c). */
 #include "server/background/tasks.h"
 
 #include "base/failpoint.h"
@@ -26,7 +26,7 @@
 #include "server/background/space/space.h"
 #include "storage/bolt/bolt.h"
 
-/* What raft wants. */
+/* The state of an installation that Raft has requested. */
 struct installer {
     struct server *server;
     struct snapshot_install install;
@@ -40,7 +40,7 @@ struct installer {
     struct metric *in_progress;
 };
 
-/* ---- for raft and for the comparison ---------------------------------------------------------- */
+/* ---- shared by Raft snapshots and resync.c ---------------------------------------------------- */
 
 const char *server__received_database(const struct config *config, raft_index index,
                                       struct arena *arena)
@@ -185,7 +185,7 @@ FALLIBLE snapshot_install_step(struct snapshot_install *install, struct server *
         checker_healed(server->tasks->checker);
         server__preload(server);
         server__auth_installed(server, auth_revision);
-        server__compact_soon(server); /* one that was under way where the database came from */
+        server__compact_soon(server); /* The sender may have had a compaction in progress. */
     }
     if (err == ERR_OK || err == ERR_AGAIN) {
         server__kick(server);
@@ -208,7 +208,7 @@ static void save_run(struct job *job)
     }
 }
 
-[[noreturn]] static void cannot_take_over(const struct installer *installer)
+[[noreturn]] static void fail_install(const struct installer *installer)
 {
     fatal("cannot install the snapshot of another member: %s; replace this member if the error "
           "persists",
@@ -251,7 +251,7 @@ static void save_done(struct job *job)
         if (installer->install.is_refused) {
             refuse_snapshot();
         }
-        cannot_take_over(installer);
+        fail_install(installer);
     }
     if (installer->install.kept_path != NULL || installer->install.is_unconfirmed) {
         member_status_on_copy(installer->server);
@@ -280,7 +280,8 @@ void server__save_snapshot(void *ctx, const struct raft_snapshot *snapshot)
     server__kick(server);
 }
 
-/* The comparison reads only the file, which may lack seconds of acknowledged writes. */
+/* Begins step 2 once the database is committed. keep_if_diverged() reads only the file, which may otherwise lack
+ * seconds of acknowledged writes. */
 static void save_when_committed(struct installer *installer)
 {
     struct server *server = installer->server;
@@ -343,7 +344,7 @@ static void turn(struct server *server)
     if (err == ERR_OK) {
         installed(server, index);
     } else if (err != ERR_AGAIN) {
-        cannot_take_over(installer);
+        fail_install(installer);
     }
 }
 

@@ -1,29 +1,30 @@
-/* Snapshots for members that need entries from before this member's log.
+/* Sends snapshots to members that need entries which this member's Raft log no longer has.
  *
- * Raft asks with a MsgSnap. What leaves is newer: the state as it is when the database is pinned. The
- * log after it is kept until the member has caught up, else it would need another snapshot.
+ * Raft requests a transfer with a MsgSnap. The state that is sent is newer: that of the moment when the database is
+ * pinned. The Raft log after it is kept until the member has caught up, or it would need another snapshot.
  *
- * The database should not be ahead of its message: until the receiver has the entries in between, its
- * WAL ends before its database, which it has to record (received_index.h).
+ * The database should not be ahead of its message: until the receiver has the entries in between, its WAL ends
+ * before its database, which it has to record (received_index.h).
  *
- *  - Entries that are applied before the pin's commit begins are in the database, so the message
- *    moves forward to its index. If they have changed the v2 store, the document is of the older
- *    index and both are sent as they are: under steady v2 writes a retry would be no different.
- *  - After a restart the database is ahead for a moment, until raft knows again how far the log is
- *    committed. Then nothing is sent, and raft asks again.
+ *  - Entries that are applied before the pin's commit begins are in the database, so the message moves forward to
+ *    its index. If they have changed the v2 store, the document is of the older index and both are sent as they are:
+ *    under steady v2 writes a retry would be no different.
+ *  - After a restart the database is briefly ahead, until Raft learns the commit index again. Then nothing is sent,
+ *    and Raft retries.
  *
- * A corrupt page ends the transfer and then this member (backend_snapshot_end), so that a sound one
- * leads. Any other failure may repeat as well, and each try reads the whole database: from the second
- * failure in a row, Raft learns of it only after a growing delay.
+ * A corrupt page aborts the transfer and makes this member exit (backend_snapshot_end), so that a healthy one leads.
+ * Any other failure may repeat as well, and each try reads the whole database. So from the second consecutive
+ * failure on, Raft is notified only after a growing delay.
  *
- * Compatibility: as etcd, whose Go members can be at the other end. Upstream retries without delay. */
+ * Compatibility: the receiver may be an upstream member. Upstream etcd retries without delay. */
 #include "server/background/tasks.h"
 
 #include "base/planted.h"
 #include "server/background/snapshots/snapshots.h"
 #include "storage/bolt/bolt.h"
 
-/* The log is no longer kept for a member that has its snapshot and makes no progress for so long. */
+/* The Raft log is no longer kept for a member that has received its snapshot and then makes no progress for this
+ * long. */
 #define KEPT_NS (30 * NS_PER_SEC)
 /* The delay after the second failed transfer in a row. It doubles up to the maximum, which is how
  * long a member may wait after the cause is gone. */
@@ -35,16 +36,16 @@
 struct delivery {
     struct list link; /* server->tasks->deliveries */
     struct server *server;
-    struct raft_message message;   /* owns its snapshot */
-    struct server_pin *pin;        /* NULL: over */
-    struct bolt_tx *tx;            /* NULL: not pinned yet */
-    struct job job;                /* makes the document; it and the database are waited for */
-    struct machine_document *copy; /* NULL: it is made */
+    struct raft_message message;   /* holds a reference to its snapshot */
+    struct server_pin *pin;        /* NULL once the transfer has ended */
+    struct bolt_tx *tx;            /* NULL until the database is pinned */
+    struct job job;                /* encodes the document; sending waits for it and for the pin */
+    struct machine_document *copy; /* NULL once the document is encoded */
     struct raft_payload *document;
     raft_index needs_after; /* the member needs the entries after this one */
     mono_ns progressed_at;  /* when the transfer ended, or the member was last seen to advance */
-    unsigned failures;      /* of transfers to this member in a row */
-    bool has_failed;        /* it is over, and only remembers `failures` */
+    unsigned failures;      /* consecutive failed transfers to this member */
+    bool has_failed;        /* The delivery is kept only to remember `failures`. */
     struct timer backoff;   /* reports the failure to Raft */
 };
 
@@ -178,7 +179,8 @@ static void on_pinned(void *ctx, struct bolt_tx *tx)
 static void write_run(struct job *job)
 {
     struct delivery *delivery = CONTAINER_OF(job, struct delivery, job);
-    struct machine_document *copy = delivery->copy; /* the loop looks at that one */
+    /* The loop thread reads delivery->copy, so leave that unchanged. */
+    struct machine_document *copy = delivery->copy;
     delivery->document = machine_document_end(&copy);
 }
 
@@ -240,8 +242,8 @@ bool server__is_delivering(const struct server *server, raft_id to)
     return false;
 }
 
-/* Notes how far the receiver of a finished transfer has come. Returns false if the log need not be
- * kept for it any more: it has the entries up to `wanted`, has stalled, or cannot be served. */
+/* Records the progress of the receiver of a finished transfer. Returns false if the Raft log need not be kept for it
+ * any more: it has the entries up to `wanted`, has stalled, or needs entries that are already dropped. */
 static bool track_catch_up(struct delivery *delivery, raft_index wanted)
 {
     const struct server *server = delivery->server;
@@ -254,7 +256,7 @@ static bool track_catch_up(struct delivery *delivery, raft_index wanted)
         raft_peer(raft, i, &peer);
     }
     if (peer.id != delivery->message.to) {
-        return false; /* it was removed */
+        return false; /* The member was removed. */
     }
     if (peer.match > delivery->needs_after) {
         delivery->needs_after = peer.match;

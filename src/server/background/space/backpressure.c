@@ -1,7 +1,7 @@
 /* Backpressure from storage: what a member does when its database, or the removal of compacted
  * rows, is slower than its WAL. Entries that wait for cold rows (server_prefetch.c) count as well.
  *
- *   1. Applying pauses between two entries, which bounds the pending set. Writes are answered when they
+ *   1. Applying pauses between two entries, which bounds the pending set. Writes are acknowledged when they
  *      are applied, so this member's clients slow down.
  *   2. Committed entries then accumulate in the Raft log. A follower withholds acknowledgements and receipts
  *      until it has applied them, so the leader stops when its window of entries in flight is full.
@@ -23,9 +23,9 @@
 struct backpressure {
     bool is_withholding;
     bool has_ack;
-    struct raft_message ack; /* the one that says most; it borrows nothing */
+    struct raft_message ack; /* the withheld one with the highest index; it borrows nothing */
     bool is_paused;          /* as of the last iteration of the loop */
-    mono_ns turned_at;       /* when that was */
+    mono_ns turned_at;       /* the time of that iteration */
     raft_index applied;      /* when memory was last checked */
     struct metric *paused_seconds;
     struct metric *withheld;

@@ -1,16 +1,14 @@
-/* Compaction by itself, as --auto-compaction-mode and --auto-compaction-retention ask for it.
+/* Automatic compaction (--auto-compaction-mode and --auto-compaction-retention).
  *
- * Compatibility: etcd's rules, so that the same flags keep the same history.
+ * Compatibility: the rules are upstream etcd's, so the same flags keep the same history.
  *
- *   periodic  The revision is sampled every tenth of the retention, or every six minutes when that
- *             is longer than an hour. Once the member has run for the retention, the oldest sample,
- *             which is that old, is compacted; then again after each further retention, at most an
- *             hour. What fails is tried again at the next sample.
- *   revision  Every five minutes, all but the newest `retention` revisions.
+ *   periodic  The revision is sampled every tenth of the retention, but at least every six minutes. Once the member
+ *             has run for the retention, it compacts at the oldest sample, which is that old. It repeats that after
+ *             each further retention, but at least hourly. A failed compaction is retried at the next sample.
+ *   revision  Every five minutes, it compacts all but the newest `retention` revisions.
  *
- * Samples live in memory: a restarted member waits for a whole retention anew. The compactions go
- * through the log like a client's. In a cluster only the leader makes them: the others sample and
- * wait (due()). */
+ * Samples are kept in memory, so a restarted member waits for a whole retention again. Compactions go through the
+ * Raft log like a client's. Only the leader proposes them; the other members just sample (due_revision()). */
 #include "server/background/tasks.h"
 
 #include "codec/proto/pb.h"
@@ -22,25 +20,25 @@
 #define PERIOD_MAX_NS (3600 * NS_PER_SEC)
 #define SAMPLES_PER_PERIOD 10
 #define REVISION_NS (300 * NS_PER_SEC)
-/* Retentions below ten of these would keep the loop busy with nothing else. */
+/* The minimum sampling interval, so that a tiny retention does not monopolize the event loop. */
 #define SAMPLE_NS_MIN NS_PER_MS
 
 struct compactor {
     struct server *server;
     struct timer timer;
-    uint64_t interval; /* from one look to the next */
+    uint64_t interval; /* between two checks, in ns */
 
-    /* Periodic: revisions, one an interval, the oldest first. */
+    /* Periodic mode: one revision per interval, oldest first. */
     int64_t *samples;
     size_t count;
     size_t cap;
     size_t count_max;
-    uint64_t succeeded; /* when a compaction last did, or the member started */
-    uint64_t wait;      /* from then to the next */
+    uint64_t succeeded; /* when the last compaction succeeded, or the member started */
+    uint64_t wait;      /* from `succeeded` to the next compaction, in ns */
 
-    int64_t compacted; /* revision of the last that succeeded; 0: none */
+    int64_t compacted; /* the revision of the last successful compaction, or 0 */
 
-    /* The compaction that is under way, or was last. */
+    /* The current or last compaction. */
     int64_t revision;
     mono_ns began;
     struct arena arena;
@@ -57,7 +55,7 @@ static uint64_t retention(const struct compactor *compactor)
     return (uint64_t)compactor->server->config->compaction_retention;
 }
 
-static uint64_t hour_of(uint64_t period)
+static uint64_t cap_at_hour(uint64_t period)
 {
     return MIN(period, PERIOD_MAX_NS);
 }
@@ -74,7 +72,7 @@ static void sample(struct compactor *compactor)
         mvcc_revision(compactor->server->machine->mvcc);
 }
 
-static void wait_on(struct compactor *compactor)
+static void schedule_next(struct compactor *compactor)
 {
     struct loop *loop = compactor->server->loop;
     if (is_periodic(compactor)) {
@@ -85,7 +83,7 @@ static void wait_on(struct compactor *compactor)
 
 /* ---- one compaction -------------------------------------------------------------------------- */
 
-/* What each of the three lines says, in etcd's words, with the fields of its mode. */
+/* Logs a step ("starting", "completed" or "failed") with upstream etcd's message and fields. */
 static void log_step(const struct compactor *compactor, enum log_level level, const char *step,
                      struct log_field extra, struct log_field error)
 {
@@ -120,7 +118,7 @@ static void on_compacted(struct server_request *request)
                  log_duration("retry-interval", (int64_t)compactor->interval),
                  log_error(status_row(status)->text));
     }
-    wait_on(compactor);
+    schedule_next(compactor);
 }
 
 static void compact(struct compactor *compactor, int64_t revision)
@@ -142,10 +140,10 @@ static void compact(struct compactor *compactor, int64_t revision)
     server_submit_own(server, &compactor->request);
 }
 
-/* ---- when ------------------------------------------------------------------------------------ */
+/* ---- scheduling ------------------------------------------------------------------------------ */
 
-/* The revision to compact at, or 0. */
-static int64_t due(struct compactor *compactor)
+/* Returns the revision to compact at now, or 0. */
+static int64_t due_revision(struct compactor *compactor)
 {
     struct server *server = compactor->server;
     if (!server->is_leader) {
@@ -162,19 +160,19 @@ static int64_t due(struct compactor *compactor)
         oldest == compactor->compacted) {
         return 0;
     }
-    /* The first waits for the whole retention, later ones for an hour of it. */
-    compactor->wait = hour_of(retention(compactor));
+    /* The first compaction waits for the whole retention, later ones for at most an hour. */
+    compactor->wait = cap_at_hour(retention(compactor));
     return oldest;
 }
 
 static void on_timer(struct timer *timer)
 {
     struct compactor *compactor = CONTAINER_OF(timer, struct compactor, timer);
-    int64_t revision = due(compactor);
+    int64_t revision = due_revision(compactor);
     if (revision > 0) {
         compact(compactor, revision);
     } else {
-        wait_on(compactor);
+        schedule_next(compactor);
     }
 }
 
@@ -192,13 +190,13 @@ static void start(struct server *server)
     compactor->interval = REVISION_NS;
     if (is_periodic(compactor)) {
         uint64_t period = retention(compactor);
-        uint64_t interval = hour_of(period) / SAMPLES_PER_PERIOD;
+        uint64_t interval = cap_at_hour(period) / SAMPLES_PER_PERIOD;
         compactor->interval = MAX(interval, SAMPLE_NS_MIN);
         compactor->count_max = (size_t)(period / compactor->interval) + 1;
         compactor->succeeded = loop_now(server->loop);
         compactor->wait = period;
     }
-    wait_on(compactor);
+    schedule_next(compactor);
     server->tasks->compactor = compactor;
 }
 

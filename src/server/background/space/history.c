@@ -1,23 +1,24 @@
-/* Removing what a compaction has left behind: its rows go in steps, some in each turn of the loop.
- * Clients that have asked for a physical compaction are answered when the rows are gone and the
- * database has committed that.
+/* Removes the rows of a compaction from the database, a few in each turn of the event loop. A physical compaction
+ * gets its response once the rows are removed and the database has committed that.
  *
- * The removal keeps pace with the writes (state/mvcc/mvcc_compact.c): while it lags it gets more of each
- * turn, and if that is not enough, applying pauses for some turns.
+ * The removal keeps pace with the writes (state/mvcc/mvcc_compact.c): while it lags, it gets more of each turn, and
+ * if that is not enough, applying pauses for some turns.
  *
- * It begins only when no watcher lags, or when none has used its reserve for WATCHERS_WAIT_NS. Upstream queues 128 responses for a stream,
- * which survive a compaction. Here a burst of large values leaves even a fast reader to read history. */
+ * It begins only when no watcher lags, or when none has used its reserve for WATCHERS_WAIT_NS. Upstream queues 128
+ * responses per stream, which survive a compaction. Here, after a burst of large values, even a fast watcher has to
+ * read from the history. */
 #include "server/background/tasks.h"
 
 #include "base/knob.h"
 #include "server/background/integrity/integrity.h"
 #include "server/background/space/space.h"
 
-/* Steps of a compaction in one turn: some 0.3 ms, and no more begin when the turn is that old. */
+/* Removal steps per turn, about 0.3 ms in all. No further step begins once the turn has lasted COMPACT_NS. */
 #define COMPACT_STEPS 6
 #define COMPACT_NS (400 * NS_PER_US)
-#define COMPACT_STEPS_LAGGING 64 /* while there is debt; COMPACT_NS still holds */
-/* Rows of debt at which applying pauses: more than the entries of one turn add. */
+#define COMPACT_STEPS_LAGGING 64 /* the limit while the removal lags; COMPACT_NS still applies */
+/* Applying pauses when the removal lags by this many rows (its debt), which is more than the entries of one turn
+ * add. */
 #define DEBT_PAUSE KNOB(compaction_debt, 4096)
 
 /* Enough for a fast reader. One stalled watcher makes every compaction wait this long, and meanwhile the database
@@ -26,21 +27,23 @@
 /* Enough to fill all reserves. Clients that keep emptying theirs must not delay the removal further. */
 #define WATCHERS_WAIT_MAX_NS (2 * NS_PER_SEC)
 
-/* Changes of past transactions that a turn lets go of: some 0.1 ms. */
+/* The number of changes of past transactions that one turn frees, which takes about 0.1 ms. */
 #define TIDY_ROWS 4096
 
 struct history {
     struct server *server;
-    struct timer timer;  /* the next steps */
-    mono_ns began;       /* when the compaction under way was applied */
-    mono_ns wait_began;  /* for watchers */
+    struct timer timer;  /* runs the next steps */
+    mono_ns began;       /* when the compaction in progress was applied */
+    mono_ns wait_began;  /* when the wait for watchers began */
     mono_ns reserved_at; /* when `reserve_count` last grew, but not before `wait_began` */
     uint64_t reserve_count;
     bool is_waiting; /* for the hash or for watchers, as the timer last found */
-    size_t commits;  /* under way, which physical compactions wait for; server->working has them */
+    /* forced commits in flight for physical compactions; also counted in server->working */
+    size_t commits;
 };
 
-/* Several steps a turn, as long as there is time. */
+/* Runs removal steps while the turn has time. Returns the delay until the next step in ms, or a negative number if
+ * none is left. */
 static int compact_steps(struct server *server)
 {
     int wait_ms = 0;
@@ -114,7 +117,7 @@ void server__compact_soon(struct server *server)
     }
 }
 
-/* What the next steps can pay off. */
+/* Returns the number of rows by which the removal lags, or 0 while it cannot run. */
 static uint64_t payable_debt(const struct server *server)
 {
     const struct history *history = server->tasks->history;
@@ -196,7 +199,7 @@ static void stop(struct server *server)
 
 const struct background_task history_task = {
     .load = load,
-    .start = server__compact_soon, /* one that was under way at the last stop goes on */
+    .start = server__compact_soon, /* resumes a compaction that the last stop interrupted */
     .turn = turn,
     .stop = stop,
 };

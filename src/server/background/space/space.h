@@ -1,4 +1,4 @@
-/* The space and the pace of storage: compaction, a full disk, a slow database and the page cache.
+/* Background tasks for storage: compaction, full disks, backpressure from a slow database, and the page cache.
  *
  * Threads: loop thread only. */
 #ifndef SERVER_BACKGROUND_SPACE_H
@@ -9,18 +9,19 @@
 
 /* ---- slowing down for the database: backpressure.c ------------------------------------------- */
 
-/* True while no further entry may be begun. An event of the loop ends that: no kick is needed. */
+/* Returns true while no further entry may be applied. The event that ends the pause wakes the loop itself. */
 bool backpressure_pauses_apply(const struct server *server);
 /* Returns true if an entry may begin or continue now. */
 bool backpressure_allows_entry(const struct server *server);
-/* Is an entry half done, or does one wait? */
+/* Returns true if an entry is partly applied, or waits to be applied. */
 bool server__is_applying(const struct server *server);
-/* The same, and backpressure does not pause it. */
+/* Like server__is_applying(), but false while backpressure pauses applying. */
 bool server__can_continue_entries(const struct server *server);
-/* True if this outgoing message is an acknowledgement that has been kept, to be sent later. */
+/* Returns true if this outgoing message is an acknowledgement that is withheld, to be sent later. */
 bool backpressure_withholds(struct server *server, const struct raft_message *message);
 void backpressure_withhold_receipt(const struct server *server, struct raft_message *message);
-/* Keeps the database behind the WAL. Call it when node_storable() or the database has changed; `ctx` is the server. */
+/* Keeps database commits from getting ahead of the WAL. Call it when node_storable() or the database has changed;
+ * `ctx` is the server. */
 void backpressure_limit_commits(void *ctx);
 
 /* ---- filling the page cache: preload.c -------------------------------------------------------- */
@@ -35,12 +36,12 @@ void server__compact_soon(struct server *server);
 /* True if the removal is so far behind the writes that they have to wait. */
 bool server__compaction_lags(const struct server *server);
 void server__compacted(void *ctx, int64_t revision); /* machine_hooks.compacted */
-/* Forgets the commits that physical compactions wait for: they will not come. */
+/* Stops waiting for the commits of physical compactions. Call it when they cannot complete. */
 void server__compact_give_up(struct server *server);
 
 /* ---- a full disk: space.c --------------------------------------------------------------------- */
 
-/* What the last report of each said. */
+/* This member's disk space, as last reported by the WAL, the database and the snapshotter. */
 struct space {
     enum wal_space wal;
     enum backend_space backend;
@@ -50,13 +51,13 @@ struct space {
     /* Tenants have taken the file beyond the quota. It is tolerated until it has shrunk, even after their removal. */
     bool is_oversized;
     bool was_alarming;      /* This member and the quorum lacked space at the last check. */
-    bool is_alarm_proposed; /* this member's alarm is in the log, or on its way there */
+    bool is_alarm_proposed; /* This member's alarm has been proposed. */
     mono_ns alarm_proposed_at;
     mono_ns replica_warned_at; /* when a read replica last logged its lack of space; 0: never */
     unsigned alarm_put_off;    /* retries left while a canceled defragmentation may free space */
     unsigned wal_low_retries;  /* since the WAL last had space */
     struct timer retry;
-    mono_ns disarmed_at; /* when this member has proposed that its alarm goes; 0: never */
+    mono_ns disarmed_at; /* when this member proposed to disarm its alarm; 0: never */
     struct server *server;
 };
 /* Proposes this member's NOSPACE alarm, unless that has been done. A read replica only logs: the alarm
@@ -64,26 +65,25 @@ struct space {
 void server__raise_nospace(struct server *server);
 /* An alarm request for this member's NOSPACE has been applied. */
 void server_space_alarm_applied(struct server *server, bool is_raised);
-/* Reports: of the log, the database and the snapshotter. */
+/* Callbacks through which the WAL, the database and the snapshotter report their space. */
 void server_space_wal(enum wal_space space, void *ctx);
 void server_space_backend(void *ctx, enum backend_space space, const char *why);
 void server_space_snapshot(struct server *server, bool is_short, const char *why);
-/* Tries again to get space for the log: segments were removed, or time has passed. */
+/* Retries allocating space for the WAL, after segments were purged or time has passed. */
 void server_space_retry_wal(struct server *server);
 /* Returns true while the disk is too full for this member's reserves. */
 bool server_space_is_low(const struct server *server);
-/* Unlike that, it ignores a shortage that a canceled defragmentation may still end. */
+/* Returns this member's level. Unlike server_space_is_low(), it ignores a shortage that a canceled defragmentation
+ * may still end. */
 enum space_level server_space_level(const struct server *server);
 /* Returns true if `cost` more bytes stay below --quota-backend-bytes, or `cost` is 0. */
 bool server_space_fits_quota(const struct server *server, uint64_t cost);
-/* May a client's write go on that costs so much of the quota? */
+/* Returns true if space allows a client's write that uses `cost` bytes of the quota. */
 bool server_space_allows(const struct server *server, enum request_kind kind, uint64_t cost);
 
 /* ---- full disks in the cluster: space_quorum.c ----------------------------------------------- */
 
-/* What full disks mean for the cluster (space_quorum.c). space.c tracks this member's own disk. */
-
-/* Returns the best level that a quorum of the voters has. A follower returns what the leader last said. */
+/* Returns the best level that a quorum of the voters has. A follower returns what the leader last reported. */
 enum space_level space_of_quorum(const struct server *server);
 /* Returns the last reported level, or SPACE_OK. Of other members, a follower knows only SPACE_OUT. */
 enum space_level space_of_member(const struct server *server, raft_id id);
@@ -96,7 +96,7 @@ bool space_admits(struct server *server, struct raft_message *message,
 bool space_withholds(struct server *server, const struct raft_message *message);
 /* This is peers_hooks.snapshot_too_large. */
 void space_on_snapshot_too_large(void *ctx, const struct raft_message *message);
-/* Returns true from then until this member has caught up. */
+/* Returns true from a snapshot that was too large for this member's disk until the member has caught up. */
 bool space_lacks_for_snapshot(const struct server *server);
 /* This is node_hooks.reserve. */
 FALLIBLE space_reserve(void *ctx, const struct raft_entry *entry);

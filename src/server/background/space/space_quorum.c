@@ -1,12 +1,13 @@
-/* A full disk is one member's state, as long as a quorum has space.
+/* Handles full disks across the cluster. While a quorum has space, a full disk affects only its own member.
  *
- *   - Each follower reports its level to the leader, which sends back that of the quorum. Only the latter rejects
- *     writes or raises NOSPACE. A member without a report counts as SPACE_OK, because silence is no evidence.
- *   - A leader hands over to a voter with a better level.
- *   - At SPACE_LOW, a member still stores entries. The member that costs the cluster its quorum of free disks therefore
- *     has most of its reserve left for the alarm, deletes and compactions.
- *   - At SPACE_OUT, it drops them, which to Raft is a lost message. It still votes and responds to heartbeats. The
- *     last reserve is used only if the quorum is at that level too, because reads need an entry of each new term. */
+ *   - Each follower reports its level to the leader, which sends back the level of the quorum. Only the quorum's
+ *     level rejects writes or raises NOSPACE. A member without a report counts as SPACE_OK.
+ *   - A leader transfers leadership to a voter with a better level.
+ *   - At SPACE_LOW, a member still stores entries. So when a quorum is first low on space, the last member to become
+ *     so has most of its reserve left for the alarm, deletes and compactions.
+ *   - At SPACE_OUT, a member drops entries, which to Raft is a lost message. It still votes and responds to
+ *     heartbeats. It uses its last reserve only if the quorum is at SPACE_OUT too, because reads need an entry of
+ *     each new term. */
 
 #include "server/background/tasks.h"
 
@@ -22,7 +23,7 @@
 struct full_member {
     raft_id id;
     enum space_level level;
-    bool needs_snapshot; /* Raft waits for the outcome of one that was withheld. */
+    bool needs_snapshot; /* Raft waits for the outcome of a withheld snapshot. */
 };
 
 struct space_quorum {
@@ -32,9 +33,8 @@ struct space_quorum {
         notice; /* the last one that this member has received or, as the leader, made */
     raft_index leader_commit;
     bool lacks_for_snapshot;
-    uint64_t
-        admitted_bytes; /* Raft has them since this iteration of the loop, and the WAL not yet. */
-    uint64_t behind_ticks; /* since the others continued without this member */
+    uint64_t admitted_bytes; /* passed to Raft in this loop iteration, and not yet to the WAL */
+    uint64_t behind_ticks;   /* since the others continued without this member */
 };
 
 /* ---- levels ---------------------------------------------------------------------------------- */
@@ -122,7 +122,8 @@ static void note_report(struct server *server, raft_id id, enum space_level leve
     }
 }
 
-/* Any prefix of a MsgApp is a valid one. An empty prefix would only make the leader send the rest again at once. */
+/* Trims a MsgApp to the entries that fit; any prefix is a valid message. Returns false if none fits, because an
+ * empty prefix would only make the leader resend immediately. */
 static bool admit_entries(struct server *server, struct raft_message *message)
 {
     if (is_paused(server)) {
@@ -179,7 +180,7 @@ FALLIBLE space_reserve(void *ctx, const struct raft_entry *entry)
         return ERR_NOSPACE;
     }
     if (is_paused(server)) {
-        return ERR_AGAIN; /* It waits for the successor. */
+        return ERR_AGAIN; /* The entry waits for the next leader. */
     }
     uint64_t *admitted = &server->tasks->space_quorum->admitted_bytes;
     return wal_admit(node_wal(server->node), entry, 1, uses_reserve, admitted) == 1 ? ERR_OK
@@ -202,7 +203,8 @@ static void retire_reports(struct server *server)
     }
 }
 
-/* A transfer holds all writes until the successor has the whole log, so it must have what was committed a tick ago. */
+/* Transfers leadership to a voter with more space. A transfer blocks writes until the successor has the whole Raft
+ * log, so the successor must already have what was committed a tick ago. */
 static void yield_if_fuller(struct server *server)
 {
     const struct raft *raft = node_raft(server->node);
@@ -239,13 +241,15 @@ bool space_lacks_for_snapshot(const struct server *server)
     return server->tasks->space_quorum->lacks_for_snapshot;
 }
 
-/* Until then, clients that fail over get refusals, and this member may free its own files. */
+/* Becomes true after an election timeout. Before that, clients that fail over get refusals, and this member may
+ * still free its own files. */
 bool server_is_left_behind(const struct server *server)
 {
     return server->tasks->space_quorum->behind_ticks > server->config->election_ticks;
 }
 
-/* Free space alone does not end it, because clients would still get old data. */
+/* Tracks for how long this member has lagged for lack of space. Only catching up ends the lag; with free space
+ * alone, clients would still get stale data. */
 static void follow_lag(struct server *server)
 {
     struct space_quorum *state = server->tasks->space_quorum;

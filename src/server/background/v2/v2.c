@@ -1,5 +1,5 @@
-/* The v2 store's place in the server (machine/apply_v2.h). Members answer from their own; the leader
- * tells them what has expired. */
+/* The background work of the v2 store (machine/apply_v2.h). Each member serves reads from its own copy, and the
+ * leader proposes the removal of expired keys. */
 #include "server/background/tasks.h"
 
 #include "base/budget.h"
@@ -9,11 +9,11 @@
 #include "server/background/space/space.h"
 #include "server/background/v2/v2.h"
 
-/* Period at which the leader looks for expired keys. Compatibility: etcd's. */
+/* The minimum interval between two proposals to remove expired keys, as in upstream etcd. */
 #define EXPIRE_NS (500 * NS_PER_MS)
-/* Budget of one step of copying a large directory, between two looks at the clock: some 0.1 ms. */
+/* The budget of one step in copying a large directory, about 0.1 ms. The clock is checked between steps. */
 #define STEP_UNITS ((uint64_t)1000)
-/* Bytes of an answer's JSON that count as one unit of work. */
+/* Bytes of a response's JSON that count as one unit of work. */
 #define TEXT_UNIT_BYTES 64
 
 struct v2_expiry {
@@ -39,25 +39,25 @@ static void tick(struct server *server)
     raft_payload_unref(&payload);
 }
 
-/* A large directory is copied over several turns, and entries that come meanwhile wait. So that one
- * listing after the other cannot hold them up, none begins before those that wait. */
+/* A large directory is copied over several turns, during which committed entries wait. No copy begins while entries
+ * are waiting, so that a series of listings cannot starve them. */
 bool server__read_v2(struct server *server, struct server_request *request)
 {
     ASSERT(request->kind == REQUEST_V2_READ);
-    bool is_hasty = server->backlog.count > 0;
-    if (!machine_read_v2(server->machine, request->message, is_hasty, request->arena,
+    bool has_backlog = server->backlog.count > 0;
+    if (!machine_read_v2(server->machine, request->message, has_backlog, request->arena,
                          &request->reply)) {
         budget_spend(&server->left.reads, STEP_UNITS);
         return false;
     }
-    const struct v2_response *answer = (const void *)request->reply.data;
-    budget_spend(&server->left.reads, answer->image != NULL
+    const struct v2_response *response = (const void *)request->reply.data;
+    budget_spend(&server->left.reads, response->image != NULL
                                           ? STEP_UNITS
-                                          : RANGE_ROW_UNITS + answer->text.len / TEXT_UNIT_BYTES);
+                                          : RANGE_ROW_UNITS + response->text.len / TEXT_UNIT_BYTES);
     return true;
 }
 
-/* Goes on with large directories that are copied or were removed. */
+/* Continues to copy large directories, and to free removed ones. */
 static void turn_end(struct server *server)
 {
     bool has_more = true;

@@ -6,10 +6,10 @@
 
 #include "server/server_priv.h"
 
-/* Answers a REQUEST_V2_READ. False: it is for a later turn. */
+/* Serves a REQUEST_V2_READ. Returns false if it has to continue in a later turn. */
 bool server__read_v2(struct server *server, struct server_request *request);
 
-/* Messages between members. Without effect while the v2 API is not served. */
+/* Count Raft messages for /v2/stats. They have no effect unless the v2 API is enabled. */
 void server_stats_sent(struct server *server, const struct raft_message *messages, size_t count);
 void server_stats_received(struct server *server, const struct raft_message *message);
 void server_stats_unreachable(struct server *server, raft_id id);

@@ -1,8 +1,8 @@
-/* /v2/stats/self and /v2/stats/leader: how many entries' messages go and come, and how long the others
- * take for them. Kept only while the v2 API is served.
+/* /v2/stats/self and /v2/stats/leader: the rates of MsgApp messages sent and received, and the latency of each
+ * follower. They are collected only if the v2 API is enabled.
  *
- * Compatibility: fields and rates as in etcd's v2stats. Its latency is that of writing a message to a
- * socket; this one is the time until the follower has acknowledged it. */
+ * Compatibility: fields and rates are those of upstream's v2stats. Upstream's latency is the time to write a message
+ * to a socket; here it is the time until the follower acknowledges it. */
 #include "server/background/tasks.h"
 
 #include "base/text/gotext.h"
@@ -15,7 +15,7 @@
 
 #define SAMPLES_MAX 200
 
-/* The last messages of one direction. */
+/* A ring buffer of the most recent messages in one direction. */
 struct traffic {
     struct {
         mono_ns at;
@@ -23,19 +23,19 @@ struct traffic {
     } samples[SAMPLES_MAX];
     size_t first;
     size_t count;
-    uint64_t total; /* messages ever */
+    uint64_t total; /* messages since the start */
 };
 
 struct follower {
     raft_id id;
     uint64_t failures;
     uint64_t successes;
-    double current; /* ms, as all of them */
+    double current; /* the last latency; all latencies are in ms */
     double average;
     double average_square;
     double minimum;
     double maximum;
-    mono_ns sent_at; /* the oldest message without an answer; 0: there is none */
+    mono_ns sent_at; /* when the oldest unacknowledged message was sent, or 0 */
 };
 
 struct server_stats {
@@ -71,7 +71,7 @@ static void add_sample(struct traffic *traffic, mono_ns now, uint64_t len)
     traffic->total++;
 }
 
-/* A new follower displaces those that are no longer members. NULL: there are too many. */
+/* Finds or adds a follower's record; adding one drops those of former members. Returns NULL if the table is full. */
 static struct follower *follower_of(const struct server *server, raft_id id)
 {
     struct server_stats *stats = server->tasks->stats;
@@ -149,7 +149,7 @@ void server_stats_unreachable(struct server *server, raft_id id)
     }
 }
 
-/* ---- texts ----------------------------------------------------------------------------------- */
+/* ---- JSON output ----------------------------------------------------------------------------- */
 
 static void write_number(struct buf *out, const char *name, double number)
 {
@@ -157,7 +157,7 @@ static void write_number(struct buf *out, const char *name, double number)
     go_format_float(number, out);
 }
 
-/* Messages and bytes a second, unless there were none within the last. */
+/* Writes messages and bytes per second, unless there was no message in the last second. */
 static void write_rates(struct buf *out, const struct traffic *traffic, mono_ns now,
                         const char *messages, const char *bytes)
 {
