@@ -37,9 +37,9 @@ struct host_poll {
     const char *endpoint;
     struct client_call call;
     bool is_over;
-    bool is_member;                        /* It serves the client API. */
-    const Etcdcpb__PollResponse *response; /* This is NULL unless the host is waiting. */
-    struct member member;                  /* This is the entry in `response`. */
+    bool is_member;                        /* The host serves the client API. */
+    const Etcdcpb__PollResponse *response; /* NULL unless the host is waiting to bootstrap */
+    struct member member;                  /* decoded from `response` */
     const char *error;
 };
 
@@ -65,7 +65,7 @@ struct bootstrap {
     struct http_client *peer_client;
     struct timer timer; /* It begins a round, or ends the one in progress. */
     mono_ns pause_ns;
-    struct errbuf logged; /* This is the last reason for waiting. */
+    struct errbuf logged; /* the last logged reason for waiting */
     mono_ns logged_at;
     bootstrap_done_fn *done;
     void *ctx;
@@ -252,14 +252,15 @@ static FALLIBLE poll_hosts(struct bootstrap *bootstrap, struct errbuf *why)
     return ERR_OK;
 }
 
-static void on_peer_response(struct http_fetch *fetch, const struct http_fetch_response *answer,
+static void on_peer_response(struct http_fetch *fetch, const struct http_fetch_response *response,
                              void *ctx)
 {
     struct peer_poll *poll = ctx;
     struct arena *arena = &poll->bootstrap->arena;
     poll->fetch = NULL;
-    poll->error = arena_printf(arena, "%s", answer->err == ERR_OK ? "no member list" : answer->why);
-    poll->cluster.members = peer_members_read(fetch, answer, arena, &poll->cluster.cluster_id);
+    poll->error =
+        arena_printf(arena, "%s", response->err == ERR_OK ? "no member list" : response->why);
+    poll->cluster.members = peer_members_read(fetch, response, arena, &poll->cluster.cluster_id);
     count_response(poll->bootstrap);
 }
 

@@ -1,11 +1,11 @@
-/* May this member found the cluster? One that lost its data directory must not: it would vote again
- * in terms in which it has voted, and count for entries that it no longer has. So before a member
- * without a log takes part in anything it asks the others who their members are (GET /members).
- * A member that has published itself was one before.
+/* A member that has lost its data directory must not bootstrap the cluster again: it would vote a second time in
+ * the same terms, and count toward a quorum for entries that it no longer has. So a member without a WAL first
+ * requests the member list from the other initial members (GET /members). If a list shows its client URLs, it
+ * has run before.
  *
- * Compatibility: etcd asks the same with the same timeout, one member after the other, and believes
- * the first that answers. Here all are asked at once, and each may object. Nobody who answers in
- * time means that the cluster is new, as there. */
+ * Compatibility: upstream sends the same request with the same timeout, to one member at a time, and trusts the
+ * first response. Here the requests are concurrent, and any member may object. As upstream, if no member
+ * responds in time, the cluster is considered new. */
 #include "bootstrap/bootstrapped.h"
 
 #include "base/log.h"
@@ -17,10 +17,10 @@
 #include "raft/types.h"
 #include "state/membership/member.h"
 
-#define ANSWER_NS NS_PER_SEC
-#define ANSWER_MAX ((size_t)1 << 20)
+#define RESPONSE_NS NS_PER_SEC
+#define RESPONSE_LEN_MAX ((size_t)1 << 20)
 
-struct founder_question {
+struct member_query {
     struct bootstrap_check *check;
     struct peer_call *call;
 };
@@ -31,7 +31,7 @@ struct bootstrap_check {
     struct task task;
     size_t waiting;
     bool has_objection;
-    struct founder_question questions[RAFT_MEMBERS_MAX];
+    struct member_query queries[RAFT_MEMBERS_MAX];
     size_t count;
 };
 
@@ -77,16 +77,16 @@ static bool lists_as_published(struct slice body, raft_id member)
     return is_published;
 }
 
-static void on_members(void *ctx, const struct peer_response *answer)
+static void on_members(void *ctx, const struct peer_response *response)
 {
-    struct founder_question *question = ctx;
-    struct bootstrap_check *check = question->check;
+    struct member_query *query = ctx;
+    struct bootstrap_check *check = query->check;
     struct bootstrap_check_options *options = &check->options;
-    question->call = NULL;
+    query->call = NULL;
     LOG_DEBUG(options->log, "requested the member list from another initial member",
-              log_u64("status", answer->status), log_slice("members", answer->body),
-              log_error(answer->why));
-    if (answer->status == 200 && lists_as_published(answer->body, options->member_id) &&
+              log_u64("status", response->status), log_slice("members", response->body),
+              log_error(response->why));
+    if (response->status == 200 && lists_as_published(response->body, options->member_id) &&
         !PLANTED(bootstrap_again)) {
         check->has_objection = true;
     }
@@ -98,16 +98,18 @@ static void on_members(void *ctx, const struct peer_response *answer)
     }
 }
 
-static void ask(struct bootstrap_check *check, const struct member *member)
+static void query_member(struct bootstrap_check *check, const struct member *member)
 {
-    const struct peer_request question = {
-        .method = "GET", .path = "/members", .timeout_ns = ANSWER_NS, .response_max = ANSWER_MAX};
+    const struct peer_request request = {.method = "GET",
+                                         .path = "/members",
+                                         .timeout_ns = RESPONSE_NS,
+                                         .response_max = RESPONSE_LEN_MAX};
     for (size_t i = 0; i < member->peer_urls.count; i++) {
-        if (check->count < ARRAY_LEN(check->questions)) {
-            struct founder_question *one = &check->questions[check->count++];
+        if (check->count < ARRAY_LEN(check->queries)) {
+            struct member_query *one = &check->queries[check->count++];
             one->check = check;
             check->waiting++;
-            one->call = peers_call_url(check->options.peers, member->peer_urls.urls[i], &question,
+            one->call = peers_call_url(check->options.peers, member->peer_urls.urls[i], &request,
                                        on_members, one);
         }
     }
@@ -119,7 +121,7 @@ static void on_first_turn(struct task *task)
     for (size_t i = 0; i < member_set_count(check->initial_members); i++) {
         const struct member *member = member_set_at(check->initial_members, i);
         if (member->id != check->options.member_id) {
-            ask(check, member);
+            query_member(check, member);
         }
     }
     ASSERT(check->waiting > 0);
@@ -132,7 +134,8 @@ struct bootstrap_check *bootstrap_check_begin(const struct bootstrap_check_optio
     struct bootstrap_check *check = NEW(struct bootstrap_check);
     check->options = *options;
     check->initial_members = initial_members;
-    /* Not at once: opening a directory takes time, in which the loop's clock stands still. */
+    /* The requests are deferred: the loop's clock stands still while the data directory is opened, so their
+     * timeouts would begin in the past. */
     task_init(&check->task, on_first_turn);
     loop_task_add(options->loop, LOOP_INPUT, &check->task);
     return check;
@@ -142,7 +145,7 @@ void bootstrap_check_free(struct bootstrap_check **check)
 {
     if (*check != NULL) {
         for (size_t i = 0; i < (*check)->count; i++) {
-            peer_call_cancel(&(*check)->questions[i].call);
+            peer_call_cancel(&(*check)->queries[i].call);
         }
         loop_task_remove(&(*check)->task);
         member_set_free(&(*check)->initial_members);

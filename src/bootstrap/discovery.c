@@ -1,11 +1,11 @@
-/* One request after the other:
+/* v2 discovery sends one request at a time:
  *
  *   size -> nodes -> register -> see self -> size -> nodes -> wait -> wait ...
  *
- * The first two find a full cluster before anything is written. When no answer comes, it begins
- * anew at `size` after a pause, registered or not.
+ * The first two detect a full cluster before anything is written. If a request gets no response,
+ * discovery restarts at `size` after a backoff, even if this member is registered.
  *
- * Source: etcd's package v2discovery; its log lines and sentences. */
+ * Source: upstream's package v2discovery, including its log and error messages. */
 #include "bootstrap/discovery.h"
 
 #include "base/mem.h"
@@ -20,8 +20,8 @@
 
 #define CONNECT_NS (30 * NS_PER_SEC)
 #define REQUEST_NS (5 * NS_PER_SEC)
-#define ANSWER_MAX ((size_t)4 << 20)
-#define PAUSES_MAX 8 /* the pause doubles so often, to 256 s */
+#define RESPONSE_LEN_MAX ((size_t)4 << 20)
+#define PAUSES_MAX 8 /* The backoff doubles this many times, up to 256 s. */
 
 enum step {
     STEP_SIZE,
@@ -36,8 +36,8 @@ struct discovery {
     struct loop *loop;
     struct log log;
     const struct config *config;
-    struct arena arena; /* of the whole discovery */
-    struct arena round; /* from one `size` to the next: requests, answers, members */
+    struct arena arena; /* lives as long as the discovery */
+    struct arena round; /* requests, responses and members; reset at each `size` step */
     struct http_client *http;
     struct tls *tls;
     struct client2 *client;
@@ -45,18 +45,18 @@ struct discovery {
     struct timer timer;
     const char *url;      /* of the service, without a path */
     const char *token;    /* the path of the cluster's directory */
-    const char *self;     /* this member's id in hexadecimal: its key's name */
-    const char *own_urls; /* "name=http://...": its value */
+    const char *self;     /* this member's ID in hexadecimal, which is the name of its key */
+    const char *own_urls; /* the value of that key: "name=http://..." */
     enum step step;
     bool is_registered;
-    bool is_asking; /* for a proxy, which is no member */
+    bool is_observer; /* A proxy reads the member list without registering. */
     bool is_full;
     unsigned pauses;
     uint64_t size;
     uint64_t index; /* of the first change that is not in `members` */
     const struct keys2_node *members[RAFT_MEMBERS_MAX];
     size_t member_count;
-    const char *refusal; /* told from the timer; NULL: the pause is over */
+    const char *start_error; /* An error for the timer to report. NULL: the timer ends a backoff. */
     discovery_done_fn *done;
     void *ctx;
 };
@@ -81,12 +81,13 @@ FALLIBLE discovery_is_due(const struct config *config, struct disk *disk, bool *
     return ERR_OK;
 }
 
-/* ---- the end --------------------------------------------------------------------------------- */
+/* ---- results --------------------------------------------------------------------------------- */
 
 #define DUPLICATE_ID "discovery: found duplicate id"
 #define DUPLICATE_NAME "discovery: found duplicate name"
 
-/* etcd calls whatever has happened an old token: most often it is one. */
+/* Logs the failure and calls done(). Like upstream, it attributes other errors to a reused token, the most
+ * common cause. */
 static void fail(struct discovery *d, const char *why)
 {
     const struct log *log = &d->log;
@@ -137,9 +138,9 @@ static void finish(struct discovery *d)
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-static void on_answer(void *ctx, const struct client2_response *answer);
+static void discovery_on_response(void *ctx, const struct client2_response *response);
 
-static void ask(struct discovery *d, enum step step)
+static void start_step(struct discovery *d, enum step step)
 {
     struct arena *arena = &d->round;
     struct client2_request request;
@@ -167,21 +168,21 @@ static void ask(struct discovery *d, enum step step)
     }
     request.total_ns = request.is_long_poll ? 0 : REQUEST_NS;
     d->step = step;
-    d->call = client2_start(d->client, &request, on_answer, d);
+    d->call = client2_start(d->client, &request, discovery_on_response, d);
 }
 
 static void begin_round(struct discovery *d)
 {
     arena_reset(&d->round);
     d->member_count = 0;
-    ask(d, STEP_SIZE);
+    start_step(d, STEP_SIZE);
 }
 
-static void retry_later(struct discovery *d, const struct client2_response *answer)
+static void retry_later(struct discovery *d, const struct client2_response *response)
 {
     LOG_WARN(&d->log, "failed to get from discovery server", log_str("discovery-url", d->url),
-             log_str("path", d->token), log_error(answer->why),
-             log_str("err-detail", answer->detail));
+             log_str("path", d->token), log_error(response->why),
+             log_str("err-detail", response->detail));
     d->pauses += d->pauses < PAUSES_MAX;
     int64_t backoff_ns = (int64_t)(NS_PER_SEC << d->pauses);
     LOG_INFO(&d->log, "retry connecting to discovery service", log_str("url", d->url),
@@ -194,8 +195,8 @@ static void retry_later(struct discovery *d, const struct client2_response *answ
 static void on_timer(struct timer *timer)
 {
     struct discovery *d = CONTAINER_OF(timer, struct discovery, timer);
-    if (d->refusal != NULL) {
-        fail(d, d->refusal);
+    if (d->start_error != NULL) {
+        fail(d, d->start_error);
     } else {
         begin_round(d);
     }
@@ -241,7 +242,7 @@ static void wait_for_more(struct discovery *d)
     LOG_INFO(&d->log, "found peers from discovery server; waiting for more",
              log_str("discovery-url", d->url), log_i64("found-peers", (int64_t)d->member_count),
              log_i64("needed-peers", (int64_t)(d->size - d->member_count)));
-    ask(d, STEP_WAIT);
+    start_step(d, STEP_WAIT);
 }
 
 static int by_age(const void *a, const void *b)
@@ -251,7 +252,7 @@ static int by_age(const void *a, const void *b)
     return THREE_WAY(first, second);
 }
 
-/* The members in the order in which they came; those that came too late count as well. */
+/* Returns the registered members, oldest first, including those beyond the cluster size. */
 static const struct keys2_node **sort_members(struct discovery *d, const struct keys2_node *dir,
                                               size_t *count_out)
 {
@@ -268,7 +269,7 @@ static const struct keys2_node **sort_members(struct discovery *d, const struct 
     return nodes;
 }
 
-/* Is there room for this member, or is it in already? */
+/* Returns true if this member is among the first `size` registrations, or the cluster is not full yet. */
 static bool has_place(const struct discovery *d, const struct keys2_node *const *nodes,
                       size_t count)
 {
@@ -284,13 +285,13 @@ static void on_nodes(struct discovery *d, const struct keys2_event *event)
 {
     size_t count = 0;
     const struct keys2_node **nodes = sort_members(d, event->node, &count);
-    if (!d->is_asking && !has_place(d, nodes, count)) {
+    if (!d->is_observer && !has_place(d, nodes, count)) {
         d->is_full = true;
         fail(d, "discovery: cluster is full");
         return;
     }
-    if (!d->is_asking && !d->is_registered) {
-        ask(d, STEP_REGISTER);
+    if (!d->is_observer && !d->is_registered) {
+        start_step(d, STEP_REGISTER);
         return;
     }
     d->index = event->index + 1;
@@ -300,7 +301,7 @@ static void on_nodes(struct discovery *d, const struct keys2_event *event)
     wait_for_more(d);
 }
 
-/* ---- answers --------------------------------------------------------------------------------- */
+/* ---- responses --------------------------------------------------------------------------------- */
 
 static void on_event(struct discovery *d, const struct keys2_event *event)
 {
@@ -310,7 +311,7 @@ static void on_event(struct discovery *d, const struct keys2_event *event)
             d->size > RAFT_MEMBERS_MAX) {
             fail(d, "discovery: size key is bad");
         } else {
-            ask(d, STEP_NODES);
+            start_step(d, STEP_NODES);
         }
         return;
     case STEP_NODES:
@@ -319,7 +320,7 @@ static void on_event(struct discovery *d, const struct keys2_event *event)
     case STEP_REGISTER:
         d->is_registered = true;
         d->index = event->node->created_index;
-        ask(d, STEP_SEE_SELF);
+        start_step(d, STEP_SEE_SELF);
         return;
     case STEP_SEE_SELF:
         begin_round(d);
@@ -333,25 +334,25 @@ static void on_event(struct discovery *d, const struct keys2_event *event)
     UNREACHABLE();
 }
 
-static void on_answer(void *ctx, const struct client2_response *answer)
+static void discovery_on_response(void *ctx, const struct client2_response *response)
 {
     struct discovery *d = ctx;
     struct keys2_result result;
     struct errbuf why;
     d->call = NULL;
-    if (answer->err != ERR_OK && answer->detail != NULL) {
-        retry_later(d, answer);
+    if (response->err != ERR_OK && response->detail != NULL) {
+        retry_later(d, response);
         return;
     }
-    if (answer->err != ERR_OK) {
-        fail(d, answer->why);
+    if (response->err != ERR_OK) {
+        fail(d, response->why);
         return;
     }
-    enum err err = keys2_read(&d->round, answer, &result, &why);
+    enum err err = keys2_read(&d->round, response, &result, &why);
     if (err == ERR_OK) {
         on_event(d, &result.event);
     } else if (err == ERR_EOF && (d->step == STEP_WAIT || d->step == STEP_SEE_SELF)) {
-        ask(d, d->step); /* the long poll has ended without an event */
+        start_step(d, d->step); /* the long poll has ended without an event */
     } else if (err == ERR_INVALID && d->step == STEP_REGISTER &&
                result.error.code == KEYS2_EXISTS_ALREADY) {
         fail(d, DUPLICATE_ID);
@@ -364,7 +365,7 @@ static void on_answer(void *ctx, const struct client2_response *answer)
 
 /* ---- start ----------------------------------------------------------------------------------- */
 
-/* The id that this member gets: its URLs and the token make it. */
+/* Derives this member's ID from its peer URLs and the discovery token. */
 static FALLIBLE find_self(struct discovery *d, struct errbuf *why)
 {
     const struct config *config = d->config;
@@ -378,7 +379,7 @@ static FALLIBLE find_self(struct discovery *d, struct errbuf *why)
     return ERR_OK;
 }
 
-/* Sets the proxy as etcd takes it: "proxy:3128" is a URL with "http://" before it. */
+/* Applies --discovery-proxy. As upstream, "proxy:3128" means "http://proxy:3128". */
 static void use_proxy(struct discovery *d)
 {
     const char *proxy = d->config->discovery_proxy;
@@ -402,8 +403,10 @@ static FALLIBLE open_client(struct discovery *d, struct errbuf *why)
         http_client_use_tls(d->http, d->tls);
     }
     use_proxy(d);
-    const struct client2_options options = {
-        .http = d->http, .password = "", .connect_ns = CONNECT_NS, .response_max = ANSWER_MAX};
+    const struct client2_options options = {.http = d->http,
+                                            .password = "",
+                                            .connect_ns = CONNECT_NS,
+                                            .response_max = RESPONSE_LEN_MAX};
     d->client = client2_new(d->env, &options);
     return client2_set_endpoints(d->client, &d->url, 1, why);
 }
@@ -433,17 +436,17 @@ FALLIBLE discovery_check(struct env *env, struct loop *loop, const struct config
 }
 
 static struct discovery *start(struct env *env, struct loop *loop, const struct config *config,
-                               bool is_asking, discovery_done_fn *done, void *ctx)
+                               bool is_observer, discovery_done_fn *done, void *ctx)
 {
     struct discovery *d = discovery_new(env, loop, config);
     struct errbuf why;
-    d->is_asking = is_asking;
+    d->is_observer = is_observer;
     d->done = done;
     d->ctx = ctx;
     if (open_client(d, &why) == ERR_OK && find_self(d, &why) == ERR_OK) {
         begin_round(d);
     } else {
-        d->refusal = arena_printf(&d->arena, "%s", why.text);
+        d->start_error = arena_printf(&d->arena, "%s", why.text);
         timer_start(loop, &d->timer, loop_now(loop));
     }
     return d;

@@ -1,13 +1,13 @@
-/* --discovery: members of a new cluster that do not know each other meet at a directory of some
- * running etcd's v2 keys. Each writes its name and URLs there, and waits until there are as many as
- * the key _config/size says. A member that comes too late is told that the cluster is full.
+/* v2 discovery (--discovery): the members of a new cluster find each other through a directory in the v2 store of
+ * another etcd. Each registers its name and peer URLs there, and waits until _config/size members have done so. A
+ * member that registers later fails with "cluster is full".
  *
  *   if (discovery_is_due(config, disk)) {
  *       discovery = discovery_start(env, loop, config, done, ctx);   // then config_set_discovered()
  *   }
  *
- * Register only when nothing else keeps the member from starting: an id is taken once for all, and
- * the next start with it is refused.
+ * Start discovery only after all other startup checks: a registration is permanent, and a second one with the same
+ * ID is rejected.
  *
  * Threads: loop thread only. */
 #ifndef BOOTSTRAP_DISCOVERY_H
@@ -16,7 +16,8 @@
 #include "config/config.h"
 #include "env/loop.h"
 
-/* The flag is given, or --discovery-endpoints (discovery_v3.h), and there is no log yet. With a log the flag is ignored, and the log says so. */
+/* Sets *out if --discovery or --discovery-endpoints (discovery_v3.h) is given and there is no WAL yet. With a
+ * WAL, the flags are ignored with a warning. */
 FALLIBLE discovery_is_due(const struct config *config, struct disk *disk, bool *out,
                           struct errbuf *why);
 
@@ -25,18 +26,18 @@ FALLIBLE discovery_check(struct env *env, struct loop *loop, const struct config
                          struct errbuf *why);
 
 struct discovery;
-/* `cluster` is what --initial-cluster would say. NULL: it has failed, and the log says why. */
+/* `cluster` has the format of --initial-cluster. It is NULL after a failure, which has been logged. */
 typedef void discovery_done_fn(void *ctx, const char *cluster);
-/* done() is called once, from the loop. While the service cannot be reached, it is asked again: that
- * may last for ever. */
+/* Registers this member and waits for the others. done() is called once, from the loop. An unreachable service
+ * is retried indefinitely. */
 struct discovery *discovery_start(struct env *env, struct loop *loop, const struct config *config,
                                   discovery_done_fn *done, void *ctx);
-/* Asks who the members are without becoming one, for a proxy. Waits until all are there. */
+/* Like discovery_start(), but does not register: a proxy only waits for the complete member list. */
 struct discovery *discovery_request(struct env *env, struct loop *loop, const struct config *config,
                                     discovery_done_fn *done, void *ctx);
-/* Has discovery failed because the cluster has all its members already? */
+/* Returns true if discovery has failed because the cluster is full. */
 bool discovery_is_full(const struct discovery *discovery);
-/* NULLs; safe on NULL. Not from done(). */
+/* Sets the pointer to NULL, and accepts NULL. Must not be called from done(). */
 void discovery_free(struct discovery **discovery);
 
 #endif

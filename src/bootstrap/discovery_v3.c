@@ -1,11 +1,11 @@
-/* One request after the other:
+/* v3 discovery sends one request at a time:
  *
  *   size -> members -> register -> size -> members -> watch -> members -> watch ...
  *
- * The first two find a full cluster before anything is written. The watch only tells that there is
- * something new. When no answer comes, it begins anew at `size` after a pause.
+ * The first two detect a full cluster before anything is written. The watch only triggers the next read.
+ * If a request fails, discovery restarts at `size` after a backoff.
  *
- * Source: etcd's package v3discovery: its keys, sentences and pauses. */
+ * Source: upstream's package v3discovery, including its keys, messages and backoff. */
 #include "bootstrap/discovery_v3.h"
 
 #include "base/mem.h"
@@ -20,7 +20,7 @@
 #include <stdlib.h>
 
 #define PREFIX "/_etcd/registry"
-#define PAUSES_MAX 8 /* the pause doubles so often, to 256 s */
+#define PAUSES_MAX 8 /* The backoff doubles this many times, up to 256 s. */
 
 enum step {
     STEP_SIZE,
@@ -28,7 +28,7 @@ enum step {
     STEP_REGISTER,
 };
 
-struct found {
+struct registration {
     struct slice key;
     struct slice urls; /* "name=http://..." */
     int64_t created;
@@ -43,21 +43,22 @@ struct discovery_v3 {
     struct client_watcher *watcher;
     struct client_watch *watch;
     struct timer timer;
-    const char *folder;   /* of the members' keys, with a '/' at the end */
-    const char *own_key;  /* its last part is this member's id in hexadecimal */
-    const char *own_urls; /* its value */
+    const char *members_prefix; /* of the members' keys; ends with '/' */
+    const char *own_key;        /* its last part is this member's id in hexadecimal */
+    const char *own_urls;       /* the value of `own_key` */
     enum step step;
     bool is_registered;
     unsigned pauses;
     uint64_t size;
-    const char *refusal; /* told from the timer; NULL: the pause is over */
+    /* An error for the timer to report. NULL: the timer starts the next request. */
+    const char *start_error;
     discovery_done_fn *done;
     void *ctx;
 };
 
-static void ask(struct discovery_v3 *d, enum step step);
+static void start_step(struct discovery_v3 *d, enum step step);
 
-/* ---- the end --------------------------------------------------------------------------------- */
+/* ---- results --------------------------------------------------------------------------------- */
 
 static void fail(struct discovery_v3 *d, const char *why)
 {
@@ -66,7 +67,7 @@ static void fail(struct discovery_v3 *d, const char *why)
     d->done(d->ctx, NULL);
 }
 
-static void finish(struct discovery_v3 *d, const struct found *members, size_t count)
+static void finish(struct discovery_v3 *d, const struct registration *members, size_t count)
 {
     struct buf text = {0};
     struct url_map map;
@@ -100,16 +101,16 @@ static struct slice trim(struct slice text)
 
 static int by_age(const void *a, const void *b)
 {
-    int64_t first = ((const struct found *)a)->created;
-    int64_t second = ((const struct found *)b)->created;
+    int64_t first = ((const struct registration *)a)->created;
+    int64_t second = ((const struct registration *)b)->created;
     return THREE_WAY(first, second);
 }
 
 /* Reads the members in the order in which they have registered. */
-static struct found *read_members(struct discovery_v3 *d, const Etcdserverpb__RangeResponse *reply,
-                                  size_t *count_out)
+static struct registration *
+read_members(struct discovery_v3 *d, const Etcdserverpb__RangeResponse *reply, size_t *count_out)
 {
-    struct found *members = arena_alloc(&d->arena, (reply->n_kvs + 1) * sizeof(*members));
+    struct registration *members = arena_alloc(&d->arena, (reply->n_kvs + 1) * sizeof(*members));
     size_t count = 0;
     for (size_t i = 0; i < reply->n_kvs; i++) {
         const Mvccpb__KeyValue *kv = reply->kvs[i];
@@ -119,39 +120,40 @@ static struct found *read_members(struct discovery_v3 *d, const Etcdserverpb__Ra
                      log_slice("memberKey", pb_bytes(kv->key)), log_slice("memberInfo", urls));
             continue;
         }
-        members[count++] =
-            (struct found){.key = pb_bytes(kv->key), .urls = urls, .created = kv->create_revision};
+        members[count++] = (struct registration){
+            .key = pb_bytes(kv->key), .urls = urls, .created = kv->create_revision};
     }
     qsort(members, count, sizeof(*members), by_age);
     *count_out = count;
     return members;
 }
 
-static void on_news(struct client_watch *, const struct client_watch_update *update, void *ctx)
+static void on_watch_update(struct client_watch *, const struct client_watch_update *update,
+                            void *ctx)
 {
     struct discovery_v3 *d = ctx;
     if (update->response->n_events > 0 || update->is_end) {
         timer_start(d->loop, &d->timer,
-                    loop_now(d->loop)); /* not from inside: it frees the watch */
+                    loop_now(d->loop)); /* deferred, because the next step frees the watch */
     }
 }
 
 static void wait_for_more(struct discovery_v3 *d, size_t count, int64_t revision)
 {
     struct client_watch_options options = {
-        .key = slice_str(d->folder),
-        .range_end = client_prefix_end(&d->arena, slice_str(d->folder)),
+        .key = slice_str(d->members_prefix),
+        .range_end = client_prefix_end(&d->arena, slice_str(d->members_prefix)),
         .start_revision = revision + 1,
     };
     LOG_INFO(&d->log, "waiting for peers from discovery service",
              log_i64("clusterSize", (int64_t)d->size), log_i64("found-peers", (int64_t)count));
-    d->watch = client_watch_start(d->watcher, &options, on_news, d);
+    d->watch = client_watch_start(d->watcher, &options, on_watch_update, d);
 }
 
 static void on_members(struct discovery_v3 *d, const Etcdserverpb__RangeResponse *reply)
 {
     size_t count = 0;
-    struct found *members = read_members(d, reply, &count);
+    struct registration *members = read_members(d, reply, &count);
     size_t in = count < d->size ? count : (size_t)d->size;
     bool is_in = false;
     for (size_t i = 0; i < in; i++) {
@@ -160,7 +162,7 @@ static void on_members(struct discovery_v3 *d, const Etcdserverpb__RangeResponse
     if (!is_in && count >= d->size) {
         fail(d, "discovery: cluster is full");
     } else if (!d->is_registered) {
-        ask(d, STEP_REGISTER);
+        start_step(d, STEP_REGISTER);
     } else if (count >= d->size) {
         finish(d, members, in);
     } else {
@@ -192,7 +194,7 @@ static void on_size(struct discovery_v3 *d, const Etcdserverpb__RangeResponse *r
                d->size == 0 || d->size > RAFT_MEMBERS_MAX) {
         fail(d, "discovery: size key is bad");
     } else {
-        ask(d, STEP_MEMBERS);
+        start_step(d, STEP_MEMBERS);
     }
 }
 
@@ -215,13 +217,13 @@ static void on_reply(void *ctx, const struct client_result *result, void *reply)
         LOG_INFO(&d->log, "register member itself successfully", log_str("memberKey", d->own_key),
                  log_str("memberInfo", d->own_urls));
         d->is_registered = true;
-        ask(d, STEP_SIZE);
+        start_step(d, STEP_SIZE);
         return;
     }
     UNREACHABLE();
 }
 
-static void ask(struct discovery_v3 *d, enum step step)
+static void start_step(struct discovery_v3 *d, enum step step)
 {
     mono_ns deadline = loop_now(d->loop) + (uint64_t)d->config->discovery_request_timeout_ns;
     Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
@@ -233,12 +235,12 @@ static void ask(struct discovery_v3 *d, enum step step)
         client_rpc_start(d->client, METHOD_PUT, &put, deadline, on_reply, d);
         return;
     }
-    range.key = pb_binary(slice_str(d->folder));
+    range.key = pb_binary(slice_str(d->members_prefix));
     if (step == STEP_SIZE) {
         range.key = pb_binary(slice_str(
             arena_printf(&d->arena, PREFIX "/%s/_config/size", d->config->discovery_token)));
     } else {
-        range.range_end = pb_binary(client_prefix_end(&d->arena, slice_str(d->folder)));
+        range.range_end = pb_binary(client_prefix_end(&d->arena, slice_str(d->members_prefix)));
     }
     client_rpc_start(d->client, METHOD_RANGE, &range, deadline, on_reply, d);
 }
@@ -246,18 +248,18 @@ static void ask(struct discovery_v3 *d, enum step step)
 static void on_timer(struct timer *timer)
 {
     struct discovery_v3 *d = CONTAINER_OF(timer, struct discovery_v3, timer);
-    if (d->refusal != NULL) {
-        fail(d, d->refusal);
+    if (d->start_error != NULL) {
+        fail(d, d->start_error);
         return;
     }
-    bool has_news = d->watch != NULL;
+    bool was_watching = d->watch != NULL;
     client_watch_free(&d->watch);
-    ask(d, has_news ? STEP_MEMBERS : STEP_SIZE);
+    start_step(d, was_watching ? STEP_MEMBERS : STEP_SIZE);
 }
 
 /* ---- start ----------------------------------------------------------------------------------- */
 
-/* The id that this member gets: its URLs and the token make it. */
+/* Derives this member's ID from its peer URLs and the discovery token. */
 static FALLIBLE find_self(struct discovery_v3 *d, struct errbuf *why)
 {
     const struct config *config = d->config;
@@ -265,14 +267,14 @@ static FALLIBLE find_self(struct discovery_v3 *d, struct errbuf *why)
     struct url_map map = {.items = &own, .count = 1};
     struct initial_cluster initial_cluster = {0};
     TRY(initial_cluster_init(&initial_cluster, &map, config->discovery_token, config->name, why));
-    d->folder = arena_printf(&d->arena, PREFIX "/%s/members/", config->discovery_token);
-    d->own_key = arena_printf(&d->arena, "%s%" PRIx64, d->folder, initial_cluster.self);
+    d->members_prefix = arena_printf(&d->arena, PREFIX "/%s/members/", config->discovery_token);
+    d->own_key = arena_printf(&d->arena, "%s%" PRIx64, d->members_prefix, initial_cluster.self);
     d->own_urls = url_map_text(&d->arena, &map);
     initial_cluster_fini(&initial_cluster);
     return ERR_OK;
 }
 
-/* "user:password", or the password apart. */
+/* --discovery-user is "user:password", unless --discovery-password is set. */
 static void set_user(struct discovery_v3 *d, struct client_options *options)
 {
     const char *user = d->config->discovery_user;
@@ -343,9 +345,9 @@ struct discovery_v3 *discovery_v3_start(struct env *env, struct loop *loop,
     arena_init(&d->arena);
     timer_init(&d->timer, on_timer);
     if (find_self(d, &why) == ERR_OK && open_client(d, env, &why) == ERR_OK) {
-        ask(d, STEP_SIZE);
+        start_step(d, STEP_SIZE);
     } else {
-        d->refusal = arena_printf(&d->arena, "%s", why.text);
+        d->start_error = arena_printf(&d->arena, "%s", why.text);
         timer_start(loop, &d->timer, loop_now(loop));
     }
     return d;

@@ -1,9 +1,8 @@
-/* --discovery-endpoints: members of a new cluster that do not know each other meet at the keys of
- * another etcd, below /_etcd/registry/<--discovery-token>. Each writes its name and URLs there, and
- * waits until there are as many as the key _config/size says. A member that comes too late is told
- * that the cluster is full.
+/* v3 discovery (--discovery-endpoints): the members of a new cluster find each other through the keys below
+ * /_etcd/registry/<--discovery-token> in another etcd. Each registers its name and peer URLs there, and waits until
+ * _config/size members have done so. A member that registers later fails with "cluster is full".
  *
- * Like discovery.h, which does the same with a v2 service, and used like it.
+ * The functions are used like those for v2 discovery in discovery.h.
  *
  * Threads: loop thread only. */
 #ifndef BOOTSTRAP_DISCOVERY_V3_H
@@ -19,7 +18,7 @@ struct discovery_v3;
 struct discovery_v3 *discovery_v3_start(struct env *env, struct loop *loop,
                                         const struct config *config, discovery_done_fn *done,
                                         void *ctx);
-/* NULLs; safe on NULL. Not from done(). */
+/* Sets the pointer to NULL, and accepts NULL. Must not be called from done(). */
 void discovery_v3_free(struct discovery_v3 **discovery);
 
 #endif

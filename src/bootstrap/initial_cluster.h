@@ -1,8 +1,7 @@
-/* How a cluster begins: from the members that --initial-cluster names to their ids, and to the
- * entries that every member's log starts with.
+/* Derives the member IDs, the cluster ID and the first Raft log entries of a new cluster from --initial-cluster.
  *
- * Members that start from the same flags make the same ids and the same entries without talking to
- * each other. The caller has checked the flags (config_check_bootstrap).
+ * Members with the same flags derive the same IDs and entries without communicating. The caller has validated
+ * the flags (config_check_bootstrap).
  *
  * Threads: any. */
 #ifndef BOOTSTRAP_INITIAL_CLUSTER_H
@@ -18,13 +17,13 @@ struct initial_cluster {
     member_id self; /* the member called `name` */
 };
 
-/* ERR_INVALID: two members of one id, or more than raft takes. */
+/* ERR_INVALID: two members have the same ID, or there are more than RAFT_MEMBERS_MAX. */
 FALLIBLE initial_cluster_init(struct initial_cluster *out, const struct url_map *map,
                               const char *token, const char *name, struct errbuf *why);
 void initial_cluster_fini(struct initial_cluster *initial_cluster); /* safe on a zeroed one */
 
-/* The bytes of the entry that makes the member, with one reference. The log begins with one for
- * each member, in ascending order of their ids. */
+/* Returns the payload of the entry that adds `member`; the caller owns one reference. The Raft log begins with
+ * one such entry per member, in ascending order of ID. */
 struct raft_payload *initial_cluster_entry(const struct member *member);
 
 #endif

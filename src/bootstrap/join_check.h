@@ -20,7 +20,7 @@ struct join_check *join_check_new(struct env *env, struct loop *loop, const stru
 void join_check_free(struct join_check **check);
 
 /* Reports the last result, or starts a check if that is old or users have changed since. out->reason is borrowed
- * until the loop turns. */
+ * until the next event-loop iteration. */
 void join_check_poll(struct join_check *check, uint64_t auth_revision,
                      struct Etcdcpb__RejoinCheck *out);
 

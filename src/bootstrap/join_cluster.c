@@ -1,11 +1,11 @@
-/* Two parts, before the addresses are bound and after. A host that may bootstrap the cluster first polls the
- * others (bootstrap.h), and continues here if a cluster exists.
+/* A join has two phases, before and after the addresses are bound. A host that may bootstrap the cluster
+ * first polls the others (bootstrap.h), and continues here if a cluster exists.
  *
- *   look    members -> connect to their peer URLs, which reveals this host's address -> do they match the flags?
+ *   inspect members -> connect to their peer URLs, which reveals this host's address -> do they match the flags?
  *           -> is the name free? -> claim the peer URL and remove its member, if there is one
  *   add     members -> add -> done
  *
- * A pause leads back to the beginning of the part, because the members may have changed. */
+ * A retry restarts its phase, because the members may have changed. */
 #include "bootstrap/join_cluster.h"
 
 #include "base/mem.h"
@@ -46,37 +46,38 @@ struct join_cluster {
     struct config *config;
     struct log log;
     struct arena arena;
-    struct join_contact *contact;         /* This belongs to the current attempt. */
-    const struct join_findings *findings; /* These are the contact's. */
+    struct join_contact *contact;         /* belongs to the current attempt */
+    const struct join_findings *findings; /* borrowed from `contact` */
     const char *file_password; /* This is NULL until it is read; a pipe can be read only once. */
     struct bootstrap *bootstrap;
     bool may_bootstrap; /* The flags allow it, and no cluster has been seen. */
     struct errbuf refusal;
-    struct errbuf obstacle;                   /* This is the reason for the last pause. */
-    struct timer timer;                       /* a pause, or the patience with `dial` */
-    void (*due)(struct join_cluster *join);   /* when the timer is */
-    void (*again)(struct join_cluster *join); /* the beginning of this part */
+    struct errbuf obstacle;                 /* This is the reason for the last pause. */
+    struct timer timer;                     /* ends a backoff, or times out `dial` */
+    void (*due)(struct join_cluster *join); /* called when the timer fires */
+    /* restarts the current phase after a backoff */
+    void (*restart_phase)(struct join_cluster *join);
     mono_ns pause_ns;
-    bool has_removed; /* a previous member at this address */
-    /* Looking. */
+    bool has_removed; /* A previous member at this address has been removed. */
+    /* The first phase: join_cluster_find_host(). */
     struct dial *dial;
     struct target *targets;
     size_t target_count;
     size_t next_target;
-    const char *on_loopback; /* a member that only this machine reaches, and its URL; NULL: none */
+    const char *on_loopback; /* describes a member with a loopback peer URL; NULL: none */
     struct errbuf unreached;
     const char *host;    /* this host's address */
     bool has_host;       /* The members have been reached from that address. */
     uint64_t cluster_id; /* 0: no cluster has matched the flags yet */
-    member_id
-        namesake; /* This member has the same name, and --dead-member-timeout will replace it. */
+    /* This member has the same name, and --dead-member-timeout will replace it. */
+    member_id namesake;
     struct join_claim *claim;
     mono_ns claimed_at;
     member_id removed;  /* The last request was to remove this member. */
     member_id reserved; /* `etcdctl member add` has added this voter for this host. */
-    /* Adding. */
+    /* The second phase: join_cluster_add(). */
     bool may_be_added;      /* An earlier attempt may have succeeded without a response. */
-    struct errbuf learners; /* This names those of the last member list. */
+    struct errbuf learners; /* describes the learners in the last member list */
     struct joined result;
     join_cluster_done_fn *done;
     void *ctx;
@@ -152,7 +153,7 @@ static FALLIBLE record_result(struct join_cluster *join, struct errbuf *why)
     return join_record_save(join->config, join->env->disk, &join->result, why);
 }
 
-/* ---- pauses and ends ------------------------------------------------------------------------- */
+/* ---- retries and failures ------------------------------------------------------------------------- */
 
 static void on_timer(struct timer *timer)
 {
@@ -160,7 +161,7 @@ static void on_timer(struct timer *timer)
     join->due(join);
 }
 
-static void after(struct join_cluster *join, mono_ns ns, void (*due)(struct join_cluster *join))
+static void schedule(struct join_cluster *join, mono_ns ns, void (*due)(struct join_cluster *join))
 {
     join->due = due;
     timer_start(join->loop, &join->timer, loop_now(join->loop) + ns);
@@ -171,10 +172,10 @@ static void refuse_now(struct join_cluster *join)
     join->done(join->ctx, join->refusal.text);
 }
 
-/* The sentence is in join->refusal. done() comes from the loop. */
+/* Fails the join with the error message in join->refusal. done() is called from the loop. */
 static void refuse(struct join_cluster *join)
 {
-    after(join, 0, refuse_now);
+    schedule(join, 0, refuse_now);
 }
 
 static void wait_for(struct join_cluster *join, const char *what, const char *error)
@@ -182,13 +183,13 @@ static void wait_for(struct join_cluster *join, const char *what, const char *er
     errf(&join->obstacle, ERR_AGAIN, "cannot %s: %s", what, error);
     LOG_WARN(&join->log, "waiting for the cluster to accept this member", log_str("step", what),
              log_error(error), log_duration("backoff", (int64_t)join->pause_ns));
-    after(join, join->pause_ns, join->again);
+    schedule(join, join->pause_ns, join->restart_phase);
     join->pause_ns = MIN(join->pause_ns * 2, PAUSE_MAX_NS);
 }
 
-/* Whether the request was answered; else it is waited or refused. */
-static bool is_answered(struct join_cluster *join, const struct client_result *result,
-                        const char *what)
+/* Returns true if the request has succeeded. Otherwise it schedules a retry, or fails the join. */
+static bool check_result(struct join_cluster *join, const struct client_result *result,
+                         const char *what)
 {
     if (result->status == GRPC_OK) {
         return true;
@@ -224,7 +225,7 @@ static FALLIBLE make_client_options(struct join_cluster *join, struct client_opt
     return ERR_OK;
 }
 
-static void ask_members(struct join_cluster *join, join_contact_fn *done)
+static void request_members(struct join_cluster *join, join_contact_fn *done)
 {
     struct client_options options;
     join_contact_free(&join->contact);
@@ -241,7 +242,7 @@ static bool has_members(struct join_cluster *join, const struct join_findings *f
 {
     join->findings = findings;
     if (findings->list == NULL) {
-        return is_answered(join, &findings->failure, findings->failed_step);
+        return check_result(join, &findings->failure, findings->failed_step);
     }
     if (findings->list->header->cluster_id == 0) {
         errf(&join->refusal, ERR_INVALID,
@@ -385,7 +386,7 @@ static bool may_replace(struct join_cluster *join, const Etcdserverpb__Member *f
 static void wait_for_claim(struct join_cluster *join, const char *error)
 {
     if (loop_now(join->loop) - join->claimed_at < CLAIM_QUIET_NS) {
-        after(join, CLAIM_RETRY_NS, join->again);
+        schedule(join, CLAIM_RETRY_NS, join->restart_phase);
     } else {
         wait_for(join, "replace the member at this peer URL", error);
     }
@@ -396,14 +397,14 @@ static void on_removed(void *ctx, const struct client_result *result, void *)
     struct join_cluster *join = ctx;
     if (result->status == GRPC_UNAVAILABLE || result->status == GRPC_NOT_FOUND) {
         wait_for_claim(join, result->error);
-    } else if (is_answered(join, result, "remove the previous member at this address")) {
+    } else if (check_result(join, result, "remove the previous member at this address")) {
         LOG_WARN(&join->log,
                  "this host has lost its data; removed its old member ID from the cluster, and "
                  "rejoining as a new member",
                  log_hex("removed-member-id", join->removed));
         join->pause_ns = NS_PER_SEC;
         /* A cluster that keeps listing a member at this address must not cause a busy loop. */
-        after(join, join->has_removed ? CLAIM_RETRY_NS : 0, join->again);
+        schedule(join, join->has_removed ? CLAIM_RETRY_NS : 0, join->restart_phase);
         join->has_removed = true;
     }
 }
@@ -415,8 +416,8 @@ static void remove_member(struct join_cluster *join, const Etcdserverpb__Member 
     join_contact_change(join->contact, METHOD_MEMBER_REMOVE, &remove, on_removed);
 }
 
-/* Ends the first part, once no member is in this host's way. */
-static void clear_place(struct join_cluster *join)
+/* Ends the first phase, once no existing member has this host's name or peer URL. */
+static void resolve_conflicts(struct join_cluster *join)
 {
     const struct config *config = join->config;
     const Etcdserverpb__MemberListResponse *list = join->findings->list;
@@ -466,7 +467,7 @@ static void use_host(struct join_cluster *join, const char *host)
         return;
     }
     join->has_host = true;
-    clear_place(join);
+    resolve_conflicts(join);
 }
 
 static void on_connected(struct sock *sock, const struct errbuf *why, void *ctx)
@@ -484,7 +485,7 @@ static void on_connected(struct sock *sock, const struct errbuf *why, void *ctx)
     }
     sock_local_addr(sock, &local);
     sock_close(&sock);
-    /* A socket of the file system has no port: the cluster is on this machine. */
+    /* A Unix socket has no IP address, and means that the cluster is on this machine. */
     bool is_ip = host_port_split(slice_str(local.text), &host, &port, NULL) == ERR_OK &&
                  ip_parse(host, NULL) != 0;
     const char *text =
@@ -501,7 +502,7 @@ static void on_connected(struct sock *sock, const struct errbuf *why, void *ctx)
     use_host(join, text);
 }
 
-static void on_silence(struct join_cluster *join)
+static void on_dial_timeout(struct join_cluster *join)
 {
     const struct target *target = &join->targets[join->next_target - 1];
     net_connect_cancel(&join->dial);
@@ -517,7 +518,7 @@ static void dial_next(struct join_cluster *join)
         return;
     }
     const struct target *target = &join->targets[join->next_target++];
-    after(join, DIAL_NS, on_silence);
+    schedule(join, DIAL_NS, on_dial_timeout);
     join->dial = net_connect(join->env->net, target->host, target->port, on_connected, join);
 }
 
@@ -552,13 +553,14 @@ static void on_members_seen(void *ctx, const struct join_findings *findings)
 {
     struct join_cluster *join = ctx;
     const Etcdserverpb__MemberListResponse *list = findings->list;
-    /* A host that may bootstrap must not adapt to a stranger. Any other needs its address for the comparison. */
+    /* A host that may bootstrap verifies the cluster first, so that it takes no address from an unrelated one.
+     * Any other host needs its address for that verification. */
     if (!has_members(join, findings) ||
         (join->may_bootstrap && !is_intended_cluster(join, findings))) {
         return;
     }
     if (join->has_host) {
-        clear_place(join);
+        resolve_conflicts(join);
         return;
     }
     join->target_count = join->next_target = 0;
@@ -573,7 +575,7 @@ static void on_members_seen(void *ctx, const struct join_findings *findings)
         return;
     }
     if (join->on_loopback != NULL) {
-        /* Such a URL leads to this machine, wherever the member is: ask the way to the cluster itself. */
+        /* A loopback URL leads to this machine wherever the member is, so dial the --join endpoints instead. */
         join->target_count = 0;
         for (size_t i = 0; i < join->config->join.count; i++) {
             struct endpoint endpoint;
@@ -586,9 +588,9 @@ static void on_members_seen(void *ctx, const struct join_findings *findings)
     dial_next(join);
 }
 
-static void look(struct join_cluster *join)
+static void inspect_cluster(struct join_cluster *join)
 {
-    ask_members(join, on_members_seen);
+    request_members(join, on_members_seen);
 }
 
 /* ---- a cluster that may not exist yet -------------------------------------------------------- */
@@ -602,7 +604,7 @@ static void on_bootstrap_done(void *ctx, const struct joined *joined, const char
         return;
     }
     if (joined == NULL) {
-        look(join);
+        inspect_cluster(join);
         return;
     }
     join->result = *joined;
@@ -638,7 +640,7 @@ static void find_cluster(struct join_cluster *join)
                  "cannot tell which --join URL belongs to this host, so it will join an existing "
                  "cluster but not bootstrap a new one",
                  log_error(why.text));
-        look(join);
+        inspect_cluster(join);
     } else if (needs_host && config_set_host(join->config, join->host, &join->refusal) != ERR_OK) {
         refuse(join);
     } else if (join->may_bootstrap) {
@@ -647,13 +649,13 @@ static void find_cluster(struct join_cluster *join)
         join->bootstrap =
             bootstrap_start(join->env, join->loop, join->config, &options, on_bootstrap_done, join);
     } else {
-        look(join);
+        inspect_cluster(join);
     }
 }
 
 /* ---- adding this member ---------------------------------------------------------------------- */
 
-/* The members of the reply, of which `self` is this one. */
+/* Records the member list, in which `self` is this member's ID, and completes the join. */
 static void finish(struct join_cluster *join, uint64_t self, Etcdserverpb__Member *const *members,
                    size_t count)
 {
@@ -710,7 +712,7 @@ static void on_added(void *ctx, const struct client_result *result, void *reply)
         wait_for(join, "add this member", text.text);
         return;
     }
-    if (!is_answered(join, result, "add this member")) {
+    if (!check_result(join, result, "add this member")) {
         return;
     }
     if (added->header == NULL || added->header->cluster_id != join->cluster_id) {
@@ -795,10 +797,10 @@ static void report_success(struct join_cluster *join)
 static void add(struct join_cluster *join)
 {
     if (join->result.member_id != RAFT_NONE) { /* The bootstrap has made this host a member. */
-        after(join, 0, report_success);
+        schedule(join, 0, report_success);
         return;
     }
-    ask_members(join, on_members);
+    request_members(join, on_members);
 }
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
@@ -817,13 +819,13 @@ struct join_cluster *join_cluster_new(struct env *env, struct loop *loop, struct
     return join;
 }
 
-static void begin(struct join_cluster *join, void (*part)(struct join_cluster *join),
+static void begin(struct join_cluster *join, void (*phase)(struct join_cluster *join),
                   join_cluster_done_fn *done, void *ctx)
 {
     join->done = done;
     join->ctx = ctx;
-    join->again = part;
-    part(join);
+    join->restart_phase = phase;
+    phase(join);
 }
 
 void join_cluster_find_host(struct join_cluster *join, join_cluster_done_fn *done, void *ctx)

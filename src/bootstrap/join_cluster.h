@@ -13,10 +13,10 @@
  * this host's peer URL is removed first, if the cluster's own connections prove that this host has taken its
  * place (join_claim.h). Its ID is never reused, because the leader counts on what it has acknowledged.
  *
- * Each step is tried until the cluster takes it: a cluster that is away, busy or not healthy is waited
- * for, with a line in the log. Only what waiting cannot mend is a refusal.
+ * While the cluster is unreachable, busy or unhealthy, each step is retried with a warning. The join fails only
+ * on errors that the operator has to correct.
  *
- * The new member is a learner. It becomes a voter by itself (server/background/members/roster.c).
+ * The new member is a learner. It is promoted automatically (server/background/members/roster.c).
  *
  * Threads: loop thread only. */
 #ifndef BOOTSTRAP_JOIN_CLUSTER_H
@@ -32,7 +32,7 @@ FALLIBLE join_cluster_recall(struct config *config, struct env *env, bool *is_du
                              struct joined *joined_out, struct errbuf *why);
 
 struct join_cluster;
-/* `why` is NULL when it is done, else a sentence for who has given the flags. Called once, from the loop. */
+/* Called once, from the loop. `why` is NULL on success, or else an error message for the operator. */
 typedef void join_cluster_done_fn(void *ctx, const char *why);
 
 /* Borrows the configuration until join_cluster_free(). */
@@ -43,9 +43,9 @@ void join_cluster_add(struct join_cluster *join, join_cluster_done_fn *done, voi
 const char *join_cluster_obstacle(const struct join_cluster *join);
 /* Returns true if join_cluster_find_host() has found no cluster, and this host has to restore one instead. */
 bool join_cluster_must_restore(const struct join_cluster *join);
-/* Who this member is. The caller owns the set of members. */
+/* Returns the IDs and the member list. The caller owns the member set. */
 struct joined join_cluster_result(struct join_cluster *join);
-/* NULLs; safe on NULL. Not from done(). */
+/* Sets the pointer to NULL, and accepts NULL. Must not be called from done(). */
 void join_cluster_free(struct join_cluster **join);
 
 /* For a member without a WAL. ERR_CORRUPT: its database has entries. It changes nothing. */

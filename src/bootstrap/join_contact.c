@@ -30,8 +30,8 @@ struct join_contact {
     uint64_t cluster_id;
     struct endpoint_calls *calls;
     struct join_findings findings;
-    bool is_asking;
-    struct timer timer;          /* It ends the asking. */
+    bool is_collecting;
+    struct timer timer;          /* It ends the wait for responses. */
     const struct remote *source; /* This endpoint has sent the list. */
     join_contact_fn *done;
     void *ctx;
@@ -107,14 +107,14 @@ static void read_list(struct endpoint_calls *calls, const struct client_result *
     }
 }
 
-/* Most endpoints reject one or two of the three calls, which only means that they are something else. */
+/* Most endpoints reject one or two of the three calls, which only means that they are another kind of server. */
 static void contact_on_response(struct client_call *call, const struct client_result *result,
                                 struct slice reply)
 {
     struct endpoint_calls *calls = call->ctx;
     struct join_contact *contact = calls->contact;
     struct errbuf why;
-    if (!contact->is_asking) {
+    if (!contact->is_collecting) {
         return;
     }
     if (call == &calls->list) {
@@ -148,7 +148,7 @@ static void contact_on_connection(void *ctx, const char *endpoint, bool is_conne
             contact->calls[i].is_down = !is_connected;
         }
     }
-    if (contact->is_asking && !is_connected) {
+    if (contact->is_collecting && !is_connected) {
         note_failure(contact, GRPC_UNAVAILABLE, why);
         end_if_complete(contact);
     }
@@ -182,7 +182,7 @@ static void contact_on_login(struct client *, const struct client_result *result
     }
     list.linearizable = true;
     contact->findings.failed_step = "list its members";
-    contact->is_asking = true;
+    contact->is_collecting = true;
     for (size_t i = 0; i < contact->findings.count; i++) {
         struct endpoint_calls *calls = &contact->calls[i];
         start_call(calls, &calls->list, method_path(METHOD_MEMBER_LIST),
@@ -199,7 +199,7 @@ static void contact_on_login(struct client *, const struct client_result *result
 static void contact_on_timer(struct timer *timer)
 {
     struct join_contact *contact = CONTAINER_OF(timer, struct join_contact, timer);
-    contact->is_asking = false;
+    contact->is_collecting = false;
     if (contact->findings.failure.status == GRPC_OK) {
         note_failure(contact, GRPC_UNAVAILABLE, client_connection_error(contact->client));
     }

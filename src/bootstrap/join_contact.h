@@ -1,5 +1,5 @@
-/* One contact with the endpoints of --join: it logs in, and asks each endpoint what it is and for its member list.
- * A membership change then goes to the endpoint whose list it is based on, and never to one that may belong to
+/* One contact with the endpoints of --join: it logs in, and requests each endpoint's identity and member list. A
+ * membership change then goes to the endpoint whose list it is based on, and never to one that may belong to
  * another cluster. Each attempt to join makes a new contact, so that names are resolved again.
  *
  * Threads: loop thread only. */
@@ -39,7 +39,7 @@ void join_contact_change(struct join_contact *contact, enum method_id method, co
 /* Sets the pointer to NULL, and accepts NULL. No callback follows. */
 void join_contact_free(struct join_contact **contact);
 
-/* Returns true for a failure that the operator has to correct. Any other may pass. */
+/* Returns true for a failure that the operator has to correct. Any other may be transient. */
 bool join_is_refusal(const struct client_result *result);
 
 /* Reads --join-password-file into the arena. The file holds one line; its line ending is not part of the password.

@@ -1,5 +1,5 @@
-/* Asks each endpoint of --join once which cluster it serves. The request is AuthStatus, which needs no user
- * and is linearizable, so only a member of a cluster with a quorum responds.
+/* Queries each endpoint of --join once for its cluster ID. The request is AuthStatus, which needs no user and is
+ * linearizable, so only a member of a cluster with a quorum responds.
  *
  * Threads: loop thread only. */
 #ifndef BOOTSTRAP_JOIN_SURVEY_H

@@ -1,6 +1,6 @@
-/* Source: etcd's bootstrapExistingClusterNoWAL: the members are asked one after the other, in the order
- * of their URLs. etcd believes the first that answers. Here the next one is asked when a list does not fit
- * --initial-cluster: a member that has joined just before still reads what the log says of older times. */
+/* Source: upstream's bootstrapExistingClusterNoWAL. The other members are queried one at a time, in the order of
+ * their URLs. Upstream trusts the first response. Here the next member is tried if a list does not match
+ * --initial-cluster, because a member that has just joined may still be replaying older membership changes. */
 #include "bootstrap/joining.h"
 
 #include "base/mem.h"
@@ -15,8 +15,8 @@
 
 #include <stdlib.h>
 
-#define ANSWER_NS (10 * NS_PER_SEC)
-#define ANSWER_MAX ((size_t)1 << 20)
+#define RESPONSE_NS (10 * NS_PER_SEC)
+#define RESPONSE_LEN_MAX ((size_t)1 << 20)
 #define NO_CLUSTER_INFO                                                                            \
     "cannot fetch cluster info from peer urls: could not retrieve cluster information from the "   \
     "given URLs"
@@ -33,11 +33,10 @@ struct joining {
     struct http_client *client;
     struct tls *tls;
     struct http_fetch *fetch;
-    struct joined joined; /* as the list says; with members while the cluster's version is asked */
+    struct joined joined; /* from the accepted list; has members only while /version is requested */
     struct same_urls same;
-    struct errbuf
-        refusal;        /* why the flags, or the first list of members, do not fit; "": they may */
-    struct timer timer; /* for what is known to fail */
+    struct errbuf refusal; /* why the flags or the first member list were rejected; "": no error */
+    struct timer timer;    /* reports a failure from the loop */
     joining_done_fn *done;
     void *ctx;
 };
@@ -72,9 +71,9 @@ FALLIBLE joining_read_members(const struct config *config, const struct resolver
     return ERR_OK;
 }
 
-/* ---- the answer ------------------------------------------------------------------------------ */
+/* ---- responses ------------------------------------------------------------------------------ */
 
-/* One entry of the list, in `out`, whose memory the caller releases. */
+/* Parses one entry of the member list into `out`, which the caller releases. */
 static FALLIBLE read_member(struct joining *joining, const struct json *one, struct url_list *urls,
                             struct member *out, struct errbuf *why)
 {
@@ -95,8 +94,8 @@ static FALLIBLE read_member(struct joining *joining, const struct json *one, str
     return err;
 }
 
-/* The entry of --initial-cluster that has these URLs and no member yet. Texts come first: a name that
- * cannot be resolved at the moment keeps no other member from being found. */
+/* Returns the unmatched entry of --initial-cluster that has these URLs, or NULL. URLs are compared as text
+ * first, so that one unresolvable name does not keep the other members from matching. */
 static const struct url_map_entry *find_entry(struct joining *joining, const struct url_list *urls,
                                               bool *is_taken, const char **reason)
 {
@@ -163,53 +162,53 @@ static FALLIBLE match(struct joining *joining, const struct json *members, struc
     if (has_too_many_learners(joining, members)) {
         return errf(why, ERR_INVALID, "membership: too many learner members in cluster");
     }
-    /* Each entry has its member, and one entry is this one's; but a stranger may have sent the ids. */
+    /* Every entry is matched, including this member's, but the response is untrusted and may contain the ID 0. */
     return joined->member_id != 0
                ? ERR_OK
                : errf(why, ERR_INVALID,
                       "the member list received from the cluster has no ID for this member");
 }
 
-static void ask_next(struct joining *joining);
+static void query_next_member(struct joining *joining);
 
-static void ask(struct joining *joining, const char *url, const char *target,
-                http_fetch_done_fn *done)
+static void send_get(struct joining *joining, const char *url, const char *target,
+                     http_fetch_done_fn *done)
 {
     const struct http_fetch_options options = {
         .url = url,
         .method = "GET",
         .target = target,
-        .response_max = ANSWER_MAX,
-        .total_ns = ANSWER_NS,
+        .response_max = RESPONSE_LEN_MAX,
+        .total_ns = RESPONSE_NS,
         .done = done,
         .ctx = joining,
     };
     joining->fetch = http_fetch_start(joining->client, &options);
 }
 
-/* The version of the cluster is above this member's. No answer is no objection: the log has the version,
- * too, and a member that applies it ends there. */
-static bool is_too_new(struct joining *joining, const struct http_fetch_response *answer)
+/* Returns true if the cluster version is higher than this member's. A failed request counts as compatible: the
+ * Raft log contains the version too, and this member exits when it applies one that is too high. */
+static bool is_too_new(struct joining *joining, const struct http_fetch_response *response)
 {
     struct json *versions = NULL;
     struct version cluster;
     struct version own;
     enum err err = version_read(SLICE(CONFIG_ETCD_VERSION), &own);
     ASSERT(err == ERR_OK);
-    return answer->err == ERR_OK && answer->status == 200 &&
-           json_parse(&joining->arena, answer->body, &versions, NULL) == ERR_OK &&
+    return response->err == ERR_OK && response->status == 200 &&
+           json_parse(&joining->arena, response->body, &versions, NULL) == ERR_OK &&
            version_read(json_string_or(json_get(versions, "etcdcluster"), SLICE_EMPTY), &cluster) ==
                ERR_OK &&
            version_cmp(cluster, own) > 0;
 }
 
-static void on_version(struct http_fetch *, const struct http_fetch_response *answer, void *ctx)
+static void on_version(struct http_fetch *, const struct http_fetch_response *response, void *ctx)
 {
     struct joining *joining = ctx;
     struct joined joined = joining->joined;
     joining->fetch = NULL;
     joining->joined.members = NULL;
-    if (is_too_new(joining, answer)) {
+    if (is_too_new(joining, response)) {
         member_set_free(&joined.members);
         joining->done(joining->ctx, NULL, "incompatible with current running cluster");
         return;
@@ -217,7 +216,8 @@ static void on_version(struct http_fetch *, const struct http_fetch_response *an
     joining->done(joining->ctx, &joined, NULL);
 }
 
-static void on_answer(struct http_fetch *fetch, const struct http_fetch_response *answer, void *ctx)
+static void on_member_list(struct http_fetch *fetch, const struct http_fetch_response *response,
+                           void *ctx)
 {
     struct joining *joining = ctx;
     struct json *members = NULL;
@@ -225,20 +225,20 @@ static void on_answer(struct http_fetch *fetch, const struct http_fetch_response
     struct joined joined = {0};
     struct errbuf why = {""};
     joining->fetch = NULL;
-    bool is_answer = answer->err == ERR_OK && answer->status == 200 &&
-                     http_fetch_field(fetch, "X-Etcd-Cluster-ID", &cluster) &&
-                     slice_hex_to_u64(cluster, &joined.cluster_id) == ERR_OK &&
-                     joined.cluster_id != 0 &&
-                     json_parse(&joining->arena, answer->body, &members, &why) == ERR_OK &&
-                     members->kind == JSON_ARRAY && members->children.count > 0;
-    if (!is_answer) {
+    bool is_member_list = response->err == ERR_OK && response->status == 200 &&
+                          http_fetch_field(fetch, "X-Etcd-Cluster-ID", &cluster) &&
+                          slice_hex_to_u64(cluster, &joined.cluster_id) == ERR_OK &&
+                          joined.cluster_id != 0 &&
+                          json_parse(&joining->arena, response->body, &members, &why) == ERR_OK &&
+                          members->kind == JSON_ARRAY && members->children.count > 0;
+    if (!is_member_list) {
         errf(&why, ERR_INVALID, "%s",
-             answer->err == ERR_OK ? "the response contains no member list" : answer->why);
+             response->err == ERR_OK ? "the response contains no member list" : response->why);
     } else {
         joined.members = member_set_new(joined.cluster_id);
         if (match(joining, members, &joined, &why) == ERR_OK) {
             joining->joined = joined;
-            ask(joining, joining->urls[joining->next - 1], "/version", on_version);
+            send_get(joining, joining->urls[joining->next - 1], "/version", on_version);
             return;
         }
         member_set_free(&joined.members);
@@ -246,25 +246,25 @@ static void on_answer(struct http_fetch *fetch, const struct http_fetch_response
     }
     LOG_WARN(&joining->log, "failed to get cluster response",
              log_str("address", joining->urls[joining->next - 1]), log_error(why.text));
-    ask_next(joining);
+    query_next_member(joining);
 }
 
-/* ---- asking ---------------------------------------------------------------------------------- */
+/* ---- requests ---------------------------------------------------------------------------------- */
 
-static void on_nobody(struct timer *timer)
+static void report_failure(struct timer *timer)
 {
     struct joining *joining = CONTAINER_OF(timer, struct joining, timer);
     joining->done(joining->ctx, NULL,
                   joining->refusal.text[0] != 0 ? joining->refusal.text : NO_CLUSTER_INFO);
 }
 
-static void ask_next(struct joining *joining)
+static void query_next_member(struct joining *joining)
 {
     if (joining->next == joining->url_count) {
         timer_start(joining->loop, &joining->timer, loop_now(joining->loop));
         return;
     }
-    ask(joining, joining->urls[joining->next++], "/members", on_answer);
+    send_get(joining, joining->urls[joining->next++], "/members", on_member_list);
 }
 
 static int by_text(const void *a, const void *b)
@@ -272,6 +272,7 @@ static int by_text(const void *a, const void *b)
     return strcmp(*(const char *const *)a, *(const char *const *)b);
 }
 
+/* Collects the peer URLs of the other members, sorted. */
 static void find_others(struct joining *joining)
 {
     size_t count = 0;
@@ -309,7 +310,7 @@ struct joining *joining_start(struct env *env, struct loop *loop, const struct c
     joining->done = done;
     joining->ctx = ctx;
     arena_init(&joining->arena);
-    timer_init(&joining->timer, on_nobody);
+    timer_init(&joining->timer, report_failure);
     joining->same = (struct same_urls){.arena = &joining->arena,
                                        .resolver = env->resolver,
                                        .log = &joining->log,
@@ -317,7 +318,7 @@ struct joining *joining_start(struct env *env, struct loop *loop, const struct c
     if (joining_read_members(config, env->resolver, &joining->map, &joining->refusal) == ERR_OK) {
         find_others(joining);
     }
-    ask_next(joining);
+    query_next_member(joining);
     return joining;
 }
 

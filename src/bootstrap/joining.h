@@ -1,5 +1,5 @@
-/* A member that joins a running cluster (--initial-cluster-state existing) asks the cluster first: the list of
- * members has the id that `etcdctl member add` has given it, and where the others are.
+/* --initial-cluster-state=existing: a new member fetches the member list from the running cluster. The list has the
+ * ID that `etcdctl member add` has assigned to it, and the other members' URLs. For --join, see join_cluster.h.
  *
  *   if (joining_is_due(config, disk, &is_due, &why) == ERR_OK && is_due) {
  *       joining = joining_start(env, loop, config, done, ctx);    // then server_open() with its result
@@ -17,15 +17,16 @@ struct member_set;
 struct joined {
     uint64_t member_id;
     uint64_t cluster_id;
-    struct member_set *members; /* all of them, this one too; who keeps the answer frees the set */
-    bool
-        is_initial_member; /* The cluster is new, and this member writes the initial entries for `members`. */
-    bool
-        is_recorded; /* It comes from join_record.h, so --join or `etcdutl recover` has added the member. */
+    struct member_set *members; /* includes this member; the receiver of the struct frees it */
+    /* The cluster is new, and this member writes the initial entries for `members`. */
+    bool is_initial_member;
+    /* It comes from join_record.h, so --join or `etcdutl recover` has added the member. */
+    bool is_recorded;
     bool must_restore; /* This host has to carry out --restore-from, and to discard the rest. */
 };
 
-/* The flags say so, and there is no log yet, in which both ids stand. */
+/* Sets *out if --initial-cluster-state is "existing" and there is no WAL yet, which would hold the member and
+ * cluster IDs. */
 FALLIBLE joining_is_due(const struct config *config, struct disk *disk, bool *out,
                         struct errbuf *why);
 
@@ -34,13 +35,13 @@ FALLIBLE joining_read_members(const struct config *config, const struct resolver
                               struct url_map *out, struct errbuf *why);
 
 struct joining;
-/* `joined` is NULL when it cannot join, and `why` then says in etcd's words what is in the way. Else the
- * callee copies the struct, and owns its members. */
+/* On failure, `joined` is NULL and `why` is upstream's error message. Otherwise the callee copies the struct,
+ * and owns its members. */
 typedef void joining_done_fn(void *ctx, const struct joined *joined, const char *why);
 /* done() is called once, from the loop. */
 struct joining *joining_start(struct env *env, struct loop *loop, const struct config *config,
                               joining_done_fn *done, void *ctx);
-/* NULLs; safe on NULL. Not from done(). */
+/* Sets the pointer to NULL, and accepts NULL. Must not be called from done(). */
 void joining_free(struct joining **joining);
 
 #endif

@@ -1,7 +1,7 @@
-/* Decides whether the hosts of a bootstrap ask for the same restore, which only one of them performs.
+/* Decides whether the hosts of a bootstrap request the same restore, which only one of them performs.
  *
- * If both hosts have their source, a snapshot is compared by its hash, and a backup by the names of its files. Otherwise
- * the paths must be equal.
+ * If both hosts have their source, a snapshot is compared by its hash, and a backup by the names of its files.
+ * Otherwise the paths must be equal.
  *
  * Threads: any; describing reads a few bytes of the snapshot, or lists the backup. */
 #ifndef BOOTSTRAP_RESTORE_MATCH_H

@@ -8,7 +8,7 @@
 #define SIGNAL_TERMINATE 15
 #define RECOMMENDED_REQUEST_BYTES CONFIG_REQUEST_WARN
 
-/* ---- pieces
+/* ---- helpers
  * ---------------------------------------------------------------------------------------- */
 
 /* A scratch arena for the texts of one line. */
@@ -68,7 +68,7 @@ static const char *join(struct scratch *scratch, const struct config_strings *li
     return copy;
 }
 
-/* Powers of ten, one digit behind the point below ten: what etcd's humanize does. */
+/* Formats like upstream's humanize package: decimal units, with one fractional digit for values below 10. */
 void startup_log_bytes(uint64_t bytes, struct buf *out)
 {
     static const char *const units[] = {"B", "kB", "MB", "GB", "TB", "PB", "EB"};
@@ -89,8 +89,8 @@ void startup_log_bytes(uint64_t bytes, struct buf *out)
 
 /* ---- before the server --------------------------------------------------------------------- */
 
-/* A certificate beside an address without TLS: everybody is served in the clear there, which may not be what
- * the certificate was given for. Compatibility: etcd's lines and fields. */
+/* Warns if TLS flags are set for a URL without TLS: its traffic is cleartext, which the operator may not intend.
+ * Compatibility: upstream's messages and fields. */
 static void warn_of_plain(const struct log *log, const struct config_tls *tls,
                           const struct url_list *list, bool is_client)
 {
@@ -155,7 +155,7 @@ void startup_log_server(const struct config *config, bool is_initialized, unsign
     scratch_init(&s, config);
     bool has_quota = config->quota_backend_bytes != 0;
     uint64_t election_ticks = config->election_ticks;
-    struct slice discovery_user; /* without the password, which may be behind a colon */
+    struct slice discovery_user; /* without the password, which may follow a colon */
     slice_split(slice_str(config->discovery_user), ':', &discovery_user);
     LOG_INFO(
         &s.log, "starting an etcd server", log_str("etcd-version", CONFIG_ETCD_VERSION),
@@ -442,7 +442,7 @@ void startup_log_signal(const struct config *config, int signum)
     LOG_INFO(&log, "received signal; shutting down", log_str("signal", name));
 }
 
-/* The two lines around the end have the same fields. */
+/* The "closing" and "closed" messages have the same fields. */
 static void log_end(const struct config *config, const char *message)
 {
     struct scratch s;

@@ -1,19 +1,18 @@
-/* The lines a member logs from start to stop, worded as etcd 3.6's.
+/* The messages that a member logs from start to shutdown, worded as in upstream etcd 3.6.
  *
- * Scripts, test harnesses and log scrapers wait for these messages and read their fields, so they
- * have one home. They come in the order of this header. "ready to serve client requests" and the
- * line behind it are waited for most: requests may be sent from then on. "closed etcd server" is
- * the last.
+ * Scripts, test harnesses and log scrapers wait for these messages and read their fields, so they are kept in
+ * one module. They are logged in the order of this header. Most tools wait for "ready to serve client requests"
+ * or the message after it. "closed etcd server" is the last.
  *
- * Differs from etcd: `caller` names our files, `go-version` is "none", there is no `stacktrace`.
+ * Differences from upstream: `caller` names our files, `go-version` is "none", and there is no `stacktrace`.
  *
- * Threads: loop thread. Nothing is kept. */
+ * Threads: loop thread only; the functions hold no state. */
 #ifndef CONFIG_STARTUP_LOG_H
 #define CONFIG_STARTUP_LOG_H
 
 #include "config/config.h"
 
-/* Who we are, for lines that say so. */
+/* The local member's IDs, for the messages that include them. */
 struct startup_log_member {
     uint64_t member_id;
     uint64_t cluster_id;
@@ -25,8 +24,8 @@ struct startup_log_member {
 void startup_log_peer_listeners(const struct config *config);
 /* "configuring client listeners". */
 void startup_log_client_listeners(const struct config *config);
-/* "starting an etcd server", with every setting. `is_initialized`: the data directory has a
- * member, whose cluster then is not shown. */
+/* "starting an etcd server", with every setting. `is_initialized`: the data directory exists, so the initial
+ * cluster is omitted. */
 void startup_log_server(const struct config *config, bool is_initialized, unsigned cpu_count);
 /* "opened backend db". */
 void startup_log_backend(const struct config *config, int64_t took_ns);
@@ -34,16 +33,16 @@ void startup_log_backend(const struct config *config, int64_t took_ns);
 void startup_log_new_member(const struct config *config, const struct startup_log_member *member);
 void startup_log_old_member(const struct config *config, const struct startup_log_member *member,
                             uint64_t commit_index);
-/* What an initialized member finds: "recovered v3 backend". */
+/* "recovered v3 backend", on a restart. */
 void startup_log_recovered_backend(const struct config *config, uint64_t size,
                                    uint64_t size_in_use);
-/* From a snapshot file: "enabled capabilities for version" and "set cluster version from store" of
- * "3.6.0"; "recovered/added member from store", once a member. */
+/* From a snapshot file: "enabled capabilities for version" and "set cluster version from store" of "3.6.0";
+ * "recovered/added member from store", once per member. */
 void startup_log_recovered_version(const struct config *config, const char *cluster_version);
 void startup_log_recovered_member(const struct config *config,
                                   const struct startup_log_member *self, uint64_t id,
                                   const char *const *peer_urls, size_t url_count, bool is_learner);
-/* "enabled backend quota with default value" and its kin; "exceeded recommended request limit". */
+/* "enabled backend quota with default value" and its variants; "exceeded recommended request limit". */
 void startup_log_limits(const struct config *config);
 
 /* ---- while it starts ------------------------------------------------------------------------- */
@@ -74,8 +73,8 @@ enum startup_log_traffic {
     STARTUP_LOG_GRPC,
     STARTUP_LOG_HTTP,
 };
-/* "ready to serve client requests" and "serving client traffic securely", or, without TLS, "insecurely;
- * this is strongly discouraged!", once a client listener, after the member has been published. */
+/* "ready to serve client requests" and "serving client traffic securely", or, without TLS, "insecurely; this is
+ * strongly discouraged!", once per client listener, after the member has been published. */
 void startup_log_ready(const struct config *config, enum startup_log_traffic traffic,
                        const struct url *address);
 /* "notifying init daemon" and "successfully notified init daemon". */
@@ -96,7 +95,7 @@ void startup_log_peer_stopped(const struct config *config, const char *address);
 /* "closed etcd server": the last line. */
 void startup_log_closed(const struct config *config);
 
-/* Bytes as etcd's logs show them: "2.1 GB", "17 kB", "9 B". Appends. */
+/* Appends a size as upstream logs it: "2.1 GB", "17 kB", "9 B". */
 void startup_log_bytes(uint64_t bytes, struct buf *out);
 
 #endif

@@ -29,7 +29,7 @@ static struct tls_names names_of(const struct config_strings *strings)
     return (struct tls_names){.items = strings->items, .count = strings->count};
 }
 
-/* What both directions share. */
+/* Returns the options that are common to listeners and outgoing connections. */
 static struct tls_options options_of(const struct config *config, const struct config_tls *tls,
                                      const struct log *log)
 {
