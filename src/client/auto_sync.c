@@ -6,13 +6,13 @@
 #include "client/client_rpc.h"
 #include "rpc.pb-c.h"
 
-#define ANSWER_NS (5 * NS_PER_SEC)
+#define RESPONSE_NS (5 * NS_PER_SEC)
 
 struct client_auto_sync {
     struct client *client;
     uint64_t interval_ns;
-    struct timer timer;     /* until the next question */
-    struct client_rpc *rpc; /* the question under way */
+    struct timer timer;     /* until the next request */
+    struct client_rpc *rpc; /* the request in flight */
 };
 
 static void start_timer(struct client_auto_sync *sync)
@@ -36,8 +36,8 @@ static bool is_from_replica(const Etcdserverpb__MemberListResponse *list)
     return false;
 }
 
-/* A client of a read replica follows the replicas: at the voters it would bring back the load that the
- * operator has moved. */
+/* Sets the client's endpoints from the member list. A client of a read replica uses only replicas: switching to
+ * the voters would bring back the load that the operator has moved off them. */
 static FALLIBLE take_members(struct client *client, const Etcdserverpb__MemberListResponse *list,
                              struct errbuf *why)
 {
@@ -88,7 +88,7 @@ static void on_timer(struct timer *timer)
     Etcdserverpb__MemberListRequest request = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
     request.linearizable = true;
     sync->rpc = client_rpc_start(sync->client, METHOD_MEMBER_LIST, &request,
-                                 loop_now(sync->client->loop) + ANSWER_NS, on_members, sync);
+                                 loop_now(sync->client->loop) + RESPONSE_NS, on_members, sync);
 }
 
 struct client_auto_sync *client_auto_sync_new(struct client *client, uint64_t interval_ns)

@@ -3,7 +3,7 @@
 #include "base/mem.h"
 #include "client/client_priv.h"
 
-/* The wait is counted in ticks, because a program may not turn its loop while it reads its input. */
+/* The wait is counted in ticks, because a program may not run its event loop while it reads its input. */
 #define TICK_NS (250 * NS_PER_MS)
 #define TICKS_BEFORE_NOTICE 8
 /* While attempts are overdue or fail, a member without a leader reports that twice per second. */

@@ -22,7 +22,7 @@ enum client_notice_kind {
 /* Everything is borrowed until notify() returns. */
 struct client_notice {
     enum client_notice_kind kind;
-    const char *endpoint; /* the client's first one, which tells the clients of a program apart */
+    const char *endpoint; /* the client's first one, which distinguishes the clients of a program */
     const char *text;     /* one line per cause, without a final newline */
     const struct conn_settings *settings;
 };

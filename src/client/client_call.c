@@ -1,6 +1,6 @@
 /* Calls and their attempts. A call's states, and what ends each:
  *
- *   WAITING  no connection stands        an endpoint comes up, or the deadline
+ *   WAITING  nothing is connected        an endpoint comes up, or the deadline
  *   RUNNING  sent to one endpoint        the response, or a stall of that member
  *   BACKOFF  to be sent again            the timer
  *   LOGIN    the token was refused       the end of a login
@@ -21,13 +21,13 @@
 #define SLOWEST_BYTES_PER_SECOND 4096
 #define ATTEMPTS_MAX 100
 #define BACKOFF_NS (25 * NS_PER_MS)
-#define BACKOFF_JITTER 10 /* one part in so many, up or down */
+#define BACKOFF_JITTER 10 /* up to 1/10 more or less */
 /* With this much time, a member delays a call for as long as any other client's, so the call cannot starve. */
 #define THROTTLE_NS (45 * NS_PER_SEC)
 
-/* ---- ends ------------------------------------------------------------------------------ */
+/* ---- completion ------------------------------------------------------------------------------ */
 
-static bool past(const struct client *client, const struct client_call *call)
+static bool is_past_deadline(const struct client *client, const struct client_call *call)
 {
     return call->deadline != UINT64_MAX && env_now_mono(client->env) >= call->deadline;
 }
@@ -58,7 +58,7 @@ static void call_end(struct client_call *call, uint32_t status, const char *mess
                                    .has_stray_attempt = call->has_stray_attempt};
     if (status != GRPC_OK) {
         result.failure = client_failure_of(client, status, message, call->had_token);
-        client__error_text(status, message, past(client, call), &error);
+        client__error_text(status, message, is_past_deadline(client, call), &error);
         result.error = buf_cstr(&error);
     }
     LOG_DEBUG(client->log, "request ended", log_str("method", call->path),
@@ -88,8 +88,9 @@ static bool lacks_extension(const struct client_call *call, uint32_t status)
             slice_starts(slice_str(call->path), SLICE("/grpc.health.")));
 }
 
-/* The line of clientv3's interceptor. It would bury an observer's notice, and is left out if that or the call's error
- * says as much. Compatibility: upstream's tests look for other lines, such as "leader changed", on a terminal. */
+/* Logs the retry warning of clientv3's interceptor. With an observer, the warning is omitted if a notice or the
+ * call's error explains the failure, because it would bury the notice. Compatibility: upstream's tests look for
+ * the other warnings, such as "leader changed", on a terminal. */
 static void log_failure(const struct client_call *call, uint32_t status, const char *message,
                         bool is_explained)
 {
@@ -122,7 +123,7 @@ static void call_expire(struct client_call *call)
 
 /* ---- calls ----------------------------------------------------------------------------- */
 
-/* Sends again after a pause once a round over a quorum is done. */
+/* Schedules the next attempt. An ordinary call backs off only after it has tried a quorum of the endpoints. */
 static void call_again(struct client_call *call)
 {
     struct client *client = call->client;
@@ -137,15 +138,17 @@ static void call_again(struct client_call *call)
     timer_start(client->loop, &call->timer, MIN(at, call->deadline));
 }
 
-/* After many refusals, no member can serve: the call then waits at one, whose error names the cause. */
+/* Returns true if a member that cannot serve may refuse the call, so that it tries another. After many refusals
+ * the call waits at one member instead, whose error names the cause. */
 static bool fails_over(const struct client_call *call)
 {
     enum { REFUSALS_MAX = 20 };
     return call->client->count > 1 && call->remote == NULL && call->refusals < REFUSALS_MAX;
 }
 
-/* Whether a member has turned the attempt away without looking at it, so that even a write can go elsewhere. */
-static bool is_turned_away(struct client_call *call, const struct grpc_result *result)
+/* Returns true if a member has rejected the attempt without processing it, so that even a write can be retried
+ * elsewhere. */
+static bool is_unprocessed(struct client_call *call, const struct grpc_result *result)
 {
     if (call->needs_leader && strcmp(result->message, CLIENT_LEADERLESS_ERROR) == 0) {
         call->leaderless++;
@@ -161,7 +164,8 @@ static bool is_turned_away(struct client_call *call, const struct grpc_result *r
     return result->unseen;
 }
 
-/* Counts the failure. A call that is not persistent has a caller who waits, and follows clientv3. */
+/* Counts the failure, and returns true if the call is retried. Calls that are not persistent follow clientv3's
+ * rules. */
 static bool call_continues(struct client_call *call, enum client_failure failure, uint32_t status,
                            const char *message)
 {
@@ -169,7 +173,7 @@ static bool call_continues(struct client_call *call, enum client_failure failure
     if (call->remote != NULL && strcmp(message, CLIENT_LEARNER_ERROR) == 0) {
         return false;
     }
-    /* A login goes through the log, which a member with a full disk does not write: another may. */
+    /* A login is a Raft log entry, which a member with a full disk rejects. Another member may accept it. */
     bool suits_another =
         call->client->count > 1 && (strcmp(message, CLIENT_LEARNER_ERROR) == 0 ||
                                     (call->is_login && status == GRPC_RESOURCE_EXHAUSTED));
@@ -206,8 +210,8 @@ static void call_throttled(struct client_call *call, const char *message)
 static void call_failed(struct client_call *call, const struct grpc_result *result)
 {
     struct client *client = call->client;
-    bool is_past = past(client, call);
-    if (!is_past && is_turned_away(call, result)) {
+    bool is_past = is_past_deadline(client, call);
+    if (!is_past && is_unprocessed(call, result)) {
         /* An election is no reason to try a stalled member. A call gets a bounded number of these refusals. */
         call->rotation.tries = result->unseen ? call->rotation.tries : 0;
         call_again(call);
@@ -299,10 +303,10 @@ bool client__has_token(const struct client *client, const struct grpc_metadata *
     return client->token.len > 0;
 }
 
-/* A member without a leader lets a call wait for one until the server's timeout, though the others
- * may have elected long ago. Asked for a leader (etcd's metadata "hasleader"), it refuses before it
- * looks at the request. After a round of refusals the cluster is about to elect, and waiting at any
- * member is right. */
+/* Returns true if the attempt carries the metadata "hasleader". Without it, a leaderless member holds the call
+ * until the server's timeout, although the others may have a leader. With it, the member refuses before
+ * processing the request. After as many refusals as there are endpoints, an election is in progress, and the
+ * call may wait at any member. */
 static bool needs_leader(const struct client_call *call)
 {
     const struct client *client = call->client;
@@ -321,7 +325,7 @@ static bool is_method(const struct client_call *call, enum method_id method)
     return strcmp(call->path, method_path(method)) == 0;
 }
 
-/* Sends it to an endpoint that stands, or leaves it waiting for one. */
+/* Sends the call to a connected endpoint, or leaves it waiting for one. */
 static void call_send(struct client_call *call)
 {
     struct client *client = call->client;
@@ -367,7 +371,7 @@ static void call_send(struct client_call *call)
     }
 }
 
-/* Whether the stall that the call could not leave still lasts. */
+/* Returns true if the call cannot be retried elsewhere, and its member is still stalled. */
 static bool is_stranded(const struct client_call *call)
 {
     const struct stall *stall = &call->at->stall;
@@ -376,9 +380,9 @@ static bool is_stranded(const struct client_call *call)
             call->sent_at < stall->abandoned_before);
 }
 
-/* A call that cannot move waits for its deadline. Without one, it fails once its member should have responded. A
- * defragmentation itself stalls an upstream member. */
-static mono_ns hopeless_at(const struct client_call *call)
+/* Returns the time at which a stranded call without a deadline fails: when its member should have responded.
+ * Defragment is exempt, because it stalls an upstream member itself. */
+static mono_ns stranded_deadline(const struct client_call *call)
 {
     if (!is_stranded(call) || call->deadline != UINT64_MAX || is_method(call, METHOD_DEFRAGMENT)) {
         return UINT64_MAX;
@@ -391,7 +395,7 @@ static mono_ns hopeless_at(const struct client_call *call)
 static void call_overdue(struct client_call *call)
 {
     mono_ns now = loop_now(call->client->loop);
-    mono_ns limit = hopeless_at(call);
+    mono_ns limit = stranded_deadline(call);
     uint64_t interval = MIN(now - call->sent_at, CLIENT_IDLE_NS);
     if (now >= limit) {
         call->is_moving = true;
@@ -415,7 +419,7 @@ static void call_due(struct client_call *call)
         buf_fini(&message);
     } else if (client->avoids_namespaces && client_has_only_namespaces(client)) {
         call_end(call, GRPC_FAILED_PRECONDITION, CLIENT_NAMESPACE_ERROR, SLICE_EMPTY);
-    } else if (past(client, call)) {
+    } else if (is_past_deadline(client, call)) {
         call_expire(call);
     } else {
         call_send(call);
@@ -432,7 +436,8 @@ static void call_timer(struct timer *timer)
     }
 }
 
-/* Behind the input of a turn, so that all requests of the turn leave together. */
+/* Starts the new calls. It runs after the input phase, so that all requests of an event-loop iteration are sent
+ * together. */
 void client__calls_begin(struct task *task)
 {
     struct client *client = CONTAINER_OF(task, struct client, begin);
@@ -558,7 +563,7 @@ bool client__call_cancel_unsent(struct client_call *call)
 void client_call_abort(struct client_call *call)
 {
     struct loop *loop = call->client->loop;
-    call->deadline = 0; /* whatever happens to it is behind that, and ends it */
+    call->deadline = 0; /* The deadline has now passed, so any further event ends the call. */
     if (call->stream != NULL) {
         grpc_stream_cancel(call->stream);
     } else {

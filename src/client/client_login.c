@@ -36,7 +36,8 @@ static void login_reply(struct client_call *call, const struct client_result *re
     if (result->status != GRPC_OK) {
         bool is_off = status_is(result->message, STATUS_AUTH_NOT_ENABLED);
         if (is_off) {
-            buf_reset(&client->token); /* else the old one may be good at another member */
+            /* After any other error, the old token may still be valid at another member. */
+            buf_reset(&client->token);
         }
         login_end(client, is_off ? &ok : result);
         return;
@@ -44,11 +45,11 @@ static void login_reply(struct client_call *call, const struct client_result *re
     buf_reset(&client->token);
     struct arena arena;
     arena_init(&arena);
-    Etcdserverpb__AuthenticateResponse *answer = NULL;
+    Etcdserverpb__AuthenticateResponse *response = NULL;
     struct errbuf why = {{0}};
     if (pb_decode_limits(&arena, &etcdserverpb__authenticate_response__descriptor, reply,
-                         PB_LIMITS_NONE, &answer, &why) == ERR_OK) {
-        buf_append_str(&client->token, answer->token);
+                         PB_LIMITS_NONE, &response, &why) == ERR_OK) {
+        buf_append_str(&client->token, response->token);
         login_end(client, &ok);
     } else {
         struct client_result bad = {

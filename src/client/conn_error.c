@@ -1,3 +1,4 @@
+/* Classifies connection errors by phrases in their text, and holds the advice for each class (conn_error.h). */
 #include "client/conn_error.h"
 
 #include "codec/proto/status.h"
@@ -8,7 +9,8 @@
 #define MISNAMED "a peer certificate does not name its member's address"
 #define DROPPED "a firewall or a partition drops peer traffic"
 
-/* Each phrase contains a blank, which a host name cannot. */
+/* The phrases that identify each code, and its summary for peers. Each phrase contains a space, so no host name can
+ * match it. */
 static const struct {
     const char *summary;
     const char *phrases[5]; /* NULL follows the last. */
@@ -135,7 +137,7 @@ enum conn_error conn_error_of_client(const struct conn_evidence *evidence, enum 
     if ((is_rejection(code) || is_closed(code)) && strcmp(evidence->port, "2380") == 0) {
         return CONN_ERROR_PEER_PORT;
     }
-    /* A server that closes with unread input resets the connection, which may discard its last words. */
+    /* A server that closes with unread input resets the connection, which may discard its error response. */
     return is_closed(code) && is_rejection(previous) ? previous : code;
 }
 

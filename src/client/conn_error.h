@@ -34,7 +34,8 @@ enum conn_error {
     CONN_ERROR_NEEDS_CERTIFICATE,
     CONN_ERROR_NOT_GRPC,
     CONN_ERROR_PEER_PORT,
-    /* The server has closed the connection without a word: in cleartext, in the TLS handshake, or after it. */
+    /* The server has closed the connection without an error message: in cleartext, in the TLS handshake, or
+     * after it. */
     CONN_ERROR_CLOSED_CLEARTEXT,
     CONN_ERROR_CLOSED_HANDSHAKE,
     CONN_ERROR_CLOSED_TLS,

@@ -17,7 +17,7 @@ static void fail(struct download *download, const char *why)
     }
 }
 
-/* Before anything else is written to the terminal. */
+/* Ends the progress display. It must precede any other output to the terminal. */
 static void end_progress(struct download *download)
 {
     if (download->progress_end != NULL) {
@@ -142,7 +142,7 @@ static void on_message(struct client_stream *stream, struct slice bytes)
     arena_fini(&arena);
 }
 
-/* What the file ends with must be the digest of what is before. */
+/* Verifies the SHA-256 digest at the end of the snapshot. */
 static void check_digest(struct download *download)
 {
     struct errbuf why = {{0}};

@@ -1,7 +1,8 @@
-/* A member's snapshot on its way into a file, with the digest that the server sends behind it.
+/* Downloads a member's snapshot into a file, and verifies the digest that the server appends.
  *
- * Ownership: embedded in whatever waits for it; `file` stays the caller's.
- * Threads:   the loop's. A thread of its own writes the file, and the stream pauses while it lags. */
+ * Ownership: the caller embeds the struct, and keeps ownership of `file`.
+ *
+ * Threads: loop thread only. A dedicated thread writes the file, and the stream pauses while that thread lags. */
 #ifndef CLIENT_DOWNLOAD_H
 #define CLIENT_DOWNLOAD_H
 
@@ -21,8 +22,8 @@ struct download {
     /* The download fails if a connected member sends nothing for this long. After the first byte, the member has at
      * least DOWNLOAD_SILENCE_NS. 0: there is no limit. */
     uint64_t silence_ns;
-    size_t
-        next_endpoint; /* 0, or the value that the last download has left here, to try another member */
+    /* 0, or the value that the last download has left here, to try another member */
+    size_t next_endpoint;
     unsigned retries; /* of an Unavailable before the first byte, such as a load balancer's */
     /* Both may be NULL. progress_end() is called before the end is logged, and may be repeated. */
     void (*progress)(struct download *download, uint64_t done, uint64_t total);
@@ -43,7 +44,7 @@ struct download {
     struct buf received; /* for the next job */
     bool is_writing;
     bool is_ending;
-    /* The writer's while is_writing. */
+    /* The writer thread owns these fields while is_writing is set. */
     struct job job;
     struct buf batch;
     uint64_t written;
@@ -52,7 +53,7 @@ struct download {
 };
 
 void download_start(struct download *download);
-/* done() will not be called. Safe when it has been, and when it never began. */
+/* Cancels the download without calling done(). Safe after completion, and if it never started. */
 void download_cancel(struct download *download);
 
 #endif

@@ -12,7 +12,7 @@
 #define QUICK_FAILURES_MAX 20
 
 #define REJECTIONS_MAX 140 /* The pauses add up to a minute. */
-/* A token can be outdated at once if roles change, or if the member has not applied the login yet. */
+/* A token can be outdated immediately if roles change, or if the member has not applied the login yet. */
 #define FIRST_LOGINS_MAX 10
 
 /* The limit exceeds a server's own request timeout of 7 s. It doubles, so that a slow cluster still makes progress. */

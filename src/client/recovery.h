@@ -5,7 +5,7 @@
  *  1. An attempt that a stalled member holds moves to another member (client/stall.c). A write with an unknown
  *     outcome is never repeated.
  *  2. An outage ends nothing but a call that reaches its deadline, or a lease that reaches its expiry.
- *  3. A rejection that may pass is reported if the object is new, so that its user learns of a limit or a wrong
+ *  3. A rejection that may be transient is reported if the object is new, so that its user learns of a limit or a wrong
  *     endpoint. An established object outlasts about a minute of them.
  *  4. A definite refusal ends the object that it concerns, and no other.
  *  5. With client_options.waits_for_limits, a rate limit above zero ends no call, and extends its deadline.
@@ -39,10 +39,10 @@ struct client_recovery {
 bool client_recovery_continues(struct client_recovery *recovery, enum client_failure failure,
                                bool is_established);
 
-/* Returns the randomized pause after so many consecutive failures. */
+/* Returns the randomized pause after this many consecutive failures. */
 uint64_t client_recovery_pause_ns(struct client *client, unsigned failures);
 
-/* Returns the time limit of an attempt of a persistent call, after so many attempts have reached theirs. */
+/* Returns the time limit of an attempt of a persistent call, after this many attempts have reached theirs. */
 uint64_t client_recovery_attempt_ns(unsigned timeouts);
 
 #endif

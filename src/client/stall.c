@@ -1,7 +1,7 @@
 /* Finds the member that holds an attempt without working on it, and moves attempts away from it.
  *
- * A fixed time limit cannot tell a stalled member from an expensive request or a busy cluster, where a retry only adds
- * load. So an attempt that is overdue makes the client check its member with a cheap linearizable read:
+ * A fixed time limit cannot distinguish a stalled member from an expensive request or a busy cluster, where a retry
+ * only adds load. So an overdue attempt makes the client check its member with a cheap linearizable read:
  *
  *   0.0 s  A call is sent to A.
  *   0.5 s  It is overdue. A gets a check. If A responds, the call stays.
@@ -117,8 +117,8 @@ static void check_start(struct remote *remote, bool is_health_check)
     metadata[count++] = client__needs_leader;
     Etcdserverpb__MemberListRequest request = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
     struct buf message = {0};
-    request.linearizable =
-        !is_health_check; /* The request for the server's health is an empty message. */
+    /* The request for the server's health is an empty message. */
+    request.linearizable = !is_health_check;
     remote->stall.is_health_check = is_health_check;
     pb_encode(&request, &message);
     remote->stall.check = grpc_stream_open(
@@ -208,7 +208,7 @@ void client__stall_on_connected(struct remote *remote)
     }
 }
 
-/* The old connection keeps its attempts. The oldest unanswered check stays, too. */
+/* The old connection keeps its attempts. The oldest pending check stays, too. */
 void client__stall_on_replaced(struct remote *remote)
 {
     struct stall *stall = &remote->stall;

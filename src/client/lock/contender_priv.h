@@ -1,4 +1,5 @@
-/* What sessions, contenders and their keys share. */
+/* Shared by the sources of locks and elections. A contender is one attempt to hold a lock or win an election. A
+ * lock_key is the etcd key that represents it, attached to the lease of a session. */
 #ifndef CLIENT_CONTENDER_PRIV_H
 #define CLIENT_CONTENDER_PRIV_H
 
@@ -13,7 +14,8 @@ struct client_session {
     struct client_rpc *grant;
     struct client_keep *keep; /* NULL before the grant, and after the loss */
     struct list lock_keys;
-    struct list idle_keys; /* Those that it only remembers, oldest first. */
+    /* Released keys, kept to detect that a restore has brought them back; oldest first. */
+    struct list idle_keys;
     size_t idle_count;
     int64_t lease;
     bool is_ready;
@@ -38,9 +40,9 @@ struct client_contender {
     bool is_evicted;
     struct buf value;
     int64_t revision;        /* create revision of the key */
-    int64_t header_revision; /* of the response that gave it the name */
+    int64_t header_revision; /* of the response with which it acquired the lock */
     struct client_rpc *proposal;
-    struct timer report; /* calls done(): at once, or at the deadline of leaving */
+    struct timer report; /* calls done(): immediately, or at the deadline of leaving */
     client_contender_fn *done;
     void *ctx;
     struct errbuf error;
@@ -60,13 +62,14 @@ struct lock_key {
     struct list contenders; /* oldest first */
     struct timer step;
     struct client_rpc *rpc;
-    bool is_entering;                 /* `rpc` may create the key. */
-    bool is_looking;                  /* `rpc` only serves waiting contenders. */
-    struct client_contender *entrant; /* for which it enters; NULL: that one was freed */
+    bool is_entering; /* `rpc` may create the key. */
+    bool is_looking;  /* `rpc` only serves waiting contenders. */
+    /* the contender for which the key is created; NULL: it was freed */
+    struct client_contender *entrant;
     struct client_watch *own_watch;
     struct client_watch *other_watch; /* of the predecessor */
-    int64_t revision;                 /* The create revision, or 0 for no key, */
-    int64_t known_at;                 /* as of this revision of the store. */
+    int64_t revision;                 /* the key's create revision; 0: the key does not exist */
+    int64_t known_at;                 /* the store revision at which `revision` was observed */
     int64_t created; /* the revision at which this client is known to have created it */
     bool needs_read; /* `revision` is in doubt. */
     bool has_strays; /* An abandoned attempt may still create it. */
@@ -87,23 +90,24 @@ void lock_keys_verify(struct client_session *session, bool was_interrupted);
 /* The session has ended: the contenders that still wait fail. */
 void lock_keys_detach(struct client_session *session);
 
-/* contender.c. Both call done() in a later turn. The first error of a contender is the one reported. */
+/* contender.c. Both call done() in a later event-loop iteration. The first error of a contender is the one reported. */
 void contender_report(struct client_contender *contender, enum contender_state state,
                       const char *error);
-/* Makes it leave. NULL stands for the error of an expired session. */
+/* Makes a contender leave with an error. NULL stands for the error of an expired session. */
 void contender_fail(struct client_contender *contender, const char *error);
-/* The key of this holder is gone. It loses its session unless it releases at once. */
+/* The key of this holder is gone. It loses its session unless it releases immediately. */
 void contender_evict(struct client_contender *contender);
 
 /* lock_request.c: the transactions, which are allocated in the arena and borrow from their arguments. */
 /* Creates the key if it is missing, and reads it otherwise. Then reads the oldest key of the name. */
 Etcdserverpb__TxnRequest *lock_request_enter(struct arena *arena, const struct lock_key *key,
                                              struct slice value);
-/* While the key has its known create revision: reads its predecessor; deletes it. */
+/* Both apply only if the key has its known create revision. The first reads its predecessor, the second deletes
+ * it. */
 Etcdserverpb__TxnRequest *lock_request_look(struct arena *arena, const struct lock_key *key);
 Etcdserverpb__TxnRequest *lock_request_delete(struct arena *arena, const struct lock_key *key);
 Etcdserverpb__TxnRequest *lock_request_read(struct arena *arena, const struct lock_key *key);
-/* Puts the value while the key has this create revision; this mod revision. */
+/* Both put the value: the first if the key has this create revision, the second if it has this mod revision. */
 Etcdserverpb__TxnRequest *lock_request_propose(struct arena *arena, const struct lock_key *key,
                                                int64_t create_revision, struct slice value);
 Etcdserverpb__TxnRequest *lock_request_replace(struct arena *arena, const struct lock_key *key,

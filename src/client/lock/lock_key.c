@@ -3,7 +3,8 @@
  * Contenders only change their state. key_step() compares that with what is known of the cluster, and sends one request
  * at a time:
  *
- *   ENTER    A new user: create the key unless it exists. The oldest key has the name, so a free name costs one request.
+ *   ENTER    A new user: create the key unless it exists. The oldest key holds the lock, so a free lock costs one
+ *            request.
  *   REPLACE  The key of a candidate has another value: change it, and ENTER again. A key that the Lock or Election service
  *            may have created is put again too, so that a canceled call there does not delete it (api/v3rpc/contend.h).
  *   LOOK     Waiting users: find the predecessor, and watch it and the key until one is deleted.
@@ -20,7 +21,8 @@
 #include "base/planted.h"
 #include "codec/proto/pb.h"
 
-/* A session remembers so many released keys. An older one that a restore brings back stays until the session ends. */
+/* A session remembers at most this many released keys. An older one that a restore brings back stays until the
+ * session ends. */
 #define IDLE_KEYS_MAX 64
 #define POLL_NS (500 * NS_PER_MS)         /* if the server does not allow a watch */
 #define CLEANUP_RETRY_NS (5 * NS_PER_SEC) /* after a refusal, since permissions can change */
@@ -85,7 +87,7 @@ static void stop_watching(struct lock_key *key)
     client_watch_free(&key->other_watch);
 }
 
-/* An event only prompts a request, which finds out how things are now. */
+/* An event only triggers a request, which reads the current state. */
 static void key_on_update(struct client_watch *watch, const struct client_watch_update *update,
                           void *ctx)
 {
@@ -300,7 +302,7 @@ static void key_free(struct lock_key *key)
     mem_free(key);
 }
 
-/* The key does not exist, and nobody wants it. */
+/* Handles a key that does not exist and has no users: watches it for stray writes, remembers it, or frees it. */
 static void key_rest(struct lock_key *key)
 {
     struct client_session *session = key->session;
@@ -321,7 +323,7 @@ static void key_rest(struct lock_key *key)
 }
 
 /* The contenders of one owner share the key. The next owner gets a new one, and so a higher fencing token and a place
- * behind other clients. */
+ * after other clients. */
 static void admit(struct lock_key *key)
 {
     const struct client_contender *first = first_in(key, USERS);

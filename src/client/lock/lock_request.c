@@ -37,7 +37,7 @@ static Etcdserverpb__RequestOp *get_op(struct arena *arena, struct slice key)
     return op;
 }
 
-/* Reads the first key of the name, in this order of creation. */
+/* Reads the first key under the lock's prefix, sorted by create revision in `order`. */
 static Etcdserverpb__RequestOp *first_op(struct arena *arena, const struct lock_key *key,
                                          Etcdserverpb__RangeRequest__SortOrder order)
 {

@@ -15,14 +15,14 @@ struct client2 {
     struct arena endpoint_arena;
     struct endpoint *endpoints;
     size_t count;
-    size_t pinned; /* asked first: it has answered last */
+    size_t pinned; /* index of the endpoint to try first: the last that responded */
     size_t call_count;
-    struct buf authorization; /* the field's value; empty: none */
+    struct buf authorization; /* value of the Authorization header; empty: none */
 };
 
 struct client2_call {
     struct client2 *client;
-    struct arena arena; /* of the request and of sentences */
+    struct arena arena; /* holds the request and error messages */
     struct client2_request request;
     /* The endpoints as they were when the call began. */
     struct endpoint *endpoints;
@@ -31,11 +31,11 @@ struct client2_call {
     size_t tried;
     mono_ns total_at;
     struct http_fetch *fetch;
-    struct buf sentence; /* "client: ...; error #0: ..." of those that have failed */
-    struct buf detail;   /* "error #0: ..." */
+    struct buf message; /* "client: ...; error #0: ..." of those that have failed */
+    struct buf detail;  /* "error #0: ..." */
     const char *first_why;
     bool is_connection;
-    bool is_telling;
+    bool is_in_callback;
     client2_done_fn *done;
     void *ctx;
 };
@@ -97,20 +97,20 @@ static void call_free(struct client2_call *call)
     ASSERT(call->client->call_count > 0);
     call->client->call_count--;
     http_fetch_cancel(&call->fetch);
-    buf_fini(&call->sentence);
+    buf_fini(&call->message);
     buf_fini(&call->detail);
     arena_fini(&call->arena);
     mem_free(call);
 }
 
-static void tell(struct client2_call *call, const struct client2_response *answer)
+static void complete_call(struct client2_call *call, const struct client2_response *response)
 {
-    call->is_telling = true;
-    call->done(call->ctx, answer);
+    call->is_in_callback = true;
+    call->done(call->ctx, response);
     call_free(call);
 }
 
-static void ask_next(struct client2_call *call);
+static void try_next_endpoint(struct client2_call *call);
 
 static size_t endpoint_index(const struct client2_call *call, size_t tried)
 {
@@ -124,34 +124,34 @@ static void pin(struct client2_call *call, size_t index)
     }
 }
 
-/* Ends a call: all endpoints have failed, or the only one that may be asked. */
+/* Fails a call after all endpoints have failed, or the only one that may be tried. */
 static void give_up(struct client2_call *call)
 {
-    struct client2_response answer = {.err = ERR_IO, .is_connection = call->is_connection};
+    struct client2_response response = {.err = ERR_IO, .is_connection = call->is_connection};
     if (call->request.is_once) {
-        answer.why = call->first_why;
+        response.why = call->first_why;
         pin(call, endpoint_index(call, call->tried));
     } else {
-        answer.why = buf_cstr(&call->sentence);
-        answer.detail = buf_cstr(&call->detail);
+        response.why = buf_cstr(&call->message);
+        response.detail = buf_cstr(&call->detail);
     }
-    tell(call, &answer);
+    complete_call(call, &response);
 }
 
-/* An endpoint did not answer as it should. */
+/* Records the failure of one endpoint, and tries the next if that is allowed. */
 static void fail(struct client2_call *call, const char *why, bool is_connection)
 {
     if (call->tried == 1) {
         call->first_why = arena_strndup(&call->arena, why, strlen(why));
-        buf_append_str(&call->sentence, "client: etcd cluster is unavailable or misconfigured");
+        buf_append_str(&call->message, "client: etcd cluster is unavailable or misconfigured");
     }
-    buf_printf(&call->sentence, "; error #%zu: %s\n", call->tried - 1, why);
+    buf_printf(&call->message, "; error #%zu: %s\n", call->tried - 1, why);
     buf_printf(&call->detail, "error #%zu: %s\n", call->tried - 1, why);
     call->is_connection = call->is_connection && is_connection;
     if (call->request.is_once || call->tried == call->count) {
         give_up(call);
     } else {
-        ask_next(call);
+        try_next_endpoint(call);
     }
 }
 
@@ -175,21 +175,22 @@ static void on_server_error(struct client2_call *call, unsigned status)
     fail(call, why, false);
 }
 
-/* net.OpError of a dial or a read, as etcdctl looks for it. */
+/* Matches the text of Go's net.OpError for a dial or a read, which upstream etcdctl treats as a connection
+ * error. */
 static bool is_connection_failure(const char *why)
 {
     return strncmp(why, "dial ", 5) == 0 || strncmp(why, "read ", 5) == 0;
 }
 
-static void on_failure(struct client2_call *call, const struct http_fetch_response *answer)
+static void on_failure(struct client2_call *call, const struct http_fetch_response *response)
 {
-    if (strcmp(answer->why, HTTP_FETCH_LATE) == 0) {
+    if (strcmp(response->why, HTTP_FETCH_LATE) == 0) {
         const struct client2_response late = {
             .err = ERR_TIMEOUT, .why = HTTP_FETCH_LATE, .is_connection = true};
-        tell(call, &late);
+        complete_call(call, &late);
         return;
     }
-    const char *why = answer->why;
+    const char *why = response->why;
     if (strcmp(why, HTTP_FETCH_SILENT) == 0) {
         why = arena_printf(&call->arena, "client: endpoint %s %s",
                            call->endpoints[endpoint_index(call, call->tried - 1)].url, why);
@@ -197,24 +198,24 @@ static void on_failure(struct client2_call *call, const struct http_fetch_respon
     fail(call, why, is_connection_failure(why));
 }
 
-static void on_fetched(struct http_fetch *fetch, const struct http_fetch_response *answer,
+static void on_fetched(struct http_fetch *fetch, const struct http_fetch_response *response,
                        void *ctx)
 {
     struct client2_call *call = ctx;
     struct slice index = SLICE_EMPTY;
     http_fetch_cancel(&call->fetch);
-    if (answer->err != ERR_OK) {
-        on_failure(call, answer);
-    } else if (answer->status / 100 == 5) {
-        on_server_error(call, answer->status);
+    if (response->err != ERR_OK) {
+        on_failure(call, response);
+    } else if (response->status / 100 == 5) {
+        on_server_error(call, response->status);
     } else {
-        struct client2_response whole = {.status = answer->status, .body = answer->body};
+        struct client2_response whole = {.status = response->status, .body = response->body};
         if (http_fetch_field(fetch, "X-Etcd-Index", &index) &&
             slice_to_u64(index, &whole.index) != ERR_OK) {
             whole.index = 0;
         }
         pin(call, endpoint_index(call, call->tried - 1));
-        tell(call, &whole);
+        complete_call(call, &whole);
     }
 }
 
@@ -227,7 +228,8 @@ static void on_send(const char *url, void *ctx)
     }
 }
 
-/* The endpoint's own path, the request's, and the query: "/v2/keys/a%20b?recursive=true". */
+/* Returns the request target: the endpoint's path, the request's path and the query, as in
+ * "/v2/keys/a%20b?recursive=true". */
 static const char *make_target(struct client2_call *call, const struct endpoint *endpoint)
 {
     struct buf target = {0};
@@ -241,7 +243,7 @@ static const char *make_target(struct client2_call *call, const struct endpoint 
     return copy;
 }
 
-static void ask_next(struct client2_call *call)
+static void try_next_endpoint(struct client2_call *call)
 {
     const struct client2_options *options = &call->client->options;
     const struct endpoint *endpoint = &call->endpoints[endpoint_index(call, call->tried++)];
@@ -316,13 +318,13 @@ struct client2_call *client2_start(struct client2 *client, const struct client2_
     call->is_connection = true;
     call->done = done;
     call->ctx = ctx;
-    ask_next(call);
+    try_next_endpoint(call);
     return call;
 }
 
 void client2_cancel(struct client2_call **call)
 {
-    if (*call != NULL && !(*call)->is_telling) {
+    if (*call != NULL && !(*call)->is_in_callback) {
         call_free(*call);
     }
     *call = NULL;

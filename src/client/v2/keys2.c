@@ -8,7 +8,7 @@
 
 /* ---- queries and forms ----------------------------------------------------------------------- */
 
-/* Appends "name=value". Go writes them sorted by name: so do the functions below. */
+/* Appends "name=value". Callers add parameters in alphabetical order, as Go does. */
 static void add(struct buf *out, const char *name, struct slice value)
 {
     buf_printf(out, "%s%s=", out->len > 0 ? "&" : "", name);
@@ -130,7 +130,7 @@ void keys2_delete(struct arena *arena, const struct keys2_delete *delete,
     out->is_once = true;
 }
 
-/* ---- answers --------------------------------------------------------------------------------- */
+/* ---- responses --------------------------------------------------------------------------------- */
 
 static uint64_t number_or_0(const struct json *json)
 {
@@ -178,7 +178,7 @@ static const struct keys2_node *node_of(struct arena *arena, const struct json *
     return node;
 }
 
-static enum err no_etcd(struct errbuf *why)
+static enum err not_etcd_error(struct errbuf *why)
 {
     return errf(why, ERR_CORRUPT,
                 "client: response is invalid json. The endpoint is probably not valid etcd cluster "
@@ -188,7 +188,7 @@ static enum err no_etcd(struct errbuf *why)
 static FALLIBLE read_refusal(const struct json *json, struct keys2_error *out, struct errbuf *why)
 {
     if (json->kind != JSON_OBJECT) {
-        return no_etcd(why);
+        return not_etcd_error(why);
     }
     *out = (struct keys2_error){
         .code = signed_or_0(json_get(json, "errorCode")),
@@ -201,17 +201,17 @@ static FALLIBLE read_refusal(const struct json *json, struct keys2_error *out, s
                 (const char *)out->cause.data, out->index);
 }
 
-FALLIBLE keys2_read(struct arena *arena, const struct client2_response *answer,
+FALLIBLE keys2_read(struct arena *arena, const struct client2_response *response,
                     struct keys2_result *out, struct errbuf *why)
 {
     struct json *json = NULL;
-    bool is_done = answer->status == 200 || answer->status == 201;
-    *out = (struct keys2_result){.event.index = answer->index};
-    if (is_done && answer->body.len == 0) {
+    bool is_done = response->status == 200 || response->status == 201;
+    *out = (struct keys2_result){.event.index = response->index};
+    if (is_done && response->body.len == 0) {
         return errf(why, ERR_EOF, "client: response body is empty");
     }
-    if (json_parse_deep(arena, answer->body, JSON_DEPTH_DEEP, &json, NULL) != ERR_OK) {
-        return no_etcd(why);
+    if (json_parse_deep(arena, response->body, JSON_DEPTH_DEEP, &json, NULL) != ERR_OK) {
+        return not_etcd_error(why);
     }
     if (!is_done) {
         return read_refusal(json, &out->error, why);
@@ -219,7 +219,7 @@ FALLIBLE keys2_read(struct arena *arena, const struct client2_response *answer,
     out->event.action = json_string_or(json_get(json, "action"), SLICE_EMPTY);
     out->event.node = node_of(arena, json_get(json, "node"));
     out->event.previous = node_of(arena, json_get(json, "prevNode"));
-    return out->event.node == NULL ? no_etcd(why) : ERR_OK;
+    return out->event.node == NULL ? not_etcd_error(why) : ERR_OK;
 }
 
 /* ---- JSON ------------------------------------------------------------------------------------ */

@@ -1,35 +1,34 @@
-/* Requests to /v2/keys and what their answers mean.
+/* Builds v2 API requests to /v2/keys, and parses their responses.
  *
- * Ownership: requests and answers live in the caller's arena; answers point into the body that they
- *            were read from only while keys2_read() runs.
- * Threads:   pure. */
+ * Ownership: requests and results live in the caller's arena. A result does not point into the response body.
+ *
+ * Threads: any; the functions hold no state. */
 #ifndef CLIENT2_KEYS2_H
 #define CLIENT2_KEYS2_H
 
 #include "client/v2/client2.h"
 
-/* "/v2/keys/a" of the key "a" or "/a". Requests take such a path, or whatever a discovery URL has in
- * its place. */
+/* Returns "/v2/keys/a" for the key "a" or "/a". The requests below take such a path, or that of a discovery URL. */
 const char *keys2_path(struct arena *arena, const char *key);
 
 enum keys2_exist {
     KEYS2_ANY,    /* create or replace */
-    KEYS2_EXISTS, /* only what is there */
-    KEYS2_IS_NEW, /* only what is not there */
+    KEYS2_EXISTS, /* update only */
+    KEYS2_IS_NEW, /* create only */
 };
 
 struct keys2_set {
     const char *path;
-    struct slice value; /* not of a directory */
+    struct slice value; /* ignored for a directory */
     bool is_dir;
     enum keys2_exist exist;
-    const char *old_value; /* what it has to be; "": anything */
-    uint64_t old_index;    /* likewise; 0: anything */
+    const char *old_value; /* required previous value; "": any */
+    uint64_t old_index;    /* required previous index; 0: any */
     int64_t ttl_s;         /* 0 or less: none */
 };
-/* All requests: everything but total_ns is filled in. */
+/* Each request builder sets every field of `out` except total_ns. */
 void keys2_set(struct arena *arena, const struct keys2_set *set, struct client2_request *out);
-/* A new key below the directory, named after the index. */
+/* Creates an in-order key, named after its index, in the directory `path`. */
 void keys2_append(struct arena *arena, const char *path, struct slice value, int64_t ttl_s,
                   struct client2_request *out);
 
@@ -37,17 +36,17 @@ struct keys2_get {
     const char *path;
     bool is_recursive;
     bool is_sorted;
-    bool is_quorum; /* agreed upon by a majority */
+    bool is_quorum; /* linearizable read */
 };
 void keys2_get(struct arena *arena, const struct keys2_get *get, struct client2_request *out);
 
-/* The first change from `index` on, or with 0 from now on. */
+/* Waits for the first change at or after `index`; 0 means from now on. */
 void keys2_watch(struct arena *arena, const char *path, bool is_recursive, uint64_t index,
                  struct client2_request *out);
 
 struct keys2_delete {
     const char *path;
-    bool is_dir; /* an empty one, too */
+    bool is_dir; /* also allows deleting an empty directory */
     bool is_recursive;
     const char *old_value;
     uint64_t old_index;
@@ -55,13 +54,13 @@ struct keys2_delete {
 void keys2_delete(struct arena *arena, const struct keys2_delete *delete,
                   struct client2_request *out);
 
-/* ---- answers --------------------------------------------------------------------------------- */
+/* ---- responses --------------------------------------------------------------------------------- */
 
 struct keys2_node {
     struct slice key;
     struct slice value;
     bool is_dir;
-    bool has_nodes; /* "nodes" was there, if empty */
+    bool has_nodes; /* "nodes" was present, even if empty */
     const struct keys2_node *nodes;
     size_t node_count;
     uint64_t created_index;
@@ -90,13 +89,13 @@ struct keys2_result {
     struct keys2_error error; /* with ERR_INVALID */
 };
 
-/* What a server has answered.
+/* Parses a response.
  *
- * ERR_INVALID  it refuses: out->error says why, and *why as etcd's client does:
+ * ERR_INVALID  the server returned an error, which is in out->error, and in *why in upstream's format:
  *              "100: Key not found (/x) [7]"
  * ERR_EOF      an empty body: a long poll that has ended without an event
- * ERR_CORRUPT  no answer of etcd's */
-FALLIBLE keys2_read(struct arena *arena, const struct client2_response *answer,
+ * ERR_CORRUPT  the body is not an etcd response */
+FALLIBLE keys2_read(struct arena *arena, const struct client2_response *response,
                     struct keys2_result *out, struct errbuf *why);
 
 /* The event as Go's encoding/json writes client.Response. Appends, without a newline. */
