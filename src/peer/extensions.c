@@ -2,7 +2,8 @@
 
 #include "base/budget.h"
 
-/* The index of an entry tells what it holds. Every release ignores unknown tags, so a new extension takes the next. */
+/* An extension travels as a Raft entry whose index is one of these tags. Every release ignores unknown tags, so
+ * a new extension takes the next value. */
 enum { TAG_COMPARISON, TAG_HISTORY, TAG_STORED, TAG_SPACE, TAG_RECEIPT };
 
 #define HOLD_SERIAL_SHIFT 24

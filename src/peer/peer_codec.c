@@ -95,8 +95,8 @@ void peer_encode_heartbeat(const struct peer_encoder *encoder, struct buf *out)
         buf_append_byte(out, FRAME_HEARTBEAT);
         return;
     }
-    const struct raft_message nobody = {.type = RAFT_MSG_HEARTBEAT};
-    uint8_t *at = put_message(&nobody, 8, &len, out);
+    const struct raft_message heartbeat = {.type = RAFT_MSG_HEARTBEAT};
+    uint8_t *at = put_message(&heartbeat, 8, &len, out);
     put_be64(at, len);
 }
 
@@ -106,10 +106,10 @@ void peer_encode_bare(const struct raft_message *message, struct buf *out)
     put_message(message, 0, &len, out);
 }
 
-/* Memory that a large message may leave behind. */
+/* A larger reassembly buffer is freed once it is empty. */
 #define HELD_KEEP_MAX ((size_t)1024 * 1024)
 
-/* ---- where a frame ends ---------------------------------------------------------------------- */
+/* ---- frame boundaries ---------------------------------------------------------------------- */
 
 static FALLIBLE too_large(struct errbuf *why, uint64_t len)
 {
@@ -118,7 +118,8 @@ static FALLIBLE too_large(struct errbuf *why, uint64_t len)
                 (unsigned long long)len);
 }
 
-/* ERR_AGAIN: not whole yet. `prefix` bytes stand before the length. */
+/* Finds the end of a length-prefixed frame, whose length follows `prefix` bytes. ERR_AGAIN: the frame is
+ * incomplete. */
 static FALLIBLE plain_end(struct slice in, size_t prefix, size_t *end_out, struct errbuf *why)
 {
     if (in.len < prefix + 8) {
@@ -132,7 +133,8 @@ static FALLIBLE plain_end(struct slice in, size_t prefix, size_t *end_out, struc
     return in.len < *end_out ? ERR_AGAIN : ERR_OK;
 }
 
-/* Goes on behind the entries that were whole the last time. */
+/* Finds the end of a FRAME_ENTRIES frame. The scan resumes after the entries that an earlier call found
+ * complete. */
 static FALLIBLE entries_end(struct peer_decoder *decoder, struct slice in, size_t *end_out,
                             struct errbuf *why)
 {
@@ -190,7 +192,7 @@ static FALLIBLE frame_end(struct peer_decoder *decoder, struct slice in, size_t 
 
 /* ---- decoding -------------------------------------------------------------------------------- */
 
-/* An empty entry takes two bytes here and tens in memory. */
+/* Limits the entry count before decoding: an empty entry takes two bytes on the wire, but tens in memory. */
 static bool has_few_entries(struct slice in)
 {
     struct pbwire_iter it = pbwire_iter_init(in);
@@ -208,7 +210,7 @@ static bool is_link_heartbeat(const struct raft_message *message)
            message->to == RAFT_NONE;
 }
 
-/* *is_known false: of a type that later versions have; there is nothing to tell. */
+/* Succeeds with *is_known false for a message type of a later version, which the caller skips. */
 static FALLIBLE decode_message(struct arena *arena, struct slice in, struct raft_message *out,
                                bool *is_known, struct errbuf *why)
 {
@@ -225,7 +227,7 @@ static FALLIBLE decode_message(struct arena *arena, struct slice in, struct raft
     return err == ERR_OK ? ERR_OK : errf(why, err, "malformed Raft message");
 }
 
-/* The frame is whole, and its lengths add up. */
+/* The frame must be complete, with its lengths validated by entries_end(). */
 static FALLIBLE decode_entries(struct peer_decoder *decoder, struct slice frame,
                                struct raft_message *out, struct errbuf *why)
 {

@@ -1,4 +1,4 @@
-/* What stands in the body of a stream between members: raft messages in frames, both ways.
+/* Encodes and decodes the frames of Raft messages on the streams between members.
  *
  *   message stream   u64 length, raftpb.Message
  *   msgapp stream    0x00                                          link heartbeat
@@ -7,7 +7,7 @@
  *
  * Numbers are big-endian. 0x01 is a MsgApp that begins where the frame before it has ended, in the
  * same term: both ends remember term and index, which start at 0 with each connection. On the
- * message stream a heartbeat of the link is a MsgHeartbeat from nobody to nobody.
+ * message stream a link heartbeat is a MsgHeartbeat whose sender and recipient are 0.
  *
  * Source: rafthttp's msgappv2 and message codecs, byte for byte.
  * Threads: one at a time. */
@@ -18,10 +18,9 @@
 #include "base/mem.h"
 #include "raft/types.h"
 
-/* The largest message, as etcd's reader allows. Memory grows with what has come, not with what is
- * announced. */
+/* The maximum message size, as upstream. Memory grows with the bytes received, not with the announced length. */
 #define PEER_MESSAGE_MAX ((uint64_t)512 * 1024 * 1024)
-/* Entries in one message. Members send 1 MiB at once, or one entry. */
+/* The maximum number of entries in a message. Members send at most 1 MiB per message, or a single entry. */
 #define PEER_ENTRIES_MAX ((uint64_t)1024 * 1024)
 
 enum peer_stream_kind {
@@ -30,7 +29,7 @@ enum peer_stream_kind {
     PEER_STREAM_COUNT,
 };
 
-/* Zero-initialised but for the kind, for each connection. */
+/* For each connection, set `kind` and zero the rest. */
 struct peer_encoder {
     enum peer_stream_kind kind;
     raft_term term;
@@ -43,33 +42,34 @@ void peer_encode_heartbeat(const struct peer_encoder *encoder, struct buf *out);
 /* Appends the message alone, as the body of POST /raft has it. */
 void peer_encode_bare(const struct raft_message *message, struct buf *out);
 
-/* Borrowed until it returns. `len` is the length of the frame. */
+/* `message` is borrowed until the callback returns. `len` is the length of the frame. */
 typedef void peer_decoded_fn(void *ctx, const struct raft_message *message, size_t len);
 
 struct peer_decoder {
     enum peer_stream_kind kind;
-    raft_id local;  /* whom a frame 0x01 is for */
-    raft_id remote; /* and from */
+    raft_id local;  /* recipient of 0x01 frames */
+    raft_id remote; /* sender of 0x01 frames */
     raft_term term;
     raft_index index;
-    struct arena arena; /* of the message being told */
-    struct buf held;    /* the beginning of a frame */
-    size_t scanned;     /* of a frame 0x01: up to here its entries are whole; 0: not begun */
-    uint64_t left;      /* and so many follow */
+    struct arena arena; /* holds the message being delivered */
+    struct buf held;    /* an incomplete frame */
+    size_t scanned;     /* bytes of a 0x01 frame whose entries are complete; 0: not begun */
+    uint64_t left;      /* entries after `scanned` */
     bool is_stopped;
 };
 
 void peer_decoder_init(struct peer_decoder *decoder, enum peer_stream_kind kind, raft_id local,
                        raft_id remote);
-void peer_decoder_fini(struct peer_decoder *decoder); /* not from a callback: stop it there */
-/* No message is told any more. */
+/* In a callback, use peer_decoder_stop() instead. */
+void peer_decoder_fini(struct peer_decoder *decoder);
+/* Stops the delivery of messages. */
 void peer_decoder_stop(struct peer_decoder *decoder);
-/* Tells every whole message; heartbeats of the link and messages of unknown types are dropped. An
- * error ends the connection: ERR_CORRUPT, ERR_TOO_LARGE. */
+/* Calls `fn` for each complete message, except link heartbeats and unknown types. After ERR_CORRUPT or
+ * ERR_TOO_LARGE, the connection must be closed. */
 FALLIBLE peer_decoder_feed(struct peer_decoder *decoder, struct slice in, peer_decoded_fn *fn,
                            void *ctx, struct errbuf *why);
 
-/* A bare message. What it tells is as above. */
+/* Decodes one unframed message, and calls `fn` unless its type is unknown. */
 FALLIBLE peer_decode_bare(struct slice in, peer_decoded_fn *fn, void *ctx, struct errbuf *why);
 
 #endif

@@ -1,4 +1,6 @@
-/* A member keeps no record of its earlier runs, so its peers count its restarts: a port that has served a stream
+/* Records the last errors and the restarts of each peer (peer_health.h).
+ *
+ * A member keeps no record of its earlier runs, so its peers count its restarts: a port that has served a stream
  * refuses connections, and then serves one again. That works with any release, and while the member is down. */
 #include "peer/peer_health.h"
 
@@ -43,7 +45,7 @@ void peer_health__probed(struct peer *peer)
 {
     const struct peer_probe *probe = &peer->probe;
     peer->history.is_probe_failing =
-        !probe->is_healthy && probe->asked_at > peer->history.connected_at;
+        !probe->is_healthy && probe->sent_at > peer->history.connected_at;
     if (peer->history.is_probe_failing && peers_streams(peer->peers, peer->id).is_dialed) {
         record_error(peer, probe->why.text, &peer->history.outbound);
     }

@@ -1,10 +1,10 @@
-/* Messages of the peer: a GET whose answer does not end. When it does, or does not begin, it is
- * asked again, at the next of the peer's URLs if that one is to blame. */
+/* Receives a peer's Raft messages from the endless response to GET /raft/stream/... (upstream's streamReader). A
+ * stream that ends or fails to open is dialed again; after a failed dial, at the peer's next URL. */
 #include "peer/peers_priv.h"
 
 #include <stdio.h>
 
-/* Bytes read of the body of a refusal: etcd's are short sentences. */
+/* The maximum bytes kept of an error response. Upstream's are short messages. */
 #define REFUSAL_MAX 256
 
 static void dial(struct peer_in *in);
@@ -28,7 +28,7 @@ static void lost(struct peer_in *in, enum err err, const char *why)
              log_str("stream-reader-type", name), log_str("local-member-id", peer->peers->id_text),
              log_str("remote-peer-id", peer->id_text), log_error(why));
     peer_health__outbound_failed(peer, why);
-    /* An end without trouble is told by the next dial, if there is trouble. */
+    /* A clean close does not deactivate the peer. If the peer is down, the next dial fails and does. */
     if (err != ERR_OK && err != ERR_EOF) {
         peer__deactivate(peer, "read", name, why);
     }
@@ -92,7 +92,7 @@ static void refused(struct peer_in *in)
     }
 }
 
-/* ---- the answer ------------------------------------------------------------------------------ */
+/* ---- the response ------------------------------------------------------------------------------ */
 
 /* A refused peer must count as unreachable. Dialing continues, because a response may show that it was upgraded. */
 static bool closes_if_refused(struct peer_in *in)

@@ -1,16 +1,16 @@
-/* Our messages on a stream that the peer has opened: the body of an answer that does not end.
+/* Sends Raft messages in the endless response to a stream request of the peer (upstream's streamWriter).
  *
- * While the socket takes them, messages are encoded at once and leave with the turn. When it is
- * full they wait as they are, with references to their entries, in a bounded queue. */
+ * While the socket is writable, messages are encoded immediately and sent at the end of the event-loop
+ * iteration. Otherwise they wait unencoded in a bounded queue, with references to their entries. */
 #include "peer/peers_priv.h"
 
-/* What is encoded before it is handed on, when much is sent in one turn. */
+/* Encoded messages are flushed early when they reach this size. */
 #define READY_MAX ((size_t)64 * 1024)
 
-/* A message that waits, in one piece of memory. */
+/* A queued message, in a single allocation. */
 struct queued {
     struct list link;
-    struct raft_message message; /* its entries and context are behind it */
+    struct raft_message message; /* Its entries and context follow this struct. */
     size_t bytes;
     struct raft_entry entries[];
 };
@@ -53,7 +53,7 @@ static struct queued *first_queued(const struct peer_out *out)
 
 /* ---- the stream ends ------------------------------------------------------------------------- */
 
-/* Forgets the request, which the caller ends. What was queued is lost. */
+/* Detaches and returns the request, which the caller must end. Queued messages are dropped. */
 static struct http_request *detach(struct peer_out *out)
 {
     struct http_request *request = out->request;
@@ -152,7 +152,7 @@ static void abort_both(struct peer *peer)
     }
 }
 
-/* The peer takes the silence of a stream for its end. */
+/* Sends a link heartbeat, because the peer closes a stream that is silent for its read timeout. */
 static void on_heartbeat(struct timer *timer)
 {
     struct peer_out *out = CONTAINER_OF(timer, struct peer_out, heartbeat);

@@ -1,18 +1,19 @@
-/* The pipeline: a message is the body of a request, four at once, and so in no order. It carries
- * what a stream cannot while there is none: the first messages to a peer, and answers to a remote.
+/* The pipeline: each message is the body of a POST /raft. Up to four are in flight, so they may be reordered. It
+ * is used while there is no stream, as for the first messages to a peer, and for responses to a remote
+ * (peers.h).
  *
- * The silence of a peer ends a request as it ends a stream; etcd waits for as long as TCP does. */
+ * A request fails after the read timeout, like a stream; upstream waits for as long as TCP does. */
 #include "codec/http/http1.h"
 #include "peer/peers_priv.h"
 
-#define ANSWER_MAX 256
+#define RESPONSE_LEN_MAX 256
 
 struct post {
     struct list link; /* posts->waiting, then posts->running */
     struct peer *peer;
     struct http_call *call;
     struct buf body;
-    struct buf answer;
+    struct buf response;
     size_t url;
     unsigned status;
     uint64_t cluster_id; /* of the response */
@@ -23,7 +24,7 @@ static void post_free(struct post *post)
     list_del(&post->link);
     post->peer->posts.bytes -= post->body.len;
     buf_fini(&post->body);
-    buf_fini(&post->answer);
+    buf_fini(&post->response);
     mem_free(post);
 }
 
@@ -39,8 +40,8 @@ static void on_head(struct http_call *call, unsigned status, void *ctx)
 static void on_body(struct http_call *, struct slice bytes, void *ctx)
 {
     struct post *post = ctx;
-    size_t room = ANSWER_MAX - post->answer.len;
-    buf_append(&post->answer, bytes.data, MIN(bytes.len, room));
+    size_t room = RESPONSE_LEN_MAX - post->response.len;
+    buf_append(&post->response, bytes.data, MIN(bytes.len, room));
 }
 
 /* Compatibility: supervisors match upstream's messages exactly. */
@@ -60,12 +61,12 @@ void peers__log_ignored(const struct peers *peers, raft_id to, uint64_t cluster_
 }
 
 /* Source: rafthttp's checkPostResponse. */
-static void explain(struct post *post, const char *trouble, struct errbuf *why)
+static void explain(struct post *post, const char *error, struct errbuf *why)
 {
     struct peers *peers = post->peer->peers;
-    struct slice text = buf_slice(&post->answer);
+    struct slice text = buf_slice(&post->response);
     if (post->status == 0) {
-        errf(why, ERR_IO, "%s", trouble);
+        errf(why, ERR_IO, "%s", error);
     } else if (post->status == 403) {
         errf(why, ERR_INVALID, "the member has been permanently removed from the cluster");
     } else if (post->status == 412) {
@@ -90,7 +91,7 @@ static bool is_streaming(const struct peer *peer)
     return true;
 }
 
-static void on_end(struct http_call *, enum err err, const char *trouble, void *ctx)
+static void on_end(struct http_call *, enum err err, const char *error, void *ctx)
 {
     struct post *post = ctx;
     struct peer *peer = post->peer;
@@ -102,11 +103,11 @@ static void on_end(struct http_call *, enum err err, const char *trouble, void *
         metric_add(peer->metrics->sent_bytes, (double)post->body.len);
     } else {
         struct errbuf why;
-        explain(post, trouble, &why);
+        explain(post, error, &why);
         peer__url_failed(peer, post->url);
-        /* It may have gone to an earlier process than the one that has the streams:
-         * they report when that one is gone, too. A report to raft would only make it resend the
-         * entries in flight on them; the peer rejects those if it lacks the posted ones. */
+        /* While both streams are open, the failure is ignored: the request may have gone to the peer's previous
+         * process, and the streams report failures of the current one. A report would only make Raft resend the
+         * entries in flight on them, which the peer rejects anyway if it lacks the posted ones. */
         if (!is_streaming(peer)) {
             peer__deactivate(peer, "write", "pipeline", why.text);
             peer->posts.is_peer_down = true;

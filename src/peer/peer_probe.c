@@ -1,8 +1,7 @@
-/* GET /raft/probing, from time to time: is the peer there, how long is the way to it and back, and
- * what time does it have? Both sides of that question are here.
+/* Both sides of GET /raft/probing, which periodically measures a peer's health, round-trip time and clock drift.
  *
- * Compatibility: intervals, smoothing and texts as of rafthttp's probing_status.go and the prober
- * that it uses. That has two of them, for two kinds of connections; here is one kind. */
+ * Compatibility: the intervals, smoothing and messages are those of rafthttp's probing_status.go. Upstream has
+ * two probers, one per kind of connection; here there is one. */
 #include "base/text/gotime.h"
 #include "codec/json/json.h"
 #include "peer/peers_priv.h"
@@ -10,12 +9,12 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#define ANSWER_MAX 1024
-#define REPORT_FIRST_NS (5 * NS_PER_SEC) /* also while the peer does not answer */
+#define RESPONSE_LEN_MAX 1024
+#define REPORT_FIRST_NS (5 * NS_PER_SEC) /* also the interval while the peer is unhealthy */
 #define REPORT_NS (30 * NS_PER_SEC)
 #define DRIFT_MAX_NS ((int64_t)NS_PER_SEC)
 
-/* ---- asking ---------------------------------------------------------------------------------- */
+/* ---- probing ---------------------------------------------------------------------------------- */
 
 static void report(struct peer *peer)
 {
@@ -42,7 +41,7 @@ static void report(struct peer *peer)
     histogram_observe(peer->metrics->round_trip, (double)probe->round_trip_ns / (double)NS_PER_SEC);
 }
 
-static FALLIBLE take_answer(struct peer *peer, struct errbuf *why)
+static FALLIBLE parse_response(struct peer *peer, struct errbuf *why)
 {
     struct peer_probe *probe = &peer->probe;
     struct peers_options *options = &peer->peers->options;
@@ -50,7 +49,7 @@ static FALLIBLE take_answer(struct peer *peer, struct errbuf *why)
     struct json *json = NULL;
     wall_ns theirs = 0;
     arena_init(&arena);
-    enum err err = json_parse(&arena, buf_slice(&probe->answer), &json, why);
+    enum err err = json_parse(&arena, buf_slice(&probe->response), &json, why);
     if (err == ERR_OK && !json_bool_or(json_get(json, "OK"), false)) {
         err = errf(why, ERR_INVALID, "the peer reports that it is unhealthy");
     }
@@ -62,7 +61,7 @@ static FALLIBLE take_answer(struct peer *peer, struct errbuf *why)
     }
     arena_fini(&arena);
     if (err == ERR_OK) {
-        uint64_t took = loop_now(options->loop) - probe->asked_at;
+        uint64_t took = loop_now(options->loop) - probe->sent_at;
         bool is_first = probe->round_trip_ns == 0;
         probe->round_trip_ns = is_first ? took : (probe->round_trip_ns * 7 + took) / 8;
         probe->clock_ahead_ns =
@@ -74,24 +73,24 @@ static FALLIBLE take_answer(struct peer *peer, struct errbuf *why)
 static void on_body(struct http_call *, struct slice bytes, void *ctx)
 {
     struct peer_probe *probe = &((struct peer *)ctx)->probe;
-    size_t room = ANSWER_MAX - probe->answer.len;
-    buf_append(&probe->answer, bytes.data, MIN(bytes.len, room));
+    size_t room = RESPONSE_LEN_MAX - probe->response.len;
+    buf_append(&probe->response, bytes.data, MIN(bytes.len, room));
 }
 
-static void on_end(struct http_call *, enum err err, const char *trouble, void *ctx)
+static void on_end(struct http_call *, enum err err, const char *error, void *ctx)
 {
     struct peer *peer = ctx;
     struct peer_probe *probe = &peer->probe;
     probe->call = NULL;
     if (err == ERR_OK) {
-        err = take_answer(peer, &probe->why);
+        err = parse_response(peer, &probe->why);
     } else {
-        errf(&probe->why, err, "%s", trouble);
+        errf(&probe->why, err, "%s", error);
     }
     probe->is_healthy = err == ERR_OK;
     peer_health__probed(peer);
-    /* The shorter of two leaves out a handshake, and a single delay at either end. */
-    uint64_t took = err == ERR_OK ? loop_now(peer->peers->options.loop) - probe->asked_at : 0;
+    /* The minimum of the last two probes filters out a handshake, or a single delay at either end. */
+    uint64_t took = err == ERR_OK ? loop_now(peer->peers->options.loop) - probe->sent_at : 0;
     metric_set(peer->metrics->recent_round_trip,
                (double)MIN(took, probe->last_ns) / (double)NS_PER_SEC);
     probe->last_ns = took;
@@ -100,7 +99,8 @@ static void on_end(struct http_call *, enum err err, const char *trouble, void *
 
 static const struct http_call_handler handler = {.body = on_body, .end = on_end};
 
-/* A second before a silent connection is given up, so that a probe ends before the next begins. */
+/* Returns the probe interval, which is also a probe's timeout: shorter than the read timeout, normally by a
+ * second. */
 static uint64_t interval(const struct peers *peers)
 {
     uint64_t limit = peers->options.read_timeout_ns;
@@ -116,17 +116,17 @@ static void on_timer(struct timer *timer)
         .url = peer->urls[peer->url],
         .method = "GET",
         .path = "/raft/probing",
-        .keeps = true, /* a handshake of TLS for each would be most of an idle cluster's work */
+        .keeps = true, /* A TLS handshake per probe would be most of an idle cluster's work. */
         .connect_ns = peers__dial_ns(peers),
         .total_ns = interval(peers),
         .handler = &handler,
         .ctx = peer,
     };
     ASSERT(probe->call == NULL);
-    buf_reset(&probe->answer);
-    probe->asked_at = loop_now(peers->options.loop);
+    buf_reset(&probe->response);
+    probe->sent_at = loop_now(peers->options.loop);
     probe->call = http_call_start(peers->client, &options);
-    timer_start(peers->options.loop, timer, probe->asked_at + interval(peers) + NS_PER_MS);
+    timer_start(peers->options.loop, timer, probe->sent_at + interval(peers) + NS_PER_MS);
 }
 
 void peer_probe__init(struct peer *peer)
@@ -149,12 +149,12 @@ void peer_probe__stop(struct peer *peer)
 
 void peer_probe__fini(struct peer *peer)
 {
-    buf_fini(&peer->probe.answer);
+    buf_fini(&peer->probe.response);
 }
 
-/* ---- answering ------------------------------------------------------------------------------- */
+/* ---- responding ------------------------------------------------------------------------------- */
 
-/* Answers a probe of another member, whatever the method of its request. */
+/* Responds to another member's probe, whatever its HTTP method. */
 void peers__serve_probe(struct peers *peers, struct http_request *request)
 {
     const struct http_field type = {SLICE("Content-Type"), SLICE("text/plain; charset=utf-8")};

@@ -3,13 +3,13 @@
  * Source: rafthttp's http.go: the order of the checks, the statuses, the texts. */
 #include "peer/peers_priv.h"
 
-/* Bodies of POST /raft that are gathered at one time, from whomever. */
+/* The limit for all POST /raft bodies that are being received at the same time. */
 #define INBOUND_BYTES_MAX PEERS_BODY_MAX
 /* The oldest version whose members are understood. */
 #define MIN_MAJOR 3
 #define MIN_MINOR 0
 
-/* A POST /raft whose body is coming. */
+/* A POST /raft whose body is still being received. */
 struct inbound {
     struct list link;
     struct peers *peers;
@@ -17,7 +17,7 @@ struct inbound {
     struct buf body;
 };
 
-/* ---- answers --------------------------------------------------------------------------------- */
+/* ---- responses --------------------------------------------------------------------------------- */
 
 void peers__refuse(const struct peers *peers, struct http_request *request, unsigned status,
                    const char *text)
@@ -57,7 +57,7 @@ static bool has_method(struct http_request *request, const char *method)
 
 /* ---- checks ---------------------------------------------------------------------------------- */
 
-/* A field that is absent is of etcd 2.0. */
+/* Reads a version header. A missing one means etcd 2.0. */
 static FALLIBLE version_field(const struct http_request *request, const char *name,
                               struct version *out)
 {
@@ -81,7 +81,8 @@ static bool is_compatible(const struct peers *peers, const struct http_request *
            version_cmp(theirs, oldest) >= 0 && version_cmp(min_cluster, ours) <= 0;
 }
 
-/* False: refused. */
+/* Returns true if the sender's version is compatible and its cluster ID matches. Otherwise it rejects the
+ * request. */
 static bool is_of_cluster(struct peers *peers, struct http_request *request)
 {
     struct slice from = SLICE_EMPTY;
@@ -156,7 +157,7 @@ static bool kind_of(struct slice name, enum peer_stream_kind *out)
     return *out == PEER_STREAM_MSGAPP || slice_eq_str(name, "message");
 }
 
-/* `path` is what stands behind "/raft/stream/": "msgapp/<id>". */
+/* `path` is the part after "/raft/stream/", such as "msgapp/<id>". */
 static void serve_stream(struct peers *peers, struct http_request *request, struct slice path)
 {
     const struct peers_hooks *hooks = &peers->options.hooks;
@@ -270,7 +271,7 @@ static struct http_request *inbound_free(struct inbound *inbound)
     return request;
 }
 
-/* False: too much, and refused. */
+/* Buffers part of a body. Beyond INBOUND_BYTES_MAX, it rejects the request, frees `inbound` and returns false. */
 static bool gather(struct inbound *inbound, struct slice bytes)
 {
     struct peers *peers = inbound->peers;

@@ -1,14 +1,14 @@
-/* The state of another member arrives: POST /raft/snapshot, whose body peer_snapshot_out.c describes.
+/* Receives a snapshot from another member: POST /raft/snapshot, whose body peer_snapshot_out.c describes. A transfer
+ * (struct peer_arrival) has these stages:
  *
- *   head     gathered in memory, at most HEAD_MAX bytes
- *   file     written on the pool, to a temporary name in the folder of snapshots, while more comes;
- *            the sender waits when the disk is slower
- *   end      synced, looked through page by page, and renamed to "<index>.snap.db"
- *   hooks    the message goes to raft, which may want it or not
+ *     head     the MsgSnap is buffered in memory, up to MESSAGE_MAX bytes
+ *     file     the thread pool writes the database to a temporary file in the snapshot directory; input pauses
+ *              while the disk lags
+ *     end      the file is synced, verified page by page, and renamed to "<index>.snap.db"
+ *     hooks    the message goes to Raft, which may ignore it
  *
- * A second snapshot takes the place of one that is still coming: its sender may be gone for good.
- * What has come over a connection that breaks is kept for a while, if its sender knows how to go on
- * (peer_snapshot_out.c).
+ * A new transfer cancels one in progress, whose sender may be permanently down. If the connection breaks and the
+ * sender can resume, the data received is kept for PEER_SNAPSHOT_KEPT_NS.
  *
  * Source: rafthttp's snapshotHandler and snap's SaveDBFrom: order, statuses, texts. */
 #include "peer/peers_priv.h"
@@ -19,18 +19,19 @@
 
 #include <inttypes.h>
 
-/* Longest message before the file: it has the v2 store as JSON, and takes memory as it comes. etcd
- * has no limit. */
+/* The maximum size of the MsgSnap before the file, which contains the v2 store as JSON. Memory is allocated only
+ * as bytes arrive. Upstream has no limit. */
 #define MESSAGE_MAX ((uint64_t)1 << 30)
-/* Bytes that may wait for the disk. */
+/* Input pauses while this many bytes wait to be written. */
 #define WAITING_MAX ((size_t)4 * 1024 * 1024)
 
+/* An incoming snapshot transfer. */
 struct peer_arrival {
     struct list link; /* peers->arrivals */
     struct peers *peers;
-    struct http_request *request; /* NULL: answered */
-    uint64_t id;                  /* the sender's, to go on after a break; 0: it does not */
-    bool is_over;                 /* given up: only the pool holds it */
+    struct http_request *request; /* NULL after the response */
+    uint64_t id;                  /* the sender's transfer ID, for resuming; 0: not resumable */
+    bool is_over;                 /* failed; freed when the running job ends */
     struct timer keep_timer;      /* runs while there is no connection */
     mono_ns began;
     raft_id from;
@@ -38,26 +39,26 @@ struct peer_arrival {
     struct raft_message message;  /* once the head is whole; owns its snapshot */
     struct raft_entry annotation; /* The only entry that `message` may have. */
     bool has_message;
-    bool is_last; /* the whole body is here */
+    bool is_last; /* the whole body has been received */
     bool is_finished;
-    uint64_t taken;     /* bytes of the file, those that wait for the disk too */
-    struct buf waiting; /* for the disk */
+    uint64_t taken;     /* file bytes received, including those not yet written */
+    struct buf waiting; /* received, but not yet written */
     unsigned number;    /* of its temporary name */
 
-    /* The pool's while is_writing. */
+    /* The thread pool owns these fields while is_writing is set. */
     bool is_writing;
     struct job job;
     struct buf writing;
     struct file *file;
-    bool has_file; /* by its temporary name */
+    bool has_file; /* The temporary file exists. */
     uint64_t at;
     uint64_t sync_ns;
-    bool ends; /* the file is whole with this write */
+    bool ends; /* This write completes the file. */
     enum err err;
     struct errbuf why;
 };
 
-/* ---- ends ------------------------------------------------------------------------------------ */
+/* ---- cleanup ------------------------------------------------------------------------------------ */
 
 static char *temporary_path(const struct peer_arrival *arrival)
 {
@@ -97,7 +98,7 @@ static void remove_file(const struct peer_arrival *arrival)
     executor_submit(env->pool, &discarded->job);
 }
 
-/* Frees an arrival. Not to be called while the pool works for it. */
+/* Frees an arrival, and deletes its temporary file. No write job may be running. */
 static void arrival_free(struct peer_arrival *arrival)
 {
     ASSERT(!arrival->is_writing);
@@ -129,7 +130,7 @@ static void count_received(const struct peer_arrival *arrival, bool is_whole)
     }
 }
 
-static void answer(struct peer_arrival *arrival, unsigned status, const char *text)
+static void respond_error(struct peer_arrival *arrival, unsigned status, const char *text)
 {
     struct http_request *request = arrival->request;
     arrival->request = NULL;
@@ -138,7 +139,7 @@ static void answer(struct peer_arrival *arrival, unsigned status, const char *te
     }
 }
 
-/* Answers, and forgets it as soon as the pool lets go of it. */
+/* Fails the transfer and responds with the error. The arrival is freed now, or when the running job ends. */
 static void refuse(struct peer_arrival *arrival, unsigned status, const char *text)
 {
     if (arrival->is_over) {
@@ -149,7 +150,7 @@ static void refuse(struct peer_arrival *arrival, unsigned status, const char *te
              log_error(text));
     count_received(arrival, false);
     arrival->is_over = true;
-    answer(arrival, status, text);
+    respond_error(arrival, status, text);
     if (!arrival->is_writing) {
         arrival_free(arrival);
     }
@@ -169,9 +170,10 @@ bool peers_is_idle(const struct peers *peers)
 
 /* ---- the file -------------------------------------------------------------------------------- */
 
-/* Damage that came on the way, or was there before, must not become this member's state. */
-static FALLIBLE look_through(struct disk *disk, const char *path, raft_index index,
-                             struct errbuf *why)
+/* Verifies the received database, so that corruption in transit or at the sender does not become this member's
+ * state. */
+static FALLIBLE verify_database(struct disk *disk, const char *path, raft_index index,
+                                struct errbuf *why)
 {
     struct bolt *db = NULL;
     const struct bolt_options options = {.read_only = true};
@@ -180,8 +182,10 @@ static FALLIBLE look_through(struct disk *disk, const char *path, raft_index ind
     bolt_tx_set_scanning(tx, true);
     enum err err = bolt_check(tx, why);
     if (err == ERR_OK && backend_snapshot_index(tx) > index && !backend_snapshot_has_digest(tx)) {
-        /* The sender has restarted (server/background/snapshots/server_deliver.c), which may happen to a Go member, too.
-         * It tries again. A busy etcd.c leader may be ahead at every try, so its database is taken. */
+        /* The database is newer than the message because the sender has restarted
+         * (server/background/snapshots/server_deliver.c), which can also happen to an upstream member. The
+         * sender retries. A busy etcd.c leader may be ahead at every attempt, so a database with a digest is
+         * accepted. */
         err = errf(why, ERR_INVALID,
                    "rejected the leader's snapshot: its database does not match its Raft index; "
                    "the leader will send another");
@@ -200,7 +204,7 @@ static FALLIBLE finish_file(struct peer_arrival *arrival, const char *path, stru
     TRY(file_sync(arrival->file, why));
     arrival->sync_ns = env_now_mono(options->env) - began;
     file_close(&arrival->file);
-    TRY(look_through(disk, path, arrival->message.snapshot->index, why));
+    TRY(verify_database(disk, path, arrival->message.snapshot->index, why));
     arena_init(&arena);
     const char *name = snap_db_name(&arena, arrival->message.snapshot->index);
     enum err err =
@@ -246,7 +250,7 @@ static void accept(struct peer_arrival *arrival)
              log_duration("took", (int64_t)(loop_now(peers->options.loop) - arrival->began)));
     count_received(arrival, true);
     if (!peers__accepts(peers, &arrival->message)) {
-        answer(arrival, 500, "failed to process raft message (not for this member)");
+        respond_error(arrival, 500, "failed to process raft message (not for this member)");
     } else {
         arrival->request = NULL;
         hooks->snapshot(hooks->ctx, &arrival->message);
@@ -284,7 +288,7 @@ static void write_done(struct job *job)
     }
 }
 
-/* What waits, if the pool is free. */
+/* Submits the buffered bytes to the thread pool, unless a write is in progress. */
 static void write_next(struct peer_arrival *arrival)
 {
     if (arrival->is_writing || (arrival->waiting.len == 0 && !arrival->is_last)) {
@@ -319,7 +323,7 @@ static void on_message(void *ctx, const struct raft_message *message, size_t)
     }
 }
 
-/* Takes what belongs to the head from *bytes. False: refused. */
+/* Consumes the length and the MsgSnap from the front of *bytes. Returns false if the transfer has been rejected. */
 static bool take_head(struct peer_arrival *arrival, struct slice *bytes)
 {
     struct buf *head = &arrival->head;
@@ -379,15 +383,15 @@ static void on_body(struct http_request *, struct slice bytes, bool is_last, voi
     take(ctx, bytes, is_last);
 }
 
-static void on_kept(struct timer *timer)
+static void on_resume_timeout(struct timer *timer)
 {
     refuse(CONTAINER_OF(timer, struct peer_arrival, keep_timer), 0,
            "timed out waiting for the sending member to resume the interrupted snapshot transfer");
 }
 
-/* The connection is gone; the sender may come back with another. Returns false if the arrival is given up, which may
- * have freed it. */
-static bool break_off(struct peer_arrival *arrival)
+/* Handles a lost connection, and keeps the data if the sender may resume. Returns false if the transfer has
+ * failed instead, which may have freed it. */
+static bool interrupt_transfer(struct peer_arrival *arrival)
 {
     static const char why[] = "the sender disconnected during the transfer";
     struct loop *loop = arrival->peers->options.loop;
@@ -395,7 +399,7 @@ static bool break_off(struct peer_arrival *arrival)
         refuse(arrival, 400, why);
         return false;
     }
-    answer(arrival, 400, why);
+    respond_error(arrival, 400, why);
     timer_start(loop, &arrival->keep_timer, loop_now(loop) + PEER_SNAPSHOT_KEPT_NS);
     return true;
 }
@@ -403,11 +407,11 @@ static bool break_off(struct peer_arrival *arrival)
 static void on_gone(struct http_request *, bool gone, void *ctx)
 {
     if (gone) {
-        break_off(ctx);
+        interrupt_transfer(ctx);
     }
 }
 
-/* The body, or what is left of it, comes with this request. */
+/* Reads the body, or its remainder, from `request`. */
 static void attach(struct peer_arrival *arrival, struct http_request *request)
 {
     bool is_open = http_body_is_open(request);
@@ -427,9 +431,8 @@ static bool number_of(struct http_request *request, const char *name, bool is_he
            (is_hex ? slice_hex_to_u64(text, out) : slice_to_u64(text, out)) == ERR_OK;
 }
 
-/* The one that the request speaks of, without a connection; NULL: there is none, or it needs none
- * any more. */
-static struct peer_arrival *broken_off(struct peers *peers, struct http_request *request)
+/* Returns the resumable transfer that the request names, detached from its old connection, or NULL. */
+static struct peer_arrival *find_resumable(struct peers *peers, struct http_request *request)
 {
     uint64_t id = 0;
     if (!number_of(request, "transfer", true, &id) || id == 0) {
@@ -441,14 +444,14 @@ static struct peer_arrival *broken_off(struct peers *peers, struct http_request 
             continue;
         }
         /* This member may not have noticed yet that the connection is gone. */
-        return arrival->request == NULL || break_off(arrival) ? arrival : NULL;
+        return arrival->request == NULL || interrupt_transfer(arrival) ? arrival : NULL;
     }
     return NULL;
 }
 
 void peers__serve_arrived(struct peers *peers, struct http_request *request)
 {
-    const struct peer_arrival *arrival = broken_off(peers, request);
+    const struct peer_arrival *arrival = find_resumable(peers, request);
     if (arrival == NULL) {
         peers__refuse(peers, request, 404, "there is no interrupted snapshot transfer to resume");
         return;
@@ -457,9 +460,9 @@ void peers__serve_arrived(struct peers *peers, struct http_request *request)
     http_reply(request, 200, NULL, 0, slice_str(text));
 }
 
-static void go_on(struct peers *peers, struct http_request *request, uint64_t from)
+static void resume_transfer(struct peers *peers, struct http_request *request, uint64_t from)
 {
-    struct peer_arrival *arrival = broken_off(peers, request);
+    struct peer_arrival *arrival = find_resumable(peers, request);
     if (arrival == NULL || arrival->taken != from) {
         peers__refuse(peers, request, 404, "there is no interrupted snapshot transfer to resume");
     } else {
@@ -471,7 +474,7 @@ void peers__serve_snapshot(struct peers *peers, struct http_request *request, ra
 {
     uint64_t at = 0;
     if (number_of(request, "from", false, &at)) {
-        go_on(peers, request, at);
+        resume_transfer(peers, request, at);
         return;
     }
     peers__drop_arrivals(peers, "another snapshot transfer is in progress");
@@ -482,7 +485,7 @@ void peers__serve_snapshot(struct peers *peers, struct http_request *request, ra
     if (!number_of(request, "transfer", true, &arrival->id)) {
         arrival->id = 0;
     }
-    timer_init(&arrival->keep_timer, on_kept);
+    timer_init(&arrival->keep_timer, on_resume_timeout);
     arrival->began = loop_now(peers->options.loop);
     arrival->number = ++peers->arrival_count;
     list_add_tail(&peers->arrivals, &arrival->link);

@@ -1,21 +1,19 @@
-/* The state of this member on its way to one that lags behind the log: POST /raft/snapshot.
+/* Sends a snapshot to a member that needs entries older than the Raft log. The body of POST /raft/snapshot is:
  *
- *   u64 length (big-endian), raftpb.Message (MsgSnap), the database's file to the end
+ *   u64 length (big-endian), raftpb.Message (MsgSnap), the database file
  *
- * The file is read on the pool, one piece at a time, and the next only when the socket has taken
- * most of the one before: however large the database, a piece and a socket's queue are in memory.
- * A piece that has to come from a slow disk is followed by a rest as long as its reading: half of the
- * disk's time is left to the log's syncs.
+ * The thread pool reads the file one chunk at a time, and the next only when the socket has taken most of the
+ * previous one. So memory holds one chunk and the socket's queue, however large the database is. A slow read is
+ * followed by a pause of the same length, which leaves half of the disk's time to WAL syncs.
  *
- * When the connection breaks, one of our members keeps what has come, under the id that the query
- * names. Asked with GET, it says how many bytes of the file it has, and a second POST brings the
- * rest of the same pinned file:
+ * If the connection breaks, an etcd.c receiver keeps the data under the transfer ID. A GET returns how many bytes
+ * of the file it has, and a second POST sends the rest of the same pinned file:
  *
  *   POST /raft/snapshot?transfer=<hex id>
  *   GET  /raft/snapshot?transfer=<hex id>               200, a decimal number
  *   POST /raft/snapshot?transfer=<hex id>&from=<number> the file from there on, without a message
  *
- * Go's members take no notice of the query and refuse the question: raft then begins anew.
+ * Upstream members ignore the query and reject the GET, so Raft starts a new transfer.
  *
  * Source: rafthttp's snapshotSender. */
 #include "peer/peers_priv.h"
@@ -27,54 +25,55 @@
 #include <stdio.h>
 
 #define PIECE_BYTES ((size_t)512 * 1024)
-#define ANSWER_MAX 256
+#define RESPONSE_LEN_MAX 256
 #define SILENCE_NS (10 * 60 * NS_PER_SEC)
 /* The peer verifies the whole database before it responds, at no less than this rate. TCP keepalive detects a
  * vanished host meanwhile. */
 #define VERIFIED_BYTES_PER_SEC 5000000
-/* Between two questions to a peer that is away. */
-#define ASK_AGAIN_NS (200 * NS_PER_MS)
-#define ASK_TIMEOUT_NS (5 * NS_PER_SEC)
+/* The interval between requests for the resume offset while the peer is unreachable. */
+#define OFFSET_RETRY_NS (200 * NS_PER_MS)
+#define OFFSET_TIMEOUT_NS (5 * NS_PER_SEC)
 /* A faster read, from memory or a local SSD, delays no sync noticeably. */
 #define SLOW_READ_NS (3 * NS_PER_MS)
 
+/* An outgoing snapshot transfer. */
 struct peer_snapshot {
     struct list link; /* peers->snapshots */
     struct peers *peers;
     raft_id to;
     uint64_t id;
     bool is_over;
-    struct http_call *call; /* NULL: over, or broken off */
-    struct peer_call *question;
-    struct timer timer;  /* for the next question, or the end of a rest */
-    uint64_t arrived;    /* at the last break */
-    mono_ns stuck_since; /* the first break behind which nothing more has arrived; 0: none */
-    struct task tell_task;
+    struct http_call *call; /* NULL: finished or interrupted */
+    struct peer_call *offset_call;
+    struct timer timer;  /* for the next offset request, or the end of a pause between reads */
+    uint64_t arrived;    /* file bytes that the peer had at the last interruption */
+    mono_ns stuck_since; /* time of the first interruption since the last progress; 0: none */
+    struct task report_task;
     mono_ns began;
     size_t url;
     unsigned status;
     uint64_t cluster_id; /* of the response */
-    struct buf answer;
-    struct errbuf why; /* "": it has arrived */
+    struct buf response;
+    struct errbuf why; /* "": success */
     peer_snapshot_done_fn *done;
     void *ctx;
 
-    /* The pool's while is_reading. */
+    /* The thread pool owns these fields while is_reading is set. */
     bool is_reading;
     struct job job;
     struct bolt_tx *tx;
     uint64_t size;
     uint64_t at;
-    struct buf piece;  /* at first what stands before the file */
-    size_t message_at; /* of the message in front of the file, in `piece`: what has left */
+    struct buf piece;  /* the current chunk; initially the encoded MsgSnap */
+    size_t message_at; /* bytes of the encoded MsgSnap that have been sent */
     uint64_t read_ns;
     enum err read_err;
     struct errbuf read_why;
 };
 
-/* ---- ends ------------------------------------------------------------------------------------ */
+/* ---- completion ------------------------------------------------------------------------------------ */
 
-static void tell(struct peer_snapshot *snapshot)
+static void report_result(struct peer_snapshot *snapshot)
 {
     struct peers *peers = snapshot->peers;
     struct peer *peer = peers__find(peers, snapshot->to);
@@ -92,20 +91,20 @@ static void tell(struct peer_snapshot *snapshot)
         peers__snapshot_ends(&peer->metrics->snapshots_sent, is_sent, took);
     }
     list_del(&snapshot->link);
-    loop_task_remove(&snapshot->tell_task);
+    loop_task_remove(&snapshot->report_task);
     snapshot->done(snapshot->ctx, is_sent);
-    buf_fini(&snapshot->answer);
+    buf_fini(&snapshot->response);
     buf_fini(&snapshot->piece);
     mem_free(snapshot);
 }
 
-static void on_tell(struct task *task)
+static void on_report(struct task *task)
 {
-    tell(CONTAINER_OF(task, struct peer_snapshot, tell_task));
+    report_result(CONTAINER_OF(task, struct peer_snapshot, report_task));
 }
 
-/* done() comes from the loop, when no job reads the database any more. */
-static void over(struct peer_snapshot *snapshot, const char *trouble)
+/* Ends the transfer; `trouble` is "" on success. done() is called from the loop, once no job reads the database. */
+static void end_transfer(struct peer_snapshot *snapshot, const char *trouble)
 {
     if (snapshot->is_over) {
         return;
@@ -113,17 +112,17 @@ static void over(struct peer_snapshot *snapshot, const char *trouble)
     errf(&snapshot->why, ERR_IO, "%s", trouble);
     snapshot->is_over = true;
     timer_stop(snapshot->peers->options.loop, &snapshot->timer);
-    peer_call_cancel(&snapshot->question);
+    peer_call_cancel(&snapshot->offset_call);
     http_call_cancel(&snapshot->call);
     if (!snapshot->is_reading) {
-        loop_task_add(snapshot->peers->options.loop, LOOP_INPUT, &snapshot->tell_task);
+        loop_task_add(snapshot->peers->options.loop, LOOP_INPUT, &snapshot->report_task);
     }
 }
 
 void peers__stop_snapshots(struct peers *peers)
 {
     LIST_FOR_EACH (&peers->snapshots, link) {
-        over(CONTAINER_OF(link, struct peer_snapshot, link), "the member is stopping");
+        end_transfer(CONTAINER_OF(link, struct peer_snapshot, link), "the member is stopping");
     }
 }
 
@@ -132,7 +131,7 @@ void peers__cancel_snapshots_to(struct peers *peers, raft_id id)
     LIST_FOR_EACH (&peers->snapshots, link) {
         struct peer_snapshot *snapshot = CONTAINER_OF(link, struct peer_snapshot, link);
         if (snapshot->to == id) {
-            over(snapshot, "the receiver was removed from the cluster");
+            end_transfer(snapshot, "the receiver was removed from the cluster");
         }
     }
 }
@@ -153,10 +152,10 @@ static void read_run(struct job *job)
     snapshot->read_ns = snapshot->at == 0 ? 0 : env_now_mono(env) - began;
 }
 
-static void ask_soon(struct peer_snapshot *snapshot)
+static void schedule_offset_request(struct peer_snapshot *snapshot)
 {
     struct loop *loop = snapshot->peers->options.loop;
-    timer_start(loop, &snapshot->timer, loop_now(loop) + ASK_AGAIN_NS);
+    timer_start(loop, &snapshot->timer, loop_now(loop) + OFFSET_RETRY_NS);
 }
 
 static void read_done(struct job *job)
@@ -164,11 +163,11 @@ static void read_done(struct job *job)
     struct peer_snapshot *snapshot = CONTAINER_OF(job, struct peer_snapshot, job);
     snapshot->is_reading = false;
     if (snapshot->is_over) {
-        tell(snapshot);
+        report_result(snapshot);
     } else if (snapshot->call == NULL) {
-        ask_soon(snapshot);
+        schedule_offset_request(snapshot);
     } else if (snapshot->read_err != ERR_OK) {
-        over(snapshot, snapshot->read_why.text);
+        end_transfer(snapshot, snapshot->read_why.text);
     } else {
         snapshot->at += snapshot->piece.len;
         http_call_write(snapshot->call, buf_slice(&snapshot->piece));
@@ -209,11 +208,11 @@ static void on_room(struct http_call *call, void *ctx)
     }
 }
 
-/* ---- after a break --------------------------------------------------------------------------- */
+/* ---- resuming --------------------------------------------------------------------------- */
 
 static void post(struct peer_snapshot *snapshot, struct peer *peer);
 
-static void break_off(struct peer_snapshot *snapshot, const char *why)
+static void interrupt_transfer(struct peer_snapshot *snapshot, const char *why)
 {
     struct peers *peers = snapshot->peers;
     errf(&snapshot->why, ERR_IO, "%s", why);
@@ -226,11 +225,11 @@ static void break_off(struct peer_snapshot *snapshot, const char *why)
              "a database snapshot transfer was interrupted; requesting the offset to resume from",
              log_hex("remote-peer-id", snapshot->to), log_error(why));
     if (!snapshot->is_reading) {
-        ask_soon(snapshot);
+        schedule_offset_request(snapshot);
     }
 }
 
-static void on_arrived(void *ctx, const struct peer_response *answer)
+static void on_offset_response(void *ctx, const struct peer_response *response)
 {
     struct peer_snapshot *snapshot = ctx;
     struct peers *peers = snapshot->peers;
@@ -238,14 +237,14 @@ static void on_arrived(void *ctx, const struct peer_response *answer)
     struct errbuf trouble = snapshot->why;
     bool is_stuck = loop_now(peers->options.loop) - snapshot->stuck_since >= PEER_SNAPSHOT_KEPT_NS;
     uint64_t arrived = 0;
-    snapshot->question = NULL;
+    snapshot->offset_call = NULL;
     if (peer == NULL || is_stuck) {
-        over(snapshot, trouble.text);
-    } else if (answer->why != NULL) {
-        ask_soon(snapshot);
-    } else if (answer->status != 200 || slice_to_u64(answer->body, &arrived) != ERR_OK ||
+        end_transfer(snapshot, trouble.text);
+    } else if (response->why != NULL) {
+        schedule_offset_request(snapshot);
+    } else if (response->status != 200 || slice_to_u64(response->body, &arrived) != ERR_OK ||
                arrived == 0 || arrived > snapshot->size) {
-        over(snapshot, trouble.text);
+        end_transfer(snapshot, trouble.text);
     } else {
         if (arrived > snapshot->arrived) {
             snapshot->arrived = arrived;
@@ -264,16 +263,19 @@ static void on_timer(struct timer *timer)
     struct peer_snapshot *snapshot = CONTAINER_OF(timer, struct peer_snapshot, timer);
     char path[64];
     if (snapshot->call != NULL) {
-        read_next(snapshot); /* the rest is over */
+        read_next(snapshot); /* The pause between reads is over. */
         return;
     }
     snprintf(path, sizeof(path), "/raft/snapshot?transfer=%" PRIx64, snapshot->id);
-    const struct peer_request question = {
-        .method = "GET", .path = path, .timeout_ns = ASK_TIMEOUT_NS, .response_max = ANSWER_MAX};
-    snapshot->question = peers_call(snapshot->peers, snapshot->to, &question, on_arrived, snapshot);
+    const struct peer_request request = {.method = "GET",
+                                         .path = path,
+                                         .timeout_ns = OFFSET_TIMEOUT_NS,
+                                         .response_max = RESPONSE_LEN_MAX};
+    snapshot->offset_call =
+        peers_call(snapshot->peers, snapshot->to, &request, on_offset_response, snapshot);
 }
 
-/* ---- the answer ------------------------------------------------------------------------------ */
+/* ---- the response ------------------------------------------------------------------------------ */
 
 static void on_head(struct http_call *call, unsigned status, void *ctx)
 {
@@ -285,8 +287,8 @@ static void on_head(struct http_call *call, unsigned status, void *ctx)
 static void on_body(struct http_call *, struct slice bytes, void *ctx)
 {
     struct peer_snapshot *snapshot = ctx;
-    size_t room = ANSWER_MAX - snapshot->answer.len;
-    buf_append(&snapshot->answer, bytes.data, MIN(bytes.len, room));
+    size_t room = RESPONSE_LEN_MAX - snapshot->response.len;
+    buf_append(&snapshot->response, bytes.data, MIN(bytes.len, room));
 }
 
 static void on_end(struct http_call *, enum err err, const char *why, void *ctx)
@@ -295,27 +297,27 @@ static void on_end(struct http_call *, enum err err, const char *why, void *ctx)
     struct peer *peer = peers__find(snapshot->peers, snapshot->to);
     struct errbuf trouble = {""};
     if (err != ERR_OK && snapshot->at >= PEER_SNAPSHOT_KEPT_MIN) {
-        break_off(snapshot, why);
+        interrupt_transfer(snapshot, why);
         return;
     }
     if (snapshot->status == 412) {
         peers__log_ignored(snapshot->peers, snapshot->to, snapshot->cluster_id,
-                           buf_slice(&snapshot->answer));
+                           buf_slice(&snapshot->response));
     }
     if (err != ERR_OK) {
         errf(&trouble, err, "%s", why);
     } else if (snapshot->status != 204) {
         errf(&trouble, ERR_INVALID,
              "the peer rejected the database snapshot with HTTP status %s: %.*s",
-             http1_status_text(snapshot->status), (int)snapshot->answer.len,
-             snapshot->answer.len == 0 ? "" : (const char *)snapshot->answer.data);
+             http1_status_text(snapshot->status), (int)snapshot->response.len,
+             snapshot->response.len == 0 ? "" : (const char *)snapshot->response.data);
     }
     if (peer != NULL && trouble.text[0] == '\0') {
         peer__activate(peer);
     } else if (peer != NULL) {
         peer__url_failed(peer, snapshot->url);
     }
-    over(snapshot, trouble.text);
+    end_transfer(snapshot, trouble.text);
 }
 
 /* ---- starting -------------------------------------------------------------------------------- */
@@ -358,7 +360,7 @@ static void post(struct peer_snapshot *snapshot, struct peer *peer)
     snapshot->url = peer->url;
     snapshot->status = 0;
     snapshot->read_ns = 0;
-    buf_reset(&snapshot->answer);
+    buf_reset(&snapshot->response);
     snapshot->call = http_call_start(peers->client, &options);
 }
 
@@ -379,7 +381,7 @@ bool peers_send_snapshot(struct peers *peers, const struct raft_message *message
     snapshot->began = loop_now(peers->options.loop);
     snapshot->done = done;
     snapshot->ctx = ctx;
-    task_init(&snapshot->tell_task, on_tell);
+    task_init(&snapshot->report_task, on_report);
     timer_init(&snapshot->timer, on_timer);
     put_head(message, &snapshot->piece);
     list_add_tail(&peers->snapshots, &snapshot->link);

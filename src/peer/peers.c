@@ -1,3 +1,5 @@
+/* The list of peers, their metrics and releases, and the choice of a connection for each outgoing message.
+ * peers_priv.h lists the other parts of the transport. */
 #include "peer/peers_priv.h"
 
 #include "base/text/url.h"
@@ -5,10 +7,10 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-/* Senders that are no peers here: more than a cluster has members are none of this one. */
+/* The maximum number of remotes (peers.h). A cluster cannot have more members than this. */
 #define REMOTES_MAX RAFT_MEMBERS_MAX
-/* Such a sender is forgotten after this long without a request or a stream. It may never be added or removed, as
- * with a machine from before a restore. Its next request makes it known again. */
+/* A remote is forgotten after this long without a request or a stream. It may never be added or removed, as with
+ * a machine from before a restore. Its next request makes it known again. */
 #define REMOTE_IDLE_NS (600 * NS_PER_SEC)
 
 const char *peers__stream_name(enum peer_stream_kind kind)
@@ -220,11 +222,11 @@ void peer__deactivate(struct peer *peer, const char *action, const char *source,
              log_str("peer-id", peer->id_text), log_error(text.text));
 }
 
-/* Raft is told later: it may be in the middle of handing out the message. */
+/* The report to Raft is deferred, because Raft may be in the middle of sending this message. */
 void peer__unreachable(struct peer *peer)
 {
     peer->is_unreachable = true;
-    loop_task_add(peer->peers->options.loop, LOOP_INPUT, &peer->peers->tell_task);
+    loop_task_add(peer->peers->options.loop, LOOP_INPUT, &peer->peers->report_task);
 }
 
 void peer__drained(struct peer *peer)
@@ -242,7 +244,7 @@ void peer__url_failed(struct peer *peer, size_t url)
     }
 }
 
-static struct peer *next_to_tell(const struct peers *peers)
+static struct peer *next_unreachable(const struct peers *peers)
 {
     LIST_FOR_EACH (&peers->all, node) {
         struct peer *peer = CONTAINER_OF(node, struct peer, link);
@@ -254,11 +256,12 @@ static struct peer *next_to_tell(const struct peers *peers)
 }
 
 /* The hooks may add and remove peers. */
-static void on_tell(struct task *task)
+static void report_unreachable_peers(struct task *task)
 {
-    struct peers *peers = CONTAINER_OF(task, struct peers, tell_task);
+    struct peers *peers = CONTAINER_OF(task, struct peers, report_task);
     const struct peers_hooks *hooks = &peers->options.hooks;
-    for (struct peer *peer = next_to_tell(peers); peer != NULL; peer = next_to_tell(peers)) {
+    for (struct peer *peer = next_unreachable(peers); peer != NULL;
+         peer = next_unreachable(peers)) {
         peer->is_unreachable = false;
         hooks->report_unreachable(hooks->ctx, peer->id);
     }
@@ -343,11 +346,11 @@ void peers_update(struct peers *peers, raft_id id, const char *const *urls, size
     }
 }
 
-static void on_bury(struct task *task)
+static void free_retired(struct task *task)
 {
-    struct peers *peers = CONTAINER_OF(task, struct peers, bury_task);
-    while (!list_empty(&peers->gone)) {
-        peer_free(CONTAINER_OF(peers->gone.next, struct peer, link));
+    struct peers *peers = CONTAINER_OF(task, struct peers, free_task);
+    while (!list_empty(&peers->retired)) {
+        peer_free(CONTAINER_OF(peers->retired.next, struct peer, link));
     }
 }
 
@@ -360,8 +363,8 @@ static void retire(struct peer *peer)
     peer->is_gone = true;
     peer_stop(peer);
     list_del(&peer->link);
-    list_add_tail(&peers->gone, &peer->link);
-    loop_task_add(peers->options.loop, LOOP_CLOSE, &peers->bury_task);
+    list_add_tail(&peers->retired, &peer->link);
+    loop_task_add(peers->options.loop, LOOP_CLOSE, &peers->free_task);
     LOG_INFO(&peers->log, "removed remote peer", log_str("local-member-id", peers->id_text),
              log_str("removed-remote-peer-id", peer->id_text));
 }
@@ -439,8 +442,8 @@ static bool infer_family(enum peer_family known, bool has_report, struct peer_re
         release->family = PEER_ETCDC;
         return known == PEER_UNIDENTIFIED || known == PEER_REFUSED;
     }
-    /* Only its dial tells upstream's first release of a minor version from an etcd.c that must be refused. To take
-     * that for upstream would replay its entries by the wrong rules. */
+    /* Only a dial distinguishes an upstream x.y.0 release from an etcd.c that must be refused. Mistaking the
+     * latter for upstream would replay its entries by the wrong rules. */
     if (release->patch == 0 && version_cmp(release->version, (struct version){3, 6}) >= 0) {
         *release = (struct peer_release){.family = PEER_UNIDENTIFIED};
         return known == PEER_ETCDC;
@@ -507,7 +510,7 @@ static void send_one(struct peer *peer, const struct raft_message *message)
 {
     struct peer_out *msgapp = &peer->out[PEER_STREAM_MSGAPP];
     struct peer_out *plain = &peer->out[PEER_STREAM_MESSAGE];
-    /* Without the database a Go member ends itself over such a message. */
+    /* An upstream member exits if it receives a MsgSnap without the database. */
     ASSERT(message->type != RAFT_MSG_SNAP);
     bool is_bulk = message->type == RAFT_MSG_APP || message->type == RAFT_MSG_PROP;
     if (is_bulk && msgapp->request != NULL) {
@@ -660,14 +663,14 @@ struct peers *peers_new(const struct peers_options *options)
     http_client_use_source(peers->client, options->local_address);
     http_client_keep_idle(peers->client, PEERS_KEPT_CONNECTIONS_MAX);
     list_init(&peers->all);
-    list_init(&peers->gone);
+    list_init(&peers->retired);
     list_init(&peers->inbound);
     list_init(&peers->snapshots);
     list_init(&peers->arrivals);
     add_arrival_metrics(peers);
     peers->snapshot_kept_min = PEER_SNAPSHOT_KEPT_MIN;
-    task_init(&peers->tell_task, on_tell);
-    task_init(&peers->bury_task, on_bury);
+    task_init(&peers->report_task, report_unreachable_peers);
+    task_init(&peers->free_task, free_retired);
     return peers;
 }
 
@@ -696,10 +699,10 @@ void peers_free(struct peers **peers_ptr)
     }
     peers_stop(peers);
     ASSERT(peers_is_idle(peers));
-    list_splice(&peers->gone, &peers->all);
-    on_bury(&peers->bury_task);
-    loop_task_remove(&peers->tell_task);
-    loop_task_remove(&peers->bury_task);
+    list_splice(&peers->retired, &peers->all);
+    free_retired(&peers->free_task);
+    loop_task_remove(&peers->report_task);
+    loop_task_remove(&peers->free_task);
     http_client_free(&peers->client);
     metrics_free(&peers->group);
     mem_free(peers->own_urls);

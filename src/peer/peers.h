@@ -1,8 +1,8 @@
 /* The connections to the other members of the cluster: etcd's peer protocol (rafthttp) over
  * HTTP/1.1.
  *
- * Messages are sent at most once, in order on each stream, and dropped when a peer is slow or away:
- * raft sends again what matters. A peer that hangs costs the memory of its queue and nobody's time.
+ * Messages are sent at most once, in order on each stream, and dropped when a peer is slow or down:
+ * Raft retransmits what matters. A hung peer costs the memory of its queue, and blocks nothing.
  *
  *   msgapp stream    entries, in the compact frames of msgappv2, and forwarded proposals
  *   message stream   everything else
@@ -15,11 +15,10 @@
  *
  * The receiver of messages opens the stream, so each pair of members has four.
  *
- * A sender that the membership here does not have yet, because it is behind, is a *remote*: nothing is
- * dialed, and answers go on the streams that it opens, or by pipeline to the address that it gives
- * (X-PeerURLs).
+ * A *remote* is a sender that is not in the local membership yet, because this member lags. It is not dialed.
+ * Responses go on the streams that it opens, or by pipeline to the address in its X-PeerURLs header.
  *
- * Compatibility: etcd refuses the streams of remotes (404). Answers then depend on that address, which is
+ * Compatibility: etcd refuses the streams of remotes (404). Responses then depend on that address, which is
  * http://localhost:2380 for a member that was restarted without --initial-advertise-peer-urls.
  *
  * Ownership: env, loop and metrics are borrowed. Payloads of queued entries are referenced.
@@ -35,15 +34,15 @@
 
 struct peers;
 
-/* Called while input is read (from peers_serve(), too) and from timers, never from inside of
- * peers_send() and the others. They may call every function of this header but peers_free(). */
+/* The hooks are called while input is read, including from peers_serve(), and from timers; never from inside the
+ * other functions of this header. They may call any of those except peers_free(). */
 struct peers_hooks {
     void *ctx;
-    /* A message to this member, from one that was not removed; raft_step() checks the rest.
-     * Borrowed until it returns; whoever keeps an entry takes a reference to its payload. */
+    /* Delivers a message for this member from a sender that was not removed; raft_step() checks the rest. The
+     * message is borrowed: to keep an entry, take a reference to its payload. */
     void (*message)(void *ctx, const struct raft_message *message);
-    /* The same for a MsgSnap, whose database stands in options.snapshot_dir by the name of
-     * snap_db_name(), whole, durable and checked. */
+    /* Delivers a MsgSnap. Its database is complete, synced and verified, in options.snapshot_dir under
+     * snap_db_name(). */
     void (*snapshot)(void *ctx, const struct raft_message *message);
     /* The database of this MsgSnap has not fit on the disk. May be NULL. */
     void (*snapshot_too_large)(void *ctx, const struct raft_message *message);
@@ -60,7 +59,7 @@ struct peers_hooks {
     void (*upstream_reported)(void *ctx, uint32_t dialect);
     /* A peer says that this member has been removed from the cluster; it may repeat that. */
     void (*removed)(void *ctx, raft_id reporter);
-    /* Was this member removed? Its streams are answered with 410. */
+    /* Returns true if member `id` was removed. Its stream requests get status 410. */
     bool (*is_removed)(void *ctx, raft_id id);
 };
 
@@ -70,7 +69,7 @@ struct peers_options {
     struct loop *loop;
     struct log log;
     struct metrics *metrics;
-    const char *version; /* "3.6.0": what others are told that this member speaks; borrowed */
+    const char *version; /* the etcd version reported to peers, such as "3.6.0"; borrowed */
     raft_id member_id;
     uint64_t cluster_id;
     struct tls *tls;             /* for URLs with https; may be NULL; borrowed */
@@ -86,14 +85,14 @@ struct peers_options {
 };
 
 struct peers *peers_new(const struct peers_options *options);
-/* The order of a stop: peers_stop(), then http_server_stop() of the peer port and its done(), which
- * sees the requests gone that peers_serve() has taken; then this, when no question is open and
- * peers_is_idle(). Closes what is left at once; safe on NULL. */
+/* Closes the remaining connections; accepts NULL. To shut down, call peers_stop(), then http_server_stop() for
+ * the peer port, and wait for its done(), which ends the requests that peers_serve() has taken. Call this
+ * function last, when no peer_call is in flight and peers_is_idle(). */
 void peers_free(struct peers **peers);
-/* Ends all streams and dials no more; what is in the queues is sent first. */
+/* Flushes the stream queues, closes all streams, and stops dialing. */
 void peers_stop(struct peers *peers);
 
-/* Begins to dial; nothing for a peer that is here already. At least one URL; copied. */
+/* Adds a peer and starts to dial it; does nothing for an existing peer. The URLs, at least one, are copied. */
 void peers_add(struct peers *peers, raft_id id, const char *const *urls, size_t url_count);
 void peers_update(struct peers *peers, raft_id id, const char *const *urls, size_t url_count);
 void peers_remove(struct peers *peers, raft_id id);
@@ -102,20 +101,20 @@ void peers_drop_removed(struct peers *peers);
 /* The advertised peer URLs have changed. Copied. */
 void peers_own_urls(struct peers *peers, const char *const *urls, size_t count);
 
-/* Queues them; they leave in this turn's output phase. Messages to nobody (to == 0) and to members
- * that are not here are dropped. No MsgSnap: */
+/* Queues the messages for the output phase of this event-loop iteration. Messages to ID 0 or to unknown members
+ * are dropped. A MsgSnap needs peers_send_snapshot() instead. */
 void peers_send(struct peers *peers, const struct raft_message *messages, size_t count);
 /* Backpressure for senders that have no window of their own: false while entries for this peer wait
  * for its connection. hooks.room reports the change. */
 bool peers_has_room(const struct peers *peers, raft_id id);
-/* Sends a MsgSnap with the database that `tx` pins. done() comes once, never from inside; until then
- * `tx` is read on the pool. False: it will not come, the peer is not here. */
+/* Sends a MsgSnap with the database that `tx` pins. done() is called once, later; until then the thread pool
+ * reads `tx`. Returns false, without calling done(), if the peer is unknown or peers_stop() has been called. */
 struct bolt_tx;
 typedef void peer_snapshot_done_fn(void *ctx, bool is_sent);
 bool peers_send_snapshot(struct peers *peers, const struct raft_message *message,
                          struct bolt_tx *tx, peer_snapshot_done_fn *done, void *ctx);
-/* No snapshot is on its way, to or from here. After peers_stop() that comes soon, and no job of this
- * module runs on the pool any more. */
+/* Returns true if no snapshot is being sent or received. That follows soon after peers_stop(), and means that no
+ * job of this module runs on the thread pool. */
 bool peers_is_idle(const struct peers *peers);
 
 /* For the HTTP server of the peer port:
@@ -130,18 +129,18 @@ bool peers_is_idle(const struct peers *peers);
  *     }
  *
  * True: the path is one of the protocol's (/raft, /raft/stream/..., /raft/probing), and the request
- * is answered here, now or later. */
+ * gets its response here, now or later. */
 bool peers_serve(struct peers *peers, struct http_request *request);
-/* The body of such a request is taken while it comes, and may be this long
- * (http_options.early_body_max). */
+/* The bodies of POST /raft and /raft/snapshot are read as they arrive. This is their
+ * http_options.early_body_max. */
 #define PEERS_BODY_MAX ((uint64_t)512 * 1024 * 1024)
 bool peers_is_early(const struct peers *peers, const struct http_request *request);
 
-/* Gives the time since which messages reach this peer; false: they do not. */
+/* Returns true if messages reach this peer, and sets the time since which they do. */
 bool peers_active_since(const struct peers *peers, raft_id id, mono_ns *since_out);
 
-/* A member states this number in the response to each stream. It rises with each change that peers may rely on.
- * A missing number counts as 0. Upstream etcd states none, and PEER_PROTOCOL_MIN does not apply to it. */
+/* A member states this number in the request and the response of each stream. It rises with each change that peers
+ * may rely on. A missing number counts as 0. Upstream etcd states none, and PEER_PROTOCOL_MIN does not apply to it. */
 enum peer_protocol {
     /* As the leader, the member is correct however soon it is replaced. */
     PEER_PROTOCOL_EARLY_ELECTION = 1,
@@ -154,11 +153,11 @@ enum peer_protocol {
 struct peer_streams {
     bool is_dialed;   /* This member has connected to the peer. */
     bool is_accepted; /* The peer has connected to this member. */
-    bool
-        cannot_dial; /* The last attempt to connect to the peer has failed, here or at an HTTP proxy. */
-    bool
-        are_all_closed; /* Neither member has a stream to the other, for messages or for entries. */
-    uint64_t protocol;  /* of the last stream that this member has dialed */
+    /* The last attempt to connect to the peer has failed, here or at an HTTP proxy. */
+    bool cannot_dial;
+    /* Neither member has a stream to the other, for messages or for entries. */
+    bool are_all_closed;
+    uint64_t protocol;      /* of the last stream that this member has dialed */
     uint64_t round_trip_ns; /* smoothed; 0: not measured yet */
 };
 struct peer_streams peers_streams(const struct peers *peers, raft_id id);
@@ -168,7 +167,8 @@ struct peer_release {
     enum peer_family {
         PEER_UNIDENTIFIED,
         PEER_UPSTREAM,
-        /* The peer runs an etcd.c below PEER_PROTOCOL_MIN, and no message passes in either direction. */
+        /* The peer runs an etcd.c below PEER_PROTOCOL_MIN, and no message passes in either direction. As a
+         * leader, such a release could relay a stamped proposal, which would apply twice (server/request/resubmit.c). */
         PEER_REFUSED,
         PEER_ETCDC,
     } family;
@@ -179,7 +179,7 @@ struct peer_release {
 };
 struct peer_release peers_release(const struct peers *peers, raft_id id);
 
-/* ---- short questions to a peer ------------------------------------------------------------------
+/* ---- one-shot requests to peers ------------------------------------------------------------------
  * GET /version, /members; POST /leases, /leases/internal. */
 
 /* Connections that are kept between frequent requests, for all peers together. */
@@ -187,12 +187,12 @@ struct peer_release peers_release(const struct peers *peers, raft_id id);
 
 struct peer_call;
 struct peer_response {
-    unsigned status;     /* 0: there was no answer, and `why` says what happened */
+    unsigned status;     /* 0: there was no response, and `why` has the error */
     struct slice body;   /* valid until done() returns */
-    uint64_t cluster_id; /* the answer's X-Etcd-Cluster-ID; 0: none */
+    uint64_t cluster_id; /* from the X-Etcd-Cluster-ID header; 0: none */
     const char *why;
 };
-typedef void peer_done_fn(void *ctx, const struct peer_response *answer);
+typedef void peer_done_fn(void *ctx, const struct peer_response *response);
 
 struct peer_request {
     const char *method;       /* "GET", "POST"; borrowed, static */
@@ -200,19 +200,18 @@ struct peer_request {
     const char *content_type; /* of the body; NULL without; borrowed, static */
     struct slice body;        /* copied */
     struct slice token;       /* a client's, for the Authorization header; may be empty; copied */
-    uint64_t timeout_ns;      /* for everything */
-    size_t response_max;      /* bytes of the answer's body */
-    bool is_frequent;         /* connections are kept between such questions */
+    uint64_t timeout_ns;      /* for the whole call */
+    size_t response_max;      /* maximum bytes of the response body */
+    bool is_frequent;         /* keeps the connection open for reuse */
 };
-/* Each of the peer's URLs is tried in turn until one answers, whatever the status. done() is called
- * once, never from inside; the call is gone when it returns. */
-struct peer_call *peers_call(struct peers *peers, raft_id id, const struct peer_request *question,
+/* Tries the peer's URLs in order until one responds, with any status. done() is called once, later, and the call
+ * is freed when it returns. */
+struct peer_call *peers_call(struct peers *peers, raft_id id, const struct peer_request *request,
                              peer_done_fn *done, void *ctx);
-/* Someone who is not a peer (yet): before a member has joined or was opened. */
+/* Like peers_call(), for a server that is not a peer yet, as before this member has joined or started. */
 struct peer_call *peers_call_url(struct peers *peers, const char *url,
-                                 const struct peer_request *question, peer_done_fn *done,
-                                 void *ctx);
-/* done() does not come. NULLs; safe on NULL. */
+                                 const struct peer_request *request, peer_done_fn *done, void *ctx);
+/* Cancels the call without calling done(). Sets the pointer to NULL, and accepts NULL. */
 void peer_call_cancel(struct peer_call **call);
 
 #endif

@@ -1,14 +1,14 @@
-/* Inside of src/peer: one struct a peer, and its parts, each with a file of its own.
+/* Private declarations of src/peer. Each peer has a struct peer, whose parts are implemented in these files:
  *
- *   peers.c      the list, which way a message goes, whether a peer is active
- *   peer_out.c   streams that the peer has opened here: our messages
- *   peer_in.c    streams that we open there: its messages
+ *   peers.c      the list, message routing, whether a peer is active
+ *   peer_out.c   streams that the peer opens, on which this member sends
+ *   peer_in.c    streams that this member opens, on which it receives
  *   peer_post.c  the pipeline
  *   peer_probe.c round trips and clocks
  *   peer_health.c last errors and restarts
  *   peer_serve.c requests at the peer port
- *   peer_call.c   questions
- *   peer_snapshot_out.c, peer_snapshot_in.c   databases */
+ *   peer_call.c   one-shot requests
+ *   peer_snapshot_out.c, peer_snapshot_in.c   snapshot transfers */
 #ifndef PEER_PEERS_PRIV_H
 #define PEER_PEERS_PRIV_H
 
@@ -19,17 +19,17 @@
 #include "peer/peer_health.h"
 #include "peer/peers.h"
 
-/* Between two attempts to open one stream. */
+/* The minimum interval between attempts to open a stream. */
 #define PEER_REDIAL_NS (100 * NS_PER_MS)
 /* Bytes of messages that one stream or the pipeline holds, plus one message; further ones are dropped.
  * This is a last resort: raft's window and peers_has_room() stop the senders long before. */
 #define PEER_QUEUE_BYTES_MAX KNOB(peer_queue_bytes, (size_t)64 * 1024 * 1024)
-#define PEER_POSTS_MAX 4 /* at once */
+#define PEER_POSTS_MAX 4 /* in flight per peer */
 #define PEER_POSTS_QUEUED 64
 #define PEER_ID_TEXT 17
-/* A snapshot that breaks off goes on where it was when so much has come; less is sent anew. */
+/* An interrupted snapshot transfer resumes if at least this much has been transferred; otherwise it restarts. */
 #define PEER_SNAPSHOT_KEPT_MIN ((uint64_t)16 * 1024 * 1024)
-/* How long both ends keep a broken snapshot, to go on with it. */
+/* How long both sides keep an interrupted snapshot transfer resumable. */
 #define PEER_SNAPSHOT_KEPT_NS (60 * NS_PER_SEC)
 
 /* Metrics of snapshots in one direction: sent, or received. */
@@ -55,19 +55,19 @@ struct peer_metrics {
     struct snapshot_metrics snapshots_received;
 };
 
-/* A stream that the peer has opened, or the place for one. */
+/* The stream that the peer opens, on which this member sends. */
 struct peer_out {
     struct peer *peer;
     struct peer_encoder encoder;
     struct http_request *request; /* NULL: there is none */
-    struct buf ready;             /* encoded in this turn */
+    struct buf ready;             /* encoded, but not yet flushed */
     struct list queue;            /* of struct queued, while the socket is full */
     size_t queue_count;
     size_t queue_bytes;
     struct timer heartbeat;
 };
 
-/* A stream that we open. */
+/* The stream that this member opens, on which it receives. */
 struct peer_in {
     struct peer *peer;
     enum peer_stream_kind kind;
@@ -76,11 +76,11 @@ struct peer_in {
     struct timer redial;
     mono_ns dialed_at;
     bool has_failed_dial; /* since the stream was last open */
-    uint64_t protocol;    /* of the peer, then */
-    size_t url;           /* that was dialed */
+    uint64_t protocol;    /* that the peer stated when the stream was last open */
+    size_t url;           /* index of the URL that was dialed */
     unsigned status;
-    struct buf refusal;       /* the body of another status than 200 */
-    uint64_t refuser_cluster; /* and its cluster */
+    struct buf refusal;       /* the body of a response other than 200 */
+    uint64_t refuser_cluster; /* the cluster ID in that response */
 };
 
 struct peer_posts {
@@ -95,13 +95,13 @@ struct peer_posts {
 struct peer_probe {
     struct timer timer;
     struct http_call *call;
-    mono_ns asked_at;
-    struct buf answer;
+    mono_ns sent_at;
+    struct buf response;
     uint64_t round_trip_ns; /* smoothed; 0: none yet */
     uint64_t last_ns;       /* The round trip of the last probe; 0 if that has failed. */
-    int64_t clock_ahead_ns; /* of ours before theirs */
+    int64_t clock_ahead_ns; /* how far the local clock is ahead of the peer's */
     bool is_healthy;
-    struct errbuf why; /* it is not */
+    struct errbuf why; /* the error of the last probe */
     mono_ns report_at;
 };
 
@@ -120,18 +120,18 @@ struct peer_history {
 
 struct peer {
     struct peers *peers;
-    struct list link; /* peers->all, or peers->gone */
+    struct list link; /* peers->all, or peers->retired */
     raft_id id;
     char id_text[PEER_ID_TEXT];
     char **urls;
     size_t url_count;
-    size_t url; /* the one in use */
+    size_t url; /* index of the URL in use */
     bool is_remote;
     struct timer expiry; /* of a remote */
     bool is_gone;
     bool is_active;
     mono_ns active_since;
-    bool is_unreachable; /* to be told */
+    bool is_unreachable; /* hooks.report_unreachable is pending */
     struct peer_release release;
     /* The protocol number that it last stated as a member of etcd.c is below PEER_PROTOCOL_MIN. */
     bool is_outdated;
@@ -152,16 +152,17 @@ struct peers {
     char *own_urls;                  /* "url,url", or NULL */
     struct http_client *client;
     struct list all;
-    struct list gone; /* freed in the close phase: their callbacks may run */
-    struct task tell_task;
-    struct task bury_task;
+    /* removed peers; freed in the close phase, since their callbacks may be running */
+    struct list retired;
+    struct task report_task;
+    struct task free_task;
     size_t remote_count;
     struct list inbound; /* requests whose body is still coming */
     uint64_t inbound_bytes;
-    struct list snapshots; /* on their way out */
-    struct list arrivals;  /* snapshots that come */
+    struct list snapshots; /* outgoing snapshot transfers */
+    struct list arrivals;  /* incoming snapshot transfers */
     unsigned arrival_count;
-    struct metrics *group; /* of the next two */
+    struct metrics *group; /* owns the next two histograms */
     struct histogram *arrival_sync;
     struct histogram *arrival_save;
     uint64_t snapshot_kept_min; /* PEER_SNAPSHOT_KEPT_MIN, unless a test lowers it */
@@ -172,10 +173,10 @@ struct peers {
 const char *peers__stream_name(enum peer_stream_kind kind); /* as etcd's log calls it */
 struct peer *peers__find(const struct peers *peers, raft_id id);
 void peers__add_remote(struct peers *peers, raft_id id, struct slice urls);
-/* The fields of every request; returns how many. */
+/* Fills in the header fields of every request, and returns their number. */
 #define PEER_FIELDS_MAX 10
 size_t peers__fields(struct peers *peers, struct http_field out[PEER_FIELDS_MAX]);
-/* Members of etcd.c recognize each other by this field of their requests. Go's etcd ignores it. */
+/* Members of etcd.c recognize each other by this field of their requests. Upstream etcd ignores it. */
 #define PEER_PROGRAM_FIELD "X-Server-Program"
 #define PEER_PROGRAM "etcd.c"
 /* This field carries --leader-priority in decimal. */
@@ -198,7 +199,7 @@ void peer__identify(struct peer *peer, const struct peer_release *dialed, struct
 uint64_t peers__responding_cluster(const struct http_call *call);
 uint64_t peers__dial_ns(const struct peers *peers);
 void peers__received(struct peers *peers, const struct raft_message *message);
-/* False: it was not for us. */
+/* Returns false for a message from a removed or refused member, or for another member. */
 bool peers__accepts(struct peers *peers, const struct raft_message *message);
 void peer__report_removed(const struct peer *peer);
 void peer__activate(struct peer *peer);
@@ -208,7 +209,7 @@ void peer__unreachable(struct peer *peer);
 void peer__drained(struct peer *peer); /* calls hooks.room */
 void peers__snapshot_begins(struct snapshot_metrics *metrics);
 void peers__snapshot_ends(struct snapshot_metrics *metrics, bool is_whole, uint64_t took_ns);
-/* `url` did not serve: on to the next one, unless that has happened. */
+/* Switches to the peer's next URL after a failure of `url`, unless that has already happened. */
 void peer__url_failed(struct peer *peer, size_t url);
 
 /* peer_out.c */
@@ -218,7 +219,7 @@ void peer_out__attach(struct peer_out *out, struct http_request *request);
 /* False: the queue is full. */
 bool peer_out__send(struct peer_out *out, const struct raft_message *message);
 void peer_out__flush(struct peer_out *out); /* what peer_out__send() has encoded */
-/* Sends what is queued, whatever the socket takes, and ends the stream. */
+/* Writes all queued messages, even to a full socket, and ends the stream. */
 void peer_out__stop(struct peer_out *out);
 void peer_out__fini(struct peer_out *out);
 
@@ -241,7 +242,7 @@ void peer_probe__init(struct peer *peer);
 void peer_probe__start(struct peer *peer);
 void peer_probe__stop(struct peer *peer);
 void peer_probe__fini(struct peer *peer);
-/* Answers GET /raft/probing. */
+/* Responds to GET /raft/probing. */
 void peers__serve_probe(struct peers *peers, struct http_request *request);
 
 /* peer_health.c */
@@ -252,7 +253,7 @@ void peer_health__probed(struct peer *peer);
 
 /* peer_serve.c */
 void peers__drop_inbound(struct peers *peers);
-/* Go's http.Error, with what every answer of these handlers has. */
+/* Sends an error response like Go's http.Error, with the header fields of the peer protocol. */
 void peers__refuse(const struct peers *peers, struct http_request *request, unsigned status,
                    const char *text);
 
@@ -261,9 +262,9 @@ void peers__stop_snapshots(struct peers *peers);
 void peers__cancel_snapshots_to(struct peers *peers, raft_id id);
 
 /* peer_snapshot_in.c */
-/* The request has been checked. */
+/* Serves POST /raft/snapshot. The caller has checked the sender's version and cluster ID. */
 void peers__serve_snapshot(struct peers *peers, struct http_request *request, raft_id from);
-/* "GET /raft/snapshot?transfer=<id>": how much of it is here. */
+/* Serves GET /raft/snapshot?transfer=<id>, which returns the number of file bytes received. */
 void peers__serve_arrived(struct peers *peers, struct http_request *request);
 void peers__drop_arrivals(struct peers *peers, const char *why);
 

@@ -25,8 +25,8 @@
 struct term_record {
     raft_term term;
     uint64_t id; /* 0: unknown. */
-    raft_index
-        first; /* The entries from `first` to `last` are committed and have this term; 0: none is known. */
+    /* The entries from `first` to `last` are committed and have this term; 0: none is known. */
+    raft_index first;
     raft_index last;
 };
 
