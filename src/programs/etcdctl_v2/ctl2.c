@@ -1,5 +1,5 @@
-/* A run: one arena, one loop, one client. Commands are written top to bottom and wait for their
- * requests by turning the loop. */
+/* Output, flags and the client of etcdctl's v2 commands. A run has one arena, one loop and one client. Commands
+ * are sequential code: they run the event loop until each request completes. */
 #include "programs/etcdctl_v2/ctl2_priv.h"
 
 #include "base/text/gotext.h"
@@ -12,8 +12,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-/* Longest answer: a whole tree of keys. */
-#define ANSWER_MAX ((size_t)512 * 1024 * 1024)
+/* The maximum response size, which must allow for a whole tree of keys. */
+#define RESPONSE_LEN_MAX ((size_t)512 * 1024 * 1024)
 #define CONNECT_NS (30 * NS_PER_SEC)
 #define SIGNAL_INTERRUPT 2 /* POSIX gives SIGINT this number */
 
@@ -35,32 +35,32 @@ void ctl2__flush(struct ctl2 *ctl)
 
 int ctl2__refuse(struct ctl2 *ctl, const char *format, ...)
 {
-    char *sentence = NULL;
+    char *message = NULL;
     va_list args;
     va_start(args, format);
     int len = vsnprintf(NULL, 0, format, args);
     va_end(args);
     ASSERT(len >= 0);
-    sentence = arena_alloc(&ctl->arena, (size_t)len + 1);
+    message = arena_alloc(&ctl->arena, (size_t)len + 1);
     va_start(args, format);
-    vsnprintf(sentence, (size_t)len + 1, format, args);
+    vsnprintf(message, (size_t)len + 1, format, args);
     va_end(args);
-    buf_append_str(&ctl->err, sentence);
+    buf_append_str(&ctl->err, message);
     buf_append_byte(&ctl->err, '\n');
     return CTL2_BAD_ARGS;
 }
 
-int ctl2__fail(struct ctl2 *ctl, int code, const char *sentence)
+int ctl2__fail(struct ctl2 *ctl, int code, const char *message)
 {
-    buf_printf(&ctl->err, "Error:  %s\n", sentence);
+    buf_printf(&ctl->err, "Error:  %s\n", message);
     return code;
 }
 
-int ctl2__fail_answer(struct ctl2 *ctl, int code, const struct client2_response *answer)
+int ctl2__fail_response(struct ctl2 *ctl, int code, const struct client2_response *response)
 {
-    ctl2__fail(ctl, code, answer->why);
-    if (answer->detail != NULL) {
-        buf_printf(&ctl->err, "%s\n", answer->detail);
+    ctl2__fail(ctl, code, response->why);
+    if (response->detail != NULL) {
+        buf_printf(&ctl->err, "%s\n", response->detail);
     }
     return code;
 }
@@ -83,7 +83,8 @@ void ctl2__catch_signals(struct ctl2 *ctl)
 
 int ctl2__signal_code(const struct ctl2 *ctl)
 {
-    return ctl->signum == SIGNAL_INTERRUPT ? CTL2_OK : 128 + ctl->signum; /* as a shell says it */
+    /* 128 plus the signal number is the shell's convention. */
+    return ctl->signum == SIGNAL_INTERRUPT ? CTL2_OK : 128 + ctl->signum;
 }
 
 void ctl2__wait(struct ctl2 *ctl, const bool *done)
@@ -117,24 +118,25 @@ void ctl2__sleep(struct ctl2 *ctl, uint64_t ns)
 
 struct waiting {
     struct ctl2 *ctl;
-    struct client2_response answer;
+    struct client2_response response;
     bool is_over;
 };
 
-static void on_answer(void *ctx, const struct client2_response *answer)
+static void on_response(void *ctx, const struct client2_response *response)
 {
     struct waiting *waiting = ctx;
     struct ctl2 *ctl = waiting->ctl;
-    waiting->answer = *answer;
-    if (answer->why != NULL) {
-        waiting->answer.why = arena_strndup(&ctl->arena, answer->why, strlen(answer->why));
+    waiting->response = *response;
+    if (response->why != NULL) {
+        waiting->response.why = arena_strndup(&ctl->arena, response->why, strlen(response->why));
     }
-    if (answer->detail != NULL) {
-        waiting->answer.detail = arena_strndup(&ctl->arena, answer->detail, strlen(answer->detail));
+    if (response->detail != NULL) {
+        waiting->response.detail =
+            arena_strndup(&ctl->arena, response->detail, strlen(response->detail));
     }
     buf_reset(&ctl->body);
-    buf_append_slice(&ctl->body, answer->body);
-    waiting->answer.body = buf_slice(&ctl->body);
+    buf_append_slice(&ctl->body, response->body);
+    waiting->response.body = buf_slice(&ctl->body);
     waiting->is_over = true;
 }
 
@@ -145,14 +147,14 @@ uint64_t ctl2__total_timeout_ns(const struct urfave_call *call)
 }
 
 /* A 404 from the v2 API itself has a JSON body; one from a server without that API does not. */
-static bool has_no_v2_api(const struct client2_response *answer)
+static bool has_no_v2_api(const struct client2_response *response)
 {
-    return answer->err == ERR_OK && answer->status == 404 &&
-           !slice_starts(answer->body, SLICE("{"));
+    return response->err == ERR_OK && response->status == 404 &&
+           !slice_starts(response->body, SLICE("{"));
 }
 
-void ctl2__ask(struct ctl2 *ctl, const struct urfave_call *call,
-               const struct client2_request *request, struct client2_response *out)
+void ctl2__request(struct ctl2 *ctl, const struct urfave_call *call,
+                   const struct client2_request *request, struct client2_response *out)
 {
     struct waiting waiting = {.ctl = ctl};
     struct client2_request copy = *request;
@@ -160,26 +162,26 @@ void ctl2__ask(struct ctl2 *ctl, const struct urfave_call *call,
         copy.total_ns = ctl2__total_timeout_ns(call);
     }
     ctl2__flush(ctl);
-    loop_turn(ctl->loop,
-              false); /* brings its clock up to date: a user may have typed for minutes */
-    struct client2_call *asked = client2_start(ctl->client, &copy, on_answer, &waiting);
+    loop_turn(ctl->loop, false); /* updates the loop's clock: the user may have typed for minutes */
+    struct client2_call *pending = client2_start(ctl->client, &copy, on_response, &waiting);
     ctl2__wait(ctl, &waiting.is_over);
     if (!waiting.is_over) {
-        client2_cancel(&asked);
-        waiting.answer = (struct client2_response){.err = ERR_CANCELED, .why = "context canceled"};
-    } else if (has_no_v2_api(&waiting.answer)) {
-        waiting.answer = (struct client2_response){
+        client2_cancel(&pending);
+        waiting.response =
+            (struct client2_response){.err = ERR_CANCELED, .why = "context canceled"};
+    } else if (has_no_v2_api(&waiting.response)) {
+        waiting.response = (struct client2_response){
             .err = ERR_UNSUPPORTED,
             .why = "the server does not serve the v2 API: start it with --enable-v2, or use the "
                    "commands for v3 (ETCDCTL_API=3)"};
     }
-    *out = waiting.answer;
+    *out = waiting.response;
 }
 
-enum err ctl2__read_json(struct ctl2 *ctl, const struct client2_response *answer, struct json **out,
-                         struct errbuf *why)
+enum err ctl2__read_json(struct ctl2 *ctl, const struct client2_response *response,
+                         struct json **out, struct errbuf *why)
 {
-    struct slice text = answer->body;
+    struct slice text = response->body;
     struct slice value;
     enum err err = gojson_next(&text, &value, why);
     if (err == ERR_EOF || err == ERR_AGAIN) {
@@ -193,14 +195,14 @@ const char *ctl2__path(struct ctl2 *ctl, const char *prefix, const char *name)
     return name[0] == 0 ? prefix : arena_printf(&ctl->arena, "%s/%s", prefix, name);
 }
 
-/* ---- what flags and environment say ---------------------------------------------------------- */
+/* ---- flags and environment variables ---------------------------------------------------------- */
 
 static const char *or_variable(struct ctl2 *ctl, const char *value, const char *variable)
 {
     return value[0] != 0 ? value : environment_get(ctl->environment, variable);
 }
 
-/* --discovery-srv, before all other ways to name endpoints. "": there is none. */
+/* Returns the comma-separated endpoints of --discovery-srv, which override all others, or "" without it. */
 static FALLIBLE discovered_text(struct ctl2 *ctl, const struct urfave_call *call, const char **out,
                                 struct errbuf *why)
 {
@@ -254,7 +256,7 @@ struct slice ctl2__trim(struct slice text)
     return text;
 }
 
-/* "http" where there is no scheme; ERR_INVALID with net/url's sentence. */
+/* Splits a comma-separated list of URLs. The default scheme is http. ERR_INVALID has net/url's error message. */
 static FALLIBLE parse_endpoints(struct ctl2 *ctl, const char *text, const char ***out,
                                 size_t *count_out, struct errbuf *why)
 {
@@ -305,7 +307,7 @@ static FALLIBLE open_tls_for(struct ctl2 *ctl, const struct urfave_call *call,
     return ERR_OK;
 }
 
-int ctl2__ask_password(struct ctl2 *ctl, const char *prompt, const char **out)
+int ctl2__prompt_password(struct ctl2 *ctl, const char *prompt, const char **out)
 {
     struct buf password = {0};
     struct errbuf why = {""};
@@ -342,7 +344,7 @@ static int read_user(struct ctl2 *ctl, const struct urfave_call *call,
         return CTL2_OK;
     }
     if (colon == NULL) {
-        return ctl2__ask_password(ctl, "Password: ", &options->password);
+        return ctl2__prompt_password(ctl, "Password: ", &options->password);
     }
     options->username = arena_strndup(&ctl->arena, user, (size_t)(colon - user));
     options->password = colon + 1;
@@ -395,17 +397,17 @@ static bool is_same_set(struct ctl2 *ctl, const char *const *urls, size_t count)
     return found == count && count == client2_endpoint_count(ctl->client);
 }
 
-/* Takes the URLs that the members publish in the place of those given. Who cannot be asked may
- * still answer the command itself, unless nothing can be reached. */
+/* Replaces the endpoints with the members' client URLs. A failure to list the members is ignored, because the
+ * command itself may still succeed, unless no endpoint is reachable. */
 static int sync_endpoints(struct ctl2 *ctl, const struct urfave_call *call)
 {
     struct ctl2_members members = {NULL, 0};
-    struct client2_response answer = {.err = ERR_OK};
+    struct client2_response response = {.err = ERR_OK};
     struct errbuf why;
     size_t count = 0;
-    if (!ctl2__list_members(ctl, call, &members, &answer, &why)) {
-        return answer.err != ERR_OK && answer.is_connection
-                   ? ctl2__fail_answer(ctl, CTL2_BAD_CONNECTION, &answer)
+    if (!ctl2__list_members(ctl, call, &members, &response, &why)) {
+        return response.err != ERR_OK && response.is_connection
+                   ? ctl2__fail_response(ctl, CTL2_BAD_CONNECTION, &response)
                    : CTL2_OK;
     }
     for (size_t i = 0; i < members.count; i++) {
@@ -450,7 +452,7 @@ static FALLIBLE open_client(struct ctl2 *ctl, const struct urfave_call *call,
     options->http = ctl->http;
     options->connect_ns = MIN(total_ns, CONNECT_NS);
     options->head_ns = head_ns > 0 ? (uint64_t)head_ns : 0;
-    options->response_max = ANSWER_MAX;
+    options->response_max = RESPONSE_LEN_MAX;
     options->trace = urfave_global_bool(call, "debug") ? trace : NULL;
     options->trace_ctx = ctl;
     ctl->client = client2_new(ctl->env, options);

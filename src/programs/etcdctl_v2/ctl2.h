@@ -1,7 +1,8 @@
-/* etcdctl with ETCDCTL_API=2: the commands for the v2 API, which is HTTP.
+/* etcdctl with ETCDCTL_API=2: the commands for the v2 HTTP API.
  *
- * Source: etcdctl 3.4, whose commands, words and exit codes these are.
- * Threads: the caller's, which becomes the loop thread of the env. */
+ * Source: etcdctl 3.4, with the same commands, messages and exit codes.
+ *
+ * Threads: the calling thread becomes the loop thread. */
 #ifndef CTL2_CTL2_H
 #define CTL2_CTL2_H
 

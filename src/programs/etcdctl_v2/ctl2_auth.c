@@ -1,15 +1,15 @@
-/* auth, user, role. */
+/* The v2 commands auth, user and role. */
 #include "programs/etcdctl_v2/ctl2_priv.h"
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-/* Asks /v2/auth and waits for its JSON. CTL2_OK, or the code after the error has been printed;
- * `json` (may be NULL) gets NULL for an empty body. */
-static int ask(struct ctl2 *ctl, const struct urfave_call *call, const char *method,
-               const char *path, struct buf *body, const struct json **out)
+/* Sends a request to /v2/auth, and frees `body`. Unless `out` is NULL, it receives the JSON response. Returns
+ * CTL2_OK, or an exit code after printing the error. */
+static int auth_request(struct ctl2 *ctl, const struct urfave_call *call, const char *method,
+                        const char *path, struct buf *body, const struct json **out)
 {
     struct client2_request request = {.method = method, .path = path, .query = ""};
-    struct client2_response answer;
+    struct client2_response response;
     struct json *json = NULL;
     struct errbuf why;
     if (body != NULL) {
@@ -17,12 +17,12 @@ static int ask(struct ctl2 *ctl, const struct urfave_call *call, const char *met
         request.body = slice_of(arena_dup(&ctl->arena, body->data, body->len), body->len);
         buf_fini(body);
     }
-    ctl2__ask(ctl, call, &request, &answer);
-    if (answer.err != ERR_OK) {
-        return ctl2__refuse(ctl, "%s", answer.why);
+    ctl2__request(ctl, call, &request, &response);
+    if (response.err != ERR_OK) {
+        return ctl2__refuse(ctl, "%s", response.why);
     }
-    bool is_refused = answer.status != 200 && answer.status != 201;
-    if ((out != NULL || is_refused) && ctl2__read_json(ctl, &answer, &json, &why) != ERR_OK) {
+    bool is_refused = response.status != 200 && response.status != 201;
+    if ((out != NULL || is_refused) && ctl2__read_json(ctl, &response, &json, &why) != ERR_OK) {
         return ctl2__refuse(ctl, "%s", why.text);
     }
     if (is_refused) {
@@ -39,12 +39,12 @@ static int open_client(struct ctl2 *ctl, const struct urfave_call *call)
 {
     int code = ctl2__open(ctl, call, true);
     if (code == CTL2_OK && urfave_global_bool(call, "debug")) {
-        ctl2__show_endpoints(ctl); /* once more, as etcdctl */
+        ctl2__show_endpoints(ctl); /* a second time, as upstream does */
     }
     return code;
 }
 
-/* The client, for commands that take one name. */
+/* Opens the client for a command that takes exactly one name. Otherwise it prints `refusal`. */
 static int open_with_name(struct ctl2 *ctl, const struct urfave_call *call, const char *refusal)
 {
     return urfave_narg(call) == 1 ? open_client(ctl, call) : ctl2__refuse(ctl, "%s", refusal);
@@ -80,7 +80,7 @@ static int switch_auth(const struct urfave_call *call, const char *method, const
         return ctl2__refuse(ctl, "No arguments accepted");
     }
     int code = open_client(ctl, call);
-    code = code == CTL2_OK ? ask(ctl, call, method, "/v2/auth/enable", NULL, NULL) : code;
+    code = code == CTL2_OK ? auth_request(ctl, call, method, "/v2/auth/enable", NULL, NULL) : code;
     if (code == CTL2_OK) {
         buf_printf(&ctl->out, "Authentication %s\n", state);
     }
@@ -109,7 +109,7 @@ static int list(const struct urfave_call *call, const char *path, const char *li
         return ctl2__refuse(ctl, "No arguments accepted");
     }
     int code = open_client(ctl, call);
-    code = code == CTL2_OK ? ask(ctl, call, "GET", path, NULL, &json) : code;
+    code = code == CTL2_OK ? auth_request(ctl, call, "GET", path, NULL, &json) : code;
     const struct json *items = json_get(json, list_name);
     if (code != CTL2_OK || items == NULL || items->kind != JSON_ARRAY) {
         return code;
@@ -164,12 +164,12 @@ int ctl2__user_add_run(const struct urfave_call *call)
         password = colon + 1;
         name = arena_strndup(&ctl->arena, name, (size_t)(colon - name));
     } else {
-        code = ctl2__ask_password(ctl, "New password: ", &password);
+        code = ctl2__prompt_password(ctl, "New password: ", &password);
     }
     if (code == CTL2_OK) {
         begin_user(&body, name, password);
         buf_append_byte(&body, '}');
-        code = ask(ctl, call, "PUT", user_path(ctl, name), &body, NULL);
+        code = auth_request(ctl, call, "PUT", user_path(ctl, name), &body, NULL);
     }
     if (code == CTL2_OK) {
         buf_printf(&ctl->out, "User %s created\n", name);
@@ -182,7 +182,7 @@ int ctl2__user_remove_run(const struct urfave_call *call)
     struct ctl2 *ctl = ctl2_of(call);
     int code = open_with_name(ctl, call, NO_USER);
     if (code == CTL2_OK) {
-        code = ask(ctl, call, "DELETE", user_path(ctl, urfave_arg(call, 0)), NULL, NULL);
+        code = auth_request(ctl, call, "DELETE", user_path(ctl, urfave_arg(call, 0)), NULL, NULL);
     }
     if (code == CTL2_OK) {
         buf_printf(&ctl->out, "User %s removed\n", urfave_arg(call, 0));
@@ -197,11 +197,11 @@ int ctl2__user_passwd_run(const struct urfave_call *call)
     const char *password = "";
     const struct json *json = NULL;
     int code = open_with_name(ctl, call, NO_USER);
-    code = code == CTL2_OK ? ctl2__ask_password(ctl, "New password: ", &password) : code;
+    code = code == CTL2_OK ? ctl2__prompt_password(ctl, "New password: ", &password) : code;
     if (code == CTL2_OK) {
         begin_user(&body, urfave_arg(call, 0), password);
         buf_append_byte(&body, '}');
-        code = ask(ctl, call, "PUT", user_path(ctl, urfave_arg(call, 0)), &body, &json);
+        code = auth_request(ctl, call, "PUT", user_path(ctl, urfave_arg(call, 0)), &body, &json);
     }
     if (code == CTL2_OK) {
         buf_append_str(&ctl->out, "Password updated\n");
@@ -224,7 +224,7 @@ static int change_roles(const struct urfave_call *call, const char *change)
         begin_user(&body, urfave_arg(call, 0), "");
         add_list(&body, change, roles, count);
         buf_append_byte(&body, '}');
-        code = ask(ctl, call, "PUT", user_path(ctl, urfave_arg(call, 0)), &body, &json);
+        code = auth_request(ctl, call, "PUT", user_path(ctl, urfave_arg(call, 0)), &body, &json);
     }
     if (code == CTL2_OK) {
         buf_printf(&ctl->out, "User %s updated\n", urfave_arg(call, 0));
@@ -248,7 +248,7 @@ int ctl2__user_get_run(const struct urfave_call *call)
     const struct json *json = NULL;
     int code = open_with_name(ctl, call, NO_USER);
     if (code == CTL2_OK) {
-        code = ask(ctl, call, "GET", user_path(ctl, urfave_arg(call, 0)), NULL, &json);
+        code = auth_request(ctl, call, "GET", user_path(ctl, urfave_arg(call, 0)), NULL, &json);
     }
     if (code != CTL2_OK) {
         return code;
@@ -259,8 +259,8 @@ int ctl2__user_get_run(const struct urfave_call *call)
     buf_append_str(&ctl->out, "User: ");
     buf_append_slice(&ctl->out, json_string_or(json_get(json, "user"), SLICE_EMPTY));
     buf_append_str(&ctl->out, "\nRoles: ");
-    /* Servers since 2.3 send whole roles. etcdctl reads each as a name first, which gives it an empty
-     * one, and joins them all with blanks. */
+    /* Compatibility: servers since 2.3 send role objects. Upstream etcdctl first decodes each as an empty name,
+     * so its output has one extra space per role. */
     for (const struct json *one = role; one != NULL; one = one->next) {
         buf_append_str(&ctl->out, one->kind == JSON_OBJECT ? " " : "");
     }
@@ -291,7 +291,7 @@ int ctl2__role_add_run(const struct urfave_call *call)
 {
     struct ctl2 *ctl = ctl2_of(call);
     struct buf body = {0};
-    struct client2_response answer;
+    struct client2_response response;
     int code = open_with_name(ctl, call, NO_ROLE);
     if (code != CTL2_OK) {
         return code;
@@ -299,13 +299,13 @@ int ctl2__role_add_run(const struct urfave_call *call)
     const char *name = urfave_arg(call, 0);
     const struct client2_request current = {
         .method = "GET", .path = role_path(ctl, name), .query = ""};
-    ctl2__ask(ctl, call, &current, &answer);
-    if (answer.err == ERR_OK && answer.status == 200) {
+    ctl2__request(ctl, call, &current, &response);
+    if (response.err == ERR_OK && response.status == 200) {
         return ctl2__refuse(ctl, "Role %s already exists", name);
     }
     begin_role(&body, name);
     buf_append_byte(&body, '}');
-    code = ask(ctl, call, "PUT", role_path(ctl, name), &body, NULL);
+    code = auth_request(ctl, call, "PUT", role_path(ctl, name), &body, NULL);
     if (code == CTL2_OK) {
         buf_printf(&ctl->out, "Role %s created\n", name);
     }
@@ -317,7 +317,7 @@ int ctl2__role_remove_run(const struct urfave_call *call)
     struct ctl2 *ctl = ctl2_of(call);
     int code = open_with_name(ctl, call, NO_ROLE);
     if (code == CTL2_OK) {
-        code = ask(ctl, call, "DELETE", role_path(ctl, urfave_arg(call, 0)), NULL, NULL);
+        code = auth_request(ctl, call, "DELETE", role_path(ctl, urfave_arg(call, 0)), NULL, NULL);
     }
     if (code == CTL2_OK) {
         buf_printf(&ctl->out, "Role %s removed\n", urfave_arg(call, 0));
@@ -348,7 +348,7 @@ int ctl2__role_get_run(const struct urfave_call *call)
     const struct json *json = NULL;
     int code = open_with_name(ctl, call, NO_ROLE);
     if (code == CTL2_OK) {
-        code = ask(ctl, call, "GET", role_path(ctl, urfave_arg(call, 0)), NULL, &json);
+        code = auth_request(ctl, call, "GET", role_path(ctl, urfave_arg(call, 0)), NULL, &json);
     }
     if (code == CTL2_OK) {
         buf_append_str(&ctl->out, "Role: ");
@@ -370,9 +370,9 @@ static bool is_same_list(const struct json *a, const struct json *b)
     return a == b;
 }
 
-/* Which of --read, --write and --readwrite was given; CTL2_OK when it is exactly one. */
-static int read_rights(struct ctl2 *ctl, const struct urfave_call *call, bool *read_out,
-                       bool *write_out)
+/* Validates --path, and requires exactly one of --read, --write and --readwrite. */
+static int read_permissions(struct ctl2 *ctl, const struct urfave_call *call, bool *read_out,
+                            bool *write_out)
 {
     const char *path = urfave_str(call, "path");
     bool reads = urfave_bool(call, "read");
@@ -394,7 +394,8 @@ static int read_rights(struct ctl2 *ctl, const struct urfave_call *call, bool *r
     return CTL2_OK;
 }
 
-static int change_rights(const struct urfave_call *call, const char *change, const char *unchanged)
+static int change_permissions(const struct urfave_call *call, const char *change,
+                              const char *unchanged)
 {
     struct ctl2 *ctl = ctl2_of(call);
     struct buf body = {0};
@@ -403,13 +404,13 @@ static int change_rights(const struct urfave_call *call, const char *change, con
     bool writes = false;
     const struct json *before = NULL;
     const struct json *after = NULL;
-    int code = read_rights(ctl, call, &reads, &writes);
+    int code = read_permissions(ctl, call, &reads, &writes);
     code = code == CTL2_OK ? open_with_name(ctl, call, NO_ROLE) : code;
     if (code != CTL2_OK) {
         return code;
     }
     const char *name = urfave_arg(call, 0);
-    code = ask(ctl, call, "GET", role_path(ctl, name), NULL, &before);
+    code = auth_request(ctl, call, "GET", role_path(ctl, name), NULL, &before);
     if (code != CTL2_OK) {
         return code;
     }
@@ -420,13 +421,13 @@ static int change_rights(const struct urfave_call *call, const char *change, con
     buf_printf(&body, ",\"%s\":{\"kv\":{\"read\":%s,\"write\":%s}}}", change,
                reads ? buf_cstr(&path) : "null", writes ? buf_cstr(&path) : "null");
     buf_fini(&path);
-    code = ask(ctl, call, "PUT", role_path(ctl, name), &body, &after);
+    code = auth_request(ctl, call, "PUT", role_path(ctl, name), &body, &after);
     if (code != CTL2_OK) {
         return code;
     }
     if (is_same_list(paths_of(before, "read"), paths_of(after, "read")) &&
         is_same_list(paths_of(before, "write"), paths_of(after, "write"))) {
-        buf_append_str(&ctl->out, unchanged); /* etcdctl has no newline here */
+        buf_append_str(&ctl->out, unchanged); /* without a newline, as upstream */
     }
     buf_printf(&ctl->out, "Role %s updated\n", name);
     return CTL2_OK;
@@ -434,10 +435,10 @@ static int change_rights(const struct urfave_call *call, const char *change, con
 
 int ctl2__role_grant_run(const struct urfave_call *call)
 {
-    return change_rights(call, "grant", "Role unchanged; already granted");
+    return change_permissions(call, "grant", "Role unchanged; already granted");
 }
 
 int ctl2__role_revoke_run(const struct urfave_call *call)
 {
-    return change_rights(call, "revoke", "Role unchanged; already revoked");
+    return change_permissions(call, "revoke", "Role unchanged; already revoked");
 }

@@ -1,4 +1,4 @@
-/* backup: works on files, without a server. */
+/* The v2 command backup, which works on a data directory without a server. */
 #include "programs/etcdctl_v2/ctl2_priv.h"
 
 #include "offline/backup.h"

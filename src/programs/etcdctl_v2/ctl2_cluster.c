@@ -1,4 +1,4 @@
-/* cluster-health, member. */
+/* The v2 commands cluster-health and member. */
 #include "programs/etcdctl_v2/ctl2_priv.h"
 
 #include "base/text/gotext.h"
@@ -47,31 +47,32 @@ static struct ctl2_member member_of(struct ctl2 *ctl, const struct json *json)
     };
 }
 
-/* Asks for a JSON document. False: *why is the sentence, *answer the failure. */
-static bool ask_json(struct ctl2 *ctl, const struct urfave_call *call,
-                     const struct client2_request *request, unsigned status,
-                     struct client2_response *answer, struct json **out, struct errbuf *why)
+/* Sends a request, and parses the JSON of a response with this status. On failure it returns false and sets
+ * *why. */
+static bool request_json(struct ctl2 *ctl, const struct urfave_call *call,
+                         const struct client2_request *request, unsigned status,
+                         struct client2_response *response, struct json **out, struct errbuf *why)
 {
-    ctl2__ask(ctl, call, request, answer);
-    if (answer->err != ERR_OK) {
-        errf(why, answer->err, "%s", answer->why);
+    ctl2__request(ctl, call, request, response);
+    if (response->err != ERR_OK) {
+        errf(why, response->err, "%s", response->why);
         return false;
     }
-    if (answer->status != status) {
-        errf(why, ERR_INVALID, "unexpected status code %u", answer->status);
+    if (response->status != status) {
+        errf(why, ERR_INVALID, "unexpected status code %u", response->status);
         return false;
     }
-    return ctl2__read_json(ctl, answer, out, why) == ERR_OK;
+    return ctl2__read_json(ctl, response, out, why) == ERR_OK;
 }
 
 bool ctl2__list_members(struct ctl2 *ctl, const struct urfave_call *call, struct ctl2_members *out,
-                        struct client2_response *answer, struct errbuf *why)
+                        struct client2_response *response, struct errbuf *why)
 {
     const struct client2_request request = {.method = "GET", .path = MEMBERS, .query = ""};
     struct client2_response own = {.err = ERR_OK};
     struct json *json = NULL;
-    answer = answer == NULL ? &own : answer;
-    if (!ask_json(ctl, call, &request, 200, answer, &json, why)) {
+    response = response == NULL ? &own : response;
+    if (!request_json(ctl, call, &request, 200, response, &json, why)) {
         return false;
     }
     const struct json *list = json_get(json, "members");
@@ -91,7 +92,7 @@ int ctl2__member_list_run(const struct urfave_call *call)
     const struct client2_request request = {
         .method = "GET", .path = MEMBERS "/leader", .query = ""};
     struct ctl2_members members;
-    struct client2_response answer;
+    struct client2_response response;
     struct json *leader = NULL;
     struct errbuf why;
     if (urfave_narg(call) != 0) {
@@ -104,7 +105,7 @@ int ctl2__member_list_run(const struct urfave_call *call)
     if (!ctl2__list_members(ctl, call, &members, NULL, &why)) {
         return ctl2__refuse(ctl, "%s", why.text);
     }
-    if (!ask_json(ctl, call, &request, 200, &answer, &leader, &why)) {
+    if (!request_json(ctl, call, &request, 200, &response, &leader, &why)) {
         return ctl2__refuse(ctl, "Failed to get leader:  %s", why.text);
     }
     for (size_t i = 0; i < members.count; i++) {
@@ -123,7 +124,7 @@ int ctl2__member_list_run(const struct urfave_call *call)
 
 /* ---- changes --------------------------------------------------------------------------------- */
 
-/* {"peerURLs":["http://..."]}. ERR_INVALID with the sentence of etcd's types.NewURLs. */
+/* Sets the request body to {"peerURLs":["http://..."]}. ERR_INVALID has the message of upstream's types.NewURLs. */
 static FALLIBLE set_peer_urls(struct ctl2 *ctl, const char *text, struct client2_request *request,
                               struct errbuf *why)
 {
@@ -142,12 +143,12 @@ static FALLIBLE set_peer_urls(struct ctl2 *ctl, const char *text, struct client2
     return ERR_OK;
 }
 
-/* What a refusal says: {"message":"..."}. */
-static int refuse_message(struct ctl2 *ctl, const struct client2_response *answer)
+/* Prints the message of an error response, {"message":"..."}, and returns the exit code. */
+static int refuse_message(struct ctl2 *ctl, const struct client2_response *response)
 {
     struct json *json = NULL;
     struct errbuf why;
-    if (ctl2__read_json(ctl, answer, &json, &why) != ERR_OK) {
+    if (ctl2__read_json(ctl, response, &json, &why) != ERR_OK) {
         return ctl2__refuse(ctl, "%s", why.text);
     }
     return ctl2__refuse(ctl, "%s", text_of(json, "message"));
@@ -160,7 +161,7 @@ static void print_quoted(struct ctl2 *ctl, const char *name, const char *value)
     buf_append_byte(&ctl->out, '\n');
 }
 
-/* The variables with which the new member is to be started. */
+/* Prints the environment variables with which to start the new member. */
 static void print_start(struct ctl2 *ctl, const struct ctl2_members *members, const char *id,
                         const char *name)
 {
@@ -183,7 +184,7 @@ int ctl2__member_add_run(const struct urfave_call *call)
 {
     struct ctl2 *ctl = ctl2_of(call);
     struct client2_request request = {.method = "POST", .path = MEMBERS, .query = ""};
-    struct client2_response answer;
+    struct client2_response response;
     struct ctl2_members members;
     struct json *json = NULL;
     struct errbuf why;
@@ -197,9 +198,9 @@ int ctl2__member_add_run(const struct urfave_call *call)
     if (set_peer_urls(ctl, urfave_arg(call, 1), &request, &why) != ERR_OK) {
         return ctl2__refuse(ctl, "%s", why.text);
     }
-    bool is_added = ask_json(ctl, call, &request, 201, &answer, &json, &why);
-    if (answer.err == ERR_OK && answer.status == 409) {
-        return refuse_message(ctl, &answer);
+    bool is_added = request_json(ctl, call, &request, 201, &response, &json, &why);
+    if (response.err == ERR_OK && response.status == 409) {
+        return refuse_message(ctl, &response);
     }
     if (!is_added) {
         return ctl2__refuse(ctl, "%s", why.text);
@@ -214,7 +215,7 @@ int ctl2__member_add_run(const struct urfave_call *call)
     return CTL2_OK;
 }
 
-/* Is there a member with this id? Who gives a name is told the id. */
+/* Returns true if a member has this ID. If the argument is a member's name, it prints a hint with the ID. */
 static bool knows_member(struct ctl2 *ctl, const struct ctl2_members *members, const char *id)
 {
     bool is_known = false;
@@ -239,7 +240,7 @@ int ctl2__member_remove_run(const struct urfave_call *call)
 {
     struct ctl2 *ctl = ctl2_of(call);
     struct client2_request request = {.method = "DELETE", .query = ""};
-    struct client2_response answer;
+    struct client2_response response;
     struct ctl2_members members;
     struct errbuf why;
     if (urfave_narg(call) != 1) {
@@ -257,15 +258,15 @@ int ctl2__member_remove_run(const struct urfave_call *call)
         return ctl2__refuse(ctl, "Couldn't find a member in the cluster with an ID of %s.", id);
     }
     request.path = ctl2__path(ctl, MEMBERS, id);
-    ctl2__ask(ctl, call, &request, &answer);
-    if (answer.err != ERR_OK) {
+    ctl2__request(ctl, call, &request, &response);
+    if (response.err != ERR_OK) {
         return ctl2__refuse(ctl, "Received an error trying to remove member %s: %s", id,
-                            answer.why);
+                            response.why);
     }
-    if (answer.status != 204 && answer.status != 410) {
+    if (response.status != 204 && response.status != 410) {
         return ctl2__refuse(
             ctl, "Received an error trying to remove member %s: unexpected status code %u", id,
-            answer.status);
+            response.status);
     }
     buf_printf(&ctl->out, "Removed member %s from cluster\n", id);
     return CTL2_OK;
@@ -275,7 +276,7 @@ int ctl2__member_update_run(const struct urfave_call *call)
 {
     struct ctl2 *ctl = ctl2_of(call);
     struct client2_request request = {.method = "PUT", .query = ""};
-    struct client2_response answer;
+    struct client2_response response;
     struct errbuf why;
     if (urfave_narg(call) != 2) {
         return ctl2__refuse(ctl, "Provide an ID and a list of comma separated peerURL (0xabcd "
@@ -289,15 +290,15 @@ int ctl2__member_update_run(const struct urfave_call *call)
     if (set_peer_urls(ctl, urfave_arg(call, 1), &request, &why) != ERR_OK) {
         return ctl2__refuse(ctl, "%s", why.text);
     }
-    ctl2__ask(ctl, call, &request, &answer);
-    if (answer.err != ERR_OK) {
-        return ctl2__refuse(ctl, "%s", answer.why);
+    ctl2__request(ctl, call, &request, &response);
+    if (response.err != ERR_OK) {
+        return ctl2__refuse(ctl, "%s", response.why);
     }
-    if (answer.status == 404 || answer.status == 409) {
-        return refuse_message(ctl, &answer);
+    if (response.status == 404 || response.status == 409) {
+        return refuse_message(ctl, &response);
     }
-    if (answer.status != 204) {
-        return ctl2__refuse(ctl, "unexpected status code %u", answer.status);
+    if (response.status != 204) {
+        return ctl2__refuse(ctl, "unexpected status code %u", response.status);
     }
     buf_printf(&ctl->out, "Updated member with ID %s in cluster\n", urfave_arg(call, 0));
     return CTL2_OK;
@@ -308,34 +309,34 @@ int ctl2__member_update_run(const struct urfave_call *call)
 #define HEALTH_MAX ((size_t)64 * 1024)
 #define HEALTH_PAUSE_NS (10 * NS_PER_SEC)
 
-struct checkup {
+struct health_check {
     struct ctl2 *ctl;
-    struct errbuf why; /* "": there was an answer */
+    struct errbuf why; /* "": the member has responded */
     bool is_healthy;
     bool is_over;
 };
 
-static void on_health(struct http_fetch *, const struct http_fetch_response *answer, void *ctx)
+static void on_health(struct http_fetch *, const struct http_fetch_response *response, void *ctx)
 {
-    struct checkup *checkup = ctx;
-    struct ctl2 *ctl = checkup->ctl;
+    struct health_check *health_check = ctx;
+    struct ctl2 *ctl = health_check->ctl;
     struct json *json = NULL;
-    checkup->is_over = true;
-    if (answer->err != ERR_OK) {
-        errf(&checkup->why, answer->err, "%s", answer->why);
+    health_check->is_over = true;
+    if (response->err != ERR_OK) {
+        errf(&health_check->why, response->err, "%s", response->why);
         return;
     }
-    const struct client2_response copy = {.body = answer->body};
-    if (ctl2__read_json(ctl, &copy, &json, &checkup->why) == ERR_OK) {
+    const struct client2_response copy = {.body = response->body};
+    if (ctl2__read_json(ctl, &copy, &json, &health_check->why) == ERR_OK) {
         const struct json *health = json_get(json, "health");
-        checkup->is_healthy = slice_eq_str(json_string_or(health, SLICE_EMPTY), "true") ||
-                              json_bool_or(health, false);
-        checkup->why.text[0] = 0;
+        health_check->is_healthy = slice_eq_str(json_string_or(health, SLICE_EMPTY), "true") ||
+                                   json_bool_or(health, false);
+        health_check->why.text[0] = 0;
     }
 }
 
-static void ask_health(struct ctl2 *ctl, const struct urfave_call *call, const char *url,
-                       struct checkup *out)
+static void request_health(struct ctl2 *ctl, const struct urfave_call *call, const char *url,
+                           struct health_check *out)
 {
     const struct http_fetch_options options = {
         .url = url,
@@ -346,7 +347,7 @@ static void ask_health(struct ctl2 *ctl, const struct urfave_call *call, const c
         .done = on_health,
         .ctx = out,
     };
-    *out = (struct checkup){.ctl = ctl};
+    *out = (struct health_check){.ctl = ctl};
     if (ctl2__open_tls(ctl, call, url, &out->why) != ERR_OK) {
         return;
     }
@@ -357,27 +358,27 @@ static void ask_health(struct ctl2 *ctl, const struct urfave_call *call, const c
     }
 }
 
-/* Asks one URL after the other until one answers. */
+/* Tries the member's client URLs until one responds, and prints the result. Returns true if it is healthy. */
 static bool check_member(struct ctl2 *ctl, const struct urfave_call *call,
                          const struct ctl2_member *member)
 {
-    struct checkup checkup;
+    struct health_check health_check;
     if (member->client_urls[0] == NULL) {
         buf_printf(&ctl->out, "member %s is unreachable: no available published client urls\n",
                    member->id);
         return false;
     }
     for (const char *const *url = member->client_urls; *url != NULL && ctl->signum == 0; url++) {
-        ask_health(ctl, call, *url, &checkup);
-        if (checkup.why.text[0] == 0) {
-            const char *state = checkup.is_healthy ? "healthy" : "unhealthy";
+        request_health(ctl, call, *url, &health_check);
+        if (health_check.why.text[0] == 0) {
+            const char *state = health_check.is_healthy ? "healthy" : "unhealthy";
             buf_printf(&ctl->out, "member %s is %s: got %s result from %s\n", member->id, state,
                        state, *url);
-            return checkup.is_healthy;
+            return health_check.is_healthy;
         }
         buf_printf(&ctl->out,
                    "failed to check the health of member %s on %s: Get \"%s/health\": %s\n",
-                   member->id, *url, *url, checkup.why.text);
+                   member->id, *url, *url, health_check.why.text);
     }
     buf_printf(&ctl->out, "member %s is unreachable: [%s] are all unreachable\n", member->id,
                ctl2__join(ctl, member->client_urls, " "));
@@ -401,7 +402,7 @@ static bool check_cluster(struct ctl2 *ctl, const struct urfave_call *call,
 int ctl2__cluster_health_run(const struct urfave_call *call)
 {
     struct ctl2 *ctl = ctl2_of(call);
-    struct client2_response answer;
+    struct client2_response response;
     struct ctl2_members members;
     struct errbuf why;
     bool is_forever = urfave_bool(call, "forever");
@@ -409,10 +410,10 @@ int ctl2__cluster_health_run(const struct urfave_call *call)
     if (code != CTL2_OK) {
         return code;
     }
-    if (!ctl2__list_members(ctl, call, &members, &answer, &why)) {
+    if (!ctl2__list_members(ctl, call, &members, &response, &why)) {
         buf_append_str(&ctl->out, "cluster may be unhealthy: failed to list members\n");
-        return answer.err != ERR_OK ? ctl2__fail_answer(ctl, CTL2_SERVER_ERROR, &answer)
-                                    : ctl2__fail(ctl, CTL2_SERVER_ERROR, why.text);
+        return response.err != ERR_OK ? ctl2__fail_response(ctl, CTL2_SERVER_ERROR, &response)
+                                      : ctl2__fail(ctl, CTL2_SERVER_ERROR, why.text);
     }
     if (is_forever) {
         ctl2__catch_signals(ctl);

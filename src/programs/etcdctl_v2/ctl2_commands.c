@@ -1,4 +1,4 @@
-/* The commands, their flags and their help: etcdctl's own words, which people and scripts know. */
+/* The v2 commands, flags and help texts, worded as upstream because scripts depend on them. */
 #include "programs/etcdctl_v2/ctl2_priv.h"
 
 #include "cli/command.h"

@@ -1,4 +1,4 @@
-/* ls, get, set, mk, mkdir, setdir, update, updatedir, rm, rmdir. */
+/* The v2 commands ls, get, set, mk, mkdir, setdir, update, updatedir, rm and rmdir. */
 #include "programs/etcdctl_v2/ctl2_priv.h"
 
 #include <inttypes.h>
@@ -53,7 +53,7 @@ void ctl2__print_event(struct ctl2 *ctl, const struct urfave_call *call,
     }
 }
 
-/* As deep as the tree, which keys2_read() has limited. */
+/* Prints the keys of a tree. keys2_read() has limited the depth of the recursion. */
 static void print_names(struct ctl2 *ctl, const struct keys2_node *node, bool marks_dirs)
 {
     print_line(ctl, "", node->key);
@@ -68,23 +68,24 @@ static void print_names(struct ctl2 *ctl, const struct keys2_node *node, bool ma
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-int ctl2__ask_keys(struct ctl2 *ctl, const struct urfave_call *call,
-                   const struct client2_request *request, struct keys2_event *out)
+int ctl2__request_keys(struct ctl2 *ctl, const struct urfave_call *call,
+                       const struct client2_request *request, struct keys2_event *out)
 {
-    struct client2_response answer;
+    struct client2_response response;
     struct keys2_result result;
     struct errbuf why;
     enum err err = ERR_EOF;
     do {
-        ctl2__ask(ctl, call, request, &answer);
-        if (answer.err == ERR_CANCELED) {
+        ctl2__request(ctl, call, request, &response);
+        if (response.err == ERR_CANCELED) {
             return ctl2__signal_code(ctl);
         }
-        if (answer.err != ERR_OK) {
-            return ctl2__fail_answer(ctl, CTL2_SERVER_ERROR, &answer);
+        if (response.err != ERR_OK) {
+            return ctl2__fail_response(ctl, CTL2_SERVER_ERROR, &response);
         }
-        err = keys2_read(&ctl->arena, &answer, &result, &why);
-    } while (err == ERR_EOF && request->is_long_poll); /* it has ended without an event */
+        err = keys2_read(&ctl->arena, &response, &result, &why);
+    } while (err == ERR_EOF &&
+             request->is_long_poll); /* The long poll has ended without an event. */
     if (err == ERR_OK) {
         *out = result.event;
         return CTL2_OK;
@@ -92,7 +93,7 @@ int ctl2__ask_keys(struct ctl2 *ctl, const struct urfave_call *call,
     return ctl2__fail(ctl, CTL2_SERVER_ERROR, why.text);
 }
 
-/* Opens the client, then looks for the key. CTL2_OK, or an exit code. */
+/* Opens the client, and checks that there is a key argument. Returns CTL2_OK or an exit code. */
 static int open_with_key(struct ctl2 *ctl, const struct urfave_call *call)
 {
     int code = ctl2__open(ctl, call, true);
@@ -114,7 +115,7 @@ static int read_value(struct ctl2 *ctl, const struct urfave_call *call, struct s
 {
     struct buf text = {0};
     size_t got = 1;
-    if (urfave_narg(call) > 2) { /* etcdctl stores the first word */
+    if (urfave_narg(call) > 2) { /* upstream silently stores the first word */
         return ctl2__fail(ctl, CTL2_BAD_ARGS,
                           "too many arguments: a value with spaces must be quoted");
     }
@@ -134,12 +135,12 @@ static int read_value(struct ctl2 *ctl, const struct urfave_call *call, struct s
     return out->len > 0 ? CTL2_OK : ctl2__fail(ctl, CTL2_BAD_ARGS, "value required");
 }
 
-/* Makes the request and prints its event, unless it is about a directory. */
-static int ask_and_print(struct ctl2 *ctl, const struct urfave_call *call,
-                         const struct client2_request *request, bool hides_dirs)
+/* Sends the request and prints its event. With `hides_dirs`, the simple output format prints nothing. */
+static int request_and_print(struct ctl2 *ctl, const struct urfave_call *call,
+                             const struct client2_request *request, bool hides_dirs)
 {
     struct keys2_event event;
-    int code = ctl2__ask_keys(ctl, call, request, &event);
+    int code = ctl2__request_keys(ctl, call, request, &event);
     if (code == CTL2_OK && !(hides_dirs && is_simple(call))) {
         ctl2__print_event(ctl, call, &event);
     }
@@ -163,7 +164,7 @@ int ctl2__get_run(const struct urfave_call *call)
         .is_quorum = urfave_bool(call, "quorum"),
     };
     keys2_get(&ctl->arena, &get, &request);
-    code = ctl2__ask_keys(ctl, call, &request, &event);
+    code = ctl2__request_keys(ctl, call, &request, &event);
     if (code != CTL2_OK) {
         return code;
     }
@@ -191,7 +192,7 @@ int ctl2__ls_run(const struct urfave_call *call)
         .is_quorum = urfave_bool(call, "quorum"),
     };
     keys2_get(&ctl->arena, &get, &request);
-    code = ctl2__ask_keys(ctl, call, &request, &event);
+    code = ctl2__request_keys(ctl, call, &request, &event);
     if (code != CTL2_OK) {
         return code;
     }
@@ -225,7 +226,7 @@ static int set(const struct urfave_call *call, enum keys2_exist exist, const cha
     set.path = key_path(ctl, call);
     set.ttl_s = urfave_int(call, "ttl");
     keys2_set(&ctl->arena, &set, &request);
-    return ask_and_print(ctl, call, &request, false);
+    return request_and_print(ctl, call, &request, false);
 }
 
 int ctl2__set_run(const struct urfave_call *call)
@@ -250,7 +251,7 @@ static int append(const struct urfave_call *call)
         return code;
     }
     keys2_append(&ctl->arena, key_path(ctl, call), value, urfave_int(call, "ttl"), &request);
-    return ask_and_print(ctl, call, &request, false);
+    return request_and_print(ctl, call, &request, false);
 }
 
 int ctl2__mk_run(const struct urfave_call *call)
@@ -270,7 +271,7 @@ static int set_dir(const struct urfave_call *call, enum keys2_exist exist)
     set.path = key_path(ctl, call);
     set.ttl_s = urfave_int(call, "ttl");
     keys2_set(&ctl->arena, &set, &request);
-    return ask_and_print(ctl, call, &request, true);
+    return request_and_print(ctl, call, &request, true);
 }
 
 int ctl2__mkdir_run(const struct urfave_call *call)
@@ -301,7 +302,7 @@ static int delete(const struct urfave_call *call, struct keys2_delete *delete)
     }
     delete->path = key_path(ctl, call);
     keys2_delete(&ctl->arena, delete, &request);
-    code = ctl2__ask_keys(ctl, call, &request, &event);
+    code = ctl2__request_keys(ctl, call, &request, &event);
     if (code == CTL2_OK && !(event.node->is_dir && is_simple(call))) {
         ctl2__print_event(ctl, call, &event);
     }

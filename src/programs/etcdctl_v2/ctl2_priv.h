@@ -26,9 +26,9 @@ struct ctl2 {
     struct http_client *http;
     struct tls *tls;
     struct client2 *client;
-    struct buf body; /* of the last answer */
-    bool has_signal; /* ctl2__catch_signals() */
-    int signum;      /* one that has come; 0: none */
+    struct buf body; /* of the last response */
+    bool has_signal; /* ctl2__catch_signals() has installed the handler */
+    int signum;      /* the signal received; 0: none */
 };
 
 static inline struct ctl2 *ctl2_of(const struct urfave_call *call)
@@ -38,39 +38,39 @@ static inline struct ctl2 *ctl2_of(const struct urfave_call *call)
 
 /* ---- output ---------------------------------------------------------------------------------- */
 
-/* Writes what has gathered, standard output first. */
+/* Writes the buffered output, standard output first. */
 void ctl2__flush(struct ctl2 *ctl);
-/* Prints the sentence alone on a line and returns CTL2_BAD_ARGS, as most commands do. */
+/* Prints an error message without a prefix, as most commands do, and returns CTL2_BAD_ARGS. */
 __attribute__((format(printf, 2, 3))) int ctl2__refuse(struct ctl2 *ctl, const char *format, ...);
-/* "Error:  <sentence>", and returns `code`. */
-int ctl2__fail(struct ctl2 *ctl, int code, const char *sentence);
-/* Likewise for a request that has failed, with a line for each endpoint. */
-int ctl2__fail_answer(struct ctl2 *ctl, int code, const struct client2_response *answer);
+/* Prints "Error: <message>", and returns `code`. */
+int ctl2__fail(struct ctl2 *ctl, int code, const char *message);
+/* Like ctl2__fail(), for a failed request. It adds a line for each endpoint. */
+int ctl2__fail_response(struct ctl2 *ctl, int code, const struct client2_response *response);
 
-/* A password typed behind `prompt`. CTL2_OK, or the code after the error has been printed. */
-int ctl2__ask_password(struct ctl2 *ctl, const char *prompt, const char **out);
+/* Prompts for a password. Returns CTL2_OK, or an exit code after printing the error. */
+int ctl2__prompt_password(struct ctl2 *ctl, const char *prompt, const char **out);
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-/* The client of the endpoints that flags and environment name; with `syncs`, of those that the
- * members publish, unless --no-sync. CTL2_OK, or an exit code after the error has been printed. */
+/* Creates ctl->client for the endpoints in the flags or the environment. With `syncs` and without --no-sync, it
+ * switches to the members' client URLs. Returns CTL2_OK, or an exit code after printing the error. */
 int ctl2__open(struct ctl2 *ctl, const struct urfave_call *call, bool syncs);
 
-/* Reads the certificates when this URL wants them, or the user names some: reading the system's takes
- * longer than a request. */
+/* Sets up TLS only if `url` is https or the user names TLS files: loading the system's CAs takes longer than a
+ * request. */
 FALLIBLE ctl2__open_tls(struct ctl2 *ctl, const struct urfave_call *call, const char *url,
                         struct errbuf *why);
-/* For --debug. */
+/* Prints the endpoints, for --debug. */
 void ctl2__show_endpoints(struct ctl2 *ctl);
 
-/* Makes the request and waits, at most --total-timeout unless it is a long poll. The answer lives
- * until the next request. ERR_CANCELED: a signal has come. */
-void ctl2__ask(struct ctl2 *ctl, const struct urfave_call *call,
-               const struct client2_request *request, struct client2_response *out);
-/* The answer's JSON. ERR_CORRUPT with the sentence of Go's encoding/json. */
-FALLIBLE ctl2__read_json(struct ctl2 *ctl, const struct client2_response *answer, struct json **out,
-                         struct errbuf *why);
-/* A path below the API's, which may hold anything: "/v2/members" and "a/../b". */
+/* Sends the request and waits for the response, for at most --total-timeout unless it is a long poll. The
+ * response is valid until the next request. out->err is ERR_CANCELED after a signal. */
+void ctl2__request(struct ctl2 *ctl, const struct urfave_call *call,
+                   const struct client2_request *request, struct client2_response *out);
+/* Parses the response body. ERR_CORRUPT has the error message of Go's encoding/json. */
+FALLIBLE ctl2__read_json(struct ctl2 *ctl, const struct client2_response *response,
+                         struct json **out, struct errbuf *why);
+/* Returns "<prefix>/<name>", or `prefix` if the name is empty. The name is neither escaped nor cleaned. */
 const char *ctl2__path(struct ctl2 *ctl, const char *prefix, const char *name);
 
 uint64_t ctl2__total_timeout_ns(const struct urfave_call *call);
@@ -79,9 +79,9 @@ uint64_t ctl2__total_timeout_ns(const struct urfave_call *call);
 
 /* From now on SIGINT and SIGTERM end the waits below. */
 void ctl2__catch_signals(struct ctl2 *ctl);
-/* The exit code after a signal: an interrupt is how people end these commands. */
+/* Returns the exit code after a signal. SIGINT gives 0, because it is the normal way to end these commands. */
 int ctl2__signal_code(const struct ctl2 *ctl);
-/* Turns the loop until *done, or a signal has come. */
+/* Runs the event loop until *done is set or a signal arrives. */
 void ctl2__wait(struct ctl2 *ctl, const bool *done);
 void ctl2__sleep(struct ctl2 *ctl, uint64_t ns);
 
@@ -93,18 +93,18 @@ struct slice ctl2__trim(struct slice text);
 struct ctl2_member {
     const char *id;
     const char *name;
-    const char *const *peer_urls; /* up to NULL, as the next */
+    const char *const *peer_urls; /* Both lists end with NULL. */
     const char *const *client_urls;
 };
 struct ctl2_members {
     struct ctl2_member *items;
     size_t count;
 };
-/* False: *why is the sentence; *answer (may be NULL) has the failure of a request that was not
- * answered, else ERR_OK. */
+/* Fetches the member list. On failure it returns false and sets *why. `response` may be NULL; its `err` is
+ * ERR_OK if a server has responded. */
 bool ctl2__list_members(struct ctl2 *ctl, const struct urfave_call *call, struct ctl2_members *out,
-                        struct client2_response *answer, struct errbuf *why);
-/* URLs with commas between them; in the run's arena. */
+                        struct client2_response *response, struct errbuf *why);
+/* Joins a NULL-terminated list with `separator`, in the run's arena. */
 const char *ctl2__join(struct ctl2 *ctl, const char *const *items, const char *separator);
 
 /* ---- the commands ---------------------------------------------------------------------------- */
@@ -125,8 +125,9 @@ urfave_run_fn ctl2__role_grant_run, ctl2__role_revoke_run;
 /* Prints an event in the format of --output. */
 void ctl2__print_event(struct ctl2 *ctl, const struct urfave_call *call,
                        const struct keys2_event *event);
-/* A request to /v2/keys and its answer. CTL2_OK, or the code after the error has been printed. */
-int ctl2__ask_keys(struct ctl2 *ctl, const struct urfave_call *call,
-                   const struct client2_request *request, struct keys2_event *out);
+/* Sends a request to /v2/keys, and parses the response. Returns CTL2_OK, or an exit code after printing the
+ * error. */
+int ctl2__request_keys(struct ctl2 *ctl, const struct urfave_call *call,
+                       const struct client2_request *request, struct keys2_event *out);
 
 #endif

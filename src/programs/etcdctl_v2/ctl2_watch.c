@@ -1,18 +1,18 @@
-/* watch, exec-watch: one long poll after the other. */
+/* The v2 commands watch and exec-watch, which send one long poll per event. */
 #include "programs/etcdctl_v2/ctl2_priv.h"
 
 #include "cli/environment.h"
 
 #include <inttypes.h>
 
-/* The next event of the key from `*index` on, which then stands behind it. */
+/* Waits for the key's first event at or after *index, and advances *index past it. */
 static int next_event(struct ctl2 *ctl, const struct urfave_call *call, const char *key,
                       uint64_t *index, struct keys2_event *out)
 {
     struct client2_request request;
     keys2_watch(&ctl->arena, keys2_path(&ctl->arena, key), urfave_bool(call, "recursive"), *index,
                 &request);
-    int code = ctl2__ask_keys(ctl, call, &request, out);
+    int code = ctl2__request_keys(ctl, call, &request, out);
     if (code == CTL2_OK && ctl->signum == 0) {
         *index = out->node->modified_index + 1;
     }
@@ -37,7 +37,8 @@ int ctl2__watch_run(const struct urfave_call *call)
     ctl2__catch_signals(ctl);
     bool is_over = code != CTL2_OK;
     while (!is_over) {
-        struct arena kept = ctl->arena; /* a watch may last for years: each event has its own */
+        /* A watch may run for years, so each event gets its own arena. */
+        struct arena kept = ctl->arena;
         arena_init(&ctl->arena);
         code = next_event(ctl, call, urfave_arg(call, 0), &index, &event);
         is_over = code != CTL2_OK || ctl->signum != 0;
@@ -60,7 +61,7 @@ int ctl2__watch_run(const struct urfave_call *call)
 
 /* ---- exec-watch ------------------------------------------------------------------------------ */
 
-/* Programs run beside one another. Their exit statuses are ignored. */
+/* The programs run concurrently, and their exit statuses are ignored. */
 static void on_exit_of_program(void *, int, int)
 {
 }
@@ -93,7 +94,8 @@ static int run_program(struct ctl2 *ctl, const char *const *argv, const struct k
     return err == ERR_OK ? CTL2_OK : ctl2__refuse(ctl, "%s", why.text);
 }
 
-/* Takes "key -- program", which is "key program" where the "--" has ended the flags. */
+/* Returns the program's argv. The arguments are "key -- program...", or "key program..." if the flag parser has
+ * consumed the "--". */
 static const char *const *split_args(struct ctl2 *ctl, const struct urfave_call *call)
 {
     size_t count = urfave_narg(call);
@@ -125,7 +127,7 @@ int ctl2__exec_watch_run(const struct urfave_call *call)
         arena_init(&ctl->arena);
         code = next_event(ctl, call, urfave_arg(call, 0), &index, &event);
         if (code != CTL2_OK || ctl->signum != 0) {
-            /* It is over. */
+            /* The loop ends. */
         } else if (event.node->is_dir) {
             buf_printf(&ctl->err, "Ignored dir %.*s change\n", (int)event.node->key.len,
                        (const char *)event.node->key.data);
