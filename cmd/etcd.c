@@ -489,7 +489,7 @@ int main(int argc, char **argv)
     struct process p = {0};
     arena_init(&p.arguments);
     const char *const *args = take_arguments(&p.arguments, argc, argv);
-    if (proxy_is_asked(argc, args)) {
+    if (proxy_is_command(argc, args)) {
         int code = proxy_main(argc, args);
         arena_fini(&p.arguments);
         return code;

@@ -1,9 +1,9 @@
-/* The services, and the calls that are passed on as bytes.
+/* Registers the gRPC proxy's services, and forwards the calls that need no handler of their own.
  *
- * A unary call goes through the client, which waits for a connection, looks for a member with a leader, and sends
- * again what may be sent again: so a client of the proxy does not notice that a member dies. A stream of replies
- * is bound to one member and ends with it. Deadlines and cancellations reach the cluster; errors come back as
- * they are. */
+ * A unary call goes through the proxy's client, which waits for a connection, finds a member with a leader, and
+ * retries when that is safe. So the proxy's clients do not notice the failure of a member. A response stream is
+ * bound to one member, and ends with it. Deadlines and cancellations propagate to the cluster, and errors are
+ * returned unchanged. */
 #include "proxy/grpc_proxy.h"
 
 #include "client/client_stream.h"
@@ -104,7 +104,8 @@ size_t proxy__metadata(const struct grpc_call *call,
     return count;
 }
 
-/* The message as the cluster is to see it. False: the call has been finished. */
+/* Counts the call and rewrites its request for the cluster. Returns false after failing the call for a malformed
+ * request. */
 static bool prepare(struct grpc_call *call, struct slice message, struct slice *out)
 {
     struct errbuf why;
@@ -122,21 +123,21 @@ static bool prepare(struct grpc_call *call, struct slice message, struct slice *
 
 /* ---- unary calls ------------------------------------------------------------------------------ */
 
-/* Lives in the call's arena. */
+/* A forwarded unary call. It lives in the call's arena. */
 struct unary {
     struct client_call upstream;
     struct grpc_call *call;
     struct grpc_metadata metadata[CLIENT_METADATA_OWN_MAX];
-    uint64_t ticket;              /* for range_cache_fill(); 0: the answer is not to be kept */
-    struct leased_call *leased;   /* NULL: it goes to the cluster as it is */
+    uint64_t ticket;              /* for range_cache_fill(); 0: do not cache the response */
+    struct leased_call *leased;   /* NULL: the leasing cache is not involved */
     struct large_response *large; /* NULL: the response arrives whole, whatever its size. */
 };
 
-/* What a RangeRequest, a PutRequest or a DeleteRangeRequest is about: they have the same first fields. */
+/* The keys of a RangeRequest, PutRequest or DeleteRangeRequest, which use the same field numbers for them. */
 struct keys {
     struct slice from;
     struct slice end;
-    bool is_serializable; /* of a RangeRequest alone */
+    bool is_serializable; /* RangeRequest only */
 };
 
 static struct keys keys_of(struct slice message, enum rewrite_kind kind)
@@ -156,7 +157,7 @@ static struct keys keys_of(struct slice message, enum rewrite_kind kind)
     return keys;
 }
 
-/* Takes from the cache what the call may change: before it, and when it is done. */
+/* Invalidates the cache entries that the call may change. It runs both before and after the call. */
 static void forget_changed(const struct unary *unary)
 {
     const struct binding *binding = binding_of(unary->call);
@@ -180,7 +181,7 @@ static void reply_with(struct grpc_call *call, struct slice reply)
     }
 }
 
-/* A read of a client without a token: perhaps its answer is known. */
+/* Serves a read without a token from the range cache or the leasing cache. Returns false on a miss. */
 static bool reply_from_cache(struct unary *unary)
 {
     struct grpc_call *call = unary->call;
@@ -278,9 +279,9 @@ static const struct grpc_handler unary_handler = {
     .cancel = unary_cancel,
 };
 
-/* ---- streams of replies ------------------------------------------------------------------------ */
+/* ---- response streams ------------------------------------------------------------------------ */
 
-/* Lives in the call's arena. */
+/* A forwarded server-streaming call. It lives in the call's arena. */
 struct replies {
     struct client_stream upstream;
     struct pace pace;

@@ -1,6 +1,7 @@
-/* `etcd gateway start`: the command line, and which servers there are. The bytes are env/posix/posix_relay.c's.
+/* `etcd gateway start`: parses the flags and finds the endpoints. env/posix/posix_relay.c relays the TCP
+ * connections.
  *
- * Source: etcd's etcdmain/gateway.go: flags, messages, exit codes. */
+ * Source: upstream's etcdmain/gateway.go, for the flags, messages and exit codes. */
 #include "proxy/proxy_priv.h"
 
 #include "base/text/gotext.h"
@@ -39,7 +40,7 @@ struct gateway {
     size_t count;
 };
 
-/* "host:port", "[::1]:2379"; a scheme and userinfo in front are left out. False: it has no port. */
+/* Parses "host:port" or "[::1]:2379", ignoring a scheme and userinfo. Returns false without a valid port. */
 static bool split_host_port(struct gateway *gateway, const char *given, struct relay_server *out)
 {
     struct slice trimmed = go_trim_space(slice_str(given)); /* "a:1, b:1" */
@@ -66,18 +67,19 @@ static bool split_host_port(struct gateway *gateway, const char *given, struct r
     return true;
 }
 
-static int refuse(const char *sentence, const char *what)
+static int refuse(const char *message, const char *what)
 {
     struct buf redacted = {0};
     redact_urls(slice_str(what), &redacted);
-    printf("%s%s\n", sentence, buf_cstr(&redacted));
+    printf("%s%s\n", message, buf_cstr(&redacted));
     buf_fini(&redacted);
     return 1;
 }
 
 /* ---- servers --------------------------------------------------------------------------------- */
 
-/* Adds the servers of one SRV record if `is_taken`. False: the DNS has none; the reason is added to `errors`. */
+/* Looks up one SRV service, and adds its servers if `is_taken`. If the lookup fails, it appends the error to
+ * `errors` and returns false. */
 static bool discover(struct gateway *gateway, const char *scheme, const char *base, bool is_taken,
                      struct buf *errors)
 {
@@ -105,8 +107,8 @@ static bool discover(struct gateway *gateway, const char *scheme, const char *ba
         struct relay_server *server = &all[gateway->count];
         *server =
             (struct relay_server){record->host, record->port, record->priority, record->weight};
-        /* The TLS that is passed on is between client and server. So here each server has to show once
-         * that it is not just a changed DNS record. */
+        /* The gateway does not terminate TLS, so it verifies each server's certificate once, here, to guard
+         * against a forged DNS record. */
         if (ca_file[0] != 0 && strcmp(scheme, "https") == 0 &&
             tls_probe(record->host, record->port, ca_file, &error) != ERR_OK) {
             LOG_WARN(&gateway->proxy->log, "failed to verify a discovered endpoint",
@@ -120,9 +122,8 @@ static bool discover(struct gateway *gateway, const char *scheme, const char *ba
     return true;
 }
 
-/* Finds the servers: those in the DNS, or those of --endpoints if no server of the DNS can be used.
- * Without an answer of the DNS the gateway ends, as etcd's does: --endpoints may be the default,
- * and its supervisor starts it again. */
+/* Uses the servers in DNS, or --endpoints if none of them is usable. If both DNS lookups fail, the gateway
+ * exits, as upstream does: --endpoints may be only the default, and a supervisor restarts the gateway. */
 static int find_servers(struct gateway *gateway)
 {
     const char *domain = pflag_str(gateway->flags, "discovery-srv");
@@ -186,7 +187,7 @@ static const char *common_address(const struct resolved *a, const struct resolve
     return NULL;
 }
 
-/* A gateway that connects to itself would do so until it has no sockets left. */
+/* Rejects a server that is the gateway's own address: it would connect to itself until it runs out of sockets. */
 static int check_servers(struct gateway *gateway, const struct relay_server *own)
 {
     struct resolved own_addresses;

@@ -1,6 +1,6 @@
-/* `etcd grpc-proxy start`: the command line, its checks, and the parts that serve.
+/* `etcd grpc-proxy start`: defines and validates the flags, and starts the proxy's components.
  *
- * Source: etcd's etcdmain/grpc_proxy.go: flags, their checks and sentences, log lines, exit codes. */
+ * Source: upstream's etcdmain/grpc_proxy.go, for the flags, their validation, messages and exit codes. */
 #include "proxy/grpc_proxy.h"
 
 #include "base/text/url.h"
@@ -18,8 +18,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#define REQUEST_MAX ((uint32_t)4 * 1024 * 1024) /* grpc-go's, which etcd's proxy leaves as it is */
-#define CERTIFICATE_DIR "fixtures/proxy"        /* in --data-dir */
+/* The maximum request size is grpc-go's default, which upstream's proxy keeps. */
+#define REQUEST_MAX ((uint32_t)4 * 1024 * 1024)
+#define CERTIFICATE_DIR "fixtures/proxy" /* in --data-dir */
 #define DIAL_NS (5 * NS_PER_SEC)
 #define KEEPALIVE_NS (10 * NS_PER_SEC)
 
@@ -110,19 +111,19 @@ static FALLIBLE check_version(const struct pflag_set *flags, const char *name, i
 
 static FALLIBLE check_tls(const struct pflag_set *flags, struct errbuf *why)
 {
-    int least = 0;
-    int most = 0;
+    int min_version = 0;
+    int max_version = 0;
     if (pflag_bool(flags, "auto-tls") && pflag_u64(flags, "self-signed-cert-validity") == 0) {
         return errf(why, ERR_INVALID,
                     "selfSignedCertValidity is invalid,it should be greater than 0");
     }
-    TRY(check_version(flags, "tls-min-version", &least, why));
-    TRY(check_version(flags, "tls-max-version", &most, why));
-    if (most != 0 && least > most) {
+    TRY(check_version(flags, "tls-min-version", &min_version, why));
+    TRY(check_version(flags, "tls-max-version", &max_version, why));
+    if (max_version != 0 && min_version > max_version) {
         return errf(why, ERR_INVALID, "min version (%s) is greater than max version (%s)",
                     pflag_str(flags, "tls-min-version"), pflag_str(flags, "tls-max-version"));
     }
-    if (least == 3 && pflag_find(flags, SLICE("listen-cipher-suites"))->list.count > 0) {
+    if (min_version == 3 && pflag_find(flags, SLICE("listen-cipher-suites"))->list.count > 0) {
         return errf(why, ERR_INVALID,
                     "cipher suites cannot be configured when only TLS1.3 is enabled");
     }
@@ -187,8 +188,8 @@ static FALLIBLE find_endpoints(struct grpc_proxy *proxy, struct errbuf *why)
     return ERR_OK;
 }
 
-/* Unless told otherwise, with several members one is pinged while calls are open: a watch that hears nothing cannot
- * else tell a quiet member from one whose machine is gone. */
+/* With several endpoints, keepalive pings are on by default. Without them, an idle watch cannot distinguish a
+ * quiet member from one whose host is down. */
 static uint64_t keepalive_ns(const struct grpc_proxy *proxy)
 {
     return pflag_changed(proxy->flags, "dial-keepalive-time") || !proxy->has_several
@@ -208,13 +209,15 @@ static FALLIBLE connect_cluster(struct grpc_proxy *proxy, struct errbuf *why)
         .request_max = (size_t)pflag_i64(flags, "max-send-bytes"),
         .reply_max = (size_t)pflag_i64(flags, "max-recv-bytes"),
         .first_window = PACING_FIRST_WINDOW,
-        .tls = {.cert_file = pflag_str(flags, "cert"),
-                .key_file = pflag_str(flags, "key"),
-                .ca_file = pflag_str(flags, "cacert"),
-                .trusts_any = pflag_bool(flags, "insecure-skip-tls-verify"),
-                /* Else a member with --client-cert-auth would take all clients for that user. */
-                .is_nameless = true,
-                .log = proxy->log},
+        .tls =
+            {.cert_file = pflag_str(flags, "cert"),
+             .key_file = pflag_str(flags, "key"),
+             .ca_file = pflag_str(flags, "cacert"),
+             .trusts_any = pflag_bool(flags, "insecure-skip-tls-verify"),
+             /* Rejects a certificate with a common name, which --client-cert-auth would make the user of all
+                 * clients. */
+             .is_nameless = true,
+             .log = proxy->log},
         .log = proxy->log,
         .logs_endpoints = true,
     };
@@ -246,7 +249,7 @@ static bool makes_certificate(const struct pflag_set *flags)
     return !has_tls_files(flags) && pflag_bool(flags, "auto-tls");
 }
 
-/* NULL: without TLS. */
+/* Creates the TLS context for clients. *out is left unchanged if TLS is not configured. */
 static FALLIBLE open_tls(struct grpc_proxy *proxy, struct tls **out, struct errbuf *why)
 {
     const struct pflag_set *flags = proxy->flags;
@@ -399,7 +402,7 @@ static FALLIBLE start(struct grpc_proxy *proxy, struct errbuf *why)
         .is_ordered = pflag_bool(proxy->flags, "experimental-serializable-ordering"),
     };
     proxy->logs_calls = pflag_bool(proxy->flags, "experimental-enable-grpc-logging");
-    list_init(&proxy->asking);
+    list_init(&proxy->progress_waiters);
     proxy->reserves = reserve_pool_new(proxy->loop, NULL, RESERVE_PROXY_RESPONSES);
     process_metrics_new(proxy->metrics, posix_process_info);
     sandbox_metrics(proxy->metrics);
@@ -421,8 +424,8 @@ static FALLIBLE start(struct grpc_proxy *proxy, struct errbuf *why)
     return serve(proxy, why);
 }
 
-/* The proxy ends by a signal, at once, as etcd's: clients go on elsewhere, and nothing is kept
- * here. */
+/* There is no graceful shutdown. As upstream, a signal kills the proxy: it has no persistent state, and clients
+ * reconnect. */
 int proxy__grpc_run(const struct command_call *call)
 {
     struct proxy *program = call->program->ctx;
@@ -440,7 +443,7 @@ int proxy__grpc_run(const struct command_call *call)
     proxy->flags = call->flags;
     if (start(proxy, &why) != ERR_OK) {
         fprintf(stderr, "%s\n", why.text);
-        exit(1); /* sockets and timers are open: no way back */
+        exit(1); /* The sockets and timers that are open have no teardown. */
     }
     LOG_INFO(proxy->log, "started gRPC proxy",
              log_str("address", pflag_str(proxy->flags, "listen-addr")));

@@ -1,15 +1,15 @@
-/* etcd grpc-proxy: a gRPC server whose handlers ask a cluster.
+/* etcd grpc-proxy: a gRPC server whose handlers forward to a cluster.
  *
  *   client ── http_server ── forward.c     calls passed on as bytes ─────────┐
  *                        ├── watch_serve.c ── watch_feed.c  shared watches ──┤ src/client ── cluster
- *                        │   range_cache.c         answers to serializable reads
+ *                        │   range_cache.c         cache for serializable reads
  *                        │   large_response.c      backpressure, within the budgets of pacing.c
  *                        │   leasing.c             keys that only this proxy may change
  *                        │   leader_watch.c        ends the streams that require a leader
  *                        ├── renewals.c    lease renewals, combined ─────────┤
  *                        └── web.c         /health, /metrics, /version ──────┘
  *
- * It keeps nothing that a restart would lose: clients go on at another proxy or at this one.
+ * It has no persistent state: after a restart, clients continue at this proxy or another.
  *
  * Ownership: struct grpc_proxy lives as long as the process.
  * Threads:   loop thread only. */
@@ -35,17 +35,18 @@ struct grpc_proxy {
     struct arena arena; /* what lives as long as the process */
     const struct pflag_set *flags;
     struct client *client;
-    const char *const *endpoints; /* to begin with */
+    const char *const *endpoints; /* the initial endpoints */
     size_t endpoint_count;
-    mono_ns lacks_quorum_until; /* New watches do not wait for one before this time. */
-    bool has_several; /* endpoints, or may learn of more: when one fails, another is to be asked */
+    mono_ns lacks_quorum_until; /* New watches do not wait for a quorum before this time. */
+    /* There are several endpoints, or auto-sync may add some, so failover is possible. */
+    bool has_several;
     struct rewriting rewriting;
     bool logs_calls;
     struct metrics *metrics;
     struct rpc_metrics *rpc_metrics;
     struct feed_hub *watches;
-    struct list asking; /* watch_serve.c: streams whose clients want to know how far they are */
-    struct timer ask_again;
+    struct list progress_waiters; /* watch_serve.c: streams with a pending progress request */
+    struct timer progress_retry;
     struct reserve_pool *reserves; /* See http_options. */
     struct range_cache *cache;
     struct pacing *pacing;
@@ -64,9 +65,9 @@ struct grpc_proxy {
 /* Adds all of etcd's services. */
 void proxy__add_services(struct grpc_proxy *proxy, struct http_server *server);
 
-/* What handlers of single methods need: */
+/* Returns the proxy that serves the call. */
 struct grpc_proxy *proxy__of(const struct grpc_call *call);
-/* The call's first event, and each message that came or left, for /proxy/metrics. */
+/* Count the start of a call, and each message received or sent, for /proxy/metrics. */
 void proxy__started(struct grpc_call *call);
 void proxy__received(struct grpc_call *call);
 void proxy__sent(struct grpc_call *call);
@@ -74,8 +75,8 @@ void proxy__sent(struct grpc_call *call);
 void proxy__finish(struct grpc_call *call, uint32_t status, const char *message);
 /* Sends the only message of a call, and ends it. */
 void proxy__reply(struct grpc_call *call, struct slice message);
-/* The metadata that the cluster is to see: the token, and whether a leader is needed. They live as long as the
- * call. Returns how many. */
+/* Collects the metadata to forward to the cluster: the token, and whether a leader is required. Returns the
+ * number of entries, which are valid as long as the call. */
 size_t proxy__metadata(const struct grpc_call *call,
                        struct grpc_metadata out[CLIENT_METADATA_OWN_MAX]);
 

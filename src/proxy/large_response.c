@@ -203,8 +203,8 @@ struct large_response *large_response_expect(struct grpc_call *call, struct clie
     response->kind = kind;
     outq_init(&response->queue, &proxy->blocks);
     pace_init(&response->pace, proxy->pacing, fail_response);
-    /* A client that has just read a large response, such as a page of a list, probably requests
-     * another. A window that is wide from the start saves it a round trip. */
+    /* A client that has just read a large response, such as a page of a list, probably requests another. A
+     * window that is wide from the start saves it a round trip. */
     response->size_hint =
         pacing_size_hint(proxy->pacing, grpc_call_origin(call)->connection << 3 | kind);
     pace_widen(&response->pace, (uint64_t)*response->size_hint / 4 * 5);

@@ -1,13 +1,15 @@
-/* The session, the ownership keys, and reads. States of a key are in owned_keys.h. */
+/* The leasing cache's session, ownership keys and reads. leasing.h describes the protocol, and owned_keys.h the
+ * states of a key. */
 #include "proxy/leasing_priv.h"
 
 #include "codec/proto/pbwire.h"
 
-#define TTL_S 3 /* writers wait so long for a proxy that is dead; etcdctl gives up after 5 */
+#define TTL_S 3 /* Writers wait this long for a dead proxy; etcdctl times out after 5 s. */
 #define RETRY_NS NS_PER_SEC          /* between sessions */
-#define REFUSED_NS (10 * NS_PER_SEC) /* when the last one did not come to stand */
-/* A key that others write all the time is not worth owning. */
-#define PASSED_NS (NS_PER_SEC / 2)
+#define REFUSED_NS (10 * NS_PER_SEC) /* between sessions, if the last one was never established */
+/* A key that was not acquired, or was released, is left alone for this long: one that others write constantly is
+ * not worth owning. */
+#define UNOWNED_NS (NS_PER_SEC / 2)
 #define REVOKE "REVOKE"
 
 int64_t leasing__lease(const struct leasing *leasing)
@@ -15,8 +17,9 @@ int64_t leasing__lease(const struct leasing *leasing)
     return leasing->session == NULL ? 0 : client_session_lease(leasing->session);
 }
 
-/* A fresh clock: this process may have been stopped since the turn of the loop began. */
-static bool is_sure(const struct leasing *leasing)
+/* Returns true if the session's lease is certainly still valid. It reads the clock again, because the process may
+ * have been suspended during this event-loop iteration. */
+static bool is_lease_valid(const struct leasing *leasing)
 {
     return leasing->is_watching && leasing->session != NULL &&
            env_now_mono(leasing->proxy->env) < client_session_sure_until(leasing->session);
@@ -24,7 +27,7 @@ static bool is_sure(const struct leasing *leasing)
 
 /* ---- ownership keys --------------------------------------------------------------------------- */
 
-/* The key that says who owns a key. As in etcd's proxy, the prefix stands behind the namespace. */
+/* Returns the ownership key of `key`. As in upstream's proxy, the leasing prefix follows the namespace. */
 static struct slice ownership_key(const struct leasing *leasing, struct arena *arena,
                                   struct slice key)
 {
@@ -50,7 +53,7 @@ struct owned_range leasing__ownership(const struct leasing *leasing, struct aren
     return range;
 }
 
-/* The key behind an ownership key. */
+/* Returns the key that an ownership key stands for. */
 static struct slice owned_by(const struct leasing *leasing, struct arena *arena,
                              struct slice ownership)
 {
@@ -104,7 +107,7 @@ Etcdserverpb__RequestOp *leasing__read(struct arena *arena, struct owned_range k
     return op;
 }
 
-/* lease 0: the one that the key has. */
+/* With `lease` 0, the key keeps its current lease. */
 Etcdserverpb__RequestOp *leasing__put(struct arena *arena, struct slice key, const char *value,
                                       int64_t lease)
 {
@@ -117,29 +120,29 @@ Etcdserverpb__RequestOp *leasing__put(struct arena *arena, struct slice key, con
     return op;
 }
 
-/* ---- giving up -------------------------------------------------------------------------------- */
+/* ---- releasing keys -------------------------------------------------------------------------------- */
 
 /* An ownership key that is being deleted. */
-struct leaving {
+struct release {
     struct leasing *leasing;
     uint64_t id;
     struct buf key;
 };
 
-static void start_leaving(struct leasing *leasing, const struct owned_key *owned);
+static void start_release(struct leasing *leasing, const struct owned_key *owned);
 
-static void pass(struct leasing *leasing, struct owned_key *owned)
+static void mark_unowned(struct leasing *leasing, struct owned_key *owned)
 {
-    owned_key_set(&leasing->keys, owned, OWNED_PASSED);
-    owned->until = loop_now(leasing->proxy->loop) + PASSED_NS;
+    owned_key_set(&leasing->keys, owned, OWNED_UNOWNED);
+    owned->until = loop_now(leasing->proxy->loop) + UNOWNED_NS;
 }
 
-static void on_left(void *ctx, const struct client_result *result, void *reply)
+static void on_released(void *ctx, const struct client_result *result, void *reply)
 {
-    struct leaving *leaving = ctx;
-    struct leasing *leasing = leaving->leasing;
-    struct owned_key *owned = owned_keys_find(&leasing->keys, buf_slice(&leaving->key));
-    if (owned == NULL || owned->id != leaving->id) {
+    struct release *release = ctx;
+    struct leasing *leasing = release->leasing;
+    struct owned_key *owned = owned_keys_find(&leasing->keys, buf_slice(&release->key));
+    if (owned == NULL || owned->id != release->id) {
         /* The key was owned by an earlier session. */
     } else if (reply == NULL) {
         leasing__reset(leasing, result->error);
@@ -147,23 +150,23 @@ static void on_left(void *ctx, const struct client_result *result, void *reply)
         /* It could delete the ownership key after this lease has acquired the key again. */
         leasing__reset(leasing, "an attempt to release a key had an unknown outcome");
     } else if (owned->is_orphan) {
-        start_leaving(leasing, owned);
+        start_release(leasing, owned);
         owned->is_orphan = false;
     } else {
-        pass(leasing, owned);
+        mark_unowned(leasing, owned);
     }
-    buf_fini(&leaving->key);
-    mem_free(leaving);
+    buf_fini(&release->key);
+    mem_free(release);
 }
 
-static void start_leaving(struct leasing *leasing, const struct owned_key *owned)
+static void start_release(struct leasing *leasing, const struct owned_key *owned)
 {
     struct arena arena;
-    struct leaving *leaving = NEW(struct leaving);
+    struct release *release = NEW(struct release);
     Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
-    leaving->leasing = leasing;
-    leaving->id = owned->id;
-    buf_append_slice(&leaving->key, buf_slice(&owned->key));
+    release->leasing = leasing;
+    release->id = owned->id;
+    buf_append_slice(&release->key, buf_slice(&owned->key));
     arena_init(&arena);
     struct slice key = ownership_key(leasing, &arena, buf_slice(&owned->key));
     Etcdserverpb__Compare *condition = has_lease(&arena, key, leasing__lease(leasing));
@@ -175,24 +178,25 @@ static void start_leaving(struct leasing *leasing, const struct owned_key *owned
     txn.compare = &condition;
     txn.n_success = 1;
     txn.success = &delete;
-    client_rpc_persist(
-        client_rpc_start_idempotent_txn(leasing->proxy->client, &txn, UINT64_MAX, on_left, leaving),
-        true);
+    client_rpc_persist(client_rpc_start_idempotent_txn(leasing->proxy->client, &txn, UINT64_MAX,
+                                                       on_released, release),
+                       true);
     arena_fini(&arena);
 }
 
-void leasing__leave(struct leasing *leasing, struct slice key)
+void leasing__release(struct leasing *leasing, struct slice key)
 {
     struct owned_key *owned = owned_keys_find(&leasing->keys, key);
-    if (owned != NULL && owned->state == OWNED_LEFT) {
-        owned->is_orphan = true; /* it may have been created behind its deletion */
+    if (owned != NULL && owned->state == OWNED_RELEASING) {
+        /* The ownership key may have been created after the pending deletion. */
+        owned->is_orphan = true;
         return;
     }
     if (owned == NULL) {
         owned = owned_keys_add(&leasing->keys, key);
     }
-    owned_key_set(&leasing->keys, owned, OWNED_LEFT);
-    start_leaving(leasing, owned);
+    owned_key_set(&leasing->keys, owned, OWNED_RELEASING);
+    start_release(leasing, owned);
 }
 
 /* ---- the session ------------------------------------------------------------------------------ */
@@ -208,7 +212,8 @@ void leasing__reset(struct leasing *leasing, const char *why)
                  log_error(why));
     }
     leasing->is_failing = true;
-    if (leasing__lease(leasing) != 0) { /* writers need not wait for its end */
+    /* Revoke the lease, so that writers need not wait for its expiry. */
+    if (leasing__lease(leasing) != 0) {
         Etcdserverpb__LeaseRevokeRequest revoke = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
         revoke.id = leasing__lease(leasing);
         (void)client_rpc_start(proxy->client, METHOD_LEASE_REVOKE, &revoke, UINT64_MAX, NULL, NULL);
@@ -225,17 +230,17 @@ static void on_event(struct leasing *leasing, struct arena *arena, const Mvccpb_
     const Mvccpb__KeyValue *kv = event->kv;
     struct slice key = owned_by(leasing, arena, pb_bytes(kv->key));
     struct owned_key *owned = owned_keys_find(&leasing->keys, key);
-    enum owned_state state = owned == NULL ? OWNED_PASSED : owned->state;
+    enum owned_state state = owned == NULL ? OWNED_UNOWNED : owned->state;
     if (event->type == MVCCPB__EVENT__EVENT_TYPE__PUT) {
-        bool is_usual = (state == OWNED_ASKED || state == OWNED_HELD) &&
+        bool is_usual = (state == OWNED_ACQUIRING || state == OWNED_HELD) &&
                         !slice_eq_str(pb_bytes(kv->value), REVOKE);
         if (kv->lease == leasing__lease(leasing) && !is_usual) {
-            leasing__leave(leasing, key);
+            leasing__release(leasing, key);
         }
-    } else if (state == OWNED_ASKED) {
-        owned->created = kv->mod_revision; /* what the answer under way tells of may be gone */
+    } else if (state == OWNED_ACQUIRING) {
+        owned->created = kv->mod_revision; /* This deletion may invalidate the pending response. */
     } else if (state == OWNED_HELD && kv->mod_revision > owned->created) {
-        pass(leasing, owned);
+        mark_unowned(leasing, owned);
     }
 }
 
@@ -247,7 +252,7 @@ static void on_ownership(struct client_watch *, const struct client_watch_update
         leasing__reset(leasing, update->error);
         return;
     }
-    leasing->is_watching = true; /* the first one tells that the watch stands */
+    leasing->is_watching = true; /* The first update confirms that the watch is established. */
     leasing->is_failing = false;
     arena_init(&arena);
     for (size_t i = 0; i < update->response->n_events; i++) {
@@ -373,7 +378,7 @@ Etcdserverpb__RangeResponse *leasing__range_of(const Etcdserverpb__TxnResponse *
 
 /* ---- reads ------------------------------------------------------------------------------------ */
 
-/* The key of a read that asks for one key and nothing else; empty for others. */
+/* Returns the key of a RangeRequest for a single key without options, or else an empty slice. */
 static struct slice plain_key(struct slice request)
 {
     struct pbwire_iter fields = pbwire_iter_init(request);
@@ -392,7 +397,7 @@ bool leasing_find(struct leasing *leasing, struct slice request, struct slice *r
 {
     struct slice key = plain_key(request);
     struct owned_key *owned = key.len == 0 ? NULL : owned_keys_find(&leasing->keys, key);
-    if (owned == NULL || !owned->has_value || !is_sure(leasing)) {
+    if (owned == NULL || !owned->has_value || !is_lease_valid(leasing)) {
         return false;
     }
     *reply_out = buf_slice(&owned->value);
@@ -423,7 +428,7 @@ void leasing__fill(struct leasing *leasing, struct owned_key *owned, uint64_t ch
 {
     struct buf value = {0};
     if (header == NULL || (range->n_kvs > 0 && range->kvs[0]->lease != 0)) {
-        return; /* a key with a lease may go without a word */
+        return; /* A key with a lease may expire without a revocation of its ownership key. */
     }
     range->header = (Etcdserverpb__ResponseHeader *)(uintptr_t)header;
     pb_encode(range, &value);
@@ -437,7 +442,7 @@ void leasing__fill(struct leasing *leasing, struct owned_key *owned, uint64_t ch
     buf_fini(&value);
 }
 
-/* The key that a read is about, if it is still the same object. */
+/* Returns the owned_key for which the read began, or NULL if that has been removed since. */
 static struct owned_key *owned_of(const struct leased_call *leased)
 {
     struct owned_key *owned = owned_keys_find(&leased->leasing->keys, leased->key);
@@ -458,35 +463,35 @@ static void on_read(struct client_call *step, const struct client_result *result
     leasing__call_end(leased, result, reply);
 }
 
-static void on_asked(struct client_call *step, const struct client_result *result,
-                     struct slice reply)
+static void on_acquired(struct client_call *step, const struct client_result *result,
+                        struct slice reply)
 {
     struct leased_call *leased = step->ctx;
     struct leasing *leasing = leased->leasing;
     const Etcdserverpb__TxnResponse *txn = leasing__txn_reply(leased, result, reply);
     Etcdserverpb__RangeResponse *range = txn == NULL ? NULL : leasing__range_of(txn, 0);
     struct owned_key *owned = owned_of(leased);
-    bool is_asked = owned != NULL && owned->state == OWNED_ASKED;
+    bool is_acquiring = owned != NULL && owned->state == OWNED_ACQUIRING;
     if (range == NULL) {
-        if (is_asked) {
-            leasing__leave(leasing, leased->key);
+        if (is_acquiring) {
+            leasing__release(leasing, leased->key);
         }
-        /* A read may succeed where the write was refused, for want of space or of rights. */
+        /* A plain read may succeed where the transaction was rejected for lack of space or permission. */
         leasing__step(leased, METHOD_RANGE, leased->call->request, on_read);
         return;
     }
-    if (is_asked && txn->succeeded && txn->header->revision > owned->created) {
+    if (is_acquiring && txn->succeeded && txn->header->revision > owned->created) {
         owned_key_set(&leasing->keys, owned, OWNED_HELD);
         owned->created = txn->header->revision;
         leasing__fill(leasing, owned, leased->changed, txn->header, range);
-    } else if (is_asked) {
-        pass(leasing, owned);
+    } else if (is_acquiring) {
+        mark_unowned(leasing, owned);
     }
     range->header = txn->header;
     leasing__call_reply(leased, range);
 }
 
-static void ask(struct leased_call *leased)
+static void acquire(struct leased_call *leased)
 {
     struct leasing *leasing = leased->leasing;
     struct arena *arena = &leased->arena;
@@ -506,23 +511,24 @@ static void ask(struct leased_call *leased)
     txn.success = own;
     txn.n_failure = 1;
     txn.failure = &read;
-    leasing__step(leased, METHOD_TXN, pb_encode_arena(&txn, arena), on_asked);
+    leasing__step(leased, METHOD_TXN, pb_encode_arena(&txn, arena), on_acquired);
 }
 
-/* Room for one more; what is given up for it has to be deleted first. */
+/* Returns true if another key can be added. In a full table, the least recently used key is evicted; if it is
+ * held, its slot becomes free only after the release. */
 static bool make_room(struct leasing *leasing)
 {
     struct owned_key *oldest = owned_keys_oldest(&leasing->keys);
     if (!owned_keys_is_full(&leasing->keys)) {
         return true;
     }
-    if (oldest->state == OWNED_PASSED) {
+    if (oldest->state == OWNED_UNOWNED) {
         owned_keys_remove(&leasing->keys, oldest);
         return true;
     }
     owned_key_use(&leasing->keys, oldest);
     if (oldest->state == OWNED_HELD) {
-        leasing__leave(leasing, buf_slice(&oldest->key));
+        leasing__release(leasing, buf_slice(&oldest->key));
     }
     return false;
 }
@@ -530,20 +536,20 @@ static bool make_room(struct leasing *leasing)
 static struct leased_call *read_start(struct leasing *leasing, struct client_call *call)
 {
     struct slice key = plain_key(call->request);
-    if (key.len == 0 || owned_range_has(&leasing->ownership, key) || !is_sure(leasing)) {
+    if (key.len == 0 || owned_range_has(&leasing->ownership, key) || !is_lease_valid(leasing)) {
         return NULL;
     }
     struct owned_key *owned = owned_keys_find(&leasing->keys, key);
-    bool is_passed = owned != NULL && owned->state == OWNED_PASSED;
+    bool is_unowned = owned != NULL && owned->state == OWNED_UNOWNED;
     if (owned == NULL ? !make_room(leasing)
                       : owned->state != OWNED_HELD &&
-                            !(is_passed && owned->until <= loop_now(leasing->proxy->loop))) {
+                            !(is_unowned && owned->until <= loop_now(leasing->proxy->loop))) {
         return NULL;
     }
     if (owned == NULL) {
         owned = owned_keys_add(&leasing->keys, key);
-    } else if (is_passed) {
-        owned_key_set(&leasing->keys, owned, OWNED_ASKED);
+    } else if (is_unowned) {
+        owned_key_set(&leasing->keys, owned, OWNED_ACQUIRING);
     }
     struct leased_call *leased = leasing__call_new(leasing, call);
     leased->key = key;
@@ -552,7 +558,7 @@ static struct leased_call *read_start(struct leasing *leasing, struct client_cal
     if (owned->state == OWNED_HELD) {
         leasing__step(leased, METHOD_RANGE, call->request, on_read);
     } else {
-        ask(leased);
+        acquire(leased);
     }
     return leased;
 }
@@ -569,7 +575,7 @@ struct leased_call *leasing_call_start(struct leasing *leasing, struct client_ca
 void leasing_call_abort(struct leased_call *leased)
 {
     struct loop *loop = leased->leasing->proxy->loop;
-    leased->call->deadline = 0; /* of further steps */
+    leased->call->deadline = 0; /* also ends the later steps */
     if (timer_running(&leased->timer)) {
         timer_start(loop, &leased->timer, loop_now(loop));
     } else {

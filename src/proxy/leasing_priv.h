@@ -1,4 +1,4 @@
-/* Shared by leasing.c, the session and reads, and leasing_write.c. */
+/* Shared by leasing.c (the session and reads) and leasing_write.c (writes). */
 #ifndef PROXY_LEASING_PRIV_H
 #define PROXY_LEASING_PRIV_H
 
@@ -15,26 +15,26 @@ struct leasing {
     struct owned_range ownership; /* of all ownership keys */
     struct owned_keys keys;
     struct client_keeper *keeper;
-    struct client_session *session; /* NULL: until the next try */
+    struct client_session *session; /* NULL while waiting to retry */
     struct client_watcher *watcher;
     struct client_watch *watch; /* of the ownership keys */
-    bool is_watching;           /* hears of all changes from here on */
-    bool is_failing;            /* since the log has said so */
+    bool is_watching;           /* `watch` is established */
+    bool is_failing; /* A failure has been logged, and there has been no recovery since. */
     struct timer retry;
     struct metric *hits;
 };
 
-/* A client's call, and the calls to the cluster that it takes, one after the other. */
+/* A client's call, and the sequence of cluster calls (steps) that carries it out. */
 struct leased_call {
     struct leasing *leasing;
     struct client_call *call;
-    struct client_call step; /* under way, unless the timer runs */
+    struct client_call step; /* in flight, unless the timer is running */
     struct timer timer;      /* leasing_write.c: until the next attempt */
     struct arena arena;      /* of the step */
     /* Reads. */
     struct slice key; /* in the client's request */
     uint64_t id;      /* of the owned_key */
-    uint64_t changed; /* when the read began */
+    uint64_t changed; /* owned_key.changed when the read began */
     /* Writes. */
     struct leased_write *write;
 };
@@ -42,15 +42,16 @@ struct leased_call {
 /* ---- leasing.c -------------------------------------------------------------------------------- */
 
 struct leased_call *leasing__call_new(struct leasing *leasing, struct client_call *call);
-/* Ends the client's call, and frees. */
+/* Completes the client's call, and frees `leased`. */
 void leasing__call_end(struct leased_call *leased, const struct client_result *result,
                        struct slice reply);
 void leasing__call_reply(struct leased_call *leased, const void *message);
-/* Asks the cluster on behalf of the client. `request` has to live as long as the step. */
+/* Sends a request to the cluster on behalf of the client. `request` must outlive the step. */
 void leasing__step(struct leased_call *leased, enum method_id method, struct slice request,
                    client_done_fn *done);
 
-/* The reply of a transaction, in the step's arena; NULL when it failed, or makes no sense. */
+/* Decodes a transaction's response into the step's arena. Returns NULL if the call failed or the response is
+ * malformed. */
 const Etcdserverpb__TxnResponse *leasing__txn_reply(struct leased_call *leased,
                                                     const struct client_result *result,
                                                     struct slice reply);
@@ -61,11 +62,11 @@ int64_t leasing__lease(const struct leasing *leasing); /* 0: none */
 /* The range of the ownership keys of these keys. */
 struct owned_range leasing__ownership(const struct leasing *leasing, struct arena *arena,
                                       struct owned_range keys);
-/* Gives the key up, whatever is known of its ownership key. */
-void leasing__leave(struct leasing *leasing, struct slice key);
-/* Gives all up, and begins anew with another lease. */
+/* Releases a key: drops its value, and deletes its ownership key if that has this session's lease. */
+void leasing__release(struct leasing *leasing, struct slice key);
+/* Releases all keys by revoking the lease, and opens a new session after a pause. */
 void leasing__reset(struct leasing *leasing, const char *why);
-/* Keeps the state of a key, which was read while `changed` was this, with the header for it. */
+/* Caches the result of a read, with its header. `changed` is the value of owned->changed before the read. */
 void leasing__fill(struct leasing *leasing, struct owned_key *owned, uint64_t changed,
                    const Etcdserverpb__ResponseHeader *header, Etcdserverpb__RangeResponse *range);
 
@@ -79,7 +80,7 @@ Etcdserverpb__RequestOp *leasing__put(struct arena *arena, struct slice key, con
 
 /* ---- leasing_write.c -------------------------------------------------------------------------- */
 
-/* NULL: it writes nothing, or makes no sense, which the cluster will say. */
+/* Returns NULL if the request writes nothing or is malformed. The caller then forwards it unchanged. */
 struct leased_call *leasing__write_start(struct leasing *leasing, struct client_call *call,
                                          enum rewrite_kind kind, bool has_token);
 

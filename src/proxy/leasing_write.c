@@ -1,9 +1,11 @@
-/* Writes: on condition that no other proxy owns their keys.
+/* Writes through the leasing cache (leasing.h), which apply only if no other proxy owns their keys.
  *
- *   attempt   the client's operation in a transaction; its condition: no ownership key of the written keys was created
- *             behind the revision up to which they are known to be ours, which is 0 where none is
- *   refused   the answer lists the ownership keys. All ours: again at once, up to the revision of that answer. Else the
- *             others are revoked, and it is tried again after a pause, until they are gone or the client gives up */
+ * Each attempt wraps the client's operation in a transaction. Its condition is that no ownership key of the written
+ * keys was created after the revision up to which they are known to be ours, or 0 if none is.
+ *
+ * If the condition fails, the response lists the ownership keys. If all are ours, the write is retried immediately
+ * with the revision of that response. Otherwise the others are revoked, and the write is retried with a backoff until
+ * they are deleted or the client cancels it. */
 #include "proxy/leasing_priv.h"
 
 #include "codec/proto/status.h"
@@ -13,7 +15,7 @@
 #define REVOKE "REVOKE"
 #define PAUSE_MIN_NS (2 * NS_PER_MS)
 #define PAUSE_MAX_NS (200 * NS_PER_MS)
-#define REVOKED_MAX 64 /* at once; servers take 128 operations in a transaction */
+#define REVOKED_MAX 64 /* per transaction; servers allow 128 operations by default */
 
 struct leased_write {
     enum rewrite_kind kind;
@@ -22,11 +24,11 @@ struct leased_write {
     size_t count;
     size_t capacity;
     bool has_token;
-    /* It changes ownership keys themselves: no proxy may own any, not even this one. */
+    /* The write touches ownership keys, so all keys must be released first, including this proxy's. */
     bool ends_all;
-    struct arena arena; /* of all this */
-    struct owned_write under_way;
-    struct slice *kept; /* owned keys whose state behind the write is read with it */
+    struct arena arena; /* holds this struct and its arrays */
+    struct owned_write in_flight;
+    struct slice *kept; /* owned keys that the transaction reads back for the cache */
     size_t kept_count;
     int64_t known; /* up to this revision all ownership keys of the ranges are ours */
     uint64_t pause_ns;
@@ -113,7 +115,7 @@ static int by_key(const void *a, const void *b)
     return order != 0 ? order : slice_cmp(left->end, right->end);
 }
 
-/* Sorted, each once: both branches of a transaction often write the same keys. */
+/* Sorts and deduplicates the ranges: both branches of a transaction often write the same keys. */
 static void sort_ranges(struct leased_write *write)
 {
     size_t count = 1;
@@ -126,13 +128,13 @@ static void sort_ranges(struct leased_write *write)
     write->count = count;
 }
 
-/* One range from the first key to the last: for transactions that else have no room for the conditions. */
+/* Merges all ranges into one, for a transaction that would otherwise have too many comparisons. */
 static void join_ranges(struct leased_write *write)
 {
     struct owned_range *all = &write->ranges[0];
     for (size_t i = 0; i < write->count; i++) {
         struct slice end = write->ranges[i].end;
-        if (end.len == 0) { /* the first key behind this one */
+        if (end.len == 0) { /* a single key: the range ends at its successor */
             struct slice key = write->ranges[i].from;
             uint8_t *next = arena_zalloc(&write->arena, key.len + 1);
             memcpy(next, key.data, key.len);
@@ -147,7 +149,7 @@ static void join_ranges(struct leased_write *write)
     write->count = 1;
 }
 
-static void settle_ranges(const struct leasing *leasing, struct leased_write *write)
+static void normalize_ranges(const struct leasing *leasing, struct leased_write *write)
 {
     for (size_t i = 0; i < write->count; i++) {
         write->ends_all = write->ends_all || overlaps(&write->ranges[i], &leasing->ownership);
@@ -176,15 +178,15 @@ static void end_write(struct leased_call *leased, const struct client_result *re
     leasing__call_end(leased, result, SLICE_EMPTY);
 }
 
-/* The client's transaction, if it has no conditions: its operations can stand among ours. A nested one has room for
- * fewer. */
+/* Returns the client's transaction if it has no comparisons, or else NULL. Its operations are then inlined,
+ * because a nested transaction has a lower limit on operations. */
 static const Etcdserverpb__TxnRequest *plain_txn(const struct leased_write *write)
 {
     const Etcdserverpb__TxnRequest *txn = write->kind == REWRITE_TXN ? write->message : NULL;
     return txn != NULL && txn->n_compare == 0 ? txn : NULL;
 }
 
-/* How many operations of ours are the client's. */
+/* Returns how many operations of the wrapping transaction are the client's. */
 static size_t own_count(const struct leased_write *write)
 {
     const Etcdserverpb__TxnRequest *txn = plain_txn(write);
@@ -216,7 +218,8 @@ static void add_own(const struct leased_write *write, struct arena *arena,
     }
 }
 
-/* The reply to the client's operation, with the header of the whole. NULL: it is of another kind. */
+/* Returns the response to the client's operation, with the transaction's header, or NULL if it has the wrong
+ * type. */
 static void *own_reply(const struct leased_write *write, struct arena *arena,
                        const Etcdserverpb__TxnResponse *txn)
 {
@@ -249,8 +252,8 @@ static void *own_reply(const struct leased_write *write, struct arena *arena,
     return op->response_txn;
 }
 
-/* What has become of a call that ended so can't be known: it may even happen later. */
-static bool is_open(const struct client_result *result)
+/* Returns true if the outcome of the write is unknown: it may even be applied later. */
+static bool is_outcome_unknown(const struct client_result *result)
 {
     switch (result->status) {
     case GRPC_OK:
@@ -267,7 +270,7 @@ static bool is_open(const struct client_result *result)
     }
 }
 
-static void give_up_keys(struct leasing *leasing, const struct leased_write *write)
+static void release_keys(struct leasing *leasing, const struct leased_write *write)
 {
     for (size_t i = 0; i < write->count; i++) {
         const struct owned_range *range = &write->ranges[i];
@@ -276,8 +279,8 @@ static void give_up_keys(struct leasing *leasing, const struct leased_write *wri
             return;
         }
         const struct owned_key *owned = owned_keys_find(&leasing->keys, range->from);
-        if (owned != NULL && (owned->state == OWNED_HELD || owned->state == OWNED_ASKED)) {
-            leasing__leave(leasing, range->from);
+        if (owned != NULL && (owned->state == OWNED_HELD || owned->state == OWNED_ACQUIRING)) {
+            leasing__release(leasing, range->from);
         }
     }
 }
@@ -289,7 +292,7 @@ static void keep_states(struct leasing *leasing, const struct leased_write *writ
         struct owned_key *owned = owned_keys_find(&leasing->keys, write->kept[i]);
         Etcdserverpb__RangeResponse *range = leasing__range_of(txn, own_count(write) + i);
         if (owned != NULL && range != NULL) {
-            leasing__fill(leasing, owned, write->under_way.began, txn->header, range);
+            leasing__fill(leasing, owned, write->in_flight.began, txn->header, range);
         }
     }
 }
@@ -314,10 +317,10 @@ static void on_revoked(struct client_call *step, const struct client_result *res
         end_write(leased, result);
         return;
     }
-    pause_attempts(leased); /* whether it was revoked or is gone */
+    pause_attempts(leased); /* whether the keys were revoked or already deleted */
 }
 
-/* Asks owners to give up: all at once, on condition that each ownership key is still there. */
+/* Revokes ownership keys in one transaction, on condition that each still has its create revision. */
 static void revoke(struct leased_call *leased, Mvccpb__KeyValue *const *rows, size_t count)
 {
     struct arena *arena = &leased->arena;
@@ -348,7 +351,7 @@ static bool is_ours(const struct leased_call *leased, const Mvccpb__KeyValue *ro
     buf_append_slice(&key, rest);
     const struct owned_key *owned = owned_keys_find(&leasing->keys, buf_slice(&key));
     buf_fini(&key);
-    return owned != NULL && (owned->state == OWNED_HELD || owned->state == OWNED_ASKED);
+    return owned != NULL && (owned->state == OWNED_HELD || owned->state == OWNED_ACQUIRING);
 }
 
 static void refused(struct leased_call *leased, const Etcdserverpb__TxnResponse *txn)
@@ -380,7 +383,7 @@ static void refused(struct leased_call *leased, const Etcdserverpb__TxnResponse 
 static void on_written(struct client_call *step, const struct client_result *result,
                        struct slice reply)
 {
-    static const struct client_result senseless = {
+    static const struct client_result malformed = {
         .status = GRPC_INTERNAL,
         .message = "the cluster's response to a transaction is malformed",
         .error = ""};
@@ -389,11 +392,11 @@ static void on_written(struct client_call *step, const struct client_result *res
     struct leased_write *write = leased->write;
     const Etcdserverpb__TxnResponse *txn = leasing__txn_reply(leased, result, reply);
     void *message = txn != NULL && txn->succeeded ? own_reply(write, &leased->arena, txn) : NULL;
-    owned_keys_write_done(&write->under_way);
+    owned_keys_write_done(&write->in_flight);
     if (message != NULL) {
         keep_states(leasing, write, txn);
     }
-    owned_keys_write_end(&leasing->keys, &write->under_way);
+    owned_keys_write_end(&leasing->keys, &write->in_flight);
     if (message != NULL) {
         write_free(write);
         leasing__call_reply(leased, message);
@@ -403,14 +406,14 @@ static void on_written(struct client_call *step, const struct client_result *res
         join_ranges(write);
         attempt(leased);
     } else {
-        if (step->was_sent && is_open(result)) {
-            give_up_keys(leasing, write);
+        if (step->was_sent && is_outcome_unknown(result)) {
+            release_keys(leasing, write);
         }
-        end_write(leased, result->status == GRPC_OK ? &senseless : result);
+        end_write(leased, result->status == GRPC_OK ? &malformed : result);
     }
 }
 
-/* The revision behind which an ownership key of the range would be another proxy's. */
+/* Returns the revision after which any ownership key created in the range would be another proxy's. */
 static int64_t known_of(const struct leased_call *leased, const struct owned_range *range,
                         const struct owned_key *owned)
 {
@@ -446,9 +449,9 @@ static void attempt(struct leased_call *leased)
             write->kept[write->kept_count++] = range->from;
         }
     }
-    write->under_way.ranges = write->ranges;
-    write->under_way.count = count;
-    owned_keys_write_begin(&leasing->keys, &write->under_way);
+    write->in_flight.ranges = write->ranges;
+    write->in_flight.count = count;
+    owned_keys_write_begin(&leasing->keys, &write->in_flight);
     leasing__step(leased, METHOD_TXN, pb_encode_arena(&txn, arena), on_written);
 }
 
@@ -466,7 +469,7 @@ struct leased_call *leasing__write_start(struct leasing *leasing, struct client_
         write_free(write);
         return NULL;
     }
-    settle_ranges(leasing, write);
+    normalize_ranges(leasing, write);
     write->kept = arena_alloc(&write->arena, write->count * sizeof(*write->kept));
     struct leased_call *leased = leasing__call_new(leasing, call);
     leased->write = write;

@@ -14,7 +14,7 @@ struct login {
     struct map_node node;
     struct list link; /* logins.by_age */
     uint8_t digest[SHA256_LEN];
-    uint64_t password_hash; /* seeded: it only tells two passwords apart */
+    uint64_t password_hash; /* seeded; it only distinguishes passwords */
     size_t user_len;
     uint8_t user[] COUNTED_BY(user_len);
 };

@@ -17,7 +17,7 @@
 
 struct logins;
 struct logins *logins_new(uint64_t hash_seed);
-void logins_free(struct logins **logins); /* NULLs; safe on NULL */
+void logins_free(struct logins **logins); /* Sets the pointer to NULL, and accepts NULL. */
 
 /* Records a successful login, given its AuthenticateRequest and AuthenticateResponse. Only a digest of the
  * token is kept. */

@@ -40,7 +40,7 @@ struct owned_key *owned_keys_add(struct owned_keys *keys, struct slice key)
     ASSERT(owned_keys_find(keys, key) == NULL);
     owned->id = ++keys->last_number;
     owned->changed = owned->id;
-    owned->state = OWNED_ASKED;
+    owned->state = OWNED_ACQUIRING;
     buf_append_slice(&owned->key, key);
     keys->bytes += key.len;
     linmap_insert(&keys->map, &owned->node);

@@ -99,7 +99,7 @@ TEST(owned_keys, only_a_key_that_is_held_has_a_value)
     struct owned_keys keys;
     owned_keys_init(&keys, 1);
     struct owned_key *owned = held(&keys, "a");
-    owned_key_set(&keys, owned, OWNED_LEFT);
+    owned_key_set(&keys, owned, OWNED_RELEASING);
     assert_false(owned->has_value);
     assert_false(owned_key_fill(&keys, owned, owned->changed, 1, SLICE("x")));
     uint64_t id = owned->id;

@@ -1,12 +1,11 @@
-/* The memory of responses that clients have not read yet.
+/* Limits the gRPC proxy's memory for responses that clients have not read yet.
  *
- * A member may send PACING_FIRST_WINDOW bytes of each response unasked. Any more comes from one of
- * two budgets: for responses that are buffered whole, and for the HTTP/2 windows of those that are
- * forwarded at their client's pace. No response waits for a budget; it continues with a small
- * window instead.
+ * A member may send PACING_FIRST_WINDOW bytes of each response before the proxy widens its window. Any more
+ * comes from one of two budgets: for responses that are buffered whole, and for the HTTP/2 windows of those that
+ * are forwarded at their client's pace. No response waits for a budget; it continues with a small window
+ * instead.
  *
- * Ownership: a pace is embedded in its response, from pace_init() to pace_fini().
- * Threads:   loop thread only. */
+ * Ownership: a pace is embedded in its response, from pace_init() to pace_fini(). Threads:   loop thread only. */
 #ifndef PROXY_PACING_H
 #define PROXY_PACING_H
 
@@ -21,6 +20,7 @@
 
 struct pacing;
 
+/* One response's share of the budgets. */
 struct pace {
     struct pacing *pacing;
     /* Called from a timer when the client has stalled and others need the resources. It must call

@@ -56,7 +56,7 @@ static const struct command root = {
     .child_count = PROXY_COMMANDS,
 };
 
-bool proxy_is_asked(int argc, const char *const *argv)
+bool proxy_is_command(int argc, const char *const *argv)
 {
     for (size_t i = 0; argc > 1 && i < PROXY_COMMANDS; i++) {
         if (strcmp(argv[1], proxy_commands[i].name) == 0) {

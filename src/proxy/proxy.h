@@ -1,6 +1,6 @@
-/* etcd gateway, etcd grpc-proxy: the commands of the program etcd beside the server.
+/* The subcommands `etcd gateway` and `etcd grpc-proxy`.
  *
- * Threads: the calling one and those it makes. */
+ * Threads: the calling thread, and those that it starts. */
 #ifndef PROXY_PROXY_H
 #define PROXY_PROXY_H
 
@@ -9,9 +9,9 @@
 #define PROXY_COMMANDS 2
 extern const struct command proxy_commands[PROXY_COMMANDS];
 
-/* Is argv[1] one of them? */
-bool proxy_is_asked(int argc, const char *const *argv);
-/* Runs it; returns the exit code of the process. */
+/* Returns true if argv[1] is one of these subcommands. */
+bool proxy_is_command(int argc, const char *const *argv);
+/* Runs the subcommand, and returns the exit code of the process. */
 int proxy_main(int argc, const char *const *argv);
 
 #endif

@@ -24,7 +24,7 @@ struct proxy {
         "sandbox-read-paths", 0, PFLAG_STRINGS, "",                                                \
             "additional files and directories that --sandbox=strict may read", NULL                \
     }
-/* Creates the sandbox that those flags ask for. ERR_INVALID: the mode is unknown. */
+/* Creates the sandbox for --sandbox and --sandbox-read-paths. ERR_INVALID: the mode is unknown. */
 FALLIBLE proxy__new_sandbox(const struct pflag_set *flags, struct sandbox **out,
                             struct errbuf *why);
 /* Enters and frees the sandbox, and starts the thread of the log. */

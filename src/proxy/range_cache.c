@@ -5,7 +5,7 @@
 #include "base/linmap.h"
 #include "base/mem.h"
 
-/* An answer. One without a reply is still being read. */
+/* A cached response. An empty `reply` means that the read is still in flight. */
 struct entry {
     struct linmap_node node; /* cache->entries */
     struct list link;        /* cache->by_age, the oldest first */
@@ -103,7 +103,8 @@ bool range_cache_find(struct range_cache *cache, struct slice request, struct sl
         return true;
     }
     metric_add(cache->misses, 1);
-    *ticket_out = entry != NULL ? 0 : add(cache, request, from, end); /* 0: another one fills it */
+    *ticket_out =
+        entry != NULL ? 0 : add(cache, request, from, end); /* 0: an earlier read fills it */
     return false;
 }
 
@@ -118,8 +119,9 @@ void range_cache_fill(struct range_cache *cache, struct slice request, uint64_t 
     }
 }
 
-/* Ends as in a request: empty is the key alone, "\0" is behind all. */
-static bool ends_behind(struct slice from, struct slice end, struct slice key)
+/* Returns true if the range extends past `key`, which is at or after `from`. An empty `end` means a single key,
+ * and "\0" no upper bound. */
+static bool extends_past(struct slice from, struct slice end, struct slice key)
 {
     return end.len == 0 ? slice_eq(from, key)
                         : (end.len == 1 && end.data[0] == 0) || slice_cmp(key, end) < 0;
@@ -131,8 +133,8 @@ void range_cache_forget(struct range_cache *cache, struct slice from, struct sli
         struct entry *entry = CONTAINER_OF(link, struct entry, link);
         struct slice first = buf_slice(&entry->from);
         bool is_before = slice_cmp(from, first) < 0;
-        if (is_before ? ends_behind(from, end, first)
-                      : ends_behind(first, buf_slice(&entry->end), from)) {
+        if (is_before ? extends_past(from, end, first)
+                      : extends_past(first, buf_slice(&entry->end), from)) {
             drop(cache, entry);
         }
     }

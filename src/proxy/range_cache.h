@@ -1,12 +1,14 @@
-/* Answers to serializable reads, kept for a moment: many clients that read the same keys cost the cluster one read a second.
+/* A short-lived cache of responses to serializable reads: many clients that read the same keys cost the cluster
+ * one read per second.
  *
- * A change that passes through this proxy takes away what it may have made old, when it begins and when it ends, and also what
- * is being read meanwhile: a client sees its own writes. Of other changes an answer is at most RANGE_CACHE_NS old.
+ * A write through this proxy invalidates the affected entries, including reads in flight, both when it begins
+ * and when it ends. So clients see their own writes. Other writes become visible within RANGE_CACHE_NS.
  *
- * Clients with a token are not to use it: an answer does not say who else may read it.
+ * Clients with a token must not use the cache, because a response does not show who else may read it.
  *
  * Threads: loop thread only.
- * Source:  etcd's proxy/grpcproxy/cache, whose answers have no age, and whose metrics have these names. */
+ *
+ * Source: upstream's proxy/grpcproxy/cache, which has the same metrics, but whose entries do not expire. */
 #ifndef PROXY_RANGE_CACHE_H
 #define PROXY_RANGE_CACHE_H
 
@@ -16,24 +18,23 @@
 #define RANGE_CACHE_NS NS_PER_SEC
 #define RANGE_CACHE_ENTRIES_MAX 2048
 #define RANGE_CACHE_BYTES_MAX ((size_t)8 << 20)   /* Beyond it, the oldest entries are dropped. */
-#define RANGE_CACHE_REPLY_MAX ((size_t)32 * 1024) /* larger ones are not kept */
+#define RANGE_CACHE_REPLY_MAX ((size_t)32 * 1024) /* Larger responses are not cached. */
 
 struct range_cache;
 struct range_cache *range_cache_new(struct env *env, struct loop *loop, struct metrics *metrics);
-void range_cache_free(struct range_cache **cache); /* NULLs; safe on NULL */
+void range_cache_free(struct range_cache **cache); /* Sets the pointer to NULL, and accepts NULL. */
 
-/* Is there an answer to this message? Borrowed until the next call of a function here. Else *ticket_out is for
- * range_cache_fill(). `from` and `end` are the keys that it reads: see range_cache_forget(). */
+/* Returns true on a hit; the response is borrowed until the next call into this module. On a miss, it sets
+ * *ticket_out for range_cache_fill(). `from` and `end` are the range that the request reads. */
 bool range_cache_find(struct range_cache *cache, struct slice request, struct slice from,
                       struct slice end, struct slice *reply_out, uint64_t *ticket_out);
-/* The answer has come; it is kept unless a change came first. */
+/* Caches the response, unless a write has invalidated its ticket. */
 void range_cache_fill(struct range_cache *cache, struct slice request, uint64_t ticket,
                       struct slice reply);
 
-/* Drops the answers that these keys take part in, because they change: `end` as in a
- * DeleteRangeRequest, empty for one key alone. */
+/* Drops the entries that overlap a range that is being written. `end` is as in a DeleteRangeRequest. */
 void range_cache_forget(struct range_cache *cache, struct slice from, struct slice end);
-/* Drops all answers, because any key may change. */
+/* Drops all entries, for a call that may change any key. */
 void range_cache_forget_all(struct range_cache *cache);
 
 #endif

@@ -1,10 +1,10 @@
-/* The list of proxies: `member list` through a proxy names them instead of the cluster's members, whose addresses its
- * clients may not reach.
+/* The registry of proxies. `member list` through a proxy returns the proxies instead of the cluster's members,
+ * which its clients may be unable to reach.
  *
- * With --resolver-prefix each proxy keeps the key <prefix>/<its address> as long as it runs, by a lease. The list is
- * read from the cluster whenever it is asked for.
+ * With --resolver-prefix, each proxy holds the key <prefix>/<its address> with a lease while it runs. Each
+ * MemberList request reads these keys from the cluster.
  *
- * Source: clientv3's naming/endpoints, for the keys and their values, which Go's resolvers read, too. */
+ * Source: clientv3's naming/endpoints, for the keys and values, which Go's resolvers also read. */
 #include "proxy/grpc_proxy.h"
 
 #include "client/client_rpc.h"
@@ -13,7 +13,7 @@
 #include "codec/json/json_reader.h"
 #include "rpc.pb-c.h"
 
-/* The pause before a new session, after client/recovery.h has given one up. */
+/* The pause before a new session, after a failure that client/recovery.h does not retry. */
 #define RETRY_NS NS_PER_SEC
 #define LIST_NS (2 * NS_PER_SEC)
 
@@ -141,7 +141,7 @@ struct registry *registry_new(struct grpc_proxy *proxy)
 
 /* ---- MemberList -------------------------------------------------------------------------------- */
 
-/* Lives in the call's arena. */
+/* A MemberList call in flight. It lives in the call's arena. */
 struct listing {
     struct client_call upstream;
     struct grpc_call *call;
@@ -154,7 +154,7 @@ static const char *text_of(struct arena *arena, struct json_reader *reader)
     return arena_strndup(arena, (const char *)text.data, text.len);
 }
 
-/* {"Addr":"…","Metadata":"{\"name\":\"…\"}"} as a member without an id. False: it is none. */
+/* Parses {"Addr":"…","Metadata":"{\"name\":\"…\"}"} as a member without an ID. Returns false if it is malformed. */
 static bool read_member(struct arena *arena, struct slice json, Etcdserverpb__Member *out)
 {
     static const char *const wanted[] = {"Addr", "Metadata"};
@@ -194,8 +194,8 @@ static Etcdserverpb__Member *member_new(struct arena *arena)
     return pb_new(arena, &etcdserverpb__member__descriptor);
 }
 
-/* Answers with the registered proxies, or with this one alone if there is none. */
-static void answer(struct grpc_call *call, const Etcdserverpb__RangeResponse *range)
+/* Responds with the registered proxies, or with this one alone if there is none. */
+static void respond_with_proxies(struct grpc_call *call, const Etcdserverpb__RangeResponse *range)
 {
     struct arena *arena = grpc_call_arena(call);
     const struct registry *registry = proxy__of(call)->registry;
@@ -229,7 +229,7 @@ static void on_range(struct client_call *upstream, const struct client_result *r
                          CLIENT_REPLY_LIMITS, &range, NULL) != ERR_OK) {
         range = NULL;
     }
-    answer(call, range);
+    respond_with_proxies(call, range);
 }
 
 static void list_message(struct grpc_call *call, struct slice)
@@ -240,7 +240,7 @@ static void list_message(struct grpc_call *call, struct slice)
     proxy__started(call);
     proxy__received(call);
     if (proxy->registry->prefix[0] == 0) {
-        answer(call, NULL);
+        respond_with_proxies(call, NULL);
         return;
     }
     struct slice key = slice_str(arena_printf(arena, "%s/", proxy->registry->prefix));
@@ -253,7 +253,8 @@ static void list_message(struct grpc_call *call, struct slice)
     listing->upstream = (struct client_call){
         CLIENT_CALL_OF(METHOD_RANGE),
         .request = pb_encode_arena(&range, arena),
-        .deadline = loop_now(proxy->loop) + LIST_NS, /* without a cluster it names itself */
+        /* after a timeout, the proxy lists only itself */
+        .deadline = loop_now(proxy->loop) + LIST_NS,
         .metadata = listing->metadata,
         .metadata_count = proxy__metadata(call, listing->metadata),
         .done = on_range,

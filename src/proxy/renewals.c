@@ -1,8 +1,9 @@
-/* etcdserverpb.Lease/LeaseKeepAlive: the renewals of all clients leave in one stream, and those of one lease that come
- * while one is in flight share the next. They cannot share the one in flight: a client counts the TTL from its request.
+/* etcdserverpb.Lease/LeaseKeepAlive in the proxy: the renewals of many clients share one stream to the cluster.
+ * Renewals of a lease that arrive while one is in flight are combined into the next request. They cannot share
+ * the one in flight, because a client counts the TTL from its own request.
  *
- * Clients with different tokens have streams of their own, so that the cluster sees who renews. A stream that fails is
- * opened again as client/recovery.h says, and what has no response is sent again: to renew twice does no harm. */
+ * Each token has its own stream, so that the cluster sees who renews. A failed stream is reopened as
+ * client/recovery.h specifies, and requests without a response are resent, since renewing twice is harmless. */
 #include "proxy/grpc_proxy.h"
 
 #include "base/mem.h"
@@ -25,7 +26,7 @@
 struct renewals {
     struct grpc_proxy *proxy;
     struct list streams;
-    struct task sweep; /* closes those without clients */
+    struct task sweep; /* closes the streams without clients */
 };
 
 /* A stream of renewals to the cluster, with one token. */
@@ -34,17 +35,17 @@ struct renewal_stream {
     struct renewals *renewals;
     struct client_stream upstream;
     struct buf token;
-    struct grpc_metadata shown;
+    struct grpc_metadata token_metadata;
     struct list clients;
     struct list renewals_sent; /* the oldest first */
     struct map leases;
-    struct timer timer; /* to open it again, or to see whether it is silent */
+    struct timer timer; /* reopens the stream, or detects that it is silent */
     struct arena arena;
     struct client_recovery recovery;
     bool is_established;
 };
 
-/* One lease's, from the request to the answer. */
+/* The renewal of one lease, from the request to the response. */
 struct renewal {
     struct list link;
     struct map_node node;
@@ -198,8 +199,8 @@ static void client_forget(struct renewal_client *client)
     loop_task_add(renewals->proxy->loop, LOOP_CLOSE, &renewals->sweep);
 }
 
-/* Not read while it has many answers to get, or to take. Reading on may hand over messages, and they may end the
- * client: last. */
+/* Pauses a client's input while it has too many pending renewals or unread responses. Call this last: resuming
+ * may deliver messages that free the client. */
 static void update_pause(struct renewal_client *client)
 {
     bool is_full = client->waiting_count * WAITER_BYTES >= WAITING_BYTES_MAX ||
@@ -249,7 +250,8 @@ static void on_end(struct client_stream *upstream, const struct client_result *r
     timer_start(proxy->loop, &stream->timer, loop_now(proxy->loop) + pause_ns);
 }
 
-static void answer(struct renewal_stream *stream, struct renewal *renewal, struct slice message)
+static void respond_to_waiters(struct renewal_stream *stream, struct renewal *renewal,
+                               struct slice message)
 {
     struct list served;
     list_init(&served);
@@ -259,7 +261,8 @@ static void answer(struct renewal_stream *stream, struct renewal *renewal, struc
         list_add_tail(&stream->renewals_sent, &renewal->link);
         send_request(stream, renewal->lease);
     }
-    /* One by one: a client that is read again may send anything, and end others of its own. */
+    /* Pop one waiter at a time: a resumed client may be ended by its next message, which frees its other
+     * waiters. */
     for (struct list *node = list_pop(&served); node != NULL; node = list_pop(&served)) {
         struct waiter *waiter = CONTAINER_OF(node, struct waiter, link);
         struct renewal_client *client = waiter->client;
@@ -286,7 +289,7 @@ static void on_message(struct client_stream *upstream, struct slice message)
         renewal = find(stream, response->id);
     }
     if (renewal != NULL) {
-        answer(stream, renewal, message);
+        respond_to_waiters(stream, renewal, message);
     }
     watch_silence(stream);
     arena_reset(&stream->arena);
@@ -308,14 +311,14 @@ static struct renewal_stream *stream_get(struct renewals *renewals, struct slice
     struct renewal_stream *stream = NEW(struct renewal_stream);
     stream->renewals = renewals;
     buf_append_slice(&stream->token, token);
-    stream->shown = (struct grpc_metadata){SLICE("token"), buf_slice(&stream->token)};
+    stream->token_metadata = (struct grpc_metadata){SLICE("token"), buf_slice(&stream->token)};
     stream->upstream = (struct client_stream){
         .path = method_path(METHOD_LEASE_KEEP_ALIVE),
         .handler = &upstream_events,
         .deadline = UINT64_MAX,
         .requires_leader = renewals->proxy->has_several,
         .is_reopened = true,
-        .metadata = &stream->shown,
+        .metadata = &stream->token_metadata,
         .metadata_count = token.len > 0,
         .ctx = stream,
     };

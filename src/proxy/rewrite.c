@@ -1,4 +1,6 @@
-/* Nested transactions are walked recursively: pb_decode() bounds their depth. */
+/* Adds and removes the --namespace prefix (rewrite.h).
+ *
+ * Nested transactions are walked recursively: pb_decode() bounds their depth. */
 #include "proxy/rewrite.h"
 
 #include "client/client_rpc.h"
@@ -24,7 +26,7 @@ static void prefix_range(struct arena *arena, struct slice prefix, ProtobufCBina
     }
     *key = joined(arena, prefix, *key);
     if (range_end->len == 1 && range_end->data[0] == 0) {
-        *range_end = pb_binary(client_prefix_end(arena, prefix)); /* up to the last of ours */
+        *range_end = pb_binary(client_prefix_end(arena, prefix)); /* to the end of the namespace */
     } else if (range_end->len > 0) {
         *range_end = joined(arena, prefix, *range_end);
     }
@@ -171,7 +173,7 @@ static void lease_reply(struct slice prefix, Etcdserverpb__LeaseTimeToLiveRespon
             rewrite_strip(prefix, &lease->keys[count++]);
         }
     }
-    lease->n_keys = count; /* others' keys are not shown */
+    lease->n_keys = count; /* Keys outside the namespace are hidden. */
 }
 
 const ProtobufCMessageDescriptor *rewrite_reply_type(enum rewrite_kind kind)

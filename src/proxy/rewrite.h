@@ -1,12 +1,12 @@
-/* What a proxy changes in messages that it else passes on as they are.
+/* Rewrites the requests and responses that the gRPC proxy forwards.
  *
- *   --namespace                            clients see the keys behind a prefix as if there were no others
- *   --experimental-serializable-ordering   no read is answered from an older state than one before
+ *   --namespace                            clients see only the keys under a prefix
+ *   --experimental-serializable-ordering   no read returns an older state than an earlier read
  *
- * Requests get the prefix before each key, replies lose it. As in etcd, the services of locks and elections
- * are left alone.
+ * The prefix is added to each key of a request, and removed from each key of a response. As upstream, the Lock and
+ * Election services are not rewritten.
  *
- * Ownership: results live in the arena, and point into the message that came.
+ * Ownership: results live in the arena, and may point into the input message.
  * Threads:   pure functions.
  * Source:    clientv3/namespace. */
 #ifndef PROXY_REWRITE_H
@@ -14,9 +14,9 @@
 
 #include "codec/proto/pb.h"
 
-/* What a message has to do with keys. */
+/* The type of a message, which determines where its keys are. */
 enum rewrite_kind {
-    REWRITE_NONE, /* nothing */
+    REWRITE_NONE, /* no keys */
     REWRITE_RANGE,
     REWRITE_PUT,
     REWRITE_DELETE,
@@ -24,22 +24,22 @@ enum rewrite_kind {
     REWRITE_LEASE, /* a lease's time to live, whose reply names keys */
 };
 
-/* Puts the prefix before a range's ends. An empty key stays empty, so that the server refuses it. */
+/* Adds the prefix to both ends of a range. An empty key stays empty, so that the server rejects it. */
 void rewrite_range(struct arena *arena, struct slice prefix, ProtobufCBinaryData *key,
                    ProtobufCBinaryData *range_end);
-/* Takes it off. */
+/* Removes the prefix from a key. */
 void rewrite_strip(struct slice prefix, ProtobufCBinaryData *key);
 
 struct rewriting {
     struct slice prefix; /* may be empty */
-    /* Makes reads linearizable, which is more than etcd's proxy does: it compares revisions, and goes from member
-     * to member until one is new enough. */
+    /* Makes all reads linearizable. That is stronger than upstream's proxy, which compares revisions and tries
+     * other members until one is recent enough. */
     bool is_ordered;
 };
 
 const ProtobufCMessageDescriptor *rewrite_reply_type(enum rewrite_kind kind);
 
-/* A whole message. ERR_CORRUPT, ERR_TOO_LARGE with a sentence. */
+/* Both rewrite a complete message. They fail with ERR_CORRUPT or ERR_TOO_LARGE if it cannot be decoded. */
 FALLIBLE rewrite_request(struct arena *arena, const struct rewriting *how, enum rewrite_kind kind,
                          struct slice in, struct slice *out, struct errbuf *why);
 FALLIBLE rewrite_reply(struct arena *arena, struct slice prefix, enum rewrite_kind kind,

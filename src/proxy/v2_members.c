@@ -5,14 +5,15 @@
 
 #include <stdlib.h>
 
-#define ANSWER_NS (10 * NS_PER_SEC)
-#define ANSWER_MAX ((size_t)1 << 20)
+#define RESPONSE_NS (10 * NS_PER_SEC)
+#define RESPONSE_LEN_MAX ((size_t)1 << 20)
 #define FILE_MAX_LEN ((size_t)1 << 20)
-/* Compatibility: with intervals as long as the default, a proxy without members asks each second. */
+/* Compatibility: with a refresh interval of at least this default, a proxy without available members refreshes
+ * every second. */
 #define REFRESH_DEFAULT_NS (30 * NS_PER_SEC)
 #define REFRESH_MIN_NS (100 * NS_PER_MS)
 
-/* Sorted, in an arena of their own. */
+/* A list of URLs, with its own arena. */
 struct urls {
     struct arena arena;
     const char **items;
@@ -21,20 +22,20 @@ struct urls {
 
 struct member {
     const char *url;
-    mono_ns back_at; /* left out until then; 0: it is not */
+    mono_ns back_at; /* excluded until then after a failure; 0: it has not failed */
 };
 
 struct v2_members {
     struct v2_members_options options;
     struct http_client *http;
-    struct http_fetch *fetch; /* NULL: none is under way */
-    struct timer timer;       /* until the next question */
+    struct http_fetch *fetch; /* NULL: no request is in flight */
+    struct timer timer;       /* until the next refresh */
     struct urls peers;
-    size_t asked; /* of `peers`, in this round */
+    size_t tried; /* how many of `peers` this round has tried */
     struct urls clients;
     struct member *members; /* of `clients`, in random order */
     bool has_found;         /* the first round is over */
-    bool is_told;           /* who the members are has been logged */
+    bool is_logged;         /* "endpoints found" has been logged */
 };
 
 /* ---- lists of URLs --------------------------------------------------------------------------- */
@@ -111,7 +112,7 @@ static FALLIBLE read_file(struct v2_members *members, struct errbuf *why)
     return err;
 }
 
-/* A file that cannot be written is no reason to serve nobody. */
+/* Saves the peer URLs. A failure is only logged, because the proxy can serve without the file. */
 static void write_file(const struct v2_members *members)
 {
     struct disk *disk = members->options.env->disk;
@@ -136,7 +137,7 @@ static void write_file(const struct v2_members *members)
     mem_free(path);
 }
 
-/* ---- who they are ---------------------------------------------------------------------------- */
+/* ---- the member list ---------------------------------------------------------------------------- */
 
 static mono_ns back_at(const struct v2_members *members, const char *url)
 {
@@ -148,7 +149,7 @@ static mono_ns back_at(const struct v2_members *members, const char *url)
     return 0;
 }
 
-/* Shuffled, so that many proxies do not all ask the same member. */
+/* Replaces the client URLs, and shuffles them so that many proxies do not all use the same member. */
 static void take_clients(struct v2_members *members, struct urls *clients)
 {
     struct member *all = arena_alloc(&clients->arena, (clients->count + 1) * sizeof(*all));
@@ -159,8 +160,8 @@ static void take_clients(struct v2_members *members, struct urls *clients)
     }
     urls_replace(&members->clients, clients);
     members->members = all;
-    if (!members->is_told && clients->count > 0) {
-        members->is_told = true;
+    if (!members->is_logged && clients->count > 0) {
+        members->is_logged = true;
         LOG_INFO(&members->options.log, "endpoints found",
                  log_strs("endpoints", members->clients.items, members->clients.count));
     }
@@ -180,7 +181,7 @@ static void take_peers(struct v2_members *members, struct urls *peers)
     }
 }
 
-static size_t standing(const struct v2_members *members)
+static size_t available_count(const struct v2_members *members)
 {
     mono_ns now = loop_now(members->options.loop);
     size_t count = 0;
@@ -193,22 +194,22 @@ static size_t standing(const struct v2_members *members)
 static void end_round(struct v2_members *members)
 {
     const struct v2_members_options *options = &members->options;
-    bool is_hasty = options->refresh_ns >= REFRESH_DEFAULT_NS && standing(members) == 0;
+    bool retries_early = options->refresh_ns >= REFRESH_DEFAULT_NS && available_count(members) == 0;
     timer_start(options->loop, &members->timer,
-                loop_now(options->loop) + (is_hasty ? NS_PER_SEC : options->refresh_ns));
+                loop_now(options->loop) + (retries_early ? NS_PER_SEC : options->refresh_ns));
     if (!members->has_found) {
         members->has_found = true;
         options->found(options->ctx);
     }
 }
 
-/* ---- asking ---------------------------------------------------------------------------------- */
+/* ---- refreshing ---------------------------------------------------------------------------------- */
 
-static void ask_next(struct v2_members *members);
+static void query_next_peer(struct v2_members *members);
 
-/* False: that is no list of members. */
-static bool take_answer(struct v2_members *members, struct http_fetch *fetch,
-                        const struct http_fetch_response *answer)
+/* Updates the URLs from a response to GET /members. Returns false if it is not a member list. */
+static bool apply_member_list(struct v2_members *members, struct http_fetch *fetch,
+                              const struct http_fetch_response *response)
 {
     struct urls peers = {0};
     struct urls clients = {0};
@@ -216,9 +217,9 @@ static bool take_answer(struct v2_members *members, struct http_fetch *fetch,
     struct slice cluster;
     arena_init(&peers.arena);
     arena_init(&clients.arena);
-    bool is_list = answer->err == ERR_OK && answer->status == 200 &&
+    bool is_list = response->err == ERR_OK && response->status == 200 &&
                    http_fetch_field(fetch, "X-Etcd-Cluster-ID", &cluster) &&
-                   json_parse(&peers.arena, answer->body, &list, NULL) == ERR_OK &&
+                   json_parse(&peers.arena, response->body, &list, NULL) == ERR_OK &&
                    list->kind == JSON_ARRAY && list->children.count > 0;
     if (!is_list) {
         arena_fini(&peers.arena);
@@ -236,37 +237,38 @@ static bool take_answer(struct v2_members *members, struct http_fetch *fetch,
     return true;
 }
 
-static void on_answer(struct http_fetch *fetch, const struct http_fetch_response *answer, void *ctx)
+static void on_member_list(struct http_fetch *fetch, const struct http_fetch_response *response,
+                           void *ctx)
 {
     struct v2_members *members = ctx;
     members->fetch = NULL;
-    if (take_answer(members, fetch, answer)) {
+    if (apply_member_list(members, fetch, response)) {
         end_round(members);
         return;
     }
-    LOG_WARN(
-        &members->options.log, "failed to get cluster response",
-        log_str("address", members->peers.items[members->asked - 1]),
-        log_error(answer->err == ERR_OK ? "the response contains no member list" : answer->why));
-    ask_next(members);
+    LOG_WARN(&members->options.log, "failed to get cluster response",
+             log_str("address", members->peers.items[members->tried - 1]),
+             log_error(response->err == ERR_OK ? "the response contains no member list"
+                                               : response->why));
+    query_next_peer(members);
 }
 
-static void ask_next(struct v2_members *members)
+static void query_next_peer(struct v2_members *members)
 {
-    if (members->asked == members->peers.count) {
-        /* The known members are kept: they may well answer clients. */
+    if (members->tried == members->peers.count) {
+        /* The known members are kept, because their client URLs may still work. */
         LOG_WARN(&members->options.log, "failed to get cluster from remote peers",
                  log_strs("peer-urls", members->peers.items, members->peers.count));
         end_round(members);
         return;
     }
     const struct http_fetch_options options = {
-        .url = members->peers.items[members->asked++],
+        .url = members->peers.items[members->tried++],
         .method = "GET",
         .target = "/members",
-        .response_max = ANSWER_MAX,
-        .total_ns = ANSWER_NS,
-        .done = on_answer,
+        .response_max = RESPONSE_LEN_MAX,
+        .total_ns = RESPONSE_NS,
+        .done = on_member_list,
         .ctx = members,
     };
     members->fetch = http_fetch_start(members->http, &options);
@@ -275,11 +277,11 @@ static void ask_next(struct v2_members *members)
 static void on_timer(struct timer *timer)
 {
     struct v2_members *members = CONTAINER_OF(timer, struct v2_members, timer);
-    members->asked = 0;
-    ask_next(members);
+    members->tried = 0;
+    query_next_peer(members);
 }
 
-/* ---- life ------------------------------------------------------------------------------------ */
+/* ---- life cycle ------------------------------------------------------------------------------------ */
 
 FALLIBLE v2_members_open(const struct v2_members_options *options, struct v2_members **out,
                          struct errbuf *why)

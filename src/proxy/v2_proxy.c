@@ -8,11 +8,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-/* Compatibility: of a form, Go reads as much. */
+/* Compatibility: Go's limit for the body of a form. */
 #define BODY_MAX ((size_t)10 << 20)
-/* An answer up to this length is passed on whole, with its length; a longer one in pieces. */
+/* A response up to this size is forwarded whole, with its Content-Length. A longer one is streamed. */
 #define WHOLE_MAX ((uint64_t)256 * 1024)
-#define ANSWER_FIELDS_MAX 48
+#define RESPONSE_FIELDS_MAX 48
 #define LOOP_DETECTED 508
 /* A connection that becomes idle beyond this number is closed, which blocks its port for a minute. */
 #define IDLE_CONNECTIONS_MAX 1024
@@ -25,7 +25,7 @@ struct v2_proxy {
     struct metrics *metrics;
     struct arena arena; /* of counters */
     struct series *series;
-    char via[32]; /* of the field Via: how a request is known that comes back */
+    char via[32]; /* this proxy's Via header, which detects request loops */
 };
 
 /* ---- metrics --------------------------------------------------------------------------------- */
@@ -68,13 +68,13 @@ static struct series *series_of(struct v2_proxy *proxy, const char *name, const 
 
 /* ---- one request ----------------------------------------------------------------------------- */
 
-/* Lives in the request's arena. */
-struct passage {
+/* A client's request while it is forwarded. It lives in the request's arena. */
+struct forward {
     struct v2_proxy *proxy;
     struct http_request *request;
     mono_ns began_at;
     const char *method;
-    const char *target; /* path and query as they came */
+    const char *target; /* path and query, unchanged */
     const char *host;
     const struct http_field *fields;
     size_t field_count;
@@ -82,11 +82,11 @@ struct passage {
     size_t url_count;
     size_t next; /* of `urls` */
     struct http_call *call;
-    bool is_repeatable; /* may reach two members */
-    bool has_begun;     /* the answer's head has been passed on */
-    bool has_passed;    /* ... and a piece of its body */
+    bool is_repeatable; /* may be sent to a second member */
+    bool has_begun;     /* the response header has been forwarded */
+    bool has_passed;    /* part of the response body has been forwarded */
     unsigned status;
-    struct buf body; /* of an answer that is passed on whole */
+    struct buf body; /* of a response that is forwarded whole */
 };
 
 /* A client chooses the method, and a series is never removed. */
@@ -101,37 +101,37 @@ static const char *method_label(const char *method)
     return "other";
 }
 
-static const char *labels_of(const struct passage *passage, const char *more, const char *value)
+static const char *labels_of(const struct forward *forward, const char *more, const char *value)
 {
-    return arena_printf(http_arena(passage->request), "method=\"%s\"%s%s%s",
-                        method_label(passage->method), more, value, more[0] == 0 ? "" : "\"");
+    return arena_printf(http_arena(forward->request), "method=\"%s\"%s%s%s",
+                        method_label(forward->method), more, value, more[0] == 0 ? "" : "\"");
 }
 
-static void count_dropped(struct passage *passage, const char *why)
+static void count_dropped(struct forward *forward, const char *why)
 {
-    metric_add(series_of(passage->proxy, "etcd_proxy_dropped_total",
-                         labels_of(passage, ",proxying_error=\"", why),
+    metric_add(series_of(forward->proxy, "etcd_proxy_dropped_total",
+                         labels_of(forward, ",proxying_error=\"", why),
                          "Counter of requests dropped on the proxy.", false)
                    ->metric,
                1);
 }
 
-static void count_handled(struct passage *passage)
+static void count_handled(struct forward *forward)
 {
-    struct v2_proxy *proxy = passage->proxy;
+    struct v2_proxy *proxy = forward->proxy;
     char code[16];
-    snprintf(code, sizeof(code), "%u", passage->status);
-    metric_add(series_of(proxy, "etcd_proxy_handled_total", labels_of(passage, ",code=\"", code),
+    snprintf(code, sizeof(code), "%u", forward->status);
+    metric_add(series_of(proxy, "etcd_proxy_handled_total", labels_of(forward, ",code=\"", code),
                          "Counter of requests fully handled (by authoratitave servers)", false)
                    ->metric,
                1);
     histogram_observe(
-        series_of(proxy, "etcd_proxy_handling_duration_seconds", labels_of(passage, "", ""),
+        series_of(proxy, "etcd_proxy_handling_duration_seconds", labels_of(forward, "", ""),
                   "Bucketed histogram of handling time of successful events (non-watches), by "
                   "method (GET/PUT etc.).",
                   true)
             ->histogram,
-        (double)(loop_now(proxy->options.members.loop) - passage->began_at) / (double)NS_PER_SEC);
+        (double)(loop_now(proxy->options.members.loop) - forward->began_at) / (double)NS_PER_SEC);
 }
 
 static struct http_cors cors_of(const struct v2_proxy *proxy)
@@ -150,24 +150,24 @@ static void reply(const struct v2_proxy *proxy, struct http_request *request, un
     http_reply(request, status, fields, count, body);
 }
 
-static void refuse(struct passage *passage, unsigned status, const char *sentence)
+static void refuse(struct forward *forward, unsigned status, const char *message)
 {
     struct buf text = {0};
-    LOG_WARN(&passage->proxy->options.members.log, sentence,
-             log_str("remote", http_peer(passage->request)));
+    LOG_WARN(&forward->proxy->options.members.log, message,
+             log_str("remote", http_peer(forward->request)));
     buf_append_str(&text, "{\"message\":");
     json_append_string(
-        &text, slice_str(arena_printf(http_arena(passage->request), "httpproxy: %s", sentence)));
+        &text, slice_str(arena_printf(http_arena(forward->request), "httpproxy: %s", message)));
     buf_append_str(&text, "}");
-    reply(passage->proxy, passage->request, status, "application/json", buf_slice(&text));
+    reply(forward->proxy, forward->request, status, "application/json", buf_slice(&text));
     buf_fini(&text);
 }
 
-/* ---- fields ---------------------------------------------------------------------------------- */
+/* ---- header fields ---------------------------------------------------------------------------------- */
 
-/* Is this field meant for one connection alone (RFC 9110 section 7.6.1)? It is by its name, or
- * because the field Connection (`connection`, which may be empty) lists it. */
-static bool is_of_connection(const struct http_field *field, struct slice connection)
+/* Returns true for a hop-by-hop field (RFC 9110 section 7.6.1): one with a well-known name, or one that the
+ * Connection header lists. `connection` is that header's value, and may be empty. */
+static bool is_hop_by_hop(const struct http_field *field, struct slice connection)
 {
     static const char *const names[] = {
         "Connection",
@@ -187,7 +187,7 @@ static bool is_of_connection(const struct http_field *field, struct slice connec
         }
     }
     while (connection.len > 0) {
-        char name[64]; /* those of HTTP are shorter */
+        char name[64]; /* longer than any standard field name */
         struct slice one;
         connection = slice_split(connection, ',', &one);
         while (one.len > 0 && one.data[0] == ' ') {
@@ -201,14 +201,14 @@ static bool is_of_connection(const struct http_field *field, struct slice connec
     return false;
 }
 
-/* What the member gets: the client's, with its address and this proxy's name behind them. False: the request has been here
- * before. */
-static bool take_fields(struct passage *passage)
+/* Builds the header for the member from the client's, adding X-Forwarded-For and Via. Returns false if the
+ * request has passed through this proxy before. */
+static bool take_fields(struct forward *forward)
 {
-    struct http_request *request = passage->request;
+    struct http_request *request = forward->request;
     struct arena *arena = http_arena(request);
     struct slice connection = SLICE_EMPTY;
-    struct slice via = slice_str(passage->proxy->via);
+    struct slice via = slice_str(forward->proxy->via);
     struct buf forwarded = {0};
     struct http_field field;
     size_t count = 0;
@@ -227,8 +227,8 @@ static bool take_fields(struct passage *passage)
             buf_append_slice(&forwarded, field.value);
             buf_append_str(&forwarded, ", ");
         } else if (!http_field_is(&field, "Host") && !http_field_is(&field, "Content-Length") &&
-                   !http_field_is(&field, "Expect") && !is_of_connection(&field, connection)) {
-            all[passage->field_count++] = field;
+                   !http_field_is(&field, "Expect") && !is_hop_by_hop(&field, connection)) {
+            all[forward->field_count++] = field;
         }
     }
     const char *peer = http_peer(request);
@@ -236,29 +236,29 @@ static bool take_fields(struct passage *passage)
     if (port != NULL) {
         bool is_bracketed = peer[0] == '[' && port > peer + 1;
         buf_append(&forwarded, peer + is_bracketed, (size_t)(port - peer) - 2U * is_bracketed);
-        all[passage->field_count++] = (struct http_field){
+        all[forward->field_count++] = (struct http_field){
             SLICE("X-Forwarded-For"),
             slice_of(arena_dup(arena, forwarded.data, forwarded.len), forwarded.len)};
     }
-    all[passage->field_count++] = (struct http_field){SLICE("Via"), via};
-    passage->fields = all;
+    all[forward->field_count++] = (struct http_field){SLICE("Via"), via};
+    forward->fields = all;
     buf_fini(&forwarded);
     return true;
 }
 
-/* What the client gets: the member's, but those that the server here writes itself. */
-static size_t answer_fields(const struct passage *passage, struct http_field *out)
+/* Builds the header for the client from the member's, without the fields that this proxy sets itself. */
+static size_t response_fields(const struct forward *forward, struct http_field *out)
 {
     static const char *const ours[] = {"Content-Length", "Date", "Access-Control-Allow-Headers",
                                        "Access-Control-Allow-Methods",
                                        "Access-Control-Allow-Origin"};
     struct slice connection = SLICE_EMPTY;
     struct http_field field;
-    size_t count = http_cors_fields(cors_of(passage->proxy), passage->request, out);
-    http_call_field(passage->call, "Connection", &connection);
-    for (size_t i = 0; count < ANSWER_FIELDS_MAX && http_call_field_at(passage->call, i, &field);
+    size_t count = http_cors_fields(cors_of(forward->proxy), forward->request, out);
+    http_call_field(forward->call, "Connection", &connection);
+    for (size_t i = 0; count < RESPONSE_FIELDS_MAX && http_call_field_at(forward->call, i, &field);
          i++) {
-        bool is_ours = is_of_connection(&field, connection);
+        bool is_ours = is_hop_by_hop(&field, connection);
         for (size_t k = 0; k < ARRAY_LEN(ours) && !is_ours; k++) {
             is_ours = http_field_is(&field, ours[k]);
         }
@@ -269,130 +269,130 @@ static size_t answer_fields(const struct passage *passage, struct http_field *ou
     return count;
 }
 
-/* ---- the answer ------------------------------------------------------------------------------ */
+/* ---- the response ------------------------------------------------------------------------------ */
 
-static void ask(struct passage *passage);
-static void on_failure(struct passage *passage, bool has_arrived, bool is_stale, const char *why);
+static void send_to_next_member(struct forward *forward);
+static void on_failure(struct forward *forward, bool has_arrived, bool is_stale, const char *why);
 
-/* The client has left, or takes more of the answer. */
+/* Called when the client disconnects, or becomes writable again. */
 static void on_client(struct http_request *request, bool is_gone, void *ctx)
 {
-    struct passage *passage = ctx;
+    struct forward *forward = ctx;
     if (!is_gone) {
-        http_call_pause(passage->call, false);
+        http_call_pause(forward->call, false);
         return;
     }
-    http_call_cancel(&passage->call);
-    buf_fini(&passage->body);
-    if (passage->has_begun) {
+    http_call_cancel(&forward->call);
+    buf_fini(&forward->body);
+    if (forward->has_begun) {
         http_reply_end(request);
     } else {
-        http_reply(request, 503, NULL, 0, SLICE_EMPTY); /* to nobody */
+        http_reply(request, 503, NULL, 0, SLICE_EMPTY); /* only releases the request */
     }
 }
 
 static void on_head(struct http_call *call, unsigned status, void *ctx)
 {
-    struct passage *passage = ctx;
-    struct http_field fields[ANSWER_FIELDS_MAX];
+    struct forward *forward = ctx;
+    struct http_field fields[RESPONSE_FIELDS_MAX];
     struct slice length;
     uint64_t len = 0;
-    passage->call = call;
-    passage->status = status;
+    forward->call = call;
+    forward->status = status;
     if (status == LOOP_DETECTED) {
-        http_call_cancel(&passage->call); /* The body is of no use, and may have any length. */
-        on_failure(passage, false, false, "this URL points to the proxy itself");
+        http_call_cancel(&forward->call); /* The body is of no use, and may have any length. */
+        on_failure(forward, false, false, "this URL points to the proxy itself");
         return;
     }
     bool is_whole = http_call_field(call, "Content-Length", &length) &&
                     slice_to_u64(length, &len) == ERR_OK && len <= WHOLE_MAX;
-    if (is_whole || strcmp(passage->method, "HEAD") == 0) {
-        return; /* on_end() answers */
+    if (is_whole || strcmp(forward->method, "HEAD") == 0) {
+        return; /* on_end() responds */
     }
-    count_handled(passage);
-    passage->has_begun = true;
-    http_reply_begin(passage->request, status, fields, answer_fields(passage, fields), on_client,
-                     passage);
+    count_handled(forward);
+    forward->has_begun = true;
+    http_reply_begin(forward->request, status, fields, response_fields(forward, fields), on_client,
+                     forward);
 }
 
 static void on_body(struct http_call *call, struct slice bytes, void *ctx)
 {
-    struct passage *passage = ctx;
-    if (!passage->has_begun) {
-        buf_append_slice(&passage->body, bytes);
+    struct forward *forward = ctx;
+    if (!forward->has_begun) {
+        buf_append_slice(&forward->body, bytes);
         return;
     }
-    passage->has_passed = true;
-    http_reply_write(passage->request, bytes);
-    if (!http_reply_writable(passage->request)) {
+    forward->has_passed = true;
+    http_reply_write(forward->request, bytes);
+    if (!http_reply_writable(forward->request)) {
         http_call_pause(call, true);
     }
 }
 
-static void reply_whole(struct passage *passage)
+static void reply_whole(struct forward *forward)
 {
-    struct http_field fields[ANSWER_FIELDS_MAX];
-    struct buf kept = passage->body; /* the passage goes with its request */
+    struct http_field fields[RESPONSE_FIELDS_MAX];
+    struct buf kept = forward->body; /* the reply frees `forward` */
     struct slice body = buf_slice(&kept);
     struct slice length;
     uint64_t len = 0;
-    if (strcmp(passage->method, "HEAD") == 0 &&
-        http_call_field(passage->call, "Content-Length", &length) &&
+    if (strcmp(forward->method, "HEAD") == 0 &&
+        http_call_field(forward->call, "Content-Length", &length) &&
         slice_to_u64(length, &len) == ERR_OK) {
-        body.len = (size_t)len; /* of what a GET would get: nothing is sent */
+        body.len = (size_t)len; /* only sets Content-Length; no body is sent */
     }
-    count_handled(passage);
-    http_reply(passage->request, passage->status, fields, answer_fields(passage, fields), body);
+    count_handled(forward);
+    http_reply(forward->request, forward->status, fields, response_fields(forward, fields), body);
     buf_fini(&kept);
 }
 
 /* Handles a failure before any response has been forwarded. `is_stale`: a reused connection was
  * closed, which does not show that the member is down. */
-static void on_failure(struct passage *passage, bool has_arrived, bool is_stale, const char *why)
+static void on_failure(struct forward *forward, bool has_arrived, bool is_stale, const char *why)
 {
-    struct v2_proxy *proxy = passage->proxy;
-    const char *url = passage->urls[passage->next - 1];
-    buf_fini(&passage->body);
+    struct v2_proxy *proxy = forward->proxy;
+    const char *url = forward->urls[forward->next - 1];
+    buf_fini(&forward->body);
     /* After a reboot of the member's host, each idle connection would fail one more request. */
     http_client_close_idle(proxy->http, url);
-    if (is_stale && (passage->is_repeatable || !has_arrived)) {
-        passage->next--; /* The same member gets the request on a new connection. */
-        ask(passage);
+    if (is_stale && (forward->is_repeatable || !has_arrived)) {
+        forward->next--; /* The same member gets the request on a new connection. */
+        send_to_next_member(forward);
         return;
     }
-    count_dropped(passage, "failed_sending_request");
+    count_dropped(forward, "failed_sending_request");
     LOG_WARN(&proxy->options.members.log, "failed to direct request", log_str("endpoint", url),
              log_error(why));
     if (!is_stale) {
         v2_members_failed(proxy->members, url);
     }
-    if (has_arrived && !passage->is_repeatable) {
-        count_dropped(passage, "failed_getting_response");
-        refuse(passage, 502, "a member did not respond; the request may have been applied");
-    } else if (passage->next < passage->url_count) {
-        ask(passage);
+    if (has_arrived && !forward->is_repeatable) {
+        count_dropped(forward, "failed_getting_response");
+        refuse(forward, 502, "a member did not respond; the request may have been applied");
+    } else if (forward->next < forward->url_count) {
+        send_to_next_member(forward);
     } else {
-        count_dropped(passage, "failed_getting_response");
-        refuse(passage, 502,
-               arena_printf(http_arena(passage->request),
-                            "unable to get response from %zu endpoint(s)", passage->url_count));
+        count_dropped(forward, "failed_getting_response");
+        refuse(forward, 502,
+               arena_printf(http_arena(forward->request),
+                            "unable to get response from %zu endpoint(s)", forward->url_count));
     }
 }
 
 static void on_end(struct http_call *call, enum err err, const char *why, void *ctx)
 {
-    struct passage *passage = ctx;
-    passage->call = call; /* for its fields: it is gone when this returns */
-    if (passage->has_begun && (err == ERR_OK || !passage->has_passed)) {
-        /* Compatibility: a long poll whose member goes away ends without an event, and clients ask again. */
-        http_reply_end(passage->request);
-    } else if (passage->has_begun) {
-        http_reply_abort(passage->request);
+    struct forward *forward = ctx;
+    forward->call = call; /* for its header fields; it is freed when this function returns */
+    if (forward->has_begun && (err == ERR_OK || !forward->has_passed)) {
+        /* Compatibility: a long poll whose member fails ends without an event, and the client polls again. */
+        http_reply_end(forward->request);
+    } else if (forward->has_begun) {
+        http_reply_abort(forward->request);
     } else if (err != ERR_OK) {
-        on_failure(passage, http_call_was_sent(call),
+        on_failure(forward, http_call_was_sent(call),
                    http_call_is_reused(call) && err != ERR_TIMEOUT, why);
     } else {
-        reply_whole(passage);
+        reply_whole(forward);
     }
 }
 
@@ -401,19 +401,19 @@ static const struct http_call_handler call_events = {
 
 /* ---- the request ----------------------------------------------------------------------------- */
 
-static void ask(struct passage *passage)
+static void send_to_next_member(struct forward *forward)
 {
-    const struct v2_proxy_options *options = &passage->proxy->options;
-    struct slice body = http_body(passage->request);
+    const struct v2_proxy_options *options = &forward->proxy->options;
+    struct slice body = http_body(forward->request);
     bool has_body =
-        body.len > 0 || strcmp(passage->method, "PUT") == 0 || strcmp(passage->method, "POST") == 0;
+        body.len > 0 || strcmp(forward->method, "PUT") == 0 || strcmp(forward->method, "POST") == 0;
     const struct http_call_options call = {
-        .url = passage->urls[passage->next++],
-        .method = passage->method,
-        .path = passage->target,
-        .host = passage->host,
-        .fields = passage->fields,
-        .field_count = passage->field_count,
+        .url = forward->urls[forward->next++],
+        .method = forward->method,
+        .path = forward->target,
+        .host = forward->host,
+        .fields = forward->fields,
+        .field_count = forward->field_count,
         .body = !has_body           ? SLICE_EMPTY
                 : body.data == NULL ? SLICE("")
                                     : body,
@@ -422,9 +422,9 @@ static void ask(struct passage *passage)
         .write_ns = options->write_ns,
         .silence_ns = options->read_ns,
         .handler = &call_events,
-        .ctx = passage,
+        .ctx = forward,
     };
-    passage->call = http_call_start(passage->proxy->http, &call);
+    forward->call = http_call_start(forward->proxy->http, &call);
 }
 
 static const char *copy(struct arena *arena, struct slice text)
@@ -432,14 +432,14 @@ static const char *copy(struct arena *arena, struct slice text)
     return arena_strndup(arena, (const char *)text.data, text.len);
 }
 
-static void pass_on(struct v2_proxy *proxy, struct http_request *request)
+static void forward_request(struct v2_proxy *proxy, struct http_request *request)
 {
     struct arena *arena = http_arena(request);
-    struct passage *passage = ARENA_NEW(arena, struct passage);
+    struct forward *forward = ARENA_NEW(arena, struct forward);
     struct slice path = http_path(request);
     struct slice query = http_query(request);
     struct slice host = SLICE_EMPTY;
-    *passage = (struct passage){
+    *forward = (struct forward){
         .proxy = proxy,
         .request = request,
         .began_at = loop_now(proxy->options.members.loop),
@@ -447,26 +447,26 @@ static void pass_on(struct v2_proxy *proxy, struct http_request *request)
         .target = arena_printf(arena, "%.*s%s%.*s", (int)path.len, (const char *)path.data,
                                query.len > 0 ? "?" : "", (int)query.len, (const char *)query.data),
     };
-    passage->host = http_header(request, "Host", &host) ? copy(arena, host) : NULL;
-    passage->is_repeatable =
-        strcmp(passage->method, "GET") == 0 || strcmp(passage->method, "HEAD") == 0;
-    metric_add(series_of(proxy, "etcd_proxy_requests_total", labels_of(passage, "", ""),
+    forward->host = http_header(request, "Host", &host) ? copy(arena, host) : NULL;
+    forward->is_repeatable =
+        strcmp(forward->method, "GET") == 0 || strcmp(forward->method, "HEAD") == 0;
+    metric_add(series_of(proxy, "etcd_proxy_requests_total", labels_of(forward, "", ""),
                          "Counter requests incoming by method.", false)
                    ->metric,
                1);
-    if (!take_fields(passage)) {
-        refuse(passage, LOOP_DETECTED,
+    if (!take_fields(forward)) {
+        refuse(forward, LOOP_DETECTED,
                "proxy loop detected: a member advertises an address of this proxy");
         return;
     }
-    passage->url_count = v2_members_urls(proxy->members, arena, &passage->urls);
-    if (passage->url_count == 0) {
-        count_dropped(passage, "zero_endpoints");
-        refuse(passage, 503, "zero endpoints currently available");
+    forward->url_count = v2_members_urls(proxy->members, arena, &forward->urls);
+    if (forward->url_count == 0) {
+        count_dropped(forward, "zero_endpoints");
+        refuse(forward, 503, "zero endpoints currently available");
         return;
     }
-    http_on_gone(request, on_client, passage);
-    ask(passage);
+    http_on_gone(request, on_client, forward);
+    send_to_next_member(forward);
 }
 
 static void reply_metrics(struct v2_proxy *proxy, struct http_request *request)
@@ -521,13 +521,13 @@ static void on_request(struct http_request *request, void *ctx)
     } else if (slice_eq_str(path, "/v2/config/local/proxy")) {
         reply_endpoints(proxy, request);
     } else {
-        pass_on(proxy, request);
+        forward_request(proxy, request);
     }
 }
 
-/* ---- life ------------------------------------------------------------------------------------ */
+/* ---- life cycle ------------------------------------------------------------------------------------ */
 
-/* Compatibility: who connects is served when the members have been asked for, found or not. */
+/* Compatibility: clients are served after the first member list refresh, even if that has failed. */
 static void on_found(void *ctx)
 {
     struct v2_proxy *proxy = ctx;

@@ -1,5 +1,6 @@
-/* A message is the header, the id of the watch, and the events. Only the id differs between receivers: header and
- * events are encoded once, and large events are sent from where they lie, shared by all. */
+/* Encodes and sends watch responses to the proxy's clients. A response consists of a header, the watch ID and
+ * the events. Only the ID differs between receivers, so the header and the events are encoded once, and large
+ * events are shared instead of copied. */
 #include "proxy/watch_feed.h"
 
 #include "base/mem.h"
@@ -13,8 +14,8 @@ enum {
     RESPONSE_EVENTS = 11,
 };
 
-/* Length at which events are cut into fragments, as etcd does with its usual limits: 1.5 MiB of a
- * request, and 512 KiB around it. */
+/* Responses are fragmented at this size, as upstream does with its default limits: 1.5 MiB per request plus 512
+ * KiB of overhead. */
 #define FRAGMENT_MAX ((size_t)2 * 1024 * 1024)
 #define HEAD_MAX ((size_t)128) /* of a message before its events */
 /* A longer message is shared if it will wait in the queue: a copy is faster, but takes more memory than a reference. */
@@ -23,15 +24,15 @@ enum {
  * revision in the header. A client that resumed after that revision would lose the remaining events. */
 #define UPSTREAM_BATCH_REVISIONS 1000
 
-/* Events, encoded; shared by those who are being sent them. */
-struct news_body {
+/* Encoded events, shared by the responses that contain them. */
+struct batch_body {
     size_t refs;
     struct buf bytes;
 };
 
 static void body_unref(void *ctx)
 {
-    struct news_body *body = ctx;
+    struct batch_body *body = ctx;
     if (--body->refs == 0) {
         buf_fini(&body->bytes);
         mem_free(body);
@@ -47,12 +48,12 @@ static bool is_wanted(const Mvccpb__Event *event, unsigned flags)
     return (flags & unwanted) == 0;
 }
 
-static struct news_body *body_new(const struct watch_news *news, unsigned flags, int64_t from)
+static struct batch_body *body_new(const struct feed_batch *batch, unsigned flags, int64_t from)
 {
-    struct news_body *body = NEW(struct news_body);
+    struct batch_body *body = NEW(struct batch_body);
     body->refs = 1;
-    for (size_t i = 0; i < news->response->n_events; i++) {
-        Mvccpb__Event event = *news->response->events[i];
+    for (size_t i = 0; i < batch->response->n_events; i++) {
+        Mvccpb__Event event = *batch->response->events[i];
         if (event.kv->mod_revision < from || !is_wanted(&event, flags)) {
             continue;
         }
@@ -76,38 +77,38 @@ static size_t count_revisions(const Etcdserverpb__WatchResponse *response)
     return count;
 }
 
-void watch_news_init(struct watch_news *news, const Etcdserverpb__WatchResponse *response)
+void feed_batch_init(struct feed_batch *batch, const Etcdserverpb__WatchResponse *response)
 {
-    *news = (struct watch_news){.response = response, .revision_count = count_revisions(response)};
+    *batch = (struct feed_batch){.response = response, .revision_count = count_revisions(response)};
     if (response->n_events > 0) {
-        news->first = response->events[0]->kv->mod_revision;
-        news->last = response->events[response->n_events - 1]->kv->mod_revision;
+        batch->first = response->events[0]->kv->mod_revision;
+        batch->last = response->events[response->n_events - 1]->kv->mod_revision;
     }
     if (response->header != NULL) {
         Etcdserverpb__ResponseHeader header = *response->header;
-        if (news->revision_count == UPSTREAM_BATCH_REVISIONS) {
-            header.revision = news->last;
+        if (batch->revision_count == UPSTREAM_BATCH_REVISIONS) {
+            header.revision = batch->last;
         }
         size_t size = pb_size(&header);
-        uint8_t *at = buf_extend(&news->header, pbwire_bytes_size(RESPONSE_HEADER, size));
+        uint8_t *at = buf_extend(&batch->header, pbwire_bytes_size(RESPONSE_HEADER, size));
         pb_put(pbwire_put_head(at, RESPONSE_HEADER, size), size, &header);
     }
 }
 
-void watch_news_fini(struct watch_news *news)
+void feed_batch_fini(struct feed_batch *batch)
 {
-    for (size_t i = 0; i < RECEIVER_LOOKS; i++) {
-        if (news->bodies[i] != NULL) {
-            body_unref(news->bodies[i]);
+    for (size_t i = 0; i < RECEIVER_ENCODINGS; i++) {
+        if (batch->bodies[i] != NULL) {
+            body_unref(batch->bodies[i]);
         }
     }
-    buf_fini(&news->header);
+    buf_fini(&batch->header);
 }
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
 static void send(struct grpc_call *call, struct slice head, struct slice events,
-                 struct news_body *body)
+                 struct batch_body *body)
 {
     size_t len = head.len + events.len;
     size_t copy_max = grpc_call_queued(call) < GRPC_SEND_HIGH ? GRPC_ROOM_MAX : STALLED_COPY_MAX;
@@ -143,23 +144,24 @@ static size_t fragment_len(struct slice events)
     return len;
 }
 
-void watch_news_send(struct watch_news *news, const struct receiver *receiver)
+void feed_batch_send(struct feed_batch *batch, const struct receiver *receiver)
 {
-    unsigned looks = receiver->flags % RECEIVER_LOOKS;
-    bool is_usual = receiver->next <= news->first;
-    struct news_body *body = is_usual && news->bodies[looks] != NULL
-                                 ? news->bodies[looks]
-                                 : body_new(news, looks, is_usual ? news->first : receiver->next);
+    unsigned encoding = receiver->flags % RECEIVER_ENCODINGS;
+    bool is_usual = receiver->next <= batch->first;
+    struct batch_body *body =
+        is_usual && batch->bodies[encoding] != NULL
+            ? batch->bodies[encoding]
+            : body_new(batch, encoding, is_usual ? batch->first : receiver->next);
     struct slice events = buf_slice(&body->bytes);
     uint8_t head[HEAD_MAX];
-    ASSERT(news->header.len + 2 * (1 + PBWIRE_VARINT_MAX) <= HEAD_MAX);
+    ASSERT(batch->header.len + 2 * (1 + PBWIRE_VARINT_MAX) <= HEAD_MAX);
     while (events.len > 0) {
         uint8_t *at = head;
         bool may_cut = (receiver->flags & RECEIVER_FRAGMENT) != 0 && events.len >= FRAGMENT_MAX;
         size_t len = may_cut ? fragment_len(events) : events.len;
-        if (news->header.len > 0) {
-            memcpy(at, news->header.data, news->header.len);
-            at += news->header.len;
+        if (batch->header.len > 0) {
+            memcpy(at, batch->header.data, batch->header.len);
+            at += batch->header.len;
         }
         at =
             receiver->id == 0 ? at : pbwire_put_uint(at, RESPONSE_WATCH_ID, (uint64_t)receiver->id);
@@ -168,7 +170,7 @@ void watch_news_send(struct watch_news *news, const struct receiver *receiver)
         events = slice_skip(events, len);
     }
     if (is_usual) {
-        news->bodies[looks] = body;
+        batch->bodies[encoding] = body;
     } else {
         body_unref(body);
     }

@@ -1,27 +1,28 @@
-/* A range has one feed that is up to date, which serves nearly all, and perhaps some that still tell history.
+/* A range has one up-to-date feed, which serves nearly all of its receivers, and possibly others that are still
+ * replaying history.
  *
- * When may a receiver go from one feed to another? When the other has told nothing from the receiver's `next` on
- * (invariant 1: then it will tell all of it). `told` is what a feed is known to be complete up to: it follows
- * events and the cluster's regular notes. The answers to requests for progress do not count here: before 3.4.25
- * and 3.5.8 etcd may send them ahead of events.
+ * A receiver may move to a feed that has delivered nothing at or after the receiver's `next`; by invariant 1
+ * (watch_feed.h), the feed then delivers all of that. `synced` is the revision up to which a feed is known to be
+ * complete. It advances with events and periodic progress notifications. Responses to progress requests do not
+ * advance it, because before 3.4.25 and 3.5.8 etcd may send them ahead of events.
  *
- * After a restore, a feed may be ahead of the cluster until client/watcher.h ends it, and would skip the revisions in
- * between. So a receiver only moves to a feed whose position the cluster is known to have reached.
+ * After a restore, a feed may be ahead of the cluster until client/watcher.h ends it, and would skip the
+ * revisions in between. So a receiver only moves to a feed whose position the cluster is known to have reached.
  *
  * The cluster's watch carries the token of its first client, and the cluster cancels it when that user loses the
- * permission. So a range is per principal (logins.h): clients of different users never share a feed. When the token
- * is refused after a while, the feed's other receivers continue with their own, which the cluster checks. */
+ * permission. So a range is per principal (logins.h): clients of different users never share a feed. If the
+ * token is rejected later, the feed's other receivers continue with their own, which the cluster checks. */
 #include "proxy/watch_feed.h"
 
 #include "base/digest.h"
 #include "base/mem.h"
 #include "codec/proto/pb.h"
 
-/* Most revisions that a feed may be behind for others to join it. */
+/* The maximum number of revisions by which a feed may lag for later receivers to join it. */
 #define NEAR_REVISIONS 1000
-#define ASKED_ID (-1) /* of a note that was asked for */
-/* What waits for a client that reads slowly, before it needs its reserve or is taken off its feed. The events themselves are shared. Each
- * return costs the cluster a new watch. */
+#define PROGRESS_RESPONSE_ID (-1) /* the watch ID in the response to a progress request */
+/* The bytes queued for a slow client before it needs its reserve or is taken off its feed. The events themselves
+ * are shared. Each rejoin costs the cluster a new watch. */
 #define RECEIVER_QUEUE_MAX ((uint64_t)1024 * 1024)
 /* The maximum number of dedicated streams. Each may buffer an HTTP/2 window, usually 4 MiB. Further
  * slow receivers catch up on the shared stream, which cannot pause: they are taken off again
@@ -39,10 +40,10 @@
 
 /* A stream of watches in the cluster, with one token. */
 struct upstream {
-    struct map_node node;    /* hub->upstreams, if it is shared */
-    struct list idle_link;   /* hub->idle */
-    struct list resume_link; /* hub->resuming */
-    struct list ask_link;    /* hub->asking */
+    struct map_node node;      /* hub->upstreams, if it is shared */
+    struct list idle_link;     /* hub->idle */
+    struct list resume_link;   /* hub->resuming */
+    struct list progress_link; /* hub->progress_queue */
     struct buf token;
     struct client_watcher *watcher;
     size_t feed_count;
@@ -52,6 +53,7 @@ struct upstream {
     bool is_paused;    /* The feed's only receiver is not writable. */
 };
 
+/* A watched key range of one principal, and the feeds that serve it. */
 struct feed_range {
     struct map_node node; /* hub->ranges */
     struct buf key;
@@ -69,27 +71,28 @@ struct watch_feed {
     struct client_watch *watch;
     struct list receivers;
     size_t receiver_count;
-    int64_t next;     /* behind the last event told; at first its start */
-    int64_t told;     /* at least next - 1 */
-    int64_t asked;    /* the same, as the cluster answered when asked */
-    int64_t target;   /* the store's newest revision when it began */
-    uint64_t term;    /* of the last response; 0: there was none */
-    bool is_for_slow; /* It was made for a receiver that had been taken off. */
+    int64_t next;   /* the revision after the last event delivered; initially the start revision */
+    int64_t synced; /* all events up to here are delivered; at least next - 1 */
+    int64_t progress_revision; /* the highest revision in a response to a progress request */
+    int64_t target;            /* the store's newest revision when it began */
+    uint64_t term;             /* of the last response; 0: there was none */
+    bool is_for_slow;          /* It was made for a receiver that had been taken off. */
 };
 
 struct feed_hub {
     struct grpc_proxy *proxy;
     struct map ranges;
     uint64_t seed;
-    struct map upstreams; /* the shared ones, by token */
-    struct list idle;     /* upstreams that wait for `sweep` */
-    struct list resuming; /* for `resume` */
-    struct list asking;   /* for `ask` */
-    struct task ask;      /* Sends one progress request on a stream, for all its feeds. */
-    struct task sweep;    /* closes those without a feed: not from inside their callbacks */
-    struct task resume;   /* Resumes streams, because that delivers events to receivers. */
+    struct map upstreams;         /* the shared ones, by token */
+    struct list idle;             /* upstreams that wait for `sweep` */
+    struct list resuming;         /* for `resume` */
+    struct list progress_queue;   /* for `request_progress` */
+    struct task request_progress; /* Sends one progress request on a stream, for all its feeds. */
+    struct task sweep;  /* Closes streams without a feed, which their own callbacks must not do. */
+    struct task resume; /* Resumes streams, because that delivers events to receivers. */
     size_t dedicated_count;
-    struct task answer; /* progress, when all feeds have been told */
+    /* Responds to clients' progress requests, after all feeds are updated. */
+    struct task report_progress;
     size_t feed_count;
     size_t receiver_count; /* on feeds */
     struct metric *coalescing;
@@ -153,7 +156,7 @@ static struct upstream *upstream_new(struct feed_hub *hub, struct slice token)
     client_watcher_use_token(upstream->watcher, token);
     list_init(&upstream->idle_link);
     list_init(&upstream->resume_link);
-    list_init(&upstream->ask_link);
+    list_init(&upstream->progress_link);
     return upstream;
 }
 
@@ -215,12 +218,12 @@ static void resume_upstreams(struct task *task)
     }
 }
 
-static void ask_upstreams(struct task *task)
+static void send_progress_requests(struct task *task)
 {
-    struct feed_hub *hub = CONTAINER_OF(task, struct feed_hub, ask);
-    while (!list_empty(&hub->asking)) {
-        struct list *node = list_pop(&hub->asking);
-        client_watcher_progress(CONTAINER_OF(node, struct upstream, ask_link)->watcher);
+    struct feed_hub *hub = CONTAINER_OF(task, struct feed_hub, request_progress);
+    while (!list_empty(&hub->progress_queue)) {
+        struct list *node = list_pop(&hub->progress_queue);
+        client_watcher_progress(CONTAINER_OF(node, struct upstream, progress_link)->watcher);
     }
 }
 
@@ -238,7 +241,7 @@ static void sweep(struct task *task)
             map_remove(&hub->upstreams, &upstream->node);
         }
         list_del(&upstream->resume_link);
-        list_del(&upstream->ask_link);
+        list_del(&upstream->progress_link);
         client_watcher_free(&upstream->watcher);
         buf_fini(&upstream->token);
         mem_free(upstream);
@@ -255,7 +258,7 @@ static void feed_attach(struct watch_feed *feed, struct upstream *upstream, bool
     const struct client_watch_options options = {
         .key = buf_slice(&feed->range->key),
         .range_end = buf_slice(&feed->range->range_end),
-        .start_revision = feed->told + 1,
+        .start_revision = feed->synced + 1,
         .prev_kv = true, /* some receiver may want it */
         .progress_notify = true,
         .fragment = true,
@@ -282,7 +285,7 @@ static struct watch_feed *feed_new(struct feed_hub *hub, struct feed_range *rang
     feed->hub = hub;
     feed->range = range;
     feed->next = next;
-    feed->told = next - 1;
+    feed->synced = next - 1;
     feed->target = newest;
     list_init(&feed->receivers);
     range->refs++;
@@ -305,7 +308,7 @@ static void feed_free(struct watch_feed *feed)
 /* A feed on a dedicated stream may lag by any amount, because it follows a slow client. */
 static bool is_near(const struct watch_feed *feed)
 {
-    return !feed->upstream->is_dedicated && feed->target - feed->told <= NEAR_REVISIONS;
+    return !feed->upstream->is_dedicated && feed->target - feed->synced <= NEAR_REVISIONS;
 }
 
 static void put_on(struct watch_feed *feed, struct receiver *receiver)
@@ -332,13 +335,13 @@ static void take_off(struct receiver *receiver)
 /* Returns true if the feed's watch would not resume after a later revision than this. */
 static bool is_within(const struct watch_feed *feed, int64_t revision)
 {
-    return MAX(feed->told, feed->asked) <= revision;
+    return MAX(feed->synced, feed->progress_revision) <= revision;
 }
 
 /* Returns the highest revision that the feed takes the cluster to have reached. */
 static int64_t horizon(const struct watch_feed *feed)
 {
-    return MAX(MAX(feed->told, feed->asked), feed->target);
+    return MAX(MAX(feed->synced, feed->progress_revision), feed->target);
 }
 
 enum arrival {
@@ -373,20 +376,20 @@ static void find_feed(struct feed_hub *hub, struct receiver *receiver, int64_t n
     put_on(feed, receiver);
 }
 
-/* Merges two feeds that have told the same events. */
+/* Merges two feeds that have delivered the same events. */
 static void merge(struct watch_feed *from, struct watch_feed *to)
 {
     LIST_FOR_EACH (&from->receivers, node) {
         struct receiver *receiver = CONTAINER_OF(node, struct receiver, feed_link);
         take_off(receiver);
-        receiver->next = MAX(receiver->next, from->told + 1);
+        receiver->next = MAX(receiver->next, from->synced + 1);
         put_on(to, receiver);
     }
     feed_free(from);
 }
 
-/* The feed is further than it was: without receivers it ends, and when it has caught up with another, or that one
- * with it, the smaller joins the larger. */
+/* Called after a feed has advanced. If it is level with another feed, the one with fewer receivers is merged
+ * into the other. A feed without receivers is freed. */
 static void settle(struct watch_feed *feed)
 {
     struct watch_feed *other = NULL;
@@ -398,7 +401,7 @@ static void settle(struct watch_feed *feed)
         if (++searched > FEEDS_SEARCHED_MAX) {
             break;
         }
-        if (one != feed && feed->told + 1 >= one->next && one->told + 1 >= feed->next &&
+        if (one != feed && feed->synced + 1 >= one->next && one->synced + 1 >= feed->next &&
             is_within(one, horizon(feed)) && is_within(feed, horizon(one))) {
             other = one;
         }
@@ -412,7 +415,7 @@ static void settle(struct watch_feed *feed)
     }
 }
 
-/* ---- news from the cluster ------------------------------------------------------------------- */
+/* ---- responses from the cluster ------------------------------------------------------------------- */
 
 static void strip_keys(struct slice prefix, const Etcdserverpb__WatchResponse *response)
 {
@@ -445,9 +448,9 @@ static void pace_dedicated(struct watch_feed *feed)
 
 /* The proxy does not learn of compactions, so it uses the reserve whenever a live event would be left to the history. */
 static bool has_room(const struct watch_feed *feed, const struct receiver *receiver,
-                     const struct watch_news *news)
+                     const struct feed_batch *batch)
 {
-    bool is_history = news->last <= feed->target;
+    bool is_history = batch->last <= feed->target;
     if (grpc_call_writable(receiver->call)) {
         return true;
     }
@@ -462,34 +465,34 @@ static bool has_room(const struct watch_feed *feed, const struct receiver *recei
 
 static void on_events(struct watch_feed *feed, const Etcdserverpb__WatchResponse *response)
 {
-    struct watch_news news;
+    struct feed_batch batch;
     /* A pending progress response would be out of date after these events. */
-    if (!list_empty(&feed->hub->answer.link)) {
-        loop_task_remove(&feed->hub->answer);
+    if (!list_empty(&feed->hub->report_progress.link)) {
+        loop_task_remove(&feed->hub->report_progress);
         proxy__watch_progress(feed->hub->proxy);
     }
     strip_keys(feed->hub->proxy->rewriting.prefix, response);
-    watch_news_init(&news, response);
+    feed_batch_init(&batch, response);
     metric_add(feed->hub->events, (double)feed->receiver_count - 1);
     LIST_FOR_EACH (&feed->receivers, node) {
         struct receiver *receiver = CONTAINER_OF(node, struct receiver, feed_link);
-        if (receiver->next > news.last) {
+        if (receiver->next > batch.last) {
             continue;
         }
         receiver->has_begun = true;
-        if (!has_room(feed, receiver, &news)) {
+        if (!has_room(feed, receiver, &batch)) {
             take_off(receiver); /* until there is room, and feed_hub_rejoin() */
             proxy__watch_waits(receiver);
             continue;
         }
         proxy__watch_served(receiver);
-        watch_news_send(&news, receiver);
-        *receiver->responses += news.revision_count;
-        receiver->next = news.last + 1;
+        feed_batch_send(&batch, receiver);
+        *receiver->responses += batch.revision_count;
+        receiver->next = batch.last + 1;
     }
-    feed->next = MAX(feed->next, news.last + 1);
-    feed->told = MAX(feed->told, news.last);
-    watch_news_fini(&news);
+    feed->next = MAX(feed->next, batch.last + 1);
+    feed->synced = MAX(feed->synced, batch.last);
+    feed_batch_fini(&batch);
     pace_dedicated(feed);
     settle(feed);
 }
@@ -498,12 +501,12 @@ static void on_progress(struct watch_feed *feed, const Etcdserverpb__WatchRespon
 {
     struct feed_hub *hub = feed->hub;
     int64_t revision = response->header == NULL ? 0 : response->header->revision;
-    if (response->watch_id == ASKED_ID) {
-        feed->asked = MAX(feed->asked, revision);
-        loop_task_add(hub->proxy->loop, LOOP_STEP, &hub->answer);
+    if (response->watch_id == PROGRESS_RESPONSE_ID) {
+        feed->progress_revision = MAX(feed->progress_revision, revision);
+        loop_task_add(hub->proxy->loop, LOOP_STEP, &hub->report_progress);
         return;
     }
-    feed->told = MAX(feed->told, revision);
+    feed->synced = MAX(feed->synced, revision);
     LIST_FOR_EACH (&feed->receivers, node) {
         struct receiver *receiver = CONTAINER_OF(node, struct receiver, feed_link);
         proxy__watch_served(receiver);
@@ -519,8 +522,8 @@ static void on_progress(struct watch_feed *feed, const Etcdserverpb__WatchRespon
     settle(feed);
 }
 
-/* Receivers that cannot be served any more are told; the others get a feed of their own. A start
- * that was refused as compacted is not tried again. */
+/* Handles the end of the feed's watch. Receivers that cannot continue are canceled, and the others move to
+ * another feed. A start revision that was rejected as compacted is not retried. */
 static void on_end(struct watch_feed *feed, const struct client_watch_update *update)
 {
     struct feed_hub *hub = feed->hub;
@@ -544,7 +547,7 @@ static void on_end(struct watch_feed *feed, const struct client_watch_update *up
             list_add_tail(&left, &receiver->feed_link);
         }
     }
-    list_del(&feed->link); /* none of them is to find it */
+    list_del(&feed->link); /* so that find_feed() does not choose it */
     for (struct list *node = list_pop(&left); node != NULL; node = list_pop(&left)) {
         struct receiver *receiver = CONTAINER_OF(node, struct receiver, feed_link);
         find_feed(hub, receiver, feed->target, ARRIVAL_ORPHANED);
@@ -567,9 +570,9 @@ static void on_update(struct client_watch *, const struct client_watch_update *u
     }
 }
 
-static void answer(struct task *task)
+static void report_progress(struct task *task)
 {
-    proxy__watch_progress(CONTAINER_OF(task, struct feed_hub, answer)->proxy);
+    proxy__watch_progress(CONTAINER_OF(task, struct feed_hub, report_progress)->proxy);
 }
 
 /* ---- for clients' streams -------------------------------------------------------------------- */
@@ -603,7 +606,7 @@ void feed_hub_rejoin(struct feed_hub *hub, struct receiver *receiver)
         if (++searched > FEEDS_SEARCHED_MAX) {
             break;
         }
-        newest = MAX(newest, CONTAINER_OF(node, struct watch_feed, link)->told);
+        newest = MAX(newest, CONTAINER_OF(node, struct watch_feed, link)->synced);
     }
     find_feed(hub, receiver, newest, ARRIVAL_SLOW);
 }
@@ -624,21 +627,22 @@ void feed_hub_leave(struct feed_hub *hub, struct receiver *receiver)
     receiver->range = NULL;
 }
 
-void watch_receiver_ask(const struct receiver *receiver)
+void watch_receiver_request_progress(const struct receiver *receiver)
 {
     if (receiver->feed != NULL) {
         struct feed_hub *hub = receiver->feed->hub;
-        defer(hub, &hub->asking, &receiver->feed->upstream->ask_link, LOOP_STEP, &hub->ask);
+        defer(hub, &hub->progress_queue, &receiver->feed->upstream->progress_link, LOOP_STEP,
+              &hub->request_progress);
     }
 }
 
-int64_t watch_receiver_told(const struct receiver *receiver)
+int64_t watch_receiver_revision(const struct receiver *receiver)
 {
     const struct watch_feed *feed = receiver->feed;
-    if (feed == NULL || (!receiver->has_begun && feed->asked < receiver->next - 1)) {
+    if (feed == NULL || (!receiver->has_begun && feed->progress_revision < receiver->next - 1)) {
         return 0;
     }
-    return MAX(MAX(feed->told, feed->asked), receiver->next - 1);
+    return MAX(MAX(feed->synced, feed->progress_revision), receiver->next - 1);
 }
 
 uint64_t watch_receiver_term(const struct receiver *receiver)
@@ -664,11 +668,11 @@ struct feed_hub *feed_hub_new(struct grpc_proxy *proxy)
     map_init(&hub->upstreams);
     list_init(&hub->idle);
     list_init(&hub->resuming);
-    list_init(&hub->asking);
-    task_init(&hub->ask, ask_upstreams);
+    list_init(&hub->progress_queue);
+    task_init(&hub->request_progress, send_progress_requests);
     task_init(&hub->sweep, sweep);
     task_init(&hub->resume, resume_upstreams);
-    task_init(&hub->answer, answer);
+    task_init(&hub->report_progress, report_progress);
     hub->coalescing = metrics_gauge(proxy->metrics, "etcd_grpc_proxy_watchers_coalescing_total",
                                     "Total number of current watchers coalescing", "");
     hub->events = metrics_counter(proxy->metrics, "etcd_grpc_proxy_events_coalescing_total",

@@ -1,20 +1,21 @@
-/* Watches of many clients that share few of the cluster's.
+/* Coalesces the watches of many clients into few watches in the cluster.
  *
- * A feed is one watch in the cluster; its receivers are watches of clients, all of the same range and user.
- * A receiver has its own start, its own filters and its own pace. A receiver with a start that the
- * running feed has not passed is served by it; one that asks for older events gets a feed that
- * begins there, and moves to the running one as soon as nothing between the two can be missed. A
- * receiver whose client does not read is taken off, so that it holds up nobody and no memory, and
- * resumes where it stopped when its client reads again. The feed that it then gets has a stream of its
- * own, which pauses for it, so the cluster sends the history once and at the client's pace.
+ * A feed is one watch in the cluster. Its receivers are clients' watches with the same range and user, each with its
+ * own start revision, filters and pace. The hub holds all feeds.
  *
- * No event is lost, told twice or out of order, because of these invariants:
- *  1. A feed tells every event of its range from its start on, in order; `next` is behind the last one.
- *  2. A receiver's `next` is behind everything it has been told, and never below its feed's. It is told nothing of
- *     earlier revisions.
+ * A receiver joins the running feed if that has not passed its start revision. A receiver that needs older events
+ * gets a new feed, and moves to the running one as soon as it can miss nothing. A receiver whose client does not read
+ * is taken off its feed, so that it delays no others and holds no memory. When the client reads again, the receiver
+ * resumes on a feed with a dedicated stream, which pauses for it. So the cluster sends the history once, at the
+ * client's pace.
  *
- * Ownership: a receiver belongs to its client's stream (watch_serve.c), which leaves the hub before it is freed.
- * Threads:   loop thread only. Receivers are told from the loop, never from inside of these functions. */
+ * No event is lost, duplicated or reordered, because of these invariants:
+ *  1. A feed delivers every event of its range from its start on, in order. Its `next` follows the last one.
+ *  2. A receiver's `next` follows every event delivered to it, and is never below its feed's. It gets no event of an
+ *     earlier revision.
+ *
+ * Ownership: a receiver belongs to its client's stream (watch_serve.c), and leaves the hub before it is freed.
+ * Threads:   loop thread only. Events are delivered from the loop, never from inside these functions. */
 #ifndef PROXY_WATCH_FEED_H
 #define PROXY_WATCH_FEED_H
 
@@ -30,11 +31,11 @@ enum receiver_flags {
     RECEIVER_PREV_KV = 1 << 0,
     RECEIVER_NO_PUT = 1 << 1,
     RECEIVER_NO_DELETE = 1 << 2,
-    RECEIVER_PROGRESS = 1 << 3, /* wants notes of how far it is */
-    RECEIVER_FRAGMENT = 1 << 4, /* takes large sets of events in pieces */
+    RECEIVER_PROGRESS = 1 << 3, /* wants periodic progress notifications */
+    RECEIVER_FRAGMENT = 1 << 4, /* accepts fragmented responses */
 };
-/* The flags below this one decide what an event looks like. */
-#define RECEIVER_LOOKS 8
+/* The number of combinations of the first three flags, which determine how events are encoded. */
+#define RECEIVER_ENCODINGS 8
 
 struct receiver {
     /* Set by the stream. */
@@ -47,7 +48,7 @@ struct receiver {
     struct list link;
     struct map_node node;
     struct list wait_link; /* on the stream's list of those that wait for the client to read */
-    bool is_rejoining;     /* it is back on a feed, which has told it nothing yet */
+    bool is_rejoining;     /* it has rejoined a feed, which has delivered nothing to it yet */
     /* Set by the hub. */
     struct feed_range *range;
     struct watch_feed *feed; /* NULL: taken off */
@@ -59,8 +60,9 @@ struct receiver {
 
 struct feed_hub *feed_hub_new(struct grpc_proxy *proxy);
 
-/* key and range_end as in a request, with the namespace before them. From revision `next` on (at least 1). `newest`:
- * what the store had lately, to tell history from news. */
+/* Adds a receiver for the events from revision `next` (at least 1) on. `key` and `range_end` are as in a
+ * request, and include the namespace. `newest` is a recent store revision, which separates history from live
+ * events. */
 void feed_hub_join(struct feed_hub *hub, struct receiver *receiver, struct slice key,
                    struct slice range_end, int64_t next, int64_t newest);
 /* Call it after proxy__watch_waits(), when the receiver's client is writable again. Puts the receiver back on a feed if it was
@@ -68,44 +70,44 @@ void feed_hub_join(struct feed_hub *hub, struct receiver *receiver, struct slice
 void feed_hub_rejoin(struct feed_hub *hub, struct receiver *receiver);
 /* Safe when it never joined. */
 void feed_hub_leave(struct feed_hub *hub, struct receiver *receiver);
-/* Asks the cluster how far the receiver's feed is; proxy__watch_progress() comes when it has said so.
- * The calls of one event-loop iteration share one request on each of the cluster's streams. */
-void watch_receiver_ask(const struct receiver *receiver);
-/* All events up to this revision have been told to the receiver. Returns 0 if it was taken off, or if the
- * cluster is not known to have reached its start. */
-int64_t watch_receiver_told(const struct receiver *receiver);
+/* Requests the progress of the receiver's feed from the cluster. proxy__watch_progress() is called on the
+ * response. The calls of one event-loop iteration share one request on each of the cluster's streams. */
+void watch_receiver_request_progress(const struct receiver *receiver);
+/* Returns the revision up to which the receiver has all events, or 0 if it was taken off or the cluster is not
+ * known to have reached its start. */
+int64_t watch_receiver_revision(const struct receiver *receiver);
 /* Returns the Raft term that the cluster has last reported for the receiver's watch, or 0. */
 uint64_t watch_receiver_term(const struct receiver *receiver);
 
 /* ---- watch_serve.c, called by the hub ---------------------------------------------------------- */
 
-/* The watch is over: compacted away, or refused. The hub has let go of the receiver, which is freed. */
+/* Cancels a watch that was compacted or rejected, and frees the receiver, which the hub has released. */
 void proxy__watch_ended(struct receiver *receiver, int64_t compact_revision, const char *reason);
 /* The receiver was taken off, or its feed has paused for it. */
 void proxy__watch_waits(struct receiver *receiver);
-/* The receiver's feed has had news for it. */
+/* The receiver's feed has delivered events or a progress notification. */
 void proxy__watch_served(struct receiver *receiver);
-/* Feeds know more of how far they are. */
+/* The progress of some feeds has advanced, so pending progress requests may be complete. */
 void proxy__watch_progress(struct grpc_proxy *proxy);
 
 /* ---- watch_event.c: what receivers are sent ---------------------------------------------------- */
 
-/* One response of the cluster on its way to many receivers. Its events are encoded once for all who want them
- * alike. */
-struct watch_news {
+/* One response of the cluster, to be sent to many receivers. Its events are encoded once per combination of
+ * filters and prev_kv. */
+struct feed_batch {
     const Etcdserverpb__WatchResponse *response;
     int64_t first; /* revisions of its events */
     int64_t last;
     size_t revision_count;
-    struct buf header; /* of each message: the field `header` */
-    struct news_body *bodies[RECEIVER_LOOKS];
+    struct buf header; /* the encoded `header` field of each message */
+    struct batch_body *bodies[RECEIVER_ENCODINGS];
 };
 
-void watch_news_init(struct watch_news *news, const Etcdserverpb__WatchResponse *response);
-void watch_news_fini(struct watch_news *news);
+void feed_batch_init(struct feed_batch *batch, const Etcdserverpb__WatchResponse *response);
+void feed_batch_fini(struct feed_batch *batch);
 /* Sends the events from the receiver's `next` on. */
-void watch_news_send(struct watch_news *news, const struct receiver *receiver);
-/* A message without events. */
+void feed_batch_send(struct feed_batch *batch, const struct receiver *receiver);
+/* Sends a response without events. */
 void watch_send(struct grpc_call *call, const Etcdserverpb__WatchResponse *response);
 
 #endif

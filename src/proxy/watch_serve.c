@@ -1,10 +1,10 @@
-/* etcdserverpb.Watch: a client's stream of watches.
+/* etcdserverpb.Watch in the proxy: serves one client's stream of watches from the shared feeds (watch_feed.h).
  *
- * Before a watch begins, the cluster is asked with the client's token for a count of the range. The answer says
- * whether the client may read it, and the store's revision: a watch from now on begins behind that. Clients match
- * answers to requests by their order, so the stream is not read while one is under way.
+ * Before a watch is created, a count-only Range request with the client's token (the check) verifies the
+ * permission. It also returns the store's revision, after which a watch without a start revision begins. Clients
+ * match responses to requests by order, so the stream's input pauses while a check is in flight.
  *
- * Invariants: "created" comes before any event of its watch, and after "canceled" comes nothing. */
+ * Invariants: "created" precedes every event of its watch, and nothing follows "canceled". */
 #include "proxy/watch_feed.h"
 
 #include "base/mem.h"
@@ -17,8 +17,8 @@
 /* A linearizable check is repeated as a serializable one after this time, because a member creates watches without
  * a quorum. */
 #define QUORUM_WAIT_NS (1500 * NS_PER_MS)
-#define ASK_AGAIN_NS (100 * NS_PER_MS)
-#define WATCH_URGENCY 2 /* RFC 9218: before replies in bulk, as at a member */
+#define PROGRESS_RETRY_NS (100 * NS_PER_MS)
+#define WATCH_URGENCY 2 /* RFC 9218: ahead of bulk responses, as at a member */
 /* Watches of one stream that have returned to a feed and wait for their first events; the next ones
  * follow as these arrive. If all returned together, most would be taken off again before their turn,
  * each time the stream's queue fills. */
@@ -37,15 +37,16 @@ struct watch_call {
     struct task rejoin;
     struct map ids;
     int64_t next_id;
-    Etcdserverpb__ResponseHeader header; /* whose cluster it is, as last heard */
-    struct list asking_link; /* on proxy->asking while its client waits for a progress note */
-    mono_ns asked_at;        /* When the pending request was first forwarded. */
-    bool must_ask_again;     /* The client has sent another progress request meanwhile. */
-    /* The watch that is being made. */
+    Etcdserverpb__ResponseHeader header; /* the last header received from the cluster */
+    struct list progress_link; /* on proxy->progress_waiters while a progress request is pending */
+    mono_ns progress_requested_at; /* When the pending request was first forwarded. */
+    bool must_request_again;       /* The client has sent another progress request meanwhile. */
+    /* The check for the watch that is being created. */
     struct client_call check;
     struct buf check_request;
-    struct arena arena;                       /* its request */
-    Etcdserverpb__WatchCreateRequest *create; /* NULL: only the revision is asked for */
+    struct arena arena; /* its request */
+    /* NULL: the check only fetches the revision for a progress request */
+    Etcdserverpb__WatchCreateRequest *create;
     bool is_checking;
     bool needs_quorum; /* The check is linearizable. */
     struct leader_dependent leader;
@@ -95,9 +96,9 @@ static void receiver_free(struct watch_call *w, struct receiver *receiver)
     mem_free(receiver);
 }
 
-/* ---- the life of a stream -------------------------------------------------------------------- */
+/* ---- life cycle of a stream -------------------------------------------------------------------- */
 
-static void forget(struct watch_call *w)
+static void stream_free(struct watch_call *w)
 {
     loop_task_remove(&w->ending);
     leader_dependent_fini(&w->leader);
@@ -106,18 +107,18 @@ static void forget(struct watch_call *w)
         receiver_free(w, CONTAINER_OF(node, struct receiver, link));
     }
     loop_task_remove(&w->rejoin);
-    list_del(&w->asking_link);
+    list_del(&w->progress_link);
     map_fini(&w->ids);
     buf_fini(&w->check_request);
     arena_fini(&w->arena);
     mem_free(w);
 }
 
-static void end(struct watch_call *w, uint32_t status, const char *message)
+static void end_stream(struct watch_call *w, uint32_t status, const char *message)
 {
     struct grpc_call *call = w->call;
-    char *copy = mem_strdup(message); /* may lie in what is freed */
-    forget(w);
+    char *copy = mem_strdup(message); /* `message` may belong to `w` */
+    stream_free(w);
     proxy__finish(call, status, copy);
     mem_free(copy);
 }
@@ -128,7 +129,7 @@ static void on_ending(struct task *task)
     if (w->is_checking) {
         client_call_abort(&w->check); /* on_checked() ends it */
     } else {
-        end(w, w->end_status, w->end_message);
+        end_stream(w, w->end_status, w->end_message);
     }
 }
 
@@ -175,7 +176,7 @@ static void on_start(struct grpc_call *call)
     etcdserverpb__response_header__init(&w->header);
     list_init(&w->receivers);
     list_init(&w->waiting);
-    list_init(&w->asking_link);
+    list_init(&w->progress_link);
     map_init(&w->ids);
     arena_init(&w->arena);
     grpc_call_set_data(call, w);
@@ -183,7 +184,7 @@ static void on_start(struct grpc_call *call)
     grpc_call_urgency(call, WATCH_URGENCY);
 }
 
-/* ---- making a watch -------------------------------------------------------------------------- */
+/* ---- creating a watch -------------------------------------------------------------------------- */
 
 /* A response that the proxy makes must not have an older term than the events before it: clients take that
  * for a stale member. */
@@ -222,7 +223,7 @@ static unsigned flags_of(const Etcdserverpb__WatchCreateRequest *create)
                      (create->progress_notify ? RECEIVER_PROGRESS : 0u) |
                      (create->fragment ? RECEIVER_FRAGMENT : 0u);
     for (size_t i = 0; i < create->n_filters; i++) {
-        int filter = (int)create->filters[i]; /* what etcd does not know it passes over */
+        int filter = (int)create->filters[i]; /* As upstream, unknown filters are ignored. */
         if (filter == ETCDSERVERPB__WATCH_CREATE_REQUEST__FILTER_TYPE__NOPUT) {
             flags |= RECEIVER_NO_PUT;
         } else if (filter == ETCDSERVERPB__WATCH_CREATE_REQUEST__FILTER_TYPE__NODELETE) {
@@ -232,8 +233,9 @@ static unsigned flags_of(const Etcdserverpb__WatchCreateRequest *create)
     return flags;
 }
 
-/* Sends a progress note: the watch, or with ID_NONE every watch of the stream, is complete up to the header's revision. */
-static void send_note(struct watch_call *w, int64_t id, Etcdserverpb__ResponseHeader header)
+/* Sends a progress notification: the watch, or with ID_NONE every watch of the stream, is complete up to the
+ * header's revision. */
+static void send_progress(struct watch_call *w, int64_t id, Etcdserverpb__ResponseHeader header)
 {
     Etcdserverpb__WatchResponse response;
     etcdserverpb__watch_response__init(&response);
@@ -242,7 +244,7 @@ static void send_note(struct watch_call *w, int64_t id, Etcdserverpb__ResponseHe
     watch_send(w->call, &response);
 }
 
-static void begin(struct watch_call *w, Etcdserverpb__ResponseHeader *header)
+static void begin_watch(struct watch_call *w, Etcdserverpb__ResponseHeader *header)
 {
     const Etcdserverpb__WatchCreateRequest *create = w->create;
     struct receiver *receiver = NEW(struct receiver);
@@ -267,13 +269,14 @@ static void begin(struct watch_call *w, Etcdserverpb__ResponseHeader *header)
                   next, header->revision);
 }
 
-/* A right that is missing is told with the watch; without a cluster the stream ends, and its client opens another. */
+/* A rejection, such as a missing permission, cancels only the new watch. If the cluster is unavailable, the
+ * stream ends, and its client opens another. */
 static void check_failed(struct watch_call *w, const struct client_result *result)
 {
     struct buf reason = {0};
     if (result->status == GRPC_UNAVAILABLE || result->status == GRPC_DEADLINE_EXCEEDED ||
         result->status == GRPC_CANCELED) {
-        end(w, result->status, result->message);
+        end_stream(w, result->status, result->message);
         return;
     }
     client_error_format(result->status, result->message, &reason);
@@ -294,9 +297,9 @@ static void on_checked(struct client_call *check, const struct client_result *re
     struct errbuf why;
     w->is_checking = false;
     if (grpc_call_canceled(w->call)) {
-        end(w, GRPC_CANCELED, "");
+        end_stream(w, GRPC_CANCELED, "");
     } else if (w->end_message != NULL) {
-        end(w, w->end_status, w->end_message);
+        end_stream(w, w->end_status, w->end_message);
     } else if (w->needs_quorum &&
                (result->status == GRPC_DEADLINE_EXCEEDED || result->status == GRPC_UNAVAILABLE)) {
         w->proxy->lacks_quorum_until = loop_now(w->proxy->loop) + 2 * QUORUM_WAIT_NS;
@@ -307,19 +310,19 @@ static void on_checked(struct client_call *check, const struct client_result *re
                                 CLIENT_REPLY_LIMITS, &range, &why) != ERR_OK ||
                range->header == NULL || range->header->revision < 0 ||
                range->header->revision == INT64_MAX) {
-        end(w, GRPC_INTERNAL, "grpc: failed to unmarshal the received message");
+        end_stream(w, GRPC_INTERNAL, "grpc: failed to unmarshal the received message");
     } else {
         w->header = *range->header;
         if (w->create != NULL) {
-            begin(w, range->header);
+            begin_watch(w, range->header);
         } else {
-            send_note(w, ID_NONE, *range->header);
+            send_progress(w, ID_NONE, *range->header);
         }
-        grpc_call_pause(w->call, !grpc_call_writable(w->call)); /* may hand over the next request */
+        grpc_call_pause(w->call, !grpc_call_writable(w->call)); /* may deliver the next request */
     }
 }
 
-/* Without a token there is nothing to check but whether one is needed, and one key is counted faster. */
+/* Without a token, the check only shows whether one is required, so it counts a single key, which is faster. */
 static void start_check(struct watch_call *w, bool needs_quorum)
 {
     Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
@@ -366,7 +369,7 @@ static bool is_empty(struct slice key, struct slice range_end)
 static void create(struct watch_call *w, Etcdserverpb__WatchCreateRequest *request)
 {
     if (request->key.len == 0) {
-        request->key = pb_binary(SLICE("\0")); /* as etcd */
+        request->key = pb_binary(SLICE("\0")); /* as upstream */
     }
     if (is_empty(pb_bytes(request->key), pb_bytes(request->range_end))) {
         refuse(w, "mvcc: watcher range is empty");
@@ -375,7 +378,7 @@ static void create(struct watch_call *w, Etcdserverpb__WatchCreateRequest *reque
     } else if (request->watch_id != 0 && find(w, request->watch_id) != NULL) {
         refuse(w, "mvcc: duplicate watch ID provided on the WatchStream");
     } else {
-        /* The message goes when its handler returns. */
+        /* The decoded keys point into a message that is freed when its handler returns. */
         request->key = pb_binary(
             slice_of(arena_dup(&w->arena, request->key.data, request->key.len), request->key.len));
         request->range_end = pb_binary(
@@ -398,7 +401,7 @@ static void cancel(struct watch_call *w, int64_t id)
         return;
     }
     update_term(w, receiver);
-    Etcdserverpb__ResponseHeader header = header_at(w, watch_receiver_told(receiver));
+    Etcdserverpb__ResponseHeader header = header_at(w, watch_receiver_revision(receiver));
     if (header.revision == 0 && w->header.revision < receiver->next) {
         header.revision = w->header.revision; /* The watch has missed nothing up to there. */
     }
@@ -409,31 +412,31 @@ static void cancel(struct watch_call *w, int64_t id)
     watch_send(w->call, &response);
 }
 
-static void ask_cluster(struct watch_call *w)
+static void request_progress(struct watch_call *w)
 {
     LIST_FOR_EACH (&w->receivers, node) {
-        watch_receiver_ask(CONTAINER_OF(node, struct receiver, link));
+        watch_receiver_request_progress(CONTAINER_OF(node, struct receiver, link));
     }
 }
 
-/* An answer may come while a watch waits for its client, or be lost with a member; and etcd gives none while one
- * of all watches is behind. */
-static void ask_again(struct timer *timer)
+/* Repeats the pending progress requests. A response may arrive while a watch waits for its client, or be lost
+ * with a member; and etcd sends none while any watch on the stream lags. */
+static void progress_retry(struct timer *timer)
 {
-    struct grpc_proxy *proxy = CONTAINER_OF(timer, struct grpc_proxy, ask_again);
-    LIST_FOR_EACH (&proxy->asking, node) {
-        struct watch_call *w = CONTAINER_OF(node, struct watch_call, asking_link);
-        ask_cluster(w);
+    struct grpc_proxy *proxy = CONTAINER_OF(timer, struct grpc_proxy, progress_retry);
+    LIST_FOR_EACH (&proxy->progress_waiters, node) {
+        struct watch_call *w = CONTAINER_OF(node, struct watch_call, progress_link);
+        request_progress(w);
         if (list_empty(&w->receivers)) {
-            list_del(node); /* it has nothing to be told of */
+            list_del(node); /* It has no watch left to report on. */
         }
     }
-    if (!list_empty(&proxy->asking)) {
-        timer_start(proxy->loop, timer, loop_now(proxy->loop) + ASK_AGAIN_NS);
+    if (!list_empty(&proxy->progress_waiters)) {
+        timer_start(proxy->loop, timer, loop_now(proxy->loop) + PROGRESS_RETRY_NS);
     }
 }
 
-static void ask_progress(struct watch_call *w)
+static void on_progress_request(struct watch_call *w)
 {
     struct grpc_proxy *proxy = w->proxy;
     if (list_empty(&w->receivers)) {
@@ -441,16 +444,16 @@ static void ask_progress(struct watch_call *w)
         check(w);
         return;
     }
-    w->must_ask_again = !list_empty(&w->asking_link);
-    if (w->must_ask_again) {
-        return; /* The answer in flight may predate a write that the client has seen since. */
+    w->must_request_again = !list_empty(&w->progress_link);
+    if (w->must_request_again) {
+        return; /* The response in flight may predate a write that the client has seen since. */
     }
-    w->asked_at = loop_now(proxy->loop);
-    ask_cluster(w);
-    list_add_tail(&proxy->asking, &w->asking_link);
-    if (!timer_running(&proxy->ask_again)) {
-        timer_init(&proxy->ask_again, ask_again);
-        timer_start(proxy->loop, &proxy->ask_again, loop_now(proxy->loop) + ASK_AGAIN_NS);
+    w->progress_requested_at = loop_now(proxy->loop);
+    request_progress(w);
+    list_add_tail(&proxy->progress_waiters, &w->progress_link);
+    if (!timer_running(&proxy->progress_retry)) {
+        timer_init(&proxy->progress_retry, progress_retry);
+        timer_start(proxy->loop, &proxy->progress_retry, loop_now(proxy->loop) + PROGRESS_RETRY_NS);
     }
 }
 
@@ -458,45 +461,45 @@ static void ask_progress(struct watch_call *w)
  * of a response for the stream, so that revision must not precede any watch's start or last event. */
 static bool respond_with_progress(struct watch_call *w)
 {
-    int64_t told = INT64_MAX;
+    int64_t synced = INT64_MAX;
     int64_t passed = 0;
     LIST_FOR_EACH (&w->receivers, node) {
         const struct receiver *receiver = CONTAINER_OF(node, struct receiver, link);
-        int64_t one = watch_receiver_told(receiver);
+        int64_t one = watch_receiver_revision(receiver);
         update_term(w, receiver);
-        told = MIN(one, told);
+        synced = MIN(one, synced);
         passed = MAX(receiver->next - 1, passed);
     }
     /* A stream that is ending may have lost a watch, which the response would cover too. */
-    if (told == 0 || told == INT64_MAX || w->end_message != NULL) {
+    if (synced == 0 || synced == INT64_MAX || w->end_message != NULL) {
         return false;
     }
-    if (told >= passed) {
-        send_note(w, ID_NONE, header_at(w, told));
+    if (synced >= passed) {
+        send_progress(w, ID_NONE, header_at(w, synced));
         return true;
     }
-    if (loop_now(w->proxy->loop) - w->asked_at < ASK_AGAIN_NS) {
+    if (loop_now(w->proxy->loop) - w->progress_requested_at < PROGRESS_RETRY_NS) {
         return false;
     }
     /* Feeds at different members may have no revision in common for as long as writes continue. */
     LIST_FOR_EACH (&w->receivers, node) {
         const struct receiver *receiver = CONTAINER_OF(node, struct receiver, link);
-        send_note(w, receiver->id, header_at(w, watch_receiver_told(receiver)));
+        send_progress(w, receiver->id, header_at(w, watch_receiver_revision(receiver)));
     }
     return true;
 }
 
 void proxy__watch_progress(struct grpc_proxy *proxy)
 {
-    LIST_FOR_EACH (&proxy->asking, node) {
-        struct watch_call *w = CONTAINER_OF(node, struct watch_call, asking_link);
+    LIST_FOR_EACH (&proxy->progress_waiters, node) {
+        struct watch_call *w = CONTAINER_OF(node, struct watch_call, progress_link);
         if (!respond_with_progress(w)) {
             continue;
         }
-        if (w->must_ask_again) {
-            w->must_ask_again = false;
-            w->asked_at = loop_now(proxy->loop);
-            ask_cluster(w);
+        if (w->must_request_again) {
+            w->must_request_again = false;
+            w->progress_requested_at = loop_now(proxy->loop);
+            request_progress(w);
         } else {
             list_del(node);
         }
@@ -512,8 +515,8 @@ static void on_message(struct grpc_call *call, struct slice bytes)
     proxy__received(call);
     if (pb_decode(&w->arena, &etcdserverpb__watch_request__descriptor, bytes, &request, &why) !=
         ERR_OK) {
-        end(w, GRPC_INTERNAL,
-            arena_printf(&w->arena, "grpc: error unmarshalling request: %s", why.text));
+        end_stream(w, GRPC_INTERNAL,
+                   arena_printf(&w->arena, "grpc: error unmarshalling request: %s", why.text));
         return;
     }
     switch (request->request_union_case) {
@@ -524,21 +527,22 @@ static void on_message(struct grpc_call *call, struct slice bytes)
         cancel(w, request->cancel_request->watch_id);
         break;
     case ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_PROGRESS_REQUEST:
-        ask_progress(w);
+        on_progress_request(w);
         break;
     case ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION__NOT_SET:
     case _ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION__CASE_IS_INT_SIZE:
-        break; /* as etcd: passed over */
+        break; /* ignored, as upstream */
     }
     if (!grpc_call_writable(call)) {
         grpc_call_pause(call, true);
     }
 }
 
-/* ---- what the hub and the connection tell ----------------------------------------------------- */
+/* ---- callbacks of the hub and the connection ----------------------------------------------------- */
 
-/* Tokens end with the member that gave them, or with time. Clients get another one when their stream breaks, and go
- * on behind the last event; a watch that is canceled is over for them. */
+/* Returns true if the client needs a new token, which may expire or be lost with the member that issued it.
+ * After a broken stream, clients log in again and resume after the last event; a canceled watch is final for
+ * them. */
 static bool wants_other_token(const char *reason)
 {
     return strstr(reason, "invalid auth token") != NULL ||
@@ -598,7 +602,7 @@ static void on_writable(struct grpc_call *call)
 {
     struct watch_call *w = grpc_call_data(call);
     rejoin_waiting(&w->rejoin);
-    grpc_call_pause(call, w->is_checking); /* may hand over messages, and they may end the call */
+    grpc_call_pause(call, w->is_checking); /* may deliver messages that end the call */
 }
 
 static void on_cancel(struct grpc_call *call, enum grpc_status why)
@@ -607,7 +611,7 @@ static void on_cancel(struct grpc_call *call, enum grpc_status why)
     if (w->is_checking) {
         client_call_abort(&w->check); /* on_checked() ends it */
     } else {
-        end(w, why, "");
+        end_stream(w, why, "");
     }
 }
 

@@ -1,5 +1,5 @@
-/* What a proxy serves over plain HTTP: /health and /proxy/health by a read in the cluster, /metrics and /version as a
- * member says them, /proxy/metrics of its own. */
+/* The gRPC proxy's plain HTTP endpoints. /health and /proxy/health read from the cluster, /metrics and /version
+ * are forwarded to a member, and /proxy/metrics has the proxy's own metrics. */
 #include "proxy/grpc_proxy.h"
 
 #include "client/client_rpc.h"
@@ -11,13 +11,13 @@
 
 #define HEALTH_NS NS_PER_SEC
 #define FETCH_NS (5 * NS_PER_SEC)
-#define ANSWER_MAX ((size_t)64 * 1024 * 1024)
+#define RESPONSE_LEN_MAX ((size_t)64 * 1024 * 1024)
 #define JSON "application/json"
 #define METRICS "text/plain; version=0.0.4; charset=utf-8"
 
 struct web {
     struct http_client *client;
-    bool is_secure; /* endpoints without a scheme */
+    bool is_secure; /* use https for endpoints without a scheme */
 };
 
 struct web *web_new(struct grpc_proxy *proxy, const struct tls_options *tls)
@@ -49,7 +49,7 @@ static void reply(struct http_request *request, unsigned status, const char *typ
 
 /* ---- /health --------------------------------------------------------------------------------- */
 
-/* Lives in the request's arena. */
+/* A health check in progress. It lives in the request's arena. */
 struct probe {
     struct grpc_proxy *proxy;
     struct http_request *request;
@@ -58,7 +58,8 @@ struct probe {
     size_t checks;
 };
 
-static void ask_member(struct grpc_proxy *proxy, struct http_request *request, const char *path);
+static void forward_to_member(struct grpc_proxy *proxy, struct http_request *request,
+                              const char *path);
 static void check_member(struct probe *health);
 
 /* `error` is NULL for success. */
@@ -88,7 +89,7 @@ static void on_check(struct client_call *call, const struct client_result *resul
     if (slice_eq(response, HEALTH_CHECK_SERVING) || (is_upstream && health->has_read)) {
         end_health(health, NULL);
     } else if (is_upstream) {
-        ask_member(health->proxy, health->request, "/health");
+        forward_to_member(health->proxy, health->request, "/health");
     } else if (health->checks <= client_endpoint_count(health->proxy->client)) {
         check_member(health);
     } else {
@@ -96,7 +97,8 @@ static void on_check(struct client_call *call, const struct client_result *resul
     }
 }
 
-/* An etcd.c member also reads while nothing is committed. This asks any connected member for its verdict, and then each. */
+/* A successful read is not enough, because an etcd.c member serves reads even while it cannot commit. So this
+ * queries the gRPC health service of any connected member, and then of each endpoint. */
 static void check_member(struct probe *health)
 {
     struct client *client = health->proxy->client;
@@ -131,69 +133,71 @@ static void serve_health(struct grpc_proxy *proxy, struct http_request *request)
     Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
     struct probe *health = ARENA_NEW(http_arena(request), struct probe);
     *health = (struct probe){.proxy = proxy, .request = request};
-    range.key = pb_binary(SLICE("a")); /* as etcd's proxy: any key does */
+    range.key = pb_binary(SLICE("a")); /* as in upstream's proxy; any key will do */
     client_rpc_start(proxy->client, METHOD_RANGE, &range, loop_now(proxy->loop) + HEALTH_NS,
                      on_read, health);
 }
 
 /* ---- /metrics, /version of a member ---------------------------------------------------------- */
 
-/* Lives in the request's arena. */
-struct question {
+/* A GET that is forwarded to one endpoint after another, until one responds. It lives in the request's arena. */
+struct forward {
     struct grpc_proxy *proxy;
     struct http_request *request;
     const char *path;
-    size_t first; /* endpoint that was asked first */
-    size_t asked;
+    size_t first; /* index of the first endpoint tried */
+    size_t tried;
 };
 
-static void ask(struct question *question);
+static void try_next_endpoint(struct forward *forward);
 
-static void on_answer(struct http_fetch *fetch, const struct http_fetch_response *answer, void *ctx)
+static void on_member_response(struct http_fetch *fetch, const struct http_fetch_response *response,
+                               void *ctx)
 {
-    struct question *question = ctx;
+    struct forward *forward = ctx;
     struct slice type = SLICE("text/plain; version=0.0.4");
-    if (answer->err == ERR_OK) {
+    if (response->err == ERR_OK) {
         http_fetch_field(fetch, "Content-Type", &type);
         const struct http_field field = {SLICE("Content-Type"), type};
-        http_reply(question->request, answer->status, &field, 1, answer->body);
-    } else if (question->asked < client_endpoint_count(question->proxy->client)) {
-        ask(question);
+        http_reply(forward->request, response->status, &field, 1, response->body);
+    } else if (forward->tried < client_endpoint_count(forward->proxy->client)) {
+        try_next_endpoint(forward);
     } else {
-        http_reply_error(question->request, 500, "Internal server error");
+        http_reply_error(forward->request, 500, "Internal server error");
     }
 }
 
-static void ask(struct question *question)
+static void try_next_endpoint(struct forward *forward)
 {
-    const struct grpc_proxy *proxy = question->proxy;
-    const char *endpoint = client_endpoint_text(proxy->client, question->first + question->asked++);
+    const struct grpc_proxy *proxy = forward->proxy;
+    const char *endpoint = client_endpoint_text(proxy->client, forward->first + forward->tried++);
     bool has_scheme = strstr(endpoint, "://") != NULL;
     const struct http_fetch_options options = {
         .url = has_scheme ? endpoint
-                          : arena_printf(http_arena(question->request), "%s://%s",
+                          : arena_printf(http_arena(forward->request), "%s://%s",
                                          proxy->web->is_secure ? "https" : "http", endpoint),
         .method = "GET",
-        .target = question->path,
-        .response_max = ANSWER_MAX,
+        .target = forward->path,
+        .response_max = RESPONSE_LEN_MAX,
         .connect_ns = FETCH_NS,
         .total_ns = 2 * FETCH_NS,
-        .done = on_answer,
-        .ctx = question,
+        .done = on_member_response,
+        .ctx = forward,
     };
     http_fetch_start(proxy->web->client, &options);
 }
 
-static void ask_member(struct grpc_proxy *proxy, struct http_request *request, const char *path)
+static void forward_to_member(struct grpc_proxy *proxy, struct http_request *request,
+                              const char *path)
 {
-    struct question *question = ARENA_NEW(http_arena(request), struct question);
-    *question = (struct question){
+    struct forward *forward = ARENA_NEW(http_arena(request), struct forward);
+    *forward = (struct forward){
         .proxy = proxy,
         .request = request,
         .path = path,
         .first = (size_t)env_random_u64(proxy->env) / 2,
     };
-    ask(question);
+    try_next_endpoint(forward);
 }
 
 /* ---- routing --------------------------------------------------------------------------------- */
@@ -216,9 +220,9 @@ void proxy__on_request(struct http_request *request, void *ctx)
     } else if (is_health) {
         serve_health(proxy, request);
     } else if (slice_eq_str(path, "/metrics")) {
-        ask_member(proxy, request, "/metrics");
+        forward_to_member(proxy, request, "/metrics");
     } else if (slice_eq_str(path, "/version")) {
-        ask_member(proxy, request, "/version");
+        forward_to_member(proxy, request, "/version");
     } else if (slice_eq_str(path, "/proxy/metrics")) {
         own_metrics(proxy, request);
     } else if (slice_starts(path, SLICE("/debug/pprof/")) &&
