@@ -396,6 +396,9 @@ static void add_method(struct grpc_proxy *proxy, struct http_server *server,
     const struct method_spec *spec = &method->spec;
     const struct grpc_handler *handler = treatments[method->id].handler;
     enum rewrite_kind keys = treatments[method->id].keys;
+    if (method->id == METHOD_MEMBER_LIST && proxy->registry == nullptr) {
+        handler = nullptr; /* A proxy that advertises no URL lists the cluster's members. */
+    }
     if (handler == NULL && method->has_keys && keys == REWRITE_NONE) {
         return; /* Forwarding the call would let a client leave its namespace. */
     }

@@ -350,6 +350,15 @@ def keys_have_a_prefix_and_users_their_rights() -> None:
 
 
 @test
+def a_proxy_that_advertises_no_url_lists_the_members() -> None:
+    server = Server().start()
+    proxy = Proxy([server], "--advertise-client-url=").start()
+    equal(ctl(proxy, "member", "list")[1], ctl(server, "member", "list")[1])
+    proxy.stop()
+    server.stop()
+
+
+@test
 def proxies_register_and_speak_tls_on_both_sides() -> None:
     authority = Authority()
     server = SecureServer(authority, authority.sign("server", "IP:127.0.0.1")).start()
