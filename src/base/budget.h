@@ -1,11 +1,11 @@
-/* What a turn of the event loop may still do.
+/* Budgets limit the work of one turn of the event loop.
  *
- * Large work is cut into steps, and each step takes what it costs from a budget. It is counted in
- * units of work, not in time, so that the same inputs give the same steps: a unit is some 0.1 us,
- * the cost of passing one key in the index. A budget is a plain uint64_t; at 0 the step ends.
+ * Large work is split into steps, each of which subtracts its cost from a budget. The cost is counted in units, not in
+ * time, so that the same inputs give the same steps. A unit is about 0.1 us, the cost of visiting one key in the index.
+ * A budget is a plain uint64_t, and the step ends when it reaches 0.
  *
- * With cold caches a unit may take many times as long. So work of many steps looks at the clock, too,
- * between one step and the next (server__has_time() in server/server_priv.h). */
+ * With cold caches a unit may take many times as long, so long work also checks the clock between steps
+ * (server__has_time() in server/server_priv.h). */
 #ifndef BASE_BUDGET_H
 #define BASE_BUDGET_H
 
@@ -13,7 +13,7 @@
 
 #include <stdint.h>
 
-/* What is spent beyond the budget is forgiven: a step that has begun ends. */
+/* Subtracts `units`, stopping at 0: a step that has begun may exceed the budget. */
 static inline void budget_spend(uint64_t *budget, uint64_t units)
 {
     *budget -= MIN(units, *budget);

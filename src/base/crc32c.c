@@ -1,4 +1,5 @@
-/* A file of its own, so that programs without checksums need no ISA-L: Debian has no static one. */
+/* CRC-32C has its own file so that programs without checksums need not link ISA-L, of which Debian has no static
+ * library. */
 #include "base/digest.h"
 
 #define POLYNOMIAL 0x82f63b78u /* 0x1EDC6F41, bit-reflected: the highest bit is x^0 */

@@ -10,7 +10,7 @@ static int folded(char c)
     return c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : c == '_' ? '-' : c;
 }
 
-size_t edits_between(const char *a, const char *b)
+size_t edit_distance(const char *a, const char *b)
 {
     size_t row[EDITS_LEN_MAX + 1];
     size_t b_len = strlen(b);
@@ -25,9 +25,9 @@ size_t edits_between(const char *a, const char *b)
         row[0] = i;
         for (size_t j = 1; j <= b_len; j++) {
             size_t above = row[j];
-            size_t least = diagonal + (folded(a[i - 1]) != folded(b[j - 1]));
-            least = MIN(above + 1, least);
-            row[j] = MIN(row[j - 1] + 1, least);
+            size_t best = diagonal + (folded(a[i - 1]) != folded(b[j - 1]));
+            best = MIN(above + 1, best);
+            row[j] = MIN(row[j - 1] + 1, best);
             diagonal = above;
         }
     }

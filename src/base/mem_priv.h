@@ -5,7 +5,7 @@
 #include "base/mem_scope.h"
 
 extern size_t mem__scope_count; /* scopes that exist */
-/* Scopes and secrets that exist: one look tells whether releasing memory is more than free(). */
+/* The number of scopes and secrets, so that one test shows whether releasing memory needs more than free(). */
 extern size_t mem__care_count;
 
 static inline bool mem__has_scopes(void)
@@ -15,7 +15,7 @@ static inline bool mem__has_scopes(void)
 
 /* The scope that is entered; NULL: none. */
 struct mem_scope *mem__scope(void);
-/* `ptr` belongs to `scope` (NULL: to nobody); mapped_len 0: it is of the heap. */
+/* Records that `ptr` belongs to `scope`, unless that is NULL. `mapped_len` is 0 for a heap block. */
 void mem__own(void *ptr, size_t mapped_len, struct mem_scope *scope);
 /* Ends the ownership of a block; returns the scope that had it. */
 struct mem_scope *mem__disown(const void *ptr);

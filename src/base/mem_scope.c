@@ -1,6 +1,5 @@
-/* The owners of all blocks stand in one hash table of open addressing (Knuth, volume 3, 6.4,
- * algorithms L and R), beside the memory and not in front of it, so that the address sanitizer
- * still sees what comes before a block. */
+/* The owners of all blocks are in one open-addressing hash table (Knuth, volume 3, 6.4, algorithms L and R). A header
+ * before each block would keep AddressSanitizer from detecting underflows. */
 #include "base/mem_scope.h"
 
 #include "base/err.h"
@@ -14,7 +13,7 @@ struct mem_scope {
 };
 
 struct owned {
-    void *ptr; /* NULL: free */
+    void *ptr; /* NULL in an empty slot */
     size_t mapped_len;
     struct mem_scope *scope;
 };
@@ -26,10 +25,10 @@ static struct {
     struct owned *slots;
     size_t cap; /* a power of two */
     size_t count;
-    bool is_growing; /* its own memory belongs to nobody */
+    bool is_growing; /* the table's own memory belongs to no scope */
 } table;
 
-/* Slabs of dead objects are poisoned; their addresses come back. */
+/* Freed objects in slabs are poisoned, and must be unpoisoned before their addresses are reused. */
 void __asan_unpoison_memory_region(const volatile void *at, size_t len) __attribute__((weak));
 
 static size_t home_of(const void *ptr)
@@ -82,7 +81,7 @@ void mem__own(void *ptr, size_t mapped_len, struct mem_scope *scope)
     scope->count++;
 }
 
-/* Closes the gap at `at`: moves up what could no longer be found behind it. */
+/* Removes slot `at`, and moves back the later entries that probing would otherwise no longer find. */
 static void remove_at(size_t at)
 {
     table.slots[at].scope->count--;
@@ -170,7 +169,7 @@ void mem_scope_free(struct mem_scope **scope_ptr)
         return;
     }
     ASSERT(table.entered != scope);
-    /* Releasing one may move another into its place, or, across the end, to a place before it. */
+    /* A release may move another block into its slot or, by wrapping around, into an earlier one. */
     while (scope->count > 0) {
         for (size_t i = 0; i < table.cap; i++) {
             while (table.slots[i].ptr != NULL && table.slots[i].scope == scope) {

@@ -74,7 +74,7 @@ static bool hash_parse(struct slice hashed, struct buf *setting, struct slice *d
     return true;
 }
 
-bool password_fits(const char *password, struct slice hashed)
+bool password_matches(const char *password, struct slice hashed)
 {
     struct buf setting = {0};
     struct slice digest = SLICE_EMPTY;

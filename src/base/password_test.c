@@ -8,19 +8,19 @@ TEST(password, go_and_we_understand_each_others_hashes)
     static const char of_go[] = "$2a$10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga";
     uint8_t salt[PASSWORD_SALT_LEN] = {1, 2, 3};
     struct buf hashed = {0};
-    assert_true(password_fits("allmine", slice_str(of_go)));
-    assert_false(password_fits("allmin", slice_str(of_go)));
+    assert_true(password_matches("allmine", slice_str(of_go)));
+    assert_false(password_matches("allmin", slice_str(of_go)));
     assert_int_equal(password_hash("secret", PASSWORD_COST_MIN, salt, &hashed), ERR_OK);
     assert_int_equal(hashed.len, sizeof(of_go) - 1);
     assert_memory_equal(hashed.data, "$2a$04$", 7);
-    assert_true(password_fits("secret", buf_slice(&hashed)));
-    assert_false(password_fits("Secret", buf_slice(&hashed)));
+    assert_true(password_matches("secret", buf_slice(&hashed)));
+    assert_false(password_matches("Secret", buf_slice(&hashed)));
     assert_int_equal(password_hash("secret", 99, salt, &hashed), ERR_INVALID);
-    assert_false(password_fits("secret", SLICE("nonsense")));
-    assert_false(password_fits("", SLICE_EMPTY));
+    assert_false(password_matches("secret", SLICE("nonsense")));
+    assert_false(password_matches("", SLICE_EMPTY));
     buf_reset(&hashed);
     assert_int_equal(password_hash("", PASSWORD_COST_MIN, salt, &hashed), ERR_OK);
-    assert_false(password_fits("", buf_slice(&hashed)));
+    assert_false(password_matches("", buf_slice(&hashed)));
     buf_fini(&hashed);
 }
 
@@ -49,11 +49,11 @@ TEST(password, the_longest_that_etcd_takes_has_a_hash)
 TEST(password, only_bcrypt_hashes_match)
 {
 #define COST_SALT_DIGEST "10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga"
-    assert_true(password_fits("allmine", SLICE("$2y$" COST_SALT_DIGEST)));
-    assert_true(password_fits("allmine", SLICE("$2$" COST_SALT_DIGEST)));
-    assert_true(password_fits("allmine", SLICE("$2b$" COST_SALT_DIGEST "\n")));
-    assert_false(password_fits("allmine", SLICE("$3a$" COST_SALT_DIGEST)));
-    assert_false(password_fits("allmine", SLICE("$2a$10$XajjQvNhvvRt5GSeFk1xFe")));
-    assert_false(password_fits("allmine", SLICE("ab2fQOvPRo9Uk")));
-    assert_false(password_fits("allmine", SLICE("$1$salt$ZhKNmpuu18KqvThGHA0y41")));
+    assert_true(password_matches("allmine", SLICE("$2y$" COST_SALT_DIGEST)));
+    assert_true(password_matches("allmine", SLICE("$2$" COST_SALT_DIGEST)));
+    assert_true(password_matches("allmine", SLICE("$2b$" COST_SALT_DIGEST "\n")));
+    assert_false(password_matches("allmine", SLICE("$3a$" COST_SALT_DIGEST)));
+    assert_false(password_matches("allmine", SLICE("$2a$10$XajjQvNhvvRt5GSeFk1xFe")));
+    assert_false(password_matches("allmine", SLICE("ab2fQOvPRo9Uk")));
+    assert_false(password_matches("allmine", SLICE("$1$salt$ZhKNmpuu18KqvThGHA0y41")));
 }

@@ -1,12 +1,12 @@
-/* Planted bugs: mistakes that etcd and its relatives have made, to test the simulator with. Each has
- * to be found by it (tools/sim --bug NAME); one that is not is a hole in the simulator.
+/* Planted bugs: mistakes that etcd and its relatives have made, to test the simulator with. The simulator must find
+ * each (tools/sim --bug NAME); a miss is a gap in its coverage.
  *
  *   if (index > applied || PLANTED(replay_twice)) { ... }
  *
  * Compiled in only with Meson's -Dplanted=true, and then off until one is chosen; otherwise the
- * macro is the constant `false`, and the compiler drops what hangs on it.
+ * macro is the constant `false`, and the compiler drops the code that depends on it.
  *
- * Like failpoints, and for the same reason, this has state of its own for the whole process.
+ * Like failpoints, and for the same reason, the choice is global to the process.
  *
  * Threads: choose before others are started. */
 #ifndef BASE_PLANTED_H
@@ -154,7 +154,7 @@ extern enum planted planted_bug;
 #define PLANTED(name) false
 #endif
 
-/* False: there is no such bug, or this build has none. "" is none. */
+/* Enables the named bug, or none for "". Returns false if there is no such bug, or this build has none. */
 bool planted_choose(const char *name);
 
 #endif

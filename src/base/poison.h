@@ -1,5 +1,5 @@
-/* Tells AddressSanitizer which bytes of a larger allocation are in use, so that it sees errors inside arenas, pools and
- * buffers. Without ASan all of this compiles to nothing.
+/* Marks for AddressSanitizer which bytes of a larger allocation are in use, so that it sees errors inside arenas,
+ * pools and buffers. Without ASan all of this compiles to nothing.
  *
  * ASan tracks 8-byte granules, of which only a tail can be poisoned. A boundary inside a granule therefore errs on
  * the accessible side.

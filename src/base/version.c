@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-/* Far above any version, and what a sum of two of them still fits in. */
+/* Far above any real version number, and small enough that a sum of two does not overflow. */
 #define NUMBER_MAX 1000000
 
 static FALLIBLE number_read(struct slice text, uint32_t *out)

@@ -1,30 +1,30 @@
-/* Versions of etcd: "3.6.0", "3.5.30", "3.7.0-rc.1". What members may do together follows from major
- * and minor alone. */
+/* Versions of etcd, such as "3.6.0", "3.5.30" or "3.7.0-rc.1". Compatibility between members depends only on major and
+ * minor. */
 #ifndef BASE_VERSION_H
 #define BASE_VERSION_H
 
 #include "base/bytes.h"
 
-/* All zero: none. */
+/* All zero means no version. */
 struct version {
     uint32_t major;
     uint32_t minor;
 };
 
-/* ERR_INVALID: not three numbers with points between them, and perhaps a "-..." or "+..." behind. */
+/* Parses "MAJOR.MINOR.PATCH" with an optional "-..." or "+..." suffix. Fails with ERR_INVALID. */
 FALLIBLE version_read(struct slice text, struct version *out);
-/* The same, and gives the third number too. */
+/* Like version_read(), and also returns the patch number. */
 FALLIBLE version_read_patch(struct slice text, struct version *out, uint32_t *patch_out);
-/* Takes "3.5", too, as clients may write it. */
+/* Like version_read(), and also accepts "3.5", which clients may send. */
 FALLIBLE version_read_short(struct slice text, struct version *out);
 
-/* < 0: a is older. */
+/* Returns a negative number if `a` is older, and 0 if both are equal. */
 static inline int version_cmp(struct version a, struct version b)
 {
     return a.major != b.major ? THREE_WAY(a.major, b.major) : THREE_WAY(a.minor, b.minor);
 }
 
-/* Writes "3.6.0" into `out`, as the cluster's version is written down. */
+/* version_write() writes a text such as "3.6.0", the form in which the cluster version is stored. */
 #define VERSION_TEXT 32
 void version_write(struct version version, char out[VERSION_TEXT]);
 

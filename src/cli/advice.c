@@ -82,7 +82,7 @@ static bool is_part(const char *part, const char *whole)
 static enum rank rank_spelling(const char *typed, const char *name)
 {
     enum { SHORT_LEN_MAX = 5 };
-    size_t edits = edits_between(typed, name);
+    size_t edits = edit_distance(typed, name);
     size_t len = strlen(typed);
     if (edits <= 1 && len > 1) {
         return RANK_ONE_EDIT;
@@ -188,9 +188,9 @@ static enum rank rank_command(const struct command *parent, const char *typed, c
     }
     char joined[EDITS_LEN_MAX];
     snprintf(joined, sizeof(joined), "%s-%s", group->name, name);
-    bool is_same = edits_between(typed, name) == 0;
-    if (edits_between(typed, joined) <= 1 ||
-        ((is_same || is_synonym(typed, name)) && edits_between(next, group->name) <= 1)) {
+    bool is_same = edit_distance(typed, name) == 0;
+    if (edit_distance(typed, joined) <= 1 ||
+        ((is_same || is_synonym(typed, name)) && edit_distance(next, group->name) <= 1)) {
         return RANK_REARRANGED;
     }
     return is_same ? RANK_ELSEWHERE : RANK_NONE;
@@ -258,7 +258,7 @@ static void advise_flag(const struct advisor *advisor, const struct command_path
     struct candidates owners = {.rank = RANK_NONE};
     for (size_t i = 0; i < pflag_count(flags); i++) {
         const char *known = pflag_at(flags, i)->spec->name;
-        offer(&near, edits_between(name, known) == 0 ? RANK_REARRANGED : rank_spelling(name, known),
+        offer(&near, edit_distance(name, known) == 0 ? RANK_REARRANGED : rank_spelling(name, known),
               "--", known);
     }
     struct command_path other = {.steps = {path->steps[0]}, .depth = 1};

@@ -192,7 +192,7 @@ void command_suggest(const struct command *parent, const char *typed, struct buf
         const char *name = child->name;
         size_t distance = child->is_extra ? SUGGEST_DISTANCE_EXTRA : SUGGEST_DISTANCE;
         if (child->is_hidden ||
-            (!starts_with_any_case(name, typed) && edits_between(typed, name) > distance)) {
+            (!starts_with_any_case(name, typed) && edit_distance(typed, name) > distance)) {
             continue;
         }
         buf_append_str(out, any ? "" : SUGGEST_TITLE);

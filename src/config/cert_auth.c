@@ -59,7 +59,7 @@ static bool resembles_requirement(const char *key)
                                         "cert-allowed-hostname",
                                         "client-cert-allowed-hostname"};
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        size_t edits = edits_between(key, names[i]);
+        size_t edits = edit_distance(key, names[i]);
         if (edits <= strlen(names[i]) / 5) {
             return true;
         }

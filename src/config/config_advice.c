@@ -45,7 +45,7 @@ static void advise_flag(const char *name, struct buf *out)
     static const char experimental[] = "experimental-";
     const char *meant = renamed_flag(name);
     for (size_t i = 0; i < ARRAY_LEN(actions) && meant == NULL; i++) {
-        meant = edits_between(name, actions[i]) <= (strlen(name) + 2) / 4 ? actions[i] : NULL;
+        meant = edit_distance(name, actions[i]) <= (strlen(name) + 2) / 4 ? actions[i] : NULL;
     }
     if (meant == NULL) {
         bool is_experimental = strncmp(name, experimental, strlen(experimental)) == 0;

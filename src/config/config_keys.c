@@ -49,7 +49,7 @@ struct nearest {
 static void look(struct nearest *nearest, const char *candidate, const char *meant)
 {
     size_t edits =
-        is_part(nearest->typed, candidate) ? 1 : edits_between(nearest->typed, candidate);
+        is_part(nearest->typed, candidate) ? 1 : edit_distance(nearest->typed, candidate);
     if (edits < nearest->edits || (edits == nearest->edits && nearest->found == NULL)) {
         nearest->edits = edits;
         nearest->found = meant;

@@ -74,7 +74,7 @@ static const char *meant_variable(const struct config *config, const char *name,
             return NULL;
         }
     }
-    if (edits_between(name, CONFIG_ARGUMENTS_VARIABLE) <= 2) {
+    if (edit_distance(name, CONFIG_ARGUMENTS_VARIABLE) <= 2) {
         return CONFIG_ARGUMENTS_VARIABLE;
     }
     /* These are the names of etcd 3.3, and closer to those of the CRL files. */
@@ -82,10 +82,10 @@ static const char *meant_variable(const struct config *config, const char *name,
         return strstr(name, "PEER") != NULL ? "ETCD_PEER_TRUSTED_CA_FILE" : "ETCD_TRUSTED_CA_FILE";
     }
     size_t least = 3;
-    const char *flag = edits_between(name, "ETCD_CONFIG_FILE") < least ? "config-file" : NULL;
+    const char *flag = edit_distance(name, "ETCD_CONFIG_FILE") < least ? "config-file" : NULL;
     for (size_t i = 0; i < config__flag_count(); i++) {
         const struct config_row *row = &config__rows[i];
-        size_t edits = edits_between(name, arena_printf(arena, "ETCD_%s", row->name));
+        size_t edits = edit_distance(name, arena_printf(arena, "ETCD_%s", row->name));
         /* The variables of scripts resemble short names by chance: ETCD_BIN, ETCD_CERTS. */
         bool is_distinct = strlen(row->name) > 5 || strcmp(row->name, "name") == 0;
         if (edits < least && row->kind != CONFIG_KIND_IGNORED && (is_distinct || edits < 2)) {

@@ -114,7 +114,7 @@ static void finish_check(struct v2_access *access)
 static void on_run(struct password_turn *turn)
 {
     struct v2_access *access = CONTAINER_OF(turn, struct v2_access, turn);
-    access->is_authenticated = password_fits(access->password, access->hashed);
+    access->is_authenticated = password_matches(access->password, access->hashed);
 }
 
 /* Skips the hash if another request has verified the same password meanwhile. */

@@ -156,7 +156,7 @@ static void on_run(struct password_turn *turn)
 {
     struct rpc_password *password = CONTAINER_OF(turn, struct rpc_password, turn);
     password->is_good = password->request->kind == REQUEST_AUTHENTICATE
-                            ? password_fits(password->password, password->stored)
+                            ? password_matches(password->password, password->stored)
                             : password_hash(password->password, password->cost, password->salt,
                                             &password->hashed) == ERR_OK;
 }

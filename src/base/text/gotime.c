@@ -7,7 +7,7 @@
 #define NS_PER_SECOND ((int64_t)1000000000)
 #define SECONDS_PER_DAY 86400
 
-/* Days since 1970-01-01, by years that begin in March. */
+/* Returns the days since 1970-01-01. It counts years from March, so that the leap day comes last. */
 static int64_t days_of(int64_t year, int64_t month, int64_t day)
 {
     int64_t y = year - (month <= 2);
@@ -15,7 +15,7 @@ static int64_t days_of(int64_t year, int64_t month, int64_t day)
     return y * 365 + y / 4 - y / 100 + y / 400 + in_year - 719468;
 }
 
-/* The reverse, by eras of 400 years. */
+/* The inverse of days_of(), computed in eras of 400 years. */
 void go_date_of(int64_t days, int64_t *year, int64_t *month, int64_t *day)
 {
     int64_t shifted = days + 719468;
@@ -29,7 +29,7 @@ void go_date_of(int64_t days, int64_t *year, int64_t *month, int64_t *day)
     *year = year_of_era + era * 400 + (*month <= 2);
 }
 
-/* The greatest multiple of `unit` that is not above, as a count of it. */
+/* Divides, rounding toward negative infinity. */
 static int64_t floor_div(int64_t number, int64_t unit)
 {
     return number / unit - (number % unit < 0);

@@ -13,14 +13,13 @@
 /* Appends "2026-11-20T11:40:00" in UTC, without a zone, for seconds within those limits. */
 void go_format_date_time(int64_t seconds, struct buf *out);
 
-/* "2026-11-20T11:40:00.1234Z", from nanoseconds since 1970. Zeros at the end of the fraction are left
- * out. Appends. */
+/* Appends "2026-11-20T11:40:00.1234Z" for nanoseconds since 1970. Trailing zeros of the fraction are omitted. */
 void go_format_time(int64_t ns, struct buf *out);
 
-/* "2026-11-20T11:40:00.123456789+01:00", in nanoseconds since 1970.
+/* Parses "2026-11-20T11:40:00.123456789+01:00" into nanoseconds since 1970.
  *
- * ERR_INVALID    no such text
- * ERR_TOO_LARGE  64 bits of nanoseconds do not reach it: before September 1677 or after April 2262 */
+ * ERR_INVALID    the text is malformed
+ * ERR_TOO_LARGE  the time does not fit in 64 bits: before September 1677 or after April 2262 */
 FALLIBLE go_parse_time(struct slice text, int64_t *out);
 
 /* The date of a day since 1970-01-01; `month` and `day` begin at 1. Unlike gmtime_r() in a zone such as right/UTC,

@@ -4,8 +4,8 @@
 
 #include "base/bytes.h"
 
-/* The part of a key up to the separator that ends level `depth` below its first `base_len` bytes, or all
- * of the key. A separator at the beginning is no level: /registry/pods/a begins with /registry/. */
+/* Returns the key's prefix up to and including the `depth`-th '/' after its first `base_len` bytes, or the whole key if
+ * it has fewer. A leading '/' does not count: at depth 1, /registry/pods/a gives /registry/. */
 static inline struct slice prefixes_part(struct slice key, size_t base_len, size_t depth)
 {
     size_t level = 0;

@@ -43,17 +43,17 @@ static void recent_unlock(struct log_recent *recent)
     atomic_store_explicit(&recent->is_locked, false, memory_order_release);
 }
 
-/* Member IDs are hexadecimal, so the letters a to f count as digits. */
+/* Member IDs are hexadecimal, so 'a' to 'f' count as digits. */
 static uint64_t hash_without_numbers(uint64_t seed, struct slice text)
 {
-    uint8_t letters[128];
+    uint8_t kept[128];
     size_t len = 0;
-    for (size_t i = 0; i < text.len && len < sizeof(letters); i++) {
+    for (size_t i = 0; i < text.len && len < sizeof(kept); i++) {
         if (strchr("0123456789abcdef.", text.data[i]) == NULL) {
-            letters[len++] = text.data[i];
+            kept[len++] = text.data[i];
         }
     }
-    return hash64(seed, slice_of(letters, len));
+    return hash64(seed, slice_of(kept, len));
 }
 
 static void append_detail(const struct log_field *field, struct buf *out)

@@ -146,7 +146,7 @@ static bool begin_setup(struct root_user *root)
               has_password_flag(server) ? "--initial-root-password-file" : "the join password",
               why.text);
     }
-    if (user != NULL && !password_fits(password, pb_bytes(user->password))) {
+    if (user != NULL && !password_matches(password, pb_bytes(user->password))) {
         return false;
     }
     keep_hash(root, user == NULL ? slice_str(hash) : pb_bytes(user->password));
