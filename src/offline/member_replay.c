@@ -240,7 +240,7 @@ static void find_doubts(struct replayer *r)
     struct buf status = {0};
     struct errbuf mark;
     /* The first byte is the verdict on the data, and 0 means sound. */
-    if (read_state_file(r, SIDE_FILE_STANDING, &status) != ERR_OK ||
+    if (read_state_file(r, SIDE_FILE_MEMBER_STATUS, &status) != ERR_OK ||
         (status.len > 0 && status.data[0] != 0)) {
         add_doubt(r->out, "this member rejects clients, because its data differed from the "
                           "others'; continue only if its data is the right one");

@@ -1,7 +1,8 @@
 /* Passwords in files: one that the operator provides, and member/root-password.
  *
- * member/root-password holds a bcrypt hash, and asks the member to make it root's password at its next start. The member
- * does so through the Raft log. A change to its database would reach no other member, and the WAL could undo it.
+ * member/root-password holds a bcrypt hash, and requests that the member make it root's password at its next start.
+ * The member does so through the Raft log. A change to its database would reach no other member, and the WAL could
+ * undo it.
  *
  * A NUL and the hash that it replaces may follow. The request is void once root has another one.
  *
@@ -27,7 +28,7 @@ FALLIBLE password_file_hash_text(struct env *env, const char *password, unsigned
                                  struct arena *arena, const char **out, struct errbuf *why);
 
 /* Reads member/root-password. ERR_NOT_FOUND: no reset is pending. ERR_CORRUPT: it holds no hash.
- * *replaces_out is NULL if the request does not say, and empty if root had no password. */
+ * *replaces_out is NULL if the request names no previous hash, and empty if root had no password. */
 FALLIBLE password_file_load_reset(struct disk *disk, const char *member_dir, struct arena *arena,
                                   const char **out, const char **replaces_out, struct errbuf *why);
 

@@ -1,4 +1,5 @@
-/* The files that etcd.c keeps beside upstream's, and their only writer. docs/internals/formats has the formats.
+/* The files that etcd.c keeps in addition to upstream's. Only this module writes them. docs/internals/formats has
+ * the formats.
  *
  *   cache          The member behaves correctly without it. A power failure may undo its last replacement.
  *   safety state   It decides who the member is, or what it may do. A replacement is durable when it returns.
@@ -22,7 +23,7 @@
     X(RECEIVED_INDEX, "received-index", SAFETY) /* refuses a database that is ahead of the WAL */  \
     X(ROLLED_BACK, "rolled-back", SAFETY)       /* refuses to start */                             \
     X(ROOT_PASSWORD, "root-password", SAFETY)   /* refuses to start */                             \
-    X(STANDING, "standing", SAFETY)             /* stays fenced until a majority confirms it */    \
+    X(MEMBER_STATUS, "standing", SAFETY)        /* stays fenced until a majority confirms it */    \
     X(TERMS, "terms", SAFETY)                   /* rebuilds it from the WAL and the leader */
 
 #define SIDE_FILE_ENUM(id, name, kind) SIDE_FILE_##id,

@@ -1,4 +1,4 @@
-/* The part of snap_clean() that needs no WAL, and so can make room for the WAL's repair. */
+/* The part of snap_clean() that needs no WAL, and so can free space for the WAL's repair. */
 #ifndef STORAGE_SNAP_UNFINISHED_H
 #define STORAGE_SNAP_UNFINISHED_H
 

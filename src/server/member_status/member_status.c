@@ -308,7 +308,7 @@ static void member_status_load(struct server *server)
     member_status->outvoted_metric =
         metrics_gauge(server->options.metrics, "etcdc_server_data_inconsistent",
                       "1 if this member's data differs from that of the majority of voters.", "");
-    member_status->file = server__open_state_file(server, SIDE_FILE_STANDING, &stored);
+    member_status->file = server__open_state_file(server, SIDE_FILE_MEMBER_STATUS, &stored);
     if (stored.len >= 2 && stored.data[0] <= DATA_OUTVOTED) {
         state.data = (enum data_verdict)stored.data[0];
         member_status->is_copy = stored.data[1] != 0;

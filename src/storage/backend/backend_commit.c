@@ -1,24 +1,23 @@
-/* The backend's states, seen from the loop:
+/* Commits batches of rows to the database file. Seen from the loop, the backend is in one of three states:
  *
- *   gathering   nothing in flight; the open batch gathers until the interval has passed, it is
- *               full, or someone asks
- *   committing  every sealed batch is on its way; the next open batch gathers. When the commit is
- *               heard of, its batches leave the pending set and the pinned tree moves to a state
- *               that has them, in the same breath: a read never misses a row or sees two.
+ * - Gathering: no commit is in flight. The open batch grows until the interval has passed, it is full, or a commit is
+ *   requested.
+ * - Committing: the sealed batches are being written, and a new open batch grows. When the commit completes, its
+ *   batches leave the pending set and the pinned tree advances in one step, so a read never misses a row or sees it
+ *   twice.
+ * - Waiting: the last commit failed on a full disk and changed nothing. Its batches stay pending, and are retried later
+ *   together with newer ones.
  *
- *   waiting     the last commit met a full disk and has changed nothing; its batches are still
- *               pending, and after a while they are tried again, with what has come since
- *
- * Between backend_begin() and backend_end() neither a seal nor a commit starts; what asks for one
- * then is served by backend_end(). */
+ * No batch is sealed and no commit starts between backend_begin() and backend_end(); backend_end() serves such
+ * requests. */
 #include "storage/backend/backend_priv.h"
 
 #include "base/failpoint.h"
 
-/* Without space each try seals what has come since, as long as there are fewer batches than this: rows
- * that a compaction deletes need none when they come with it. */
+/* While the disk is full, each retry seals the new rows, up to this many batches. Rows that a compaction deletes in the
+ * same commit then need no space. */
 #define BATCHES_WAITING 100
-#define RETRY_MS 1000 /* between two tries of a commit that met a full disk */
+#define RETRY_MS 1000 /* between attempts to commit on a full disk */
 
 /* The new rows of the last batches of a commit. */
 struct row_stream {
@@ -155,8 +154,8 @@ static FALLIBLE commit_batches(struct backend *backend, size_t count, struct err
     return ERR_OK;
 }
 
-/* Commits on the executor. Batches that do not fit at once may fit in parts: pages that the first
- * part frees take the second. */
+/* Commits on the executor. If the batches do not fit on the disk together, it tries half of them: the pages that they
+ * free may hold the rest. */
 static void commit_run(struct job *job)
 {
     struct backend *backend = CONTAINER_OF(job, struct backend, job);
@@ -182,7 +181,7 @@ static void commit_run(struct job *job)
     backend->commit_is_short = stats.is_short;
 }
 
-/* An answer may ask for the next commit, which then is in flight already. */
+/* Calls the waiters of committed batches. A callback may start the next commit, so `committed` is fixed beforehand. */
 static void call_waiters(struct backend *backend, uint64_t committed)
 {
     while (!list_empty(&backend->waiters)) {
@@ -213,11 +212,11 @@ static void drop_committed(struct backend *backend)
     backend->commit_batch_count = 0;
     backend->was_ahead = backend->was_ahead && backend->sealed_weight + backend->open->weight >=
                                                    backend->options.pending_bytes_max / 2;
-    /* Batches that did not fit into this commit are as due as those that did. */
+    /* Batches that were left out of this commit are due immediately. */
     backend->is_due = backend->is_due || backend->batch_count > 1;
 }
 
-static void tell_space(struct backend *backend)
+static void report_space(struct backend *backend)
 {
     enum backend_space space = backend->commit_err == ERR_NOSPACE ? BACKEND_SPACE_OUT
                                : backend->commit_is_short         ? BACKEND_SPACE_LOW
@@ -233,14 +232,14 @@ static void tell_space(struct backend *backend)
     }
 }
 
-/* The batches of a commit that did not fit are as pending as before. Without a loop, who next asks
- * for a commit tries again. */
-static void commit_put_off(struct backend *backend)
+/* Handles a commit that failed on a full disk: its batches stay pending, and a timer retries. Without a loop, the next
+ * request for a commit retries. */
+static void commit_postpone(struct backend *backend)
 {
     backend->is_committing = false;
     backend->is_due = true;
     backend->is_waiting = !backend->is_closing;
-    tell_space(backend);
+    report_space(backend);
     if (backend->is_waiting) {
         backend__timer_start(backend, &backend->timer, RETRY_MS * NS_PER_MS);
     }
@@ -250,7 +249,7 @@ static void commit_put_off(struct backend *backend)
 static void commit_finish(struct backend *backend)
 {
     if (backend->commit_err == ERR_NOSPACE) {
-        commit_put_off(backend);
+        commit_postpone(backend);
         return;
     }
     if (backend->commit_err == ERR_CORRUPT) {
@@ -261,7 +260,8 @@ static void commit_finish(struct backend *backend)
               "replayed at the next start; repair the disk or free space, then restart",
               backend->commit_why.text);
     }
-    backend->is_due = backend->is_due || backend->space == BACKEND_SPACE_OUT; /* what waited */
+    /* For the rows that waited. */
+    backend->is_due = backend->is_due || backend->space == BACKEND_SPACE_OUT;
     if (backend->commit_batch_count > 0 || backend__shrink_commits(backend)) {
         backend__tree_pin(backend);
     }
@@ -276,15 +276,15 @@ static void commit_finish(struct backend *backend)
             backend->options.on_commit(backend->options.ctx, &commit);
         }
     }
-    /* Free for the next commit, which the callbacks below may start. */
+    /* The callbacks below may start the next commit. */
     uint64_t committed = backend->commit_sequence;
     backend->is_committing = false;
     backend__shrink_finish(backend);
-    tell_space(backend);
+    report_space(backend);
     call_waiters(backend, committed);
 }
 
-/* Fills the commit's own fields with all that is sealed, and seals what is open first. */
+/* Seals the open batch, and selects the sealed batches for the next commit. */
 static void commit_prepare(struct backend *backend)
 {
     ASSERT(!backend->is_committing);
@@ -326,7 +326,8 @@ static bool wants_commit(const struct backend *backend)
     return backend->is_due || !list_empty(&backend->waiters) || is_full(backend);
 }
 
-/* The open batch of a member that stays ahead of its WAL would never be covered, so it is sealed. */
+/* Returns true if the commit must wait for the WAL (commit_limit). The open batch is sealed, because on a member that
+ * stays ahead of its WAL, the WAL would never catch up with it. */
 static bool awaits_wal(struct backend *backend)
 {
     if (backend->index <= backend->commit_limit) {

@@ -3,7 +3,7 @@
 #include "storage/backend/backend_priv.h"
 #include "storage/bolt/bolt_fetch.h"
 
-#define SMALL_FILE ((uint64_t)64 << 20) /* read as a whole in no time */
+#define SMALL_FILE ((uint64_t)64 << 20) /* cheap to read entirely */
 
 void backend__fetch_gone(struct bolt_tx *tx, const struct batch *batch)
 {

@@ -118,7 +118,7 @@ static int by_revision(const void *a, const void *b)
     return revision_cmp(((const struct row_read *)a)->rev, ((const struct row_read *)b)->rev);
 }
 
-/* In the order of the file, rows that share a page are found with one read. */
+/* Sorts rows into file order, so that those on one page need only one read. */
 static void sort_rows(struct row_read *rows, size_t count)
 {
     for (size_t i = 1; i < count; i++) {
@@ -234,7 +234,7 @@ static void part_done(struct job *job)
     mem_free(read);
 }
 
-/* A part is slow on a busy processor, too, so a sample has to confirm it. */
+/* A part can also be slow because the CPU is busy, so one sampled row must confirm that the list is cold. */
 static bool is_likely_cold(const struct read_list *list)
 {
     struct backend *backend = list->backend;

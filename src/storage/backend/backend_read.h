@@ -7,7 +7,7 @@
  *
  * Ownership: the destination of a copy belongs to the readers until done() is called.
  * Threads:   the loop thread.
- * Failure:   damage that a reader meets ends the process, as it does on the loop. */
+ * Failure:   corruption that a reader finds is fatal, as it is on the loop. */
 #ifndef STORAGE_BACKEND_READ_H
 #define STORAGE_BACKEND_READ_H
 
@@ -22,7 +22,7 @@ struct row_read {
     uint8_t *to; /* NULL: prefetch the row */
 };
 
-/* Zero is an empty list. It is filled and started in one go: no row may be deleted in between. */
+/* A zeroed struct is an empty list. No row may be deleted between filling and starting it. */
 struct read_list {
     struct backend *backend;
     struct row_read *rows;
@@ -48,8 +48,8 @@ bool read_list_is_empty(const struct read_list *list);
 /* For a list that is not started. */
 void read_list_fini(struct read_list *list);
 
-/* Takes the list, which is not empty, and leaves it empty. done() is called once, never from inside,
- * and at the latest while the backend is closed. The result is valid until then. */
+/* Starts reading the list, which must not be empty, and leaves it empty. done() is called once, never from inside this
+ * call, and at the latest when the backend is closed. The result is valid until then. */
 struct backend_read;
 struct backend_read *backend_read_start(struct read_list *list, backend_done_fn *done, void *ctx);
 /* Skips the rows that have not been read yet. done() is still called. Safe on NULL. */

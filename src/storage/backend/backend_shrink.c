@@ -1,26 +1,24 @@
-/* When the file becomes shorter, and by how much a commit (storage/bolt/bolt_shrink.c has the how).
+/* Decides when to shrink the database file, and by how much per commit. storage/bolt/bolt_shrink.c moves the pages.
  *
- * What is free is not too much: a compaction frees pages, which are full again when the next one
- * comes, and moving others to and fro between them would be work for nothing. So only the least that
- * was free in all of a window of `delay` counts, and in what has passed of the next one. It has to
- * be a good part of the file to begin with, and some of it stays.
+ * Free pages are not necessarily waste: those that a compaction frees are often full again by the next one. So only the
+ * minimum of free space counts, over the last whole window of `delay_ns` and the current one. Shrinking starts when
+ * that minimum is a large share of the file, and leaves some free space.
  *
- * Each commit then moves a few pages; while no client writes, commits without rows are made for it.
- * The end of the file is cut off a commit after the database has given it up. A crash or a reader of
- * an older state can prevent that, so a file that has been too long for `delay` gets such commits, too.
- * When several in a row have changed nothing, because a reader holds an old state or nothing is left
- * to be done, it rests for another `delay`.
+ * Each commit then moves a few pages; if no client writes, empty commits are made for that. The file is truncated one
+ * commit after the database has released its end. A crash or a reader of an older state can prevent the truncation, so
+ * a file that has been too long for `delay_ns` gets empty commits too. After several commits without progress, because
+ * a reader holds an old state or nothing is left to do, shrinking pauses for another `delay_ns`.
  *
- * Threads: the loop's, but for what a commit does (see struct shrink). */
+ * Threads: the loop, except for the fields of a commit (see struct shrink). */
 #include "storage/backend/backend_priv.h"
 
-/* Half a megabyte: a sync of the log queues behind it in the disk. */
-#define PAGES_A_COMMIT 128
+/* Half a megabyte, which is small because a sync of the WAL queues after it on the disk. */
+#define PAGES_PER_COMMIT 128
 #define INTERVAL_NS (100 * NS_PER_MS) /* between commits without rows */
-#define IDLE_COMMITS 4                /* until what was moved is cut off it takes three */
-#define REST_URGENT_NS (5 * NS_PER_SEC)
+#define IDLE_COMMITS 4                /* moving and truncating take three commits */
+#define PAUSE_URGENT_NS (5 * NS_PER_SEC)
 
-/* Begins with a fifth of the file, ends at a tenth. */
+/* Shrinking begins when a fifth of the file is free, and ends at a tenth (a twentieth if urgent). */
 #define SHARE_BEGIN 5
 #define SHARE_END 10
 #define SHARE_END_URGENT 20
@@ -28,21 +26,21 @@
 
 struct shrink {
     struct backend *backend;
-    uint64_t delay_ns; /* 0: never */
+    uint64_t delay_ns; /* 0 disables shrinking */
     bool is_urgent;
     struct timer timer;
 
     mono_ns window_start;
-    uint64_t least_before; /* bytes that were free at the least in the window before this one */
-    uint64_t least;        /* and in this one */
-    uint64_t size;         /* of the tree seen last */
-    uint64_t free;         /* in it, with what only waits for readers to end */
-    bool has_surplus;      /* the file is longer than the tree by more than it has to */
-    mono_ns surplus_since; /* 0: it has none */
+    uint64_t free_min_before; /* minimum of free bytes in the previous window */
+    uint64_t free_min;        /* the same in the current window */
+    uint64_t size;            /* bytes of the database when last observed */
+    uint64_t free;            /* its free bytes, including pages pending for readers */
+    bool has_surplus;         /* the file is longer than the database needs */
+    mono_ns surplus_since;    /* 0 if there is no surplus */
 
-    bool is_on;
+    bool is_active;
     unsigned idle; /* commits in a row that have changed nothing */
-    mono_ns rest_until;
+    mono_ns paused_until;
 
     /* The state of one commit: set on the loop before it, and on the executor during it. */
     bool is_in_commit;
@@ -53,22 +51,22 @@ struct shrink {
     bool has_surplus_after;
 };
 
-/* ---- how much is too much -------------------------------------------------------------------- */
+/* ---- measuring free space -------------------------------------------------------------------- */
 
-/* What has been given back was part of what was free all the time. */
-static void look(struct backend *backend)
+/* Updates the minimums of free space. Bytes that were returned to the file system no longer count in them. */
+static void observe_free_space(struct backend *backend)
 {
     struct shrink *shrink = backend->shrink;
     mono_ns now = backend__now(backend);
     uint64_t size = bolt_tx_size(backend->tree);
-    uint64_t given = size < shrink->size ? shrink->size - size : 0;
-    shrink->least -= MIN(given, shrink->least);
-    shrink->least_before -= MIN(given, shrink->least_before);
+    uint64_t released = size < shrink->size ? shrink->size - size : 0;
+    shrink->free_min -= MIN(released, shrink->free_min);
+    shrink->free_min_before -= MIN(released, shrink->free_min_before);
     shrink->size = size;
-    shrink->least = MIN(shrink->least, shrink->free);
+    shrink->free_min = MIN(shrink->free_min, shrink->free);
     if (now - shrink->window_start >= shrink->delay_ns) {
-        shrink->least_before = shrink->least;
-        shrink->least = shrink->free;
+        shrink->free_min_before = shrink->free_min;
+        shrink->free_min = shrink->free;
         shrink->window_start = now;
     }
 }
@@ -80,27 +78,27 @@ static bool has_old_surplus(const struct backend *backend)
            backend__now(backend) - shrink->surplus_since >= shrink->delay_ns;
 }
 
-static bool is_too_much(const struct shrink *shrink)
+static bool has_excess_space(const struct shrink *shrink)
 {
-    uint64_t spare = MIN(shrink->least, shrink->least_before);
+    uint64_t spare = MIN(shrink->free_min, shrink->free_min_before);
     if (shrink->is_urgent) {
         return shrink->free > shrink->size / SHARE_END_URGENT;
     }
-    return shrink->is_on ? spare > shrink->size / SHARE_END
-                         : spare >= shrink->size / SHARE_BEGIN && spare >= BYTES_BEGIN;
+    return shrink->is_active ? spare > shrink->size / SHARE_END
+                             : spare >= shrink->size / SHARE_BEGIN && spare >= BYTES_BEGIN;
 }
 
-/* ---- turns ----------------------------------------------------------------------------------- */
+/* ---- scheduling ------------------------------------------------------------------------------ */
 
 static void arm(struct backend *backend)
 {
     struct shrink *shrink = backend->shrink;
     mono_ns now = backend__now(backend);
     mono_ns at = shrink->window_start + shrink->delay_ns;
-    if (shrink->rest_until > now && shrink->rest_until < at) {
-        at = shrink->rest_until;
+    if (shrink->paused_until > now && shrink->paused_until < at) {
+        at = shrink->paused_until;
     }
-    if (shrink->is_on) {
+    if (shrink->is_active) {
         at = now + INTERVAL_NS;
     }
     if (!backend->is_closing) {
@@ -108,13 +106,13 @@ static void arm(struct backend *backend)
     }
 }
 
-static void turn(struct backend *backend)
+static void reschedule(struct backend *backend)
 {
     struct shrink *shrink = backend->shrink;
-    look(backend);
-    bool is_resting = shrink->rest_until > backend__now(backend);
-    shrink->is_on =
-        shrink->is_on || (!is_resting && (is_too_much(shrink) || has_old_surplus(backend)));
+    observe_free_space(backend);
+    bool is_paused = shrink->paused_until > backend__now(backend);
+    shrink->is_active =
+        shrink->is_active || (!is_paused && (has_excess_space(shrink) || has_old_surplus(backend)));
     arm(backend);
 }
 
@@ -122,8 +120,8 @@ static void on_timer(struct timer *timer)
 {
     struct shrink *shrink = CONTAINER_OF(timer, struct shrink, timer);
     struct backend *backend = shrink->backend;
-    turn(backend);
-    if (shrink->is_on) {
+    reschedule(backend);
+    if (shrink->is_active) {
         backend->is_due = true;
         backend__commit_maybe(backend);
     }
@@ -148,17 +146,17 @@ void backend_set_shrink(struct backend *backend, uint64_t delay_ns, bool is_urge
     }
     if (shrink->delay_ns != delay_ns) {
         shrink->window_start = backend__now(backend);
-        shrink->least_before = 0;
-        shrink->least = shrink->free;
+        shrink->free_min_before = 0;
+        shrink->free_min = shrink->free;
         shrink->size = bolt_tx_size(backend->tree);
         note_surplus(backend);
     }
     shrink->delay_ns = delay_ns;
     shrink->is_urgent = is_urgent;
-    shrink->is_on = false;
-    shrink->rest_until = 0;
+    shrink->is_active = false;
+    shrink->paused_until = 0;
     if (delay_ns > 0) {
-        turn(backend);
+        reschedule(backend);
     } else {
         backend__timer_stop(backend, &shrink->timer);
     }
@@ -172,8 +170,8 @@ void backend__shrink_prepare(struct backend *backend)
     shrink->moved = 0;
     shrink->is_shorter = false;
     shrink->is_in_commit =
-        shrink->is_on && !backend->is_closing && !backend_is_defragmenting(backend);
-    shrink->budget = shrink->is_in_commit && is_too_much(shrink) ? PAGES_A_COMMIT : 0;
+        shrink->is_active && !backend->is_closing && !backend_is_defragmenting(backend);
+    shrink->budget = shrink->is_in_commit && has_excess_space(shrink) ? PAGES_PER_COMMIT : 0;
 }
 
 bool backend__shrink_commits(const struct backend *backend)
@@ -210,7 +208,7 @@ void backend__shrink_finish(struct backend *backend)
     if (shrink->delay_ns == 0 || backend->is_closing) {
         return;
     }
-    look(backend);
+    observe_free_space(backend);
     if (shrink->is_in_commit) {
         bool is_idle = shrink->moved == 0 && !shrink->is_shorter && shrink->size >= size;
         shrink->idle = is_idle ? shrink->idle + 1 : 0;
@@ -218,14 +216,14 @@ void backend__shrink_finish(struct backend *backend)
     }
     if (shrink->idle == IDLE_COMMITS) {
         shrink->idle = 0;
-        shrink->is_on = false;
-        shrink->rest_until =
-            backend__now(backend) + (shrink->is_urgent ? REST_URGENT_NS : shrink->delay_ns);
+        shrink->is_active = false;
+        shrink->paused_until =
+            backend__now(backend) + (shrink->is_urgent ? PAUSE_URGENT_NS : shrink->delay_ns);
     }
-    turn(backend);
+    reschedule(backend);
 }
 
-/* ---- life ------------------------------------------------------------------------------------ */
+/* ---- life cycle ------------------------------------------------------------------------------ */
 
 void backend__shrink_open(struct backend *backend)
 {

@@ -1,8 +1,8 @@
-/* Which pages can be read without waiting for the disk.
+/* Finds out which pages can be read without waiting for the disk.
  *
- * The kernel is asked for 64 units at a time, and the positive answers are remembered: a system call
- * for each page would cost more than the rest of a read from memory. They can become wrong, because
- * the kernel may evict a page at any time. A read then waits as it would without this file. */
+ * The kernel is queried for 64 units (FILE_CACHE_UNIT) at a time, and positive results are cached, because a system
+ * call per page would cost more than the rest of a read from memory. A result can become stale, since the kernel may
+ * evict a page at any time. The read then simply waits for the disk. */
 #include "storage/bolt/bolt_priv.h"
 
 #include "base/mem.h"

@@ -1,23 +1,23 @@
-/* Checksums of pages, in a place that bbolt does not look at.
+/* Page checksums, stored where bbolt does not look.
  *
- * A page says itself where each key is, so nothing has to stand between its elements and its first
- * key; bbolt puts the key there at once, we leave CHECKSUM_LEN bytes for a seal:
+ * Each element of a page has the position of its key, so a gap may precede the first key. bbolt leaves none; etcd.c
+ * leaves CHECKSUM_LEN bytes after the last element, called the seal:
  *
- *   offset  size  behind the last element
+ *   offset  size  content
  *   0       4     CRC-32C of the whole page, overflow included, with these four bytes as zeros
  *   4       8     the transaction that wrote the page
  *
- * Which of the two a page is stands in its first element: the key's position is the length of the
- * elements, or that and CHECKSUM_LEN. Any other position is damage, and so is a wrong checksum. A
- * page without elements is Go's when nothing but zeros is in it. So:
+ * The position of the first key shows whether a page is sealed: it is either the end of the elements, or CHECKSUM_LEN
+ * bytes later. Any other position is corruption, as is a wrong checksum. A page without elements is unsealed if it
+ * contains only zeros. As a result:
  *
- *   - any one flipped bit of a sealed page is found: where it changes the first position, the
- *     count of elements or the kind of page, the position fits neither; elsewhere the sum is wrong
- *   - a page of Go's is told by itself, without a record in the file that Go would not keep up; it
- *     goes without a checksum until it is written anew
+ * - Any single flipped bit of a sealed page is detected. If it changes the first position, the element count or the
+ *   page type, the position fits neither case; otherwise the checksum is wrong.
+ * - A page written by bbolt is recognized from its contents, without a record in the file that bbolt would not
+ *   maintain. It has no checksum until it is rewritten.
  *
- * bolt_verify.c decides when a page is checked. A trailer after the data would not do instead: the
- * lengths that tell it from a value are what may be corrupt. */
+ * bolt_verify.c decides when a page is checked. A trailer after the data would not work, because the lengths that
+ * distinguish it from a value may themselves be corrupt. */
 #include "storage/bolt/bolt_priv.h"
 
 #include "base/digest.h"
@@ -58,12 +58,12 @@ static uint64_t first_position(const struct bolt_page *page)
            (uint64_t)get_le32(page->data + PAGE_HEADER_LEN + (page->is_leaf ? 4 : 0));
 }
 
-/* Nothing behind the header: an empty page of Go's, which zeroes what it does not use. */
+/* Returns true if only zeros follow the header, as in an empty page written by bbolt. */
 static bool is_blank(const struct bolt_page *page)
 {
-    const uint8_t *behind = page->data + PAGE_HEADER_LEN;
+    const uint8_t *body = page->data + PAGE_HEADER_LEN;
     size_t len = page->len - PAGE_HEADER_LEN;
-    return behind[0] == 0 && memcmp(behind, behind + 1, len - 1) == 0;
+    return body[0] == 0 && memcmp(body, body + 1, len - 1) == 0;
 }
 
 enum bolt_checksum bolt__checksum_check(const struct bolt_page *page, uint64_t txid,

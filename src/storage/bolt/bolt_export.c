@@ -1,13 +1,13 @@
-/* A state as a database file of its own, in pieces: for snapshots and offline copies.
+/* Exports the state of a read transaction as a database file, in pieces, for snapshots and offline copies.
  *
- * The pieces follow the order of the file, and each is verified after it has been read, in the
- * caller's memory. Only pages that the state reaches can be verified, because the writer may be
- * reusing the others. The first read finds them from the branches alone, which are about a hundredth
- * of the file: all leaves of a tree are equally deep, so only the first one has to be read.
+ * The pieces follow the order of the file, and each is verified in the caller's memory after it has been read. Only the
+ * pages that the state reaches can be verified, because the writer may be reusing the others. The first read finds them
+ * from the branch pages alone, which are about a hundredth of the file: all leaves of a tree are equally deep, so only
+ * the first one has to be read.
  *
- * All other space is zeros in the copy, because it holds deleted values and those of other states.
- * The search misses the pages of buckets inside of top-level buckets, which etcd does not create.
- * A reference to a missed page fails the copy, which would otherwise lose that page. */
+ * All other space is zeroed in the copy, because it holds deleted values and those of other states. The search misses
+ * the pages of nested buckets, which etcd does not create. A reference to a missed page fails the export, so that no
+ * page is lost silently. */
 #include "storage/bolt/bolt_priv.h"
 
 #include "base/planted.h"
@@ -297,7 +297,7 @@ static FALLIBLE read_pages(struct bolt_tx *tx, uint64_t offset, uint8_t *to, siz
     return err;
 }
 
-/* The two meta pages of a copy: this state, and under it one with an older txid. */
+/* Writes a part of the copy's two meta pages. Both describe this state, the second with an older txid. */
 static void copy_metas(const struct bolt_tx *tx, uint64_t offset, uint8_t *out, size_t len)
 {
     uint32_t page_size = tx->db->page_size;

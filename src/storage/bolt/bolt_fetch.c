@@ -2,16 +2,17 @@
 
 #include "storage/bolt/bolt_priv.h"
 
-/* What is fetched of a leaf with overflow pages: a long value is read only if its row stays. */
+/* The maximum of overflow pages to prefetch per leaf. A long value is read only if its row is not deleted. */
 #define OVERFLOW_MAX 16
 
-/* The place that the way down to some consecutive keys has reached. */
-struct way {
-    size_t first; /* of the keys */
+/* The descent of a run of consecutive keys, keys[first, end), at one level of the tree. */
+struct descent {
+    size_t first; /* index into the keys */
     size_t end;
     struct bolt_level level;
-    uint64_t child;     /* the page below */
-    uint64_t neighbour; /* what that may be merged with: the one before, or behind the first */
+    uint64_t child; /* the child page that holds the keys */
+    /* The sibling it may merge with: the previous one, or the next for the first child. */
+    uint64_t neighbour;
 };
 
 static void fetch_pages(const struct bolt_tx *tx, uint64_t pgno, uint64_t count)
@@ -48,35 +49,37 @@ static FALLIBLE child_page(struct bolt_bucket *bucket, struct bolt_level level, 
     return elem.pgno >= 2 && elem.pgno < bucket->tx->view->meta.hwm ? ERR_OK : ERR_CORRUPT;
 }
 
-/* Narrows the way to the keys that share a page below with its first. Finds that page, and touches nothing of it. */
-static FALLIBLE look_down(struct bolt_bucket *bucket, const struct slice *keys, struct way *way)
+/* Finds the child page of the descent's first key, without reading it, and narrows the descent to the keys in that
+ * page. */
+static FALLIBLE find_child(struct bolt_bucket *bucket, const struct slice *keys,
+                           struct descent *descent)
 {
     bool is_exact = false;
-    if (way->level.is_leaf) {
+    if (descent->level.is_leaf) {
         return ERR_CORRUPT;
     }
-    TRY(bolt__level_search(bucket, &way->level, keys[way->first], &is_exact));
-    uint32_t index = way->level.index;
-    if (index + 1 < way->level.count) {
-        struct bolt_level next = way->level;
+    TRY(bolt__level_search(bucket, &descent->level, keys[descent->first], &is_exact));
+    uint32_t index = descent->level.index;
+    if (index + 1 < descent->level.count) {
+        struct bolt_level next = descent->level;
         struct bolt_elem bound = {0};
         next.index++;
         TRY(bolt__level_elem(bucket, &next, &bound));
-        for (size_t low = way->first + 1; low < way->end;) {
-            size_t middle = low + (way->end - low) / 2;
+        for (size_t low = descent->first + 1; low < descent->end;) {
+            size_t middle = low + (descent->end - low) / 2;
             if (slice_cmp(keys[middle], bound.key) < 0) {
                 low = middle + 1;
             } else {
-                way->end = middle;
+                descent->end = middle;
             }
         }
     }
-    uint32_t other = index > 0 ? index - 1 : way->level.count > 1;
-    TRY(child_page(bucket, way->level, index, &way->child));
-    return child_page(bucket, way->level, other, &way->neighbour);
+    uint32_t other = index > 0 ? index - 1 : descent->level.count > 1;
+    TRY(child_page(bucket, descent->level, index, &descent->child));
+    return child_page(bucket, descent->level, other, &descent->neighbour);
 }
 
-/* The first page of a leaf says how many follow. It is on its way already. */
+/* Prefetches a leaf's overflow pages. Their number is in its first page, which has been requested already. */
 static void fetch_overflow(const struct bolt_tx *tx, uint64_t pgno)
 {
     const uint8_t *page = tx->view->map->base + (pgno << tx->db->page_shift);
@@ -86,48 +89,49 @@ static void fetch_overflow(const struct bolt_tx *tx, uint64_t pgno)
     }
 }
 
-struct ways {
-    struct way *all; /* those of one level follow those of the level above */
+struct descents {
+    struct descent *all; /* in breadth-first order */
     size_t count;
     size_t cap;
 };
 
-/* Adds a way for each page below `above` that has some of its keys, and fetches those pages. */
-static FALLIBLE branch_out(struct bolt_bucket *bucket, const struct slice *keys, struct way above,
-                           bool is_last, struct ways *ways)
+/* Adds a descent for each child of `above` that holds some of its keys, and prefetches those pages. */
+static FALLIBLE add_children(struct bolt_bucket *bucket, const struct slice *keys,
+                             struct descent above, bool is_last, struct descents *descents)
 {
     while (above.first < above.end) {
-        struct way way = above;
-        TRY(look_down(bucket, keys, &way));
-        bool follows = ways->count > 0 && ways->all[ways->count - 1].child == way.neighbour;
-        fetch_pages(bucket->tx, way.child, 1);
+        struct descent descent = above;
+        TRY(find_child(bucket, keys, &descent));
+        bool follows =
+            descents->count > 0 && descents->all[descents->count - 1].child == descent.neighbour;
+        fetch_pages(bucket->tx, descent.child, 1);
         if (is_last && !follows) {
-            fetch_pages(bucket->tx, way.neighbour, 1);
+            fetch_pages(bucket->tx, descent.neighbour, 1);
         }
-        *ARRAY_PUSH(ways->all, ways->count, ways->cap) = way;
-        above.first = way.end;
+        *ARRAY_PUSH(descents->all, descents->count, descents->cap) = descent;
+        above.first = descent.end;
     }
     return ERR_OK;
 }
 
-/* Level by level: all pages of one are on their way before the first of them is touched. */
-static FALLIBLE fetch_ways(struct bolt_bucket *bucket, const struct slice *keys, size_t count,
-                           unsigned height, struct ways *ways)
+/* Descends level by level, so that all pages of a level are requested before the first of them is read. */
+static FALLIBLE fetch_descents(struct bolt_bucket *bucket, const struct slice *keys, size_t count,
+                               unsigned height, struct descents *descents)
 {
-    struct way root = {.end = count};
+    struct descent root = {.end = count};
     size_t at = 0;
     TRY(bolt__level_root(bucket, &root.level));
-    TRY(branch_out(bucket, keys, root, height == 2, ways));
+    TRY(add_children(bucket, keys, root, height == 2, descents));
     for (unsigned depth = 3; depth <= height; depth++) {
-        for (size_t end = ways->count; at < end; at++) {
-            struct way above = ways->all[at];
-            TRY(bolt__level_child(bucket, &ways->all[at].level, &above.level));
-            TRY(branch_out(bucket, keys, above, depth == height, ways));
+        for (size_t end = descents->count; at < end; at++) {
+            struct descent above = descents->all[at];
+            TRY(bolt__level_child(bucket, &descents->all[at].level, &above.level));
+            TRY(add_children(bucket, keys, above, depth == height, descents));
         }
     }
-    for (; at < ways->count; at++) {
-        fetch_overflow(bucket->tx, ways->all[at].child);
-        fetch_overflow(bucket->tx, ways->all[at].neighbour);
+    for (; at < descents->count; at++) {
+        fetch_overflow(bucket->tx, descents->all[at].child);
+        fetch_overflow(bucket->tx, descents->all[at].neighbour);
     }
     return ERR_OK;
 }
@@ -135,11 +139,11 @@ static FALLIBLE fetch_ways(struct bolt_bucket *bucket, const struct slice *keys,
 void bolt_fetch(struct bolt_bucket *bucket, const struct slice *keys, size_t count)
 {
     unsigned height = 0;
-    struct ways ways = {0};
+    struct descents descents = {0};
     if (bucket->tx->view->map == NULL || find_height(bucket, &height) != ERR_OK || height == 1) {
         return;
     }
-    (void)!fetch_ways(bucket, keys, count, height,
-                      &ways); /* who reads the pages meets the damage */
-    mem_free(ways.all);
+    (void)!fetch_descents(bucket, keys, count, height,
+                          &descents); /* the later read reports any corruption */
+    mem_free(descents.all);
 }

@@ -1,20 +1,19 @@
-/* bolt_fetch: asks the disk for the pages that a deletion of rows will read, all at once.
+/* Prefetches, concurrently, the pages that a deletion of rows will read.
  *
- * The kernel fetches a page that is touched in a map together with hundreds of KB around it, and
- * one after the other. For rows that lie scattered in a large file that is hundreds of times what
- * they need.
+ * On a page fault the kernel reads hundreds of KB around the page, and serves one fault at a time. For rows that are
+ * scattered over a large file, that is hundreds of times more than they need.
  *
- * It is only advice: whatever is wrong with the file is met by who reads the pages then. Nothing
- * happens where the disk cannot map.
+ * Prefetching is only advice: the code that later reads the pages reports any corruption. It does nothing if the file
+ * is not memory-mapped.
  *
- * Threads:   as the bucket's transaction. */
+ * Threads: that of the bucket's transaction. */
 #ifndef STORAGE_BOLT_FETCH_H
 #define STORAGE_BOLT_FETCH_H
 
 #include "storage/bolt/bolt.h"
 
-/* The keys ascend, and the transaction has not changed the bucket. Their leaves are fetched, and the neighbour that each
- * may be merged with. Each page is visited once, however many keys it has. */
+/* Prefetches the leaves of `keys`, and the sibling that each may be merged with. The keys must ascend, and the
+ * transaction must not have changed the bucket. Each page is visited once, however many keys it has. */
 void bolt_fetch(struct bolt_bucket *bucket, const struct slice *keys, size_t count);
 
 #endif

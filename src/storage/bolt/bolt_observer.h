@@ -1,4 +1,4 @@
-/* Tells a tool how much it has read from databases, in whatever module, so that it can show progress.
+/* Reports to a tool how much it has read from databases, through any module, so that it can show progress.
  *
  * Threads: an observer belongs to the thread that has set it, and sees only that thread's reads. */
 #ifndef STORAGE_BOLT_OBSERVER_H

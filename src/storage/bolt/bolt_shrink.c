@@ -1,39 +1,38 @@
-/* Space goes back to the file system in place, a few pages a commit.
+/* Shrinks the file in place, a few pages per commit, in three steps:
  *
- *   1. move      the last pages in use are copied into the lowest free ones. A page does not say
- *                who refers to it, but its first key leads to it: from the root of each bucket.
- *   2. lower     what is free at the end when everything is allocated is given up: the high-water
- *                mark of the new state lies below it.
- *   3. truncate  after the next commit both meta pages say so. Then, and when no reader has a state
- *                that reached further, the file is cut.
+ * 1. Move: the last pages in use are copied into the lowest free ones. A page has no pointer to its parent, so the
+ *    parent is found by looking up the page's first key in each bucket.
+ * 2. Lower: once the commit has allocated all its pages, the high-water mark is lowered below the free pages at the
+ *    end.
+ * 3. Truncate: after the next commit, both meta pages have the lower mark. The file is then truncated, unless a reader
+ *    holds a state that reaches further.
  *
- * Moving is an ordinary change: new pages are written, and the old ones stay until no state has
- * them. So a crash leaves the old or the new state here as well, and a meta page that is damaged
- * does not take the file with it, because the other one's pages are inside of it, too.
+ * A move is an ordinary copy-on-write change: the old pages stay until no state uses them. So a crash leaves either the
+ * old or the new state, and if one meta page is corrupt, the other one's pages are still inside the file.
  *
- * A page is only ever moved towards the front, so that this ends. */
+ * Pages move only toward the front, so the process terminates. */
 #include "storage/bolt/bolt_priv.h"
 
 #include <inttypes.h>
 
-/* Pages at the end that cannot be moved, because the free runs are too short for them, before the
- * search is given up. What lies before them may leave room for them. */
+/* The search stops after this many pages at the end that cannot be moved because no free run is long enough. Moving the
+ * pages before them may free such a run. */
 #define SKIPS_MAX 16
-#define NODES_ABOVE 4 /* a page, as a rule: they take new pages as well */
-/* Bytes cut off at once: truncating holds up page faults of readers. */
+#define NODES_ABOVE 4 /* typical ancestors of a page, which also need new pages */
+/* The maximum of bytes per truncation, which blocks the page faults of readers. */
 #define CUT_MAX ((uint64_t)64 << 20)
 
 struct mover {
     struct bolt_tx *tx;
-    struct bolt_bucket *bucket; /* where the last page was found: most are in the same one */
-    uint64_t taken_end;         /* from here on no page is new in this transaction */
-    uint64_t freed_before;      /* pages, by the rest of the transaction */
-    uint8_t *bytes;             /* of the page at hand */
+    struct bolt_bucket *bucket; /* of the last page found; tried first for the next */
+    uint64_t taken_end;         /* the end of the pages that moves have allocated */
+    uint64_t freed_before;      /* pending pages before the first move */
+    uint8_t *bytes;             /* a copy of the current page */
     size_t cap;
-    struct slice key; /* its first one; empty when it has none */
+    struct slice key; /* its first key; empty if it has none */
 };
 
-/* ---- which page is it ------------------------------------------------------------------------ */
+/* ---- finding a page in the tree -------------------------------------------------------------- */
 
 static FALLIBLE read_bytes(struct mover *mover, uint64_t pgno, size_t len)
 {
@@ -48,8 +47,8 @@ static FALLIBLE read_bytes(struct mover *mover, uint64_t pgno, size_t len)
     return err == ERR_OK ? ERR_OK : bolt__tx_error(tx, err, "%s", why.text);
 }
 
-/* Reads the page that begins at `pgno` if it looks like one that reaches to `last`. It may as well
- * be part of a long value that looks so: only the tree knows. */
+/* Reads the page at `pgno` if its header looks like that of a page that ends at `last`. It may still be part of a long
+ * value that resembles a header; only a lookup in the tree proves it. */
 static FALLIBLE page_guess(struct mover *mover, uint64_t pgno, uint64_t last, struct bolt_page *out,
                            bool *is_page_out)
 {
@@ -95,7 +94,7 @@ static FALLIBLE leads_to(struct bolt_bucket *bucket, struct slice key, uint64_t 
     return ERR_OK;
 }
 
-/* The bucket whose tree has the page; NULL when none has. */
+/* Finds the bucket whose tree contains the page. *out is NULL if there is none. */
 static FALLIBLE bucket_find(struct mover *mover, uint64_t pgno, struct bolt_bucket **out)
 {
     struct bolt_bucket *root = mover->tx->root;
@@ -123,7 +122,8 @@ static FALLIBLE bucket_find(struct mover *mover, uint64_t pgno, struct bolt_buck
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-/* The page in use that ends with `last`, in mover->bytes; *out is NULL when it is not found. */
+/* Finds the page in use that ends at `last`, and reads it into mover->bytes. *out is its bucket, or NULL if it is not
+ * found. */
 static FALLIBLE page_find(struct mover *mover, uint64_t last, struct bolt_page *page,
                           uint64_t *pgno_out, struct bolt_bucket **out)
 {
@@ -147,9 +147,9 @@ static FALLIBLE page_find(struct mover *mover, uint64_t last, struct bolt_page *
     return ERR_OK;
 }
 
-/* ---- moving it ------------------------------------------------------------------------------- */
+/* ---- moving a page --------------------------------------------------------------------------- */
 
-/* Loads the nodes above page `pgno`; the one with the entry for it. */
+/* Loads the ancestors of page `pgno`, and returns its parent and its index there. */
 static FALLIBLE parent_load(struct bolt_bucket *bucket, struct slice key, uint64_t pgno,
                             struct bolt_node **out, uint32_t *index_out)
 {
@@ -195,17 +195,17 @@ static uint64_t freed(const struct mover *mover)
     return mover->tx->db->free.pending_count - mover->freed_before;
 }
 
-/* Each node in memory takes a page when the transaction is committed, which must not land behind
- * the pages that are moved. Nodes are among the pending pages; so are pages that wait for a reader,
- * and while those are many, moving more would give nothing back. */
+/* Returns true if enough pages before `pgno` are free. Each loaded node needs a page at the commit, which must not lie
+ * after the moved pages. The pending pages count those nodes. They also count pages that wait for a reader, and while
+ * those are many, moving more would reclaim nothing. */
 static bool has_room(const struct mover *mover, uint64_t count, uint64_t pgno)
 {
     uint64_t room = bolt__free_count_below(&mover->tx->db->free, pgno);
     return room > mover->tx->db->free.pending_count + count + NODES_ABOVE;
 }
 
-/* A branch is loaded, and the commit finds a place for it, as for the nodes above: its children are
- * likely to be moved next. So is a root. */
+/* Moves a branch or a root by loading it as a node, which the commit then places. Its children are likely to be moved
+ * next. */
 static FALLIBLE branch_move(struct mover *mover, struct bolt_bucket *bucket, uint64_t pgno)
 {
     struct bolt_node *parent = NULL;
@@ -312,8 +312,9 @@ static uint64_t reached_end(struct bolt *db)
     return end;
 }
 
-/* How much can be cut when no page from `end` on is needed: nothing, or more than it may grow at once. */
-static uint64_t surplus_behind(const struct bolt *db, uint64_t end)
+/* Returns the bytes that can be truncated if no page from `end` on is needed. It is 0 if they are less than one growth
+ * step. */
+static uint64_t surplus_after(const struct bolt *db, uint64_t end)
 {
     if (end >= db->file_size >> db->page_shift) {
         return 0;
@@ -325,21 +326,21 @@ static uint64_t surplus_behind(const struct bolt *db, uint64_t end)
 
 uint64_t bolt__surplus(const struct bolt *db)
 {
-    return surplus_behind(db, atomic_load(&db->current)->meta.hwm);
+    return surplus_after(db, atomic_load(&db->current)->meta.hwm);
 }
 
 FALLIBLE bolt_truncate(struct bolt *db, bool *is_shorter_out, struct errbuf *why)
 {
     ASSERT(db->writer == NULL);
     *is_shorter_out = false;
-    uint64_t surplus = surplus_behind(db, reached_end(db));
+    uint64_t surplus = surplus_after(db, reached_end(db));
     if (db->is_broken || surplus == 0) {
         return ERR_OK;
     }
     uint64_t size = db->file_size - MIN(surplus, CUT_MAX);
     enum err err = file_truncate(db->file, size, why);
     if (err == ERR_NOSPACE) {
-        return ERR_OK; /* some file systems need space to give it back */
+        return ERR_OK; /* some file systems need space to truncate */
     }
     db->is_broken = err != ERR_OK;
     TRY(err);

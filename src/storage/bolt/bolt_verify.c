@@ -1,10 +1,10 @@
 /* Verification of pages, every time that they are used.
  *
  * The map shows what the file holds now, not what it held when a page was last verified, so no
- * earlier result is trusted. The writer keeps the CRC-32C of each block that it renders in memory. A
- * block is page_size bytes: a page with overflow has several. For any other page, the
- * first use does so, and checks its stored checksum (bolt_checksum.c). Every other use compares the
- * blocks that it needs with those sums. So:
+ * earlier result is trusted. A table in memory has the CRC-32C of each block (page_size bytes; a page with overflow
+ * has several). The writer records the sums of the pages that it writes. For any other page, the first use records
+ * them, and checks the stored checksum (bolt_checksum.c). Every other use compares the blocks that it needs with
+ * those sums. So:
  *
  *   - a read of one row, or of a piece of one, does not pay for a long value in the same page
  *   - a copy of any bytes is verified on the copy itself, without a second copy of the page

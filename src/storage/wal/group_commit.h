@@ -1,16 +1,13 @@
-/* When the next sync begins: at once, or a moment later with more in it.
+/* Decides whether the next WAL sync starts immediately, or waits briefly for more entries.
  *
- * Clients that wait for their answers come back together. Those whose entries one sync has carried
- * ask again just after it, and find the disk busy with the entries of the others, which have
- * waited meanwhile: two groups form, each waits for the other's sync, and every sync carries half
- * of what it could. So a sync may wait for as many entries as there are clients by that reckoning:
- * those just written, and those that queue.
+ * Clients that wait for a response before their next request return together, just after the sync of their entries. The
+ * disk is then busy with the entries of other clients, which have queued meanwhile. Two groups form, each waits for the
+ * other's sync, and every sync carries half of what it could. So a sync may wait until it has about as many entries as
+ * were just written, plus those already queued.
  *
- * It does so only as long as that pays: how long it takes until those who have been answered are
- * back is measured behind every sync, whether anything waits for them or not, and they are waited
- * for if that is usually well below the length of a sync. So nothing waits where requests do not
- * come in answer to answers, or come too slowly; and one client alone never does, being all that is
- * expected.
+ * It waits only while that pays. After every sync, the time until its clients return is measured, and the next sync
+ * waits only if that time is usually well below the duration of a sync. So there is no wait if requests do not follow
+ * responses, or follow them slowly. A single client never waits, because its entry is all that is expected.
  *
  * Threads: its owner's. Nothing can fail. */
 #ifndef STORAGE_GROUP_COMMIT_H
@@ -19,21 +16,22 @@
 #include "env/env.h"
 
 struct group_commit {
-    uint64_t sync_ns;   /* of a sync, smoothed; 0: none so far */
-    uint64_t return_ns; /* about the median: from a sync's end until most of its clients are back */
-    mono_ns synced_at;  /* when the last one ended */
-    size_t awaited;     /* entries that have not come back since */
-    size_t expected;    /* entries: with so many the next need not wait */
-    mono_ns until;      /* nor longer than this; 0: it begins at once */
+    uint64_t sync_ns; /* smoothed duration of a sync; 0 before the first */
+    /* About the median time from a sync's end until most of its clients return. */
+    uint64_t return_ns;
+    mono_ns synced_at; /* when the last sync ended */
+    size_t awaited;    /* entries of returning clients that have not arrived yet */
+    size_t expected;   /* the next sync starts once this many entries are queued */
+    mono_ns until;     /* or at this time; 0 means immediately */
 };
 
-void group_commit_init(struct group_commit *gather);
-/* A sync of `count` entries has ended; `queued` more are there. */
-void group_commit_synced(struct group_commit *gather, mono_ns now, uint64_t sync_ns, size_t count,
+void group_commit_init(struct group_commit *group);
+/* Records the end of a sync of `count` entries, with `queued` more entries waiting. */
+void group_commit_synced(struct group_commit *group, mono_ns now, uint64_t sync_ns, size_t count,
                          size_t queued);
-/* `count` entries have arrived. */
-void group_commit_arrived(struct group_commit *gather, mono_ns now, size_t count);
-/* The time until which to wait for others with `queued` entries; 0: begin. */
-mono_ns group_commit_wait(const struct group_commit *gather, mono_ns now, size_t queued);
+/* Records the arrival of `count` entries. */
+void group_commit_arrived(struct group_commit *group, mono_ns now, size_t count);
+/* Returns the time until which a sync of `queued` entries should wait for more, or 0 to start it now. */
+mono_ns group_commit_wait(const struct group_commit *group, mono_ns now, size_t queued);
 
 #endif

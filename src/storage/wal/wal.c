@@ -201,7 +201,7 @@ void wal__segments_add(struct wal *wal, struct wal__open_segment segment)
 static void start(struct wal *wal)
 {
     ASSERT(!wal->is_running);
-    ASSERT(!list_empty(&wal->queue) || wal->job.gives_back > 0);
+    ASSERT(!list_empty(&wal->queue) || wal->job.release_bytes > 0);
     struct wal_job *job = &wal->job;
     list_splice(&job->writes, &wal->queue);
     job->entry_count = wal->queued;
@@ -219,7 +219,7 @@ void wal_give_back(struct wal *wal, uint64_t bytes)
 {
     ASSERT(wal->magic == WAL_MAGIC);
     if (wal_is_idle(wal) && wal->preparing == NULL) {
-        wal->job.gives_back = bytes;
+        wal->job.release_bytes = bytes;
         start(wal);
     }
 }
@@ -276,7 +276,7 @@ static void collect(struct wal *wal, struct list *finished)
         wal->is_short = job->is_short;
     }
     job->is_short = false;
-    job->gives_back = 0;
+    job->release_bytes = 0;
     wal->stats.bytes += job->bytes;
     wal->stats.syncs += job->sync_count;
     if (job->spare != NULL) { /* not used; else one may have come meanwhile */

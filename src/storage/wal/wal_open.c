@@ -1,13 +1,13 @@
-/* Opening a log that is there: locks its segments, reads them, cuts a torn end off, and makes durable
- * what an earlier process may have left in the page cache alone. */
+/* Opens an existing WAL: locks its segments, reads them, truncates a torn tail, and syncs what an earlier process may
+ * have left only in the page cache. */
 #include "storage/wal/wal_log.h"
 
 #include "base/mem.h"
 
 #include <inttypes.h>
 
-/* Piece size for reading a segment's unused end, which may be read in whole: 64 MB. */
-#define ZEROS_AT_ONCE ((size_t)256 * 1024)
+/* Buffer size for checking a segment's unused end, which may be 64 MB long. */
+#define ZERO_CHECK_BYTES ((size_t)256 * 1024)
 
 static FALLIBLE lock_segments(struct wal *wal, const struct wal__segments *segments,
                               struct errbuf *why)
@@ -54,7 +54,7 @@ static size_t without_last_zeros(const uint8_t *data, size_t len)
     return len;
 }
 
-/* The zeros that a segment ends in become a hole: a disk may be full when it is copied. */
+/* Copies a segment. Its trailing zeros become a hole, because the disk may be nearly full. */
 static FALLIBLE copy_file(struct file *from, struct file *to, uint64_t size, struct errbuf *why)
 {
     struct buf chunk = {0};
@@ -78,7 +78,7 @@ static FALLIBLE copy_file(struct file *from, struct file *to, uint64_t size, str
     return err == ERR_OK ? file_truncate(to, size, why) : err;
 }
 
-/* Puts a copy of the torn segment aside and cuts the torn record off. */
+/* Saves a copy of the torn segment as *.broken, and truncates the segment at the torn record. */
 static FALLIBLE repair(struct wal *wal, uint64_t offset, char **copy_out, struct errbuf *why)
 {
     struct file *torn = wal->segments[wal->segment_count - 1].file;
@@ -114,13 +114,13 @@ static bool is_zero(const uint8_t *bytes, size_t len)
     return len == 0 || (bytes[0] == 0 && memcmp(bytes, bytes + 1, len - 1) == 0);
 }
 
-/* Is all of the tail's file behind its last record zero? What the file system knows to be a hole
- * need not be read. Linux counts a cached page of preallocated space as data, and each read caches the
- * pages after it. So the cache is released first, and the next data is looked up before each read. */
+/* Checks whether the last segment has only zeros after its last record. Holes need not be read. Linux counts a
+ * cached page of preallocated space as data, and each read caches the pages after it. So the cache is released
+ * first, and the next data is looked up before each read. */
 static FALLIBLE rest_is_zero(const struct wal__open_tail *tail, uint64_t size, bool *out,
                              struct errbuf *why)
 {
-    uint8_t *bytes = mem_alloc(ZEROS_AT_ONCE);
+    uint8_t *bytes = mem_alloc(ZERO_CHECK_BYTES);
     uint64_t next = 0;
     bool is_clean = true;
     file_release_cache(tail->file, size);
@@ -128,8 +128,8 @@ static FALLIBLE rest_is_zero(const struct wal__open_tail *tail, uint64_t size, b
     while (err == ERR_OK && is_clean && next < size) {
         uint64_t at = next;
         size_t got = 0;
-        err = file_next_data(tail->file, at + ZEROS_AT_ONCE, &next, why);
-        err = err == ERR_OK ? file_pread(tail->file, bytes, ZEROS_AT_ONCE, at, &got, why) : err;
+        err = file_next_data(tail->file, at + ZERO_CHECK_BYTES, &next, why);
+        err = err == ERR_OK ? file_pread(tail->file, bytes, ZERO_CHECK_BYTES, at, &got, why) : err;
         is_clean = is_zero(bytes, got);
     }
     mem_free(bytes);
@@ -160,8 +160,7 @@ static FALLIBLE allocate_rest(struct wal *wal, uint64_t kept, uint64_t size, str
     return err;
 }
 
-/* Segments that an earlier process held in advance: on a full disk their space is what it takes to go
- * on. */
+/* Removes the segments that an earlier process preallocated. On a full disk their space is needed to continue. */
 static FALLIBLE remove_spares(struct wal *wal, struct errbuf *why)
 {
     static const char *const names[] = {"0.tmp", "1.tmp", "cut.tmp"};
@@ -174,13 +173,14 @@ static FALLIBLE remove_spares(struct wal *wal, struct errbuf *why)
     return is_removed ? disk_sync_dir(wal->env->disk, wal->dir, why) : ERR_OK;
 }
 
-/* A zero frame ended the log, but parts of a batch that was never acknowledged may follow it:
- * writing over some of them would leave the others to be taken for records.
+/* Prepares the last segment for appending.
  *
- * And a process that was killed may have left records, and names, that can be read and are not on
- * the disk. From here on they count (a vote was given, an entry acknowledged to a leader), so they
- * have to last before anybody hears of them. */
-static FALLIBLE settle(struct wal *wal, struct errbuf *why)
+ * A zero frame ended the WAL, but parts of an unacknowledged batch may follow it. They are erased, because after a
+ * partial overwrite the rest could be mistaken for records.
+ *
+ * A killed process may also have left records and file names that are readable but not durable. From now on they count
+ * as a vote given or an entry acknowledged, so they are synced before any peer hears of them. */
+static FALLIBLE prepare_tail(struct wal *wal, struct errbuf *why)
 {
     struct wal__open_tail *tail = &wal->tail;
     uint64_t size;
@@ -270,7 +270,7 @@ FALLIBLE wal__open_log(struct wal *wal, struct wal_position start_at, raft_index
         wal->tail.state = contents->hard_state;
         buf_append_slice(&wal->metadata, buf_slice(&contents->metadata));
         err = read.is_start_earlier ? lock_earlier_segments(wal, why) : ERR_OK;
-        err = err == ERR_OK ? settle(wal, why) : err;
+        err = err == ERR_OK ? prepare_tail(wal, why) : err;
         if (err != ERR_OK) {
             wal_contents_fini(contents);
         }

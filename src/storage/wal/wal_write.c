@@ -1,5 +1,5 @@
-/* What the log's executor does with a batch: encodes, writes and syncs it, and begins the next segment
- * when one is full. The invariants stand in wal.c. */
+/* The work of the WAL's executor: it encodes, writes and syncs a batch, and cuts to the next segment when one is full.
+ * The invariants are in wal.c. */
 #include "storage/wal/wal_log.h"
 
 #include "base/failpoint.h"
@@ -7,9 +7,9 @@
 #include "base/planted.h"
 #include "codec/proto/pbwire.h"
 
-/* Step by which a segment grows that has to hold more than it was made for, if there is room. */
+/* The step by which a segment grows beyond its preallocated size, if the disk has space. */
 #define GROW_BYTES ((uint64_t)256 << 10)
-/* A whole segment is not asked for again at every save while the disk is full. */
+/* While the disk is full, a new segment is attempted at this interval, not at every save. */
 #define RETRY_NS NS_PER_SEC
 #define BLOCK_BYTES ((uint64_t)4096)
 /* A journal commit takes three blocks or more, so zeros pay for batches well below that. */
@@ -47,9 +47,9 @@ void wal__flush(struct wal *wal)
     buf_reset(&tail->out);
 }
 
-/* fdatasync is enough: the segment's name, blocks and size became durable when it was made. That
- * its blocks are written, which ext4 and XFS note apart, is part of the data: else it would read as
- * zeros. */
+/* fdatasync suffices, because the segment's name, blocks and size became durable when it was created. It also covers
+ * the "written" state of preallocated blocks, which ext4 and XFS record separately, since the data would otherwise read
+ * as zeros. */
 void wal__sync_tail(struct wal *wal)
 {
     struct errbuf why;
@@ -71,8 +71,8 @@ void wal__sync_tail(struct wal *wal)
     wal->tail.is_dirty = false;
 }
 
-/* What was allocated before the disk was full goes back: others may need it. */
-static void give_back(struct disk *disk, struct file **file)
+/* Deletes a preallocated file, so that its space is available to others. */
+static void delete_preallocated(struct disk *disk, struct file **file)
 {
     char *path = mem_strdup((*file)->path);
     enum err ignored = file_truncate(*file, 0, NULL);
@@ -95,33 +95,33 @@ FALLIBLE wal__make_segment(struct disk *disk, const char *path, uint64_t bytes, 
         err = file_sync(file, why);
     }
     if (err != ERR_OK) {
-        give_back(disk, &file);
+        delete_preallocated(disk, &file);
         return err;
     }
     *out = file;
     return ERR_OK;
 }
 
-/* Gives the room ahead of the tail back, for wal_give_back(). The tail grows again as it does on
- * any full disk. */
-static void give_ahead_back(struct wal *wal)
+/* Releases preallocated space after the tail, and then the spare segment, for wal_give_back(). The tail later grows as
+ * it does on any full disk. */
+static void release_preallocated(struct wal *wal)
 {
     struct wal__open_tail *tail = &wal->tail;
-    uint64_t wanted = wal->job.gives_back;
-    uint64_t least = tail->offset + wal->segment_bytes / WAL_KEPT_PART;
+    uint64_t wanted = wal->job.release_bytes;
+    uint64_t room_min = tail->offset + wal->segment_bytes / WAL_KEPT_PART;
     uint64_t room =
-        wanted < tail->room && tail->room - wanted > least ? tail->room - wanted : least;
+        wanted < tail->room && tail->room - wanted > room_min ? tail->room - wanted : room_min;
     if (room < tail->room && file_truncate(tail->file, room, NULL) == ERR_OK) {
         wanted -= tail->room - room;
         tail->room = room;
     }
     if (wanted > 0 && wal->job.spare != NULL) {
-        give_back(wal->env->disk, &wal->job.spare);
+        delete_preallocated(wal->env->disk, &wal->job.spare);
     }
     wal->job.is_short = wal->job.spare == NULL;
 }
 
-/* NULL: there is no room for it now. */
+/* Returns the file for the next segment, creating it if necessary, or NULL if the disk is full. */
 static struct file *take_spare(struct wal *wal)
 {
     struct file *file = wal->job.spare;
@@ -145,7 +145,7 @@ static struct file *take_spare(struct wal *wal)
     return file;
 }
 
-/* Gives what was written its final length. */
+/* Truncates the current segment to its records, and syncs it. */
 static FALLIBLE finish_segment(struct wal *wal, struct errbuf *why)
 {
     TRY(file_truncate(wal->tail.file, wal->tail.offset, why));
@@ -156,7 +156,7 @@ static FALLIBLE finish_segment(struct wal *wal, struct errbuf *why)
     return ERR_OK;
 }
 
-/* The first records of the next segment, durable before it gets its name. */
+/* Writes the first records of the next segment, and syncs them before renaming it into place. */
 static FALLIBLE begin_segment(struct wal *wal, struct file *file, struct wal__segment segment,
                               struct errbuf *why)
 {
@@ -187,7 +187,7 @@ static FALLIBLE begin_segment(struct wal *wal, struct file *file, struct wal__se
     return err;
 }
 
-/* False: there is no room for another segment. */
+/* Starts the next segment. Returns false if the disk has no space for it. */
 static bool cut(struct wal *wal)
 {
     struct errbuf why;
@@ -210,9 +210,8 @@ static bool cut(struct wal *wal)
     return true;
 }
 
-/* Makes sure that `need` bytes more can be written. A segment is cut behind the save that fills it,
- * so the last save of each may reach over its end: then the file grows. Where it cannot, what was
- * saved so far may be finished and the rest go to the next segment. */
+/* Ensures that `need` more bytes can be written. A segment is cut after the save that fills it, so its last save may
+ * exceed the preallocated size, and the file then grows. If it cannot, the segment is cut in the middle of the save. */
 static void make_room(struct wal *wal, size_t need)
 {
     struct wal__open_tail *tail = &wal->tail;
@@ -261,7 +260,7 @@ static void put_entries(struct wal *wal, const struct wal_write *write)
     }
 }
 
-/* A bound for the record of a snapshot, whose size is that of its members. */
+/* Returns an upper bound for the size of a snapshot record, which depends on the number of members. */
 static size_t snapshot_bytes_max(const struct wal_snapshot *snapshot)
 {
     const struct raft_conf_state *conf = &snapshot->conf_state;
@@ -340,11 +339,11 @@ void wal__run(struct job *base)
             file_release_cache(wal->tail.file, wal->tail.offset);
         }
     }
-    if (wal->job.gives_back > 0) {
-        give_ahead_back(wal);
+    if (wal->job.release_bytes > 0) {
+        release_preallocated(wal);
     }
     FAILPOINT(raftAfterSave);
-    if (wal->tail.out.cap > 2 * WAL_WRITE_BYTES_MAX) { /* one huge entry: do not keep its room */
+    if (wal->tail.out.cap > 2 * WAL_WRITE_BYTES_MAX) { /* free the buffer after a huge entry */
         buf_fini(&wal->tail.out);
     }
 }
