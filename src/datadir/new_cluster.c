@@ -1,12 +1,12 @@
-/* --force-new-cluster: a member of a cluster becomes a cluster of its own, with its data. The way
- * out when the majority of a cluster is lost for good.
+/* Implements --force-new-cluster, which turns a member into a single-member cluster with its data. It is the recovery
+ * from a permanent loss of quorum.
  *
- * Compatibility: as etcd, the log gets one ConfChange entry for each other member, which removes
- * it, and all of them count as committed. They are applied like any others, so the log, the
- * database and the membership agree afterwards; and a second start with the flag has nothing to do.
+ * Compatibility: as upstream, the Raft log gets one committed ConfChange entry that removes each other member. They are
+ * applied like any other entry, so the log, the database and the membership agree afterwards, and a second start with
+ * the flag changes nothing.
  *
- * Unlike etcd this keeps entries that are not known to be committed: the commit index on disk lags
- * behind, and what the cluster has acknowledged may stand beyond it. */
+ * Unlike upstream, entries that are not known to be committed are kept. The commit index on disk lags, so acknowledged
+ * writes may lie beyond it. */
 #include "datadir/new_cluster.h"
 
 #include "codec/proto/raftpb.h"
@@ -31,7 +31,7 @@ struct forced {
     raft_id self;
     struct candidate *members; /* as of the last entry */
     size_t member_count;
-    bool is_removed; /* this member, from its cluster */
+    bool is_removed; /* this member was removed from its cluster */
     struct raft_entry *entries;
     size_t count;
     struct wal_write write;
@@ -93,7 +93,7 @@ static void note_change(struct forced *forced, const struct raft_conf_change *ch
     }
 }
 
-/* The boot reports a snapshot that cannot be read. */
+/* Returns true if the snapshot lists the member as removed. Startup later reports a snapshot that cannot be read. */
 static bool is_removed_in(const struct snap *snap, raft_id id)
 {
     struct v2store *store = v2store_new(id);
@@ -190,9 +190,9 @@ static void promote_self(struct forced *forced, raft_index last)
     buf_fini(&context);
 }
 
-/* This member first: raft is never without a voter. It needs an entry when it is a learner, or when
- * `etcdctl backup` gave it another id. The peer URLs of a new id follow at the end: until it is
- * removed, a former member may have the same, and a change with a URL that is taken is refused. */
+/* Builds the entries. This member's comes first, so that Raft always has a voter. It needs one if it is a learner, or
+ * if `etcdctl backup` gave it a new ID. The peer URLs of a new ID are set last, because a former member may have the
+ * same URLs until it is removed, and a change with a URL in use is rejected. */
 static void make_entries(struct forced *forced, raft_index last)
 {
     const struct candidate *self = find_member(forced, forced->self);
@@ -254,7 +254,7 @@ static FALLIBLE force(struct forced *forced, const struct snap *snap, struct err
     const struct wal_contents *contents = &forced->contents;
     raft_index last = snap->index + contents->entry_count;
     if (raftpb_metadata_decode(buf_slice(&contents->metadata), &metadata) != ERR_OK || last == 0) {
-        return ERR_OK; /* the boot says what is wrong with it, or founds it */
+        return ERR_OK; /* startup reports the error, or bootstraps the cluster */
     }
     forced->self = metadata.node_id;
     TRY(find_members(forced, snap, why));

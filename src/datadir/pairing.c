@@ -127,7 +127,7 @@ static FALLIBLE check_restored_database(const struct pairing *pairing,
                     "the database is newly restored, but the WAL is not from that restore");
     }
     /* The WAL of an earlier restore with the same arguments looks like one after a crash before the database's first
-     * commit. Only the new WAL, which a restore without --wal-dir leaves in the data directory, tells them apart. */
+     * commit. Only the new WAL, which a restore without --wal-dir leaves in the data directory, distinguishes them. */
     if (wal->hard_state.term > INITIAL_TERM && bypassed_restore_term(pairing) == INITIAL_TERM) {
         return errf(why, ERR_CORRUPT,
                     "the database is newly restored, but the WAL has been in use (if you copied it "
@@ -161,7 +161,7 @@ static FALLIBLE check_cluster(const struct pairing *pairing, const struct member
     raft_index index = backend_consistent_index(pairing->backend);
     bool has_common_member = rows->count == 0 || rows->has_member_of_wal;
     /* A database that etcdctl 3.4 restored lists only the old members until a new one publishes itself. Its .snap
-     * file speaks for it, unless etcd.c, which repairs the list, has written the database. */
+     * file is used instead, unless etcd.c, which repairs the list, has written the database. */
     if (snap != NULL && snap->term == INITIAL_TERM && !backend_digest(pairing->backend).is_known) {
         index = snap->index;
         has_common_member = false;

@@ -7,7 +7,7 @@
 #include <inttypes.h>
 
 #define NAME_PREFIX "db.replaced-"
-/* Two histories that have forked earlier than this many rows ago practically never agree on all of them. */
+/* The number of newest rows to compare. Histories that forked earlier practically never agree on all of them. */
 #define ROWS_COMPARED 256
 
 /* ---- comparing ------------------------------------------------------------------------------- */
@@ -28,7 +28,8 @@ static FALLIBLE row_set_open(struct bolt_tx *tx, struct row_set *out)
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-/* Returns true if `set` has this row of the other database, which it counts, or may have compacted it. */
+/* Returns true if `set` has this row of the other database, or may have compacted it. Counts it in *common if the set
+ * has its revision. */
 static bool row_set_admits(const struct row_set *set, const struct bolt_item *row, size_t *common)
 {
     struct slice value;

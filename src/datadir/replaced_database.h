@@ -24,10 +24,10 @@ enum database_relation {
     DATABASE_DIVERGED,  /* Also if one of them cannot be read. */
 };
 
-/* Judges by the newest revisions that both should have. */
+/* Compares the newest revisions that both databases should have. */
 enum database_relation replaced_database_compare(struct bolt_tx *own, struct bolt_tx *received);
 
-/* ERR_EXISTS   the limit is reached; `why` tells the operator what to do
+/* ERR_EXISTS   the limit is reached; `why` names the remedy
  * others       from the disk */
 FALLIBLE replaced_database_check_room(struct disk *disk, const struct config *config,
                                       struct errbuf *why);

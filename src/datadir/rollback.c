@@ -60,7 +60,7 @@ FALLIBLE rollback_mark(const struct config *config, struct disk *disk,
     return err;
 }
 
-/* The complement keeps a corrupt line from lifting the mark. */
+/* Parses "WORD NUMBER COMPLEMENT". The complement keeps a corrupt line from lifting the mark. */
 static bool parse_number(struct slice line, uint64_t all_bits, uint64_t *out)
 {
     struct slice word;
@@ -79,7 +79,7 @@ static bool is_marked(const struct config *config, struct disk *disk, enum side_
     return exists;
 }
 
-/* A mark or a WAL that cannot be read proves no change. */
+/* Returns true if the mark exists and still applies. It does if the mark or the WAL cannot be read. */
 static bool holds(const struct config *config, struct disk *disk, enum side_file mark,
                   struct errbuf *evidence, raft_index *lost_index_out)
 {

@@ -13,7 +13,7 @@
 struct state_file {
     struct state_file_options options;
     struct metric *errors_total;
-    struct buf due; /* These bytes wait for their write; empty: none do. */
+    struct buf due; /* the bytes to write next; empty if none */
     struct timer retry;
     bool is_stopped;
     bool was_unreadable;
@@ -161,7 +161,7 @@ static FALLIBLE check_binding(struct state_file *file, struct wal_point point, s
     const struct state_file_options *options = &file->options;
     enum err err = wal_find_point(options->env->disk, options->wal_dir, point, why);
     if (err == ERR_INVALID) {
-        /* It would count again once that segment is purged. */
+        /* Remove the file, because it would be accepted again once that segment is purged. */
         TRY(side_file_remove(options->env->disk, options->dir, options->which, why));
         return errf(why, ERR_EXISTS, "it belongs to another WAL");
     }

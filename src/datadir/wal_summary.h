@@ -9,7 +9,7 @@
 
 #include "storage/wal/wal.h"
 
-/* The term of the initial entries, of a bootstrap as of a restore. It has no leader. */
+/* The term of the initial entries of a bootstrap or a restore. It has no leader. */
 #define INITIAL_TERM 1
 
 /* Zero-initialize it. */
