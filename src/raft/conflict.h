@@ -1,11 +1,11 @@
-/* What an invalid message reveals about committed entries that the cluster has lost. Raft alone never causes
- * that: it takes a disk that was rolled back. */
+/* Reasons for an invalid message which show that the cluster has lost committed entries. Raft alone never causes that;
+ * it takes a disk that was rolled back. */
 #ifndef RAFT_CONFLICT_H
 #define RAFT_CONFLICT_H
 
 #include "raft/raft.h"
 
-/* These are values of raft_invalid.reason, which callers may compare by address. */
+/* Values of raft_invalid.reason, which callers may compare by address. */
 
 /* A leader has a different entry at an index that this member has committed. A deposed leader can cause this
  * without any fault, because raft__learn_commit() takes a commit index from a later term without entering it. */

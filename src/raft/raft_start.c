@@ -19,7 +19,7 @@ struct raft_config raft_config_default(raft_id id, uint64_t seed)
     };
 }
 
-/* Puts numbers where zero stands for something, and checks what the operator chose. */
+/* Validates the configuration, and replaces zeros with their defaults. */
 static FALLIBLE config_normalise(struct raft_config *config, struct errbuf *errbuf)
 {
     if (config->id == RAFT_NONE || config->id >= UINT64_MAX - 1) {
@@ -56,10 +56,9 @@ static FALLIBLE config_normalise(struct raft_config *config, struct errbuf *errb
     return ERR_OK;
 }
 
-/* A member's first write brings its term. Entries without one are the rest of a first write that
- * was cut short, and nothing that depends on them has left the member: it begins again. This
- * matters when a cluster is founded: two members that had kept only the first two of five founders
- * would take themselves for a majority. */
+/* A member's first write includes its term. Entries without a term are the remains of a torn first write. No message
+ * depends on them, so they are dropped. This matters at bootstrap: two members that had kept only the first two of five
+ * initial membership entries would consider themselves a majority. */
 static void drop_torn_first_write(struct raft_config *config)
 {
     if (config->hard_state.term == 0 && config->snapshot == NULL) {
@@ -68,7 +67,7 @@ static void drop_torn_first_write(struct raft_config *config)
     }
 }
 
-/* What an earlier life left must hang together before it becomes a log. */
+/* Validates the stored snapshot, entries and hard state against each other. */
 static FALLIBLE restored_check(const struct raft_config *config, struct errbuf *errbuf)
 {
     raft_index base = config->snapshot == NULL ? 0 : config->snapshot->index;
@@ -98,7 +97,7 @@ static FALLIBLE restored_check(const struct raft_config *config, struct errbuf *
                     "raft: the stored state is corrupt: the term or the last log index is "
                     "impossibly large");
     }
-    /* A commit index reaches the disk lazily, and a snapshot proves more. */
+    /* The commit index is stored lazily, so the snapshot may be ahead of it. */
     raft_index committed = MAX(hard->commit, base);
     if (config->applied != 0 && (config->applied < base || config->applied > committed)) {
         return errf(errbuf, ERR_CORRUPT,
@@ -186,7 +185,8 @@ FALLIBLE raft_new(const struct raft_config *config, struct errbuf *errbuf, struc
     }
     raftlog_commit_to(&raft->log, normal.hard_state.commit);
     raft__commit_proven(raft); /* A torn write may have lost the commit index of its entries. */
-    raft->log.syncs_conf_commits = normal.syncs_conf_commits; /* The above came from the disk. */
+    /* The commit index above is already on disk. */
+    raft->log.syncs_conf_commits = normal.syncs_conf_commits;
     if (normal.applied > 0) {
         (void)raftlog_applied_to(&raft->log, normal.applied);
     }
