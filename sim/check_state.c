@@ -182,7 +182,8 @@ void check_state_look(struct check_state *check, const char *name, struct machin
     struct buf text = {0};
     /* In a replay, only the membership follows the applied index; the database is ahead of it. An
      * entry that is half applied has changed the leases already. */
-    if (machine->applied < backend_consistent_index(machine->backend) || machine->entry.is_on) {
+    if (machine->applied < backend_consistent_index(machine->backend) ||
+        machine->entry.is_in_progress) {
         depth = CHECK_STATE_MEMBERSHIP;
     }
     for (size_t i = 0; i < ARRAY_LEN(parts) && parts[i].depth <= depth; i++) {

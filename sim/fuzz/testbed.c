@@ -115,7 +115,8 @@ static void check_member(struct testbed *bed, unsigned at, enum check_state_dept
 {
     struct server *server = testbed_server(bed, at);
     struct sim_host *host = bed->members[at].sim.host;
-    if (server == NULL || server->machine->entry.is_on || server->machine->coming.backend != NULL) {
+    if (server == NULL || server->machine->entry.is_in_progress ||
+        server->machine->incoming.backend != NULL) {
         return;
     }
     struct machine *machine = server->machine;
@@ -320,7 +321,7 @@ static bool replay(struct testbed *bed, struct disk *disk, struct machine *origi
 static void replay_first_member(struct testbed *bed)
 {
     struct server *server = testbed_server(bed, 0);
-    if (server == NULL || server->machine->entry.is_on ||
+    if (server == NULL || server->machine->entry.is_in_progress ||
         server->machine->applied < backend_consistent_index(server->machine->backend)) {
         return;
     }

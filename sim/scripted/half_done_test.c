@@ -74,7 +74,7 @@ static bool has_deleted_half(void)
 {
     lease_id first = 0;
     lease_id last = 0;
-    return machine()->entry.is_on &&
+    return machine()->entry.is_in_progress &&
            lessor_lease_of(machine()->lessor, SLICE("\x91\xec\x81"), &first) &&
            lessor_lease_of(machine()->lessor, SLICE("\x91\xec\x99"), &last) && first == 0 &&
            last == 1;
@@ -134,7 +134,7 @@ static bool have_some_lost_role(void)
     for (const char *name = "abcu"; *name != 0; name++) {
         holders += auth_has_role(auth_user(machine()->auth, slice_of(name, 1)), "r");
     }
-    return machine()->entry.is_on && holders > 0 && holders < 4;
+    return machine()->entry.is_in_progress && holders > 0 && holders < 4;
 }
 
 static void hold_role_deletion(void)
@@ -526,7 +526,7 @@ static void hold_loading(void)
 
 static bool is_loading(void)
 {
-    return machine()->coming.mvcc != NULL;
+    return machine()->incoming.mvcc != NULL;
 }
 
 static void resume_loading(void)

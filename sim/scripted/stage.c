@@ -107,20 +107,20 @@ void stage_half_apply(struct call *call)
     stage.server->per_turn.apply = 0;
     assert_waits(stage_submit(call));
     stage.server->per_turn.apply = 50;
-    for (unsigned turns = 0; !stage.server->machine->entry.is_on; turns++) {
+    for (unsigned turns = 0; !stage.server->machine->entry.is_in_progress; turns++) {
         assert_true(turns < SETTLE_TURNS_MAX);
         loop_turn(stage.world.loop, false);
     }
     stage.server->per_turn.apply = stage.server->left.apply = 0;
     stage_settle();
-    assert_true(stage.server->machine->entry.is_on);
+    assert_true(stage.server->machine->entry.is_in_progress);
 }
 
 void stage_finish_apply(void)
 {
     stage.server->per_turn.apply = SERVER_APPLY_UNITS;
     stage_settle();
-    assert_false(stage.server->machine->entry.is_on);
+    assert_false(stage.server->machine->entry.is_in_progress);
 }
 
 /* ---- life cycle ------------------------------------------------------------------------------ */

@@ -9,7 +9,7 @@ struct alarms {
     size_t count;
 };
 
-/* More than any cluster can raise: two kinds a member. A database with more is damaged. */
+/* Far more than a cluster can raise, at two types per member. A database with more is corrupt. */
 #define ALARMS_MAX 65536
 
 const char *alarm_type_name(int32_t type)
@@ -91,7 +91,7 @@ static bool load(void *ctx, struct slice key, struct slice)
     struct alarm alarm;
     loading->err = loading->alarms->count < ALARMS_MAX ? alarm_decode(key, &alarm) : ERR_CORRUPT;
     if (loading->err == ERR_OK && alarm.member_id == 0 && alarm.type == ALARM_NONE) {
-        loading->err = ERR_CORRUPT; /* It would encode as an empty key, which nobody can store. */
+        loading->err = ERR_CORRUPT; /* Its key would be empty, which cannot be stored. */
     }
     if (loading->err != ERR_OK) {
         return false;

@@ -1,6 +1,7 @@
-/* Alarms: which member has raised what. Kept in bucket `alarm` as the marshalled AlarmMember.
+/* The set of active alarms. Each is stored in bucket `alarm`, with the marshalled AlarmMember as its key.
  *
- * Changes only when an Alarm request is applied, so every member has the same set.
+ * The set changes only when an Alarm request is applied, so it is the same on every member.
+ *
  * Threads: loop thread only. */
 #ifndef MACHINE_ALARM_H
 #define MACHINE_ALARM_H
@@ -15,7 +16,7 @@ enum alarm_type {
 
 struct alarm {
     uint64_t member_id;
-    int32_t type; /* enum alarm_type, or what a newer version knows */
+    int32_t type; /* enum alarm_type, or a type of a newer version */
 };
 
 struct alarms;
@@ -24,20 +25,20 @@ struct alarms;
 FALLIBLE alarms_open(struct backend *backend, struct alarms **out, struct errbuf *why);
 void alarms_close(struct alarms **alarms);
 
-/* True when it was not there. */
+/* Returns false if the alarm was already active, or the set is full. */
 bool alarms_activate(struct alarms *alarms, struct alarm alarm);
-/* True when it was there. */
+/* Returns false if the alarm was not active. */
 bool alarms_deactivate(struct alarms *alarms, struct alarm alarm);
 
 bool alarms_any(const struct alarms *alarms, enum alarm_type type);
-/* The alarm at a position, in order of type, then member id. */
+/* Alarms are indexed in order of type, then member ID. */
 size_t alarms_count(const struct alarms *alarms);
 struct alarm alarms_at(const struct alarms *alarms, size_t at);
 
 /* "NONE", "NOSPACE", "CORRUPT", or "UNKNOWN" */
 const char *alarm_type_name(int32_t type);
 
-/* AlarmMember on the wire and on disk: appended. */
+/* Appends the marshalled AlarmMember, which is both the wire and the disk format. */
 void alarm_encode(struct alarm alarm, struct buf *out);
 FALLIBLE alarm_decode(struct slice in, struct alarm *out);
 

@@ -1,12 +1,12 @@
-/* Applies everything but Range (apply_range.c), leases (apply_lease.c), and what is applied in
- * steps (txn_exec.c). */
+/* Applies Put, Compaction and Alarm, and computes quota costs. Range is in apply_range.c, leases are in apply_lease.c,
+ * and requests that are applied in steps are in txn_exec.c. */
 #include "machine/apply_priv.h"
 
 #include "codec/proto/pbwire.h"
 #include "state/lease/lease.h"
 
-/* Bytes a key costs beside itself and its value: etcd's estimate, part of the protocol because all
- * members must agree on what fits. */
+/* Quota cost of a put in addition to its key and value, in bytes. The estimate is upstream's, because all members must
+ * agree on what fits. */
 #define QUOTA_KEY_OVERHEAD 256
 
 struct apply *apply_new(const struct apply_options *options)
@@ -49,7 +49,7 @@ struct reply_header apply_header(const struct apply *apply)
     };
 }
 
-/* A reply larger than this does not leave its scratch memory behind. */
+/* A scratch buffer that has grown beyond this size is freed after use. */
 #define SCRATCH_KEEP ((size_t)64 * 1024)
 
 struct slice apply__reply(struct apply *apply, int64_t revision, struct slice body,
@@ -59,7 +59,7 @@ struct slice apply__reply(struct apply *apply, int64_t revision, struct slice bo
     struct reply_header header = apply_header(apply);
     struct buf out = {.data = head, .cap = sizeof(head)};
     header.revision = revision;
-    reply_put_header(&out, 1, &header); /* at most 2 + 4 * 11 bytes: never grows */
+    reply_put_header(&out, 1, &header); /* at most 2 + 4 * 11 bytes, so `out` never grows */
     ASSERT(out.data == head);
     uint8_t *reply = arena_alloc(arena, out.len + body.len);
     /* cppcheck-suppress uninitvar ; filled by way of `out` */
@@ -68,7 +68,7 @@ struct slice apply__reply(struct apply *apply, int64_t revision, struct slice bo
         memcpy(reply + out.len, body.data, body.len);
     }
     if (apply->scratch.cap > SCRATCH_KEEP) {
-        buf_fini(&apply->scratch); /* where body lay */
+        buf_fini(&apply->scratch); /* may invalidate `body` */
     }
     return slice_of(reply, out.len + body.len);
 }
@@ -95,7 +95,7 @@ static uint64_t cost_branch(Etcdserverpb__RequestOp **ops, size_t count, size_t 
     return cost;
 }
 
-/* What lies deeper than anything that is applied costs nothing. */
+/* Transactions nested deeper than TXN_DEPTH_MAX are never applied, and cost nothing. */
 static uint64_t cost_txn(const Etcdserverpb__TxnRequest *request, size_t depth)
 {
     if (depth > TXN_DEPTH_MAX) {
@@ -176,7 +176,7 @@ enum status apply__put_body(struct apply *apply, const Etcdserverpb__PutRequest 
             reply_put_bytes(out, 2, row.raw);
         }
         if (request->ignore_value) {
-            buf_append_slice(&kept, row.value); /* the row may go away in mvcc_put() */
+            buf_append_slice(&kept, row.value); /* mvcc_put() may invalidate the row */
             value = buf_slice(&kept);
         }
         if (request->ignore_lease) {
@@ -193,7 +193,7 @@ enum status apply__admit_put(struct apply *apply, const Etcdserverpb__PutRequest
     uint64_t cost = apply_cost_put(request);
     enum status status = apply__alarm_refuses(apply, cost);
     if (status == STATUS_OK) {
-        /* Compatibility: a lone put looks its lease up first, a put in a Txn its key. */
+        /* Compatibility: a plain Put checks its lease first, while a Put in a Txn checks its key first. */
         status = request->lease != 0 && !lessor_has(apply->options.lessor, request->lease)
                      ? STATUS_LEASE_NOT_FOUND
                      : apply__put_check(apply, request);

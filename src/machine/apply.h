@@ -1,13 +1,11 @@
-/* Apply: what a committed request does to the state, and what it answers.
+/* Applies committed requests to the state and builds their responses.
  *
- * The same entries in the same order give every member the same state, so nothing here looks at a
- * clock, a random number or a setting that may differ between members. Requests arrive checked by
- * the proposer (api/v3rpc/check.h), but from the log they may come from any member: what an unchecked
- * request could do wrong is refused here again, never asserted.
+ * The same entries in the same order must give every member the same state, so nothing here depends on a clock, a
+ * random number or a setting that may differ between members. The proposer validates requests (api/v3rpc/check.h), but
+ * an entry may come from any member, so invalid input is rejected again here, and never asserted.
  *
- * Replies are encoded at once: rows are spliced from the store while they are valid. reply slices
- * live in the arena given. What may be large (a Txn, a DeleteRange, a LeaseRevoke) is
- * machine/txn_exec's.
+ * Responses are encoded immediately, while the store's rows are valid, into the given arena. Requests that may be large
+ * (Txn, DeleteRange, LeaseRevoke) are in machine/txn_exec.h.
  *
  * Threads: loop thread only. */
 #ifndef MACHINE_APPLY_H
@@ -30,7 +28,7 @@ struct apply_options {
     struct alarms *alarms;
     uint64_t cluster_id;
     uint64_t member_id;
-    /* Attached to the store: what mvcc_hooks.attach tells goes to lessor_attach(). */
+    /* The caller must forward the store's mvcc_hooks.attach to lessor_attach() of this lessor. */
     struct lessor *lessor;
 };
 
@@ -46,21 +44,20 @@ void apply_set_dialect(struct apply *apply, dialect_flags dialect);
 /* A header with the current revision, for replies made elsewhere. */
 struct reply_header apply_header(const struct apply *apply);
 
-/* Reads. STATUS_COMPACTED, STATUS_FUTURE_REVISION. Served under every alarm, as etcd does: whoever
- * finds a member's data damaged wants to save what can be read. */
+/* Reads fail with STATUS_COMPACTED or STATUS_FUTURE_REVISION. As upstream, they are served under every alarm, so that
+ * an operator can save what is still readable from a corrupt member. */
 
-/* Reads one key at the current revision, which is what nearly every Range asks for, and answers at
- * once. False when it is not such a Range, or its reply is not small; nothing is done then. */
+/* Fast path for the most common Range: one key at the current revision. Returns false, and does nothing, for any other
+ * Range or a large response. */
 bool apply_range_one(struct apply *apply, const Etcdserverpb__RangeRequest *request,
                      struct arena *arena, struct slice *reply_out);
-/* A Range that may be large: the caller measures it in slices, and takes it whole or has it filled
- * in as it is sent (machine/range.h). A status other than OK has opened nothing. */
+/* Opens a Range that may be large. The caller measures and encodes it in steps (machine/range.h). On an error there is
+ * nothing to close. */
 enum status apply_range_open(struct apply *apply, const Etcdserverpb__RangeRequest *request,
                              struct range *range);
-/* Writes: one call is one applied request, between backend_begin() and backend_end(). A status
- * other than OK has changed nothing. One that exceeds the quota is applied, since the members of a
- * cluster measure different sizes and must not differ: refusing is for the one who proposes. (etcd
- * answers such a write with an error, though it is stored; here its client learns the truth.) */
+/* Each of the following writes applies one request, between backend_begin() and backend_end(). On an error nothing has
+ * changed. A write that exceeds the quota is still applied, because database sizes differ between members; only the
+ * proposer may reject it. (Upstream stores such a write but returns an error; here the client sees success.) */
 enum status apply_put(struct apply *apply, const Etcdserverpb__PutRequest *request,
                       struct arena *arena, struct slice *reply_out);
 
@@ -78,7 +75,7 @@ enum status apply_lease_grant(struct apply *apply, const Etcdserverpb__LeaseGran
 void apply_lease_checkpoint(struct apply *apply,
                             const Etcdserverpb__LeaseCheckpointRequest *request, bool is_alone);
 
-/* What a write costs against the quota, in bytes; 0 for what may always go on. */
+/* Return the quota cost of a write in bytes. A write with cost 0 is allowed even when the quota is exceeded. */
 uint64_t apply_cost_put(const Etcdserverpb__PutRequest *request);
 uint64_t apply_cost_txn(const Etcdserverpb__TxnRequest *request);
 #define APPLY_COST_LEASE 64

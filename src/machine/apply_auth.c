@@ -1,7 +1,7 @@
-/* What entries of the log do to users, roles and tokens: etcd's rules, answers included, because all
- * members of a mixed cluster must come to the same state.
+/* Applies entries that change users, roles and tokens. The rules and errors are upstream's, because all members of a
+ * mixed cluster must reach the same state. The caller's permissions are checked in permit.c.
  *
- * Source: etcd's server/auth/store.go. Whether the one who asks may is permit.c's. */
+ * Source: etcd's server/auth/store.go. */
 #include "machine/machine_priv.h"
 
 #include "base/budget.h"
@@ -22,8 +22,9 @@
  * --bcrypt-cost, and a constant so that every member and every replay stores the same hash. */
 #define PLAINTEXT_BCRYPT_COST 10
 
-/* All answers but Authenticate's have a header alone. */
-static enum status done(const struct machine *machine, struct arena *arena, struct slice *reply_out)
+/* Builds a response that has only a header, as all but Authenticate's do. */
+static enum status reply_header_only(const struct machine *machine, struct arena *arena,
+                                     struct slice *reply_out)
 {
     struct reply_header header = apply_header(machine->apply);
     struct buf out = {0};
@@ -33,14 +34,15 @@ static enum status done(const struct machine *machine, struct arena *arena, stru
     return STATUS_OK;
 }
 
-static enum status changed(struct machine *machine, struct arena *arena, struct slice *reply_out)
+static enum status commit_change(struct machine *machine, struct arena *arena,
+                                 struct slice *reply_out)
 {
     auth_count_change(machine->auth);
-    return done(machine, arena, reply_out);
+    return reply_header_only(machine, arena, reply_out);
 }
 
-/* Authentication could not be disabled without the user root and its role. */
-static bool is_needed(const struct machine *machine, const char *name)
+/* Returns true for the user or role root while authentication is enabled: disabling it requires both. */
+static bool is_protected_root(const struct machine *machine, const char *name)
 {
     return auth_is_enabled(machine->auth) && strcmp(name, AUTH_ROOT) == 0;
 }
@@ -60,17 +62,17 @@ enum status machine__apply_auth_enable(struct machine *machine, const void *, st
         }
         auth_enable(machine->auth, true);
     }
-    return done(machine, arena, reply_out);
+    return reply_header_only(machine, arena, reply_out);
 }
 
 enum status machine__apply_auth_disable(struct machine *machine, const void *, struct arena *arena,
                                         struct slice *reply_out)
 {
     if (!auth_is_enabled(machine->auth)) {
-        return done(machine, arena, reply_out);
+        return reply_header_only(machine, arena, reply_out);
     }
     auth_enable(machine->auth, false);
-    return changed(machine, arena, reply_out);
+    return commit_change(machine, arena, reply_out);
 }
 
 /* ---- users ----------------------------------------------------------------------------------- */
@@ -89,8 +91,9 @@ static FALLIBLE decode_base64_lines(const char *text, struct buf *out)
     return err;
 }
 
-/* The bcrypt text, which travels in base64. Members of 3.4 put the password itself into the log, and
- * each makes a salt of its own. Ours make the same one: of what no other entry has. */
+/* Decodes the base64 bcrypt hash of a request. Upstream 3.4 logs the plaintext password instead, and each of its
+ * members picks its own salt. Here the salt is derived from the cluster ID and the entry's index, so it is unique and
+ * the same on all members. Returns false if the hash is invalid. */
 static bool decode_hash(const struct machine *machine, const char *hashed, const char *password,
                         struct arena *arena, ProtobufCBinaryData *out)
 {
@@ -130,21 +133,21 @@ enum status machine__apply_user_add(struct machine *machine, const void *message
         return STATUS_NO_PASSWORD_USER;
     }
     auth_put_user(machine->auth, &user);
-    return changed(machine, arena, reply_out);
+    return commit_change(machine, arena, reply_out);
 }
 
 enum status machine__apply_user_delete(struct machine *machine, const void *message,
                                        struct arena *arena, struct slice *reply_out)
 {
     const Etcdserverpb__AuthUserDeleteRequest *deletion = message;
-    if (is_needed(machine, deletion->name)) {
+    if (is_protected_root(machine, deletion->name)) {
         return STATUS_INVALID_AUTH_MANAGEMENT;
     }
     if (auth_user(machine->auth, slice_str(deletion->name)) == NULL) {
         return STATUS_USER_NOT_FOUND;
     }
     auth_delete_user(machine->auth, slice_str(deletion->name));
-    return changed(machine, arena, reply_out);
+    return commit_change(machine, arena, reply_out);
 }
 
 enum status machine__apply_user_password(struct machine *machine, const void *message,
@@ -161,7 +164,7 @@ enum status machine__apply_user_password(struct machine *machine, const void *me
         return STATUS_NO_PASSWORD_USER;
     }
     auth_put_user(machine->auth, &user);
-    return changed(machine, arena, reply_out);
+    return commit_change(machine, arena, reply_out);
 }
 
 static int compare_names(const void *a, const void *b)
@@ -183,7 +186,7 @@ enum status machine__apply_grant_role(struct machine *machine, const void *messa
         return STATUS_ROLE_NOT_FOUND;
     }
     if (auth_has_role(found, grant->role)) {
-        return done(machine, arena, reply_out);
+        return reply_header_only(machine, arena, reply_out);
     }
     Authpb__User user = *found;
     user.roles = arena_alloc(arena, (found->n_roles + 1) * sizeof(char *));
@@ -193,12 +196,12 @@ enum status machine__apply_grant_role(struct machine *machine, const void *messa
     user.roles[user.n_roles++] = grant->role;
     qsort(user.roles, user.n_roles, sizeof(char *), compare_names);
     auth_put_user(machine->auth, &user);
-    return changed(machine, arena, reply_out);
+    return commit_change(machine, arena, reply_out);
 }
 
-/* The user without the role; false: it had none of that name. */
-static bool take_role(struct machine *machine, const Authpb__User *found, const char *role,
-                      struct arena *arena)
+/* Removes `role` from the user. Returns false if the user did not have it. */
+static bool remove_role(struct machine *machine, const Authpb__User *found, const char *role,
+                        struct arena *arena)
 {
     Authpb__User user = *found;
     user.roles = arena_alloc(arena, (found->n_roles + 1) * sizeof(char *));
@@ -219,15 +222,16 @@ enum status machine__apply_revoke_role(struct machine *machine, const void *mess
                                        struct arena *arena, struct slice *reply_out)
 {
     const Etcdserverpb__AuthUserRevokeRoleRequest *revoke = message;
-    if (is_needed(machine, revoke->name) && strcmp(revoke->role, AUTH_ROOT) == 0) {
+    if (is_protected_root(machine, revoke->name) && strcmp(revoke->role, AUTH_ROOT) == 0) {
         return STATUS_INVALID_AUTH_MANAGEMENT;
     }
     const Authpb__User *found = auth_user(machine->auth, slice_str(revoke->name));
     if (found == NULL) {
         return STATUS_USER_NOT_FOUND;
     }
-    return take_role(machine, found, revoke->role, arena) ? changed(machine, arena, reply_out)
-                                                          : STATUS_ROLE_NOT_GRANTED;
+    return remove_role(machine, found, revoke->role, arena)
+               ? commit_change(machine, arena, reply_out)
+               : STATUS_ROLE_NOT_GRANTED;
 }
 
 /* ---- roles ----------------------------------------------------------------------------------- */
@@ -248,15 +252,15 @@ enum status machine__apply_role_add(struct machine *machine, const void *message
     }
     role.name = pb_binary(pb_text_bytes(arena, slice_str(add->name)));
     auth_put_role(machine->auth, &role);
-    return changed(machine, arena, reply_out);
+    return commit_change(machine, arena, reply_out);
 }
 
-/* The role's permissions end here. machine__continue_role_delete() takes its name from the users. */
+/* The role's permissions end immediately. machine__continue_role_delete() then removes its name from the users. */
 enum status machine__apply_role_delete(struct machine *machine, const void *message,
                                        struct arena *arena, struct slice *reply_out)
 {
     const Etcdserverpb__AuthRoleDeleteRequest *deletion = message;
-    if (is_needed(machine, deletion->role)) {
+    if (is_protected_root(machine, deletion->role)) {
         return STATUS_INVALID_AUTH_MANAGEMENT;
     }
     if (auth_role(machine->auth, slice_str(deletion->role)) == NULL) {
@@ -280,7 +284,7 @@ bool machine__continue_role_delete(struct machine *machine, uint64_t *budget, st
             auth_next_holder(machine->auth, entry->deleted_role, &entry->user_cursor, budget);
         if (user != NULL) {
             budget_spend(budget, USER_UNITS + user->n_roles);
-            take_role(machine, user, entry->deleted_role, &scratch);
+            remove_role(machine, user, entry->deleted_role, &scratch);
             arena_reset(&scratch);
         }
     }
@@ -289,7 +293,7 @@ bool machine__continue_role_delete(struct machine *machine, uint64_t *budget, st
         return false;
     }
     entry->deleted_role = NULL;
-    return changed(machine, arena, reply_out) == STATUS_OK;
+    return commit_change(machine, arena, reply_out) == STATUS_OK;
 }
 
 static struct slice bytes_of(ProtobufCBinaryData data)
@@ -406,7 +410,7 @@ enum status machine__apply_grant_permission(struct machine *machine, const void 
             log_str("role-name", grant->name));
     }
     auth_put_role(machine->auth, &role);
-    enum status status = changed(machine, arena, reply_out);
+    enum status status = commit_change(machine, arena, reply_out);
     return is_kept ? STATUS_PERMISSION_KEPT : status;
 }
 
@@ -430,17 +434,17 @@ enum status machine__apply_revoke_permission(struct machine *machine, const void
         return STATUS_PERMISSION_NOT_GRANTED;
     }
     auth_put_role(machine->auth, &role);
-    return changed(machine, arena, reply_out);
+    return commit_change(machine, arena, reply_out);
 }
 
 /* ---- tokens ---------------------------------------------------------------------------------- */
 
-/* The password was checked by the member that was asked. The token is the same on all members: the
- * letters that one has drawn, and a number. Compatibility: since etcd 3.5 that of the entry before. */
-char *machine_token(const struct machine *machine, struct arena *arena, const char *letters)
+/* The member that received the request has verified the password. A simple token is the same on all members: the random
+ * part from the entry, and an index. Compatibility: since etcd 3.5 it is the index of the previous entry. */
+char *machine_token(const struct machine *machine, struct arena *arena, const char *random_part)
 {
     bool is_own_index = (machine->entry.dialect & DIALECT_3_4) != 0;
-    return arena_printf(arena, "%s.%" PRIu64, letters, machine->entry.index - !is_own_index);
+    return arena_printf(arena, "%s.%" PRIu64, random_part, machine->entry.index - !is_own_index);
 }
 
 enum status machine__apply_authenticate(struct machine *machine, const void *message,

@@ -1,4 +1,4 @@
-/* Leases: what entries of the log do to them and to their keys. */
+/* Applies LeaseGrant and LeaseCheckpoint entries. LeaseRevoke is in txn_exec.c. */
 #include "machine/apply_priv.h"
 
 #include "state/lease/lease.h"

@@ -6,7 +6,7 @@
 
 #include "codec/proto/pb.h"
 
-/* Transactions inside transactions in an entry of the log: Go's decoder ends there. */
+/* Maximum nesting of transactions in an entry, which is the limit of Go's protobuf decoder. */
 #define TXN_DEPTH_MAX 10000
 
 /* What deleting a key costs, in units of machine/range.h. */
@@ -16,24 +16,25 @@ struct apply {
     struct apply_options options;
     uint64_t term;
     dialect_flags dialect; /* of the entry being applied */
-    struct buf scratch;    /* the reply being made: reused */
-    /* Room for the list of operations of a small request (txn_exec.c); NULL while a request uses
-     * it. */
+    struct buf scratch;    /* reused for the response being built */
+    /* Reused array for the operations of a small request (txn_exec.c); NULL while a request has borrowed it. */
     struct txn_exec_op *ops;
     uint64_t cost_max; /* for apply_take_cost() */
 };
 
-/* A Range of one key as it is now: its row, which is empty when it does not live, and what a
- * RangeResponse of it has behind its header. False: it is not such a Range, or the row is long. */
+/* Fast path for a Range of one key at the current revision. apply__range_one() returns the row, which is empty if the
+ * key does not exist, or false for any other Range or a long row. The other two functions measure and write the fields
+ * of the RangeResponse after its header. */
 bool apply__range_one(struct apply *apply, const Etcdserverpb__RangeRequest *request,
                       struct slice *raw_out);
 size_t apply__one_len(struct slice raw);
 uint8_t *apply__one_put(struct slice raw, uint8_t *at);
-/* Inside a write transaction of the store: does it, and appends the fields behind the header, unless
- * `out` is NULL. */
+/* Performs the put inside a write transaction of the store. Appends the response's fields after the header to `out`,
+ * unless it is NULL. */
 enum status apply__put_body(struct apply *apply, const Etcdserverpb__PutRequest *request,
                             struct buf *out, int64_t *revision_out);
-/* Whether a put could be applied: its lease and, where it refers to it, its key exist. */
+/* Checks that the key is not empty, that the lease exists, and that the key exists if ignore_value or ignore_lease is
+ * set. */
 enum status apply__put_check(struct apply *apply, const Etcdserverpb__PutRequest *request);
 /* Checks a put that is in no Txn, and charges its cost if it passes. */
 enum status apply__admit_put(struct apply *apply, const Etcdserverpb__PutRequest *request);
@@ -43,12 +44,12 @@ uint64_t apply__cost_entry(const struct apply *apply, const Etcdserverpb__TxnReq
 /* Records the cost of a write for apply_take_cost(). */
 void apply__charge(struct apply *apply, uint64_t cost);
 
-/* What an active alarm forbids of entries: CORRUPT all that change the store or leases, NOSPACE
- * what costs space. */
+/* Returns the error with which an active alarm rejects an entry, or STATUS_OK. CORRUPT rejects every change of keys or
+ * leases, and NOSPACE every entry with a cost. */
 enum status apply__alarm_refuses(const struct apply *apply, uint64_t cost);
 
-/* Header with `revision`, then `body` (which may lie in apply->scratch, and is gone then), into the
- * arena. */
+/* Returns a response in the arena: a header with `revision`, then `body`. If `body` is in apply->scratch, it is invalid
+ * afterwards. */
 struct slice apply__reply(struct apply *apply, int64_t revision, struct slice body,
                           struct arena *arena);
 

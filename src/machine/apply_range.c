@@ -1,4 +1,4 @@
-/* Range as part of apply: with its header, whole or to be streamed; the work is machine/range's. */
+/* Adds the response header to a Range, and has the fast path for a single key. The general case is in range.c. */
 #include "machine/apply_priv.h"
 
 #include "codec/proto/pbwire.h"
@@ -10,7 +10,7 @@ static enum status open_range(struct apply *apply, const Etcdserverpb__RangeRequ
     return range_open(apply->options.mvcc, request, has_header ? &header : NULL, range);
 }
 
-/* A row up to this long is copied into a reply without further ado. */
+/* The longest row that the fast path copies into a response. */
 #define ONE_MAX ((size_t)32 * 1024)
 
 static bool is_one(const Etcdserverpb__RangeRequest *request)

@@ -54,7 +54,7 @@ static struct v2_read read_of(const Etcdserverpb__Request *request, int64_t now)
     };
 }
 
-/* A small answer is appended to *text; a large one is an image. */
+/* Appends a small response to *text and returns NULL. Returns an image for a large one. */
 static struct v2_image *read_store(struct v2store *store, const struct v2_read *read,
                                    struct v2_outcome *out, struct buf *text)
 {
@@ -66,7 +66,7 @@ static struct v2_image *read_store(struct v2store *store, const struct v2_read *
     return image;
 }
 
-/* The machine keeps the memory, but not that of a large answer. */
+/* The machine reuses its text buffer unless it has grown beyond this size. */
 #define TEXT_KEPT ((size_t)1 << 20)
 
 static struct buf *new_text(struct machine *machine)
@@ -78,23 +78,23 @@ static struct buf *new_text(struct machine *machine)
     return &machine->v2_text;
 }
 
-static struct slice answer_of(const struct v2_outcome *outcome, struct buf *text,
-                              struct v2_image *image, struct arena *arena)
+static struct slice response_of(const struct v2_outcome *outcome, struct buf *text,
+                                struct v2_image *image, struct arena *arena)
 {
-    struct v2_response *answer = ARENA_NEW(arena, struct v2_response);
-    answer->image = image;
-    answer->error = outcome->error;
-    answer->index = outcome->index;
+    struct v2_response *response = ARENA_NEW(arena, struct v2_response);
+    response->image = image;
+    response->error = outcome->error;
+    response->index = outcome->index;
     if (outcome->error != V2_OK) {
         v2_outcome_write_error(outcome, SLICE(V2_KEYS), text);
     } else if (outcome->event != NULL) {
-        answer->action = outcome->event->action;
-        answer->creates = v2_event_creates(outcome->event);
+        response->action = outcome->event->action;
+        response->creates = v2_event_creates(outcome->event);
         v2_event_write(outcome->event, SLICE(V2_KEYS), text);
     }
     buf_append_byte(text, '\n');
-    answer->text = slice_of(arena_dup(arena, text->data, text->len), text->len);
-    return slice_of(answer, sizeof(*answer));
+    response->text = slice_of(arena_dup(arena, text->data, text->len), text->len);
+    return slice_of(response, sizeof(*response));
 }
 
 enum status machine__apply_v2_request(struct machine *machine, const void *message,
@@ -102,7 +102,7 @@ enum status machine__apply_v2_request(struct machine *machine, const void *messa
 {
     const Etcdserverpb__Request *request = message;
     const char *method = request->method == NULL ? "" : request->method;
-    /* Only for the seconds that are left, of which clients are told: no state depends on it. */
+    /* The clock affects only the TTLs in responses; no state depends on it. */
     int64_t now = env_now_wall(machine->options.env);
     struct v2_change change = change_of(request, now);
     struct v2_outcome outcome = {0};
@@ -127,24 +127,24 @@ enum status machine__apply_v2_request(struct machine *machine, const void *messa
         (void)v2store_expire(machine->v2, request->time, now, &budget);
     }
     if (reply_out != NULL) {
-        *reply_out = answer_of(&outcome, text, image, arena);
+        *reply_out = response_of(&outcome, text, image, arena);
     }
     v2_outcome_fini(&outcome);
     return STATUS_OK;
 }
 
-bool machine_read_v2(struct machine *machine, const Etcdserverpb__Request *request, bool is_hasty,
-                     struct arena *arena, struct slice *reply_out)
+bool machine_read_v2(struct machine *machine, const Etcdserverpb__Request *request,
+                     bool is_opportunistic, struct arena *arena, struct slice *reply_out)
 {
     struct v2_outcome outcome = {0};
     struct v2_read read = read_of(request, env_now_wall(machine->options.env));
     struct buf *text = new_text(machine);
-    read.is_hasty = is_hasty;
+    read.is_opportunistic = is_opportunistic;
     struct v2_image *image = read_store(machine->v2, &read, &outcome, text);
-    bool is_answered = image != NULL || text->len > 0 || outcome.error != V2_OK;
-    if (is_answered) {
-        *reply_out = answer_of(&outcome, text, image, arena);
+    bool has_response = image != NULL || text->len > 0 || outcome.error != V2_OK;
+    if (has_response) {
+        *reply_out = response_of(&outcome, text, image, arena);
     }
     v2_outcome_fini(&outcome);
-    return is_answered;
+    return has_response;
 }

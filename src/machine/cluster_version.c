@@ -1,5 +1,5 @@
-/* The version of the cluster, and the one that it is to go down to: rows `clusterVersion` and
- * `downgrade` of the bucket `cluster` (docs/internals/formats/db.md). Who decides them: server/background/releases/versions.c. */
+/* The cluster version and the target of a downgrade: rows `clusterVersion` and `downgrade` of bucket `cluster`
+ * (docs/internals/formats/db.md). They are chosen in server/background/releases/versions.c. */
 #include "machine/machine_priv.h"
 
 #include "codec/json/json.h"
@@ -8,8 +8,8 @@
 
 #define TARGET "target-version"
 
-/* Compatibility: etcd 3.6 and newer mark the database with the oldest of them that understands it, and
- * older ones know no such mark. */
+/* Compatibility: etcd 3.6 and later record in `storageVersion` the oldest release that can read the database. Older
+ * releases do not know the row, so a downgrade to them deletes it. */
 static void lower_storage_version(struct machine *machine, struct version version)
 {
     static const struct version first = {3, 6};

@@ -38,5 +38,5 @@ void machine_document_free(struct machine_document **document)
 
 bool machine_is_copying(const struct machine *machine)
 {
-    return v2store_is_copied(machine->v2);
+    return v2store_is_copying(machine->v2);
 }

@@ -1,12 +1,12 @@
-/* What an entry of the log does when it is applied.
+/* Decodes and applies the entries of the Raft log.
  *
  * A normal entry is one of
  *
  *   empty                 a leader's first, which changes nothing
- *   InternalRaftRequest   what clients do to keys, leases, users, alarms
- *   Request (bare)        the v2 API's (apply_v2.h), and how members publish themselves (membership.c)
+ *   InternalRaftRequest   a request on keys, leases, users or alarms
+ *   Request (bare)        a v2 request (apply_v2.h), or a member's attributes (membership.c)
  *
- * state/entry_form.h tells them apart. */
+ * state/entry_form.h distinguishes them. */
 #include "machine/machine_priv.h"
 
 #include "base/budget.h"
@@ -20,7 +20,7 @@
 
 #include <inttypes.h>
 
-/* ---- the kinds that are applied at once ------------------------------------------------------ */
+/* ---- requests that are applied in one step --------------------------------------------------- */
 
 enum status machine__apply_put(struct machine *machine, const void *message, struct arena *arena,
                                struct slice *reply_out)
@@ -61,16 +61,16 @@ enum status machine__apply_lease_checkpoint(struct machine *machine, const void 
 
 /* etcd 3.7 exits on an entry with a name that is not UTF-8. A snapshot after the name's deletion, and after the refused
  * writes that were in flight then, hides all of them from it. */
-static void note_odd_names(struct machine *machine, const void *message, struct slice user)
+static void note_invalid_names(struct machine *machine, const void *message, struct slice user)
 {
     if (!pb_text_is_utf8(message, NULL, NULL) || !utf8_valid(user)) {
         machine->exempt_index = machine->entry.index;
     }
 }
 
-static void tell(struct machine *machine, const struct machine_request *request, mono_ns began,
-                 enum status status, struct slice reply, struct reply_stream *stream,
-                 const struct txn_summary *summary)
+static void report_done(struct machine *machine, const struct machine_request *request,
+                        mono_ns began, enum status status, struct slice reply,
+                        struct reply_stream *stream, const struct txn_summary *summary)
 {
     int64_t revision = mvcc_revision(machine->mvcc);
     struct machine_done done = {
@@ -88,7 +88,7 @@ static void tell(struct machine *machine, const struct machine_request *request,
     if (request_type(request->kind)->right == RIGHT_ADMIN_TWICE ||
         (status != STATUS_OK && request->kind == REQUEST_AUTHENTICATE) ||
         (!utf8_valid(request->who.user) && auth_user(machine->auth, request->who.user) == NULL)) {
-        note_odd_names(machine, request->message, request->who.user);
+        note_invalid_names(machine, request->message, request->who.user);
     }
     machine->options.hooks.done(machine->options.hooks.ctx, &done);
 }
@@ -127,7 +127,7 @@ static void apply_request(struct machine *machine, const struct machine_request 
                               : permit_entry(machine, request->dialect, &request->who,
                                              request->kind, request->message);
     if (allowed != STATUS_OK) {
-        tell(machine, request, began, allowed, SLICE_EMPTY, NULL, NULL);
+        report_done(machine, request, began, allowed, SLICE_EMPTY, NULL, NULL);
         return;
     }
     budget_spend(budget, type->work == NULL ? 0 : type->work(request->message));
@@ -139,20 +139,20 @@ static void apply_request(struct machine *machine, const struct machine_request 
                                   request->message, request->arena, gets_reply(machine, request));
     bool has_steps = !is_direct || machine->entry.deleted_role != NULL;
     if (status != STATUS_OK || !has_steps) {
-        tell(machine, request, began, status, reply, NULL, NULL);
+        report_done(machine, request, began, status, reply, NULL, NULL);
         return;
     }
     if (!is_direct && request->is_memory_short) {
         txn_exec_avoid_copies(&machine->entry.exec);
     }
-    machine->entry.is_on = true;
+    machine->entry.is_in_progress = true;
     machine->entry.request = *request;
     machine->entry.began = began;
 }
 
 /* ---- from the entry's bytes ------------------------------------------------------------------ */
 
-/* Reads, and tokens, that went through the log: they change nothing on disk. */
+/* Returns true for a read that an upstream member has passed through the Raft log. */
 static bool changes_nothing(const Etcdserverpb__InternalRaftRequest *request)
 {
     return request->range != NULL || request->auth_status != NULL ||
@@ -221,7 +221,7 @@ static bool continue_expiry(struct machine *machine, uint64_t *budget)
                                hooks->ctx);
 }
 
-/* The v2 store is in memory only: it gets the entry also when the database has it. */
+/* The v2 store is only in memory, so the entry is applied to it even if the database has it (`writes` is false). */
 static void apply_v2(struct machine *machine, const Etcdserverpb__Request *request, bool writes,
                      uint64_t *budget)
 {
@@ -237,18 +237,19 @@ static void apply_v2(struct machine *machine, const Etcdserverpb__Request *reque
         machine->entry.request = (struct machine_request){.kind = REQUEST_V2};
         machine->entry.request_id = writes ? request->id : 0;
         machine->entry.cutoff = request->time;
-        machine->entry.is_expiry = machine->entry.is_on = !continue_expiry(machine, budget);
+        machine->entry.is_expiry = machine->entry.is_in_progress =
+            !continue_expiry(machine, budget);
     } else if (done.kind == REQUEST_V2) {
         (void)machine__apply_v2_request(machine, request, NULL, NULL);
     }
     if (writes) {
-        tell(machine, &done, began, STATUS_OK, SLICE_EMPTY, NULL, NULL);
+        report_done(machine, &done, began, STATUS_OK, SLICE_EMPTY, NULL, NULL);
     }
 }
 
-/* The database has this entry already. What lives in memory is repeated: what concerns the v2
- * store, the version and the names of members in the form of etcd 3.5 and later, has_unstated_auth and
- * exempt_index. Others need not be decoded for that. */
+/* Returns true if an entry that the database already has must be replayed for state that is only in memory: the v2
+ * store, the cluster version and member attributes in the form of etcd 3.5 and later, has_unstated_auth and
+ * exempt_index. Other entries need not be decoded. */
 static bool affects_memory(struct slice bytes)
 {
     struct pbwire_iter it = pbwire_iter_init(bytes);
@@ -275,7 +276,7 @@ static FALLIBLE repeat_in_memory(struct machine *machine, struct slice bytes, st
     for (enum request_kind kind = 0; kind < REQUEST_KIND_COUNT; kind++) {
         const void *message = message_of(request, kind);
         if (message != NULL) {
-            note_odd_names(machine, message, SLICE_EMPTY);
+            note_invalid_names(machine, message, SLICE_EMPTY);
         }
     }
     if (request->cluster_version_set != NULL) {
@@ -336,7 +337,7 @@ static void entry_end(struct machine *machine)
     }
 }
 
-/* In units of work: most of it is the same for all. */
+/* Returns the base cost of applying an entry, in work units. */
 static uint64_t entry_units(const struct raft_entry *entry)
 {
     enum { ENTRY_UNITS = 8, BYTES_PER_UNIT = 256 };
@@ -348,7 +349,7 @@ bool machine_apply(struct machine *machine, const struct raft_entry *entry,
 {
     bool writes = entry->index > backend_consistent_index(machine->backend) -
                                      (PLANTED(replay_twice) && machine->applied > 1);
-    ASSERT(!machine->entry.is_on);
+    ASSERT(!machine->entry.is_in_progress);
     ASSERT(entry->index == machine->applied + 1);
     machine->entry.index = entry->index;
     machine->entry.term = entry->term;
@@ -369,14 +370,14 @@ bool machine_apply(struct machine *machine, const struct raft_entry *entry,
         mono_ns began = env_now_mono(machine->options.env);
         enum status status = machine__apply_conf_change(machine, entry, writes);
         if (request != NULL) {
-            tell(machine, request, began, status, SLICE_EMPTY, NULL, NULL);
+            report_done(machine, request, began, status, SLICE_EMPTY, NULL, NULL);
         }
     } else if (request != NULL && writes) {
         apply_request(machine, request, budget);
     } else if (entry->payload != NULL && entry->payload->len > 0) {
         apply_bytes(machine, entry, writes, budget);
     }
-    if (machine->entry.is_on) {
+    if (machine->entry.is_in_progress) {
         return false;
     }
     entry_end(machine);
@@ -388,12 +389,12 @@ bool machine_step(struct machine *machine, uint64_t *budget)
     struct machine_entry *entry = &machine->entry;
     struct reply_stream *stream = NULL;
     struct slice reply = SLICE_EMPTY;
-    ASSERT(entry->is_on);
+    ASSERT(entry->is_in_progress);
     if (entry->is_expiry) {
         if (!continue_expiry(machine, budget)) {
             return false;
         }
-        entry->is_expiry = entry->is_on = false;
+        entry->is_expiry = entry->is_in_progress = false;
         entry_end(machine);
         return true;
     }
@@ -415,8 +416,8 @@ bool machine_step(struct machine *machine, uint64_t *budget)
                                                              : STATUS_APPLIED_WITHOUT_READS;
         }
     }
-    entry->is_on = false;
-    tell(machine, &entry->request, entry->began, status, reply, stream, summary);
+    entry->is_in_progress = false;
+    report_done(machine, &entry->request, entry->began, status, reply, stream, summary);
     entry_end(machine);
     return true;
 }

@@ -1,12 +1,11 @@
-/* The key index in a file, written at a clean stop: member/index.
+/* Saves the key index to member/index at a clean shutdown, and loads it at the next startup.
  *
- * Without it a start reads every row of the database, values and all: 17 s for 8 GB from a disk that
- * gives 450 MB/s. The file has what the index keeps of them, some 2 % of that.
+ * Without the file, startup reads every row of the database, values included: 17 s for 8 GB at 450 MB/s. The file is
+ * about 2 % of that size.
  *
- * It holds as long as the database is what it was at the stop. Its first block says which state that
- * is (backend_fingerprint()); any write to the database, by this program, another version or another
- * program, makes it void, and so does a file that was copied. A start removes it, so after a crash
- * all rows are read. They are, too, when it is damaged: nothing depends on it.
+ * The file is only a cache. Its first block has the database's fingerprint (backend_fingerprint()), so a write by
+ * any program, or copying the database, invalidates it. Startup removes the file. All rows are read if it is
+ * missing, as after a crash, or corrupt.
  *
  *   block*   length of the content (4 bytes), CRC-32C of the content (4), content: its kind (1), ...
  *
@@ -31,7 +30,7 @@ enum block_kind {
     BLOCK_KEYS = 2,
     BLOCK_LEASES,
     BLOCK_END,
-    /* Another number: another format. Files with 1 lack the keys of leases that do not exist. */
+    /* Its value is the format version. Files with value 1 lack the keys of leases that do not exist. */
     BLOCK_STATE,
 };
 
@@ -47,7 +46,7 @@ struct index_writer {
     struct machine *machine;
     struct file *file;
     uint64_t at;
-    struct buf block; /* with room for its head */
+    struct buf block; /* starts with space for the length and checksum */
     lease_id lease;   /* whose keys are being written */
     enum err err;
     struct errbuf *why;
@@ -222,12 +221,12 @@ static FALLIBLE block_take(struct index_reader *reader, struct slice block)
     }
 }
 
-/* Is it of the database as it is? */
-static FALLIBLE state_read(struct index_reader *reader, bool *is_ours_out, struct errbuf *why)
+/* Reads the first block, and sets *matches_out if it matches the current database. */
+static FALLIBLE state_read(struct index_reader *reader, bool *matches_out, struct errbuf *why)
 {
     struct slice block;
     uint8_t ours[STATE_LEN];
-    *is_ours_out = false;
+    *matches_out = false;
     TRY(file_size(reader->file, &reader->size, why));
     TRY(block_read(reader, &block, why));
     if (block.len != 1 + STATE_LEN || block.data[0] != BLOCK_STATE) {
@@ -235,17 +234,17 @@ static FALLIBLE state_read(struct index_reader *reader, bool *is_ours_out, struc
     }
     reader->revision = (int64_t)get_le64(block.data + 1 + BACKEND_FINGERPRINT_LEN);
     state_of(reader->machine, reader->revision, ours);
-    *is_ours_out = memcmp(ours, block.data + 1, STATE_LEN) == 0 && reader->revision > 0 &&
+    *matches_out = memcmp(ours, block.data + 1, STATE_LEN) == 0 && reader->revision > 0 &&
                    reader->revision <= REVISION_MAIN_MAX;
     return ERR_OK;
 }
 
 static FALLIBLE read_file(struct index_reader *reader, struct errbuf *why)
 {
-    bool is_ours;
+    bool matches;
     struct slice block;
-    TRY(state_read(reader, &is_ours, why));
-    while (is_ours && !reader->has_ended) {
+    TRY(state_read(reader, &matches, why));
+    while (matches && !reader->has_ended) {
         TRY(block_read(reader, &block, why));
         enum err err = block_take(reader, block);
         if (err != ERR_OK) {
@@ -272,7 +271,8 @@ FALLIBLE machine__read_index(struct machine *machine, struct errbuf *why)
             LOG_INFO(&machine->options.log, "loaded the key index saved at the last shutdown",
                      log_str("path", path), log_u64("bytes", reader.size));
         }
-        enum err ignored = disk_unlink(disk, path, NULL); /* the next commit makes it void anyway */
+        /* The next commit invalidates the file anyway. */
+        enum err ignored = disk_unlink(disk, path, NULL);
         (void)ignored;
     }
     mem_free(path);

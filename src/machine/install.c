@@ -1,24 +1,22 @@
-/* The state of another member takes the place of this one: a follower that has fallen behind the
- * leader's log gets the leader's database.
+/* Installs a snapshot: a follower that has fallen behind the leader's log replaces its state with the leader's
+ * database.
  *
- *   under way                            what becomes of it
- *   an entry that is half applied        is applied whole first, and answered
- *   reads, replies on their way out,     go on over the old state, as of their revision; it is
- *   hashes, a snapshot a client reads    closed when the last of them has ended
- *   watchers                             go on in the new store from the revision that they have
- *                                        reached; canceled where that is compacted
- *   a defragmentation                    is given up
- *   a compaction                         its rows go in the new store, which has it too: its entry
- *                                        lies before the snapshot
+ * Work that is in progress is handled as follows:
+ * - A partly applied entry is completed first, and gets its response.
+ * - Reads, responses being sent, hashes and snapshot downloads continue on the old state, at their revision. The old
+ *   state is closed when the last of them ends.
+ * - Watchers continue in the new store from the revision that they have reached, or are canceled if it is compacted.
+ * - A defragmentation is canceled.
+ * - A compaction continues in the new store, because its entry precedes the snapshot.
  *
- * The new file gets its name at once, then its leases, users and keys are read, some in each turn:
- * meanwhile the old state serves those who read. That state is freed in slices, too. */
+ * The new file is renamed into place first. Its leases, users and keys are then loaded in steps, while the old state
+ * serves reads. The old state is also freed in steps. */
 #include "machine/machine_priv.h"
 
 #include "base/planted.h"
 #include "storage/backend/backend_retire.h"
 
-/* Some 1 ms. */
+/* About 1 ms of work. */
 #define ROWS_PER_TURN 1000
 
 struct replaced_state {
@@ -32,7 +30,7 @@ struct replaced_state {
     struct v2store *v2;
 };
 
-/* Frees a slice of everything but the backend. Returns true at the end. */
+/* Frees one batch of everything but the backend. Returns true when all is freed. */
 static bool free_stores(struct replaced_state *old)
 {
     if (!lessor_drain(old->lessor, ROWS_PER_TURN) || !mvcc_drain(old->mvcc, ROWS_PER_TURN) ||
@@ -72,7 +70,7 @@ bool machine_tidy(struct machine *machine)
     return machine__tidy(machine, false);
 }
 
-/* Its file has lost its name already, and goes when it is closed. */
+/* Moves the current state to machine.replaced. Its file is already unlinked, and is freed when it is closed. */
 static void set_aside(struct machine *machine)
 {
     struct replaced_state *old = NEW(struct replaced_state);
@@ -101,14 +99,14 @@ FALLIBLE machine_open_received(const struct machine *machine, const char *path, 
 static FALLIBLE begin(struct machine *machine, struct machine_snapshot *snapshot,
                       struct errbuf *why)
 {
-    struct machine_coming *coming = &machine->coming;
+    struct machine_incoming *incoming = &machine->incoming;
     struct backend_options database = machine->database;
     database.file = snapshot->file;
     snapshot->file = NULL;
-    TRY(backend_open(&database, &coming->backend, why));
-    coming->lessor = machine__new_lessor(machine, coming->backend);
-    coming->auth = auth_new(coming->backend);
-    coming->mvcc = machine__new_store(machine, coming->backend);
+    TRY(backend_open(&database, &incoming->backend, why));
+    incoming->lessor = machine__new_lessor(machine, incoming->backend);
+    incoming->auth = auth_new(incoming->backend);
+    incoming->mvcc = machine__new_store(machine, incoming->backend);
     return ERR_OK;
 }
 
@@ -116,11 +114,11 @@ static FALLIBLE finish(struct machine *machine, struct machine_snapshot *snapsho
                        struct errbuf *why)
 {
     set_aside(machine);
-    machine->backend = machine->coming.backend;
-    machine->lessor = machine->coming.lessor;
-    machine->mvcc = machine->coming.mvcc;
-    machine->auth = machine->coming.auth;
-    machine->coming = (struct machine_coming){0};
+    machine->backend = machine->incoming.backend;
+    machine->lessor = machine->incoming.lessor;
+    machine->mvcc = machine->incoming.mvcc;
+    machine->auth = machine->incoming.auth;
+    machine->incoming = (struct machine_incoming){0};
     member_set_free(&machine->members);
     machine->members = snapshot->members;
     snapshot->members = NULL;
@@ -151,13 +149,13 @@ FALLIBLE machine_install(struct machine *machine, struct machine_snapshot *snaps
             "the snapshot will be installed after the running defragmentation has been aborted");
     }
     uint64_t budget = UINT64_MAX;
-    while (machine->entry.is_on && !machine_step(machine, &budget)) {
+    while (machine->entry.is_in_progress && !machine_step(machine, &budget)) {
     }
-    if (machine->coming.backend == NULL) {
+    if (machine->incoming.backend == NULL) {
         TRY(begin(machine, snapshot, why));
     }
-    TRY(lessor_load(machine->coming.lessor, ROWS_PER_TURN, why)); /* before keys are attached */
-    TRY(auth_load(machine->coming.auth, ROWS_PER_TURN, why));
-    TRY(mvcc_load(machine->coming.mvcc, ROWS_PER_TURN, why));
+    TRY(lessor_load(machine->incoming.lessor, ROWS_PER_TURN, why)); /* before keys are attached */
+    TRY(auth_load(machine->incoming.auth, ROWS_PER_TURN, why));
+    TRY(mvcc_load(machine->incoming.mvcc, ROWS_PER_TURN, why));
     return finish(machine, snapshot, why);
 }

@@ -60,10 +60,10 @@ void machine_free(struct machine **machine)
     while (machine__tidy(m, true)) {
     }
     ASSERT(!machine_is_replaced(m));
-    auth_close(&m->coming.auth);
-    mvcc_close(&m->coming.mvcc);
-    lessor_close(&m->coming.lessor);
-    backend_close(&m->coming.backend);
+    auth_close(&m->incoming.auth);
+    mvcc_close(&m->incoming.mvcc);
+    lessor_close(&m->incoming.lessor);
+    backend_close(&m->incoming.backend);
     apply_free(&m->apply);
     alarms_close(&m->alarms);
     auth_close(&m->auth);
@@ -140,13 +140,13 @@ static void report_rule_change(struct machine *machine)
     }
 }
 
-/* While another member's state is being read nothing is applied here: the keys are that one's. */
+/* No entry is applied while a snapshot is being loaded, so the key then belongs to the incoming state. */
 static void on_attach(void *ctx, struct slice key, lease_id lease)
 {
     struct machine *machine = ctx;
-    struct lessor *coming = machine->coming.lessor;
+    struct lessor *incoming = machine->incoming.lessor;
     machine->has_changed_rule |= rule_is_key(key);
-    lessor_attach(coming != NULL ? coming : machine->lessor, key, lease);
+    lessor_attach(incoming != NULL ? incoming : machine->lessor, key, lease);
 }
 
 static void on_changed(void *ctx, int64_t revision, const struct mvcc_change *changes, size_t count)
@@ -183,7 +183,7 @@ static struct slice range_end_of(const struct key_range *range)
                                      : SLICE_EMPTY;
 }
 
-/* The owner is a struct identity; NULL: the member itself. */
+/* `owner` is a struct identity, or NULL for a watch of the member itself. */
 static const char *refuse_watch(void *ctx, void *owner, const struct key_range *range)
 {
     return owner == NULL

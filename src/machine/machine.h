@@ -1,23 +1,20 @@
-/* The replicated state of a member as one object: keys, leases, alarms and the membership, in one
- * database, and those who watch it.
+/* The replicated state machine of a member: keys, leases, alarms and the membership in one database, and the watchers.
  *
  *   new -> open (the database) -> load (the store) -> apply (entries, in order) … -> free
- *                                                 \-> install (the state of another member)
+ *                                                 \-> install (a snapshot from the leader)
  *
  * The same entries in the same order give every member the same state. Entries up to the database's
- * consistent index have done their work on it already; of them only what lives in memory (the
- * membership) is repeated. Everything an entry does to the database, and its index, go to disk in
- * one transaction (storage/backend/backend.h).
+ * consistent index are already in the database; they are replayed only for state in memory, such as the membership.
+ * Everything an entry does to the database, and its index, go to disk in one transaction (storage/backend/backend.h).
  *
- * It is not the member: it knows no raft driver, no request queue and no timer. What an entry means
- * to those is told through hooks.
+ * The machine knows no Raft driver, request queue or timer. It notifies the server through hooks.
  *
- * Ownership: owns its parts. Others may read them through their own headers, and drive what no entry
- *            decides: the clock of leases, commits and defragmentation of the database, the removal
- *            of compacted rows, deliveries to watchers. All else is changed by the functions below.
+ * Ownership: owns its parts. Callers may read them through their own headers, and drive what no entry decides: the
+ *            clock of leases, commits and defragmentation of the database, the removal of compacted rows, deliveries
+ *            to watchers. All else is changed by the functions below.
  * Threads:   loop thread only.
- * Failure:   an entry that cannot be read or is not served ends the process with a sentence,
- *            because a member that skips an entry differs from the others. */
+ * Failure:   an entry that cannot be read or is not supported is fatal,
+ *            because a member that skips an entry becomes inconsistent. */
 #ifndef MACHINE_MACHINE_H
 #define MACHINE_MACHINE_H
 
@@ -40,36 +37,35 @@ struct machine_request {
     enum request_kind kind;
     const void *message;
     struct arena *arena; /* the reply lives in it */
-    struct identity who; /* who asked for it, as the entry says */
+    struct identity who; /* the user, as recorded in the entry */
     dialect_flags dialect;
-    void *owner;          /* the proposer's */
+    void *owner;          /* opaque pointer of the proposer */
     bool is_memory_short; /* affects how the reply is held, but not its bytes */
 };
 
-/* What came of a request. */
+/* The result of applying a request. */
 struct machine_done {
     enum request_kind kind;
     const void *message;
-    void *owner; /* machine_request.owner; NULL: no request of this member */
+    void *owner; /* machine_request.owner; NULL if not proposed here */
     mono_ns began;
     enum status status;
-    int64_t revision;            /* that it has made; 0: no key has changed */
-    struct slice reply;          /* or */
-    struct reply_stream *stream; /* a large one, to be closed by its owner */
-    struct slice user;           /* who asked for it, as the entry says */
+    int64_t revision;            /* the revision it created; 0 if no key changed */
+    struct slice reply;          /* the encoded response, unless `stream` is set */
+    struct reply_stream *stream; /* a large response, which the owner closes */
+    struct slice user;           /* the user, as recorded in the entry */
     /* What a successful Txn, DeleteRange or LeaseRevoke did; NULL unless machine.summarizes. */
     const struct txn_summary *summary;
 };
 
 struct machine_hooks {
     void *ctx;
-    /* Lets raft apply a membership change. Another result than ERR_OK: it changes nothing. */
+    /* Applies a membership change to Raft. On an error the change has no effect. */
     enum err (*conf_change)(void *ctx, const struct raft_conf_change *change,
                             struct raft_conf_state *out);
     /* A member's name and client URLs have been applied. */
     void (*published)(void *ctx, member_id id);
-    /* The cluster's version was applied, or the one that it is to go down to. `is_new`: for the first
-     * time, not from the log at a start. */
+    /* The cluster version or the downgrade target was applied. `is_new` is false during the replay at startup. */
     void (*versions)(void *ctx, bool is_new);
     /* A request has been applied: once for each, also for those of other members. */
     void (*done)(void *ctx, const struct machine_done *done);
@@ -78,7 +74,7 @@ struct machine_hooks {
     v2_expiry_fn *v2_expired;
     /* A compaction has removed its last row. */
     void (*compacted)(void *ctx, int64_t revision);
-    /* watch_hub_step() has work: only note it. */
+    /* watch_hub_step() has work to do. The hook must only schedule it. */
     void (*watch_wake)(void *ctx);
 };
 
@@ -87,7 +83,7 @@ struct machine_hooks {
  * of an entry is evaluated before the proposal and written into the entry. */
 struct machine_options {
     struct env *env;
-    const char *version;    /* of etcd that this program implements; borrowed */
+    const char *version;    /* the etcd version that is implemented; borrowed */
     const char *member_dir; /* for the saved key index; borrowed */
     /* The pace at which compacted rows are removed; they are invisible from the entry on. */
     uint32_t compact_batch_limit;
@@ -113,7 +109,7 @@ struct machine {
 
     struct backend *backend;
     struct member_set *members;
-    struct v2store *v2; /* has them, too, and the keys of the v2 API */
+    struct v2store *v2; /* the members, and the keys of the v2 API */
     struct lessor *lessor;
     struct mvcc *mvcc;
     struct watch_hub *watch;
@@ -122,11 +118,11 @@ struct machine {
     struct apply *apply;
 
     struct raft_conf_state conf_state; /* as of applied */
-    struct version downgrade;          /* to which the cluster is to go down; zero: none */
+    struct version downgrade;          /* the target version; zero if there is none */
     raft_index applied;                /* the last applied entry */
     raft_term applied_term;
-    raft_index v2_changed; /* the last entry that changed the v2 store, at most */
-    uint64_t v2_index;     /* the store's behind it */
+    raft_index v2_changed; /* no later entry has changed the v2 store */
+    uint64_t v2_index;     /* the v2 store's index after that entry */
     /* The last entry that another member might replay differently, after a rollback or as a new member; 0 if there
      * is none. A snapshot is forced to prevent that (server/background/snapshots/snapshots.c). Such an entry depends on its
      * dialect, has a name that is not UTF-8, is ENTRY_V2_METADATA, or adds a learner which upstream etcd may reject,
@@ -140,36 +136,36 @@ struct machine {
     bool has_repaired_members;  /* since the database was opened or installed */
     member_id unstated_learner; /* the last one accepted from an entry that states no limit */
 
-    /* The entry under way, if it takes more than one step: nothing of it can be seen, and its rows
-     * are not sealed, before its end. */
+    /* The entry being applied. If it takes several steps, its changes are invisible and its rows are not sealed until
+     * the last step. */
     struct machine_entry {
-        bool is_on;
+        bool is_in_progress;
         raft_index index;
         raft_term term;
-        int64_t revision;    /* the store's before it */
-        uint64_t request_id; /* of one that is decoded here and is new to the database; else 0 */
+        int64_t revision;    /* the store's revision before the entry */
+        uint64_t request_id; /* 0 unless decoded here and new to the database */
         dialect_flags dialect;
         struct machine_request request;
         mono_ns began;
         struct txn_exec exec;
-        bool
-            is_expiry; /* instead of `exec`: of the v2 store, each key of which is whole in itself */
+        /* The steps expire v2 keys up to `cutoff`, each atomically. `exec` is unused. */
+        bool is_expiry;
         int64_t cutoff;
-        const char *deleted_role; /* instead of `exec`: it takes this role from the users */
+        const char *deleted_role; /* The steps remove this role from users. `exec` is unused. */
         size_t user_cursor;       /* auth_next_holder() */
     } entry;
     struct arena scratch; /* one entry's decoded request */
-    struct buf v2_text;   /* one answer of the v2 store */
+    struct buf v2_text;   /* reused for responses of the v2 store */
 
     struct backend_options database;
-    /* Another member's state, while its keys are read. */
-    struct machine_coming {
+    /* The state of a snapshot that is being installed, while it is loaded. */
+    struct machine_incoming {
         struct backend *backend;
         struct lessor *lessor;
         struct mvcc *mvcc;
         struct auth *auth;
-    } coming;
-    struct list replaced; /* struct replaced_state: still read */
+    } incoming;
+    struct list replaced; /* struct replaced_state: still being read or freed */
 
     bool has_changed_rule; /* The store's current transaction has written under RULE_PREFIX. */
     void (*rules_changed)(void *ctx);
@@ -184,13 +180,13 @@ FALLIBLE machine_open(struct machine *machine, const struct backend_options *dat
                       struct errbuf *why);
 /* Closes the database again, so that its file can be replaced. Only before machine_load(). */
 void machine_close(struct machine *machine);
-/* Says whose state it is. Call it before the functions below. */
+/* Sets the member and cluster IDs. Call it before the functions below. */
 void machine_identify(struct machine *machine, member_id self, uint64_t cluster_id);
-/* The members and the v2 store as of the newest snapshot; an empty `document`: there is none.
+/* Loads the members and the v2 store from the newest snapshot. `document` is empty if there is no snapshot. Fails with
  * ERR_CORRUPT. */
 FALLIBLE machine_load_document(struct machine *machine, struct slice document, struct errbuf *why);
-/* The newest snapshot is as of entry `index`, with this configuration. Without one the log has all
- * entries, and there is no need to call it. */
+/* Sets the index and configuration of the newest snapshot, after which replay starts. Without a snapshot the log has
+ * all entries, and the call is unnecessary. */
 void machine_start_at(struct machine *machine, raft_index index,
                       const struct raft_conf_state *conf_state);
 /* Builds the store over the database. ERR_CORRUPT. */
@@ -204,79 +200,79 @@ void machine_on_compaction(struct machine *machine, void (*applied)(void *ctx), 
 /* Commits all, and leaves the key index in a file for the next machine_load() (index_file.c). Nothing
  * can be applied afterwards. To be called before machine_free() at a clean stop; optional. */
 void machine_save_index(struct machine *machine);
-/* No read, hash job or watch stream may be open, of replaced states neither. Safe on NULL. */
+/* No read, hash job or watch stream may be open, not even on a replaced state. Safe on NULL. */
 void machine_free(struct machine **machine);
 
-/* Applies the next entry. `request` is the proposer's own, decoded; NULL: it is read from the
- * entry. Takes what it costs from *budget. False: a large request has begun, and machine_step()
- * goes on with it. Nothing else can be applied before its end, and the caller keeps the entry's
- * payload till then: what is left to do points into it. */
+/* Applies the next entry, and subtracts the work from *budget. `request` is the decoded request if this member proposed
+ * it, or NULL to decode the entry.
+ *
+ * Returns false if the request needs more steps: call machine_step() until it returns true. Until then no other entry
+ * can be applied, and the caller must keep the entry's payload alive. */
 bool machine_apply(struct machine *machine, const struct raft_entry *entry,
                    const struct machine_request *request, uint64_t *budget);
-/* Does one step of the entry under way. True: it is applied. */
+/* Performs one step of the entry in progress. Returns true when the entry is applied. */
 bool machine_step(struct machine *machine, uint64_t *budget);
 
 /* ---- the document of a snapshot -------------------------------------------------------------- */
 
-/* What a snapshot of raft carries besides the database: the members and the keys of the v2 API, as
- * they were at one moment. Members of etcd 3.4 need it; machine_snapshot_read() reads it.
+/* A document is the data of a Raft snapshot besides the database: a point-in-time copy of the members and the v2 keys.
+ * Members of etcd 3.4 need it; machine_snapshot_read() parses it.
  *
- * Threads: loop thread only, but for machine_document_end(). */
+ * Threads: loop thread only, except for machine_document_end(). */
 struct machine_document;
 struct machine_document *machine_document_new(struct machine *machine);
-/* Calls copied() once, in a later turn, when machine_document_end() may follow; not when the document
- * is freed before. */
+/* Calls copied() once, in a later turn, when machine_document_end() may be called, unless the document is freed
+ * first. */
 void machine_document_wait(struct machine *machine, struct machine_document *document,
                            void (*copied)(void *ctx), void *ctx);
-/* Makes the text and frees the document. On any thread: it takes time. */
+/* Encodes and frees the document. This is slow, and may run on any thread. */
 struct raft_payload *machine_document_end(struct machine_document **document);
 void machine_document_free(struct machine_document **document); /* safe on NULL */
 /* Is a document, or a large listing of the v2 API, still being copied? Then no entry may begin,
  * because it would have to copy the rest at once. */
 bool machine_is_copying(const struct machine *machine);
 
-/* ---- the state of another member ------------------------------------------------------------- */
+/* ---- snapshot installation ------------------------------------------------------------------- */
 
 struct machine_snapshot {
-    struct bolt *file; /* machine_open_received()'s; taken and renamed; NULL then */
+    struct bolt *file; /* from machine_open_received(); taken and renamed, then NULL */
     raft_index index;
     raft_term term;
     struct raft_conf_state conf_state;
-    struct member_set *members; /* taken; NULL then */
-    struct v2store *v2;         /* the same */
+    struct member_set *members; /* taken by machine_install(), then NULL */
+    struct v2store *v2;         /* likewise */
 };
 void machine_snapshot_fini(struct machine_snapshot *snapshot);
-/* Members and v2 store out of the document that a snapshot of raft carries. ERR_CORRUPT with a
- * sentence. On any thread. */
+/* Parses the members and the v2 store from the document of a Raft snapshot. Fails with ERR_CORRUPT. May run on any
+ * thread. */
 FALLIBLE machine_snapshot_read(uint64_t cluster_id, uint64_t hash_seed, struct slice document,
                                struct machine_snapshot *snapshot, struct errbuf *why);
 
-/* The token that the Authenticate being applied gives out; `letters` are in its entry. */
-char *machine_token(const struct machine *machine, struct arena *arena, const char *letters);
+/* Returns the simple token for the Authenticate being applied. `random_part` comes from its entry. */
+char *machine_token(const struct machine *machine, struct arena *arena, const char *random_part);
 
-/* Opens the database of another member, a synced file in the folder of this one's. Looks at all of
- * it, hence on any thread but the loop's. Errors are backend_open()'s. */
+/* Opens a database received from another member, which must be a synced file in the directory of this member's
+ * database. It reads the whole file, so do not call it on the loop thread. Errors are backend_open()'s. */
 FALLIBLE machine_open_received(const struct machine *machine, const char *path, struct bolt **out,
                                struct errbuf *why);
-/* Puts the state of a snapshot in the place of this one (install.c says what becomes of all that is
- * under way). The caller has made the snapshot durable in the log first: a crash in between is for
- * the next start to mend.
+/* Replaces the state with a snapshot; install.c describes the effect on work in progress. The caller must have made the
+ * snapshot durable in the WAL, so that startup can recover from a crash in between.
  *
- * ERR_AGAIN   there is more to do: call again in the next turn, with the same snapshot. Until the
- *             end the state of this member is read as before; no entry and no defragmentation may
- *             begin
- * others      the new database cannot be used; this machine is good for nothing any more */
+ * ERR_AGAIN   call again in the next turn with the same snapshot. Meanwhile reads see the old state, and no entry or
+ *             defragmentation may begin
+ * others      the new database is unusable, and the machine can only be freed */
 FALLIBLE machine_install(struct machine *machine, struct machine_snapshot *snapshot,
                          struct errbuf *why);
-/* Frees a slice of the replaced states that are no longer read. True: call it again in the next turn. */
+/* Frees one batch of the replaced states that are no longer read. Returns true if it must be called again in the next
+ * turn. */
 bool machine_tidy(struct machine *machine);
-/* Is the state that another member's has replaced still being read or freed? */
+/* Returns true while a state that a snapshot replaced is still being read or freed. */
 static inline bool machine_is_replaced(const struct machine *machine)
 {
     return !list_empty(&machine->replaced);
 }
 
-/* The only member. */
+/* Returns true if this member is the only one in the cluster. */
 static inline bool machine_is_alone(const struct machine *machine)
 {
     const struct raft_conf_state *state = &machine->conf_state;

@@ -1,4 +1,4 @@
-/* Shared inside machine/{machine,entry,membership,permit,cluster_version,request_kind}.c only. */
+/* Declarations shared by the files of src/machine. */
 #ifndef MACHINE_MACHINE_PRIV_H
 #define MACHINE_MACHINE_PRIV_H
 
@@ -7,8 +7,8 @@
 #include "etcdserver.pb-c.h"
 #include "raft_internal.pb-c.h"
 
-/* machine.c: the parts of machine_load(), for a state that is read in steps. The last one expects
- * backend, lessor and mvcc to be there. */
+/* machine.c: the parts of machine_load(), also used to load a snapshot in steps. machine__serve() requires backend,
+ * lessor and mvcc to be loaded. */
 struct mvcc *machine__new_store(struct machine *machine, struct backend *backend);
 struct lessor *machine__new_lessor(struct machine *machine, struct backend *backend);
 FALLIBLE machine__serve(struct machine *machine, struct errbuf *why);
@@ -16,23 +16,22 @@ FALLIBLE machine__serve(struct machine *machine, struct errbuf *why);
  * never shows a new term with older data, and Patroni recognizes a stale member by that. */
 void machine__set_applied_term(struct machine *machine, raft_term term);
 
-/* index_file.c: before mvcc_load(), gives the new store and lessor the keys that the last clean stop has
- * saved, if the database is as it was then. Removes the file. An error: both are good for closing
- * only. */
+/* index_file.c: before mvcc_load(), fills the new store and lessor from the key index saved at the last clean shutdown,
+ * if the database has not changed since. Removes the file. After an error, store and lessor can only be closed. */
 FALLIBLE machine__read_index(struct machine *machine, struct errbuf *why);
 
-/* membership.c: who is in the cluster. `writes`: the database does not have it yet. Another status
- * than STATUS_OK: the change was refused, by all members alike. */
+/* membership.c: applies a membership change. `writes` is true if the database does not have the entry yet. An error
+ * means that all members reject the change. */
 enum status machine__apply_conf_change(struct machine *machine, const struct raft_entry *entry,
                                        bool writes);
 /* Frees all but the newest `keep` items of machine.rejected. */
 void machine__forget_rejected(struct machine *machine, size_t keep);
-/* The v2 form of what is below: a PUT of a file of the cluster's own, because etcd 3.4 knows no other
- * and 3.5 and 3.6 read it. Returns the kind of the request that says the same in the newer form;
- * REQUEST_V2: it is none of these, and nothing has been done. */
+/* Applies member attributes or the cluster version in their v2 form, a PUT under /0/. etcd 3.4 knows no other form, and
+ * 3.5 and 3.6 read it. Returns the kind of the equivalent v3 request, or REQUEST_V2, having done nothing, for any other
+ * PUT. */
 enum request_kind machine__apply_v2_membership(struct machine *machine,
                                                const Etcdserverpb__Request *request, bool writes);
-/* The same in the form of etcd 3.5 and later. */
+/* Applies member attributes in the form of etcd 3.5 and later. */
 void machine__apply_attributes(struct machine *machine,
                                const Membershippb__ClusterMemberAttrSetRequest *set, bool writes);
 enum status machine__apply_attributes_set(struct machine *machine, const void *message,
@@ -47,19 +46,19 @@ enum status machine__apply_downgrade_set(struct machine *machine, const void *me
 /* Reads the state of a downgrade from the database. ERR_CORRUPT. */
 FALLIBLE machine__load_downgrade(struct machine *machine, struct errbuf *why);
 
-/* permit.c, for the table of kinds: the rights that depend on the message */
-void machine__need_range(struct asker *asker, const void *message);
-void machine__need_prefixes(struct asker *asker, const void *message);
-void machine__need_txn(struct asker *asker, const void *message);
-void machine__need_put(struct asker *asker, const void *message);
-void machine__need_delete(struct asker *asker, const void *message);
-void machine__need_lease_revoke(struct asker *asker, const void *message);
-void machine__need_lease_renew(struct asker *asker, const void *message);
-void machine__need_lease_time_to_live(struct asker *asker, const void *message);
-void machine__need_user_get(struct asker *asker, const void *message);
-void machine__need_role_get(struct asker *asker, const void *message);
+/* permit.c, for requests.def: checks of the permissions that depend on the message */
+void machine__need_range(struct permit_check *check, const void *message);
+void machine__need_prefixes(struct permit_check *check, const void *message);
+void machine__need_txn(struct permit_check *check, const void *message);
+void machine__need_put(struct permit_check *check, const void *message);
+void machine__need_delete(struct permit_check *check, const void *message);
+void machine__need_lease_revoke(struct permit_check *check, const void *message);
+void machine__need_lease_renew(struct permit_check *check, const void *message);
+void machine__need_lease_time_to_live(struct permit_check *check, const void *message);
+void machine__need_user_get(struct permit_check *check, const void *message);
+void machine__need_role_get(struct permit_check *check, const void *message);
 
-/* entry.c, for the table of kinds */
+/* entry.c, for requests.def */
 enum status machine__apply_put(struct machine *machine, const void *message, struct arena *arena,
                                struct slice *reply_out);
 enum status machine__apply_compact(struct machine *machine, const void *message,
@@ -71,7 +70,7 @@ enum status machine__apply_lease_grant(struct machine *machine, const void *mess
 enum status machine__apply_lease_checkpoint(struct machine *machine, const void *message,
                                             struct arena *arena, struct slice *reply_out);
 
-/* apply_auth.c, for the table of kinds */
+/* apply_auth.c, for requests.def */
 enum status machine__apply_authenticate(struct machine *machine, const void *message,
                                         struct arena *arena, struct slice *reply_out);
 enum status machine__apply_auth_enable(struct machine *machine, const void *message,

@@ -1,7 +1,7 @@
-/* The members of the cluster: membership changes, and what members publish of themselves.
+/* Applies membership changes, and the attributes (name and client URLs) that members publish.
  *
- * The membership lives in memory, there in the v2 store too, and in the database's buckets. Entries that the database has
- * already are applied to memory alone.
+ * The membership is kept in memory, as a member set and in the v2 store, and in the database's buckets. Entries
+ * that the database has already are applied to memory alone.
  *
  * The learner limit. Upstream judges the addition of a learner by each member's --max-learners at the
  * time of applying, so a changed flag changes who votes. Here the first of these decides:
@@ -171,7 +171,7 @@ static size_t learner_count(const struct member_set *set)
 /* A change of one member, with what its context says. */
 struct change {
     enum raft_conf_change_type type;
-    struct member member; /* of an entry without a context only the id */
+    struct member member; /* only the ID if the entry has no context */
     bool has_context;
     bool promotes;
     bool exempts_replicas; /* read replicas do not count against --max-learners */
@@ -193,8 +193,8 @@ static const struct member *listed_at_join(const struct machine *machine, member
 
 /* The entry determines whether replicas count, because upstream members and older releases always
  * count them, and every member must accept the same changes. */
-static enum status judge_learner(const struct machine *machine, const struct change *change,
-                                 bool writes)
+static enum status validate_learner(const struct machine *machine, const struct change *change,
+                                    bool writes)
 {
     size_t replicas = member_set_replica_count(machine->members);
     if (change->exempts_replicas && member_is_replica(&change->member)) {
@@ -215,9 +215,10 @@ static enum status judge_learner(const struct machine *machine, const struct cha
     return is_accepted ? STATUS_OK : STATUS_TOO_MANY_LEARNERS;
 }
 
-/* Judges a change when its entry is applied. Every member must come to the same result. Source:
- * etcd's ValidateConfigurationChange. */
-static enum status judge(const struct machine *machine, const struct change *change, bool writes)
+/* Validates a change when its entry is applied. Every member must reach the same result. Source: etcd's
+ * ValidateConfigurationChange. */
+static enum status validate_change(const struct machine *machine, const struct change *change,
+                                   bool writes)
 {
     const struct member_set *set = machine->members;
     const struct member *old = member_set_find(set, change->member.id);
@@ -240,7 +241,7 @@ static enum status judge(const struct machine *machine, const struct change *cha
     if (has_taken_url(set, &change->member)) {
         return STATUS_PEER_URL_EXISTS;
     }
-    return change->type == RAFT_CONF_ADD_LEARNER_NODE ? judge_learner(machine, change, writes)
+    return change->type == RAFT_CONF_ADD_LEARNER_NODE ? validate_learner(machine, change, writes)
                                                       : STATUS_OK;
 }
 
@@ -292,7 +293,7 @@ static void change_members(struct machine *machine, const struct change *change,
     }
 }
 
-/* False: it is not about one member. */
+/* Returns false if the change does not concern exactly one member. */
 static bool read_change(const struct raft_conf_change *conf, struct change *out)
 {
     struct errbuf why;
@@ -313,8 +314,8 @@ static bool read_change(const struct raft_conf_change *conf, struct change *out)
 }
 
 /* Applies `conf` to Raft, and then `change` to the membership unless it is NULL. */
-static void carry_out(struct machine *machine, const struct raft_conf_change *conf,
-                      const struct change *change, bool writes)
+static void apply_change(struct machine *machine, const struct raft_conf_change *conf,
+                         const struct change *change, bool writes)
 {
     struct raft_conf_state state = machine->conf_state;
     struct buf json = {0};
@@ -351,7 +352,7 @@ void machine__forget_rejected(struct machine *machine, size_t keep)
     }
 }
 
-/* Takes the member of `change`. */
+/* Takes ownership of change->member. */
 static void remember_rejected(struct machine *machine, struct change *change)
 {
     struct rejected_addition *rejected = NEW(struct rejected_addition);
@@ -363,14 +364,14 @@ static void remember_rejected(struct machine *machine, struct change *change)
     machine__forget_rejected(machine, REJECTED_MAX);
 }
 
-static void carry_out_single(struct machine *machine, const struct change *change, bool writes)
+static void apply_single_change(struct machine *machine, const struct change *change, bool writes)
 {
     const struct raft_conf_change conf = {
         .is_v1 = true,
         .change_count = 1,
         .changes = {{.type = change->type, .node_id = change->member.id}},
     };
-    carry_out(machine, &conf, change, writes);
+    apply_change(machine, &conf, change, writes);
 }
 
 /* The entry that is being applied proves that the cluster has member `id`. If this member rejected
@@ -399,15 +400,16 @@ static void admit_proven(struct machine *machine, member_id id, bool writes)
         const struct member *owner = find_url_owner(set, &found->change.member);
         if (owner != NULL) {
             const struct change removal = {.type = RAFT_CONF_REMOVE_NODE, .member.id = owner->id};
-            carry_out_single(machine, &removal, writes);
+            apply_single_change(machine, &removal, writes);
         }
     }
-    carry_out_single(machine, &found->change, writes);
+    apply_single_change(machine, &found->change, writes);
     free_rejected(machine, found);
 }
 
-/* An ID derives from the URLs and the second of the request. So a learner that was rejected and
- * immediately added as a voter is in the database or on the list, and has been accepted as a learner. */
+/* Returns true if `change` adds as a voter a learner that the cluster had rejected but this member accepted. An ID
+ * derives from the URLs and the second of the request, so both additions can have the same ID. The database or the join
+ * list then contains the voter, which made this member accept the learner. */
 static bool repeats_rejected_learner(const struct machine *machine, const struct change *change,
                                      bool writes)
 {
@@ -494,7 +496,7 @@ enum status machine__apply_conf_change(struct machine *machine, const struct raf
     }
     if (is_ours) {
         change.promotes |= repeats_rejected_learner(machine, &change, writes);
-        status = judge(machine, &change, writes);
+        status = validate_change(machine, &change, writes);
     }
     if (status == STATUS_TOO_MANY_LEARNERS && writes && !change.states_limit) {
         LOG_ERROR(&machine->options.log,
@@ -507,12 +509,12 @@ enum status machine__apply_conf_change(struct machine *machine, const struct raf
                                     "the learner has started"));
     }
     if (status != STATUS_OK) {
-        conf.changes[0].node_id = RAFT_NONE; /* raft, too, is told of it, and changes nothing */
+        conf.changes[0].node_id = RAFT_NONE; /* Raft still gets the change, as a no-op */
     }
     if (status == STATUS_OK && change.type == RAFT_CONF_ADD_LEARNER_NODE && !change.states_limit) {
         machine->unstated_learner = change.member.id;
     }
-    carry_out(machine, &conf, status == STATUS_OK && is_ours ? &change : NULL, writes);
+    apply_change(machine, &conf, status == STATUS_OK && is_ours ? &change : NULL, writes);
     if (status == STATUS_TOO_MANY_LEARNERS ||
         (status == STATUS_PEER_URL_EXISTS && change.type != RAFT_CONF_UPDATE_NODE &&
          !change.promotes && !has_proven_url_owner(machine->members, &change.member))) {

@@ -1,8 +1,8 @@
-/* Who may do what: the one place that decides it, on the decoded request.
+/* Authorization (RBAC) of decoded requests.
  *
- * It is asked twice: by the member that a client talks to, before anything is done, and by every
- * member when the entry is applied, because rights may have changed in between. There only what
- * the entry's dialect checks is checked, so that all come to the same state.
+ * A write is checked twice: by the member that receives it, before the proposal, and by every member when the entry is
+ * applied, because permissions may have changed in between. The second check follows the entry's dialect, so that all
+ * members reach the same state.
  *
  * Source: etcd's server/auth (isOpPermitted, IsAdminPermitted), server/etcdserver/apply_auth.go and
  * api/v3rpc/maintenance.go. */
@@ -15,17 +15,17 @@
 
 struct machine;
 
-/* Who asks: of a client that showed no token all zero. */
+/* The sender of a request. All fields are zero for a client without credentials. */
 struct identity {
     struct slice user;
-    uint64_t auth_revision; /* of the users and roles as of which the token was looked at */
-    bool is_member;         /* no client, but this member itself */
+    uint64_t auth_revision; /* the auth revision at which the token was verified */
+    bool is_member;         /* the request comes from this member, not from a client */
     /* A stream has outlived its user: a new user of that name is someone else. */
     bool is_deleted;
 };
 
-/* STATUS_OK while authentication is disabled. STATUS_USER_EMPTY, STATUS_AUTH_OLD_REVISION,
- * STATUS_PERMISSION_DENIED. */
+/* Checks a request on the member that received it. Returns STATUS_OK (always, while authentication is disabled),
+ * STATUS_USER_EMPTY, STATUS_AUTH_OLD_REVISION or STATUS_PERMISSION_DENIED. */
 enum status permit_request(struct machine *machine, const struct identity *who,
                            enum request_kind kind, const void *message);
 /* Returns true if a write's entry would be permitted, and this member is not known to lack changes of users and roles.
@@ -40,7 +40,7 @@ enum status permit_entry(struct machine *machine, dialect_flags dialect, const s
 /* Whether permit_entry() refuses a write of this kind whenever permit_request() does, given the same
  * users and roles. */
 bool permit_entry_is_enough(enum request_kind kind);
-/* May `who` begin to use these keys, outside of a request: a new watch? */
+/* Checks that `who` may begin to use these keys outside of a request, as for a new watch. */
 enum status permit_keys(struct machine *machine, const struct identity *who, enum auth_right right,
                         struct slice key, struct slice range_end);
 /* May `who` continue to use them? The token's revision is ignored: otherwise every change of any user or
@@ -52,7 +52,7 @@ enum status permit_lease_keys(struct machine *machine, const struct identity *wh
 /* Would authorizing `who` to renew the lease visit more than a few of its permissions? The cost of
  * this call is bounded. */
 bool permit_lease_is_costly(struct machine *machine, const struct identity *who, int64_t id);
-/* What only administrators may do, and has no request: a snapshot. */
+/* Checks for the role root. Also used for operations without a request kind, such as a snapshot download. */
 enum status permit_admin(struct machine *machine, const struct identity *who);
 
 #endif

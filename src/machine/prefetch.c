@@ -98,8 +98,8 @@ static void add_branch(const struct search *search, Etcdserverpb__RequestOp *con
     }
 }
 
-/* The branch that is not taken is left out where the index tells: Kubernetes' updates read a row only
- * when they conflict. */
+/* Skips the branch that will not be taken, if the key index decides the compares. Kubernetes' updates, for example,
+ * read a row only when they conflict. */
 static void add_txn(const struct search *search, const TxnRequest *txn, unsigned depth)
 {
     enum { DEPTH_MAX = 8 }; /* bounds the recursion */
@@ -158,7 +158,7 @@ void prefetch_entry(struct machine *machine, const struct raft_entry *entry,
         return;
     }
     arena_init(&arena);
-    /* What does not decode is a request of the v2 API, or is reported when it is applied. */
+    /* An entry that does not decode is a v2 request, or is reported when it is applied. */
     if (pb_decode_limits(&arena, &etcdserverpb__internal_raft_request__descriptor,
                          raft_payload_slice(entry->payload), PB_LIMITS_STORED, &request,
                          &why) == ERR_OK) {

@@ -14,7 +14,7 @@
 
 struct prefetch {
     struct read_list cold;
-    uint64_t keys_left; /* that may still be looked at; the loop reads the rows after them itself */
+    uint64_t keys_left; /* keys that may still be examined; the loop reads further rows itself */
 };
 
 /* Adds the rows of a request of this member's client. */

@@ -8,9 +8,9 @@
  * `count` is of the whole range, before filters and limit.
  *
  * Sorted by key, in either direction, is the order of the index: such a Range walks it, once to
- * measure (unless the index knows the sum) and once to give the rows out. Both walks see the same
+ * measure (unless the index knows the sum) and once to encode the rows. Both walks see the same
  * rows, because both are as of one revision. The others sort references to their rows
- * (machine/sort/range_sort.h). The first few by create or mod revision, which locks and elections ask for, come
+ * (machine/sort/range_sort.h). The first few by create or mod revision, which locks and elections request, come
  * from the index without a walk.
  *
  * Ties keep key order, descending too, as Go's sort does for the few rows where it is stable. */
@@ -24,7 +24,7 @@
 #define KVS_FIELD 2
 #define PREV_KV_FIELD 2
 #define PREV_KVS_FIELD 3
-/* Sorted rows whose lengths are added for one unit. */
+/* Number of sorted rows whose lengths are summed per work unit. */
 #define UNIT_REFS 16
 /* Slots that keyindex_select() visits for one unit. */
 #define UNIT_VISITS 8
@@ -65,7 +65,7 @@ static struct slice row_read(struct range *range, struct revision mod, uint32_t 
     return raw;
 }
 
-/* The row of a key, taken apart. */
+/* Reads and parses a row. */
 static void row_load(struct range *range, struct revision mod, uint32_t row_len,
                      struct mvcc_row *out, uint64_t *budget)
 {
@@ -75,10 +75,10 @@ static void row_load(struct range *range, struct revision mod, uint32_t row_len,
     }
 }
 
-/* Key, create and mod revision and version: from the index if it has them all, else from the
+/* Loads the key, its create and mod revision and its version: from the index for the newest version, otherwise from the
  * row. */
-static void facts_load(struct range *range, const struct key_version *version, struct mvcc_row *out,
-                       uint64_t *budget)
+static void metadata_load(struct range *range, const struct key_version *version,
+                          struct mvcc_row *out, uint64_t *budget)
 {
     if (!version->is_newest) {
         row_load(range, version->mod, version->row_len, out, budget);
@@ -110,7 +110,7 @@ static bool passes(struct range *range, const struct key_version *version, uint6
     if (request->min_create_revision == 0 && request->max_create_revision == 0) {
         return true;
     }
-    facts_load(range, version, &row, budget);
+    metadata_load(range, version, &row, budget);
     return is_between(row.create, request->min_create_revision, request->max_create_revision);
 }
 
@@ -125,7 +125,7 @@ static struct kv_row bare_of(const struct mvcc_row *row)
     };
 }
 
-/* What a row takes in the reply without tag and length. */
+/* Returns the length of a row in the response, without tag and length. */
 static uint32_t body_len(struct range *range, const struct key_version *version, uint64_t *budget)
 {
     struct mvcc_row row;
@@ -155,7 +155,7 @@ static uint64_t order_of(struct range *range, const struct key_version *version,
         row_load(range, version->mod, version->row_len, &row, budget);
         return range_sort_value(&range->sort, row.value, budget);
     }
-    facts_load(range, version, &row, budget);
+    metadata_load(range, version, &row, budget);
     switch (range->request->sort_target) {
     case ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__VERSION:
         return range_sort_number(&range->sort, row.version);
@@ -202,7 +202,7 @@ static void measured(struct range *range)
     uint64_t found = range->is_filtered ? range->found : range->total;
     struct buf tail = {.data = range->tail, .cap = sizeof(range->tail)};
     range->stage = RANGE_HEAD;
-    mvcc_read_expect(&range->read, range->give);
+    mvcc_read_expect(&range->read, range->row_count);
     if (range->request->count_only) {
         found = 0;
     }
@@ -212,9 +212,8 @@ static void measured(struct range *range)
     range->tail_len = tail.len;
 }
 
-/* How many keys a walk or a gathering may look at, so that it is known from the first row on
- * whether they are many. */
-static uint64_t looked_at_max(const struct range *range)
+/* Returns the maximum number of keys that RANGE_WALK or RANGE_GATHER visits, as a hint for mvcc_read_expect(). */
+static uint64_t visited_max(const struct range *range)
 {
     return range->is_sorted || range->is_filtered || range->total < range->limit ? range->total
                                                                                  : range->limit;
@@ -226,7 +225,7 @@ static void rewind_keys(struct range *range)
     mvcc_read_filter(&range->read, range->is_filtered ? &range->filter : NULL);
 }
 
-/* The keys of the range are counted: what else has to be known? */
+/* Chooses the next stage once the keys of the range are counted. */
 static void counted(struct range *range, struct key_count total)
 {
     range->total = total.keys;
@@ -240,18 +239,18 @@ static void counted(struct range *range, struct key_count total)
         return;
     }
     if (range->is_filtered || range->request->keys_only) {
-        mvcc_read_expect(&range->read, looked_at_max(range));
+        mvcc_read_expect(&range->read, visited_max(range));
         range->stage = RANGE_WALK;
         return;
     }
-    range->give = MIN(total.keys, range->limit);
+    range->row_count = MIN(total.keys, range->limit);
     range->bytes = total.wire_bytes;
-    if (range->give < total.keys && !range->read.is_current) {
+    if (range->row_count < total.keys && !range->read.is_current) {
         range->bytes = 0;
         range->stage = RANGE_WALK;
         return;
     }
-    if (range->give < total.keys) {
+    if (range->row_count < total.keys) {
         range->bytes = mvcc_read_count(&range->read, range->limit, range->is_reverse).wire_bytes;
     }
     measured(range);
@@ -267,7 +266,7 @@ static bool count(struct range *range, uint64_t *budget)
     return true;
 }
 
-/* One key of a walk or a gathering. False: there is none any more, or the budget is used up. */
+/* Finds the next key that passes the filters. Returns false at the end of the range, or if the budget is used up. */
 static bool next_key(struct range *range, struct key_version *version, uint64_t *budget)
 {
     while (*budget > 0 && mvcc_read_key(&range->read, version, budget)) {
@@ -281,7 +280,7 @@ static bool next_key(struct range *range, struct key_version *version, uint64_t 
 static bool walk(struct range *range, uint64_t *budget)
 {
     struct key_version version;
-    /* Filtered, the first row behind the limit tells that there is more. */
+    /* With a filter, one row beyond the limit is needed to set `more`. */
     uint64_t enough = range->limit + (range->is_filtered && range->limit < UINT64_MAX);
     while (range->found < enough) {
         if (!next_key(range, &version, budget)) {
@@ -292,7 +291,7 @@ static bool walk(struct range *range, uint64_t *budget)
         }
         range->found++;
         if (range->found <= range->limit) {
-            range->give = range->found;
+            range->row_count = range->found;
             range->bytes += keyindex_wire_len(body_len(range, &version, budget));
         }
     }
@@ -308,13 +307,13 @@ static bool select_first(struct range *range, uint64_t *budget)
                        mvcc_read_select(&range->read, &selection);
     budget_spend(budget, selection.visits / UNIT_VISITS);
     if (!is_selected) {
-        mvcc_read_expect(&range->read, looked_at_max(range));
+        mvcc_read_expect(&range->read, visited_max(range));
         range->stage = RANGE_GATHER;
         return true;
     }
-    for (; range->give < MIN(selection.count, range->limit); range->give++) {
-        ref_add(range, &selection.keys[range->give], budget);
-        range->bytes += keyindex_wire_len(range->sort.refs[range->give].body_len);
+    for (; range->row_count < MIN(selection.count, range->limit); range->row_count++) {
+        ref_add(range, &selection.keys[range->row_count], budget);
+        range->bytes += keyindex_wire_len(range->sort.refs[range->row_count].body_len);
     }
     range->found = selection.count;
     measured(range);
@@ -352,12 +351,12 @@ static bool sort_gathered(struct range *range, uint64_t *budget)
 
 static bool sum_sorted(struct range *range, uint64_t *budget)
 {
-    for (; range->give < range->sort.count; range->give++) {
+    for (; range->row_count < range->sort.count; range->row_count++) {
         if (*budget == 0) {
             return false;
         }
-        range->bytes += keyindex_wire_len(range->sort.refs[range->give].body_len);
-        budget_spend(budget, range->give % UNIT_REFS == 0);
+        range->bytes += keyindex_wire_len(range->sort.refs[range->row_count].body_len);
+        budget_spend(budget, range->row_count % UNIT_REFS == 0);
         work_count(1);
     }
     measured(range);
@@ -387,10 +386,10 @@ uint64_t range_len(const struct range *range)
 uint64_t range_rows(const struct range *range)
 {
     ASSERT(range->stage >= RANGE_HEAD);
-    return range->give;
+    return range->row_count;
 }
 
-/* ---- giving ---------------------------------------------------------------------------------- */
+/* ---- encoding -------------------------------------------------------------------------------- */
 
 static void bare_set(struct range *range, const struct mvcc_row *row)
 {
@@ -405,13 +404,13 @@ static bool row_find(struct range *range, uint64_t *budget)
     struct mvcc_row row;
     buf_reset(&range->bare);
     if (range->is_sorted) {
-        const struct range_ref *ref = &range->sort.refs[range->given];
+        const struct range_ref *ref = &range->sort.refs[range->rows_written];
         range->row = (struct revision){.main = ref->mod_main, .sub = ref->mod_sub};
         range->row_len = ref->row_len;
         return true;
     }
     if (!next_key(range, &version, budget)) {
-        ASSERT(!mvcc_read_is_done(&range->read)); /* measuring has met it */
+        ASSERT(!mvcc_read_is_done(&range->read)); /* measuring has found the row */
         return false;
     }
     range->row = version.mod;
@@ -423,7 +422,7 @@ static bool row_find(struct range *range, uint64_t *budget)
     return true;
 }
 
-/* The body of the row under way. Its data is NULL if it is left to the reader threads. */
+/* Returns the body of the current row. Its `data` is NULL if the row is left to the reader threads. */
 static struct slice row_body(struct range *range, struct range_deferred *deferred, uint64_t *budget)
 {
     struct slice body = {.len = range->row_len};
@@ -461,7 +460,7 @@ static size_t copy_from(struct slice bytes, size_t skip, uint8_t *at, size_t roo
     return len;
 }
 
-/* Leaves to the reader threads what fits of the row under way, from `skip` on. */
+/* Defers to the reader threads as much of the current row as fits, starting at offset `skip`. */
 static size_t defer_from(struct range *range, size_t skip, uint8_t *at, size_t room,
                          struct read_list *list, uint64_t *budget)
 {
@@ -484,7 +483,7 @@ static size_t defer_from(struct range *range, size_t skip, uint8_t *at, size_t r
     return row.len;
 }
 
-/* Gives of the row under way, or of the next one, what fits. 0: the budget is used up. */
+/* Writes as much of the current or next row as fits. Returns its length, or 0 if the budget is used up. */
 static size_t row_fill(struct range *range, uint8_t *at, size_t room, uint64_t *budget,
                        struct range_deferred *deferred)
 {
@@ -514,7 +513,7 @@ static size_t row_fill(struct range *range, uint8_t *at, size_t room, uint64_t *
     range->item_at += done;
     if (range->item_at == range->item_len) {
         range->item_len = 0;
-        range->given++;
+        range->rows_written++;
     }
     return done;
 }
@@ -546,7 +545,7 @@ size_t range_fill_deferring(struct range *range, uint8_t *at, size_t room, uint6
         } else if (range->stage == RANGE_TAIL) {
             done +=
                 edge_fill(range, slice_of(range->tail, range->tail_len), at + done, room - done);
-        } else if (range->given == range->give) {
+        } else if (range->rows_written == range->row_count) {
             mvcc_read_detach(&range->read, MVCC_NEED_NOTHING);
             range->stage = RANGE_TAIL;
         } else {
@@ -556,7 +555,7 @@ size_t range_fill_deferring(struct range *range, uint8_t *at, size_t room, uint6
     return done;
 }
 
-bool range_is_given(const struct range *range)
+bool range_is_written(const struct range *range)
 {
     return range->stage == RANGE_END;
 }
@@ -565,7 +564,7 @@ void range_detach(struct range *range)
 {
     ASSERT(range->stage == RANGE_HEAD);
     enum mvcc_read_need need = range->is_sorted ? MVCC_NEED_ROWS : MVCC_NEED_REST;
-    mvcc_read_detach(&range->read, range->give == 0 ? MVCC_NEED_NOTHING : need);
+    mvcc_read_detach(&range->read, range->row_count == 0 ? MVCC_NEED_NOTHING : need);
 }
 
 void range_pause(struct range *range)
@@ -573,9 +572,9 @@ void range_pause(struct range *range)
     mvcc_read_pause(&range->read);
 }
 
-/* ---- life ------------------------------------------------------------------------------------ */
+/* ---- life cycle ------------------------------------------------------------------------------ */
 
-/* A target that this version does not know sorts nothing: key order. */
+/* An unknown sort target leaves the rows in key order. */
 static bool needs_sort(const RangeRequest *request)
 {
     switch (request->sort_target) {
@@ -602,7 +601,7 @@ bool range_is_selection(const RangeRequest *request, struct key_selection *out)
     out->filter = filter_of(request);
     out->is_by_create = request->sort_target == ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__CREATE;
     out->is_descending = request->sort_order == ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__DESCEND;
-    out->wanted = (size_t)request->limit + has_filter(request); /* one more tells `more` */
+    out->wanted = (size_t)request->limit + has_filter(request); /* an extra row decides `more` */
     out->visits = 0;
     return request->limit > 0 && request->limit < KEYINDEX_SELECT_MAX &&
            (out->is_by_create ||
@@ -667,7 +666,7 @@ void range_open_beside(const struct mvcc_read *other, const RangeRequest *reques
     range_begin(range, header);
 }
 
-void range_be_prev_kvs(struct range *range, bool is_put)
+void range_encode_as_prev_kvs(struct range *range, bool is_put)
 {
     ASSERT(range->stage == RANGE_HEAD);
     ASSERT(range->edge_at == 0);

@@ -1,22 +1,20 @@
-/* One Range: what is fetched, filtered, sorted and cut, in slices of work.
+/* Executes one Range in steps: fetches, filters, sorts and limits its rows.
  *
  *   open -> measure … measure -> fill … fill -> close
  *
- * First the length of the reply is found out, because a gRPC message begins with it; then its bytes
- * are given out as there is room for them. A Range at the current revision that neither filters nor
- * leaves values out nor sorts by anything but the key is measured in O(log n) when it is opened.
- * One with a sort target keeps references to its rows (machine/sort/range_sort.h); every other keeps nothing that grows: rows are
- * read when they are given.
+ * The response is measured first, because a gRPC message begins with its length. Its bytes are then encoded as the
+ * caller has space for them. A Range at the current revision without filters, keys_only or a sort target other than the
+ * key is measured in O(log n) when it is opened. A sorted Range keeps references to its rows
+ * (machine/sort/range_sort.h). Any other uses constant memory, because rows are read as they are encoded.
  *
- * Between two calls the store may change: the Range is as of the moment of its opening, and holds
- * the removal of rows by compaction back until it is detached or closed. Whoever keeps it over turns of
- * the loop calls range_pause() before each.
+ * The store may change between two calls. The Range sees the state at its opening, and keeps compaction from removing
+ * rows until it is detached or closed. A caller that keeps it across turns calls range_pause() before each.
  *
- * Work is counted in units of about 0.1 us, not in time: the same steps are taken in every run.
+ * Work is counted in units of about 0.1 us, not in time, so that every run takes the same steps.
  *
  * Ownership: the request is borrowed until range_close().
  * Threads:   loop thread only.
- * Failure:   a row that is not what the index says is a damaged database and ends the process. */
+ * Failure:   a row that contradicts the index means a corrupt database, which is fatal. */
 #ifndef MACHINE_RANGE_H
 #define MACHINE_RANGE_H
 
@@ -30,9 +28,9 @@
 
 /* Units of looking a row up. A key that is only passed in the index costs one. */
 #define RANGE_ROW_UNITS ((uint64_t)12)
-/* Units of leaving a row to the reader threads. */
+/* Units of deferring a row to the reader threads. */
 #define RANGE_DEFER_UNITS ((uint64_t)2)
-/* Units of a key that is given without its value, from the index. */
+/* Units of encoding a key without its value (a "bare" row) from the index. */
 #define RANGE_BARE_UNITS ((uint64_t)1)
 /* Units of reading a page for a row, in addition. */
 #define RANGE_PAGE_UNITS ((uint64_t)12)
@@ -40,13 +38,13 @@
 #define RANGE_UNIT_BYTES ((uint64_t)256)
 
 enum range_stage {
-    RANGE_COUNT,  /* a revision of the past: how many keys */
-    RANGE_WALK,   /* what the rows take, one by one */
-    RANGE_SELECT, /* to be sorted: the first few by a revision, from the index */
-    RANGE_GATHER, /* references to the rows that the reply may have */
+    RANGE_COUNT,  /* counts the keys at a past revision */
+    RANGE_WALK,   /* sums the lengths of the rows one by one */
+    RANGE_SELECT, /* takes the first few rows by revision from the index */
+    RANGE_GATHER, /* collects references to the rows to sort */
     RANGE_SORT,
-    RANGE_SUM,  /* what the sorted rows take */
-    RANGE_HEAD, /* the length is known */
+    RANGE_SUM,  /* sums the lengths of the sorted rows */
+    RANGE_HEAD, /* The length is known; this and the later stages encode. */
     RANGE_ROWS,
     RANGE_TAIL,
     RANGE_END,
@@ -56,7 +54,7 @@ enum range_stage {
  * list has been read. */
 struct range_deferred {
     struct read_list list;
-    bool takes_large; /* large rows even if they are in memory */
+    bool takes_large; /* defer large rows even if they are in memory */
 };
 
 /* Embed; all is private. */
@@ -65,61 +63,60 @@ struct range {
     const Etcdserverpb__RangeRequest *request;
     enum range_stage stage;
     bool is_filtered;
-    bool is_sorted; /* by something else than the key */
+    bool is_sorted; /* by a target other than the key */
     bool is_reverse;
-    int64_t revision; /* current when it was opened: for the header */
-    uint64_t limit;   /* UINT64_MAX: none */
-    uint64_t total;   /* keys of the whole range */
-    uint64_t found;   /* rows that pass the filters; counted up to one behind the limit */
-    uint64_t give;    /* rows in the reply */
-    uint64_t bytes;   /* what they take in it */
+    int64_t revision;   /* current when it was opened: for the header */
+    uint64_t limit;     /* UINT64_MAX: none */
+    uint64_t total;     /* keys of the whole range */
+    uint64_t found;     /* rows that pass the filters; counted up to limit + 1 */
+    uint64_t row_count; /* rows in the reply */
+    uint64_t bytes;     /* their encoded length */
 
     struct key_bounds filter;
     struct range_sort sort;
 
-    uint32_t row_field; /* of the reply */
-    uint64_t given;     /* rows that have left */
+    uint32_t row_field;    /* the field number of rows in the reply */
+    uint64_t rows_written; /* rows that are already encoded */
     struct revision row;
     uint32_t row_len;
-    size_t item_len; /* of the row under way, with tag and length; 0: none is */
+    size_t item_len; /* of the current row, with tag and length; 0 if there is none */
     size_t item_at;
-    struct buf bare; /* the row under way without its value; empty: it has to be read */
+    struct buf bare; /* the current row without its value; empty if not read yet */
     uint8_t head[96];
     size_t head_len;
     uint8_t tail[24];
     size_t tail_len;
-    size_t edge_at; /* how much of head or tail has left */
+    size_t edge_at; /* bytes of `head` or `tail` that are already written */
 };
 
-/* `header` NULL: the reply is to have none (an answer inside a transaction's). The revision in it
- * is replaced by the current one.
+/* Opens a Range. `header` is NULL for a response inside a Txn; otherwise its revision is replaced by the current one.
  *
- * STATUS_COMPACTED, STATUS_FUTURE_REVISION: nothing to close. */
+ * Fails with STATUS_COMPACTED or STATUS_FUTURE_REVISION, and then there is nothing to close. */
 enum status range_open(struct mvcc *mvcc, const Etcdserverpb__RangeRequest *request,
                        const struct reply_header *header, struct range *range);
-/* Opens a Range as of the moment when `other` was opened, which is open still;
- * mvcc_read_open_beside(). */
+/* Opens a Range on the same state as `other`, which must still be open. See mvcc_read_open_beside(). */
 void range_open_beside(const struct mvcc_read *other, const Etcdserverpb__RangeRequest *request,
                        const struct reply_header *header, struct range *range);
 /* Returns true if keyindex_select() can find the rows of the request. Sets the input of *out. */
 bool range_is_selection(const Etcdserverpb__RangeRequest *request, struct key_selection *out);
 void range_close(struct range *range);
-/* Makes it, before its first byte, only the prev_kvs of a DeleteRangeResponse or the prev_kv of a PutResponse. */
-void range_be_prev_kvs(struct range *range, bool is_put);
+/* Makes the Range encode only the prev_kvs of a DeleteRangeResponse or the prev_kv of a PutResponse. Call it before the
+ * first byte is written. */
+void range_encode_as_prev_kvs(struct range *range, bool is_put);
 /* Works until the length is known (true) or *budget units are used up. */
 bool range_measure(struct range *range, uint64_t *budget);
 /* Length of the whole reply in bytes, once it is measured. */
 uint64_t range_len(const struct range *range);
 /* How many rows the reply has. */
 uint64_t range_rows(const struct range *range);
-/* Writes the next bytes of the reply: up to `room` of them, fewer when the budget ends; none is
- * given without a unit. They are range_len() in all. */
+/* Writes up to `room` further bytes of the reply, and returns their number. It writes fewer if the budget runs out, and
+ * none if it is 0. All calls together write range_len() bytes. */
 size_t range_fill(struct range *range, uint8_t *at, size_t room, uint64_t *budget);
-/* The same without waiting for the disk. `deferred` may be NULL: then it waits. */
+/* Like range_fill(), but adds rows to `deferred` instead of waiting for the disk, unless it is NULL. */
 size_t range_fill_deferring(struct range *range, uint8_t *at, size_t room, uint64_t *budget,
                             struct range_deferred *deferred);
-/* Has all of it been given? */
-bool range_is_given(const struct range *range);
+/* Returns true once the whole reply is written. */
+bool range_is_written(const struct range *range);
 /* From now on compaction does not wait for the Range: mvcc_read_detach(). Call it when the Range is
  * measured, before its first byte. */
 void range_detach(struct range *range);

@@ -60,7 +60,7 @@ uint8_t *reply_write_header(uint8_t *at, uint32_t number, const struct reply_hea
 
 void reply_put_header(struct buf *out, uint32_t number, const struct reply_header *header)
 {
-    uint8_t text[4 * (1 + PBWIRE_VARINT_MAX)]; /* each reply has one: nothing grows or moves */
+    uint8_t text[4 * (1 + PBWIRE_VARINT_MAX)]; /* on the stack, since every reply needs one */
     uint8_t *end = put_fields(text, header);
     reply_put_bytes(out, number, slice_of(text, (size_t)(end - text)));
 }

@@ -1,7 +1,7 @@
-/* Reply messages by hand: headers, and length-delimited messages whose length is known last.
+/* Helpers that encode protobuf responses by hand: headers, and nested messages whose length is known last.
  *
- * Stored rows are copied into a reply as they are, so the messages around them are written here
- * field by field, in Go's field order and without zero fields.
+ * Stored rows are copied into a response unchanged, so the messages around them are written field by field, in Go's
+ * field order and without zero fields.
  *
  * Threads: loop thread only. */
 #ifndef MACHINE_REPLY_H
@@ -20,8 +20,8 @@ struct reply_header {
 /* Appends it as field `number`, present even when every field is zero. */
 void reply_put_header(struct buf *out, uint32_t number, const struct reply_header *header);
 
-/* The same into memory that the caller sized: its content's length, and the end of what is
- * written. */
+/* For memory that the caller has sized: reply_header_len() returns the length of the header's content, which is the
+ * `len` of reply_write_header(). That function returns the end of what it wrote. */
 size_t reply_header_len(const struct reply_header *header);
 uint8_t *reply_write_header(uint8_t *at, uint32_t number, const struct reply_header *header,
                             size_t len);

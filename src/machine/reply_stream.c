@@ -1,5 +1,4 @@
-/* Pieces in their order. A Range that is through stays open until all are closed: what it holds is
- * small. */
+/* A Range that is fully written stays open until the stream is closed, because it holds little memory. */
 #include "machine/reply_stream.h"
 
 void reply_stream_init(struct reply_stream *stream, struct reply_part *items, size_t cap)
@@ -65,15 +64,15 @@ size_t reply_stream_fill_deferring(struct reply_stream *stream, uint8_t *at, siz
     size_t done = 0;
     while (*budget > 0 && done < room && stream->next < stream->count) {
         const struct reply_part *piece = &stream->items[stream->next];
-        bool is_through = false;
+        bool is_written = false;
         if (piece->range != NULL) {
             done += range_fill_deferring(piece->range, at + done, room - done, budget, deferred);
-            is_through = range_is_given(piece->range);
+            is_written = range_is_written(piece->range);
         } else {
             done += bytes_fill(stream, piece->bytes, at + done, room - done, budget);
-            is_through = stream->at == piece->bytes.len;
+            is_written = stream->at == piece->bytes.len;
         }
-        if (is_through) {
+        if (is_written) {
             stream->next++;
             stream->at = 0;
         }

@@ -26,8 +26,8 @@ static uint64_t cost_lease(const void *)
     return APPLY_COST_LEASE;
 }
 
-/* A million leases lie in memory far apart. A grant among them takes 3 us, with the proposing of the
- * next one, which comes in the same turn. */
+/* With a million leases, cache misses make a grant take 3 us, including the proposal of the next one in the same
+ * turn. */
 static uint64_t work_grant(const void *)
 {
     enum { GRANT_UNITS = 40 };
@@ -44,7 +44,7 @@ static uint64_t work_checkpoint(const void *message)
 /* ---- the table ------------------------------------------------------------------------------- */
 
 static const struct request_type types[REQUEST_KIND_COUNT] = {
-#define ROW(kind, answer, ...) [kind] = {__VA_ARGS__},
+#define ROW(kind, handler, ...) [kind] = {__VA_ARGS__},
 #include "machine/requests.def"
 #undef ROW
 };

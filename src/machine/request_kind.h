@@ -1,10 +1,9 @@
-/* What is known of each kind of request; requests.def has them, a row for each.
+/* The properties of each kind of request. requests.def has one row per kind.
  *
- * The life of a request: its row is found, the message is checked, rights are asked for, it waits for
- * the log or for a read index as the row says, and a function of its kind answers it: `apply` for what
- * goes through the log, and one of the table in src/server/runtime/local.c for the others.
+ * A request is validated and authorized, and waits for the Raft log or a read index as its row specifies. It is then
+ * executed by `apply` if it goes through the log, or else by its function in src/server/runtime/local.c.
  *
- * Threads: any; nothing changes. */
+ * Threads: any; the table is constant. */
 #ifndef MACHINE_REQUEST_KIND_H
 #define MACHINE_REQUEST_KIND_H
 
@@ -22,49 +21,48 @@ enum request_kind {
 struct arena;
 struct machine;
 
-/* How a request is answered. */
+/* How a request is routed. */
 enum request_way {
-    REQUEST_BY_READ_INDEX, /* from this member's state, once it has all that the leader has committed;
-                              at once if the client asks for a serializable read */
-    REQUEST_AT_ONCE,       /* from this member's state */
+    REQUEST_BY_READ_INDEX, /* from local state after a read index, or immediately if serializable */
+    REQUEST_AT_ONCE,       /* immediately, from local state */
     REQUEST_BY_LOG,        /* proposed, committed, applied by every member */
     REQUEST_BY_MEMBERSHIP, /* a ConfChange in the log (server/runtime/membership.c) */
 };
 
-/* Who may ask while authentication is enabled (machine/permit.h). */
+/* Who may send the request while authentication is enabled (machine/permit.h). */
 enum request_right {
     RIGHT_ADMIN,       /* the role root */
-    RIGHT_ADMIN_TWICE, /* the role root, still when the entry is applied */
-    RIGHT_USER,        /* whoever has a name, and what `needs` says */
-    RIGHT_KEYS,        /* what `needs` says; a request without keys takes no name */
+    RIGHT_ADMIN_TWICE, /* the role root, checked again when the entry is applied */
+    RIGHT_USER,        /* any named user who passes `needs` */
+    RIGHT_KEYS,        /* anyone who passes `needs`; without keys no name is required */
     RIGHT_ANYONE,
 };
 
-struct asker; /* a client whose rights are looked at: machine/permit.c */
+struct permit_check; /* defined in machine/permit.c */
 
 struct request_type {
     const char *name; /* "Range", "Put", … in etcd's metrics and logs */
-    /* The unary gRPC method that asks for it. METHOD_NONE: there is none, or another kind has it: TXN that of
-     * TXN_READ, ALARM that of ALARM_LIST. */
+    /* The unary gRPC method of the request. METHOD_NONE if there is none, or if it shares that of another kind:
+     * TXN_READ that of TXN, and ALARM_LIST that of ALARM. */
     enum method_id method;
     enum request_way way;
-    /* REQUEST_BY_LOG: the field of InternalRaftRequest that carries the request, and where its
-     * pointer stands in the decoded message. 0 for other ways. */
+    /* For REQUEST_BY_LOG, the field of InternalRaftRequest that carries the request, and the offset of its pointer in
+     * the decoded message. Otherwise 0. */
     uint32_t field;
     size_t offset;
     enum request_right right;
-    bool is_for_fenced; /* answered also by a member whose data differ from the majority's */
-    /* Asks for the rights that depend on the message. NULL: there are none. */
-    void (*needs)(struct asker *asker, const void *message);
-    /* Bytes against the quota. NULL: nothing, it goes on when the quota is used up. */
+    bool is_for_fenced; /* also served by a member whose data is inconsistent */
+    /* Checks the permissions that depend on the message. NULL if there are none. */
+    void (*needs)(struct permit_check *check, const void *message);
+    /* Returns the quota cost in bytes. NULL if the request is allowed even when the quota is exceeded. */
     uint64_t (*cost)(const void *message);
-    /* Units of work for applying it, beside those of every entry. NULL: none. */
+    /* Returns the work units of applying the request, in addition to those of every entry. May be NULL. */
     uint64_t (*work)(const void *message);
-    /* What an entry of this kind does. NULL with a field: it may be large and is applied in steps
+    /* Applies an entry of this kind. NULL, with a nonzero `field`, if the request may be large and is applied in steps
      * (machine/txn_exec.h). */
     enum status (*apply)(struct machine *machine, const void *message, struct arena *arena,
                          struct slice *reply_out);
-    /* The request in words, for the log. NULL: its name says enough. */
+    /* Describes the request for the server log. NULL if `name` suffices. */
     void (*text)(const void *message, struct buf *out);
 };
 

@@ -80,7 +80,7 @@ static void delete_text(const Etcdserverpb__DeleteRangeRequest *delete, struct b
     put_bool(out, "prev_kv", delete->prev_kv);
 }
 
-/* Transactions inside are named and not opened: nobody reads so far. */
+/* Nested transactions are named, but their contents are omitted. */
 static void ops_text(const char *name, Etcdserverpb__RequestOp **ops, size_t count, struct buf *out)
 {
     for (size_t i = 0; i < count && out->len < REQUEST_TEXT_MAX; i++) {

@@ -1,5 +1,5 @@
-/* What a request is, in words, for warnings about slow ones: as etcd writes it, values left out
- * (their sizes stand for them) and cut where it gets long, because keys may be. */
+/* Describes a request for slow-request warnings, in upstream's format. Values are replaced by their sizes, and long
+ * texts are truncated. */
 #ifndef MACHINE_REQUEST_TEXT_H
 #define MACHINE_REQUEST_TEXT_H
 
@@ -8,11 +8,11 @@
 /* Longer texts end in "...". */
 #define REQUEST_TEXT_MAX ((size_t)1024)
 
-/* `put:<key:"a" value_size:3 >`, `key:"a" range_end:"b" limit:5 `; for kinds without keys the name
- * of the kind. Appends. */
+/* Appends a text such as `put:<key:"a" value_size:3 >` or `key:"a" range_end:"b" limit:5 `. For a kind without keys it
+ * appends the kind's name. */
 void request_text(enum request_kind kind, const void *message, struct buf *out);
 
-/* The parts of the table of kinds (requests.def). */
+/* The `text` functions of requests.def. */
 void request_text__range(const void *message, struct buf *out);
 void request_text__txn_read(const void *message, struct buf *out);
 void request_text__put(const void *message, struct buf *out);

@@ -8,14 +8,14 @@
  *   TXN_EXEC_DO        it is done in order in one write transaction of the store; ranges see the
  *                      writes before them
  *
- * So one that is refused has changed nothing, and none of the walks recurses, however deeply a
- * request is nested. The others begin at TXN_EXEC_BEGIN with a list of one.
+ * So a rejected Txn has changed nothing, and none of the walks recurses, however deeply a
+ * request is nested. Other requests begin at TXN_EXEC_BEGIN with a list of one.
  *
  * Invariants:
- * 1. ops[0] has all others in it; an operation stands behind the transaction that it is in, and
- *    before what that does next.
- * 2. Between two steps nothing is under way that a write by somebody else would disturb: iterators
- *    are paused, a transaction is suspended, one that only reads is anchored. */
+ * 1. ops[0] has all others in it; an operation comes after the transaction that contains it, and
+ *    before that transaction's next operation.
+ * 2. Between two steps nothing is in progress that another write would disturb: iterators
+ *    are paused, a transaction is suspended, and a read-only one is pinned to its revision by `anchor`. */
 #include "machine/txn_exec_priv.h"
 
 #include "base/planted.h"
@@ -35,10 +35,11 @@ typedef Etcdserverpb__DeleteRangeRequest DeleteRangeRequest;
 
 /* A Range with more bytes is left open instead of copied. */
 #define COPY_BYTES_MAX ((uint64_t)32 * 1024)
-/* After this many copied bytes, smaller ones are too, so that many gets hold no more memory than one Range. */
+/* Once this many bytes are copied, small Ranges are left open too, so that many gets hold no more memory than one
+ * Range. */
 #define COPY_TOTAL_MAX ((size_t)64 * 1024)
-/* The small answers grow in one place up to this; larger ones, or more of them, have places of
- * their own: doubling what is large is a long copy. */
+/* Small responses share one buffer up to this size. Further ones are allocated separately, because growing a large
+ * buffer is a long copy. */
 #define OUT_MAX ((size_t)64 * 1024)
 /* Lists of up to this many operations use memory that is kept for the next request. */
 #define OPS_LENT ((size_t)32)
@@ -98,7 +99,7 @@ static void op_list(struct txn_exec *exec, const RequestOp *op)
     UNREACHABLE();
 }
 
-/* The compares of the transaction under way. */
+/* Evaluates the compares of the current transaction. Returns false if the budget is used up. */
 static bool decide(struct txn_exec *exec, uint64_t *budget)
 {
     struct txn_exec_op *txn = &exec->ops[exec->at];
@@ -112,8 +113,8 @@ static bool decide(struct txn_exec *exec, uint64_t *budget)
     return true;
 }
 
-/* Lists what the transaction under way does, up to the next that is in it. False: the budget is
- * used up. */
+/* Lists the operations of the current transaction's branch, up to the next nested transaction. Returns false if the
+ * budget is used up. */
 static bool list(struct txn_exec *exec, uint64_t *budget)
 {
     const struct txn_exec_op *txn = &exec->ops[exec->at];
@@ -157,9 +158,9 @@ static bool choose(struct txn_exec *exec, uint64_t *budget)
 
 /* ---- checks ---------------------------------------------------------------------------------- */
 
-/* Notes how far down the deletes of everything behind a key reach. Only these can take a key that a
- * later operation puts: any other delete and put of one key is refused as a duplicate
- * (api/v3rpc/check.c), while etcd's members take a range_end of "\0" literally there. */
+/* Records the lowest key of the deletes with range_end "\0". Only such a delete can remove a key that a later operation
+ * puts, because upstream's duplicate check takes that range_end literally. Any other delete and put of one key is
+ * rejected as a duplicate (api/v3rpc/check.c). */
 static void note_delete(struct txn_exec *exec, const DeleteRangeRequest *request)
 {
     struct key_range keys = key_range_of(pb_bytes(request->key), pb_bytes(request->range_end));
@@ -170,8 +171,8 @@ static void note_delete(struct txn_exec *exec, const DeleteRangeRequest *request
     }
 }
 
-/* Compatibility: a put that keeps the value or the lease of a key that the transaction itself has
- * deleted ends etcd's members with a panic. Here it is refused like one whose key never was. */
+/* Compatibility: upstream panics on a put with ignore_value or ignore_lease whose key the same transaction has deleted.
+ * Here it is rejected as if the key had never existed. */
 static enum status check_put_in(struct txn_exec *exec, const PutRequest *put)
 {
     if ((put->ignore_value || put->ignore_lease) && exec->deletes_tail &&
@@ -246,7 +247,7 @@ static bool check_ranges(struct txn_exec *exec, uint64_t *budget)
 
 /* ---- ranges ---------------------------------------------------------------------------------- */
 
-/* Room for `len` bytes of the operation's body. */
+/* Allocates `len` bytes for the operation's body. */
 static uint8_t *body_place(struct txn_exec *exec, struct txn_exec_op *op, size_t len)
 {
     op->body_len = len;
@@ -259,7 +260,7 @@ static uint8_t *body_place(struct txn_exec *exec, struct txn_exec_op *op, size_t
     return buf_extend(&exec->out, len);
 }
 
-/* One key as it is now: what nearly every Range in a transaction asks for. */
+/* Fast path for the most common Range in a transaction: one key at the current revision. */
 static bool range_one(struct txn_exec *exec, struct txn_exec_op *op)
 {
     struct slice raw;
@@ -303,7 +304,7 @@ void txn_exec_avoid_copies(struct txn_exec *exec)
     exec->copied += COPY_TOTAL_MAX;
 }
 
-/* Measured: copied if it is small, else left open. */
+/* Copies the measured Range if it is small, and otherwise leaves it open as a piece of the reply. */
 static void rows_end(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *budget)
 {
     struct range *rows = exec->rows;
@@ -335,7 +336,7 @@ static bool do_range(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *bu
             return true;
         }
         enum status status = rows_open(exec, op->request);
-        if (status != STATUS_OK) { /* compacted since the check, by a later entry: only a read */
+        if (status != STATUS_OK) { /* compacted since the check; possible only in a read */
             ASSERT(exec->kind == TXN_EXEC_TXN_READ);
             exec->status = status;
             return true;
@@ -351,7 +352,7 @@ static bool do_range(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *bu
 
 /* ---- writes ---------------------------------------------------------------------------------- */
 
-/* The rows that go are a Range of them, as of before. */
+/* Captures the previous key-value pairs as a Range that is opened before the write. */
 static void prev_kvs_open(struct txn_exec *exec, struct txn_exec_op *op, ProtobufCBinaryData key,
                           ProtobufCBinaryData range_end, uint64_t *budget)
 {
@@ -362,7 +363,7 @@ static void prev_kvs_open(struct txn_exec *exec, struct txn_exec_op *op, Protobu
     ASSERT(status == STATUS_OK); /* the current revision is never compacted */
     bool is_measured = range_measure(exec->rows, budget);
     ASSERT(is_measured); /* by the index */
-    range_be_prev_kvs(exec->rows, op->kind == TXN_EXEC_OP_PUT);
+    range_encode_as_prev_kvs(exec->rows, op->kind == TXN_EXEC_OP_PUT);
     rows_end(exec, op, budget);
 }
 
@@ -432,7 +433,7 @@ static bool do_revoke(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *b
         buf_append_slice(&exec->out, key); /* detaching frees the lessor's bytes */
         struct key_range range = key_range_of(buf_slice(&exec->out), SLICE_EMPTY);
         mvcc_delete(mvcc, &range);
-        lessor_attach(lessor, range.from, 0); /* the store has told it, too */
+        lessor_attach(lessor, range.from, 0); /* usually done already by the store's hook */
         budget_spend(budget, APPLY_DELETE_UNITS);
     }
     op->revision = mvcc_revision(mvcc);
@@ -460,14 +461,15 @@ static bool begin(struct txn_exec *exec, uint64_t *)
 
 static bool do_all(struct txn_exec *exec, uint64_t *budget)
 {
-    static bool (*const does[])(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *budget) = {
+    static bool (*const handlers[])(struct txn_exec *exec, struct txn_exec_op *op,
+                                    uint64_t *budget) = {
         [TXN_EXEC_OP_NONE] = do_nothing, [TXN_EXEC_OP_RANGE] = do_range,
         [TXN_EXEC_OP_PUT] = do_put,      [TXN_EXEC_OP_DELETE] = do_delete,
         [TXN_EXEC_OP_TXN] = do_nothing,  [TXN_EXEC_OP_REVOKE] = do_revoke,
     };
     for (; exec->at < exec->count && exec->status == STATUS_OK; exec->at++) {
         struct txn_exec_op *op = &exec->ops[exec->at];
-        if (*budget == 0 || !does[op->kind](exec, op, budget)) {
+        if (*budget == 0 || !handlers[op->kind](exec, op, budget)) {
             return false;
         }
     }
@@ -476,7 +478,7 @@ static bool do_all(struct txn_exec *exec, uint64_t *budget)
 
 /* ---- steps ----------------------------------------------------------------------------------- */
 
-/* Goes on to the next stage, which begins at the first operation, or at the last. */
+/* Advances to the next stage. TXN_EXEC_MEASURE starts at the last operation, all others at the first. */
 static void stage_end(struct txn_exec *exec)
 {
     exec->stage++;
@@ -491,7 +493,7 @@ static void stage_end(struct txn_exec *exec)
     }
     if (exec->stage == TXN_EXEC_MEASURE) {
         if (exec->ops[0].kind == TXN_EXEC_OP_TXN) {
-            exec->ops[0].revision = revision_before(exec); /* and after, when it has written */
+            exec->ops[0].revision = revision_before(exec); /* includes its own writes, if any */
         }
         exec->at = exec->count;
     }
@@ -588,7 +590,7 @@ const struct txn_summary *txn_exec_summarize(const struct txn_exec *exec)
     return summary;
 }
 
-/* ---- life ------------------------------------------------------------------------------------ */
+/* ---- life cycle ------------------------------------------------------------------------------ */
 
 static enum txn_exec_op_kind first_kind(enum txn_exec_kind kind)
 {
@@ -606,8 +608,8 @@ static enum txn_exec_op_kind first_kind(enum txn_exec_kind kind)
     UNREACHABLE();
 }
 
-/* What refuses it before anything is looked at. */
-static enum status refuses(struct txn_exec *exec)
+/* Runs the checks that precede execution, such as alarms, and returns the first error. */
+static enum status admit(struct txn_exec *exec)
 {
     struct apply *apply = exec->apply;
     switch (exec->kind) {
@@ -635,7 +637,7 @@ static enum status refuses(struct txn_exec *exec)
     UNREACHABLE();
 }
 
-/* Sets the fields one by one: what is large in the struct is set when it is used. */
+/* Initializes all but the large field `keys`, which is set when it is used. */
 static void txn_exec_init(struct txn_exec *exec, struct apply *apply, enum txn_exec_kind kind,
                           const void *request, struct arena *arena, bool wants_reply)
 {
@@ -651,8 +653,8 @@ static void txn_exec_init(struct txn_exec *exec, struct apply *apply, enum txn_e
         kind == TXN_EXEC_TXN || kind == TXN_EXEC_TXN_READ ? TXN_EXEC_CHOOSE : TXN_EXEC_BEGIN;
 }
 
-/* What small work needs is there: without a malloc, and warm. */
-static void borrow(struct txn_exec *exec)
+/* Borrows the buffers of struct apply, so that a small request needs no allocation. */
+static void borrow_buffers(struct txn_exec *exec)
 {
     struct apply *apply = exec->apply;
     exec->out = apply->scratch;
@@ -668,14 +670,14 @@ enum status txn_exec_open(struct txn_exec *exec, struct apply *apply, enum txn_e
                           const void *request, struct arena *arena, bool wants_reply)
 {
     txn_exec_init(exec, apply, kind, request, arena, wants_reply);
-    enum status status = refuses(exec);
+    enum status status = admit(exec);
     if (status != STATUS_OK) {
         return status;
     }
     if (kind == TXN_EXEC_REVOKE) {
         lessor_revoke_begin(apply->options.lessor, exec->lease);
     }
-    borrow(exec);
+    borrow_buffers(exec);
     op_add(exec, first_kind(kind), request)->depth = 1;
     return STATUS_OK;
 }
@@ -691,8 +693,8 @@ enum status txn_exec_open_trial(struct txn_exec *exec, struct apply *apply,
     return status;
 }
 
-/* A reply larger than this does not leave its memory behind. */
-static void give_back(struct txn_exec *exec)
+/* Returns the borrowed buffers to struct apply. Frees them if it has others, or if they have grown large. */
+static void return_buffers(struct txn_exec *exec)
 {
     struct buf *scratch = &exec->apply->scratch;
     if (exec->apply->ops != NULL) {
@@ -765,7 +767,7 @@ enum status txn_exec_end(struct txn_exec *exec, struct slice *reply_out,
     *pieces_out = NULL;
     if (status == STATUS_OK) {
         *pieces_out = exec->stream;
-        exec->kept = 0; /* they are the pieces' */
+        exec->kept = 0; /* the stream now owns the Ranges */
     }
     if (exec->status == STATUS_OK && exec->wants_reply && exec->stream == NULL) {
         *reply_out = slice_of(exec->text, (size_t)(exec->text_end - exec->text));
@@ -790,5 +792,5 @@ void txn_exec_close(struct txn_exec *exec)
         mvcc_read_close(exec->anchor);
         exec->is_anchored = false;
     }
-    give_back(exec);
+    return_buffers(exec);
 }

@@ -1,13 +1,14 @@
-/* Compares of a Txn. One of a range looks at its keys until one fails: of a million, over turns. */
+/* Evaluates the compares of a Txn. A compare of a range visits its keys until one fails, which may take several
+ * turns. */
 #include "machine/txn_exec_priv.h"
 
 #include "codec/proto/pb.h"
 
 typedef Etcdserverpb__Compare Compare;
 
-/* A compare of one key that is looked at: its place in the index, and perhaps its row. */
+/* Work units of comparing one key: a lookup in the index, and perhaps reading its row. */
 #define COMPARE_UNITS ((uint64_t)4)
-/* A prediction reads no longer row. */
+/* The longest row that a prediction reads. */
 #define PREDICT_ROW_MAX ((size_t)16 << 10)
 
 static int compare_int(int64_t a, int64_t b)
@@ -122,7 +123,7 @@ enum compare_guess txn_exec_predict(struct mvcc *mvcc, const Etcdserverpb__TxnRe
     return all;
 }
 
-/* What the index does not tell is in the row. */
+/* Evaluates a compare of one key. A writing Txn reads the row only if the key index lacks the compared field. */
 static bool holds_for_one(struct txn_exec *exec, const Compare *compare)
 {
     struct mvcc *mvcc = exec->apply->options.mvcc;

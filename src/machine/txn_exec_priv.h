@@ -1,4 +1,4 @@
-/* Shared inside work*.c only. */
+/* Shared by txn_exec*.c and prefetch.c. */
 #ifndef MACHINE_TXN_EXEC_PRIV_H
 #define MACHINE_TXN_EXEC_PRIV_H
 
@@ -13,7 +13,7 @@
  * up. */
 bool txn_exec__compare(struct txn_exec *exec, const Etcdserverpb__TxnRequest *txn, uint64_t *budget,
                        bool *holds_out);
-/* What the index alone says about a compare in the current state. */
+/* Evaluates a compare in the current state from the key index alone, if possible. */
 enum compare_guess txn_exec__guess(struct mvcc *mvcc, const Etcdserverpb__Compare *compare);
 bool txn_exec__needs_row(const Etcdserverpb__Compare *compare);
 /* txn_exec_reply.c: the stages TXN_EXEC_MEASURE and TXN_EXEC_LAY_OUT. */

@@ -1,5 +1,5 @@
-/* The reply of a work, from its list of operations: what each of them is long, backwards, so that a
- * transaction comes after all that is in it; then the bytes, forwards, each written once. */
+/* Builds the reply from the list of operations in two passes. The first measures them backwards, so that a transaction
+ * is measured after its contents. The second writes the bytes forwards, each once. */
 #include "machine/txn_exec_priv.h"
 
 #include "codec/proto/pbwire.h"
@@ -12,13 +12,13 @@ enum {
     DELETED = 2,
 };
 
-/* An operation that is measured or laid out. */
+/* Work units of measuring or laying out one operation. */
 #define OP_UNITS ((uint64_t)1)
 
 /* ---- lengths --------------------------------------------------------------------------------- */
 
-/* The first has a whole header, what is in a transaction only a revision, and a transaction in one
- * not even that. */
+/* As upstream, the outermost response has a full header, an operation in a Txn only a revision, and a nested Txn an
+ * empty header. */
 static struct reply_header header_of(const struct txn_exec *exec, size_t at)
 {
     if (at > 0) {
@@ -49,7 +49,7 @@ static size_t fields_len(const struct txn_exec_op *op)
     return op->deleted > 0 ? pbwire_uint_size(DELETED, op->deleted) : 0;
 }
 
-/* Length of an answer as a field of a ResponseOp. */
+/* Returns the length of a response as a field of a ResponseOp. */
 static uint64_t inner_len(const struct txn_exec_op *op)
 {
     return op->kind == TXN_EXEC_OP_NONE ? 0 : pbwire_bytes_size(op->kind, op->len);
@@ -104,7 +104,7 @@ static void lay_begin(struct txn_exec *exec)
     exec->text_from = exec->text_end = exec->text;
 }
 
-/* What was written since the last piece is one. */
+/* Adds the bytes written since the last piece to the stream, as a new piece. */
 static void text_flush(struct txn_exec *exec)
 {
     size_t len = (size_t)(exec->text_end - exec->text_from);

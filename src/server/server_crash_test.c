@@ -174,7 +174,7 @@ static void on_op(enum sim_op, const char *, uint64_t number, void *ctx)
         }
     }
     c->moments++;
-    if (c->world.server != NULL && c->world.server->machine->entry.is_on) {
+    if (c->world.server != NULL && c->world.server->machine->entry.is_in_progress) {
         c->half_done++;
         c->half_txns += c->world.server->machine->entry.request.kind == REQUEST_TXN;
     }
@@ -315,10 +315,10 @@ static void workload(struct crash *c)
                 loop_turn(c->world.loop, false);
             }
         }
-        for (unsigned i = 0; i < 20 && !c->world.server->machine->entry.is_on; i++) {
+        for (unsigned i = 0; i < 20 && !c->world.server->machine->entry.is_in_progress; i++) {
             loop_turn(c->world.loop, false);
         }
-        while (c->world.server->machine->entry.is_on) {
+        while (c->world.server->machine->entry.is_in_progress) {
             sim_env_advance(c->world.env, 150 * NS_PER_MS); /* the database would commit */
             loop_turn(c->world.loop, false);
         }

@@ -41,10 +41,10 @@ static const Etcdserverpb__RangeResponse *range_reply(struct call *call)
 /* Until an entry is under way. */
 static void turn_until_applying(struct world *w)
 {
-    for (unsigned i = 0; i < 1000 && !w->server->machine->entry.is_on; i++) {
+    for (unsigned i = 0; i < 1000 && !w->server->machine->entry.is_in_progress; i++) {
         loop_turn(w->loop, true);
     }
-    assert_true(w->server->machine->entry.is_on);
+    assert_true(w->server->machine->entry.is_in_progress);
 }
 
 static void open_world(struct world *w, struct config **config)
@@ -130,7 +130,7 @@ TEST(server_slice, a_delete_spans_turns_and_nobody_sees_half_of_it)
         turn_until_applying(&w);
         struct call *put = call_submit(&w, call_put("k1", "later"));
         struct call *fresh = call_submit(&w, call_range(false, true, 0));
-        while (w.server->machine->entry.is_on) {
+        while (w.server->machine->entry.is_in_progress) {
             assert_int_equal(mvcc_revision(w.server->machine->mvcc), before);
             assert_int_equal(w.server->machine->applied, applied);
             assert_int_equal(deletion->done, 0);
@@ -142,7 +142,7 @@ TEST(server_slice, a_delete_spans_turns_and_nobody_sees_half_of_it)
                 struct call *whole = call_submit(&w, call_range(true, false, 0));
                 struct call *count = call_submit(&w, call_range(true, true, before));
                 loop_turn(w.loop, false);
-                if (w.server->machine->entry.is_on) {
+                if (w.server->machine->entry.is_in_progress) {
                     assert_int_equal(one->done, 1);
                     assert_int_equal(range_reply(one)->n_kvs, 1);
                     assert_int_equal(whole->done, 1);
@@ -192,7 +192,7 @@ TEST(server_slice, what_needs_the_whole_waits_for_a_delete_to_end)
     struct call *hash = call_new(REQUEST_HASH_KV, &request.base);
     hash->request.is_serializable = true;
     call_submit(&w, hash);
-    while (w.server->machine->entry.is_on) {
+    while (w.server->machine->entry.is_in_progress) {
         assert_int_equal(hash->done, 0);
         sim_env_advance(w.env, 20 * NS_PER_MS); /* a step of compaction would be due */
         loop_turn(w.loop, false);
@@ -241,7 +241,7 @@ TEST(server_slice, a_delete_goes_on_in_the_next_turn_when_this_one_has_taken_lon
     struct call *deletion = call_submit(&w, call_delete_range("k", "l", true));
     slow_begin(&w, 600 * NS_PER_US);
     turn_until_applying(&w);
-    while (w.server->machine->entry.is_on) {
+    while (w.server->machine->entry.is_in_progress) {
         loop_turn(w.loop, false);
         turns++;
     }
@@ -361,7 +361,7 @@ TEST(server_slice, who_watches_one_key_from_the_past_hears_of_a_delete_once_and_
     for (unsigned i = 0; i < 3; i++) {
         loop_turn(w.loop, false);
     }
-    assert_true(w.server->machine->entry.is_on);
+    assert_true(w.server->machine->entry.is_in_progress);
     for (unsigned i = 0; i < 2; i++) {
         assert_int_equal(seen[i].puts, 1);
         assert_int_equal(seen[i].deletes, 0);
@@ -687,14 +687,14 @@ TEST(server_slice, a_txn_spans_turns_and_nobody_sees_half_of_it)
     turn_until_applying(&w);
     struct call *put = call_submit(&w, call_put("k1", "later"));
     struct call *fresh = call_submit(&w, call_range(false, true, 0));
-    while (w.server->machine->entry.is_on) {
+    while (w.server->machine->entry.is_in_progress) {
         struct call *whole = call_submit(&w, call_range(true, false, 0));
         assert_int_equal(mvcc_revision(w.server->machine->mvcc), before);
         assert_int_equal(w.server->machine->applied, applied);
         assert_int_equal(txn->done + put->done + fresh->done, 0);
         loop_turn(w.loop, false);
         turns++;
-        if (w.server->machine->entry.is_on) {
+        if (w.server->machine->entry.is_in_progress) {
             assert_int_equal(whole->done, 1);
             assert_int_equal(range_reply(whole)->n_kvs, MANY);
             assert_int_equal(range_reply(whole)->header->revision, before);
@@ -818,7 +818,7 @@ TEST(server_slice, a_txn_that_was_begun_cannot_be_given_up_and_a_stop_waits_for_
         w.server->per_turn.apply = 100;
         struct call *txn = call_submit(&w, call_large_txn(&arena));
         turn_until_applying(&w);
-        for (unsigned i = 0; i < turns && w.server->machine->entry.is_on; i++) {
+        for (unsigned i = 0; i < turns && w.server->machine->entry.is_in_progress; i++) {
             loop_turn(w.loop, false);
         }
         server_cancel(w.server, &txn->request, STATUS_CANCELED);
@@ -851,7 +851,7 @@ TEST(server_slice, a_small_txn_is_never_cut)
     }
     while (calls[ARRAY_LEN(calls) - 1]->done == 0) {
         loop_turn(w.loop, true);
-        assert_false(w.server->machine->entry.is_on);
+        assert_false(w.server->machine->entry.is_in_progress);
     }
     for (unsigned i = 0; i < ARRAY_LEN(calls); i++) {
         call_end(&w, calls[i], STATUS_OK);

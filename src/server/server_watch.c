@@ -90,7 +90,7 @@ void server__watch_close(struct server *server)
 
 void server__watch_flush(struct server *server)
 {
-    v2store_tell(server->machine->v2);
+    v2store_deliver(server->machine->v2);
     watch_hub_flush(server->machine->watch);
     server__charge(server, NULL); /* The sinks have charged their clients. */
 }

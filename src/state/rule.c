@@ -269,7 +269,7 @@ void address_range_write(const struct address_range *range, struct buf *out)
 
 bool address_range_has(const struct address_range *range, const struct address_range *address)
 {
-    /* From the end, where the addresses of one network differ. */
+    /* Compare from the last byte, where the addresses of one network differ. */
     for (unsigned at = (range->bits + 7) / 8; at > 0; at--) {
         if ((address->bytes[at - 1] & prefix_mask(range->bits, at - 1)) != range->bytes[at - 1]) {
             return false;

@@ -70,7 +70,7 @@ const char *rule_bound_flag(enum rule_bound bound);
 /* The JSON field and the label value, such as "requests_per_second". */
 const char *rule_bound_field(enum rule_bound bound);
 
-/* Each appends. */
+/* Append the key and the value under which the rule is stored. */
 void rule_write_key(const struct rule *rule, struct buf *out);
 void rule_write_value(const struct rule *rule, struct buf *out);
 /* For messages and labels: `user alice`, `quota /a/`. The text is printable ASCII of bounded length. */
@@ -82,7 +82,7 @@ void rule_write_name(const struct rule *rule, struct buf *out);
  * ERR_INVALID   with the reason */
 FALLIBLE rule_parse(struct slice key, struct slice value, int64_t lease, struct rule *out,
                     struct errbuf *why);
-/* Returns true if the key, which may be any, and the value are a rule. */
+/* Returns true if the key and the value form a valid rule. The key need not be under RULE_PREFIX. */
 bool rule_is_valid(struct slice key, struct slice value, int64_t lease);
 
 /* Parses an IP address or a range in CIDR notation, and clears the bits after the prefix. */

@@ -4,24 +4,24 @@
 #include "base/mem.h"
 
 #define POINTS_MIN 1024
-/* An hour ago a second is as good as exact, a day ago half a minute. */
+/* The resolution of old points is their age divided by this: a second after an hour, half a minute after a day. */
 #define AGE_PARTS 3600
 /* Replaces TIMELINE_WINDOW_MS after an unverified point. Backups record points less regularly. */
 #define UNVERIFIED_WINDOW_MS 5000
 #define MAGIC UINT64_C(0x31656d6974637465) /* "etctime1" */
-/* A record with one of these in place of a revision is an end of the discarded period. */
+/* A record with one of these values as its revision marks the start or the end of the discarded period. */
 #define DISCARDED_FROM INT64_MIN
 #define DISCARDED_UNTIL (INT64_MIN + 1)
 /* A record whose time is this plus confirmed_ms verifies the point in the next record. */
 #define CONFIRMED_BASE (INT64_C(1) << 62)
-/* A confirmation of this revision plus set_back_by_ms holds set_back_to_ms. */
+/* A confirmation record whose revision is this plus set_back_by_ms stores set_back_to_ms as its time. */
 #define SET_BACK_BASE (INT64_C(1) << 62)
 /* Time synchronization corrects a wrong clock within minutes, so the points of a clock that is stepped sooner than
  * this are removed. A clock that lasted longer was more likely right, as before a suspension of the host, so its
  * points only become unverified. */
 #define SETTLED_MS (10 * 60 * 1000)
-/* A clock that was set back may be corrected in several steps, or by less if it had been ahead. So a downtime of this
- * part of the step, or of this long, may hide a correction. A quick restart does not. */
+/* A clock that was set back may be corrected in several steps, or by less if it had been ahead. So a downtime of at
+ * least 1/CORRECTION_PARTS of the step, or of CORRECTION_MS, may hide a correction. A quick restart does not. */
 #define CORRECTION_PARTS 8
 #define CORRECTION_MS (2 * 60 * 1000)
 
@@ -58,7 +58,7 @@ bool timeline_is_known(struct timeline_point before, struct timeline_point after
     return after.ms - timeline_confirmed(before) <= window_max_ms + age_ms / AGE_PARTS;
 }
 
-/* Drops each point whose neighbours are close to each other for their age. */
+/* Drops each point whose neighbors are close to each other relative to their age. */
 static void thin(struct timeline *timeline)
 {
     struct timeline_point *points = timeline->points;

@@ -52,8 +52,7 @@ bool timeline_is_extension(const struct timeline *timeline, struct timeline_poin
 /* Adds a point. First removes points with a later time, because the clock was set back, and all
  * points if the last one has a higher revision, because they belong to another store. */
 void timeline_add(struct timeline *timeline, struct timeline_point point);
-/* Removes the points of compacted revisions, except the last one, which tells when the next revision
- * came. */
+/* Removes the points of compacted revisions, except the last one, which bounds the time of the next revision. */
 void timeline_compact(struct timeline *timeline, int64_t revision);
 /* Begins a discarded period at the last confirmation. There is room for only one, so the points before the end of an
  * earlier period are removed. The timeline must have a point. */
@@ -70,7 +69,7 @@ bool timeline_resume(struct timeline *timeline, int64_t now_ms);
 size_t timeline_at(const struct timeline *timeline, int64_t ms);
 size_t timeline_below(const struct timeline *timeline, int64_t revision);
 
-/* Returns the start of the window after a point. An unverified point is taken at its word. */
+/* Returns the start of the window after a point: confirmed_ms, or `ms` if the point is unverified. */
 int64_t timeline_confirmed(struct timeline_point point);
 /* Returns how late the verified time of a write of this age can be. */
 int64_t timeline_window_ms(int64_t age_ms);
@@ -81,7 +80,7 @@ bool timeline_is_known(struct timeline_point before, struct timeline_point after
 
 #define TIMELINE_RECORD_LEN ((size_t)20)
 
-/* The first record of a file, of the cluster with this id. */
+/* Writes the first record of a file, which has the cluster ID. */
 void timeline_write_head(uint64_t cluster_id, struct buf *out);
 /* Writes a record if the clock was set back. It belongs before the first point. */
 void timeline_write_set_back(const struct timeline *timeline, struct buf *out);
@@ -89,8 +88,8 @@ void timeline_write_set_back(const struct timeline *timeline, struct buf *out);
 void timeline_write(struct timeline_point point, struct buf *out);
 /* Writes the ends of the discarded period that are known. */
 void timeline_write_discarded(const struct timeline *timeline, struct buf *out);
-/* Adds the points of a file up to the first damaged record. Returns the length of the undamaged part;
- * 0 if the file is of another kind or cluster. */
+/* Adds the points of a file up to the first corrupt record. Returns the length of the intact part, or 0 if the file is
+ * of another kind or cluster. */
 size_t timeline_read(struct timeline *timeline, uint64_t cluster_id, struct slice file);
 
 #endif

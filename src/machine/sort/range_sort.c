@@ -275,7 +275,7 @@ static void find_tie_step(struct range_sort *sort, const struct value_source *so
 }
 
 /* Drops the rows after the limit. The last value that remains becomes the pivot, because only then
- * does an order tell exactly whether a new row precedes it. */
+ * does an order show exactly whether a new row precedes it. */
 static void cut(struct range_sort *sort, bool is_last, const struct value_source *source,
                 uint64_t *budget)
 {

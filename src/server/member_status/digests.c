@@ -79,7 +79,7 @@ static void begin_hash_if_due(struct digests *digests)
     struct server *server = digests->server;
     raft_index index = digests->target;
     if (index == 0 || index > digests->last || digests->running != NULL ||
-        server->machine->entry.is_on || server->is_stopping) {
+        server->machine->entry.is_in_progress || server->is_stopping) {
         return;
     }
     const struct recent_entry *entry = &digests->recent[index % RECENT];
@@ -170,7 +170,7 @@ void digests_forget(struct digests *digests)
 static void digests_turn(struct server *server)
 {
     struct digests *digests = server->member_status->digests;
-    if (digests->last != server->machine->applied && !server->machine->entry.is_on) {
+    if (digests->last != server->machine->applied && !server->machine->entry.is_in_progress) {
         digests_applied(digests->server); /* The member has started from a snapshot. */
     }
     begin_hash_if_due(digests);

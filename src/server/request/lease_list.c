@@ -147,7 +147,7 @@ static bool step_list(struct server *server, struct server_request *request, uin
         list->who.auth_revision = auth_revision(machine->auth);
     }
     list->needs_permit = !list->who.is_member && permit_admin(machine, &list->who) != STATUS_OK;
-    if (list->needs_permit && machine->entry.is_on) {
+    if (list->needs_permit && machine->entry.is_in_progress) {
         *budget = 0; /* The permission depends on the leases' keys, which are half changed. */
         return false;
     }
@@ -236,8 +236,8 @@ static bool step_keys(struct server *server, struct server_request *request, uin
         return false;
     }
     /* Nobody is to see half of a change of its keys, or of the permissions. */
-    if (machine->entry.is_on && (machine->entry.deleted_role != NULL ||
-                                 lessor_keys_are_changing(machine->lessor, message->id))) {
+    if (machine->entry.is_in_progress && (machine->entry.deleted_role != NULL ||
+                                          lessor_keys_are_changing(machine->lessor, message->id))) {
         *budget = 0;
         return false;
     }

@@ -80,7 +80,7 @@ static bool answer_compact_hash(struct server *server, struct server_request *re
 static void run_hash(struct server *server, struct server_request *request)
 {
     struct mvcc_hash *hash = NULL;
-    if (server->machine->entry.is_on) {
+    if (server->machine->entry.is_in_progress) {
         return; /* it stays in its list: a hash is of what is whole */
     }
     if (request->kind == REQUEST_HASH) {

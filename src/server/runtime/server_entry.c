@@ -53,7 +53,7 @@ static bool continue_entry(struct server *server, bool is_first)
     struct server_request *request = server->machine->entry.request.owner;
     bool is_done = false;
     uint64_t spent = 0;
-    ASSERT(server->machine->entry.is_on);
+    ASSERT(server->machine->entry.is_in_progress);
     if (!is_first && server->runtime->entry_turn == server->runtime->turn &&
         !server__has_time(server)) {
         return false;
@@ -164,7 +164,7 @@ void server__continue_entries(struct server *server)
     raft_index handed = 0;
     while (backlog->count > 0 && server->left.apply > 0 && backpressure_allows_entry(server)) {
         struct raft_entry entry = backlog->entries[backlog->first];
-        bool is_resumed = server->machine->entry.is_on;
+        bool is_resumed = server->machine->entry.is_in_progress;
         if (!is_resumed && server__prefetch_entries(server, backlog->entries + backlog->first,
                                                     backlog->count - backlog->first)) {
             break;

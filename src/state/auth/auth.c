@@ -11,20 +11,20 @@
 
 #include <stdlib.h>
 
-/* Keys from `from` up to before `to`, or to the last. */
+/* The keys in [from, to), or all keys from `from` on if is_open. */
 struct span {
     struct slice from;
     struct slice to;
     bool is_open;
 };
 
-/* A user or a role: one is looked up, kept and replaced as the other is. */
+/* A user or a role in memory. */
 struct entry {
     struct map_node node;
     struct arena arena; /* of the row */
     struct slice name;
     void *row; /* Authpb__User, Authpb__Role */
-    /* Only for users: what their roles allow, worked out when it is first needed. */
+    /* Only for users: the key spans that their roles allow, computed on first use. */
     struct arena span_arena;
     struct span *spans[AUTH_RIGHT_COUNT];
     size_t span_count[AUTH_RIGHT_COUNT];
@@ -44,7 +44,7 @@ struct auth {
     struct backend *backend;
     struct map all[KIND_COUNT];
     uint64_t revision;
-    uint64_t role_changes; /* from 1. A user that changes gets a new entry. */
+    uint64_t role_changes; /* counts from 1; a changed user gets a new entry instead */
     bool is_enabled;
     unsigned loaded_kinds;
     struct buf load_from; /* the name with which auth_load() continues */
@@ -151,7 +151,7 @@ struct auth *auth_new(struct backend *backend)
     struct slice stored;
     auth->backend = backend;
     auth->role_changes = 1;
-    auth->revision = 1; /* as etcd counts: the first change makes 2 of it */
+    auth->revision = 1; /* as upstream; the first change makes it 2 */
     if (backend_get(backend, BUCKET_AUTH, SLICE("authRevision"), &stored) &&
         stored.len == sizeof(uint64_t)) {
         auth->revision = get_be64(stored.data);
@@ -252,7 +252,7 @@ struct naming {
     void *ctx;
 };
 
-static bool tell_name(void *ctx, struct slice key, struct slice)
+static bool report_name(void *ctx, struct slice key, struct slice)
 {
     struct naming *naming = ctx;
     naming->each(naming->ctx, key);
@@ -262,13 +262,13 @@ static bool tell_name(void *ctx, struct slice key, struct slice)
 void auth_users(const struct auth *auth, auth_name_fn *each, void *ctx)
 {
     struct naming naming = {.each = each, .ctx = ctx};
-    backend_scan(auth->backend, BUCKET_AUTH_USERS, SLICE_EMPTY, SLICE_EMPTY, tell_name, &naming);
+    backend_scan(auth->backend, BUCKET_AUTH_USERS, SLICE_EMPTY, SLICE_EMPTY, report_name, &naming);
 }
 
 void auth_roles(const struct auth *auth, auth_name_fn *each, void *ctx)
 {
     struct naming naming = {.each = each, .ctx = ctx};
-    backend_scan(auth->backend, BUCKET_AUTH_ROLES, SLICE_EMPTY, SLICE_EMPTY, tell_name, &naming);
+    backend_scan(auth->backend, BUCKET_AUTH_ROLES, SLICE_EMPTY, SLICE_EMPTY, report_name, &naming);
 }
 
 /* ---- changes ---------------------------------------------------------------------------------- */
@@ -330,7 +330,7 @@ void auth_count_change(struct auth *auth)
                 slice_of(stored, sizeof(stored)));
 }
 
-/* ---- rights ----------------------------------------------------------------------------------- */
+/* ---- permissions ----------------------------------------------------------------------------- */
 
 static bool is_open_end(struct slice range_end)
 {
@@ -384,7 +384,7 @@ const Authpb__User *auth_next_holder(const struct auth *auth, const char *role, 
     return NULL;
 }
 
-/* etcd's forms of a range. One that ends before it begins is taken for its first key. */
+/* Converts etcd's key and range_end to a span. A range that ends before it begins stands for its first key. */
 static struct span span_of(struct arena *arena, struct slice key, struct slice range_end)
 {
     if (is_open_end(range_end)) {
@@ -393,7 +393,7 @@ static struct span span_of(struct arena *arena, struct slice key, struct slice r
     if (slice_cmp(key, range_end) < 0) {
         return (struct span){.from = key, .to = range_end};
     }
-    uint8_t *next = arena_alloc(arena, key.len + 1); /* the key behind this one */
+    uint8_t *next = arena_alloc(arena, key.len + 1); /* the successor of `key` */
     if (key.len > 0) {
         memcpy(next, key.data, key.len);
     }
@@ -411,7 +411,7 @@ static bool ends_before(const struct span *span, const struct span *other)
     return !span->is_open && (other->is_open || slice_cmp(span->to, other->to) < 0);
 }
 
-/* Joins those that overlap or touch; returns how many are left. */
+/* Merges the spans that overlap or touch, and returns how many remain. */
 static size_t join(struct span *spans, size_t count)
 {
     size_t last = 0;
@@ -481,8 +481,8 @@ static void find_spans(const struct auth *auth, struct entry *entry)
 }
 
 /* Returns the user's entry with current spans. */
-static const struct entry *rights_of(struct auth *auth, const Authpb__User *user,
-                                     enum auth_odd_ranges odd)
+static const struct entry *permissions_of(struct auth *auth, const Authpb__User *user,
+                                          enum auth_odd_ranges odd)
 {
     struct entry *entry = find(auth, USERS, slice_of(user->name.data, user->name.len));
     ASSERT(entry != NULL);
@@ -517,7 +517,7 @@ static const struct span *span_at(const struct entry *entry, enum auth_right rig
 bool auth_may(struct auth *auth, const Authpb__User *user, enum auth_odd_ranges odd,
               enum auth_right right, struct slice key, struct slice range_end)
 {
-    const struct entry *entry = rights_of(auth, user, odd);
+    const struct entry *entry = permissions_of(auth, user, odd);
     if (odd != AUTH_ODD_FIRST_KEY && !entry->is_root && is_odd(key, range_end)) {
         return permission_tree_allows(&entry->trees[right], key, range_end);
     }
@@ -535,7 +535,7 @@ bool auth_may(struct auth *auth, const Authpb__User *user, enum auth_odd_ranges 
 bool auth_may_until(struct auth *auth, const Authpb__User *user, enum auth_odd_ranges odd,
                     enum auth_right right, struct slice key, struct slice *end_out)
 {
-    const struct span *span = span_at(rights_of(auth, user, odd), right, key);
+    const struct span *span = span_at(permissions_of(auth, user, odd), right, key);
     if (span == NULL || (!span->is_open && slice_cmp(key, span->to) >= 0)) {
         return false;
     }

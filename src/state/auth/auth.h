@@ -1,10 +1,10 @@
-/* Users, roles and what they may read and write: the part of the state that says who may do what.
+/* The auth store: users, roles and their permissions.
  *
- * The rows are etcd's (authpb.User, authpb.Role, buckets auth, authUsers and authRoles), so that a
- * directory goes from one program to the other with its users. All of them are in memory, too, and
- * for each user who asks the keys that the roles allow, joined to spans.
+ * The rows have upstream's format (authpb.User and authpb.Role; buckets auth, authUsers and authRoles), so that either
+ * program can open the data directory. All rows are also in memory. For each active user, the keys that the roles allow
+ * are cached as merged spans.
  *
- * What a request does to users and roles, and which it may not, is machine/apply_auth.c's.
+ * The rules for changing users and roles are in machine/apply_auth.c.
  *
  * Ownership: rows are borrowed until the next change.
  * Threads:   loop thread only. */
@@ -58,7 +58,7 @@ typedef void auth_name_fn(void *ctx, struct slice name);
 void auth_users(const struct auth *auth, auth_name_fn *each, void *ctx);
 void auth_roles(const struct auth *auth, auth_name_fn *each, void *ctx);
 
-/* ---- changes: inside of an entry (backend_begin()) ----------------------------------------- */
+/* ---- changes: only while an entry is applied (backend_begin()) ------------------------------- */
 
 void auth_put_user(struct auth *auth,
                    const Authpb__User *user); /* may be a changed copy of a row */
@@ -66,27 +66,27 @@ void auth_delete_user(struct auth *auth, struct slice name);
 void auth_put_role(struct auth *auth, const Authpb__Role *role);
 void auth_delete_role(struct auth *auth, struct slice name);
 void auth_enable(struct auth *auth, bool is_enabled);
-/* The next revision, once a request has changed something. */
+/* Increments the auth revision. Call it once for each request that changes something. */
 void auth_count_change(struct auth *auth);
 
-/* ---- rights --------------------------------------------------------------------------------- */
+/* ---- permissions ----------------------------------------------------------------------------- */
 
 /* Returns false for a permission without a key, or with an odd range. */
 bool auth_permission_is_valid(const Authpb__Permission *permission);
 bool auth_has_role(const Authpb__User *user, const char *role);
 /* Returns true if the user was created with no_password, and so can never get a password. */
 bool auth_is_passwordless(const Authpb__User *user);
-/* Returns the next user who has the role, in no visible order. *cursor is 0 at first, and SIZE_MAX at
- * the end; NULL before that: *budget, in users, is used up. Between two calls the role must be taken
- * from that user, and no user may be added. */
+/* Returns the next user who has the role, in unspecified order. *cursor is 0 at first, and SIZE_MAX at the end. NULL
+ * before the end means that *budget, counted in users, is used up. Between two calls the role must be removed from the
+ * returned user, and no user may be added. */
 const Authpb__User *auth_next_holder(const struct auth *auth, const char *role, size_t *cursor,
                                      uint64_t *budget);
-/* Do the user's roles cover all keys from `key` up to `range_end` (etcd's forms: empty: the one key;
- * "\0": to the last)? The role root covers everything. */
+/* Returns true if the user's roles cover all keys from `key` to `range_end`. An empty range_end means one key, and "\0"
+ * all keys from `key` on. The role root covers everything. */
 bool auth_may(struct auth *auth, const Authpb__User *user, enum auth_odd_ranges odd,
               enum auth_right right, struct slice key, struct slice range_end);
-/* The same for one key. If the user may, so it is for all keys from `key` to before *end_out; empty: to
- * the last key. *end_out is borrowed until the next change. */
+/* Like auth_may() for one key. On success the permission also covers [key, *end_out), where an empty end is unbounded.
+ * *end_out is borrowed until the next change. */
 bool auth_may_until(struct auth *auth, const Authpb__User *user, enum auth_odd_ranges odd,
                     enum auth_right right, struct slice key, struct slice *end_out);
 

@@ -35,11 +35,12 @@ static inline uint64_t footprint_total(struct footprint footprint)
 /* Returns the footprint of a key that has only one revision, a put. */
 struct footprint footprint_of_put(size_t key_len, uint64_t row_len);
 
-/* The range is not KEY_ONE. Both also see a transaction that is suspended. */
+/* The range must not be KEY_ONE. Both functions include the changes of a suspended transaction. */
 struct footprint keyindex_footprint(const struct keyindex *index, const struct key_range *range);
 struct footprint mvcc_footprint(const struct mvcc *store, const struct key_range *range);
 
-/* Returns a counter. Between two calls, the footprints of disjoint ranges change by at most its increase, in all. */
+/* Returns a counter. The total change of the footprints of disjoint ranges between two calls is at most its
+ * increase. */
 uint64_t mvcc_footprint_turnover(const struct mvcc *store);
 
 #endif

@@ -52,7 +52,7 @@ bool keyindex_may_have_changed(const struct keyindex *index, const struct key_ra
 
 struct search_step {
     const struct keyindex_search *search;
-    struct key_range range; /* what is left of it */
+    struct key_range range; /* the part that is not searched yet */
     uint64_t budget;
     keyindex_change_fn *each;
     void *ctx;

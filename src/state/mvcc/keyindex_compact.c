@@ -1,12 +1,11 @@
-/* Compaction's walk over the keys. It touches memory only: no row is read to find out which ones
- * have to go. */
+/* The pass of a compaction over the key index. It finds the revisions to remove in memory, without reading any row. */
 #include "state/mvcc/keyindex_priv.h"
 
 #include "base/planted.h"
 
 /* A key of this many bytes takes twice the budget of a short one: it is compared and copied. */
 #define LONG_KEY 1024
-/* For keyindex_is_bulk(): some 2,000 short keys. Fewer where tests are to reach it. */
+/* Threshold of keyindex_is_bulk(): about 2,000 short keys. It is lower in test builds, so that tests reach it. */
 #ifdef SLOW_CHECKS
 #define BULK_BYTES 160
 #else
@@ -44,9 +43,9 @@ static bool unindexes_oldest(const struct keyindex_compaction *walk,
            keyindex_is_bulk((struct revision){oldest.main, oldest.sub}, record->key_len);
 }
 
-/* The place is at the first key of a leaf. Moves it behind the largest part of the tree that begins
- * there and has not changed since `clean`: each key in it has one revision, a put. A tombstone
- * exactly at `clean` was kept, and has to go. */
+/* With the place at the first key of a leaf, moves it past the largest subtree that begins there and has not changed
+ * since before `clean`. Each key in such a subtree has one revision, a put. A subtree that changed exactly at `clean`
+ * may have a tombstone that was kept then, and must be removed now. */
 static bool skip_clean(struct keyindex_place *place, int64_t clean)
 {
     unsigned leaf = place->depth - 1u;
@@ -65,7 +64,7 @@ static bool skip_clean(struct keyindex_place *place, int64_t clean)
     return false;
 }
 
-/* Each record is memory that no cache has, as a rule: it is asked for some keys ahead. */
+/* Records are rarely in the CPU cache, so prefetch one a few keys ahead. */
 static void prefetch_ahead(const struct keyindex_place *place)
 {
     enum { AHEAD = 8 };
@@ -76,7 +75,7 @@ static void prefetch_ahead(const struct keyindex_place *place)
     }
 }
 
-/* Forgets the last revision of the key at the place, and the key. The place is then at the next. */
+/* Removes the key at the place, with its last revision. The place is then at the next key. */
 static void forget_key(struct keyindex *index, struct keyindex_place *place)
 {
     struct keyindex_record *record = keyindex__place_record(place);
@@ -85,7 +84,8 @@ static void forget_key(struct keyindex *index, struct keyindex_place *place)
     keyindex__record_free(index, record);
 }
 
-/* The record loses its oldest revision, so a put has a later one. */
+/* Returns true if walk->may_forget permits dropping the record's oldest revision. If that is a put, the revision that
+ * replaced it exists. */
 static bool may_forget_oldest(const struct keyindex_compaction *walk,
                               const struct keyindex_record *record, void *ctx)
 {
@@ -146,7 +146,7 @@ void keyindex_compact(struct keyindex *index, struct keyindex_compaction *walk, 
         index->stats.revisions--;
         if (keyindex__record_revs(record) > 1) {
             struct footprint before = keyindex__record_footprint(record);
-            keyindex__record_shift(index, record); /* and looks at the key again */
+            keyindex__record_shift(index, record); /* the same key is examined again */
             keyindex__place_resize(index, &place, before, keyindex__record_footprint(record));
         } else {
             forget_key(index, &place);
@@ -190,7 +190,7 @@ bool keyindex_repack(struct keyindex *index, size_t budget)
         return false;
     }
     index->epoch++;
-    index->creations.first = index->creations.end; /* They point to records. */
+    index->creations.first = index->creations.end; /* They point to records that will move. */
     keyindex__place_seek(index, buf_slice(&index->repack_from), &place);
     buf_reset(&index->repack_from);
     for (size_t cost = 0; (index->is_repacking = keyindex__place_settle(&place));) {

@@ -1,14 +1,14 @@
-/* The index as bytes, key by key in ascending order:
+/* Serializes the key index for the index file (machine/index_file.c). For each key, in ascending order:
  *
  *   length of the key, key, create, version, count of revisions, and of each, oldest first:
- *   main less that of the one before, sub, length of the row
+ *   main minus the previous main, sub, length of the row
  *
  * All numbers are protobuf's varints; create and version are the newest revision's. */
 #include "state/mvcc/keyindex_priv.h"
 
 #include "codec/proto/pbwire.h"
 
-#define NUMBERS_MAX 4 /* before the revisions; each of these has three */
+#define NUMBERS_MAX 4 /* varints per key; each revision adds three */
 
 static void write_record(const struct keyindex_record *record, struct buf *out)
 {
@@ -52,8 +52,8 @@ bool keyindex_write_image(const struct keyindex *index, struct buf *last, size_t
     return false;
 }
 
-/* Is `key` behind all that are there? */
-static bool is_behind_all(const struct keyindex *index, struct slice key)
+/* Returns true if `key` is greater than every key in the index. */
+static bool is_after_all(const struct keyindex *index, struct slice key)
 {
     const struct keyindex_node *node = index->root;
     while (!node->is_leaf) {
@@ -62,7 +62,7 @@ static bool is_behind_all(const struct keyindex *index, struct slice key)
     return node->count == 0 || slice_cmp(record_key(node->record[node->count - 1]), key) < 0;
 }
 
-/* Below is what keyindex_restore() takes for granted. */
+/* Reads one key, and validates everything that keyindex_restore() assumes. */
 static FALLIBLE read_record(struct keyindex *index, struct reader *reader, int64_t newest)
 {
     struct slice key = reader_bytes(reader, reader_varint(reader));
@@ -70,19 +70,19 @@ static FALLIBLE read_record(struct keyindex *index, struct reader *reader, int64
     uint64_t version = reader_varint(reader);
     uint64_t count = reader_varint(reader);
     struct revision rev = {0};
-    if (key.len == 0 || key.len > KEYINDEX_KEY_MAX || count == 0 || !is_behind_all(index, key)) {
+    if (key.len == 0 || key.len > KEYINDEX_KEY_MAX || count == 0 || !is_after_all(index, key)) {
         return ERR_CORRUPT;
     }
     for (; count > 0; count--) {
-        uint64_t more = reader_varint(reader);
+        uint64_t delta = reader_varint(reader);
         uint64_t sub = reader_varint(reader);
         uint64_t row_len = reader_varint(reader);
         bool is_newest = count == 1;
-        if (reader->err != ERR_OK || more > (uint64_t)(newest - rev.main) || sub >= UINT32_MAX ||
-            row_len > UINT32_MAX || (more == 0 && sub <= rev.sub)) {
+        if (reader->err != ERR_OK || delta > (uint64_t)(newest - rev.main) || sub >= UINT32_MAX ||
+            row_len > UINT32_MAX || (delta == 0 && sub <= rev.sub)) {
             return ERR_CORRUPT;
         }
-        rev = (struct revision){.main = rev.main + (int64_t)more, .sub = (uint32_t)sub};
+        rev = (struct revision){.main = rev.main + (int64_t)delta, .sub = (uint32_t)sub};
         bool is_live = row_len > 0;
         bool is_possible = is_live ? create > 0 && create <= (uint64_t)rev.main && version > 0 &&
                                          version <= INT64_MAX

@@ -1,11 +1,10 @@
-/* Walks the keys of a range as of a revision.
+/* Iterates over the keys of a range at a revision.
  *
- * A subtree that has not changed since that revision is described by what its parent knows of it
- * now (keyindex_priv.h), so a walk can count it, or skip it, in one step. */
+ * For a subtree that has not changed since that revision, the summary in its parent (keyindex_priv.h) is accurate, so
+ * the iterator can count or skip it in one step. */
 #include "state/mvcc/keyindex_priv.h"
 
-/* Moves to the key before the place, which may be past the last of its leaf. False at the
- * beginning. */
+/* Moves to the key before the place, which may be past the end of its leaf. Returns false at the first key. */
 static bool place_back(struct keyindex_place *place)
 {
     unsigned level = place->depth - 1u;
@@ -24,7 +23,7 @@ static bool place_back(struct keyindex_place *place)
     return true;
 }
 
-/* Behind the last key of all. */
+/* Sets the place after the last key of the index. */
 static void place_end(const struct keyindex *index, struct keyindex_place *place)
 {
     struct keyindex_node *node = index->root;
@@ -66,7 +65,7 @@ void keyindex_iter_pause(struct keyindex_iter *iter)
     iter->is_paused = true;
 }
 
-/* Moves to the first key, or to the one behind the last given. False at the end of the tree. */
+/* Moves to the first key, or to the one after the last returned. Returns false at the end of the tree. */
 static bool iter_forward(struct keyindex_iter *iter)
 {
     struct keyindex_place *place = &iter->place;
@@ -97,7 +96,7 @@ static bool iter_backward(struct keyindex_iter *iter)
         keyindex__place_seek(iter->index, iter->range.end, place);
     } else {
         keyindex__place_seek(iter->index, iter->range.from, place);
-        return keyindex__place_settle(place); /* one key reads alike from both ends */
+        return keyindex__place_settle(place); /* the direction does not matter for one key */
     }
     return place_back(place);
 }
@@ -111,7 +110,8 @@ static bool iter_move(struct keyindex_iter *iter)
     return has_moved;
 }
 
-/* A forward walk never meets what is below the range, nor a backward one what is above it. */
+/* Returns true if the key is in the range. A forward iteration starts inside it, so one without an end needs no
+ * check. */
 static bool iter_has(const struct keyindex_iter *iter, struct slice key)
 {
     if (iter->is_reverse || iter->range.kind != KEY_FROM) {
@@ -142,7 +142,7 @@ static const struct keyindex_record *record_ahead(const struct keyindex_place *p
     return slot < node->count ? node->record[slot] : NULL;
 }
 
-/* Each record is memory that no cache has, as a rule: it is asked for some keys ahead. */
+/* Records are rarely in the CPU cache, so prefetch one a few keys ahead. */
 static void iter_prefetch(const struct keyindex_iter *iter)
 {
     enum { AHEAD = 12 };
@@ -158,7 +158,7 @@ static void iter_prefetch(const struct keyindex_iter *iter)
         return;
     }
     const struct keyindex_record *far = record_ahead(&iter->place, AHEAD);
-    /* A record that was requested earlier has arrived, and says where its history is. */
+    /* A record that was prefetched earlier is cached by now, so its history can be prefetched. */
     const struct keyindex_record *near = record_ahead(&iter->place, AHEAD / 2);
     if (far != NULL) {
         record_prefetch(far);
@@ -202,7 +202,7 @@ static void iter_pass(struct keyindex_iter *iter, unsigned top)
     }
 }
 
-/* Passes the largest subtree that begins at the place and has nothing to give. False: there is none. */
+/* Skips the largest subtree that begins at the place and has no key to return. Returns false if there is none. */
 static bool iter_skip_empty(struct keyindex_iter *iter)
 {
     const struct keyindex_place *place = &iter->place;
@@ -283,7 +283,7 @@ bool keyindex_iter_has_ahead(const struct keyindex_iter *iter, struct slice key)
     return !iter->is_started || iter_is_before(iter, buf_slice(&iter->last), key);
 }
 
-/* Is everything below child `slot` of the node inside the range? Its first key is. */
+/* Returns true if all keys below child `slot` are in the range, given that its first key is. */
 static bool is_all_inside(const struct keyindex_node *node, unsigned slot,
                           const struct key_range *range)
 {
@@ -294,9 +294,8 @@ static bool is_all_inside(const struct keyindex_node *node, unsigned slot,
            slice_cmp(record_key(node->record[slot + 1]), range->end) <= 0;
 }
 
-/* The place is at the first key of a leaf. Moves it to the last key of the largest subtree that
- * begins there, is inside the range, and has not changed since iter->at; *out is what lives in it.
- * False: there is none. */
+/* With the place at the first key of a leaf, moves it to the last key of the largest subtree that begins there, is
+ * inside the range, and has not changed since iter->at. *out counts its live keys. Returns false if there is none. */
 static bool iter_skip(struct keyindex_iter *iter, struct key_count *out)
 {
     const struct keyindex_place *place = &iter->place;

@@ -4,13 +4,13 @@
  * (keyindex_priv.h), and stops at the first that cannot improve the result.
  *
  * Bounds do not help with "the last key created before revision R" if later creations are scattered
- * over the range. Every waiter of a lock asks that when many arrive together. Its answer is then
+ * over the range. Every waiter of a lock sends that query when many arrive together. The result is then
  * just before R in the ring of the latest creations. */
 #include "base/mem.h"
 #include "state/mvcc/keyindex_priv.h"
 
-/* Slots that the tree may take before the ring is tried, entries of the ring, and slots of the last
- * attempt. A search that fails has narrowed bounds for the next one. */
+/* Limits of the three attempts: tree slots visited at first, ring entries, and tree slots in total. A search that fails
+ * has still narrowed the bounds for the next one. */
 #define QUICK_VISITS (8 * NODE_CAP)
 #define RING_VISITS 1024
 #define VISITS_MAX (128 * NODE_CAP)

@@ -8,9 +8,9 @@ struct history {
     struct mvcc *store;
     mvcc_history_fn *each;
     void *ctx;
-    struct revision next; /* of all keys: the revision after the last row given */
+    struct revision next; /* for all keys: the revision after the last row returned */
 
-    struct slice key;       /* of one key */
+    struct slice key;       /* for one key */
     struct read_list *cold; /* NULL: wait for the disk */
     unsigned prefetched;    /* revisions looked at since the first row that was not in memory */
 };
@@ -26,7 +26,7 @@ static bool history_row(void *ctx, struct slice key, struct slice value)
         mvcc__damaged(history->store, rev, "has a key that is not a valid revision");
     }
     if (rev.main > history->store->revision) {
-        return false; /* of a transaction that has not ended */
+        return false; /* belongs to an open transaction */
     }
     history->next = (struct revision){.main = rev.main, .sub = rev.sub + 1};
     return history->each(history->ctx, rev, is_tombstone, value);
@@ -70,7 +70,7 @@ static bool key_history_rev(void *ctx, struct revision rev, bool is_tombstone)
     struct history *history = ctx;
     struct slice row = SLICE_EMPTY;
     if (rev.main > history->store->revision) {
-        return false; /* of a transaction that has not ended */
+        return false; /* belongs to an open transaction */
     }
     if (history->prefetched > 0) {
         prefetch_revision(history, rev);

@@ -1,6 +1,6 @@
 /* Rows that compaction has removed and slow readers still need.
  *
- * A large response is produced as its client takes it, which may last minutes. Compaction does not
+ * A large response is produced as its client reads it, which may last minutes. Compaction does not
  * wait for that. Before its walk forgets a put that such a detached read has yet to send, the row is
  * copied into memory, once for all reads, and each read gets a claim on it. The index then shows the
  * key as absent at the read's revision, so the read merges it with its claims, in key order.
@@ -24,7 +24,7 @@
 struct retained_row {
     struct linmap_node node;
     struct revision rev;
-    struct slice key; /* in bytes */
+    struct slice key; /* points into `bytes` */
     uint32_t refs;
     uint32_t len;
     uint8_t bytes[];
@@ -222,7 +222,7 @@ bool mvcc__walk_retaining(struct mvcc *store, uint32_t budget)
         if (read->need == MVCC_NEED_NOTHING || !mvcc__read_is_compacted(read)) {
             continue;
         }
-        ASSERT(read->need != MVCC_NEED_ALL); /* compaction waits for those */
+        ASSERT(read->need != MVCC_NEED_ALL); /* compaction waits for such reads */
         if (retention->reads == NULL) {
             retention->reads = mem_array(store->read_count, sizeof(struct mvcc_read *));
         }

@@ -1,6 +1,7 @@
-/* The tree and its changes. What happened: v2store_history.c. Texts: v2store_text.c, v2store_read.c.
+/* The tree of the v2 store, and the operations that change it. Events and watchers are in v2store_history.c, JSON
+ * output in v2store_text.c, and snapshot parsing in v2store_read.c.
  *
- * Compatibility: where etcd 3.4 does something odd, the comment begins with "As etcd". */
+ * Compatibility: a comment that begins with "As etcd" marks an oddity of etcd 3.4 that is reproduced. */
 #include "state/v2store/v2store_priv.h"
 
 #include "base/budget.h"
@@ -142,7 +143,8 @@ static bool has_children(const struct v2_node *node)
     return node->is_dir && node->child_count > 0;
 }
 
-/* Children first: a parent's address is not used again while it has some. */
+/* Frees removed nodes, and returns true if some remain. Children go first: their hash uses the parent's address, which
+ * must not be reused while they exist. */
 static bool free_removed(struct v2store *store, uint64_t *budget)
 {
     while (!list_empty(&store->removed)) {
@@ -157,17 +159,16 @@ static bool free_removed(struct v2store *store, uint64_t *budget)
         while (has_children(node)) {
             node = CONTAINER_OF(node->children.next, struct v2_node, siblings);
         }
-        store->freed_next = node->parent; /* NULL: it is the last of its tree */
+        store->freed_next = node->parent; /* NULL after the top of a removed subtree */
         free_node(store, node);
     }
     return false;
 }
 
-/* Neither it nor what is below it can be found from here on, but what is not freed yet may still come to
- * expire. */
+/* The subtree becomes unreachable immediately, but nodes that are not freed yet stay in the expiry heap. */
 void v2_node__remove(struct v2store *store, struct v2_node *node)
 {
-    uint64_t at_once = 100;
+    uint64_t budget = 100;
     if (!has_children(node)) {
         free_node(store, node);
         return;
@@ -179,7 +180,7 @@ void v2_node__remove(struct v2store *store, struct v2_node *node)
         node->parent = NULL;
     }
     list_add_tail(&store->removed, &node->siblings);
-    (void)free_removed(store, &at_once);
+    (void)free_removed(store, &budget);
 }
 
 static bool is_removed(const struct v2store *store, const struct v2_node *node)
@@ -235,7 +236,7 @@ static struct v2_view view_of(const struct v2_node *node, int64_t now)
 
 /* ---- paths ----------------------------------------------------------------------------------- */
 
-/* Go's path.Clean() of an absolute path: the path itself, or in *out. */
+/* Go's path.Clean() for an absolute path. Returns `path` if it is already clean, and otherwise the text in *out. */
 static struct slice clean(struct slice path, struct buf *out)
 {
     struct slice rest = path;
@@ -267,8 +268,8 @@ static bool is_read_only(struct slice path)
     return slice_eq_str(path, "/") || slice_eq_str(path, "/0") || slice_eq_str(path, "/1");
 }
 
-static void refuse(const struct v2store *store, struct v2_outcome *out, enum v2_error error,
-                   struct slice cause)
+static void set_error(const struct v2store *store, struct v2_outcome *out, enum v2_error error,
+                      struct slice cause)
 {
     out->error = error;
     out->index = store->index;
@@ -276,7 +277,7 @@ static void refuse(const struct v2store *store, struct v2_outcome *out, enum v2_
     buf_append_slice(&out->cause, cause);
 }
 
-/* The part of the path that begins at `*at`, behind a slash, and *at behind it. False: none. */
+/* Returns the path component after the slash at *at, and advances *at past it. Returns false at the end. */
 static bool next_part(struct slice path, size_t *at, struct slice *part)
 {
     if (*at + 1 >= path.len) {
@@ -287,7 +288,7 @@ static bool next_part(struct slice path, size_t *at, struct slice *part)
     return true;
 }
 
-/* The node at a clean path. NULL: *out, which may be NULL, says what is missing. */
+/* Returns the node at a clean path. If there is none, returns NULL and sets the error in *out, unless that is NULL. */
 static struct v2_node *find(const struct v2store *store, struct slice path, struct v2_outcome *out)
 {
     struct v2_node *node = store->root;
@@ -295,10 +296,10 @@ static struct v2_node *find(const struct v2store *store, struct slice path, stru
     for (size_t at = 0; next_part(path, &at, &part);) {
         struct v2_node *child = node->is_dir ? v2_node__child(store, node, part) : NULL;
         if (child == NULL && out != NULL) {
-            /* The causes are the paths of the file, and of the missing node. */
+            /* The cause is the path of the file that is in the way, or of the missing node. */
             size_t len = node->is_dir ? at : at - part.len - 1;
-            refuse(store, out, node->is_dir ? V2_KEY_NOT_FOUND : V2_NOT_A_DIRECTORY,
-                   slice_of(path.data, len));
+            set_error(store, out, node->is_dir ? V2_KEY_NOT_FOUND : V2_NOT_A_DIRECTORY,
+                      slice_of(path.data, len));
         }
         if (child == NULL) {
             return NULL;
@@ -313,7 +314,8 @@ const struct v2_node *v2store__find(const struct v2store *store, struct slice pa
     return find(store, path, NULL);
 }
 
-/* The directory that the last part of a clean path is in, made with all above it if need be. */
+/* Returns the parent directory of a clean path, creating it and its ancestors if needed. *name is the last
+ * component. */
 static struct v2_node *make_parents(struct v2store *store, struct slice path, struct slice *name,
                                     struct v2_outcome *out)
 {
@@ -322,7 +324,7 @@ static struct v2_node *make_parents(struct v2store *store, struct slice path, st
     while (next_part(path, &at, name) && at < path.len) {
         struct v2_node *child = v2_node__child(store, node, *name);
         if (child != NULL && !child->is_dir) {
-            refuse(store, out, V2_NOT_A_DIRECTORY, slice_of(path.data, at));
+            set_error(store, out, V2_NOT_A_DIRECTORY, slice_of(path.data, at));
             return NULL;
         }
         if (child == NULL) {
@@ -341,7 +343,7 @@ static void count(struct v2store *store, enum v2_stat stat, bool is_good)
     store->stats[stat][is_good ? 0 : 1]++;
 }
 
-/* Puts the event into the history, and tells those who wait for it. Takes the reference. */
+/* Adds the event to the history and queues it for its watchers. The reference passes to *out. */
 static void publish(struct v2store *store, struct v2_event *event, bool is_refresh,
                     struct v2_outcome *out)
 {
@@ -354,7 +356,7 @@ static void publish(struct v2store *store, struct v2_event *event, bool is_refre
     out->event = event;
 }
 
-/* The event of a node that has taken the place of `prev`, which may be NULL. */
+/* Returns the event for `node` replacing `prev`, which may be NULL. */
 static struct v2_event *event_of(enum v2_action action, struct slice path,
                                  const struct v2_node *node, const struct v2_view *prev,
                                  int64_t now)
@@ -363,24 +365,24 @@ static struct v2_event *event_of(enum v2_action action, struct slice path,
     return v2_event__new(action, path, &view, prev);
 }
 
-/* create and set. False: *out says why not. */
+/* Implements create and set. On failure, returns false and sets the error in *out. */
 static bool put(struct v2store *store, const struct v2_change *change, struct slice path,
                 enum v2_action action, struct v2_outcome *out)
 {
     struct slice name = SLICE_EMPTY;
     v2store__end_copies(store);
     if (is_read_only(path)) {
-        refuse(store, out, V2_ROOT_READ_ONLY, SLICE("/"));
+        set_error(store, out, V2_ROOT_READ_ONLY, SLICE("/"));
         return false;
     }
     struct v2_node *parent = make_parents(store, path, &name, out);
     if (parent == NULL) {
-        count(store, V2_STAT_SET, false); /* As etcd: besides what the caller counts. */
+        count(store, V2_STAT_SET, false); /* As etcd: in addition to the caller's count. */
         return false;
     }
     struct v2_node *old = v2_node__child(store, parent, name);
     if (old != NULL && (action == V2_CREATE || old->is_dir)) {
-        refuse(store, out, action == V2_CREATE ? V2_KEY_EXISTS : V2_NOT_A_FILE, path);
+        set_error(store, out, action == V2_CREATE ? V2_KEY_EXISTS : V2_NOT_A_FILE, path);
         return false;
     }
     struct v2_view prev = {0};
@@ -432,14 +434,14 @@ void v2store_set(struct v2store *store, const struct v2_change *change, struct v
     buf_fini(&cleaned);
 }
 
-/* The node that a change is about; NULL: *out says why there is none. As etcd: a change of what is
- * read-only counts as a success. */
+/* Returns the node to change, or NULL with the error in *out. As etcd: an attempt on a read-only path counts as a
+ * success in the statistics. */
 static struct v2_node *find_to_change(struct v2store *store, struct slice path, enum v2_stat stat,
                                       struct v2_outcome *out)
 {
     v2store__end_copies(store);
     if (is_read_only(path)) {
-        refuse(store, out, V2_ROOT_READ_ONLY, SLICE("/"));
+        set_error(store, out, V2_ROOT_READ_ONLY, SLICE("/"));
         count(store, stat, true);
         return NULL;
     }
@@ -455,11 +457,10 @@ static void update(struct v2store *store, const struct v2_change *change, struct
 {
     struct v2_view prev = view_of(node, change->now);
     struct v2_view view;
-    struct v2_value *old_value =
-        node->is_dir ? NULL : v2_value__ref(node->value); /* `prev` has it */
+    struct v2_value *old_value = node->is_dir ? NULL : v2_value__ref(node->value); /* for `prev` */
     store->index++;
     if (!node->is_dir) {
-        node->modified = store->index; /* As etcd: a directory keeps its own. */
+        node->modified = store->index; /* As etcd: a directory keeps its old index. */
         if (!change->is_refresh) {
             v2_node__set_value(node, change->value);
         }
@@ -478,9 +479,9 @@ void v2store_update(struct v2store *store, const struct v2_change *change, struc
     struct slice path = clean(change->path, &cleaned);
     struct v2_node *node = find_to_change(store, path, V2_STAT_UPDATE, out);
     if (node != NULL) {
-        count(store, V2_STAT_UPDATE, true); /* As etcd: that of a directory's value, too. */
+        count(store, V2_STAT_UPDATE, true); /* As etcd: even if it fails below. */
         if (node->is_dir && change->value.len > 0) {
-            refuse(store, out, V2_NOT_A_FILE, path);
+            set_error(store, out, V2_NOT_A_FILE, path);
         } else {
             update(store, change, path, node, out);
         }
@@ -488,7 +489,7 @@ void v2store_update(struct v2store *store, const struct v2_change *change, struc
     buf_fini(&cleaned);
 }
 
-/* False: *out says what differs. */
+/* Checks prevValue and prevIndex. On a mismatch, returns false and describes it in *out. */
 static bool matches(const struct v2store *store, const struct v2_change *change,
                     const struct v2_node *node, struct v2_outcome *out)
 {
@@ -498,7 +499,7 @@ static bool matches(const struct v2store *store, const struct v2_change *change,
     if (has_index && has_value) {
         return true;
     }
-    refuse(store, out, V2_COMPARE_FAILED, SLICE_EMPTY);
+    set_error(store, out, V2_COMPARE_FAILED, SLICE_EMPTY);
     if (!has_value) {
         buf_append_byte(&out->cause, '[');
         buf_append_slice(&out->cause, change->prev_value);
@@ -516,7 +517,7 @@ static void swap(struct v2store *store, const struct v2_change *change, struct s
                  struct v2_node *node, struct v2_outcome *out)
 {
     struct v2_view prev = view_of(node, change->now);
-    struct v2_value *old_value = v2_value__ref(node->value); /* `prev` has it */
+    struct v2_value *old_value = v2_value__ref(node->value); /* for `prev` */
     node->modified = ++store->index;
     if (!change->is_refresh) {
         v2_node__set_value(node, change->value);
@@ -534,7 +535,7 @@ void v2store_compare_and_swap(struct v2store *store, const struct v2_change *cha
     struct slice path = clean(change->path, &cleaned);
     struct v2_node *node = find_to_change(store, path, V2_STAT_SWAP, out);
     if (node != NULL && node->is_dir) {
-        refuse(store, out, V2_NOT_A_FILE, path);
+        set_error(store, out, V2_NOT_A_FILE, path);
     } else if (node != NULL && matches(store, change, node, out)) {
         swap(store, change, path, node, out);
     }
@@ -544,9 +545,9 @@ void v2store_compare_and_swap(struct v2store *store, const struct v2_change *cha
     buf_fini(&cleaned);
 }
 
-/* A file, or a directory with all that is in it. */
-static void take_away(struct v2store *store, struct v2_node *node, enum v2_action action,
-                      struct slice path, int64_t now, struct v2_outcome *out)
+/* Deletes a file, or a directory with its contents, and publishes the event. */
+static void delete_node(struct v2store *store, struct v2_node *node, enum v2_action action,
+                        struct slice path, int64_t now, struct v2_outcome *out)
 {
     struct v2_view prev = view_of(node, now);
     struct v2_view view = {
@@ -556,7 +557,7 @@ static void take_away(struct v2store *store, struct v2_node *node, enum v2_actio
         .created = node->created,
     };
     struct v2_event *event = v2_event__new(action, path, &view, &prev);
-    v2_hub__notify_gone(store, event, node);
+    v2_hub__notify_removed(store, event, node);
     v2_node__remove(store, node);
     publish(store, event, false, out);
 }
@@ -567,11 +568,11 @@ void v2store_delete(struct v2store *store, const struct v2_change *change, struc
     struct slice path = clean(change->path, &cleaned);
     struct v2_node *node = find_to_change(store, path, V2_STAT_DELETE, out);
     if (node != NULL && node->is_dir && !change->is_dir && !change->is_recursive) {
-        refuse(store, out, V2_NOT_A_FILE, path);
+        set_error(store, out, V2_NOT_A_FILE, path);
     } else if (node != NULL && has_children(node) && !change->is_recursive) {
-        refuse(store, out, V2_DIRECTORY_NOT_EMPTY, path);
+        set_error(store, out, V2_DIRECTORY_NOT_EMPTY, path);
     } else if (node != NULL) {
-        take_away(store, node, V2_DELETE, path, change->now, out);
+        delete_node(store, node, V2_DELETE, path, change->now, out);
     }
     if (node != NULL) {
         count(store, V2_STAT_DELETE, out->error == V2_OK);
@@ -586,16 +587,16 @@ void v2store_compare_and_delete(struct v2store *store, const struct v2_change *c
     struct slice path = clean(change->path, &cleaned);
     v2store__end_copies(store);
     struct v2_node *node = find(store, path, out);
-    count(store, V2_STAT_COMPARE_DELETE, node != NULL); /* As etcd: whatever comes of it. */
+    count(store, V2_STAT_COMPARE_DELETE, node != NULL); /* As etcd: whatever the result. */
     if (node != NULL && node->is_dir) {
-        refuse(store, out, V2_NOT_A_FILE, path);
+        set_error(store, out, V2_NOT_A_FILE, path);
     } else if (node != NULL && matches(store, change, node, out)) {
-        take_away(store, node, V2_COMPARE_AND_DELETE, path, change->now, out);
+        delete_node(store, node, V2_COMPARE_AND_DELETE, path, change->now, out);
     }
     buf_fini(&cleaned);
 }
 
-/* What one costs, in units of work, most of it for its event. */
+/* Work units of expiring one node, mostly for its event. */
 #define EXPIRY_UNITS ((uint64_t)10)
 
 static bool has_due(const struct v2store *store, int64_t cutoff)
@@ -627,7 +628,7 @@ bool v2store_expire_each(struct v2store *store, int64_t cutoff, int64_t now, uin
             each(ctx, buf_slice(&path));
         }
         store->expired++;
-        take_away(store, node, V2_EXPIRE, buf_slice(&path), now, &out);
+        delete_node(store, node, V2_EXPIRE, buf_slice(&path), now, &out);
         v2_outcome_fini(&out);
     }
     buf_fini(&path);

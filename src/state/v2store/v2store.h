@@ -1,26 +1,22 @@
-/* The v2 store: a tree of directories and files, with the last 1,000 things that happened to it.
+/* The v2 store: a tree of directories and files, with a history of its last 1,000 events.
  *
- * It is a state of its own beside the v3 store. Every etcd since 2.0 keeps it in memory and saves it
- * as one JSON document in each .snap file, whether or not anyone uses the v2 API, because the
- * membership is in it:
+ * It is independent of the v3 store. Every etcd since 2.0 keeps it in memory and saves it as one JSON document in each
+ * .snap file, even if the v2 API is unused, because it holds the membership:
  *
  *   /0   the cluster: its members and its version (state/membership/member.h)
  *   /1   the keys of the v2 API
  *   /2   users and roles of the v2 API
  *
- * Each change gives the tree a new index. Compatibility: the same changes give the same indexes,
- * events and statistics as in etcd 3.4, its slips included, because members of both kinds serve the
- * same clients (test/e2e/v2/v2_differential_test.py).
+ * Each change increments the store's index. Compatibility: the same changes give the same indexes, events and
+ * statistics as in etcd 3.4, including its bugs, because members of both kinds serve the same clients
+ * (test/e2e/v2/v2_differential_test.py).
  *
- * It has no clock. When something expires is said by the entry that expires it; `now` only tells
- * clients how many seconds are left.
+ * The store has no clock. A log entry decides when a node expires; `now` only yields the TTLs that clients see.
  *
- * Ownership: the store owns its nodes and events. An event outlives its place in the history for
- *            who holds a reference.
+ * Ownership: the store owns its nodes and events. A reference keeps an event alive after it leaves the history.
  * Threads:   loop thread only.
- * Cost:      a lookup is one of a hash table for each part of the path. No function recurses:
- *            a long path cannot use up the stack. What takes long with many nodes is done in steps:
- *            images, expiry, and the freeing of what was removed. */
+ * Cost:      one hash lookup per path component. No function recurses, so a long path cannot overflow the stack.
+ *            Images, expiry and the freeing of removed nodes are done in steps. */
 #ifndef STATE_V2STORE_H
 #define STATE_V2STORE_H
 
@@ -32,12 +28,12 @@
 
 struct v2store;
 
-/* Events that are kept. */
+/* The number of events in the history. */
 #define V2_HISTORY 1000
-/* When it expires, of what does not. */
+/* The expiry time of a node that never expires. */
 #define V2_PERMANENT INT64_MIN
 
-/* etcd's codes, of which clients are told (v2_error_text()). */
+/* etcd's error codes, as clients see them. v2_error_text() has their messages. */
 enum v2_error {
     V2_OK = 0,
     V2_KEY_NOT_FOUND = 100,
@@ -61,7 +57,7 @@ enum v2_error {
 };
 /* "Key not found". Static storage. */
 const char *v2_error_text(enum v2_error error);
-/* The HTTP status that goes with it. */
+/* Returns the HTTP status of the error. */
 unsigned v2_error_status(enum v2_error error);
 
 enum v2_action {
@@ -78,21 +74,21 @@ enum v2_action {
 /* "compareAndSwap". Static storage. */
 const char *v2_action_name(enum v2_action action);
 
-/* What an event says of a node, without its children. */
+/* A node as an event describes it, without its children. */
 struct v2_view {
     struct slice value;
     bool has_value;
     bool is_dir;
     int64_t expires_at; /* ns since 1970 */
-    int64_t ttl;        /* s that were left then */
+    int64_t ttl;        /* seconds left at the time of the event */
     uint64_t modified;
     uint64_t created;
 };
 
 struct v2_event {
-    atomic_uint refs; /* an image gives its own back on another thread */
+    atomic_uint refs; /* atomic, because an image may be freed on another thread */
     enum v2_action action;
-    bool is_refresh; /* watchers are not told */
+    bool is_refresh; /* watchers are not notified */
     bool has_prev;
     struct slice key;
     struct v2_view node;
@@ -100,18 +96,17 @@ struct v2_event {
 };
 struct v2_event *v2_event_ref(struct v2_event *event);
 void v2_event_unref(struct v2_event **event); /* safe on NULL */
-/* Something came to be: HTTP says 201. */
+/* Returns true if the event created a node, for HTTP status 201. */
 bool v2_event_creates(const struct v2_event *event);
-/* {"action":"set","node":…,"prevNode":…} as clients get it: without `prefix` before its keys.
- * Appends. */
+/* Appends {"action":"set","node":…,"prevNode":…} as clients see it, with `prefix` removed from its keys. */
 void v2_event_write(const struct v2_event *event, struct slice prefix, struct buf *out);
 
-/* What came of an operation. */
+/* The result of an operation. */
 struct v2_outcome {
     enum v2_error error;
     struct buf cause;       /* of the error; may be empty */
-    uint64_t index;         /* the store's, behind it */
-    struct v2_event *event; /* of a change that was made: a reference */
+    uint64_t index;         /* the store's index after the operation */
+    struct v2_event *event; /* an owned reference, if something changed */
 };
 void v2_outcome_fini(struct v2_outcome *outcome);
 /* {"errorCode":100,"message":"Key not found","cause":"/foo","index":4}. Appends. */
@@ -122,25 +117,25 @@ struct v2store *v2store_new(uint64_t hash_seed);
 /* Frees up to `nodes_max` nodes, and returns true if none is left. Only v2store_drain() and
  * v2store_free() may follow. */
 bool v2store_drain(struct v2store *store, uint64_t nodes_max);
-void v2store_free(struct v2store **store); /* nobody watches any more; safe on NULL */
+void v2store_free(struct v2store **store); /* no watcher may remain; safe on NULL */
 
 /* ---- changes --------------------------------------------------------------------------------- */
 
-/* What a change is to do. All but the path may be zero, but for `expires_at`. */
+/* The arguments of a change. `path` and `expires_at` are required; the other fields may be zero. */
 struct v2_change {
     struct slice path;  /* "/1/foo" */
     struct slice value; /* of a file */
     bool is_dir;
     bool is_recursive;
     bool is_refresh;    /* only the time to live changes */
-    bool is_in_order;   /* create: under the path, named by the index */
+    bool is_in_order;   /* create: an in-order key under the path, named by the index */
     int64_t expires_at; /* ns since 1970, or V2_PERMANENT */
     struct slice prev_value;
     uint64_t prev_index;
     int64_t now; /* ns since 1970 */
 };
 
-/* *out is all zero before, and the caller's v2_outcome_fini() is due after each. */
+/* *out must be zeroed before each call, and released with v2_outcome_fini() afterwards. */
 void v2store_create(struct v2store *store, const struct v2_change *change, struct v2_outcome *out);
 void v2store_set(struct v2store *store, const struct v2_change *change, struct v2_outcome *out);
 void v2store_update(struct v2store *store, const struct v2_change *change, struct v2_outcome *out);
@@ -149,8 +144,8 @@ void v2store_compare_and_swap(struct v2store *store, const struct v2_change *cha
                               struct v2_outcome *out);
 void v2store_compare_and_delete(struct v2store *store, const struct v2_change *change,
                                 struct v2_outcome *out);
-/* Removes what was to expire up to `cutoff`, one after the other, while the budget lasts. False: there is
- * more. Repeated with the same cutoff, after a part or all of it, it leaves the same store. */
+/* Removes the nodes that expire up to `cutoff`, while the budget lasts. Returns false if some remain. Repeating it with
+ * the same cutoff, after a partial or complete run, gives the same store. */
 bool v2store_expire(struct v2store *store, int64_t cutoff, int64_t now, uint64_t *budget);
 /* The same, and calls `each` with the path of every node before it is removed. */
 typedef void v2_expiry_fn(void *ctx, struct slice path);
@@ -163,23 +158,23 @@ struct v2_read {
     struct slice path;
     bool is_recursive;
     bool is_sorted;
-    bool is_hasty;       /* v2store_list(): only what can be copied at once */
-    struct slice prefix; /* that keys are to be without; static storage */
+    bool is_opportunistic; /* v2store_list(): give up unless the image is complete immediately */
+    struct slice prefix;   /* removed from the keys; static storage */
     int64_t now;
 };
-/* Appends {"action":"get","node":…} unless *out says why not. `text` NULL: it is only counted. */
+/* Appends {"action":"get","node":…}, or sets the error in *out. If `text` is NULL, the read is only counted. */
 void v2store_get(struct v2store *store, const struct v2_read *read, struct v2_outcome *out,
                  struct buf *text);
-/* The value of a file; false: there is none at that path. Is not counted. */
+/* Returns the value of a file, or false if there is none at that path. It is not counted in the statistics. */
 bool v2store_value(const struct v2store *store, struct slice path, struct slice *value_out);
 /* The same, counted as a read by a client. */
 bool v2store_read_value(struct v2store *store, struct slice path, struct slice *value_out);
-/* The names in a directory that are not hidden, sorted; none if it is none. Is not counted. The array
- * is the caller's to free, what is in it the store's. */
+/* Returns the sorted names in a directory, without hidden ones; none if the path is not a directory. The caller frees
+ * the array, and the names belong to the store. It is not counted in the statistics. */
 struct slice *v2store_names(const struct v2store *store, struct slice path, size_t *count_out);
 uint64_t v2store_index(const struct v2store *store);
-/* When the next node expires, in ns since 1970; INT64_MAX: none does. It may be one that was removed and
- * is not freed yet. */
+/* Returns when the next node expires, in ns since 1970, or INT64_MAX if none does. That node may be already removed but
+ * not freed yet. */
 int64_t v2store_next_expiry(const struct v2store *store);
 /* The counters, as /v2/stats/store has them. Appends. */
 void v2store_write_stats(const struct v2store *store, struct buf *out);
@@ -188,74 +183,72 @@ void v2store_write_stats(const struct v2store *store, struct buf *out);
 
 struct v2_watched;
 struct v2_watcher;
-/* Called by v2store_tell() only. Watchers may be removed and added in it. */
+/* Called only by v2store_deliver(). It may remove and add watchers. */
 typedef void v2_watch_fn(struct v2_watcher *watcher, const struct v2_event *event);
 
-/* Embedded by who watches. */
+/* Embedded in its owner, which sets the first three fields. */
 struct v2_watcher {
     v2_watch_fn *on_event;
     bool is_recursive;
     bool is_stream; /* else the first event is the last */
 
-    /* The store's. */
+    /* The remaining fields are private to the store. */
     uint64_t since;
-    struct v2_watched *at; /* NULL: it gets nothing more than what has queued */
+    struct v2_watched *at; /* NULL if only the queued events remain */
     struct list link;
-    struct list told; /* on the list of those with events */
+    struct list pending; /* in v2_hub.pending while events are queued */
     struct v2_event **events;
     size_t count;
     size_t cap;
 };
 
-/* Watches a path as Go's path.Clean() leaves it, from `since` on; 0: from now on. What has happened already comes with the next v2store_tell().
- * Compatibility: a stream that finds its first event in the history gets no other. V2_EVENT_CLEARED:
- * the history begins later. */
+/* Watches a clean path (Go's path.Clean()) from index `since`, or from now if it is 0. A matching past event is
+ * delivered by the next v2store_deliver(). Compatibility: a stream that finds its first event in the history gets no
+ * other. Fails with V2_EVENT_CLEARED if the history begins after `since`. */
 void v2store_watch(struct v2store *store, struct slice path, uint64_t since,
                    struct v2_watcher *watcher, struct v2_outcome *out);
 /* Safe on a watcher that is not in the store any more. */
 void v2store_unwatch(struct v2store *store, struct v2_watcher *watcher);
-/* Calls back for all that has happened since the last call. */
-void v2store_tell(struct v2store *store);
-/* Moves watchers, and those that wait for an image, to another store, which has taken the place of
- * this one. */
+/* Calls the watchers with all events that have been queued since the last call. */
+void v2store_deliver(struct v2store *store);
+/* Moves the watchers, and the images that are waited for, to the store that replaces this one. */
 void v2store_move_watchers(struct v2store *from, struct v2store *to);
 
 /* ---- images ---------------------------------------------------------------------------------- */
 
-/* The store, or a part of it, as it was at one moment. It shares the values, and goes on without the
- * store. A small one is whole at once. Another is copied by v2store_step(), until when the store should
- * not change: a change copies the rest first, at 0.1 us a node.
+/* A point-in-time copy of the store or of a subtree. It shares the values, and can outlive the store. A small image is
+ * complete ("whole") immediately. A large one is copied by v2store_step(). The store should not change meanwhile,
+ * because a change first copies the rest, at 0.1 us per node.
  *
- * Threads:   made and waited for on the loop; once it is whole, written and freed on any. */
+ * Threads: created and waited for on the loop; once complete, written and freed on any thread. */
 struct v2_image;
 /* An image of the whole store: its text is the document that etcd 3.4 saves. */
 struct v2_image *v2store_image(struct v2store *store);
-/* An image of what a client reads: its text is what v2store_get() gives. NULL: *out says why;
- * V2_OK: it is large, and the read hasty. */
+/* Returns an image for a client's read; its text is that of v2store_get(). Returns NULL with the error in *out, or with
+ * V2_OK if the image is large and read->is_opportunistic is set. */
 struct v2_image *v2store_list(struct v2store *store, const struct v2_read *read,
                               struct v2_outcome *out);
-/* Is the image whole, and its text made in less than a millisecond? An image of a file always
- * is. */
+/* Returns true if the image is complete and its text takes less than a millisecond to write, as that of a file always
+ * does. */
 bool v2_image_is_small(const struct v2_image *image);
-/* `whole` is called once, by v2store_step(), unless the image is freed before. */
+/* v2store_step() calls `whole` once when the image is complete, unless it is freed first. */
 typedef void v2_image_fn(void *ctx);
 void v2store_when_whole(struct v2store *store, struct v2_image *image, v2_image_fn *whole,
                         void *ctx);
-/* The next `len` bytes of the text, or some more. Appends. True: that was the end. */
+/* Appends the next `len` bytes of the text, or slightly more. Returns true at the end. */
 bool v2_image_write(struct v2_image *image, size_t len, struct buf *out);
 void v2_image_free(struct v2_image **image); /* safe on NULL */
 
-/* Is an image not whole yet? */
-bool v2store_is_copied(const struct v2store *store);
-/* Copies images, and frees what was removed, while the budget lasts. True: there is more. */
+/* Returns true while any image is still being copied. */
+bool v2store_is_copying(const struct v2store *store);
+/* Copies images and frees removed nodes while the budget lasts. Returns true if work remains. */
 bool v2store_step(struct v2store *store, uint64_t *budget);
 
 /* ---- the document ---------------------------------------------------------------------------- */
 
 /* The whole store as JSON, as etcd 3.4 saves it. Appends. Takes a second for a million nodes. */
 void v2store_save(struct v2store *store, struct buf *out);
-/* Fills a new store from such a document. ERR_CORRUPT with a sentence; the store is then good for
- * nothing but v2store_free(). */
+/* Fills a new store from such a document. After ERR_CORRUPT the store can only be freed. */
 FALLIBLE v2store_recover(struct v2store *store, struct slice text, struct errbuf *why);
 
 #endif

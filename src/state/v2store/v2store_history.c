@@ -1,11 +1,10 @@
-/* What has happened, and who wants to know.
+/* The event history and the watchers of the v2 store.
  *
- * An event is told to who watches its key; to who watches a directory that it is in, and everything
- * below it; and, when something goes, to who watches what goes with it. What is hidden (a part of the
- * path begins with '_') is not told to who watches a directory above it.
+ * An event goes to the watchers of its key, to the recursive watchers of the directories above it, and, for a removal,
+ * to the watchers of the nodes removed with it. A hidden key (a path component begins with '_') is not reported to
+ * watchers of a directory above that component.
  *
- * A watcher's events queue until v2store_tell(), which is called between two turns' work: nobody is
- * called back from inside a change. */
+ * Events are queued until v2store_deliver(), so that no callback runs inside a change. */
 #include "state/v2store/v2store_priv.h"
 
 #include "base/digest.h"
@@ -23,7 +22,7 @@ static uint8_t *keep(uint8_t *at, struct slice *bytes)
     return at + bytes->len;
 }
 
-/* One allocation, with all bytes behind it. */
+/* The event and its key and values share one allocation. */
 struct v2_event *v2_event__new(enum v2_action action, struct slice key, const struct v2_view *node,
                                const struct v2_view *prev)
 {
@@ -105,16 +104,16 @@ static bool concerns(const struct v2_event *event, struct slice path, bool is_re
 {
     bool removes = event->action == V2_DELETE || event->action == V2_EXPIRE;
     return slice_eq(event->key, path) || (is_recursive && is_inside(event->key, path)) ||
-           /* As etcd: "/foobar" goes with "/foo" here. */
+           /* As etcd: a plain prefix match, so removing "/foo" also matches "/foobar". */
            (removes && event->has_prev && event->prev.is_dir && slice_starts(path, event->key));
 }
 
 /* The first event from `index` on that concerns the path, or NULL. */
-static struct v2_event *look_back(const struct v2_history *history, struct slice path,
-                                  bool is_recursive, uint64_t index)
+static struct v2_event *find_in_history(const struct v2_history *history, struct slice path,
+                                        bool is_recursive, uint64_t index)
 {
     uint64_t at = index - history->start_index;
-    /* Each event has the next index, but for a document that says otherwise. */
+    /* Events have consecutive indexes, unless a loaded document had gaps. */
     if (at >= history->count || event_at(history, (size_t)at)->node.modified != index) {
         at = 0;
     }
@@ -187,12 +186,12 @@ static void watched_remove(struct v2store *store, struct v2_watcher *watcher)
 static void queue(struct v2store *store, struct v2_watcher *watcher, struct v2_event *event)
 {
     *ARRAY_PUSH(watcher->events, watcher->count, watcher->cap) = v2_event_ref(event);
-    if (list_empty(&watcher->told)) {
-        list_add_tail(&store->hub.told, &watcher->told);
+    if (list_empty(&watcher->pending)) {
+        list_add_tail(&store->hub.pending, &watcher->pending);
     }
 }
 
-/* Is the key hidden from who watches `path`, a directory above it? */
+/* Returns true if the key is hidden from a watcher of `path`, a directory above it. */
 static bool is_hidden(struct slice path, struct slice key)
 {
     for (size_t i = path.len; i < key.len; i++) {
@@ -203,7 +202,8 @@ static bool is_hidden(struct slice path, struct slice key)
     return false;
 }
 
-static void notify(struct v2store *store, struct v2_event *event, struct slice path, bool is_gone)
+static void notify(struct v2store *store, struct v2_event *event, struct slice path,
+                   bool is_removed)
 {
     struct v2_watched *watched = find_watched(store, path);
     bool is_own = slice_eq(event->key, path);
@@ -217,11 +217,11 @@ static void notify(struct v2store *store, struct v2_event *event, struct slice p
     for (struct list *link = watched->watchers.next; left > 0; left--) {
         struct v2_watcher *watcher = CONTAINER_OF(link, struct v2_watcher, link);
         link = link->next;
-        if ((watcher->is_recursive || is_own || is_gone) &&
+        if ((watcher->is_recursive || is_own || is_removed) &&
             event->node.modified >= watcher->since) {
             queue(store, watcher, event);
             if (!watcher->is_stream) {
-                watched_remove(store, watcher); /* may free `watched` with its last */
+                watched_remove(store, watcher); /* frees `watched` with its last watcher */
             }
         }
     }
@@ -241,7 +241,7 @@ void v2_hub__notify(struct v2store *store, struct v2_event *event)
     }
 }
 
-/* The next node in or below `top`, parents first; NULL: that was the last. */
+/* Returns the next node of the subtree `top` in preorder, or NULL after the last. */
 static const struct v2_node *next_below(const struct v2_node *top, const struct v2_node *node)
 {
     if (node->is_dir && !list_empty(&node->children)) {
@@ -278,9 +278,10 @@ static void add_if_inside(void *ctx, struct linmap_node *link)
     }
 }
 
-/* Tells the watchers at and below a removed directory. Walks over the removed nodes or over the
+/* Notifies the watchers at and below a removed directory. Walks over the removed nodes or over the
  * watched paths, whichever are fewer. */
-void v2_hub__notify_gone(struct v2store *store, struct v2_event *event, const struct v2_node *top)
+void v2_hub__notify_removed(struct v2store *store, struct v2_event *event,
+                            const struct v2_node *top)
 {
     size_t watched = store->hub.paths.count;
     struct buf path = {0};
@@ -292,7 +293,7 @@ void v2_hub__notify_gone(struct v2store *store, struct v2_event *event, const st
                                 .found = mem_array(watched, sizeof(search.found[0]))};
         linmap_each(&store->hub.paths, add_if_inside, &search);
         for (size_t i = 0; i < search.count; i++) {
-            buf_reset(&path); /* its own may go with its last watcher */
+            buf_reset(&path); /* copied, because notify() may free the original */
             buf_append_slice(&path, path_of(search.found[i]));
             if (v2store__find(store, buf_slice(&path)) != NULL) {
                 notify(store, event, buf_slice(&path), true);
@@ -322,13 +323,14 @@ void v2store_watch(struct v2store *store, struct slice path, uint64_t since,
         return;
     }
     list_init(&watcher->link);
-    list_init(&watcher->told);
+    list_init(&watcher->pending);
     watcher->since = from;
     watcher->at = NULL;
     watcher->events = NULL;
     watcher->count = watcher->cap = 0;
-    struct v2_event *event =
-        from > history->last_index ? NULL : look_back(history, path, watcher->is_recursive, from);
+    struct v2_event *event = from > history->last_index
+                                 ? NULL
+                                 : find_in_history(history, path, watcher->is_recursive, from);
     if (event != NULL) {
         queue(store, watcher, event);
     } else {
@@ -349,23 +351,23 @@ static void drop_events(struct v2_watcher *watcher)
 void v2store_unwatch(struct v2store *store, struct v2_watcher *watcher)
 {
     watched_remove(store, watcher);
-    list_del(&watcher->told);
+    list_del(&watcher->pending);
     drop_events(watcher);
 }
 
-/* The callee may remove the watcher, and free it: its events are taken from it first. */
-void v2store_tell(struct v2store *store)
+/* The callback may remove and free the watcher, so the watcher is updated before the call. */
+void v2store_deliver(struct v2store *store)
 {
-    for (struct list *link = list_pop(&store->hub.told); link != NULL;
-         link = list_pop(&store->hub.told)) {
-        struct v2_watcher *watcher = CONTAINER_OF(link, struct v2_watcher, told);
+    for (struct list *link = list_pop(&store->hub.pending); link != NULL;
+         link = list_pop(&store->hub.pending)) {
+        struct v2_watcher *watcher = CONTAINER_OF(link, struct v2_watcher, pending);
         struct v2_event *event = watcher->events[0];
         v2_watch_fn *on_event = watcher->on_event;
         watcher->count--;
         if (watcher->count > 0) {
             memmove(watcher->events, watcher->events + 1,
                     watcher->count * sizeof(watcher->events[0]));
-            list_add_tail(&store->hub.told, &watcher->told);
+            list_add_tail(&store->hub.pending, &watcher->pending);
         } else {
             drop_events(watcher);
         }
@@ -385,7 +387,7 @@ void v2store_move_watchers(struct v2store *from, struct v2store *to)
         linmap_remove(&from->hub.paths, link);
         linmap_insert(&to->hub.paths, link);
     }
-    list_splice(&to->hub.told, &from->hub.told);
+    list_splice(&to->hub.pending, &from->hub.pending);
     to->hub.count = from->hub.count;
     from->hub.count = 0;
 }
@@ -393,12 +395,12 @@ void v2store_move_watchers(struct v2store *from, struct v2store *to)
 void v2_hub__init(struct v2store *store)
 {
     linmap_init(&store->hub.paths, hash_watched, store);
-    list_init(&store->hub.told);
+    list_init(&store->hub.pending);
 }
 
 void v2_hub__fini(struct v2store *store)
 {
     ASSERT(store->hub.count == 0);
-    ASSERT(list_empty(&store->hub.told));
+    ASSERT(list_empty(&store->hub.pending));
     linmap_fini(&store->hub.paths);
 }

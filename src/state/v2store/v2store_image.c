@@ -1,17 +1,15 @@
-/* An image: the store as of one moment, or a directory of it. Its texts: v2store_image_text.c.
+/* Copies an image: a point-in-time view of the store or of a directory. v2store_image_text.c writes it as JSON.
  *
- * It has a row for each node: first the top, then what is in each directory, in the order of the
- * directories' rows. To copy a row takes a fifth of the time that its text takes, and the text can be
- * made on another thread.
+ * An image has a row for each node, in breadth-first order. Copying a row takes a fifth of the time of writing its
+ * text, and the text can be written on another thread.
  *
- * Rows are copied in steps. The store has to stay as it is until the last one: a change that comes
- * before copies the rest at once (v2store__end_copies()), so an image is right even where a caller
- * does not hold changes back. */
+ * Rows are copied in steps, and the store must not change before the last one. A change therefore first copies the rest
+ * (v2store__end_copies()), so an image is correct even if the caller does not delay changes. */
 #include "state/v2store/v2store_priv.h"
 
-/* Copied when the image is made: most images are no larger. */
+/* Rows that are copied when the image is created. Most images are no larger. */
 #define FIRST_ROWS ((uint64_t)1000)
-/* Up to FIRST_ROWS rows and this number of bytes, an answer is made at once: some 0.3 ms. */
+/* A response of up to FIRST_ROWS rows and this many bytes is written immediately, in about 0.3 ms. */
 #define SMALL_BYTES ((size_t)64 << 10)
 
 /* ---- copying --------------------------------------------------------------------------------- */
@@ -41,7 +39,7 @@ static bool is_entered(const struct v2_image *image, size_t at)
     return image->rows[at].is_dir && (at == 0 || image->is_recursive);
 }
 
-/* The children of row `copied`, from `next_child` on. False: the budget ends. */
+/* Copies the children of row `copied`, starting at `next_child`. Returns false if the budget runs out. */
 static bool copy_children(struct v2_image *image, uint64_t *budget)
 {
     size_t parent = image->copied;
@@ -67,7 +65,7 @@ static bool copy_children(struct v2_image *image, uint64_t *budget)
     return true;
 }
 
-/* True: the image is whole. */
+/* Returns true when the image is complete. */
 static bool copy(struct v2_image *image, uint64_t *budget)
 {
     while (image->copied < image->count) {
@@ -93,7 +91,7 @@ static struct v2_image *begin(struct v2store *store, const struct v2_node *top)
     return image;
 }
 
-/* The first step, and a place among those that go on. */
+/* Copies the first rows, and queues the image for v2store_step() if more remain. */
 static void copy_first(struct v2_image *image)
 {
     uint64_t budget = FIRST_ROWS;
@@ -135,8 +133,8 @@ struct v2_image *v2store_list(struct v2store *store, const struct v2_read *read,
         v2_node__path(top, &image->path);
     }
     copy_first(image);
-    if (read->is_hasty && !image->is_whole) {
-        store->stats[V2_STAT_GET][0]--; /* it is counted when it comes again */
+    if (read->is_opportunistic && !image->is_whole) {
+        store->stats[V2_STAT_GET][0]--; /* the retry will be counted */
         v2_image_free(&image);
     }
     return image;
@@ -159,7 +157,7 @@ bool v2_image_is_small(const struct v2_image *image)
             (image->count <= FIRST_ROWS && image->value_bytes + image->names.len <= SMALL_BYTES));
 }
 
-bool v2store_is_copied(const struct v2store *store)
+bool v2store_is_copying(const struct v2store *store)
 {
     return store->copies > 0;
 }
@@ -189,7 +187,7 @@ bool v2store__continue_copies(struct v2store *store, uint64_t *budget)
     return false;
 }
 
-/* ---- ends ------------------------------------------------------------------------------------ */
+/* ---- freeing --------------------------------------------------------------------------------- */
 
 void v2_image_free(struct v2_image **image)
 {

@@ -1,11 +1,11 @@
-/* What is written of an image, in pieces: the answer to a client, or the document of a .snap file:
+/* Writes an image as JSON, in pieces: either a response to a client, or the document of a .snap file, which is
  *
  *   {"Root": node, "WatcherHub": {"EventHistory": {"Queue": {"Events": [1000], "Size", "Front",
  *    "Back", "Capacity"}, "StartIndex", "LastIndex"}}, "CurrentIndex": n, "Stats": …,
  *    "CurrentVersion": 2}
  *   node: {"Path", "CreatedIndex", "ModifiedIndex", "ExpireTime", "Value", "Children"}
  *
- * There a file has no children (null); a directory has an object of them, sorted by their names. */
+ * "Children" is null for a file, and an object sorted by name for a directory. */
 #include "state/v2store/v2store_priv.h"
 
 #include "base/text/gotime.h"
@@ -24,7 +24,7 @@ struct v2_written {
     struct child *children;
     size_t count;
     size_t next;
-    size_t path_len; /* of its path */
+    size_t path_len; /* length of the directory's path */
 };
 
 /* ---- one node -------------------------------------------------------------------------------- */
@@ -34,8 +34,9 @@ static struct slice path_of(const struct v2_image *image)
     return image->path.len == 0 ? SLICE("/") : buf_slice(&image->path);
 }
 
-/* Up to where the children of a directory begin. */
-static void write_saved(const struct v2_image *image, const struct v2_row *row, struct buf *out)
+/* Writes a node in the document's format; for a directory, only the part before its children. */
+static void write_document_node(const struct v2_image *image, const struct v2_row *row,
+                                struct buf *out)
 {
     buf_append_str(out, "{\"Path\":");
     json_append_string(out, path_of(image));
@@ -52,7 +53,8 @@ static void write_saved(const struct v2_image *image, const struct v2_row *row, 
     buf_append_str(out, row->is_dir ? ",\"Children\":{" : ",\"Children\":null}");
 }
 
-static void write_told(const struct v2_image *image, const struct v2_row *row, struct buf *out)
+static void write_response_head(const struct v2_image *image, const struct v2_row *row,
+                                struct buf *out)
 {
     struct v2_view view = {
         .value = row->is_dir ? SLICE_EMPTY : v2_value__slice(row->value),
@@ -61,10 +63,10 @@ static void write_told(const struct v2_image *image, const struct v2_row *row, s
         .expires_at = row->expires_at,
         .ttl = v2_ttl(row->expires_at, image->now),
     };
-    v2_view__write_head(out, v2_without(path_of(image), image->prefix), &view);
+    v2_view__write_head(out, v2_trim_prefix(path_of(image), image->prefix), &view);
 }
 
-static void end_told(const struct v2_row *row, struct buf *out)
+static void write_response_tail(const struct v2_row *row, struct buf *out)
 {
     struct v2_view view = {.modified = row->modified, .created = row->created};
     v2_view__write_tail(out, &view);
@@ -93,22 +95,22 @@ static void enter(struct v2_image *image, const struct v2_row *dir)
     image->levels[image->depth++] = level;
 }
 
-/* The node whose path is image->path; of a directory with children, all before them. */
+/* Writes the node whose path is image->path; for a directory with children, only the part before them. */
 static void write_row(struct v2_image *image, const struct v2_row *row, struct buf *out)
 {
     if (image->is_document) {
-        write_saved(image, row, out);
+        write_document_node(image, row, out);
         if (row->is_dir) {
             enter(image, row);
         }
         return;
     }
-    write_told(image, row, out);
+    write_response_head(image, row, out);
     if (row->child_count > 0) {
         buf_append_str(out, ",\"nodes\":[");
         enter(image, row);
     } else {
-        end_told(row, out);
+        write_response_tail(row, out);
     }
 }
 
@@ -119,7 +121,7 @@ static void leave(struct v2_image *image, struct buf *out)
         buf_append_str(out, "}}");
     } else {
         buf_append_byte(out, ']');
-        end_told(level->dir, out);
+        write_response_tail(level->dir, out);
     }
     mem_free(level->children);
 }

@@ -7,7 +7,7 @@
 #include "base/linmap.h"
 #include "base/mem.h"
 
-/* Never changes, so that an image shares it, also on another thread. */
+/* An immutable value, which images share, also on other threads. */
 struct v2_value {
     atomic_size_t refs;
     size_t len;
@@ -32,7 +32,7 @@ struct v2_node {
     uint64_t modified;
     int64_t expires_at;
     union {
-        struct list children; /* in the order of their coming */
+        struct list children; /* in order of insertion */
         struct v2_value *value;
     };
     uint32_t name_len;
@@ -57,7 +57,7 @@ struct v2_history {
     struct v2_event *events[V2_HISTORY];
     size_t first;
     size_t count;
-    uint64_t start_index; /* of the oldest event; of a document without any, what it says */
+    uint64_t start_index; /* of the oldest event; without events, as loaded from the document */
     uint64_t last_index;
 };
 
@@ -71,8 +71,8 @@ struct v2_watched {
 
 struct v2_hub {
     struct linmap paths;
-    struct list told; /* watchers with events, in the order of the first */
-    size_t count;     /* watchers */
+    struct list pending; /* watchers with queued events, oldest first */
+    size_t count;        /* watchers */
 };
 
 struct v2store {
@@ -85,10 +85,10 @@ struct v2store {
     uint64_t expired;
     struct v2_history history;
     struct v2_hub hub;
-    struct list images;  /* that are not whole, or whose owner is to be told that they are */
-    size_t copies;       /* images that are not whole */
-    struct list removed; /* by `siblings`: nodes that are gone with all below them, to be freed */
-    struct v2_node *freed_next; /* in the first of them; NULL: none has been begun */
+    struct list images;         /* incomplete, or with a completion callback that is due */
+    size_t copies;              /* the number of incomplete images */
+    struct list removed;        /* removed subtrees that are not freed yet, linked by `siblings` */
+    struct v2_node *freed_next; /* position in the first of them; NULL at its start */
 };
 
 /* v2store.c */
@@ -97,21 +97,21 @@ struct v2_node *v2_node__new(struct v2store *store, struct v2_node *parent, stru
 void v2_node__make_dir(struct v2_node *node);
 void v2_node__set_value(struct v2_node *node, struct slice value);
 void v2_node__set_expiry(struct v2store *store, struct v2_node *node, int64_t expires_at);
-/* Removes a node with all below it, of which a large part is freed later; watchers are not told. */
+/* Removes a node and its subtree, without notifying watchers. A large subtree is freed later. */
 void v2_node__remove(struct v2store *store, struct v2_node *node);
 struct v2_node *v2_node__child(const struct v2store *store, const struct v2_node *parent,
                                struct slice name);
-/* Appends; of the root: "/". */
+/* Appends the node's path, which is "/" for the root. */
 void v2_node__path(const struct v2_node *node, struct buf *out);
 /* The time to live in seconds, as etcd rounds it. */
 int64_t v2_ttl(int64_t expires_at, int64_t now);
 /* The node at a clean path, or NULL. */
 const struct v2_node *v2store__find(const struct v2store *store, struct slice path);
-/* Counts the read. NULL: *out says why not. */
+/* Finds a node and counts the read. Returns NULL with the error in *out. */
 struct v2_node *v2store__find_to_read(struct v2store *store, struct slice path,
                                       struct v2_outcome *out);
 
-/* v2store_image.c */
+/* v2store_image.c: a node of an image. */
 struct v2_row {
     uint64_t created;
     uint64_t modified;
@@ -136,20 +136,20 @@ struct v2_image {
     size_t cap;
     size_t value_bytes;
     struct buf names;
-    bool is_document;  /* else an answer: without what is hidden */
-    bool is_recursive; /* else the top's children are the last */
+    bool is_document;  /* otherwise a response, which omits hidden nodes */
+    bool is_recursive; /* otherwise only the top and its children */
     bool is_sorted;
 
-    /* While it is copied. */
+    /* State of the copying. */
     struct list link;      /* store->images */
     struct v2store *store; /* not to be used once it is whole */
-    size_t copied;         /* rows whose children have rows, too */
+    size_t copied;         /* rows whose children are copied */
     const struct list *next_child;
     bool is_whole;
     v2_image_fn *whole; /* NULL: nothing waits */
     void *ctx;
 
-    /* Only in an answer. */
+    /* Only for a response. */
     struct slice prefix;
     int64_t now;
     /* Only in a document. */
@@ -157,15 +157,15 @@ struct v2_image {
     uint64_t index;
     struct buf stats;
 
-    /* The text under way. */
-    struct buf path; /* of the directory that is being written; first, the top's, "" for the root */
+    /* State of the writing. */
+    struct buf path; /* of the current node; "" for the root */
     struct v2_written *levels;
     size_t depth;
     size_t level_cap;
     bool has_begun;
 };
 
-/* Copies at once what is not copied yet: before each change of the store. */
+/* Completes all images immediately. Call it before each change of the store. */
 void v2store__end_copies(struct v2store *store);
 /* True: there is more to do. */
 bool v2store__continue_copies(struct v2store *store, uint64_t *budget);
@@ -173,7 +173,7 @@ bool v2store__continue_copies(struct v2store *store, uint64_t *budget);
 /* v2store_image_text.c */
 void v2_image__end_text(struct v2_image *image);
 
-/* v2store_walk.c: a tree without recursion. A level is one directory's nodes. */
+/* v2store_walk.c: iterates over a tree without recursion. A level holds the children of one directory. */
 struct v2_level {
     struct v2_node **nodes;
     size_t count;
@@ -184,11 +184,12 @@ struct v2_walk {
     size_t depth;
     size_t cap;
     bool is_sorted;
-    bool has_hidden; /* those whose name begins with '_', too */
+    bool has_hidden; /* includes names that begin with '_' */
 };
-/* False: nothing is in it, and it was not entered. */
+/* Descends into `dir`. Returns false, and does not descend, if it has no visible children. */
 bool v2_walk__enter(struct v2_walk *walk, const struct v2_node *dir);
-/* NULL: none is left on this level, and it was left. *is_first: the first on its level. */
+/* Returns the next node of the current level, and sets *is_first for its first. At the end it leaves the level and
+ * returns NULL. */
 struct v2_node *v2_walk__next(struct v2_walk *walk, bool *is_first);
 void v2_walk__fini(struct v2_walk *walk);
 
@@ -200,22 +201,23 @@ void v2_history__add(struct v2_history *history, struct v2_event *event);
 void v2_history__fini(struct v2_history *history);
 void v2_hub__init(struct v2store *store);
 void v2_hub__fini(struct v2store *store);
-/* Tells those who watch the event's key or what it is in. */
+/* Queues the event for the watchers of its key and of the directories above it. */
 void v2_hub__notify(struct v2store *store, struct v2_event *event);
-/* Tells those who watch `top` or anything below it, which goes with the event's key. */
-void v2_hub__notify_gone(struct v2store *store, struct v2_event *event, const struct v2_node *top);
+/* Queues the event for the watchers of `top` and of the nodes below it, which the event removes. */
+void v2_hub__notify_removed(struct v2store *store, struct v2_event *event,
+                            const struct v2_node *top);
 
 /* v2store_text.c */
-/* {"key":…,"value":… and, behind the nodes of a directory, "modifiedIndex":…}. */
+/* The head is {"key":…,"value":… and the tail "modifiedIndex":…}. A directory's nodes go in between. */
 void v2_view__write_head(struct buf *out, struct slice key, const struct v2_view *view);
 void v2_view__write_tail(struct buf *out, const struct v2_view *view);
-/* `text` without a prefix that it may have. */
-struct slice v2_without(struct slice text, struct slice prefix);
+/* Returns `text` without `prefix`, if it has it. */
+struct slice v2_trim_prefix(struct slice text, struct slice prefix);
 /* Writes an event as a document has it. */
 void v2_event__save(const struct v2_event *event, struct buf *out);
-/* "getsSuccess", … at 2 * enum v2_stat, and behind each that of its failures. */
+/* Returns the name of a counter, such as "getsSuccess": successes are at 2 * enum v2_stat, and failures after them. */
 const char *v2_stat__name(size_t at);
-/* The same in the order of a document. */
+/* The order of the counters in a document. */
 extern const enum v2_stat v2_stat__order[V2_STAT_COUNT];
 
 static inline struct slice v2_node__name_of(const struct v2_node *node)

@@ -1,5 +1,5 @@
-/* The document of a .snap file becomes a store: v2store_image.c has its form. It may come from any
- * etcd, in any order of its members, and be of any size. */
+/* Loads the store from the JSON document of a .snap file; v2store_image_text.c describes the format. The document may
+ * come from any etcd release, have its fields in any order, and be of any size. */
 #include "state/v2store/v2store_priv.h"
 
 #include "base/text/gotime.h"
@@ -7,7 +7,7 @@
 
 #define ZERO_TIME "0001-01-01T00:00:00Z"
 
-/* A time that 64 bits of nanoseconds do not reach is as far as they do. */
+/* Times beyond the range of 64-bit nanoseconds are clamped. */
 static FALLIBLE read_time(struct slice text, int64_t *out)
 {
     if (text.len == 0 || slice_eq_str(text, ZERO_TIME)) {
@@ -45,13 +45,13 @@ static FALLIBLE read_field(struct tree_reader *reader, struct v2_node *node, str
     } else if (slice_eq_str(name, "Value") && !node->is_dir) {
         v2_node__set_value(node, json_reader_string(json));
     } else {
-        json_reader_skip(json); /* "Path", which its place tells */
+        json_reader_skip(json); /* such as "Path", which the position implies */
     }
     return ERR_OK;
 }
 
-/* Adds a child. Of two with the same name the last one counts, as in Go: they come of names that
- * were no UTF-8. */
+/* Adds a child. Of two with the same name the last one wins, as in Go. Duplicates result from names that were not valid
+ * UTF-8. */
 static FALLIBLE add_child(struct tree_reader *reader, struct v2_node *parent, struct slice name,
                           struct v2_node **out)
 {
@@ -68,8 +68,8 @@ static FALLIBLE add_child(struct tree_reader *reader, struct v2_node *parent, st
     return ERR_OK;
 }
 
-/* What is read-only does not expire either, whatever a document says. */
-static bool is_lasting(const struct v2_node *node)
+/* Returns true for /, /0 and /1, which never expire, whatever the document says. */
+static bool is_permanent(const struct v2_node *node)
 {
     return node->parent == NULL || (node->parent->parent == NULL &&
                                     (strcmp(node->name, "0") == 0 || strcmp(node->name, "1") == 0));
@@ -86,8 +86,7 @@ static FALLIBLE check_tree(const struct v2store *store, struct errbuf *why)
                           "space is missing");
 }
 
-/* Reads the tree without recursion: `node` is the one whose members are read, or, while
- * `is_inside`, the directory whose children are. */
+/* Reads the tree without recursion. The fields of `node` are being read, or its children while `is_inside` is set. */
 static FALLIBLE read_tree(struct tree_reader *reader)
 {
     struct json_reader *json = reader->json;
@@ -98,7 +97,7 @@ static FALLIBLE read_tree(struct tree_reader *reader)
     while (node != NULL) {
         bool has_more = json_reader_member(json, &name);
         if (json->what != NULL) {
-            return ERR_OK; /* the caller's json_reader_finish() says what is wrong */
+            return ERR_OK; /* the caller's json_reader_finish() reports the error */
         }
         if (is_inside && has_more) {
             TRY(add_child(reader, node, name, &node));
@@ -108,7 +107,7 @@ static FALLIBLE read_tree(struct tree_reader *reader)
             is_inside = false;
         } else if (!has_more) {
             v2_node__set_expiry(reader->store, node,
-                                is_lasting(node) ? V2_PERMANENT : node->expires_at);
+                                is_permanent(node) ? V2_PERMANENT : node->expires_at);
             node = node->parent;
             is_inside = true;
         } else if (slice_eq_str(name, "Children") && json_reader_peek(json) == '{') {
@@ -124,7 +123,7 @@ static FALLIBLE read_tree(struct tree_reader *reader)
 
 /* ---- the history ----------------------------------------------------------------------------- */
 
-/* A view whose bytes are kept here, since the reader forgets them. */
+/* A view with copies of its key and value, because the JSON reader reuses its buffer. */
 struct kept_view {
     struct v2_view view;
     struct buf key;
@@ -225,7 +224,7 @@ static FALLIBLE read_event(struct json_reader *json, struct v2_event **out, stru
     return err;
 }
 
-/* The events of the ring in the order of the document, which the ring's front divides. */
+/* The event ring as the document stores it. The oldest event is at `front`. */
 struct ring {
     struct v2_event **events;
     size_t count;
@@ -257,8 +256,8 @@ static FALLIBLE read_ring(struct json_reader *json, struct ring *ring, struct er
     return ERR_OK;
 }
 
-/* Into a ring of ours, which may be smaller. */
-static FALLIBLE turn_ring(struct v2_history *history, const struct ring *ring, struct errbuf *why)
+/* Adds the ring's events, oldest first, to the history, which may be smaller. */
+static FALLIBLE load_ring(struct v2_history *history, const struct ring *ring, struct errbuf *why)
 {
     if (ring->size > ring->count || (ring->size > 0 && ring->front >= ring->count)) {
         return errf(why, ERR_CORRUPT,
@@ -297,7 +296,7 @@ static FALLIBLE read_history(struct json_reader *json, struct v2_history *histor
         }
     }
     if (err == ERR_OK && json->what == NULL) {
-        err = turn_ring(history, &ring, why);
+        err = load_ring(history, &ring, why);
         if (ring.size == 0) {
             history->start_index = start_index;
             history->last_index = last_index;

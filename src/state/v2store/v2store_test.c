@@ -239,7 +239,7 @@ static enum v2_error watch(struct v2store *store, struct seen *seen, const char 
 
 static void saw(struct v2store *store, struct seen *seen, const char *wanted)
 {
-    v2store_tell(store);
+    v2store_deliver(store);
     assert_string_equal(buf_cstr(&seen->text), wanted);
     buf_reset(&seen->text);
 }
@@ -430,10 +430,10 @@ TEST(v2store, a_listing_is_of_one_moment_whatever_changes)
     struct v2_image *image = v2store_list(store, &read, &outcome);
     v2store_when_whole(store, image, count_call, &calls);
     assert_true(v2store_step(store, &budget));
-    assert_true(v2store_is_copied(store));
+    assert_true(v2store_is_copying(store));
     DO(store, delete, "/1/big/k4000");
     DO(store, set, "/1/big/new");
-    assert_false(v2store_is_copied(store));
+    assert_false(v2store_is_copying(store));
     assert_int_equal(calls, 0);
     budget = 100;
     assert_false(v2store_step(store, &budget));
@@ -443,7 +443,7 @@ TEST(v2store, a_listing_is_of_one_moment_whatever_changes)
     assert_true(slice_eq(buf_slice(&text), buf_slice(&wanted)));
     v2_image_free(&image);
 
-    read.is_hasty = true;
+    read.is_opportunistic = true;
     assert_null(v2store_list(store, &read, &outcome));
     assert_int_equal(outcome.error, V2_OK);
     v2_outcome_fini(&outcome);

@@ -1,4 +1,4 @@
-/* What clients are told, in JSON. */
+/* The JSON that clients of the v2 API receive: errors, events and statistics. */
 #include "state/v2store/v2store_priv.h"
 
 #include "base/text/gotime.h"
@@ -61,14 +61,14 @@ unsigned v2_error_status(enum v2_error error)
     return errors[error_row(error)].status;
 }
 
-struct slice v2_without(struct slice text, struct slice prefix)
+struct slice v2_trim_prefix(struct slice text, struct slice prefix)
 {
     return slice_starts(text, prefix) ? slice_skip(text, prefix.len) : text;
 }
 
 void v2_outcome_write_error(const struct v2_outcome *outcome, struct slice prefix, struct buf *out)
 {
-    struct slice cause = v2_without(buf_slice(&outcome->cause), prefix);
+    struct slice cause = v2_trim_prefix(buf_slice(&outcome->cause), prefix);
     buf_printf(out, "{\"errorCode\":%d,\"message\":\"%s\"", (int)outcome->error,
                v2_error_text(outcome->error));
     if (cause.len > 0) {
@@ -105,7 +105,7 @@ static void comma(struct buf *out)
     }
 }
 
-/* Zero and empty fields are left out, but for the value of a file. */
+/* Zero and empty fields are omitted, except for the value of a file. */
 void v2_view__write_head(struct buf *out, struct slice key, const struct v2_view *view)
 {
     buf_append_byte(out, '{');
@@ -149,7 +149,7 @@ void v2_view__write_tail(struct buf *out, const struct v2_view *view)
 
 static void write_event(const struct v2_event *event, struct slice prefix, struct buf *out)
 {
-    struct slice key = v2_without(event->key, prefix);
+    struct slice key = v2_trim_prefix(event->key, prefix);
     buf_append_str(out, "{\"action\":\"");
     buf_append_str(out, v2_action_name(event->action));
     buf_append_str(out, "\",\"node\":");

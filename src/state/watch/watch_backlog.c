@@ -21,7 +21,7 @@
 /* The short search takes at most this share of a slice: several hundred keys. */
 #define PROBE_SHARE 16
 #define PUSH_COST 2 /* a change that is added to the heap */
-#define POP_COST 4  /* and one that is moved to its final place */
+#define POP_COST 4  /* a change that is moved to its final place */
 #define EVICTION_TRIES 16
 
 /* ---- heapsort in steps ----------------------------------------------------------------------- */
@@ -206,7 +206,7 @@ static struct watch_backlog *backlog_probe(struct watch_hub *hub, const struct w
     return backlog;
 }
 
-/* Returns the watcher's backlog, or NULL if it has none that is of use. */
+/* Returns the watcher's backlog, or NULL if it has no usable one. */
 static struct watch_backlog *backlog_of(struct watch_hub *hub, struct watcher *watcher)
 {
     if (watcher->backlog == 0) {

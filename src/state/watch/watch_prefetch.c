@@ -1,12 +1,12 @@
 /* Watchers never make the loop wait for the disk.
  *
- * The prev_kv of a put is fetched before its entry is applied (machine/prefetch.h). If an event's is missing
- * all the same, as after a large deletion, the watcher falls behind. A window of history then waits while
- * the reader threads fetch its rows, and again while they fetch all its prev_kvs in parallel. */
+ * The prev_kv of a put is fetched before its entry is applied (machine/prefetch.h). If one is still not in memory,
+ * as after a large deletion, the watcher falls behind. A window of history then waits while the reader threads fetch
+ * its rows, and again while they fetch all its prev_kvs in parallel. */
 #include "state/watch/watch_priv.h"
 
-/* While no row has been missing from memory, only one event in this many is looked at. That notices a cold
- * database before the loop has waited for a whole window. */
+/* While no row has been missing from memory, only one event in this many is checked. That detects a cold database
+ * before the loop has waited for a whole window. */
 #define SAMPLE_EVENTS 16
 /* More rows than this would delay entries. */
 #define URGENT_ROWS_MAX 64
@@ -39,8 +39,8 @@ static int add_prev(struct watch_hub *hub, const struct window_event *event, str
     return ROW_COST + (cold->count == before ? (int)(len / COPY_BYTES_PER_COST) : 0);
 }
 
-/* A miss makes the store cold, so the events after it are all looked at. */
-static bool is_looked_at(const struct watch_hub *hub, size_t number)
+/* A miss marks the store as cold, so all later events are checked. */
+static bool is_sampled(const struct watch_hub *hub, size_t number)
 {
     return number % SAMPLE_EVENTS == SAMPLE_EVENTS - 1 || mvcc_is_cold(hub->store);
 }
@@ -63,7 +63,7 @@ bool watch__prefetch_prev(struct watch_hub *hub)
         return false;
     }
     for (; hub->prev_prefetched < count && hub->cost_left > 0; hub->prev_prefetched++) {
-        if (is_looked_at(hub, hub->prev_prefetched)) {
+        if (is_sampled(hub, hub->prev_prefetched)) {
             hub->cost_left -= add_prev(hub, &hub->history.events[hub->prev_prefetched], &cold);
         }
     }
@@ -78,7 +78,7 @@ bool watch__is_prev_cold(struct watch_hub *hub, const struct watch_group *group)
     int64_t cost_left = (int64_t)hub->options.step_cost * FLUSH_SLICES;
     for (size_t i = 0; hit != NO_HIT && cold.count == 0 && cost_left > 0;
          i++, hit = hub->turn.hits[hit].next) {
-        if (is_looked_at(hub, i)) {
+        if (is_sampled(hub, i)) {
             cost_left -= add_prev(hub, &hub->turn.events[hub->turn.hits[hit].event], &cold);
         }
     }

@@ -1,10 +1,10 @@
-/* The latest large bodies, kept for watchers of the same group that lag a little.
+/* A cache of the latest large bodies (encoded events), for watchers of the same group that lag slightly.
  *
  * A burst of large values fills a stream's sink, or uses up the flush, so the watchers of one range fall behind at
  * different revisions. Each would then read and encode the same events, and their prev_kvs, again. Instead, those that
  * come later take the bodies of the first. A window of history ends where such a body begins, so that they meet.
  *
- * It is a cache: a watcher that finds nothing here reads history. It is emptied when nobody lags. */
+ * A watcher that finds nothing here reads history. It is emptied when no watcher lags. */
 #include "state/watch/watch_priv.h"
 
 /* A smaller body is cheap to encode again. */

@@ -1,8 +1,8 @@
-/* History that is spared from a compaction, because it is queued in the reserves of paused streams.
+/* Shares the history that paused streams queue in their reserves before a compaction, so that they miss no events.
  *
  * Watchers that paused at different revisions, or that watch different ranges, read the same history separately. Their
- * streams hold it for as long as they pause, so each copy would count against the reserves' bound. Instead, a watcher takes
- * the bodies that were made for its group, and a window takes the large rows that another has read.
+ * streams hold it for as long as they pause, so each copy would count against the reserves' bound. Instead, a
+ * watcher takes the bodies that were made for its group, and a window takes the large rows that another has read.
  *
  * It is a cache, which is emptied when the reserves have been filled. Meanwhile a clock hand drops the entries that no
  * stream holds, so the cache adds about an eighth to the memory of the reserves. */
@@ -12,7 +12,7 @@
 
 /* A shorter body is copied into its stream's queue anyway. */
 #define BODY_BYTES_MIN KNOB(watch_recent_bytes_min, (size_t)4096)
-/* The hand passes this many bytes for each one that is added. */
+/* The clock hand scans this many bytes for each byte that is added. */
 #define HAND_SPEED 8
 #define BODIES_PER_COST 4
 

@@ -168,7 +168,8 @@ bool resync_take_snapshot(struct server *server, const struct raft_message *mess
         !raft_id_set_eq(&own->learners, &snapshot->conf_state.learners)) {
         /* Raft learns of a membership change only when its entry is applied. */
         fail_attempt(resync, "the leader's database has a different member list");
-    } else if (snapshot->index >= server->machine->applied + server->machine->entry.is_on &&
+    } else if (snapshot->index >=
+                   server->machine->applied + server->machine->entry.is_in_progress &&
                !server->is_stopping && !server__is_installing(server)) {
         resync->snapshot = raft_snapshot_ref(snapshot);
         snapshot_install_begin(&resync->install, server, snapshot);
@@ -184,7 +185,7 @@ bool resync_take_snapshot(struct server *server, const struct raft_message *mess
 static bool may_place(const struct resync *resync)
 {
     const struct server *server = resync->server;
-    return !server->machine->entry.is_on &&
+    return !server->machine->entry.is_in_progress &&
            raft_stored_index(node_raft(server->node)) >= resync->snapshot->index;
 }
 

@@ -121,7 +121,7 @@ static bool try_hold(struct safety_copy *copy)
     if (copy->held != NULL) {
         return true;
     }
-    if (server->machine->entry.is_on || server__is_replacing(server) ||
+    if (server->machine->entry.is_in_progress || server__is_replacing(server) ||
         !backend_flush_entries(backend) ||
         (backend_committed_index(backend) < backend_consistent_index(backend) &&
          backend_space(backend) != BACKEND_SPACE_OUT)) {
@@ -164,8 +164,10 @@ static const struct raft_entry *waiting_entry(const struct server *server)
 {
     const struct server_backlog *backlog = &server->backlog;
     const struct raft_entry *next = backlog->count > 0 ? &backlog->entries[backlog->first] : NULL;
-    return next != NULL && !server->machine->entry.is_on && safety_copy_delays(server, next) ? next
-                                                                                             : NULL;
+    return next != NULL && !server->machine->entry.is_in_progress &&
+                   safety_copy_delays(server, next)
+               ? next
+               : NULL;
 }
 
 static void on_write_failed(struct safety_copy *copy)

@@ -42,7 +42,7 @@ bool backpressure_pauses_apply(const struct server *server)
 static bool may_apply(const struct server *server)
 {
     const struct server_backlog *backlog = &server->backlog;
-    return server->machine->entry.is_on ||
+    return server->machine->entry.is_in_progress ||
            (!resync_pauses_apply(server) && !machine_is_copying(server->machine) &&
             !dialects_pause_apply(server) &&
             (backlog->count == 0 ||
@@ -51,7 +51,7 @@ static bool may_apply(const struct server *server)
 
 bool backpressure_allows_entry(const struct server *server)
 {
-    return server->machine->entry.is_on ||
+    return server->machine->entry.is_in_progress ||
            (may_apply(server) && !backpressure_pauses_apply(server));
 }
 

@@ -60,7 +60,7 @@ static int compact_steps(struct server *server)
 /* A large entry, or the search for its watchers, spans turns. Both end without further entries. */
 static bool is_store_busy(struct server *server)
 {
-    return server->machine->entry.is_on || watch_hub_is_looking(server_watch_hub(server));
+    return server->machine->entry.is_in_progress || watch_hub_is_looking(server_watch_hub(server));
 }
 
 static bool waits_for_watchers(struct history *history)
@@ -176,11 +176,11 @@ static void turn(struct server *server)
     if (payable_debt(server) > 0 && !is_store_busy(server)) {
         timer_start(server->loop, &server->tasks->history->timer, loop_now(server->loop));
     }
-    if (!server->machine->entry.is_on) {
+    if (!server->machine->entry.is_in_progress) {
         mvcc_release_changes(server->machine->mvcc);
     }
     if (mvcc_tidy(server->machine->mvcc, TIDY_ROWS) ||
-        (!server->machine->entry.is_on && lessor_repack(server->machine->lessor))) {
+        (!server->machine->entry.is_in_progress && lessor_repack(server->machine->lessor))) {
         server__kick(server);
     }
 }
