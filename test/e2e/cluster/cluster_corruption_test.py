@@ -66,4 +66,15 @@ def a_member_that_differs_does_not_start_when_asked_to_check():
     cluster.stop()
 
 
+@test
+def the_check_logs_why_a_peer_gave_no_hash():
+    cluster = Cluster().start()
+    down, checking, _ = cluster.members
+    down.stop()
+    checking.flags = [*checking.flags, "--feature-gates=InitialCorruptCheck=true"]
+    checking.restart()
+    contains(next(line for line in checking.logged().splitlines() if "failed hash kv request" in line), "connection refused")
+    cluster.stop()
+
+
 run()

@@ -65,8 +65,8 @@ static void on_hash_response(void *ctx, const struct peer_response *response)
     hash->has_hash = response->status == 200 && parse_response(hash, response->body);
     if (!hash->has_hash) {
         struct errbuf why;
-        errf(&why, ERR_IO, "%.*s", (int)MIN(response->body.len, 200),
-             response->why != NULL ? response->why : (const char *)response->body.data);
+        struct slice text = response->why != nullptr ? slice_str(response->why) : response->body;
+        errf(&why, ERR_IO, "%.*s", (int)MIN(text.len, 200), (const char *)text.data);
         LOG_WARN(&hashes->server->log, "failed hash kv request",
                  log_hex("local-member-id", hashes->server->machine->member_id),
                  log_i64("requested-revision", hashes->revision),
