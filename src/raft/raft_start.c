@@ -88,7 +88,7 @@ static FALLIBLE restored_check(const struct raft_config *config, struct errbuf *
     const struct raft_hard_state *hard = &config->hard_state;
     if (hard->commit > last) {
         return errf(errbuf, ERR_CORRUPT,
-                    "raft: commit index %" PU " is behind the last entry, %" PU
+                    "raft: commit index %" PU " is after the last entry, %" PU
                     ": the Raft log may have been truncated or lost",
                     hard->commit, last);
     }
