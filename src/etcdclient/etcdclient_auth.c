@@ -1,4 +1,4 @@
-/* Users and roles: requests, and answers as lists. */
+/* Users and roles: builds the auth requests, and converts their responses to the item lists of a result. */
 #include "etcdclient/etcdclient_priv.h"
 
 #include "codec/proto/pb.h"
@@ -42,10 +42,10 @@ static void *user_request(struct arena *arena, const struct etcd_op *op, char *u
         revoke->role = word;
         return revoke;
     }
-    Etcdserverpb__AuthUserGetRequest *named = /* the request to delete one has the same field */
-        pb_new(arena, op->kind == ETCD_USER_DELETE
-                          ? &etcdserverpb__auth_user_delete_request__descriptor
-                          : &etcdserverpb__auth_user_get_request__descriptor);
+    /* UserDelete and UserGet requests have the same layout. */
+    Etcdserverpb__AuthUserGetRequest *named = pb_new(
+        arena, op->kind == ETCD_USER_DELETE ? &etcdserverpb__auth_user_delete_request__descriptor
+                                            : &etcdserverpb__auth_user_get_request__descriptor);
     named->name = user;
     return named;
 }
@@ -55,16 +55,16 @@ static void *role_request(struct arena *arena, const struct etcd_op *op, char *r
     struct etcd_op keys = *op;
     enum method_id method;
     if (op->kind != ETCD_ROLE_GRANT && op->kind != ETCD_ROLE_REVOKE) {
-        Etcdserverpb__AuthRoleGetRequest *named = /* all of these have one field, a name */
-            pb_new(arena, op->kind == ETCD_ROLE_ADD
-                              ? &etcdserverpb__auth_role_add_request__descriptor
-                          : op->kind == ETCD_ROLE_DELETE
-                              ? &etcdserverpb__auth_role_delete_request__descriptor
-                              : &etcdserverpb__auth_role_get_request__descriptor);
+        /* RoleAdd, RoleDelete and RoleGet have the same layout. */
+        Etcdserverpb__AuthRoleGetRequest *named = pb_new(
+            arena, op->kind == ETCD_ROLE_ADD ? &etcdserverpb__auth_role_add_request__descriptor
+                   : op->kind == ETCD_ROLE_DELETE
+                       ? &etcdserverpb__auth_role_delete_request__descriptor
+                       : &etcdserverpb__auth_role_get_request__descriptor);
         named->role = role;
         return named;
     }
-    keys.kind = ETCD_GET; /* the same keys as a get of this op would read */
+    keys.kind = ETCD_GET; /* The permission covers the range that a get with this op would read. */
     keys.flags &= ETCD_PREFIX | ETCD_FROM_KEY;
     const Etcdserverpb__RangeRequest *range = etcd__request(arena, &keys, &method);
     if (op->kind == ETCD_ROLE_REVOKE) {
@@ -91,7 +91,7 @@ static void *role_request(struct arena *arena, const struct etcd_op *op, char *r
 
 void *etcd__auth_request(struct arena *arena, const struct etcd_op *op, enum method_id *method_out)
 {
-    /* Both lists have the same order. */
+    /* The auth methods in methods.def have the same order as enum etcd_op_kind. */
     *method_out = (enum method_id)(METHOD_AUTH_ENABLE + (op->kind - ETCD_AUTH_ENABLE));
     if (op->kind == ETCD_AUTH_ENABLE) {
         return pb_new(arena, &etcdserverpb__auth_enable_request__descriptor);
@@ -110,7 +110,7 @@ void *etcd__auth_request(struct arena *arena, const struct etcd_op *op, enum met
                : user_request(arena, op, text_of(arena, op->key), text_of(arena, op->value));
 }
 
-/* ---- answers --------------------------------------------------------------------------------- */
+/* ---- responses ------------------------------------------------------------------------------- */
 
 static const void **names_of(struct arena *arena, char *const *names, size_t count)
 {

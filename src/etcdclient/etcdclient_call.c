@@ -1,4 +1,6 @@
-/* Errors, calls and how they are canceled. */
+/* Error codes, the life cycle of a call (start, finish, completion callback), and cancellation.
+ *
+ * A "handle" is a struct etcd_client. Calls run on its event loop; see etcdclient_loop.c. */
 #include "client/cause.h"
 #include "client/client_priv.h"
 #include "etcdclient/etcdclient_priv.h"
@@ -90,14 +92,15 @@ struct etcd_canceler {
     struct etcd_client *client;
     struct etcd__task free;
     atomic_size_t refs;
-    /* The handle's thread's. */
+    /* Used only on the handle's thread. */
     struct list calls;
     bool is_canceled;
 };
 
 static void cancel_all(struct etcd_canceler *canceler);
 
-/* One that is canceled already is started all the same: so it ends in the same way as others. */
+/* Starts a call on the loop. A call whose canceler has already fired is started too and then canceled, so that it
+ * ends on the same path as any other. */
 static void call_run(struct etcd__task *task)
 {
     struct etcd__call *call = CONTAINER_OF(task, struct etcd__call, task);
@@ -154,7 +157,8 @@ int etcd__call_wait(struct etcd__call *call, struct etcd_error *error)
     return etcd__error(error, call->error.code, call->error.text);
 }
 
-/* A deadline that has passed is named with what kept the client waiting, if no endpoint is usable. */
+/* Stores the call's result code and message. If a deadline expired while no endpoint was usable, the message also
+ * gives the reason. */
 static void set_failure(struct etcd__call *call, int code, const char *text)
 {
     struct buf cause = {0};
@@ -168,7 +172,7 @@ static void set_failure(struct etcd__call *call, int code, const char *text)
     buf_fini(&cause);
 }
 
-static void call_told(struct etcd__task *task)
+static void call_run_done(struct etcd__task *task)
 {
     struct etcd__call *call = CONTAINER_OF(task, struct etcd__call, task);
     call->done(call);
@@ -191,11 +195,11 @@ void etcd__finish(struct etcd__call *call, int code, const char *text)
         call->done == NULL && list_empty(&client->calls) ? client->lone_calls + 1 : 0;
     set_failure(call, code, text);
     if (call->done == NULL) {
-        etcd__uncount(call); /* the waiting thread may not use the client any more */
+        etcd__uncount(call); /* before the gate opens: the caller may then close the client */
         posix_gate_open(&call->task.gate);
         return;
     }
-    call->task.run = call_told;
+    call->task.run = call_run_done;
     etcd__tell(client, &call->task);
 }
 
@@ -226,8 +230,8 @@ struct etcd_canceler *etcd__canceler_ref(struct etcd_canceler *canceler)
     return canceler;
 }
 
-/* Cancels all calls, on the handle's thread. Each leaves the list before it is ended, since that
- * may take a while, or make the program start others. */
+/* Cancels all calls, on the handle's thread. Each call is unlinked first, because its cancellation may finish later,
+ * or run a callback that starts other calls. */
 static void cancel_all(struct etcd_canceler *canceler)
 {
     canceler->is_canceled = true;
@@ -269,7 +273,7 @@ void etcd_cancel(struct etcd_canceler *canceler)
     etcd__post(canceler->client, &canceling->task);
 }
 
-/* Behind every call that was posted with it. */
+/* Runs as a task, and therefore after every call that was posted with this canceler. */
 static void canceler_free(struct etcd__task *task)
 {
     struct etcd_canceler *canceler = CONTAINER_OF(task, struct etcd_canceler, free);

@@ -1,22 +1,22 @@
-/* Claims: locks and leaderships, being made and held.
+/* Locks and elections. A claim is a lock or a leadership, from the request to acquire it until its release.
  *
- * A claim has one call, which first makes it and later is used for what its holder does: one thing at
- * a time. */
+ * A claim embeds one call, which is reused to acquire, proclaim and release. So only one operation on a claim can be
+ * in flight. */
 #include "etcdclient/etcdclient_priv.h"
 
 #include "client/lock/contender.h"
 
-/* How long the caller waits for the deletion of a key, which goes on without it. */
-#define RELEASE_TIMEOUT_MS 5000 /* where neither the call nor the handle has a timeout */
-#define GIVE_UP_TIMEOUT_MS 500  /* behind the timeout of a claim */
+/* How long the caller waits for the claim's key to be deleted. The deletion continues in the background afterwards. */
+#define RELEASE_TIMEOUT_MS 5000 /* used if neither the call nor the handle has a timeout */
+#define GIVE_UP_TIMEOUT_MS 500  /* after an acquisition timed out or was canceled */
 
-/* ---- making them --------------------------------------------------------------------------- */
+/* ---- acquiring ------------------------------------------------------------------------------- */
 
 struct etcd_claim {
-    struct etcd__call call; /* the operation under way */
+    struct etcd__call call; /* the operation in flight */
     struct etcd_client *client;
-    struct etcd_session *session; /* until it is made */
-    struct list link;             /* session->claims */
+    struct etcd_session *session; /* NULL once the acquisition has finished */
+    struct list link;             /* in session->claims */
     bool has_started;
     struct buf name;
     struct buf value;
@@ -24,12 +24,12 @@ struct etcd_claim {
     uint64_t owner;
     bool is_election;
     bool is_try;
-    int end_code; /* why it gives up */
+    int end_code; /* why the acquisition was given up: timeout or cancellation */
     struct timer timer;
     struct client_contender *contender;
-    struct buf key; /* once it is held */
+    struct buf key; /* set once the claim is held, as is `revision` */
     int64_t revision;
-    etcd_claim_fn *done; /* of the async forms */
+    etcd_claim_fn *done; /* `done` and `ended` are the callbacks of the async functions */
     etcd_end_fn *ended;
     void *ctx;
 };
@@ -42,7 +42,7 @@ static void claim_free(struct etcd_claim *claim)
     mem_free(claim);
 }
 
-/* The session knows the claims that are being made: its close ends them. */
+/* Registers a pending claim with its session, so that closing the session aborts the acquisition. */
 static void claim_link(struct etcd_claim *claim)
 {
     posix_monitor_enter(claim->session->monitor);
@@ -62,8 +62,8 @@ static void claim_unlink(struct etcd_claim *claim)
     }
 }
 
-/* Making it has ended. */
-static void claim_settle(struct etcd_claim *claim, int code, const char *text)
+/* Finishes the acquisition, with success or failure. */
+static void claim_finish(struct etcd_claim *claim, int code, const char *text)
 {
     claim_unlink(claim);
     etcd__finish(&claim->call, code, text);
@@ -79,22 +79,22 @@ static void claim_won(struct client_contender *contender, const char *error, voi
     if (error[0] == 0) {
         buf_append_slice(&claim->key, client_contender_key(contender));
         claim->revision = client_contender_revision(contender);
-        claim_settle(claim, ETCD_OK, "");
+        claim_finish(claim, ETCD_OK, "");
         return;
     }
     struct etcd_error kept;
     etcd__error(&kept, etcd__code_of(error), error);
     client_contender_free(&claim->contender);
-    claim_settle(claim, kept.code, kept.text);
+    claim_finish(claim, kept.code, kept.text);
 }
 
 static void claim_given_up(struct client_contender *contender, const char *error, void *ctx)
 {
     struct etcd_claim *claim = ctx;
     (void)contender;
-    (void)error; /* a key that is still there is deleted once the server answers */
+    (void)error; /* a remaining key is deleted once the server responds */
     client_contender_free(&claim->contender);
-    claim_settle(claim, claim->end_code,
+    claim_finish(claim, claim->end_code,
                  claim->end_code == ETCD_CANCELED ? "the call was canceled"
                                                   : "context deadline exceeded");
 }
@@ -130,7 +130,7 @@ static void claim_start(struct etcd__call *call)
         .is_try = claim->is_try,
     };
     if (etcd_session_is_lost(claim->session)) {
-        claim_settle(claim, ETCD_SESSION_LOST, ETCD__SESSION_EXPIRED);
+        claim_finish(claim, ETCD_SESSION_LOST, ETCD__SESSION_EXPIRED);
         return;
     }
     claim->has_started = true;
@@ -148,8 +148,9 @@ static void claim_abandon(struct etcd__call *call)
     claim_unlink(claim);
 }
 
-/* A claim that has not started may not be posted yet, so a loss leaves it to claim_start(). */
-static struct etcd_claim *next_to_end(struct etcd_session *session, bool is_loss)
+/* Returns the next pending claim to abort, or NULL. After a session loss, claims that have not started are skipped:
+ * they may not be posted yet, and claim_start() fails them. */
+static struct etcd_claim *next_to_abort(struct etcd_session *session, bool is_loss)
 {
     struct etcd_claim *found = NULL;
     posix_monitor_enter(session->monitor);
@@ -167,17 +168,18 @@ static struct etcd_claim *next_to_end(struct etcd_session *session, bool is_loss
 void etcd__end_claims(struct etcd_session *session, int code, const char *text)
 {
     struct etcd_claim *claim = NULL;
-    while ((claim = next_to_end(session, code == ETCD_SESSION_LOST)) != NULL) {
+    while ((claim = next_to_abort(session, code == ETCD_SESSION_LOST)) != NULL) {
         if (claim->has_started) {
             claim_abandon(&claim->call);
         } else {
             etcd__unpost(claim->client, &claim->call.task);
         }
-        claim_settle(claim, code, text);
+        claim_finish(claim, code, text);
     }
 }
 
-/* A claim can outlive its thread, whose ID and addresses the system then reuses. */
+/* Returns a unique number for the calling thread. A thread ID or address would not do: a claim can outlive its
+ * thread, and the system reuses both. */
 static uint64_t thread_number(void)
 {
     static atomic_size_t count;
@@ -297,9 +299,9 @@ void etcd_campaign_async(struct etcd_session *session, struct etcd_slice name,
     etcd_claim_async_with(session, ETCD_CLAIM_LEADERSHIP, name, value, &limits, done, ctx);
 }
 
-/* ---- what a holder does ------------------------------------------------------------------ */
+/* ---- proclaiming and releasing --------------------------------------------------------------- */
 
-/* What was proposed may be done all the same. */
+/* The new value may still take effect after the cancellation. */
 static void proclaim_cancel(struct etcd__call *call)
 {
     struct etcd_claim *claim = CONTAINER_OF(call, struct etcd_claim, call);
@@ -387,7 +389,7 @@ static void release_start(struct etcd__call *call)
 
 static void release_cancel(struct etcd__call *call)
 {
-    claim_abandon(call); /* the contender goes on leaving by itself */
+    claim_abandon(call); /* the key is still deleted in the background */
     etcd__finish(call, ETCD_CANCELED, "the call was canceled");
 }
 
@@ -432,7 +434,7 @@ int etcd_release_with(struct etcd_claim **out, const struct etcd_limits *limits,
     }
     if (etcd__is_forked(claim->client)) {
         *out = NULL;
-        return etcd__forked(error); /* it is the parent's */
+        return etcd__forked(error); /* the claim belongs to the parent process */
     }
     if (etcd__is_current(claim->client)) {
         etcd_release_async(out, limits, NULL, NULL);

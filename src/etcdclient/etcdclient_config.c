@@ -1,4 +1,4 @@
-/* Settings by name. */
+/* struct etcd_config: the client's settings, parsed from name and value strings by etcd_config_set(). */
 #include "etcdclient/etcdclient_priv.h"
 
 #include "base/text/gotext.h"
@@ -7,7 +7,7 @@
 
 typedef FALLIBLE set_fn(struct etcd_config *config, const char *value, struct errbuf *why);
 
-/* ---- one function for each kind of value -------------------------------------------------- */
+/* ---- setters --------------------------------------------------------------------------------- */
 
 static FALLIBLE duration(const char *value, uint64_t *out_ns, struct errbuf *why)
 {
@@ -203,7 +203,7 @@ static const struct {
     {"insecure-skip-tls-verify", set_skip_verify},
 };
 
-/* ---- the object -------------------------------------------------------------------------- */
+/* ---- life cycle ------------------------------------------------------------------------------ */
 
 struct etcd_config *etcd_config_new(void)
 {

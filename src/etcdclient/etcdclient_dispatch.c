@@ -1,14 +1,15 @@
-/* Calling the program back: at once on the handle's thread, or from etcd_dispatch().
+/* Delivers events to the application's callbacks: immediately on the handle's thread, or, with the setting
+ * callbacks=dispatch, through a queue that etcd_dispatch() drains.
  *
- * The bell rings when the queue of events stops being empty, and etcd_dispatch() silences it before
- * it takes the queue: what comes afterwards rings again.
+ * The bell is the eventfd that etcd_poll_fd() returns. It rings when the queue becomes non-empty. etcd_dispatch()
+ * silences it before taking the queue, so a later event rings it again.
  *
- * An event is off every list while it runs, so that it may be told again meanwhile, and may free what
- * it is part of. Closing the latter from another thread waits for its end. */
+ * An event is in no list while it runs, so it may be queued again meanwhile, and may free the object that embeds it.
+ * A thread that closes that object waits until the running event has returned. */
 #include "etcdclient/etcdclient_priv.h"
 
-/* An address that no other thread has. */
-static const void *self(void)
+/* Identifies the calling thread by the address of a thread-local variable. */
+static const void *thread_identity(void)
 {
     static thread_local char here;
     return &here;
@@ -38,11 +39,12 @@ void etcd__untell(struct etcd_client *client, struct etcd__task *event)
     }
     posix_monitor_enter(client->monitor);
     list_del(&event->link);
-    while (client->event == event && client->dispatcher != self() && !etcd__is_current(client)) {
+    while (client->event == event && client->dispatcher != thread_identity() &&
+           !etcd__is_current(client)) {
         client->is_event_awaited = true;
         posix_monitor_wait(client->monitor, UINT64_MAX);
     }
-    list_del(&event->link); /* it may have been told again while it ran */
+    list_del(&event->link); /* the event may have been queued again while it ran */
     posix_monitor_leave(client->monitor);
 }
 
@@ -53,7 +55,7 @@ void etcd__retire(struct etcd_client *client, struct etcd__task *task,
     etcd__tell(client, task);
 }
 
-/* Inside the monitor, but for run(). */
+/* Runs the events and returns their number. The caller holds the monitor, which is released around each run(). */
 static size_t run_events(struct etcd_client *client, struct list *events)
 {
     size_t count = 0;
@@ -82,7 +84,7 @@ size_t etcd_dispatch(struct etcd_client *client)
     }
     posix_monitor_enter(client->monitor);
     if (client->dispatcher == NULL) {
-        client->dispatcher = self();
+        client->dispatcher = thread_identity();
         posix_bell_silence(client->bell);
         list_init(&events);
         list_splice(&events, &client->events);

@@ -1,4 +1,5 @@
-/* Doing requests: waiting for the answer, or calling back with it. */
+/* Executes one struct etcd_op: etcd_do() blocks until the response arrives, and etcd_do_async() passes it to a
+ * callback. */
 #include "etcdclient/etcdclient_priv.h"
 
 #include "codec/proto/pb.h"
@@ -7,18 +8,18 @@ struct op_call {
     struct etcd__call call;
     enum etcd_op_kind kind;
     enum method_id method;
-    bool is_good;        /* it is a request */
+    bool is_valid;       /* the op could be converted to a request */
     struct buf request;  /* encoded */
-    int64_t lease;       /* of a renewal */
-    struct buf endpoint; /* the only one to ask; empty: any */
+    int64_t lease;       /* for ETCD_LEASE_RENEW */
+    struct buf endpoint; /* the endpoint that must serve it; empty: any */
     struct client_rpc *rpc;
-    struct client_keep *keep; /* of a renewal */
-    struct timer timer;       /* of that: its deadline */
-    etcd_done_fn *done;       /* of the async form */
+    struct client_keep *keep; /* for ETCD_LEASE_RENEW */
+    struct timer timer;       /* the deadline of that renewal */
+    etcd_done_fn *done;       /* the callback of etcd_do_async() */
     void *ctx;
 };
 
-static void op_answered(void *ctx, const struct client_result *result, void *reply)
+static void op_on_response(void *ctx, const struct client_result *result, void *reply)
 {
     struct op_call *op = ctx;
     op->rpc = NULL;
@@ -30,7 +31,7 @@ static void op_answered(void *ctx, const struct client_result *result, void *rep
 
 /* ---- one renewal of a lease ---------------------------------------------------------------- */
 
-static void renewal_over(struct op_call *op, int code, const char *text)
+static void renewal_finish(struct op_call *op, int code, const char *text)
 {
     timer_stop(op->call.client->loop, &op->timer);
     client_keep_free(&op->keep);
@@ -42,32 +43,32 @@ static void renewed(struct client_keep *keep, int64_t ttl_s, const char *error, 
     struct op_call *op = ctx;
     Etcdserverpb__LeaseKeepAliveResponse reply = ETCDSERVERPB__LEASE_KEEP_ALIVE_RESPONSE__INIT;
     if (ttl_s == 0) {
-        bool is_gone = etcd__code_of(error) == ETCD_SESSION_LOST;
-        renewal_over(op, is_gone ? ETCD_NOT_FOUND : etcd__code_of(error), error);
+        bool is_expired = etcd__code_of(error) == ETCD_SESSION_LOST;
+        renewal_finish(op, is_expired ? ETCD_NOT_FOUND : etcd__code_of(error), error);
         return;
     }
     reply.header = client_keep_header(keep);
     reply.id = op->lease;
     reply.ttl = ttl_s;
     op->call.result = etcd__result_new(ETCD_LEASE_RENEW, &reply);
-    renewal_over(op, ETCD_OK, "");
+    renewal_finish(op, ETCD_OK, "");
 }
 
 static void renewal_timed_out(struct timer *timer)
 {
-    renewal_over(CONTAINER_OF(timer, struct op_call, timer), ETCD_DEADLINE_EXCEEDED,
-                 "context deadline exceeded");
+    renewal_finish(CONTAINER_OF(timer, struct op_call, timer), ETCD_DEADLINE_EXCEEDED,
+                   "context deadline exceeded");
 }
 
 static void renew(struct op_call *op, mono_ns deadline)
 {
     timer_init(&op->timer, renewal_timed_out);
     timer_start(op->call.client->loop, &op->timer, deadline);
-    /* As if the lease had all the time in the world, so that only the server says that it is gone. */
+    /* With the maximum TTL the lease never expires locally, so only the server can report it as lost. */
     op->keep = client_keep_start(op->call.client->keeper, op->lease, INT32_MAX, renewed, op);
 }
 
-/* ---- all others -------------------------------------------------------------------------- */
+/* ---- all operations -------------------------------------------------------------------------- */
 
 static void op_start(struct etcd__call *call)
 {
@@ -77,7 +78,7 @@ static void op_start(struct etcd__call *call)
     mono_ns deadline = etcd__deadline(client, call->timeout_ms);
     if (client->config.requests_max != 0 && !op->call.is_counted) {
         etcd__finish(call, ETCD_RESOURCE_EXHAUSTED, "too many requests are in flight");
-    } else if (!op->is_good) {
+    } else if (!op->is_valid) {
         etcd__finish(call, ETCD_INVALID_ARGUMENT, "invalid request or transaction");
     } else if (op->endpoint.len > 0 && remote == NULL) {
         etcd__finish(call, ETCD_INVALID_ARGUMENT,
@@ -86,11 +87,11 @@ static void op_start(struct etcd__call *call)
         renew(op, deadline);
     } else {
         op->rpc = client_rpc_start_encoded(client->client, remote, op->method, &op->request,
-                                           deadline, op_answered, op);
+                                           deadline, op_on_response, op);
     }
 }
 
-/* What has not been sent yet will not be. */
+/* Stops the operation. A request that has not been sent yet is dropped. */
 static void op_abandon(struct etcd__call *call)
 {
     struct op_call *op = CONTAINER_OF(call, struct op_call, call);
@@ -101,13 +102,13 @@ static void op_abandon(struct etcd__call *call)
     client_rpc_abort(&op->rpc);
 }
 
-static bool is_for_one_endpoint(const struct etcd_op *asked)
+static bool is_for_one_endpoint(const struct etcd_op *public_op)
 {
-    return asked->kind == ETCD_STATUS || asked->kind == ETCD_HASH ||
-           asked->kind == ETCD_DEFRAGMENT || asked->kind == ETCD_MOVE_LEADER;
+    return public_op->kind == ETCD_STATUS || public_op->kind == ETCD_HASH ||
+           public_op->kind == ETCD_DEFRAGMENT || public_op->kind == ETCD_MOVE_LEADER;
 }
 
-static bool count(struct etcd_client *client)
+static bool count_request(struct etcd_client *client)
 {
     if (client->config.requests_max == 0) {
         return false;
@@ -119,27 +120,27 @@ static bool count(struct etcd_client *client)
     return true;
 }
 
-static void op_init(struct op_call *op, struct etcd_client *client, const struct etcd_op *asked,
+static void op_init(struct op_call *op, struct etcd_client *client, const struct etcd_op *public_op,
                     const struct etcd_limits *limits)
 {
     memset(op, 0, sizeof(*op));
     etcd__call_init(&op->call, client, op_start, limits, client->config.timeout_ms);
     op->call.abandon = op_abandon;
-    op->kind = asked->kind;
-    op->lease = asked->lease;
-    op->call.is_counted = count(client);
+    op->kind = public_op->kind;
+    op->lease = public_op->lease;
+    op->call.is_counted = count_request(client);
     if (op->call.is_counted || client->config.requests_max == 0) {
         struct arena arena;
         arena_init(&arena);
-        const void *request = etcd__request(&arena, asked, &op->method);
-        op->is_good = request != NULL;
-        if (op->is_good) {
+        const void *request = etcd__request(&arena, public_op, &op->method);
+        op->is_valid = request != NULL;
+        if (op->is_valid) {
             pb_encode(request, &op->request);
         }
         arena_fini(&arena);
     }
-    if (is_for_one_endpoint(asked)) {
-        buf_append_slice(&op->endpoint, etcd__slice(asked->key));
+    if (is_for_one_endpoint(public_op)) {
+        buf_append_slice(&op->endpoint, etcd__slice(public_op->key));
     }
 }
 
@@ -151,7 +152,7 @@ static void op_fini(struct op_call *op)
     buf_fini(&op->request);
 }
 
-int etcd_do_with(struct etcd_client *client, const struct etcd_op *asked,
+int etcd_do_with(struct etcd_client *client, const struct etcd_op *public_op,
                  const struct etcd_limits *limits, struct etcd_result **out,
                  struct etcd_error *error)
 {
@@ -160,11 +161,11 @@ int etcd_do_with(struct etcd_client *client, const struct etcd_op *asked,
     if (code != ETCD_OK) {
         return code;
     }
-    if (asked == NULL) {
+    if (public_op == NULL) {
         return etcd__error(error, ETCD_INVALID_ARGUMENT,
                            "libetcdclient was called with a NULL request pointer");
     }
-    op_init(&op, client, asked, limits);
+    op_init(&op, client, public_op, limits);
     code = etcd__call_wait(&op.call, error);
     if (code == ETCD_OK && out != NULL) {
         *out = op.call.result;
@@ -174,10 +175,10 @@ int etcd_do_with(struct etcd_client *client, const struct etcd_op *asked,
     return code;
 }
 
-int etcd_do(struct etcd_client *client, const struct etcd_op *asked, struct etcd_result **out,
+int etcd_do(struct etcd_client *client, const struct etcd_op *public_op, struct etcd_result **out,
             struct etcd_error *error)
 {
-    return etcd_do_with(client, asked, NULL, out, error);
+    return etcd_do_with(client, public_op, NULL, out, error);
 }
 
 static void op_done(struct etcd__call *call)
@@ -190,18 +191,18 @@ static void op_done(struct etcd__call *call)
     mem_free(op);
 }
 
-void etcd_do_async_with(struct etcd_client *client, const struct etcd_op *asked,
+void etcd_do_async_with(struct etcd_client *client, const struct etcd_op *public_op,
                         const struct etcd_limits *limits, etcd_done_fn *done, void *ctx)
 {
     struct op_call *op = mem_alloc(sizeof(*op));
-    op_init(op, client, asked, limits);
+    op_init(op, client, public_op, limits);
     op->done = done;
     op->ctx = ctx;
     etcd__call_post(&op->call, op_done);
 }
 
-void etcd_do_async(struct etcd_client *client, const struct etcd_op *asked, etcd_done_fn *done,
+void etcd_do_async(struct etcd_client *client, const struct etcd_op *public_op, etcd_done_fn *done,
                    void *ctx)
 {
-    etcd_do_async_with(client, asked, NULL, done, ctx);
+    etcd_do_async_with(client, public_op, NULL, done, ctx);
 }

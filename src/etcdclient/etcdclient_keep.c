@@ -1,5 +1,5 @@
-/* Leases kept alive. Lives on the handle's thread, and is opened and closed as a watch is
- * (etcdclient_watch.c). Without etcd_dispatch(), renewals that follow each other are told once. */
+/* Lease keep-alive. The object lives on the handle's thread, and is opened and closed like a watch
+ * (etcdclient_watch.c). Renewals that arrive before the callback has run are coalesced: it gets only the latest. */
 #include "etcdclient/etcdclient_priv.h"
 
 struct etcd_keep_alive {
@@ -10,16 +10,16 @@ struct etcd_keep_alive {
     int64_t lease;
     etcd_keep_alive_fn *fn;
     void *ctx;
-    /* The handle's thread's. */
+    /* Used only on the handle's thread. */
     struct client_keep *keep;
     bool is_closed;
-    /* Under the handle's monitor: what is to be told. */
+    /* The renewal to report to the callback; protected by the handle's monitor. */
     bool is_pending;
     int64_t ttl_s;
     struct etcd_error error;
 };
 
-static void tell_renewal(struct etcd__task *event)
+static void report_renewal(struct etcd__task *event)
 {
     struct etcd_keep_alive *keep = CONTAINER_OF(event, struct etcd_keep_alive, event);
     posix_monitor_enter(keep->client->monitor);
@@ -82,7 +82,7 @@ struct etcd_keep_alive *etcd_keep_alive_open(struct etcd_client *client, int64_t
     keep->ctx = ctx;
     etcd__task_init(&keep->start, keep_start);
     etcd__task_init(&keep->close, keep_close);
-    etcd__task_init(&keep->event, tell_renewal);
+    etcd__task_init(&keep->event, report_renewal);
     if (etcd__is_forked(client)) {
         struct etcd_error error;
         etcd__forked(&error);

@@ -1,26 +1,25 @@
-/* Tasks for the handle's loop, and which thread turns it.
+/* The task queue of a handle (struct etcd_client), and the choice of the thread that runs its event loop.
  *
- * The handle's own thread turns the loop and sleeps in it. A call that a program waits for then changes
- * threads twice, which costs more than the rest of the call. So, when such calls come one at a time and
- * nothing else is under way, the handle's thread stops turning the loop, and the thread that makes the
- * next call does it until it has the answer:
+ * Normally the handle's own thread runs the loop. A blocking call then needs two thread switches, which cost more
+ * than the rest of the call. So, when blocking calls come one at a time and nothing else is in flight, the handle's
+ * thread lends the loop out, and the next caller runs it until its response arrives. client->loop_at is one of:
  *
- *   OWN    the handle's thread turns the loop
- *   FREE   no thread does. The next waiting call borrows the loop; without one for FREE_NS, or when a
- *          task is posted, the handle's thread takes it back
- *   LENT   a thread turns it until its own call has ended, or a task is posted
+ *   OWN    The handle's thread runs the loop.
+ *   FREE   No thread runs it. The next blocking call borrows it. The handle's thread takes it back when a task
+ *          is posted, or after FREE_NS without a call.
+ *   LENT   A caller runs it until its own call has finished, or a task is posted.
  *
- * Callbacks run on the handle's thread in all three: etcd__run_on_own_thread(). Input that arrives while
- * the loop is free is read up to FREE_NS later. A watch must not be delayed like that: while one is open,
- * the loop is not lent.
+ * Callbacks run on the handle's thread in all three states: see etcd__run_on_own_thread(). Input that arrives while
+ * the loop is free is read up to FREE_NS late. That is too late for a watch, so the loop is not lent while one is
+ * open.
  *
- * The queue is emptied once a turn of the loop: only a thread that finds it empty wakes the loop. */
+ * The queue is drained once per loop iteration, so only a thread that finds it empty has to wake the loop. */
 #include "etcdclient/etcdclient_priv.h"
 
 #include "env/posix/posix_process.h"
 #include "net/tls/tls_host.h"
 
-/* Calls in a row, none of which overlapped another, before the loop is lent. */
+/* The loop is lent after this many consecutive blocking calls that overlapped no other call. */
 #define LONE_CALLS_MIN 16
 /* How long the loop stays free without a call before the handle's thread takes it back. */
 #define FREE_NS (10 * NS_PER_MS)
@@ -86,7 +85,7 @@ void etcd__post_and_wait(struct etcd_client *client, struct etcd__task *task)
     }
 }
 
-/* False: there were none. */
+/* Runs the queued tasks. Returns false if there were none. */
 static bool run_tasks(struct etcd_client *client)
 {
     struct list *tasks = &client->running;
@@ -120,10 +119,10 @@ static void on_input(struct hook *hook)
 
 static void on_drain(struct task *task)
 {
-    (void)task; /* it has kept the loop from waiting: on_input() follows */
+    (void)task; /* This task only keeps the loop from sleeping; on_input() does the work. */
 }
 
-/* ---- the thread that waits ----------------------------------------------------------------- */
+/* ---- the thread of a blocking call ----------------------------------------------------------- */
 
 static bool borrow(struct etcd_client *client)
 {
@@ -142,8 +141,8 @@ static bool borrow(struct etcd_client *client)
     return is_free;
 }
 
-/* The client may not be used afterwards: another thread may have closed the handle. */
-static void give_back(struct etcd_client *client)
+/* Returns the borrowed loop. The client must not be used afterwards: another thread may have closed the handle. */
+static void return_loop(struct etcd_client *client)
 {
     posix_monitor_enter(client->monitor);
     client->loop_at = ETCD__LOOP_FREE;
@@ -163,7 +162,7 @@ void etcd__run_and_wait(struct etcd_client *client, struct etcd__task *task)
     int kept = posix_thread_keep();
     client->brought = task;
     loop_turn_unpolled(client->loop);
-    /* Tasks of the loop are finished too: no thread runs them while it is free. */
+    /* Also finish the loop's pending tasks, because no thread runs them while the loop is free. */
     while (!atomic_load(&client->is_wanted) &&
            (!posix_gate_is_open(&task->gate) || loop_due(client->loop) == 0)) {
         loop_turn(client->loop, true);
@@ -171,14 +170,14 @@ void etcd__run_and_wait(struct etcd_client *client, struct etcd__task *task)
     if (client->has_tls) {
         tls_host_clear_errors();
     }
-    give_back(client);
+    return_loop(client);
     posix_thread_let_go(kept);
     posix_gate_wait(&task->gate);
 }
 
 /* ---- the handle's thread ------------------------------------------------------------------- */
 
-/* The thread that has borrowed the loop waits meanwhile. */
+/* Runs the task on the handle's thread. A thread that has borrowed the loop blocks until the task has run. */
 void etcd__run_on_own_thread(struct etcd_client *client, struct etcd__task *task)
 {
     if (etcd__is_current(client)) {
@@ -193,8 +192,9 @@ void etcd__run_on_own_thread(struct etcd_client *client, struct etcd__task *task
     posix_gate_wait(&client->telling);
 }
 
-/* Inside the monitor, but for run(). */
-static void tell(struct etcd_client *client)
+/* Runs the task that etcd__run_on_own_thread() has handed over. The caller holds the monitor, which is released
+ * around run(). */
+static void run_handed_over(struct etcd_client *client)
 {
     struct etcd__task *told = client->told;
     client->told = NULL;
@@ -210,7 +210,7 @@ static bool may_lend(const struct etcd_client *client)
            list_empty(&client->calls) && loop_due(client->loop) != 0;
 }
 
-/* Leaves the loop to calls that wait, until a task is posted or no call comes. */
+/* Leaves the loop to blocking callers, until a task is posted or no call comes for FREE_NS. */
 static void lend(struct etcd_client *client)
 {
     bool is_used = true;
@@ -222,17 +222,18 @@ static void lend(struct etcd_client *client)
             client->is_return_awaited ? UINT64_MAX : env_now_mono(client->env) + FREE_NS;
         (void)posix_monitor_wait(client->monitor, until);
         while (client->told != NULL) {
-            tell(client);
+            run_handed_over(client);
         }
         is_used = client->loan_count != before;
         client->is_return_awaited =
-            client->loop_at == ETCD__LOOP_LENT && !is_used; /* a long call */
+            client->loop_at == ETCD__LOOP_LENT && !is_used; /* one call has outlasted FREE_NS */
     }
     client->is_return_awaited = false;
     client->loop_at = ETCD__LOOP_OWN;
     posix_monitor_leave(client->monitor);
     client->lone_calls = is_used ? client->lone_calls : 0;
-    loop_task_add(client->loop, LOOP_INPUT, &client->drain); /* there may be tasks */
+    /* Tasks may have been posted meanwhile. */
+    loop_task_add(client->loop, LOOP_INPUT, &client->drain);
 }
 
 void etcd__loop_begin(struct etcd_client *client)

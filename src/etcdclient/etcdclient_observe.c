@@ -1,12 +1,12 @@
-/* Elections: who leads, asked once or observed. An observer lives on the handle's thread, and is
- * opened and closed as a watch is (etcdclient_watch.c). Leaders that follow each other faster than
- * they are told are left out, but never the last. */
+/* Queries and observes the leader of an election. An observer lives on the handle's thread, and is opened and closed
+ * like a watch (etcdclient_watch.c). If leaders change faster than the callback runs, intermediate ones are skipped,
+ * but never the latest. */
 #include "etcdclient/etcdclient_priv.h"
 
 #include "client/lock/contender.h"
 #include "client/lock/observer.h"
 
-/* ---- asking ------------------------------------------------------------------------------ */
+/* ---- querying -------------------------------------------------------------------------------- */
 
 static struct etcd_op leader_op(const struct buf *prefix)
 {
@@ -49,34 +49,34 @@ int etcd_leader(struct etcd_client *client, struct etcd_slice name, struct etcd_
     return etcd_leader_with(client, name, NULL, out, error);
 }
 
-struct asking {
+struct leader_query {
     etcd_done_fn *done;
     void *ctx;
 };
 
 static void leader_done(void *ctx, const struct etcd_error *error, const struct etcd_result *result)
 {
-    struct asking asking = *(struct asking *)ctx;
+    struct leader_query leader_query = *(struct leader_query *)ctx;
     struct etcd_error none;
     mem_free(ctx);
     if (result != NULL && result->kv_count == 0) {
         etcd__error(&none, ETCD_NO_LEADER, CLIENT_NO_LEADER);
-        asking.done(asking.ctx, &none, NULL);
+        leader_query.done(leader_query.ctx, &none, NULL);
     } else {
-        asking.done(asking.ctx, error, result);
+        leader_query.done(leader_query.ctx, error, result);
     }
 }
 
 void etcd_leader_async(struct etcd_client *client, struct etcd_slice name,
                        const struct etcd_limits *limits, etcd_done_fn *done, void *ctx)
 {
-    struct asking *asking = NEW(struct asking);
+    struct leader_query *leader_query = NEW(struct leader_query);
     struct buf prefix = {0};
-    asking->done = done;
-    asking->ctx = ctx;
+    leader_query->done = done;
+    leader_query->ctx = ctx;
     make_prefix(&prefix, name);
     struct etcd_op op = leader_op(&prefix);
-    etcd_do_async_with(client, &op, limits, leader_done, asking);
+    etcd_do_async_with(client, &op, limits, leader_done, leader_query);
     buf_fini(&prefix);
 }
 
@@ -90,17 +90,18 @@ struct etcd_observer {
     struct buf name;
     etcd_observe_fn *fn;
     void *ctx;
-    /* The handle's thread's. */
+    /* Used only on the handle's thread. */
     struct client_observer *observer;
     bool is_closed;
-    /* Under the handle's monitor: what is to be told. */
-    struct etcd_result *leader; /* NULL: it has been */
+    /* What to report to the callback; protected by the handle's monitor. */
+    struct etcd_result *leader; /* NULL: already reported */
     bool has_ended;
     struct etcd_error error;
 };
 
-/* The leader, or the end; whatever is left comes later. */
-static void tell_leader(struct etcd__task *event)
+/* Reports the pending leader, or else the end of the observation. If both are pending, the end follows in a second
+ * event. */
+static void report_leader(struct etcd__task *event)
 {
     struct etcd_observer *observer = CONTAINER_OF(event, struct etcd_observer, event);
     struct etcd_error error = {0};
@@ -114,7 +115,8 @@ static void tell_leader(struct etcd__task *event)
     }
     posix_monitor_leave(observer->client->monitor);
     if (leader != NULL && is_end) {
-        etcd__tell(observer->client, event); /* dispatched, or it would have been told */
+        /* Both can be pending only with etcd_dispatch(), so this queues the event and does not recurse. */
+        etcd__tell(observer->client, event);
     }
     if (leader != NULL) {
         observer->fn(observer->ctx, &leader->kvs[0], &error);
@@ -184,7 +186,7 @@ struct etcd_observer *etcd_observe_open(struct etcd_client *client, struct etcd_
     buf_append_slice(&observer->name, etcd__slice(name));
     etcd__task_init(&observer->start, observer_start);
     etcd__task_init(&observer->close, observer_close);
-    etcd__task_init(&observer->event, tell_leader);
+    etcd__task_init(&observer->event, report_leader);
     if (etcd__is_forked(client)) {
         struct etcd_error error;
         etcd__forked(&error);

@@ -1,4 +1,4 @@
-/* Requests and transactions: from the public structs to messages. */
+/* Converts the public struct etcd_op and struct etcd_txn to protobuf requests. */
 #include "etcdclient/etcdclient_priv.h"
 
 #include "codec/proto/pb.h"
@@ -14,7 +14,7 @@ static ProtobufCBinaryData copy(struct arena *arena, struct etcd_slice bytes)
 static void copy_range(struct arena *arena, const struct etcd_op *op, ProtobufCBinaryData *key,
                        ProtobufCBinaryData *range_end)
 {
-    static const struct etcd_slice first = {"", 1}; /* the byte 0 */
+    static const struct etcd_slice first = {"", 1}; /* "\0": the lowest key, or "no end" */
     bool is_many = (op->flags & (ETCD_PREFIX | ETCD_FROM_KEY)) != 0;
     *key = copy(arena, is_many && op->key.len == 0 ? first : op->key);
     *range_end = copy(arena, op->range_end);
@@ -85,7 +85,7 @@ struct etcd_txn {
     struct messages compares;
     struct messages success;
     struct messages failure;
-    bool is_bad; /* something that no transaction can have was added */
+    bool is_invalid; /* an operation that is invalid in a transaction was added */
 };
 
 static void push(struct arena *arena, struct messages *messages, void *item)
@@ -162,8 +162,8 @@ static void add_op(struct etcd_txn *txn, struct messages *list, const struct etc
     } else if (op->kind == ETCD_DELETE) {
         message->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
         message->request_delete_range = make_delete(&txn->arena, op);
-    } else if (op->kind == ETCD_TXN && op->txn != NULL && op->txn != txn && !op->txn->is_bad) {
-        /* Through its bytes, so that it may change or go afterwards. */
+    } else if (op->kind == ETCD_TXN && op->txn != NULL && op->txn != txn && !op->txn->is_invalid) {
+        /* Deep-copy the nested transaction by encoding and decoding it, so that the caller may change or free it. */
         Etcdserverpb__TxnRequest inner = ETCDSERVERPB__TXN_REQUEST__INIT;
         txn_message(op->txn, &inner);
         struct slice bytes = pb_encode_arena(&inner, &txn->arena);
@@ -172,7 +172,7 @@ static void add_op(struct etcd_txn *txn, struct messages *list, const struct etc
                                         PB_LIMITS_NONE, &message->request_txn, NULL);
         ASSERT(err == ERR_OK);
     } else {
-        txn->is_bad = true;
+        txn->is_invalid = true;
         return;
     }
     push(&txn->arena, list, message);
@@ -197,12 +197,12 @@ void etcd_txn_free(struct etcd_txn **txn)
     }
 }
 
-/* ---- all of them ------------------------------------------------------------------------- */
+/* ---- other requests, and dispatch by kind ---------------------------------------------------- */
 
 static void *make_txn(struct arena *arena, const struct etcd_txn *txn)
 {
     Etcdserverpb__TxnRequest *message = NULL;
-    if (txn != NULL && !txn->is_bad) {
+    if (txn != NULL && !txn->is_invalid) {
         message = pb_new(arena, &etcdserverpb__txn_request__descriptor);
         txn_message(txn, message);
     }
@@ -244,7 +244,7 @@ static void *make_compact(struct arena *arena, const struct etcd_op *op)
     return request;
 }
 
-/* A list with commas. */
+/* Splits a comma-separated list. */
 static char **split(struct arena *arena, struct etcd_slice list, size_t *count_out)
 {
     const char *at = arena_strndup(arena, list.data == NULL ? "" : list.data, list.len);
@@ -356,7 +356,7 @@ void *etcd__request(struct arena *arena, const struct etcd_op *op, enum method_i
     case ETCD_LEASE_TTL:
         *method_out = METHOD_LEASE_TIME_TO_LIVE;
         return make_lease_ttl(arena, op);
-    case ETCD_LEASE_RENEW: /* no call, but a word on the stream of renewals */
+    case ETCD_LEASE_RENEW: /* sent on the keep-alive stream; the message is only a placeholder */
         *method_out = METHOD_COUNT;
         return make_lease_revoke(arena, op);
     case ETCD_LEASE_LIST:

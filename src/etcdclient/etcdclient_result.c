@@ -1,7 +1,7 @@
-/* Results: from messages to the public structs.
+/* Converts protobuf responses to the public struct etcd_result.
  *
- * A result and all that it points to live in one arena. It is counted who has it: the callback or
- * the caller, and those that keep it. */
+ * A result and everything it points to live in one arena, which is reference-counted. The callback or the caller
+ * holds one reference, and etcd_result_keep() adds one. */
 #include "etcdclient/etcdclient_priv.h"
 
 #include "codec/proto/pb.h"
@@ -9,9 +9,9 @@
 struct kept_result {
     struct etcd_result result;
     struct arena arena;
-    atomic_uint owners;
-    /* For requests about the cluster. */
-    const void **items; /* what etcd_result_member() and its like give out */
+    atomic_uint refs;
+    /* For cluster, maintenance and auth requests. */
+    const void **items; /* returned by etcd_result_member() and similar accessors */
     size_t item_count;
     const struct etcd_status *status;
     const struct etcd_hash *hash;
@@ -22,7 +22,7 @@ static const struct kept_result *kept_of(const struct etcd_result *result)
     return CONTAINER_OF_CONST(result, struct kept_result, result);
 }
 
-/* ---- pairs ------------------------------------------------------------------------------- */
+/* ---- key-value pairs ------------------------------------------------------------------------- */
 
 void etcd__kv_set(struct etcd_kv *out, const Mvccpb__KeyValue *kv)
 {
@@ -63,7 +63,7 @@ static const struct etcd_kv *set_kvs(struct arena *arena, Mvccpb__KeyValue *cons
     return out;
 }
 
-/* ---- answers about keys and leases ----------------------------------------------------------- */
+/* ---- KV and lease responses ------------------------------------------------------------------ */
 
 static void set_header(struct etcd_result *out, const Etcdserverpb__ResponseHeader *header)
 {
@@ -107,7 +107,7 @@ static void set_delete(struct arena *arena, struct etcd_result *out,
     out->prev_kv_count = del->n_prev_kvs;
 }
 
-/* As deep as the request was nested, which was the caller's own choice. */
+/* The recursion is as deep as the caller nested its own transaction. */
 static void set_txn(struct arena *arena, struct etcd_result *out,
                     const Etcdserverpb__TxnResponse *txn)
 {
@@ -168,7 +168,7 @@ static void set_leases(struct arena *arena, struct etcd_result *out,
     out->count = (int64_t)list->n_leases;
 }
 
-/* ---- answers about the cluster --------------------------------------------------------------- */
+/* ---- cluster and maintenance responses ------------------------------------------------------- */
 
 static const char *const *dup_texts(struct arena *arena, char *const *texts, size_t count)
 {
@@ -323,12 +323,12 @@ const struct etcd_permission *etcd_result_permission(const struct etcd_result *r
 
 struct etcd_result *etcd__result_new(enum etcd_op_kind kind, const void *reply)
 {
-    struct arena arena; /* which the result itself is in: one allocation for a small one */
+    struct arena arena; /* holds the result itself, so a small result takes one allocation */
     arena_init(&arena);
     struct kept_result *kept = ARENA_NEW(&arena, struct kept_result);
     struct etcd_result *out = &kept->result;
     kept->arena = arena;
-    atomic_init(&kept->owners, 1);
+    atomic_init(&kept->refs, 1);
     switch (kind) {
     case ETCD_GET:
         set_get(&kept->arena, out, reply);
@@ -407,7 +407,7 @@ struct etcd_result *etcd__result_new(enum etcd_op_kind kind, const void *reply)
 struct etcd_result *etcd_result_keep(const struct etcd_result *result)
 {
     struct kept_result *kept = (struct kept_result *)(uintptr_t)kept_of(result);
-    atomic_fetch_add(&kept->owners, 1);
+    atomic_fetch_add(&kept->refs, 1);
     return &kept->result;
 }
 
@@ -416,7 +416,7 @@ void etcd_result_free(struct etcd_result **result)
     if (*result != NULL) {
         struct kept_result *kept = CONTAINER_OF(*result, struct kept_result, result);
         *result = NULL;
-        if (atomic_fetch_sub(&kept->owners, 1) == 1) {
+        if (atomic_fetch_sub(&kept->refs, 1) == 1) {
             struct arena arena = kept->arena;
             arena_fini(&arena);
         }

@@ -1,10 +1,12 @@
-/* Sessions: a lease kept alive, and the claims that are being made with it. */
+/* Sessions. A session is a lease that is kept alive, with the locks and elections (claims) that are being acquired
+ * under it. */
 #include "etcdclient/etcdclient_priv.h"
 
 #include "client/lock/session.h"
 #include "codec/proto/pb.h"
 
-/* How long the caller waits for the end of a lease, which goes on without it. */
+/* How long closing a session waits for its lease to be revoked. The revocation continues in the background
+ * afterwards. */
 #define REVOKE_TIMEOUT_MS 2000
 
 /* ---- opening ----------------------------------------------------------------------------- */
@@ -13,7 +15,7 @@ struct opening {
     struct etcd__call call;
     struct etcd_session *session;
     struct timer timer;
-    etcd_session_fn *done; /* of the async form */
+    etcd_session_fn *done; /* the callback of etcd_session_open_async() */
 };
 
 static void session_ready(struct client_session *client_session, const char *error, void *ctx)
@@ -49,7 +51,7 @@ static void opening_timed_out(struct timer *timer)
     etcd__finish(&opening->call, ETCD_DEADLINE_EXCEEDED, "context deadline exceeded");
 }
 
-static void tell_loss(struct etcd__task *event)
+static void report_loss(struct etcd__task *event)
 {
     struct etcd_session *session = CONTAINER_OF(event, struct etcd_session, event);
     struct etcd_error error;
@@ -132,7 +134,7 @@ static void opening_init(struct opening *opening, struct etcd_client *client, in
     session->monitor = posix_monitor_new();
     list_init(&session->claims);
     timer_init(&session->lapse, session_lapsed);
-    etcd__task_init(&session->event, tell_loss);
+    etcd__task_init(&session->event, report_loss);
     etcd__call_init(&opening->call, client, opening_start, limits, client->config.timeout_ms);
     opening->call.abandon = opening_abandon;
     opening->session = session;
@@ -205,7 +207,8 @@ static void revoked(void *ctx, const struct client_result *result, void *reply)
     etcd__finish(&ending->call, (int)result->status, result->error);
 }
 
-/* The lease is revoked as soon as the server can be reached, unless the handle is closed before. */
+/* Stops waiting for the revocation. The request is still sent once the server is reachable, unless the handle is
+ * closed first. */
 static void revoke_later(struct timer *timer)
 {
     struct session_ending *ending = CONTAINER_OF(timer, struct session_ending, timer);
@@ -272,7 +275,7 @@ static void session_close(struct etcd_session *session)
         etcd__call_post(&ending->call, ending_done);
         return;
     }
-    (void)etcd__call_wait(&ending->call, NULL); /* unreachable: the lease ends by itself */
+    (void)etcd__call_wait(&ending->call, NULL); /* if the revocation fails, the lease expires */
     ending_done(&ending->call);
 }
 

@@ -1,11 +1,11 @@
-/* Snapshots: the stream of a member's database, in pieces.
+/* Downloads a snapshot of a member's database as a stream of pieces.
  *
- * The server ends it with the SHA-256 of all before, which belongs to the file; what arrives is
- * compared with it.
+ * The server ends the stream with the SHA-256 of the preceding bytes. The checksum is part of the snapshot file, and
+ * is verified here.
  *
- * The call ends when the stream does. Pieces are told one after the other; while several wait, in
- * a handle that is dispatched, the stream is paused. The form that waits is made of the other: it has
- * pieces handed over to the caller's thread, which writes them. */
+ * Received pieces are queued in order, and the stream is paused while more than QUEUE_HIGH bytes wait.
+ * etcd_snapshot_async() passes them to a callback; etcd_snapshot() takes them on the caller's thread and writes them
+ * to a descriptor. The call finishes when the stream does. */
 #include "etcdclient/etcdclient_priv.h"
 
 #include "client/client_stream.h"
@@ -23,29 +23,29 @@ struct piece {
 
 struct snapshot {
     struct etcd__call call;
-    struct etcd__task event; /* there are pieces */
+    struct etcd__task event; /* delivers queued pieces to `fn` */
     struct etcd__task resume;
-    struct etcd__task stop; /* the pieces cannot be written */
-    struct etcd__task free; /* behind all others */
+    struct etcd__task stop; /* cancels the call after a write error */
+    struct etcd__task free; /* posted last, so it runs after the other tasks */
     struct buf endpoint;
     etcd_snapshot_fn *fn;
     void *ctx;
-    /* The handle's thread's. */
+    /* Used only on the handle's thread. */
     struct client_stream stream;
     struct timer timer;
     struct snapshot_digest digest;
-    /* Under the monitor. */
+    /* The monitor protects the remaining fields. */
     struct posix_monitor *monitor;
     struct list pieces;
     size_t queued; /* bytes */
     bool is_paused;
     bool is_resuming; /* `resume` is posted */
-    bool is_over;     /* of the waiting form: the call has ended */
+    bool is_over;     /* the call has finished; etcd_snapshot() waits for this */
 };
 
 /* ---- the queue --------------------------------------------------------------------------- */
 
-static struct piece *take(struct snapshot *snapshot)
+static struct piece *dequeue(struct snapshot *snapshot)
 {
     struct piece *piece = NULL;
     posix_monitor_enter(snapshot->monitor);
@@ -78,11 +78,11 @@ static void resume(struct etcd__task *task)
     client_stream_pause(&snapshot->stream, false);
 }
 
-static void tell_pieces(struct etcd__task *event)
+static void deliver_pieces(struct etcd__task *event)
 {
     struct snapshot *snapshot = CONTAINER_OF(event, struct snapshot, event);
     struct etcd_error none = {0};
-    for (struct piece *piece = take(snapshot); piece != NULL; piece = take(snapshot)) {
+    for (struct piece *piece = dequeue(snapshot); piece != NULL; piece = dequeue(snapshot)) {
         struct etcd_slice bytes = etcd__public(buf_slice(&piece->bytes));
         snapshot->fn(snapshot->ctx, &bytes, &none);
         piece_free(piece);
@@ -271,7 +271,7 @@ static struct snapshot *snapshot_new(struct etcd_client *client, struct etcd_sli
     etcd__call_init(&snapshot->call, client, snapshot_start, limits, 0);
     snapshot->call.abandon = snapshot_abandon;
     snapshot->call.cancel = snapshot_cancel;
-    etcd__task_init(&snapshot->event, tell_pieces);
+    etcd__task_init(&snapshot->event, deliver_pieces);
     etcd__task_init(&snapshot->resume, resume);
     etcd__task_init(&snapshot->stop, snapshot_stop);
     etcd__task_init(&snapshot->free, snapshot_free);
@@ -281,7 +281,7 @@ static struct snapshot *snapshot_new(struct etcd_client *client, struct etcd_sli
     return snapshot;
 }
 
-/* NULL: the call has ended, and no piece is left. */
+/* Waits for the next piece. Returns NULL once the call has finished and no piece is left. */
 static struct piece *await_piece(struct snapshot *snapshot)
 {
     posix_monitor_enter(snapshot->monitor);
@@ -289,14 +289,14 @@ static struct piece *await_piece(struct snapshot *snapshot)
         posix_monitor_wait(snapshot->monitor, UINT64_MAX);
     }
     posix_monitor_leave(snapshot->monitor);
-    return take(snapshot);
+    return dequeue(snapshot);
 }
 
 int etcd_snapshot(struct etcd_client *client, struct etcd_slice endpoint, int fd,
                   const struct etcd_limits *limits, struct etcd_error *error)
 {
     struct errbuf why = {{0}};
-    bool is_good = true;
+    bool is_written = true;
     int code = etcd__may_wait(client, error);
     if (code != ETCD_OK) {
         return code;
@@ -306,15 +306,15 @@ int etcd_snapshot(struct etcd_client *client, struct etcd_slice endpoint, int fd
     etcd__post(client, &snapshot->call.task);
     for (struct piece *piece = await_piece(snapshot); piece != NULL;
          piece = await_piece(snapshot)) {
-        if (is_good && posix_write_all(fd, buf_slice(&piece->bytes), &why) != ERR_OK) {
-            is_good = false;
+        if (is_written && posix_write_all(fd, buf_slice(&piece->bytes), &why) != ERR_OK) {
+            is_written = false;
             etcd__post(client, &snapshot->stop);
         }
         piece_free(piece);
     }
     posix_gate_wait(&snapshot->call.task.gate);
-    code = is_good ? etcd__error(error, snapshot->call.error.code, snapshot->call.error.text)
-                   : etcd__error(error, ETCD_INTERNAL, why.text);
+    code = is_written ? etcd__error(error, snapshot->call.error.code, snapshot->call.error.text)
+                      : etcd__error(error, ETCD_INTERNAL, why.text);
     etcd__post(client, &snapshot->free);
     etcd__unref(client);
     return code;
