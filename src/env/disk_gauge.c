@@ -6,7 +6,7 @@
 
 #define INTERVAL_NS (2 * NS_PER_SEC)
 
-/* Either the timer runs or the job does. */
+/* At any time, either the timer is running or the job is in flight. */
 struct disk_gauge {
     struct env *env;
     struct loop *loop; /* It is NULL once the job has to free the gauge. */
@@ -16,7 +16,7 @@ struct disk_gauge {
     const char *db_path;
     struct timer timer;
     struct job job;
-    int64_t measured; /* These three belong to the job. */
+    int64_t measured; /* The job owns this field and the next two. */
     int64_t wal_inode;
     bool is_db_missing;
     int64_t first_wal_inode; /* It is 0 until the member has a WAL. */

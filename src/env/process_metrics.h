@@ -10,6 +10,7 @@
 struct process_metrics;
 struct process_metrics *process_metrics_new(struct metrics *metrics,
                                             void (*info)(struct process_info *out));
-void process_metrics_free(struct process_metrics **process); /* before the metrics are written */
+/* Call it only if the registry will not be collected again. */
+void process_metrics_free(struct process_metrics **process);
 
 #endif

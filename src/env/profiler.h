@@ -1,7 +1,7 @@
-/* Profiles of the own process: where its threads compute, and where they are.
+/* Profiles of this process: where its threads spend CPU time, and where each thread is now.
  *
- * A sample is the stack of one thread: addresses in the program, the innermost first; behind the
- * first they are those of calls. Names are found afterwards, which takes some milliseconds.
+ * A sample is the stack of one thread: the program counter, followed by return addresses, innermost first. Addresses
+ * are resolved to names afterwards, which takes a few milliseconds.
  *
  * Threads: start(), stop() and is_running() on the loop; the others on any one thread. */
 #ifndef ENV_PROFILER_H
@@ -11,19 +11,19 @@
 
 #define PROFILE_DEPTH_MAX 64
 
-/* Samples, one behind the other: the depth, the thread's number, and so many addresses. */
+/* A sequence of samples. In `words`, each sample is its depth, the thread ID, and `depth` addresses. */
 struct profile {
     uint64_t *words;
     size_t len;
-    uint64_t lost; /* samples that there was no room for */
+    uint64_t lost; /* samples dropped because the buffer was full */
 };
-void profile_fini(struct profile *profile); /* zeroes; safe on a zeroed one */
+void profile_fini(struct profile *profile); /* frees and zeroes; safe on a zeroed profile */
 
-/* The next sample behind *at, which begins at 0; false: that was the last. */
+/* Reads the sample at *at, which starts at 0, and advances *at. Returns false if no sample is left. */
 bool profile_next(const struct profile *profile, size_t *at, uint64_t *thread_out,
                   const uint64_t **frames_out, size_t *depth_out);
 
-/* What the process has of a file in its memory to run. */
+/* An executable mapping of a file in this process. */
 struct profile_mapping {
     uint64_t start;
     uint64_t end;
@@ -34,25 +34,25 @@ struct profile_mapping {
 struct profile_names;
 
 struct profiler {
-    /* Takes samples of each thread, `rate_hz` times in a second of its processor time. Threads that
-     * begin later are not seen. ERR_EXISTS: it runs already; ERR_UNSUPPORTED, ERR_IO. */
+    /* Starts sampling each thread `rate_hz` times per second of its CPU time. Threads that start later are not
+     * sampled. Fails with ERR_EXISTS if a profile is already being recorded, or with ERR_UNSUPPORTED or ERR_IO. */
     FALLIBLE (*start)(unsigned rate_hz, struct errbuf *why);
     void (*stop)(struct profile *out); /* only after start() */
     bool (*is_running)(void);
-    /* One sample of every thread, as they are now. A thread that cannot be interrupted, as in a
-     * sync, has only its innermost frame. */
+    /* Takes one sample of every thread now. A thread that cannot be interrupted, as in an fsync, gets only its
+     * innermost frame. */
     FALLIBLE (*threads)(struct profile *out, struct errbuf *why);
 
     struct profile_names *(*names_open)(void);
     void (*names_close)(struct profile_names **names);
-    /* The function an address lies in, or NULL. Both valid until names_close(). */
+    /* function() returns the name of the function at an address, or NULL; thread() returns a thread's name. Both
+     * names are valid until names_close(). */
     const char *(*function)(struct profile_names *names, uint64_t address);
     const char *(*thread)(struct profile_names *names, uint64_t thread);
-    /* Number `index` (0, 1, ...), or NULL. */
+    /* Returns the mapping at `index`, counted from 0, or NULL after the last one. */
     const struct profile_mapping *(*mapping)(const struct profile_names *names, size_t index);
 
-    /* Bytes that malloc() has given out, that it keeps free, and of the first those in mappings of
-     * their own. */
+    /* Reports malloc()'s bytes in use, its free bytes, and the part of the used bytes that is in separate mappings. */
     void (*heap)(uint64_t *used_out, uint64_t *free_out, uint64_t *mapped_out);
 };
 

@@ -1,7 +1,7 @@
-/* Questions to the DNS, for a start that finds its cluster there, and for clients.
+/* DNS look-ups, for SRV discovery, for the comparison of URLs, and for clients.
  *
- * Threads: any; an answer may take as long as the system's resolver waits.
- * Failure: ERR_NOT_FOUND: there is no such name or record; ERR_IO. With a sentence in Go's words. */
+ * Threads: any; a look-up blocks until the system's resolver returns.
+ * Failure: ERR_NOT_FOUND if there is no such name or record, or else ERR_IO. Error messages match Go's. */
 #ifndef ENV_RESOLVER_H
 #define ENV_RESOLVER_H
 
@@ -9,7 +9,7 @@
 #include "base/mem.h"
 
 struct srv_record {
-    const char *host; /* without the dot at the end */
+    const char *host; /* without the trailing dot */
     uint16_t port;
     uint16_t priority;
     uint16_t weight;
@@ -27,25 +27,26 @@ struct resolved {
 };
 
 struct resolver {
-    /* The records of _service._tcp.domain, in the order in which to try them (RFC 2782): by priority;
-     * among equals the heavier first, without drawing lots. At least one. */
+    /* Looks up the SRV records of _service._tcp.domain; on success there is at least one. They are sorted by
+     * priority and then by descending weight, without the random selection of RFC 2782. */
     FALLIBLE(*srv)
     (struct arena *arena, const char *service, const char *domain, struct srv_records *out,
      struct errbuf *why);
-    /* The first address of a host, with the port, as text: to see whether two names are one place. */
+    /* Returns the first address of a host with the port, as text, so that two names can be compared. */
     FALLIBLE(*address)
     (struct arena *arena, const char *host, uint16_t port, const char **out, struct errbuf *why);
-    /* All addresses of a host. A name that is not known yet, as that of a container that starts beside
-     * this process, is asked for again each second while *patience_s, which it counts down, lasts. */
+    /* Looks up all addresses of a host. A name may not resolve yet, as for a container that starts concurrently, so
+     * a failed look-up is retried every second for up to *patience_s seconds. The time spent is subtracted from
+     * *patience_s. */
     FALLIBLE(*addresses)
     (struct arena *arena, const char *host, unsigned *patience_s, struct resolved *out,
      struct errbuf *why);
-    /* All names of an address. */
+    /* Looks up all names of an address. */
     FALLIBLE(*names)
     (struct arena *arena, const char *address, struct resolved *out, struct errbuf *why);
 };
 
-/* The system's: /etc/resolv.conf, /etc/hosts. */
+/* The system's resolver, which uses /etc/resolv.conf and /etc/hosts. */
 extern const struct resolver posix_resolver;
 
 #endif

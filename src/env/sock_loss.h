@@ -8,8 +8,8 @@
 
 struct sock_loss {
     uint64_t sent; /* Segments with data. */
-    uint64_t
-        lost; /* Retransmissions, without those that the receiver has reported as duplicates. */
+    /* Retransmissions, without those that the receiver has reported as duplicates. */
+    uint64_t lost;
 };
 
 /* Adds the counts since the connection was opened. NULL, a Unix socket and a simulated one add nothing. */

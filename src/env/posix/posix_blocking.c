@@ -20,13 +20,13 @@
 #define STACK_BYTES ((size_t)1 << 20)
 
 struct flight {
-    struct list link;  /* of env->flights; the loop's */
-    struct list calls; /* the loop's */
+    struct list link;  /* in env->flights; loop thread only */
+    struct list calls; /* loop thread only */
     const char *name;
     blocking_fn *fn;
     struct buf request;
-    pthread_t
-        thread; /* the loop's, as is has_thread; it is joinable until the flight is released */
+    /* Used only by the loop, as is has_thread. The thread is joinable until the flight is released. */
+    pthread_t thread;
     bool has_thread;
     /* The thread owns `response`, `why` and `err` until is_done. */
     struct buf response;

@@ -1,4 +1,4 @@
-/* A crash logs a stack trace, and writes no core dump unless the operator asks for one: memory holds stored values and
+/* A crash logs a stack trace, and writes no core dump unless the operator enables it: memory holds stored values and
  * private keys. */
 #include "env/posix/posix.h"
 
@@ -92,7 +92,7 @@ static void forbid_core_dumps(void)
     }
 }
 
-/* Compatibility: this is how an operator asks upstream etcd for a core dump. */
+/* Compatibility: GOTRACEBACK=crash also enables core dumps in upstream etcd. */
 bool posix_dumps_core(void)
 {
     const char *traceback = getenv("GOTRACEBACK");

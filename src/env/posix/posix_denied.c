@@ -1,5 +1,5 @@
-/* Files that this process may not read: who it is, what is in the way, and the command that lets it. Certificates
- * that root has made for a service with a user of its own are the usual case. */
+/* Explains a "permission denied" error: names the user, the file or directory that blocks access, and the command
+ * that fixes it. The usual case is a certificate that root created for a service that runs as another user. */
 #include "env/posix/posix.h"
 
 #include <pwd.h>
@@ -7,8 +7,9 @@
 #include <string.h>
 #include <unistd.h>
 
-/* The user's name as /etc/passwd has it: other sources need modules that programs linked statically cannot load. */
-static void own_name(char *out, size_t cap)
+/* Writes the effective user's name, or else its ID. Only /etc/passwd is read, because other sources need modules
+ * that a statically linked program cannot load. */
+static void user_name(char *out, size_t cap)
 {
     uid_t id = geteuid();
     FILE *users = fopen("/etc/passwd", "re");
@@ -28,19 +29,19 @@ static void own_name(char *out, size_t cap)
 bool posix_explain_denied(const char *path, char *out, size_t cap)
 {
     char name[64];
-    char folder[4096];
-    own_name(name, sizeof(name));
+    char directory[4096];
+    user_name(name, sizeof(name));
     for (const char *slash = strchr(path, '/'); slash != NULL; slash = strchr(slash + 1, '/')) {
         int length = (int)(slash - path);
-        if (length == 0 || length >= (int)sizeof(folder)) {
+        if (length == 0 || length >= (int)sizeof(directory)) {
             continue;
         }
-        snprintf(folder, sizeof(folder), "%.*s", length, path);
-        if (eaccess(folder, X_OK) != 0 && eaccess(folder, F_OK) == 0) {
+        snprintf(directory, sizeof(directory), "%.*s", length, path);
+        if (eaccess(directory, X_OK) != 0 && eaccess(directory, F_OK) == 0) {
             snprintf(out, cap,
                      "the user %s has no permission to access the directory %s; to grant it, run "
                      "chmod o+x %s",
-                     name, folder, folder);
+                     name, directory, directory);
             return true;
         }
     }

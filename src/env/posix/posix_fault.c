@@ -1,5 +1,5 @@
-/* The database is read through a map, and a page that cannot be read is no error of a call but a
- * signal. */
+/* Turns SIGBUS into an error message that names the file. The database is read through mmap(), so a read error
+ * arrives as this signal and not as the result of a system call. */
 #include "env/posix/posix.h"
 
 #include <inttypes.h>
@@ -9,7 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
-/* The file whose map holds the address; false: none does. */
+/* Finds the path of the file that is mapped at `address`. Returns false if there is none. */
 static bool find_mapped_file(uintptr_t address, char *out, size_t cap)
 {
     char line[4096 + 128];
@@ -18,7 +18,7 @@ static bool find_mapped_file(uintptr_t address, char *out, size_t cap)
     while (maps != NULL && !is_found && fgets(line, sizeof(line), maps) != NULL) {
         uintptr_t from;
         uintptr_t end;
-        const char *path = strchr(line, '/'); /* behind numbers and letters, if there is one */
+        const char *path = strchr(line, '/'); /* the last field; an anonymous mapping has none */
         if (path != NULL && sscanf(line, "%" SCNxPTR "-%" SCNxPTR, &from, &end) == 2 &&
             address >= from && address < end) {
             snprintf(out, cap, "%.*s", (int)strcspn(path, "\n"), path);
@@ -31,7 +31,8 @@ static bool find_mapped_file(uintptr_t address, char *out, size_t cap)
     return is_found;
 }
 
-/* It comes where our own code reads the map, never from inside malloc() or stdio: both may be used. */
+/* The signal is raised where our own code reads the mapping, never inside malloc() or stdio, so the handler may use
+ * both. */
 static void on_unreadable(int signum, siginfo_t *info, void *)
 {
     static atomic_flag is_exiting = ATOMIC_FLAG_INIT;
@@ -44,7 +45,7 @@ static void on_unreadable(int signum, siginfo_t *info, void *)
               "repair the disk and restart, or restore this member from a snapshot",
               path);
     }
-    signal(signum, SIG_DFL); /* comes again, and ends the process */
+    signal(signum, SIG_DFL); /* the fault recurs on return, and kills the process */
 }
 
 void posix_explain_unreadable_files(void)

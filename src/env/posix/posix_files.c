@@ -1,4 +1,4 @@
-/* The contents are a size_t and that many bytes for each path. */
+/* For each path, `contents` gets a length as a size_t, followed by the file's bytes. */
 #include "env/posix/posix_files.h"
 
 #include "env/posix/posix.h"

@@ -1,6 +1,5 @@
-/* A gate is a futex: closed, closed with the one who waits asleep, or open. Opening it may
- * wake an address that is a gate no more; that is a wake-up for nothing, which every sleeper on a
- * futex has to bear. */
+/* A gate is a futex with three states: closed, closed with a sleeping waiter, and open. The waiter may free the gate
+ * before FUTEX_WAKE runs. That causes at most a spurious wake-up, which every futex user must tolerate. */
 #include "env/posix/posix_gate.h"
 
 #include <errno.h>
@@ -24,7 +23,7 @@ void posix_gate_wait(struct posix_gate *gate)
 {
     uint32_t state = GATE_CLOSED;
     if (!atomic_compare_exchange_strong(&gate->state, &state, GATE_ASLEEP)) {
-        return; /* it is open */
+        return; /* already open */
     }
     while (atomic_load(&gate->state) != GATE_OPEN) {
         syscall(SYS_futex, &gate->state, FUTEX_WAIT_PRIVATE, GATE_ASLEEP, NULL, NULL, 0);
@@ -59,7 +58,7 @@ void posix_bell_silence(int bell)
 {
     uint64_t count = 0;
     ssize_t got = read(bell, &count, sizeof(count));
-    (void)got; /* it may be silent */
+    (void)got; /* EAGAIN if the bell has not rung */
 }
 
 void posix_bell_close(int bell)

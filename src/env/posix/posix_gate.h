@@ -1,8 +1,8 @@
-/* Small things that carry a word from one thread to another.
+/* Primitives with which one thread signals another.
  *
- *   a gate   opens once, for the one thread that waits for it
- *   a bell   a descriptor that is readable from when it is rung until it is silenced: for loops that
- *            are not ours */
+ *   gate   a one-shot event with a single waiter
+ *   bell   an eventfd that is readable from posix_bell_ring() until posix_bell_silence(), for the event loop of
+ *          an application that uses the client library */
 #ifndef ENV_POSIX_GATE_H
 #define ENV_POSIX_GATE_H
 
@@ -10,7 +10,7 @@
 
 #include <stdatomic.h>
 
-/* Zeroed: closed. Lives in the storage of who waits, which may go as soon as the wait returns. */
+/* A zeroed gate is closed. The waiter owns the storage, and may free it as soon as posix_gate_wait() returns. */
 struct posix_gate {
     _Atomic uint32_t state;
 };
@@ -18,13 +18,13 @@ void posix_gate_open(struct posix_gate *gate);
 void posix_gate_wait(struct posix_gate *gate);
 bool posix_gate_is_open(const struct posix_gate *gate);
 
-/* The descriptor, for posix_bell_close(). ERR_IO: there are too many. */
+/* Stores the bell's descriptor in *out. ERR_IO: it cannot be created, as at the limit of open files. */
 FALLIBLE posix_bell_open(int *out, struct errbuf *why);
 void posix_bell_ring(int bell);
 void posix_bell_silence(int bell);
 void posix_bell_close(int bell);
 
-/* Writes all of it, however long that takes. ERR_IO, ERR_NOSPACE with the system's reason. */
+/* Writes all bytes, without a timeout. Fails with ERR_IO or ERR_NOSPACE, and the system's error message. */
 FALLIBLE posix_write_all(int fd, struct slice bytes, struct errbuf *why);
 
 #endif

@@ -15,10 +15,10 @@
 /* Per sink; some 4,000 lines. Further lines are dropped. */
 #define QUEUE_BYTES_MAX ((size_t)1 << 20)
 /* Callers wait for a sink at most this long in one stall, which is half of the default election
- * timeout. The allowance is restored at one part in PATIENCE_REFILL of the elapsed time, so a sink
+ * timeout. The allowance is restored at one part in WAIT_BUDGET_REFILL of the elapsed time, so a sink
  * that is always slow takes at most that share of a caller's time. */
-#define PATIENCE_NS (500 * NS_PER_MS)
-#define PATIENCE_REFILL 10
+#define WAIT_BUDGET_NS (500 * NS_PER_MS)
+#define WAIT_BUDGET_REFILL 10
 /* An exit waits this long for all sinks together; lines that are still queued then are lost. */
 #define FLUSH_NS (2 * NS_PER_SEC)
 #define LAST_WORDS_MS 1000
@@ -44,7 +44,7 @@ struct writer {
     mono_ns writing_since; /* 0: the thread is not inside of the sink */
     bool is_reporting;     /* the thread is logging the number of dropped lines */
     bool is_lagging;       /* callers do not wait until the queue has drained */
-    uint64_t patience_ns;
+    uint64_t wait_budget_ns;
     mono_ns refilled_at;
 };
 
@@ -186,8 +186,8 @@ static void await_written(struct writer *writer)
 {
     uint64_t number = writer->queued_count;
     mono_ns now = posix__now();
-    uint64_t refilled = writer->patience_ns + (now - writer->refilled_at) / PATIENCE_REFILL;
-    writer->patience_ns = MIN(refilled, PATIENCE_NS);
+    uint64_t refilled = writer->wait_budget_ns + (now - writer->refilled_at) / WAIT_BUDGET_REFILL;
+    writer->wait_budget_ns = MIN(refilled, WAIT_BUDGET_NS);
     writer->refilled_at = now;
     while (writer->written_count < number && !writer->is_lagging && !writer->queue->is_closing) {
         mono_ns before = now;
@@ -196,8 +196,8 @@ static void await_written(struct writer *writer)
         posix_monitor_wait(writer->queue->monitor, now + 5 * NS_PER_MS);
         now = posix__now();
         uint64_t spent_ns = was_writing ? now - before : 0;
-        writer->patience_ns -= MIN(spent_ns, writer->patience_ns);
-        writer->is_lagging |= writer->patience_ns == 0 && writer->written_count < number;
+        writer->wait_budget_ns -= MIN(spent_ns, writer->wait_budget_ns);
+        writer->is_lagging |= writer->wait_budget_ns == 0 && writer->written_count < number;
     }
 }
 
@@ -307,7 +307,7 @@ struct log_queue *posix_log_queue_open(struct log_options *options, const struct
         struct writer *writer = &queue->writers[i];
         *writer = (struct writer){.queue = queue,
                                   .sink = options->sinks[i],
-                                  .patience_ns = PATIENCE_NS,
+                                  .wait_budget_ns = WAIT_BUDGET_NS,
                                   .refilled_at = posix__now()};
         list_init(&writer->lines);
         options->sinks[i] = (struct log_sink){.fn = enqueue_line, .ctx = writer};

@@ -210,7 +210,8 @@ static void publish_write(struct offload *offload, enum err err, size_t len)
     mark_ready(offload, offload->is_write_awaited || !is_complete);
 }
 
-static void publish_read(struct offload *offload, enum err err, struct input *input, size_t asked)
+static void publish_read(struct offload *offload, enum err err, struct input *input,
+                         size_t read_max)
 {
     if (input != NULL) {
         list_add_tail(&offload->inputs, &input->link);
@@ -218,7 +219,7 @@ static void publish_read(struct offload *offload, enum err err, struct input *in
         offload->pool->input_cost += sizeof(*input) + input->len;
         offload->pool->received_bytes += input->len;
         /* A short read has emptied the socket. */
-        offload->may_read |= input->len == asked || offload->is_ending;
+        offload->may_read |= input->len == read_max || offload->is_ending;
     } else {
         offload->read_err = err;
     }
@@ -229,11 +230,11 @@ static void publish_read(struct offload *offload, enum err err, struct input *in
 
 /* The bytes move to an allocation of their own size, and the thread's buffer is cleared because they
  * may contain a password. */
-static enum err read_input(struct io_thread *thread, struct sock *sock, size_t asked,
+static enum err read_input(struct io_thread *thread, struct sock *sock, size_t read_max,
                            struct input **out)
 {
     size_t len = 0;
-    TRY(sock_read(sock, thread->buffer, asked, &len));
+    TRY(sock_read(sock, thread->buffer, read_max, &len));
     *out = mem_alloc(sizeof(**out));
     **out = (struct input){.data = mem_dup(thread->buffer, len), .len = len};
     mem_clear(thread->buffer, len);
@@ -245,24 +246,24 @@ static void serve(struct io_thread *thread, struct offload *offload)
 {
     struct posix_offload *pool = thread->pool;
     bool writes = is_write_due(offload);
-    size_t asked = read_len(offload);
+    size_t read_max = read_len(offload);
     offload->is_served = true;
     offload->may_write &= !writes;
-    offload->may_read &= asked == 0;
+    offload->may_read &= read_max == 0;
     unlock_and_wake(pool);
 
     size_t written = 0;
     struct input *input = NULL;
     enum err write_err =
         writes ? sock_writev(offload->sock, offload->iov, offload->iov_count, &written) : ERR_OK;
-    enum err read_err = asked > 0 ? read_input(thread, offload->sock, asked, &input) : ERR_OK;
+    enum err read_err = read_max > 0 ? read_input(thread, offload->sock, read_max, &input) : ERR_OK;
 
     pthread_mutex_lock(&pool->lock);
     if (writes) {
         publish_write(offload, write_err, written);
     }
-    if (asked > 0) {
-        publish_read(offload, read_err, input, asked);
+    if (read_max > 0) {
+        publish_read(offload, read_err, input, read_max);
     }
     offload->is_served = false;
     schedule(offload);

@@ -1,12 +1,11 @@
-/* Samples by SIGPROF. Each thread gets a timer on its own processor time that signals that thread, so
- * each is counted for itself, whoever else computes.
+/* A sampling profiler based on SIGPROF. Each thread gets a timer on its own CPU clock that signals that thread, so
+ * its sample count does not depend on the other threads.
  *
- * The handler may interrupt anything: it calls nothing but system calls, and follows frame pointers,
- * which all of our code has. Where a library has put something else into the register, memory that is
- * not there is asked for: the kernel reads it for us (process_vm_readv) and says so instead of
- * crashing, and the stack ends.
+ * The handler may interrupt any code, so it makes only system calls. It unwinds the stack by frame pointers, which
+ * all of our code has. A library may use that register for something else, so frames are read with
+ * process_vm_readv(): an invalid address then ends the stack trace instead of crashing.
  *
- * The handler stays between profiles: a signal may still be on its way. */
+ * The handler stays installed between profiles, because a signal may still be pending. */
 #include "env/profiler.h"
 
 #include "base/mem.h"
@@ -34,8 +33,8 @@
 #endif
 
 #define THREADS_MAX 256
-#define WORDS_MAX ((size_t)4 * 1024 * 1024) /* 32 MiB, of which only what is used is ever touched */
-#define ANSWER_TRIES 500                    /* milliseconds for all threads to run the handler */
+#define WORDS_MAX ((size_t)4 * 1024 * 1024) /* 32 MiB; unused pages are never touched */
+#define HANDLER_WAIT_MS 500                 /* wait for all threads to run the handler */
 
 struct recording {
     uint64_t *words;
@@ -46,8 +45,8 @@ struct recording {
 
 static struct recording recording;
 static _Atomic(struct recording *) active; /* NULL: samples are ignored */
-static atomic_uint handlers;               /* that are at work */
-static atomic_bool is_taken;
+static atomic_uint handlers;               /* number of handlers that are running */
+static atomic_bool is_recording;
 static pid_t process;
 
 static timer_t timers[THREADS_MAX];
@@ -55,13 +54,13 @@ static size_t timer_count;
 
 /* ---- the handler ----------------------------------------------------------------------------- */
 
-/* A frame as it lies on the stack. */
+/* The layout of a stack frame at the frame pointer. */
 struct frame {
     uint64_t next;
     uint64_t return_address;
 };
 
-static bool registers(const void *context, uint64_t *pc_out, uint64_t *frame_out)
+static bool read_registers(const void *context, uint64_t *pc_out, uint64_t *frame_out)
 {
 #if defined(__x86_64__)
     const ucontext_t *ucontext = context;
@@ -92,12 +91,12 @@ static void record(struct recording *target, const void *context)
     uint64_t frame_at = 0;
     size_t depth = 1;
     struct frame frame;
-    if (!registers(context, &words[2], &frame_at)) {
+    if (!read_registers(context, &words[2], &frame_at)) {
         return;
     }
     while (depth < PROFILE_DEPTH_MAX && read_frame(frame_at, &frame) && frame.return_address != 0) {
         words[2 + depth++] = frame.return_address;
-        if (frame.next <= frame_at) { /* stacks grow down: the callers lie above */
+        if (frame.next <= frame_at) { /* the stack grows down, so callers have higher addresses */
             break;
         }
         frame_at = frame.next;
@@ -127,17 +126,17 @@ static void on_signal(int, siginfo_t *, void *context)
 
 /* ---- a recording ----------------------------------------------------------------------------- */
 
-static FALLIBLE begin(struct errbuf *why)
+static FALLIBLE recording_begin(struct errbuf *why)
 {
-    bool was_taken = false;
-    if (!atomic_compare_exchange_strong(&is_taken, &was_taken, true)) {
+    bool was_recording = false;
+    if (!atomic_compare_exchange_strong(&is_recording, &was_recording, true)) {
         return errf(why, ERR_EXISTS, "another CPU profile is being recorded");
     }
     struct sigaction action = {.sa_sigaction = on_signal, .sa_flags = SA_SIGINFO | SA_RESTART};
     sigemptyset(&action.sa_mask);
     process = getpid();
     if (sigaction(SIGPROF, &action, NULL) != 0) {
-        atomic_store(&is_taken, false);
+        atomic_store(&is_recording, false);
         return errf(why, ERR_IO, "sigaction: %s", strerror(errno));
     }
     recording.words = mem_zalloc(WORDS_MAX * sizeof(recording.words[0]));
@@ -148,7 +147,7 @@ static FALLIBLE begin(struct errbuf *why)
     return ERR_OK;
 }
 
-static void end(struct profile *out)
+static void recording_end(struct profile *out)
 {
     atomic_store(&active, NULL);
     while (atomic_load(&handlers) > 0) {
@@ -158,28 +157,28 @@ static void end(struct profile *out)
     *out = (struct profile){
         .words = recording.words, .len = MIN(len, WORDS_MAX), .lost = atomic_load(&recording.lost)};
     recording.words = NULL;
-    atomic_store(&is_taken, false);
+    atomic_store(&is_recording, false);
 }
 
-/* The threads of this process; at most THREADS_MAX. */
+/* Lists the IDs of up to THREADS_MAX threads of this process, and returns their number. */
 static size_t list_threads(pid_t out[THREADS_MAX])
 {
-    DIR *folder = opendir("/proc/self/task");
+    DIR *directory = opendir("/proc/self/task");
     size_t count = 0;
-    for (struct dirent *entry; folder != NULL && (entry = readdir(folder)) != NULL;) {
+    for (struct dirent *entry; directory != NULL && (entry = readdir(directory)) != NULL;) {
         long id = strtol(entry->d_name, NULL, 10);
         if (id > 0 && count < THREADS_MAX) {
             out[count++] = (pid_t)id;
         }
     }
-    if (folder != NULL) {
-        closedir(folder);
+    if (directory != NULL) {
+        closedir(directory);
     }
     return count;
 }
 
-/* The processor time of any thread of this process, as clock_getcpuclockid(3) makes it of a process:
- * the number inverted, then 4 for "a thread" and 2 for "as scheduled" (linux/posix-timers.h). */
+/* Returns the CPU clock of a thread of this process. The kernel's encoding (linux/posix-timers.h) is the inverted
+ * thread ID, followed by the bits 4 (per thread) and 2 (scheduler time). */
 static clockid_t clock_of(pid_t thread)
 {
     return (clockid_t)((~(unsigned)thread << 3) | 6u);
@@ -190,7 +189,7 @@ static bool start_timer(pid_t thread, unsigned rate_hz)
     struct sigevent event = {.sigev_notify = SIGEV_THREAD_ID, .sigev_signo = SIGPROF};
     event.sigev_notify_thread_id = thread;
     if (timer_create(clock_of(thread), &event, &timers[timer_count]) != 0) {
-        return false; /* it has just ended */
+        return false; /* the thread has just exited */
     }
     struct timespec period = {.tv_nsec = 1000000000L / (long)rate_hz};
     struct itimerspec spec = {.it_interval = period, .it_value = period};
@@ -201,8 +200,8 @@ static bool start_timer(pid_t thread, unsigned rate_hz)
 static enum err profile_start(unsigned rate_hz, struct errbuf *why)
 {
     pid_t threads[THREADS_MAX];
-    ASSERT(rate_hz > 1); /* a second is no number of nanoseconds */
-    TRY(begin(why));
+    ASSERT(rate_hz > 1); /* tv_nsec must be less than one second */
+    TRY(recording_begin(why));
     size_t count = list_threads(threads);
     timer_count = 0;
     for (size_t i = 0; i < count; i++) {
@@ -210,7 +209,7 @@ static enum err profile_start(unsigned rate_hz, struct errbuf *why)
     }
     if (timer_count == 0) {
         struct profile none;
-        end(&none);
+        recording_end(&none);
         profile_fini(&none);
         return errf(
             why, ERR_UNSUPPORTED,
@@ -225,12 +224,12 @@ static void profile_stop(struct profile *out)
         timer_delete(timers[i]);
     }
     timer_count = 0;
-    end(out);
+    recording_end(out);
 }
 
 static bool is_running(void)
 {
-    return atomic_load(&is_taken);
+    return atomic_load(&is_recording);
 }
 
 /* The address at which a thread waits in the kernel, or 0 if it is runnable. It is the last field
@@ -278,21 +277,21 @@ static enum err profile_threads(struct profile *out, struct errbuf *why)
 {
     pid_t threads[THREADS_MAX];
     const struct timespec pause = {.tv_nsec = 1000000};
-    size_t asked = 0;
-    TRY(begin(why));
+    size_t signaled = 0;
+    TRY(recording_begin(why));
     size_t count = list_threads(threads);
     for (size_t i = 0; i < count; i++) {
-        asked += syscall(SYS_tgkill, process, threads[i], SIGPROF) == 0;
+        signaled += syscall(SYS_tgkill, process, threads[i], SIGPROF) == 0;
     }
-    for (int i = 0; i < ANSWER_TRIES && atomic_load(&recording.samples) < asked; i++) {
+    for (int i = 0; i < HANDLER_WAIT_MS && atomic_load(&recording.samples) < signaled; i++) {
         nanosleep(&pause, NULL);
     }
-    end(out);
+    recording_end(out);
     add_unresponsive(out, threads, count);
     return ERR_OK;
 }
 
-/* ---- reading it ------------------------------------------------------------------------------ */
+/* ---- reading a profile ----------------------------------------------------------------------- */
 
 void profile_fini(struct profile *profile)
 {
@@ -308,7 +307,7 @@ bool profile_next(const struct profile *profile, size_t *at, uint64_t *thread_ou
     }
     const uint64_t *words = profile->words + *at;
     if (words[0] == 0 || words[0] > profile->len - *at - 2) {
-        return false; /* there was no room for it */
+        return false; /* the sample did not fit in the buffer */
     }
     *depth_out = (size_t)words[0];
     *thread_out = words[1];
@@ -324,7 +323,7 @@ static void heap(uint64_t *used_out, uint64_t *free_out, uint64_t *mapped_out)
     *used_out = info.uordblks + info.hblkhd;
     *free_out = info.fordblks;
     *mapped_out = info.hblkhd;
-#else /* musl does not tell */
+#else /* musl has no heap statistics */
     *used_out = *free_out = *mapped_out = 0;
 #endif
 }

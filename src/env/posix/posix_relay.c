@@ -20,7 +20,7 @@
 #include <unistd.h>
 
 #define PIPE_BYTES ((size_t)256 * 1024)
-#define PIPES_KEPT 64 /* empty ones, for the next flow */
+#define PIPES_KEPT 64 /* empty pipes kept for reuse */
 /* After this time for the look-up and the connection, the client is given to the next server. */
 #define CONNECT_NS (10 * NS_PER_SEC)
 
@@ -36,17 +36,17 @@ struct target {
 
 struct flow {
     int pipe[2]; /* -1: none */
-    size_t held; /* bytes in it */
-    bool is_over;
+    size_t held; /* bytes in the pipe */
+    bool is_eof;
 };
 
 struct pair {
     struct relay *relay;
     struct sock *socks[2]; /* client, server */
-    struct flow flows[2];  /* from the socket of that number to the other */
+    struct flow flows[2];  /* flows[i] goes from socks[i] to the other socket */
     struct target *target;
     struct dial *dial;
-    struct timer timer; /* Ends `dial`. */
+    struct timer timer; /* The timeout of `dial`. */
     unsigned tries;
 };
 
@@ -55,7 +55,7 @@ struct relay {
     int pipes[PIPES_KEPT][2];
     size_t pipe_count;
     struct target *targets;
-    size_t next; /* for those without weights */
+    size_t next; /* round-robin position, for servers without weights */
 };
 
 static void start_timer(struct relay *relay, struct timer *timer, uint64_t delay_ns)
@@ -80,8 +80,9 @@ static struct target *by_weight(struct relay *relay, uint16_t priority, unsigned
     }
 }
 
-/* NULL: this client has tried enough. */
-static struct target *choose(struct relay *relay, const struct pair *pair)
+/* Chooses the server for a connection. Returns NULL if no server is active and the connection has used up its
+ * attempts. */
+static struct target *choose_target(struct relay *relay, const struct pair *pair)
 {
     size_t count = relay->options.server_count;
     uint16_t priority = UINT16_MAX;
@@ -173,12 +174,12 @@ static bool take_pipe(struct relay *relay, struct flow *flow)
         flow->pipe[0] = flow->pipe[1] = -1;
         return false;
     }
-    (void)fcntl(flow->pipe[0], F_SETPIPE_SZ, (int)PIPE_BYTES); /* else it is 64 KiB */
+    (void)fcntl(flow->pipe[0], F_SETPIPE_SZ, (int)PIPE_BYTES); /* on failure it stays 64 KiB */
     return true;
 }
 
-/* `is_empty`: it may serve another flow. */
-static void leave_pipe(struct relay *relay, struct flow *flow, bool is_empty)
+/* Releases the flow's pipe. An empty pipe is kept for another flow. */
+static void release_pipe(struct relay *relay, struct flow *flow, bool is_empty)
 {
     if (flow->pipe[0] < 0) {
         return;
@@ -195,7 +196,7 @@ static void leave_pipe(struct relay *relay, struct flow *flow, bool is_empty)
 static void pair_close(struct pair *pair)
 {
     for (int i = 0; i < 2; i++) {
-        leave_pipe(pair->relay, &pair->flows[i], pair->flows[i].held == 0);
+        release_pipe(pair->relay, &pair->flows[i], pair->flows[i].held == 0);
         sock_close(&pair->socks[i]);
     }
     mem_free(pair);
@@ -212,9 +213,9 @@ static bool move_bytes(struct relay *relay, struct flow *flow, int source, int t
             return false;
         }
         ssize_t len = splice(source, NULL, flow->pipe[1], NULL, PIPE_BYTES, flags);
-        flow->is_over = len == 0;
+        flow->is_eof = len == 0;
         if (len <= 0) {
-            return flow->is_over || errno == EAGAIN;
+            return flow->is_eof || errno == EAGAIN;
         }
         flow->held = (size_t)len;
     }
@@ -230,17 +231,17 @@ static void pair_work(struct pair *pair, int from)
     struct sock *target = pair->socks[1 - from];
     if (!move_bytes(pair->relay, flow, posix__sock_below(source)->fd,
                     posix__sock_below(target)->fd) ||
-        (pair->flows[0].is_over && pair->flows[1].is_over)) {
+        (pair->flows[0].is_eof && pair->flows[1].is_eof)) {
         pair_close(pair);
         return;
     }
     if (flow->held == 0) {
-        leave_pipe(pair->relay, flow, true);
+        release_pipe(pair->relay, flow, true);
     }
-    if (flow->is_over) {
+    if (flow->is_eof) {
         sock_shutdown(target);
     }
-    sock_want_read(source, flow->held == 0 && !flow->is_over);
+    sock_want_read(source, flow->held == 0 && !flow->is_eof);
     sock_want_write(target, flow->held > 0);
 }
 
@@ -262,7 +263,7 @@ static connect_fn pair_on_connected;
 
 static void pair_connect(struct pair *pair)
 {
-    pair->target = choose(pair->relay, pair);
+    pair->target = choose_target(pair->relay, pair);
     if (pair->target == NULL) {
         pair_close(pair);
         return;

@@ -1,16 +1,16 @@
-/* Passes TCP connections on to one of several servers, byte for byte.
+/* A TCP proxy that forwards each connection to one of several servers, for `etcd gateway`.
  *
- * Bytes go from socket to socket through pipes (splice(2)): they are not copied. A client that has ended
- * its half still gets the rest of the answer. A server that cannot be reached is left out until it
- * can be again; while none can, each new client tries them all.
+ * Bytes move between the sockets through pipes (splice(2)), without being copied. A client that has closed its
+ * sending side still gets the rest of the response. An unreachable server is skipped until a probe succeeds; while
+ * all are unreachable, each new connection tries them all.
  *
- * Of several servers the ones with the lowest priority number are used, by their weights; without
- * weights one after the other (RFC 2782, as etcd's gateway does it).
+ * The servers with the lowest priority number are chosen by weight, or round-robin if they have no weights (RFC
+ * 2782, as in upstream's gateway).
  *
- * Each connection resolves its server's name and tries all addresses, by net_connect().
+ * Each connection resolves its server's name and tries all addresses, with net_connect().
  *
  * Threads: loop thread only.
- * Failure: a connection that fails is closed, at both ends. */
+ * Failure: a connection that fails is closed at both ends. */
 #ifndef ENV_POSIX_RELAY_H
 #define ENV_POSIX_RELAY_H
 
@@ -30,7 +30,7 @@ struct relay_options {
     struct listener *listener; /* without an accept function */
     const struct relay_server *servers;
     size_t server_count;
-    uint64_t retry_ns; /* from one try of a server that is left out to the next */
+    uint64_t retry_ns; /* interval between probes of an unreachable server */
     const struct log *log;
 };
 

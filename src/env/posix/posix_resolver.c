@@ -1,3 +1,4 @@
+/* Implements env/resolver.h with the system's resolver: SRV records, the addresses of a host, and reverse look-ups. */
 #include "env/resolver.h"
 
 #include "base/coll.h"
@@ -14,8 +15,8 @@
 #include <string.h>
 #include <sys/socket.h>
 
-#define ANSWER_MAX 65535 /* over TCP; RFC 1035, 4.2.2 */
-#define RDATA_HEAD 6     /* priority, weight, port; RFC 2782 */
+#define RESPONSE_MAX 65535 /* over TCP; RFC 1035, 4.2.2 */
+#define RDATA_HEAD 6       /* priority, weight, port; RFC 2782 */
 
 static int by_order(const void *x, const void *y)
 {
@@ -24,21 +25,20 @@ static int by_order(const void *x, const void *y)
     return a->priority != b->priority ? a->priority - b->priority : b->weight - a->weight;
 }
 
-static uint16_t two_bytes(const uint8_t *at)
+static uint16_t read_be16(const uint8_t *at)
 {
     return (uint16_t)(at[0] << 8 | at[1]);
 }
 
-/* ---- answers -----------------------------------------------------------------------------------
- *
- * RFC 1035, 4.1: a header, the questions again, then records. libresolv could read them, but who links
- * libetcdclient statically has no other need of it. */
+/* A cursor over the records of a DNS response, which has a header, the question section and then the records (RFC
+ * 1035, 4.1). libresolv has a parser, but programs that link libetcdclient statically would need that library only
+ * for this. */
 
-struct answer {
+struct response {
     const uint8_t *bytes;
     const uint8_t *end;
-    const uint8_t *at; /* of the next record */
-    unsigned left;     /* records that are still to come */
+    const uint8_t *at; /* the next record */
+    unsigned left;     /* number of unread records */
 };
 
 struct dns_record {
@@ -47,64 +47,64 @@ struct dns_record {
     const uint8_t *data;
 };
 
-static FALLIBLE answer_open(struct answer *answer, const uint8_t *bytes, int len)
+static FALLIBLE response_open(struct response *response, const uint8_t *bytes, int len)
 {
     if (len < NS_HFIXEDSZ) {
         return ERR_CORRUPT;
     }
-    *answer = (struct answer){.bytes = bytes,
-                              .end = bytes + len,
-                              .at = bytes + NS_HFIXEDSZ,
-                              .left = two_bytes(bytes + 6)};
-    for (unsigned questions = two_bytes(bytes + 4); questions > 0; questions--) {
-        int name_len = dn_skipname(answer->at, answer->end);
-        if (name_len < 0 || answer->end - answer->at < name_len + NS_QFIXEDSZ) {
+    *response = (struct response){.bytes = bytes,
+                                  .end = bytes + len,
+                                  .at = bytes + NS_HFIXEDSZ,
+                                  .left = read_be16(bytes + 6)};
+    for (unsigned questions = read_be16(bytes + 4); questions > 0; questions--) {
+        int name_len = dn_skipname(response->at, response->end);
+        if (name_len < 0 || response->end - response->at < name_len + NS_QFIXEDSZ) {
             return ERR_CORRUPT;
         }
-        answer->at += name_len + NS_QFIXEDSZ;
+        response->at += name_len + NS_QFIXEDSZ;
     }
     return ERR_OK;
 }
 
-static FALLIBLE answer_next(struct answer *answer, struct dns_record *out)
+static FALLIBLE response_next(struct response *response, struct dns_record *out)
 {
-    int name_len = dn_skipname(answer->at, answer->end);
-    if (name_len < 0 || answer->end - answer->at < name_len + NS_RRFIXEDSZ) {
+    int name_len = dn_skipname(response->at, response->end);
+    if (name_len < 0 || response->end - response->at < name_len + NS_RRFIXEDSZ) {
         return ERR_CORRUPT;
     }
-    const uint8_t *fixed = answer->at + name_len;
-    *out = (struct dns_record){.type = two_bytes(fixed),
-                               .len = two_bytes(fixed + NS_RRFIXEDSZ - 2),
+    const uint8_t *fixed = response->at + name_len;
+    *out = (struct dns_record){.type = read_be16(fixed),
+                               .len = read_be16(fixed + NS_RRFIXEDSZ - 2),
                                .data = fixed + NS_RRFIXEDSZ};
-    if (answer->end - out->data < out->len) {
+    if (response->end - out->data < out->len) {
         return ERR_CORRUPT;
     }
-    answer->at = out->data + out->len;
-    answer->left--;
+    response->at = out->data + out->len;
+    response->left--;
     return ERR_OK;
 }
 
-static bool name_expand(const struct answer *answer, const uint8_t *at, char out[NS_MAXDNAME])
+static bool name_expand(const struct response *response, const uint8_t *at, char out[NS_MAXDNAME])
 {
-    return dn_expand(answer->bytes, answer->end, at, out, NS_MAXDNAME) >= 0;
+    return dn_expand(response->bytes, response->end, at, out, NS_MAXDNAME) >= 0;
 }
 
 /* ---- SRV records ----------------------------------------------------------------------------- */
 
-/* False: it is no SRV record, or a broken one. */
-static bool read_record(struct arena *arena, const struct answer *answer,
+/* Returns false if the record is not an SRV record, or is malformed. */
+static bool read_record(struct arena *arena, const struct response *response,
                         const struct dns_record *record, struct srv_record *out)
 {
     char host[NS_MAXDNAME];
     if (record->type != ns_t_srv || record->len <= RDATA_HEAD ||
-        !name_expand(answer, record->data + RDATA_HEAD, host)) {
+        !name_expand(response, record->data + RDATA_HEAD, host)) {
         return false;
     }
     *out = (struct srv_record){
         .host = arena_strndup(arena, host, strlen(host)),
-        .priority = two_bytes(record->data),
-        .weight = two_bytes(record->data + 2),
-        .port = two_bytes(record->data + 4),
+        .priority = read_be16(record->data),
+        .weight = read_be16(record->data + 2),
+        .port = read_be16(record->data + 4),
     };
     return true;
 }
@@ -112,22 +112,22 @@ static bool read_record(struct arena *arena, const struct answer *answer,
 FALLIBLE posix__read_srv(struct arena *arena, const uint8_t *bytes, int len,
                          struct srv_records *out)
 {
-    struct answer answer;
-    TRY(answer_open(&answer, bytes, len));
-    out->items = arena_alloc(arena, (answer.left + 1) * sizeof(out->items[0]));
+    struct response response;
+    TRY(response_open(&response, bytes, len));
+    out->items = arena_alloc(arena, (response.left + 1) * sizeof(out->items[0]));
     out->count = 0;
-    while (answer.left > 0) {
+    while (response.left > 0) {
         struct dns_record record;
-        TRY(answer_next(&answer, &record));
-        out->count += read_record(arena, &answer, &record, &out->items[out->count]);
+        TRY(response_next(&response, &record));
+        out->count += read_record(arena, &response, &record, &out->items[out->count]);
     }
     qsort(out->items, out->count, sizeof(out->items[0]), by_order);
     return out->count == 0 ? ERR_NOT_FOUND : ERR_OK;
 }
 
-/* `searches`: a name that is not a whole one is completed from the search list of resolv.conf, as in Go. The
- * answer's length, or -1 with ERR_NOT_FOUND or ERR_IO. */
-static int ask(const char *name, int type, bool searches, uint8_t *answer, enum err *err)
+/* Sends a DNS query. With `searches`, a name that is not fully qualified is completed from the search list of
+ * resolv.conf, as in Go. Returns the length of the response, or -1 with *err set to ERR_NOT_FOUND or ERR_IO. */
+static int dns_query(const char *name, int type, bool searches, uint8_t *response, enum err *err)
 {
 #ifdef __GLIBC__
     struct __res_state state = {0};
@@ -135,13 +135,13 @@ static int ask(const char *name, int type, bool searches, uint8_t *answer, enum 
         *err = ERR_IO;
         return -1;
     }
-    int len = searches ? res_nsearch(&state, name, ns_c_in, type, answer, ANSWER_MAX)
-                       : res_nquery(&state, name, ns_c_in, type, answer, ANSWER_MAX);
+    int len = searches ? res_nsearch(&state, name, ns_c_in, type, response, RESPONSE_MAX)
+                       : res_nquery(&state, name, ns_c_in, type, response, RESPONSE_MAX);
     bool is_absent = state.res_h_errno == HOST_NOT_FOUND || state.res_h_errno == NO_DATA;
     res_nclose(&state);
 #else /* musl keeps no state between calls */
-    int len = searches ? res_search(name, ns_c_in, type, answer, ANSWER_MAX)
-                       : res_query(name, ns_c_in, type, answer, ANSWER_MAX);
+    int len = searches ? res_search(name, ns_c_in, type, response, RESPONSE_MAX)
+                       : res_query(name, ns_c_in, type, response, RESPONSE_MAX);
     bool is_absent = h_errno == HOST_NOT_FOUND || h_errno == NO_DATA;
 #endif
     *err = len >= 0 ? ERR_OK : is_absent ? ERR_NOT_FOUND : ERR_IO;
@@ -156,8 +156,8 @@ static FALLIBLE lookup_srv(struct arena *arena, const char *service, const char 
     if ((size_t)snprintf(name, sizeof(name), "_%s._tcp.%s", service, domain) >= sizeof(name)) {
         return errf(why, ERR_IO, "lookup _%s._tcp.%s: invalid name", service, domain);
     }
-    uint8_t *bytes = mem_alloc(ANSWER_MAX);
-    int len = ask(name, ns_t_srv, true, bytes, &err);
+    uint8_t *bytes = mem_alloc(RESPONSE_MAX);
+    int len = dns_query(name, ns_t_srv, true, bytes, &err);
     err = err == ERR_OK ? posix__read_srv(arena, bytes, len, out) : err;
     mem_free(bytes);
     if (err != ERR_OK) {
@@ -181,7 +181,7 @@ static FALLIBLE find_host(const char *host, struct addrinfo **out, struct errbuf
                             code == EAI_NONAME ? "" : " (DNS)");
 }
 
-/* An address of version 4 is the same as one of version 6 that maps it. */
+/* Formats an address. An IPv4-mapped IPv6 address is written as IPv4, so that both forms compare equal. */
 static FALLIBLE address_text(const char *host, const struct addrinfo *one, char text[NI_MAXHOST],
                              struct errbuf *why)
 {
@@ -221,7 +221,8 @@ static FALLIBLE all_addresses(struct arena *arena, const char *host, unsigned *p
 {
     struct addrinfo *found = NULL;
     size_t count = 0;
-    /* A look-up without a response takes many seconds, and those count as well. */
+    /* *patience_s is elapsed time and not a number of attempts, because a look-up without a response takes many
+     * seconds. */
     mono_ns deadline = posix__now() + *patience_s * NS_PER_SEC;
     enum err err = find_host(host, &found, why);
     while (err != ERR_OK && posix__now() < deadline) {
@@ -255,7 +256,8 @@ static void add_name(struct arena *arena, const char *name, struct resolved *out
     }
 }
 
-/* getnameinfo() and gethostbyaddr() know the first line alone. */
+/* Adds all names that /etc/hosts has for the address. getnameinfo() and gethostbyaddr() use only the first matching
+ * line. */
 static void read_hosts_file(struct arena *arena, const char *address, struct resolved *out)
 {
     char line[4096];
@@ -282,7 +284,7 @@ static void read_hosts_file(struct arena *arena, const char *address, struct res
     }
 }
 
-/* "1.0.0.10.in-addr.arpa" (RFC 1035, 3.5), "1.0.0.….ip6.arpa" (RFC 3596, 2.5). */
+/* Appends the name for a PTR query: "1.0.0.10.in-addr.arpa" (RFC 1035, 3.5), "1.0.0.….ip6.arpa" (RFC 3596, 2.5). */
 static void reverse_name(const struct addrinfo *address, struct buf *out)
 {
     if (address->ai_family == AF_INET) {
@@ -300,20 +302,20 @@ static void reverse_name(const struct addrinfo *address, struct buf *out)
 
 void posix__read_names(struct arena *arena, const uint8_t *bytes, int len, struct resolved *out)
 {
-    struct answer answer = {0};
+    struct response response = {0};
     struct dns_record record;
     char name[NS_MAXDNAME];
-    enum err err = answer_open(&answer, bytes, len);
-    while (err == ERR_OK && answer.left > 0) {
-        err = answer_next(&answer, &record);
-        if (err == ERR_OK && record.type == ns_t_ptr && name_expand(&answer, record.data, name)) {
+    enum err err = response_open(&response, bytes, len);
+    while (err == ERR_OK && response.left > 0) {
+        err = response_next(&response, &record);
+        if (err == ERR_OK && record.type == ns_t_ptr && name_expand(&response, record.data, name)) {
             add_name(arena, name, out);
         }
     }
 }
 
-/* Compatibility: as Go, the DNS is asked only for what /etc/hosts lacks. Other sources of the system's resolver
- * know one name at most, and come last. */
+/* Compatibility: as in Go, DNS is queried only if /etc/hosts has no name for the address. The other sources of the
+ * system's resolver return at most one name, and come last. */
 static FALLIBLE all_names(struct arena *arena, const char *address, struct resolved *out,
                           struct errbuf *why)
 {
@@ -328,9 +330,9 @@ static FALLIBLE all_names(struct arena *arena, const char *address, struct resol
         read_hosts_file(arena, text, out);
     }
     if (out->count == 0 && err == ERR_OK) {
-        uint8_t *bytes = mem_alloc(ANSWER_MAX);
+        uint8_t *bytes = mem_alloc(RESPONSE_MAX);
         reverse_name(found, &name);
-        int len = ask(buf_cstr(&name), ns_t_ptr, false, bytes, &err);
+        int len = dns_query(buf_cstr(&name), ns_t_ptr, false, bytes, &err);
         if (err == ERR_OK) {
             posix__read_names(arena, bytes, len, out);
         }

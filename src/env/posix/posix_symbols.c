@@ -1,6 +1,8 @@
-/* /proc/self/maps says which files lie where. A file's section .symtab names all its functions, unless
- * it was stripped; .dynsym those that others may call. Files are only read when an address in them is
- * asked for, and every offset in them is checked: one may have been replaced since the process began. */
+/* Resolves code addresses to function names for the profiler.
+ *
+ * /proc/self/maps lists the mapped ELF files. A file's .symtab section names all its functions; a stripped file has
+ * only .dynsym, with the exported ones. A file is read on the first look-up of an address in it. Every offset is
+ * bounds-checked, because the file may have been replaced since the process started. */
 #include "env/posix/posix_priv.h"
 
 #include "base/mem.h"
@@ -20,18 +22,18 @@
 #define THREAD_NAME_CAP 32
 
 struct symbol {
-    uint64_t start; /* as the file counts */
+    uint64_t start; /* virtual address in the ELF file */
     uint64_t end;
-    const char *name; /* in the file's map */
+    const char *name; /* points into object.data */
 };
 
 struct object {
     struct profile_mapping mapping;
     char *path;
-    const uint8_t *data; /* the whole file; NULL: not read, or it cannot be */
+    const uint8_t *data; /* the mapped file; NULL: not read yet, or unreadable */
     size_t len;
     bool is_read;
-    struct symbol *symbols; /* by start */
+    struct symbol *symbols; /* sorted by start */
     size_t count;
 };
 
@@ -49,16 +51,17 @@ struct profile_names {
 
 /* ---- a file ---------------------------------------------------------------------------------- */
 
-/* `len` bytes at `offset`, or NULL where the file ends before. */
-static const void *part(const struct object *object, uint64_t offset, uint64_t len)
+/* Returns the `len` bytes at `offset`, or NULL if they extend past the end of the file. */
+static const void *bytes_at(const struct object *object, uint64_t offset, uint64_t len)
 {
     return offset <= object->len && len <= object->len - offset ? object->data + offset : NULL;
 }
 
-/* The same of structures, which have to lie where the processor likes them. */
-static const void *table(const struct object *object, uint64_t offset, uint64_t count, size_t size)
+/* Like bytes_at(), for an array of ELF structures. Also returns NULL if the offset is misaligned. */
+static const void *array_at(const struct object *object, uint64_t offset, uint64_t count,
+                            size_t size)
 {
-    return offset % sizeof(uint64_t) == 0 ? part(object, offset, count * size) : NULL;
+    return offset % sizeof(uint64_t) == 0 ? bytes_at(object, offset, count * size) : NULL;
 }
 
 static void map_file(struct object *object)
@@ -86,12 +89,12 @@ static int by_start(const void *a, const void *b)
     return THREE_WAY(first->start, second->start);
 }
 
-/* The functions of one table. */
+/* Loads the function symbols of one symbol table; `names` is its string table. */
 static void read_table(struct object *object, const Elf64_Shdr *section, const Elf64_Shdr *names)
 {
     size_t count = (size_t)(section->sh_size / sizeof(Elf64_Sym));
-    const Elf64_Sym *symbols = table(object, section->sh_offset, count, sizeof(*symbols));
-    const char *texts = part(object, names->sh_offset, names->sh_size);
+    const Elf64_Sym *symbols = array_at(object, section->sh_offset, count, sizeof(*symbols));
+    const char *texts = bytes_at(object, names->sh_offset, names->sh_size);
     if (symbols == NULL || texts == NULL || names->sh_size == 0 || texts[names->sh_size - 1] != 0) {
         return;
     }
@@ -114,12 +117,12 @@ static void read_symbols(struct object *object)
 {
     static const uint32_t wanted[] = {SHT_SYMTAB, SHT_DYNSYM};
     map_file(object);
-    const Elf64_Ehdr *head = object->data == NULL ? NULL : table(object, 0, 1, sizeof(*head));
+    const Elf64_Ehdr *head = object->data == NULL ? NULL : array_at(object, 0, 1, sizeof(*head));
     if (head == NULL || memcmp(head->e_ident, ELFMAG, SELFMAG) != 0 ||
         head->e_ident[EI_CLASS] != ELFCLASS64) {
         return;
     }
-    const Elf64_Shdr *sections = table(object, head->e_shoff, head->e_shnum, sizeof(*sections));
+    const Elf64_Shdr *sections = array_at(object, head->e_shoff, head->e_shnum, sizeof(*sections));
     for (size_t i = 0; sections != NULL && i < ARRAY_LEN(wanted) && object->count == 0; i++) {
         for (uint32_t j = 0; j < head->e_shnum; j++) {
             if (sections[j].sh_type == wanted[i] && sections[j].sh_link < head->e_shnum &&
@@ -130,12 +133,13 @@ static void read_symbols(struct object *object)
     }
 }
 
-/* Offset in the file of what lies at `address`; UINT64_MAX: it is not in the file. */
+/* Converts a run-time address to the ELF virtual address that symbols use. Returns UINT64_MAX if no loaded segment
+ * contains it. */
 static uint64_t address_in_file(const struct object *object, uint64_t address)
 {
     uint64_t offset = address - object->mapping.start + object->mapping.offset;
     const Elf64_Ehdr *head = (const void *)object->data;
-    const Elf64_Phdr *segments = table(object, head->e_phoff, head->e_phnum, sizeof(*segments));
+    const Elf64_Phdr *segments = array_at(object, head->e_phoff, head->e_phnum, sizeof(*segments));
     for (uint32_t i = 0; segments != NULL && i < head->e_phnum; i++) {
         const Elf64_Phdr *segment = &segments[i];
         if (segment->p_type == PT_LOAD && offset >= segment->p_offset &&
@@ -153,13 +157,13 @@ static void read_mappings(struct profile_names *names)
     FILE *in = fopen("/proc/self/maps", "re");
     char line[4352];
     while (in != NULL && fgets(line, sizeof(line), in) != NULL && names->count < MAPPINGS_MAX) {
-        char rights[8];
+        char permissions[8];
         int path_at = 0;
         struct profile_mapping mapping = {0};
         line[strcspn(line, "\n")] = 0;
         if (sscanf(line, "%" SCNx64 "-%" SCNx64 " %7s %" SCNx64 " %*s %*s %n", &mapping.start,
-                   &mapping.end, rights, &mapping.offset, &path_at) < 4 ||
-            rights[2] != 'x' || path_at == 0 || line[path_at] != '/') {
+                   &mapping.end, permissions, &mapping.offset, &path_at) < 4 ||
+            permissions[2] != 'x' || path_at == 0 || line[path_at] != '/') {
             continue;
         }
         struct object *object = &names->objects[names->count++];
@@ -200,7 +204,7 @@ static const char *name_at(const struct object *object, uint64_t address)
 {
     size_t low = 0;
     size_t high = object->count;
-    while (low < high) { /* the first that begins behind it */
+    while (low < high) { /* find the first symbol that starts after the address */
         size_t middle = low + (high - low) / 2;
         if (object->symbols[middle].start <= address) {
             low = middle + 1;
@@ -212,7 +216,7 @@ static const char *name_at(const struct object *object, uint64_t address)
         return NULL;
     }
     const struct symbol *symbol = &object->symbols[low - 1];
-    /* What is written in assembler may have no size: it goes up to the next one. */
+    /* A function written in assembly may have no size; it then extends to the next symbol. */
     return address < symbol->end || symbol->end == symbol->start ? symbol->name : NULL;
 }
 

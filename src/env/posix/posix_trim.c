@@ -27,7 +27,8 @@
 #define MAPPED_BYTES_MIN (256 << 10)
 #define HEAP_SLACK_BYTES (1 << 20)
 
-/* From malloc() itself: while a secret is held, mem_free() would clear the block and so fault its pages in again. */
+/* A block comes directly from malloc(): while a secret is held, mem_free() would clear the block and so fault its
+ * pages in again. */
 struct block {
     struct block *next;
 };
@@ -35,11 +36,11 @@ struct block {
 struct posix_trimmer {
     struct loop *loop;
     struct timer timer;
-    struct block *blocks;  /* held by the sweep */
-    size_t block_bytes;    /* of the next one; 0: the sweep is freeing them */
-    uintptr_t heap_end;    /* when the sweep began; 0: none is in progress */
-    uint64_t used_before;  /* posix_memory_used() then */
-    uint64_t used_trimmed; /* and after the last malloc_trim() */
+    struct block *blocks;  /* allocated by the current sweep */
+    size_t block_bytes;    /* size of the next block; 0: the sweep is freeing its blocks */
+    uintptr_t heap_end;    /* the break when the sweep began; 0: no sweep is in progress */
+    uint64_t used_before;  /* posix_memory_used() when the sweep began */
+    uint64_t used_trimmed; /* posix_memory_used() after the last malloc_trim() */
 };
 
 static uintptr_t heap_end(void)
@@ -51,7 +52,8 @@ static uintptr_t heap_end(void)
 #endif
 }
 
-/* The main heap lies between the program's data and its break. Returns false if it had no such gap. */
+/* Allocates one block and discards its pages. Returns false if the main heap, which lies between the program's data
+ * and its break, had no free gap of that size. */
 static bool take_block(struct posix_trimmer *trimmer)
 {
     static char in_program_data;
@@ -126,7 +128,7 @@ static void trimmer_on_timer(struct timer *timer)
 
 void posix_trim_large_blocks(void)
 {
-#ifdef __GLIBC__ /* musl always does; a sanitizer's allocator ignores the calls */
+#ifdef __GLIBC__ /* musl always does this; a sanitizer's allocator ignores the calls */
     (void)mallopt(M_MMAP_THRESHOLD, MAPPED_BYTES_MIN);
     (void)mallopt(M_TRIM_THRESHOLD, HEAP_SLACK_BYTES);
 #endif

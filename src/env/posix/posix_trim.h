@@ -11,7 +11,8 @@
 
 struct posix_trimmer;
 struct posix_trimmer *posix_trimmer_new(struct loop *loop);
-void posix_trimmer_free(struct posix_trimmer **trimmer); /* before the loop; safe on NULL */
+/* Call it before the loop is freed. It is safe on NULL. */
+void posix_trimmer_free(struct posix_trimmer **trimmer);
 
 /* Makes free() return large blocks to the system, at the cost of page faults for each new one. Otherwise every thread's heap
  * keeps up to twice the largest block that was ever freed, and mem_trim() releases that only for the main thread. */

@@ -1,5 +1,6 @@
-/* A signal handler makes each attempt. It borrows SIGILL, because no thread blocks the signals of faults. Attempts that
- * would change the host pass invalid arguments, so only their error tells a denial from the kernel's own check. */
+/* A signal handler makes each attempt. It borrows SIGILL, because no thread blocks the signals of faults. Attempts
+ * that would change the host pass invalid arguments, so only their error distinguishes a denial from the kernel's
+ * own check. */
 #include "env/sandbox/sandbox_escape.h"
 
 #include "env/posix/posix_process.h"

@@ -48,7 +48,7 @@ FALLIBLE sandbox__resolve(struct sandbox *sandbox, struct errbuf *why);
 /* Fails if sandbox->traced_path is set. */
 FALLIBLE sandbox__check_traced_path(const struct sandbox *sandbox, struct errbuf *why);
 
-/* Each applies one mechanism to the calling thread, or says why it is unavailable. */
+/* Each applies one mechanism to the calling thread, or reports why it is unavailable. */
 FALLIBLE sandbox__drop_capabilities(const struct sandbox *sandbox, struct errbuf *why);
 FALLIBLE sandbox__restrict_files(const struct sandbox *sandbox, struct errbuf *why);
 FALLIBLE sandbox__filter_calls(const struct sandbox *sandbox, struct errbuf *why);

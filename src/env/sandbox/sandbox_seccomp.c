@@ -129,7 +129,7 @@ static void allow_open(struct filter *filter, const char *name, unsigned flags_a
 
 static void allow_sockets(struct filter *filter)
 {
-    /* The resolver asks the kernel for the host's addresses. */
+    /* The resolver queries the kernel for the host's addresses over netlink. */
     const struct scmp_arg_cmp routing[] = {
         {0, SCMP_CMP_MASKED_EQ, INT_BITS, AF_NETLINK},
         {2, SCMP_CMP_MASKED_EQ, INT_BITS, NETLINK_ROUTE},

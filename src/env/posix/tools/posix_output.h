@@ -13,7 +13,7 @@
 struct posix_output {
     /* It supports only file_pwrite(), which appends whatever the offset, and file_sync(). */
     struct file *stream;
-    char *path; /* of the file, which need not exist; its last component is no symbolic link */
+    char *path; /* the file, which need not exist; its last component is no symbolic link */
 };
 
 /* Opening a named pipe waits for its reader. With a stream, the process's standard output goes to standard error from

@@ -1,3 +1,4 @@
+/* Changes the owner of a directory tree through descriptors, so that no symbolic link is followed. */
 #include "env/posix/tools/posix_owner.h"
 
 #include <dirent.h>
