@@ -79,11 +79,11 @@ static int complete(const char *const *args, size_t count)
     struct config_flag flag;
     size_t flag_count = 0;
     for (size_t i = 0; config_flag_at(i, &flag); i++) {
-        flag_count += !flag.is_past;
+        flag_count += !flag.is_deprecated;
     }
     struct pflag_spec *specs = mem_array(flag_count, sizeof(*specs));
     for (size_t i = 0, at = 0; config_flag_at(i, &flag); i++) {
-        if (!flag.is_past) {
+        if (!flag.is_deprecated) {
             specs[at++] = spec_of(&flag);
         }
     }

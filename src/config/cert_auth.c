@@ -1,4 +1,4 @@
-/* A port is open by mistake if a setting requires certificates, wherever that setting stands, and the effective
+/* Detects ports that are open by mistake: some flag, variable or key requires client certificates, but the effective
  * settings do not. */
 #include "config/cert_auth.h"
 
@@ -9,7 +9,7 @@
 #include <strings.h>
 
 #define REQUIREMENTS 4
-#define CA_FILE 1 /* its position among them */
+#define CA_FILE 1 /* index of the CA file in port.rows */
 
 static const struct port {
     const char *noun;
@@ -33,7 +33,7 @@ static const struct port {
                            "peer-cert-allowed-hostname", "peer-cert-allowed-cn"}},
 };
 
-/* ---- requirements that set nothing ----------------------------------------------------------- */
+/* ---- requirements that have no effect -------------------------------------------------------- */
 
 void config__note_overridden_cert_auth(struct config *config, const struct config_row *row,
                                        const char *name, const char *value)

@@ -1,5 +1,5 @@
-/* The way from a command line to a configuration, in etcd's order: what is printed and logged, and
- * which of two mistakes is reported, follow from it. */
+/* Loads the configuration from the command line, the environment or a file. The steps are in upstream etcd's order,
+ * because that determines what is printed and logged, and which of two errors is reported. */
 #include "config/config_priv.h"
 
 #include "base/text/redact.h"
@@ -76,8 +76,7 @@ void config__print_err(const struct config *config, struct slice text)
     buf_fini(&redacted);
 }
 
-/* ---- life cycle
- * ---------------------------------------------------------------------------------- */
+/* ---- life cycle ------------------------------------------------------------------------------ */
 
 static enum err set_bound(const struct goflag *flag, const char *value, struct errbuf *why)
 {
@@ -85,7 +84,7 @@ static enum err set_bound(const struct goflag *flag, const char *value, struct e
     return config__set_text(binding->config, binding->row, value, why);
 }
 
-/* Kinds that goflag knows itself; the others go through set_bound(). */
+/* Maps a row to its goflag kind. Kinds that goflag cannot parse become GOFLAG_FUNC, and go through set_bound(). */
 static enum goflag_kind flag_kind(const struct config_row *row)
 {
     switch (row->kind) {
@@ -190,8 +189,7 @@ void config_free(struct config **config)
     *config = NULL;
 }
 
-/* ---- things that are said and done
- * --------------------------------------------------------------- */
+/* ---- version, usage and architecture check --------------------------------------------------- */
 
 static void print_version(const struct config *config)
 {
@@ -207,19 +205,19 @@ static void print_version(const struct config *config)
     buf_fini(&text);
 }
 
-/* For a flag that does not exist: the one that may have been meant, or NULL. */
-static const char *nearest_flag(const char *sentence)
+/* If the error is about an unknown flag, returns the flag that was probably meant. Otherwise returns NULL. */
+static const char *nearest_flag(const char *error)
 {
     static const char unknown[] = "flag provided but not defined: -";
     size_t len = sizeof(unknown) - 1;
-    return strncmp(sentence, unknown, len) == 0 ? config__nearest_flag(sentence + len) : NULL;
+    return strncmp(error, unknown, len) == 0 ? config__nearest_flag(error + len) : NULL;
 }
 
-/* Whether the sentence is about the value of a flag that takes a duration. */
-static bool is_about_duration(const char *sentence)
+/* Returns true if the error is about the value of a flag that takes a duration. */
+static bool is_about_duration(const char *error)
 {
     char name[64] = "";
-    const char *flag = strstr(sentence, "\" for flag -");
+    const char *flag = strstr(error, "\" for flag -");
     return flag != NULL && sscanf(flag, "\" for flag -%63[^:]", name) == 1 &&
            config__row(name) != NULL && config__row(name)->kind == CONFIG_KIND_DURATION;
 }
@@ -229,22 +227,23 @@ static bool is_on_terminal(const struct config *config)
     return config->priv->in->standard_error.fn == posix_log_stderr && posix_tty_is_watched();
 }
 
-/* A wrong flag: Go's sentence, what helps, and the usage, which would push both off a terminal's screen. */
-static void print_usage(const struct config *config, const char *sentence)
+/* Prints the flag error, if any, with a hint and the usage. On a terminal, an error gets advice instead of the
+ * usage, which would scroll it off the screen. */
+static void print_usage(const struct config *config, const char *error)
 {
     struct buf text = {0};
-    bool is_advised = sentence != NULL && is_on_terminal(config);
-    if (sentence != NULL) {
-        const char *nearest = nearest_flag(sentence);
-        /* This one quotes the whole argument, whose value may be a secret: "---join-password=…". */
-        bool is_syntax = slice_starts(slice_str(sentence), SLICE("bad flag syntax: --"));
-        buf_append(&text, sentence, is_syntax ? strcspn(sentence, "=") : strlen(sentence));
+    bool is_advised = error != NULL && is_on_terminal(config);
+    if (error != NULL) {
+        const char *nearest = nearest_flag(error);
+        /* A syntax error quotes the whole argument, whose value may be a secret: "---join-password=…". */
+        bool is_syntax = slice_starts(slice_str(error), SLICE("bad flag syntax: --"));
+        buf_append(&text, error, is_syntax ? strcspn(error, "=") : strlen(error));
         buf_append_byte(&text, '\n');
         if (is_advised) {
-            config__advise(config, sentence, &text);
+            config__advise(config, error, &text);
         } else if (nearest != NULL) {
             buf_printf(&text, "Did you mean --%s?\n", nearest);
-        } else if (is_about_duration(sentence)) {
+        } else if (is_about_duration(error)) {
             buf_append_str(&text, "A duration requires a unit, such as 100ms or 5m.\n");
         }
     }
@@ -286,8 +285,7 @@ static bool is_arch_supported(const struct config *config)
     return false;
 }
 
-/* ---- sources
- * ---------------------------------------------------------------------------------------- */
+/* ---- sources --------------------------------------------------------------------------------- */
 
 static void raise_timeout(struct config *config, const char *name, int64_t *place)
 {
@@ -325,8 +323,8 @@ static enum err from_command_line(struct config *config, struct errbuf *why)
     return config__validate(config, why);
 }
 
-/* Flags and variables that were given beside the file, as they were typed. */
-static const char *const *settings_beside_file(const struct config *config, size_t *count_out)
+/* Returns the names, as typed, of the flags and variables that were given in addition to the configuration file. */
+static const char *const *settings_ignored_for_file(const struct config *config, size_t *count_out)
 {
     struct arena *arena = &config->priv->arena;
     const char **names = arena_alloc(arena, 2 * config__row_count * sizeof(*names));
@@ -405,12 +403,12 @@ static enum err from_file(struct config *config, struct errbuf *why)
 {
     struct config_priv *priv = config->priv;
     size_t ignored_count = 0;
-    const char *const *ignored = settings_beside_file(config, &ignored_count);
+    const char *const *ignored = settings_ignored_for_file(config, &ignored_count);
     struct guarded guarded[CONFIG_ROWS_MAX] = {{0}};
     for (size_t i = 0; i < config__row_count; i++) {
         guarded[i] = read_guarded(config, &config__rows[i]);
     }
-    /* Flags do not count any more: begin again from the defaults. */
+    /* With a configuration file, flags are ignored: start again from the defaults. */
     const char *path = config->config_file;
     memset(priv->origins, 0, sizeof(priv->origins));
     memset(priv->gates, 0, sizeof(priv->gates));
@@ -447,7 +445,7 @@ static enum err from_file(struct config *config, struct errbuf *why)
     return err;
 }
 
-/* Both names of this one default to zero, which is neither given. */
+/* Merges --warning-unary-request-duration with its experimental alias. Both default to 0, which means not set. */
 static enum err merge_warning_duration(struct config *config, struct errbuf *why)
 {
     int64_t old_ns = config->priv->old.warning_unary_request_duration_ns;
@@ -480,7 +478,7 @@ static void warn_of_deprecated(const struct config *config)
     }
 }
 
-/* Everything behind the command line itself. */
+/* Runs all loading steps that follow the parsing of the command line. */
 static enum err load(struct config *config, struct errbuf *why)
 {
     struct config_priv *priv = config->priv;
@@ -517,8 +515,7 @@ static enum err load(struct config *config, struct errbuf *why)
     return ERR_OK;
 }
 
-/* ---- loading
- * ---------------------------------------------------------------------------------------- */
+/* ---- loading --------------------------------------------------------------------------------- */
 
 /* Repeats a logged error in the flags or variables as plain text, with its correction. */
 static void advise_terminal(const struct config *config, const struct errbuf *why)
@@ -532,8 +529,8 @@ static void advise_terminal(const struct config *config, const struct errbuf *wh
     }
 }
 
-/* Says why the configuration does not do, as etcd's main does. */
-static void log_refusal(const struct config *config, const struct errbuf *why)
+/* Logs why the configuration is invalid, as upstream's main does. */
+static void log_invalid_config(const struct config *config, const struct errbuf *why)
 {
     struct log log = config_log(config);
     config_log_suspects(config, why->text);
@@ -544,7 +541,7 @@ static void log_refusal(const struct config *config, const struct errbuf *why)
     advise_terminal(config, why);
 }
 
-/* CONFIG_EXIT with its status, or CONFIG_RUN. */
+/* Returns CONFIG_RUN, or CONFIG_EXIT with the exit status in *status. */
 static enum config_verdict run(struct config *config, int *status)
 {
     const struct config_input *in = config->priv->in;
@@ -578,7 +575,7 @@ static enum config_verdict run(struct config *config, int *status)
     LOG_INFO(&log, "Running: ",
              log_strs("args", config->redacted_args.items, config->redacted_args.count));
     if (err != ERR_OK) {
-        log_refusal(config, &why);
+        log_invalid_config(config, &why);
         return CONFIG_EXIT;
     }
     if (config__derive(config, &why) != ERR_OK) {

@@ -1,7 +1,7 @@
 /* The server's configuration: command line, environment or file in, one checked struct out.
  *
- * Speaks as etcd 3.6: its flags, defaults, precedence, texts and exit statuses. A setting without effect
- * here is warned of.
+ * Flags, defaults, precedence, messages and exit statuses match etcd 3.6. A setting that has no effect here gets a
+ * warning.
  *
  *   int main(int argc, char **argv, char **environ)
  *   {
@@ -12,7 +12,7 @@
  *       struct config *config;
  *       int status;
  *       if (config_load(&in, &config, &status) == CONFIG_EXIT) {
- *           return status;                        // help, version, refusals: all said
+ *           return status;                        // help, version or error was printed
  *       }
  *       struct log log = config_log(config);
  *       ...
@@ -25,7 +25,7 @@
  * Ownership: everything in struct config lives in it until config_free(); argv and environ are
  *            borrowed for as long.
  * Threads:   loop thread; read-only after config_load().
- * Failure:   config_load() says why on the log or on standard error and gives the exit status. */
+ * Failure:   config_load() logs the error or prints it on standard error, and sets the exit status. */
 #ifndef CONFIG_CONFIG_H
 #define CONFIG_CONFIG_H
 
@@ -35,7 +35,7 @@
 #include "env/env.h"
 #include "env/sandbox/sandbox.h"
 
-/* How we present ourselves to clients that switch features on by version. */
+/* The etcd version that is reported to clients, some of which enable features by version. */
 #define CONFIG_ETCD_VERSION "3.7.5"
 #define CONFIG_ETCD_MINOR "3.7"
 /* The storage version, and the version that peers see. Members of etcd.c take a peer with any other patch level for
@@ -52,24 +52,24 @@
 #define CONFIG_LEADER_PRIORITY_MAX 1000
 #define CONFIG_MOVE_LEADER_HOLD_MAX_S (30 * 24 * 3600)
 
-/* /version, --version and the start line name a git commit; ours is given at build time. */
+/* config_git_sha() returns the commit of this build, for /version, --version and the startup log line. */
 struct config;
 const char *config_git_sha(const struct config *config);
-/* As Go names them: "linux", "amd64". */
+/* The operating system and the architecture under Go's names: "linux", "amd64". */
 const char *config_os(void);
 const char *config_arch(void);
 
 /* One flag as --help shows it. */
 struct config_flag {
-    const char *section; /* what this and the next ones are about, or NULL: as the one before */
+    const char *section; /* heading of the section that starts here; NULL: same section */
     const char *name;
-    const char *initial; /* "": none */
+    const char *initial; /* the default; "": none */
     const char *help;    /* sentences; a newline begins an indented line */
-    bool is_bool;        /* may stand without a value */
-    bool is_past;        /* an older name, or without effect */
+    bool is_bool;        /* may be given without a value */
+    bool is_deprecated;  /* a deprecated alias, or a flag without effect */
 };
 
-/* The flags in the order of --help. False: `index` is behind the last one. */
+/* Returns the flag at `index`, in the order of --help. Returns false if `index` is past the last one. */
 bool config_flag_at(size_t index, struct config_flag *out);
 
 struct config_strings {
@@ -101,7 +101,7 @@ enum config_gate {
     CONFIG_GATE_COUNT,
 };
 
-/* TLS of one side, clients or peers. */
+/* The TLS settings of the client port or of the peer port. */
 struct config_tls {
     const char *cert_file;
     const char *key_file;
@@ -110,7 +110,7 @@ struct config_tls {
     const char *trusted_ca_file;
     const char *crl_file;
     bool client_cert_auth;
-    bool client_cert_optional; /* of clients only */
+    bool client_cert_optional; /* client port only */
     bool auto_tls;
     bool skip_client_san_verify;
     struct config_strings allowed_cns;
@@ -130,11 +130,11 @@ enum config_inconsistency {
 
 struct config {
     /* ---- member -------------------------------------------------------------------------- */
-    const char *name;                  /* never "" unless asked for; with --join the host's */
-    const char *data_dir;              /* never "": "<name>.etcd" by default */
-    const char *wal_dir;               /* "" = <data_dir>/member/wal */
-    uint64_t snapshot_count;           /* applied entries between raft snapshots */
-    uint64_t snapshot_catchup_entries; /* entries kept behind a snapshot */
+    const char *name;        /* "" only if set so; with --join, defaults to the host name */
+    const char *data_dir;    /* never "": "<name>.etcd" by default */
+    const char *wal_dir;     /* "" = <data_dir>/member/wal */
+    uint64_t snapshot_count; /* applied entries between raft snapshots */
+    uint64_t snapshot_catchup_entries; /* entries retained after a snapshot */
     uint64_t max_snapshots;            /* .snap files kept; 0 = all */
     uint64_t max_wals;                 /* WAL segments kept; 0 = all */
     uint64_t heartbeat_ms;             /* a raft tick; > 0 */
@@ -142,9 +142,9 @@ struct config {
     bool initial_election_tick_advance;
     struct url_list listen_peer_urls;        /* not empty */
     struct url_list listen_client_urls;      /* not empty */
-    struct url_list listen_client_http_urls; /* not empty: the list above serves gRPC only */
+    struct url_list listen_client_http_urls; /* if not empty, listen_client_urls is gRPC only */
     int64_t quota_backend_bytes;       /* as given: 0 = default, < 0 = none; see config_quota() */
-    const char *backend_freelist_type; /* "" "map" "array" or anything, which is map */
+    const char *backend_freelist_type; /* "array"; any other value means "map" */
     int64_t backend_batch_interval_ns; /* 0 = 100 ms; see config_batch_interval_ns() */
     int64_t backend_batch_limit;       /* 0 = 10000 */
     uint64_t max_txn_ops;
@@ -161,12 +161,12 @@ struct config {
     bool memory_mlock;
     bool gates[CONFIG_GATE_COUNT];         /* effective values */
     bool gates_set_off[CONFIG_GATE_COUNT]; /* false by a flag, and not only by default */
-    const char *gates_text;                /* as etcd shows what was set: "A=true,B=false", "" */
+    const char *gates_text;                /* the gates that were set: "A=true,B=false" or "" */
 
     /* ---- clustering ---------------------------------------------------------------------- */
     struct url_list initial_advertise_peer_urls;
     const char *initial_cluster;       /* "name=url,..."; "" with discovery */
-    bool is_discovered;                /* it comes from config_discover() */
+    bool is_discovered;                /* initial_cluster was set by config_discover() */
     const char *initial_cluster_state; /* "new" or "existing" */
     const char *initial_cluster_token;
     struct url_list advertise_client_urls;
@@ -228,7 +228,7 @@ struct config {
     const char *logger;
     struct config_strings log_outputs; /* sorted */
     const char *log_level;
-    bool debug;                     /* in the place of log_level, as in etcd 3.4 */
+    bool debug;                     /* overrides log_level, as in etcd 3.4 */
     const char *log_package_levels; /* without effect */
     const char *log_format;
     bool enable_log_rotation;
@@ -253,15 +253,15 @@ struct config {
     bool force_new_cluster;
     bool unsafe_no_fsync;
 
-    /* ---- this program's own ---------------------------------------------------------------- */
+    /* ---- extensions of etcd.c -------------------------------------------------------------------- */
     int64_t snapshot_stall_timeout_ns; /* 0 = never */
     int64_t scrub_interval_ns;         /* 0 = never */
     const char *on_inconsistency;      /* as given; see inconsistency_action */
     enum config_inconsistency inconsistency_action;
-    uint64_t snapshot_catchup_bytes;           /* of log, for absent members */
+    uint64_t snapshot_catchup_bytes;           /* Raft log retained for lagging members */
     int64_t backend_shrink_delay_ns;           /* 0 = never */
     uint64_t nospace_disarm_threshold_percent; /* of the quota; 0 = never; else below 100 */
-    uint64_t max_memory_bytes;                 /* 0 = no ceiling; else >= CONFIG_MEMORY_LEAST */
+    uint64_t max_memory_bytes;                 /* 0 = no limit; else >= CONFIG_MEMORY_MIN */
     uint64_t max_request_bytes_in_flight; /* 0 = default; see config_request_bytes_in_flight() */
 
     const char *audit_log; /* "" = none, "-" = standard output */
@@ -276,7 +276,7 @@ struct config {
     uint64_t restore_to_revision;
 
     /* Joining a running cluster, bootstrap/join_cluster.h. */
-    struct config_strings join; /* client URLs of its members; none: off */
+    struct config_strings join; /* client URLs of its members; empty: disabled */
     const char *join_user;      /* user or user:password */
     const char *join_password;
     const char *join_password_file;
@@ -288,10 +288,10 @@ struct config {
     bool apply_ahead;
     bool client_failover;
     bool serve_before_rejoin;
-    /* A cluster that replaces its members, server/background/members/roster.c. */
+    /* Automatic replacement of members, server/background/members/roster.c. */
     bool auto_promote;
     int64_t dead_member_timeout_ns; /* 0 = never */
-    uint64_t cluster_size;          /* voters that it keeps; > 0 with a timeout */
+    uint64_t cluster_size;          /* intended number of voters; > 0 with a timeout */
 
     uint64_t leader_priority;    /* at most CONFIG_LEADER_PRIORITY_MAX */
     int64_t move_leader_hold_ns; /* at most CONFIG_MOVE_LEADER_HOLD_MAX_S */
@@ -306,16 +306,16 @@ struct config {
     /* ---- derived --------------------------------------------------------------------------- */
     uint64_t election_ticks; /* election_ms / heartbeat_ms */
     enum config_compaction_mode compaction_mode;
-    int64_t compaction_retention; /* periodic: nanoseconds; revision: how many; 0 = off */
+    int64_t compaction_retention; /* periodic: nanoseconds; revision: a count; 0 = off */
     const char *config_file;      /* "" when none was used */
-    bool is_check;                /* --check-config: judge the settings, start nothing */
+    bool is_check;                /* --check-config: validate the settings and exit */
     /* The command line without secrets: the only form that may be shown. */
     struct config_strings redacted_args;
 
     struct config_priv *priv; /* parsing state and log sinks */
 };
 
-/* What the process looks like to config_load(). */
+/* The process environment that config_load() reads from and writes to. */
 struct config_input {
     int argc; /* with the program's name in argv[0] */
     const char *const *argv;
@@ -325,7 +325,7 @@ struct config_input {
     log_clock_fn *clock;
     void *clock_ctx;
     bool is_lenient; /* --check-config accepts every configuration that a server starts with. */
-    bool local_time; /* log stamps in the local zone, as etcd */
+    bool local_time; /* log timestamps in the local time zone, as upstream does */
     bool queues_log; /* as logging_options.is_queued, from config_start_log_threads() on */
     /* Where text and log lines go; NULL fn: the process's own standard streams. */
     struct log_sink standard_out;
@@ -334,14 +334,14 @@ struct config_input {
 
 enum config_verdict {
     CONFIG_RUN,  /* *out is ready */
-    CONFIG_EXIT, /* leave with *status; everything has been said; *out is NULL */
+    CONFIG_EXIT, /* exit with *status; all messages have been printed; *out is NULL */
 };
 
 enum config_verdict config_load(const struct config_input *in, struct config **out, int *status);
 /* Overwrites the secrets in a process's own arguments with asterisks, so that the process list does not show
  * them. Give config_load() a copy that was made before. */
 void config_blank_secrets(int argc, char **argv);
-/* With --discovery-srv: asks the DNS who the members of a new cluster are, and sets initial_cluster. */
+/* With --discovery-srv, looks up the members of a new cluster in DNS, and sets initial_cluster. */
 struct logging_options;
 struct resolver;
 FALLIBLE config_discover(struct config *config, struct disk *disk, const struct resolver *resolver,
@@ -362,17 +362,17 @@ FALLIBLE config_start_log_threads(struct config *config, struct errbuf *why);
 
 /* The configured logger. Valid until config_free(). */
 struct log config_log(const struct config *config);
-/* How it was made, for logs beside it: logging/logging.h. */
+/* Returns the options of that logger (logging/logging.h), for opening other logs in the same way. */
 const struct logging_options *config_logging_options(const struct config *config);
 
-/* ---- what follows from the settings ---------------------------------------------------------- */
+/* ---- derived values -------------------------------------------------------------------------- */
 
 #define CONFIG_QUOTA_DEFAULT ((int64_t)2 << 30)
 #define CONFIG_QUOTA_WARN INT64_C(30000000000) /* the largest store of bench/bench-large */
 #define CONFIG_REQUEST_WARN ((uint64_t)10 << 20)
 #define CONFIG_GRPC_OVERHEAD ((uint64_t)512 << 10)
-/* A member without data takes a sixth of it. */
-#define CONFIG_MEMORY_LEAST ((uint64_t)64 << 20)
+/* The lowest --max-memory-bytes. A member without data uses a sixth of it. */
+#define CONFIG_MEMORY_MIN ((uint64_t)64 << 20)
 
 /* Bytes the database may grow to; INT64_MAX when there is no quota. */
 int64_t config_quota(const struct config *config);
@@ -381,13 +381,13 @@ uint64_t config_batch_limit(const struct config *config);
 uint64_t config_compaction_batch_limit(const struct config *config);
 int64_t config_compaction_sleep_ns(const struct config *config);
 int64_t config_watch_progress_ns(const struct config *config);
-/* Bytes that the requests of all clients may have under way: when none is given, those of 5,000 of the
- * largest, because etcd refuses writes beyond 5,000 that are not applied. */
+/* Returns the maximum total size of in-flight client requests. The default is 5,000 requests of the maximum size,
+ * because upstream etcd rejects writes once 5,000 entries are unapplied. */
 uint64_t config_request_bytes_in_flight(const struct config *config);
 /* Returns true if --max-memory-bytes is set, even to 0. Otherwise the limit follows from the cgroup. */
 bool config_has_memory_setting(const struct config *config);
 enum config_freelist config_freelist(const struct config *config);
-/* How long a request may wait for its place in the log: 5 s + two election timeouts. */
+/* Returns how long a request may wait to be committed: 5 s plus two election timeouts. */
 int64_t config_request_timeout_ns(const struct config *config);
 
 /* Paths, in the configuration's memory. */
@@ -402,37 +402,36 @@ const char *config_backend_path(const struct config *config);
 /* The file of a unix or unixs URL: unix://name:123 is "name:123" in the working directory. */
 const char *config_socket_path(struct arena *arena, const struct url *url);
 
-/* The members a new cluster starts with: --initial-cluster parsed and checked as etcd does when
- * the data directory is empty: own name in it, no URL twice, and for a new cluster the member's URLs
- * there lead to the advertised places. Call only then: a member that has its data ignores these flags.
+/* Parses --initial-cluster and validates it as upstream does: it contains this member's name, no URL occurs twice,
+ * and, for a new cluster, this member's URLs resolve to the advertised ones. Call it only if the data directory is
+ * empty, because a member with data ignores these flags.
  *
- * ERR_INVALID with etcd's sentence. The map lives in the configuration. */
+ * Fails with ERR_INVALID and upstream's error message. The configuration owns the map. */
 FALLIBLE config_bootstrap(const struct config *config, const struct resolver *resolver,
                           struct url_map *out, struct errbuf *why);
 
-/* --discovery or --discovery-endpoints has found the members: from now on they stand in initial_cluster,
- * and the discovery URL or token in initial_cluster_token, as if both had been given. `cluster` is
- * copied. */
+/* Stores the members that --discovery or --discovery-endpoints has found in initial_cluster, and the discovery URL
+ * or token in initial_cluster_token, as if both flags had been given. `cluster` is copied. */
 void config_set_discovered(struct config *config, const char *cluster);
 
 /* Returns true if a warning has named a setting that has no effect or an implausible value. */
 bool config_has_doubtful_settings(const struct config *config);
 
-/* --join: puts an address of this host where the configuration has no address that others can reach: in
- * the default URLs, and in place of localhost and 0.0.0.0 among those that are advertised. A loopback
- * address means that the whole cluster is on this machine.
+/* For --join: substitutes `host`, an address of this machine, in the default URLs, and for localhost and 0.0.0.0 in
+ * the advertised URLs. A loopback address means that the whole cluster is on this machine.
  *
- * ERR_INVALID: other hosts cannot reach what was given; the sentence says what to give. */
+ * ERR_INVALID: other hosts cannot reach a configured URL; the error message suggests one. */
 FALLIBLE config_set_host(struct config *config, const char *host, struct errbuf *why);
-/* Whether an IP or name means this machine alone. */
+/* Returns true for "localhost" and for a loopback IP address. */
 bool config_is_loopback(const char *host);
 
-/* The same for a member that a tool founds, without a configuration. */
+/* The input of config_check_bootstrap(), which does what config_bootstrap() does for a tool that creates a member
+ * without a struct config. */
 struct config_bootstrap {
-    struct arena *arena; /* of the result */
+    struct arena *arena; /* holds the result */
     const char *name;
     const char *initial_cluster;
-    bool is_discovered; /* `advertised` leads to the member's URLs, under whatever name */
+    bool is_discovered; /* the members come from SRV records; `advertised` is not compared */
     const struct url_list *advertised; /* --initial-advertise-peer-urls; NULL: not compared */
     const struct resolver *resolver;   /* NULL: URLs are compared as texts */
     const struct log *log;             /* may be NULL */
@@ -443,19 +442,20 @@ FALLIBLE config_check_bootstrap(const struct config_bootstrap *initial_cluster, 
 /* ---- the data directory ---------------------------------------------------------------------- */
 
 enum config_dir {
-    CONFIG_DIR_EMPTY,  /* nothing there: a new member */
+    CONFIG_DIR_EMPTY,  /* no data: a new member */
     CONFIG_DIR_MEMBER, /* has been initialized */
-    CONFIG_DIR_PROXY,  /* a v2 proxy's */
+    CONFIG_DIR_PROXY,  /* the directory of a v2 proxy */
 };
 
-/* --discovery-fallback is "proxy", or not given, and --enable-v2 is, whose API such a proxy serves. */
+/* Returns true if --enable-v2 is set, and --discovery-fallback is "proxy" or not given. */
 bool config_falls_back_to_proxy(const struct config *config);
-/* Whether this process is to be a v2 proxy from the start: its directory is one's, or there is none and --proxy says so. A
- * member's directory makes a member, whatever --proxy says. Logs nothing. */
+/* Returns true if this process starts as a v2 proxy: the flags allow that, and the data directory is a proxy's, or
+ * is empty while --proxy is set. A member's directory always starts a member. Logs nothing. */
 bool config_is_proxy(const struct config *config, struct disk *disk);
 
-/* Looks, warns about files that do not belong there, and logs which it is, as etcd does. A member
- * or proxy directory that is wrong, or cannot be listed, is logged as fatal: ERR_*, exit 1. */
+/* Determines and logs the type of the data directory, and warns about unexpected files in it, as upstream does. If
+ * the directory is invalid or cannot be listed, it logs a fatal line and returns an error; the caller exits with
+ * status 1. */
 FALLIBLE config_identify_dir(const struct config *config, struct disk *disk, enum config_dir *out);
 
 #endif

@@ -88,7 +88,7 @@ static const struct config_row *row_of_word(const char *word)
     return row != NULL && row->is_file_only ? NULL : row;
 }
 
-/* argv[at] is where the flags end, although it is no flag. */
+/* Advises on argv[at], the first argument that is not a flag. */
 static void advise_stray(const char *const *argv, size_t at, struct buf *out)
 {
     const char *word = argv[at];

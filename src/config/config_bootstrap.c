@@ -1,12 +1,11 @@
-/* What the flags say about a member that starts with nothing: who its cluster is, and whether the
- * directory is indeed empty. */
+/* Checks for a member's first start: validates the initial cluster, and determines whether the data directory is
+ * empty, a member's or a v2 proxy's. */
 #include "config/config_priv.h"
 
 #include "base/text/gotext.h"
 #include "config/same_urls.h"
 
-/* ---- the initial cluster
- * ------------------------------------------------------------------------------ */
+/* ---- the initial cluster --------------------------------------------------------------------- */
 
 static bool list_has(const struct url_list *list, const char *text)
 {
@@ -18,8 +17,9 @@ static bool list_has(const struct url_list *list, const char *text)
     return false;
 }
 
-/* "name=url,..." of the URLs in `list` that `other` lacks, or NULL. */
-static const char *missing(const struct config_bootstrap *f, const struct url_list *list,
+/* Returns the URLs of `list` that `other` lacks, each after `prefix` and separated by commas; NULL if there are
+ * none. */
+static const char *missing(const struct config_bootstrap *input, const struct url_list *list,
                            const struct url_list *other, const char *prefix)
 {
     struct buf text = {0};
@@ -30,34 +30,37 @@ static const char *missing(const struct config_bootstrap *f, const struct url_li
         }
     }
     if (text.len > 0) {
-        copy = arena_strndup(f->arena, buf_cstr(&text), text.len);
+        copy = arena_strndup(input->arena, buf_cstr(&text), text.len);
     }
     buf_fini(&text);
     return copy;
 }
 
-/* ServerConfig.advertiseMatchesCluster. */
-static enum err check_advertised(const struct config_bootstrap *f, const struct url_list *initial,
-                                 struct errbuf *why)
+/* Checks that the advertised peer URLs match this member's in --initial-cluster, as upstream's
+ * ServerConfig.advertiseMatchesCluster does. */
+static enum err check_advertised(const struct config_bootstrap *input,
+                                 const struct url_list *initial, struct errbuf *why)
 {
-    struct arena *arena = f->arena;
-    const struct url_list *advertised = f->advertised;
-    struct same_urls same = {
-        .arena = arena, .resolver = f->resolver, .log = f->log, .patience_s = SAME_URLS_PATIENCE_S};
+    struct arena *arena = input->arena;
+    const struct url_list *advertised = input->advertised;
+    struct same_urls same = {.arena = arena,
+                             .resolver = input->resolver,
+                             .log = input->log,
+                             .patience_s = SAME_URLS_PATIENCE_S};
     const char *reason = same_urls_differ(&same, advertised, initial);
     if (reason == NULL) {
         return ERR_OK;
     }
-    const char *prefix = arena_printf(arena, "%s=", f->name);
-    const char *lacking = missing(f, initial, advertised, prefix);
+    const char *prefix = arena_printf(arena, "%s=", input->name);
+    const char *lacking = missing(input, initial, advertised, prefix);
     if (lacking != NULL) {
         return errf(why, ERR_INVALID,
                     "--initial-cluster has %s but missing from --initial-advertise-peer-urls=%s "
                     "(%s)",
                     lacking, url_list_text(arena, advertised), reason);
     }
-    lacking = missing(f, advertised, initial, "");
-    struct url_map_entry own = {.name = f->name, .urls = *advertised};
+    lacking = missing(input, advertised, initial, "");
+    struct url_map_entry own = {.name = input->name, .urls = *advertised};
     struct url_map map = {.items = &own, .count = 1};
     const char *shown = url_map_text(arena, &map);
     if (lacking != NULL) {
@@ -87,18 +90,18 @@ static bool has_duplicate(const struct url_map *map)
     return false;
 }
 
-FALLIBLE config_check_bootstrap(const struct config_bootstrap *f, struct url_map *out,
+FALLIBLE config_check_bootstrap(const struct config_bootstrap *input, struct url_map *out,
                                 struct errbuf *why)
 {
     struct url_map map;
-    if (url_map_parse(f->arena, slice_str(f->initial_cluster), &map, why) != ERR_OK) {
+    if (url_map_parse(input->arena, slice_str(input->initial_cluster), &map, why) != ERR_OK) {
         return err_wrap(why, ERR_INVALID, "error setting up initial cluster");
     }
-    const struct url_map_entry *own = url_map_find(&map, f->name);
+    const struct url_map_entry *own = url_map_find(&map, input->name);
     if (own == NULL) {
         struct buf quoted = {0};
-        go_quote(slice_str(f->name), &quoted);
-        if (f->is_discovered) {
+        go_quote(slice_str(input->name), &quoted);
+        if (input->is_discovered) {
             errf(why, ERR_INVALID, "cannot find local etcd member %s in SRV records",
                  buf_cstr(&quoted));
             buf_fini(&quoted);
@@ -109,12 +112,12 @@ FALLIBLE config_check_bootstrap(const struct config_bootstrap *f, struct url_map
         buf_fini(&quoted);
         return ERR_INVALID;
     }
-    if (!f->is_discovered && f->advertised != NULL) {
-        TRY(check_advertised(f, &own->urls, why));
+    if (!input->is_discovered && input->advertised != NULL) {
+        TRY(check_advertised(input, &own->urls, why));
     }
     if (has_duplicate(&map)) {
         return errf(why, ERR_INVALID, "initial cluster %s has duplicate url",
-                    url_map_text(f->arena, &map));
+                    url_map_text(input->arena, &map));
     }
     *out = map;
     return ERR_OK;
@@ -144,35 +147,34 @@ void config_set_discovered(struct config *config, const char *cluster)
         config->discovery[0] != 0 ? config->discovery : config->discovery_token;
 }
 
-/* ---- the data directory
- * ------------------------------------------------------------------------------ */
+/* ---- the data directory ---------------------------------------------------------------------- */
 
-struct look {
+struct dir_scan {
     const struct config *config;
     bool has_member;
     bool has_proxy;
 };
 
-static void look_at(const char *name, void *ctx)
+static void scan_entry(const char *name, void *ctx)
 {
-    struct look *look = ctx;
+    struct dir_scan *dir_scan = ctx;
     if (strcmp(name, "member") == 0) {
-        look->has_member = true;
+        dir_scan->has_member = true;
     } else if (strcmp(name, "proxy") == 0) {
-        look->has_proxy = true;
+        dir_scan->has_proxy = true;
     } else {
-        struct log log = config_log(look->config);
+        struct log log = config_log(dir_scan->config);
         LOG_WARN(&log, "found invalid file under data directory", log_str("filename", name),
-                 log_str("data-dir", look->config->data_dir));
+                 log_str("data-dir", dir_scan->config->data_dir));
     }
 }
 
-static const char *dir_type(const struct look *look)
+static const char *dir_type(const struct dir_scan *dir_scan)
 {
-    return look->has_member ? "member" : look->has_proxy ? "proxy" : "empty";
+    return dir_scan->has_member ? "member" : dir_scan->has_proxy ? "proxy" : "empty";
 }
 
-/* Compatibility: up to etcd 3.5 a proxy is the default. Who asks for its v2 API means that. */
+/* Compatibility: up to etcd 3.5, the default fallback is "proxy". --enable-v2 restores that default. */
 bool config_falls_back_to_proxy(const struct config *config)
 {
     return config->enable_v2 && (strcmp(config->discovery_fallback, "proxy") == 0 ||
@@ -185,56 +187,56 @@ bool config__may_be_proxy(const struct config *config)
            (config->discovery[0] != 0 && config_falls_back_to_proxy(config));
 }
 
-static void look_quietly(const char *name, void *ctx)
+static void scan_entry_quietly(const char *name, void *ctx)
 {
-    struct look *look = ctx;
-    look->has_member = look->has_member || strcmp(name, "member") == 0;
-    look->has_proxy = look->has_proxy || strcmp(name, "proxy") == 0;
+    struct dir_scan *dir_scan = ctx;
+    dir_scan->has_member = dir_scan->has_member || strcmp(name, "member") == 0;
+    dir_scan->has_proxy = dir_scan->has_proxy || strcmp(name, "proxy") == 0;
 }
 
 bool config_is_proxy(const struct config *config, struct disk *disk)
 {
-    struct look look = {.config = config};
+    struct dir_scan dir_scan = {.config = config};
     if (!config__may_be_proxy(config) ||
-        (disk_list(disk, config->data_dir, look_quietly, &look, NULL) != ERR_OK &&
+        (disk_list(disk, config->data_dir, scan_entry_quietly, &dir_scan, NULL) != ERR_OK &&
          disk_exists(disk, config->data_dir)) ||
-        look.has_member) {
+        dir_scan.has_member) {
         return false;
     }
-    return look.has_proxy || strcmp(config->proxy, "off") != 0;
+    return dir_scan.has_proxy || strcmp(config->proxy, "off") != 0;
 }
 
 FALLIBLE config_identify_dir(const struct config *config, struct disk *disk, enum config_dir *out)
 {
-    struct look look = {.config = config};
+    struct dir_scan dir_scan = {.config = config};
     struct log log = config_log(config);
     struct errbuf why;
-    enum err err = disk_list(disk, config->data_dir, look_at, &look, &why);
+    enum err err = disk_list(disk, config->data_dir, scan_entry, &dir_scan, &why);
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
         config_log_suspects(config, why.text);
         LOG_FATAL(&log, "failed to list data directory", log_str("dir", config->data_dir),
                   log_error(why.text));
         return err;
     }
-    if (look.has_member && look.has_proxy) {
+    if (dir_scan.has_member && dir_scan.has_proxy) {
         LOG_FATAL(&log, "invalid datadir; both member and proxy directories exist");
         return ERR_INVALID;
     }
-    if (!look.has_member && !look.has_proxy) {
+    if (!dir_scan.has_member && !dir_scan.has_proxy) {
         LOG_INFO(&log, "Initialize and start etcd server", log_str("data-dir", config->data_dir),
-                 log_str("dir-type", dir_type(&look)));
+                 log_str("dir-type", dir_type(&dir_scan)));
         *out = CONFIG_DIR_EMPTY;
         return ERR_OK;
     }
     LOG_INFO(&log, "server has already been initialized", log_str("data-dir", config->data_dir),
-             log_str("dir-type", dir_type(&look)));
-    if (look.has_proxy && config__may_be_proxy(config)) {
+             log_str("dir-type", dir_type(&dir_scan)));
+    if (dir_scan.has_proxy && config__may_be_proxy(config)) {
         *out = CONFIG_DIR_PROXY;
         return ERR_OK;
     }
-    if (look.has_proxy) {
+    if (dir_scan.has_proxy) {
         LOG_FATAL(&log, "v2 http proxy has already been deprecated in 3.6",
-                  log_str("dir-type", dir_type(&look)));
+                  log_str("dir-type", dir_type(&dir_scan)));
         return ERR_UNSUPPORTED;
     }
     *out = CONFIG_DIR_MEMBER;

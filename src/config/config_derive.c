@@ -1,4 +1,4 @@
-/* Settings that follow from other settings, and what the server asks of them. */
+/* Derives settings from other settings, and provides the accessors that apply defaults. */
 #include "config/config_priv.h"
 
 #include "config/join.h"
@@ -18,16 +18,15 @@
 #define CATCHUP_ENTRIES_DEFAULT 5000
 #define REQUEST_WAIT_NS (5 * GO_NS_PER_SEC)
 
-/* ---- older names
- * ----------------------------------------------------------------------------------- */
+/* ---- deprecated aliases ---------------------------------------------------------------------- */
 
-static void carry(struct config *config, const struct config_row *row)
+static void copy_to_successor(struct config *config, const struct config_row *row)
 {
-    const struct config_row *today = config__row(row->successor);
-    ASSERT(today != NULL);
-    ASSERT(today->kind == row->kind);
-    ASSERT(today->offset == row->offset);
-    void *target = config__place(config, today);
+    const struct config_row *successor = config__row(row->successor);
+    ASSERT(successor != NULL);
+    ASSERT(successor->kind == row->kind);
+    ASSERT(successor->offset == row->offset);
+    void *target = config__place(config, successor);
     const void *source = config__value(config, row);
     switch (row->kind) {
     case CONFIG_KIND_BOOL:
@@ -65,7 +64,7 @@ void config__migrate(struct config *config)
         bool has_own_rule = strcmp(row->name, "experimental-warning-unary-request-duration") == 0;
         if (row->successor != NULL && row->kind != CONFIG_KIND_GATE && !has_own_rule &&
             config__given(config, row->name)) {
-            carry(config, row);
+            copy_to_successor(config, row);
         }
     }
     if (strcmp(config->v2_deprecation, "write-only-skip-check") != 0) {
@@ -73,8 +72,7 @@ void config__migrate(struct config *config)
     }
 }
 
-/* ---- default host and cluster
- * -------------------------------------------------------------------- */
+/* ---- default host and cluster ---------------------------------------------------------------- */
 
 static bool is_default_url(const struct url_list *list, const char *text)
 {
@@ -86,7 +84,7 @@ static bool listens_everywhere(const struct url_list *list)
     return list->count > 0 && strcmp(list->items[0].hostname, "0.0.0.0") == 0;
 }
 
-/* The default URL that is advertised, with the machine's own address and the port listened on. */
+/* Replaces the default advertised URL with one that has `host` and the port of the first listen URL. */
 static enum err advertise_host(struct config *config, const char *host,
                                const struct url_list *listen, struct url_list *advertise)
 {
@@ -98,7 +96,7 @@ static enum err advertise_host(struct config *config, const char *host,
     return ERR_OK;
 }
 
-/* name=url for each advertised peer URL. */
+/* Returns "name=url" for each advertised peer URL, separated by commas. */
 static const char *cluster_from_name(struct config *config)
 {
     struct buf text = {0};
@@ -112,7 +110,8 @@ static const char *cluster_from_name(struct config *config)
     return copy;
 }
 
-/* With default URLs advertised while listening on 0.0.0.0, others are told a real address. */
+/* If the member listens on 0.0.0.0 and has the default advertised URLs, advertises the host's own address instead.
+ * Also puts a custom --name into the default --initial-cluster. */
 static void update_default_cluster(struct config *config)
 {
     struct config_priv *priv = config->priv;
@@ -182,7 +181,8 @@ static const struct {
     {"TLS_RSA_WITH_RC4_128_SHA", 0x0005},
 };
 
-/* TLSInfo.CipherSuites has numbers. As in Go, an unknown one is no error, and is never negotiated. */
+/* Replaces the IANA numbers of TLSInfo.CipherSuites with names. As in Go, an unknown number is no error, and is
+ * never negotiated. */
 static void name_ciphers(struct arena *arena, struct config_strings *list)
 {
     const char **names = arena_alloc(arena, (list->count + 1) * sizeof(*names));
@@ -197,8 +197,7 @@ static void name_ciphers(struct arena *arena, struct config_strings *list)
     list->items = names;
 }
 
-/* Cipher suites have no effect before there is TLS, but a
- * name that is wrong is found at once, as etcd does. */
+/* Rejects an unknown cipher suite even if TLS is not used, as upstream does. */
 static enum err check_ciphers(const struct config *config, struct errbuf *why)
 {
     for (size_t i = 0; i < config->cipher_suites.count; i++) {
@@ -215,8 +214,7 @@ static enum err check_ciphers(const struct config *config, struct errbuf *why)
     return ERR_OK;
 }
 
-/* ---- deriving
- * ---------------------------------------------------------------------------------------- */
+/* ---- deriving -------------------------------------------------------------------------------- */
 
 static enum err derive_inconsistency_action(struct config *config, struct errbuf *why)
 {
@@ -288,7 +286,7 @@ static void derive_counts(struct config *config)
     config->election_ticks = config->election_ms / config->heartbeat_ms;
 }
 
-/* One address serves gRPC with HTTP or HTTP alone, not both. */
+/* An address cannot be in both --listen-client-urls and --listen-client-http-urls. */
 static enum err check_listeners(const struct config *config, struct errbuf *why)
 {
     for (size_t i = 0; i < config->listen_client_http_urls.count; i++) {
@@ -307,7 +305,7 @@ static enum err check_listeners(const struct config *config, struct errbuf *why)
     return ERR_OK;
 }
 
-/* "jwt, sign-method=RS256": the blank belongs to no option. */
+/* Removes the spaces around the options of --auth-token, as in "jwt, sign-method=RS256". */
 static enum err trim_auth_token(struct config *config, struct errbuf *why)
 {
     struct config_strings parts;
@@ -321,7 +319,7 @@ static enum err trim_auth_token(struct config *config, struct errbuf *why)
     return ERR_OK;
 }
 
-/* Hosts that join a cluster have the same command line, so the host's name tells them apart. */
+/* Hosts that join a cluster share one command line, so the member name defaults to the host name. */
 static void derive_joining(struct config *config)
 {
     const char *name = config__host_name(config->priv->in->disk, &config->priv->arena);
@@ -375,8 +373,7 @@ FALLIBLE config__derive(struct config *config, struct errbuf *why)
     return derive_retention(config, why);
 }
 
-/* ---- answers
- * --------------------------------------------------------------------------------------- */
+/* ---- accessors ------------------------------------------------------------------------------- */
 
 int64_t config_quota(const struct config *config)
 {
@@ -399,11 +396,11 @@ bool config_has_memory_setting(const struct config *config)
 
 uint64_t config_request_bytes_in_flight(const struct config *config)
 {
-    uint64_t most = 0;
+    uint64_t bytes_max = 0;
     if (config->max_request_bytes_in_flight > 0) {
         return config->max_request_bytes_in_flight;
     }
-    return ckd_mul(&most, config->max_request_bytes, (uint64_t)5000) ? UINT64_MAX : most;
+    return ckd_mul(&bytes_max, config->max_request_bytes, (uint64_t)5000) ? UINT64_MAX : bytes_max;
 }
 
 uint64_t config_batch_limit(const struct config *config)
@@ -442,7 +439,7 @@ int64_t config_request_timeout_ns(const struct config *config)
     return REQUEST_WAIT_NS + 2 * (int64_t)election_ms * GO_NS_PER_MS;
 }
 
-/* They are derived once, because the arena never frees and jobs ask for them too. */
+/* The paths are derived once and cached, because the arena never frees, and jobs read them too. */
 static const struct config_paths *paths_of(const struct config *config)
 {
     struct config_paths *paths = &config->priv->paths;

@@ -1,9 +1,9 @@
-/* --discovery-srv: the initial cluster as the SRV records of a domain name it, once for members that speak
- * TLS (_etcd-server-ssl) and once for others (_etcd-server).
+/* --discovery-srv: builds the initial cluster from the SRV records of a domain, _etcd-server-ssl for members with
+ * TLS and _etcd-server for the others.
  *
- * Compatibility: the record that leads to an advertised peer URL of this member gets its name, the
- * others are numbered (etcd's client/pkg/srv). Ids of members come from the URLs, so all of them
- * come to the same cluster. */
+ * Compatibility: the record that resolves to an advertised peer URL of this member gets this member's name, and the
+ * others are numbered (upstream's client/pkg/srv). Member IDs are derived from the URLs, so all members compute the
+ * same cluster. */
 #include "config/config_priv.h"
 
 #include "env/resolver.h"
@@ -21,14 +21,14 @@ static void look_for_segment(const char *name, void *ctx)
 static bool is_initialized(const struct config *config, struct disk *disk)
 {
     struct arena *arena = &config->priv->arena;
-    bool has_log = false;
+    bool has_wal = false;
     const char *dir = config->wal_dir;
     if (dir[0] == 0) {
         dir = config->data_dir[0] == 0 ? arena_printf(arena, "%s.etcd/member/wal", config->name)
                                        : arena_printf(arena, "%s/member/wal", config->data_dir);
     }
-    enum err err = disk_list(disk, dir, look_for_segment, &has_log, NULL);
-    return err == ERR_OK && has_log;
+    enum err err = disk_list(disk, dir, look_for_segment, &has_wal, NULL);
+    return err == ERR_OK && has_wal;
 }
 
 struct search {
@@ -38,7 +38,7 @@ struct search {
     struct buf cluster; /* name=url,… */
 };
 
-/* NULL: none leads there. */
+/* Returns the advertised peer URL that resolves to `address`, or NULL. own[i] is the address of URL i. */
 static const struct url *own_url(const struct search *search, const char *const *own,
                                  const char *address)
 {
@@ -62,9 +62,9 @@ static FALLIBLE resolve_own(const struct search *search, const char **own, struc
     return ERR_OK;
 }
 
-/* What the records of one service say, behind what others have said. */
-static FALLIBLE ask(struct search *search, const char *scheme, const char *service,
-                    struct errbuf *why)
+/* Looks up the SRV records of one service, and appends its members to search->cluster. */
+static FALLIBLE lookup_members(struct search *search, const char *scheme, const char *service,
+                               struct errbuf *why)
 {
     const struct config *config = search->config;
     struct srv_records records;
@@ -109,7 +109,7 @@ static void search_service(struct search *search, const char *scheme, const char
     const char *service =
         arena_printf(search->arena, "%s%s%s", base, suffix[0] == 0 ? "" : "-", suffix);
     size_t before = search->cluster.len;
-    if (ask(search, scheme, service, &why) != ERR_OK) {
+    if (lookup_members(search, scheme, service, &why) != ERR_OK) {
         const char *earlier = arena_printf(search->arena, "%s", all->text);
         (void)errf(all, ERR_NOT_FOUND, "%s%serror querying DNS SRV records for _%s %s", earlier,
                    earlier[0] == 0 ? "" : "\n", service, why.text);

@@ -1,4 +1,4 @@
-/* Variables ETCD_SOME_FLAG, for flags that the command line does not give. */
+/* Reads the ETCD_SOME_FLAG environment variables, for the flags that are not on the command line. */
 #include "config/config_priv.h"
 
 #include "base/text/redact.h"
@@ -72,7 +72,7 @@ const char *config__getenv(const struct config *config, const char *name)
     return NULL;
 }
 
-/* Flags in order of name, as Go visits them: lines and the error that counts depend on it. */
+/* Orders flags by name, as Go visits them. The order determines the log lines, and which error is reported. */
 static int by_name(const void *a, const void *b)
 {
     const struct config_row *const *left = a;
@@ -127,7 +127,7 @@ static const struct variable *find(const struct variable *variables, size_t coun
     return NULL;
 }
 
-/* A name of ours that no flag has. Compatibility: etcd's line has the value too. */
+/* Warns about an ETCD_ variable that matches no flag. Compatibility: upstream's log line includes the value too. */
 static void warn_of_unknown(const struct config *config, const char *text, struct slice name)
 {
     struct arena *arena = &config->priv->arena;
@@ -145,7 +145,8 @@ static void warn_of_unknown(const struct config *config, const char *text, struc
     }
 }
 
-/* Looks at every variable there is: conflicts stop us, unknown names of ours are pointed out. */
+/* Checks the whole environment. A variable whose flag is also given is fatal; an unknown ETCD_ variable gets a
+ * warning. */
 static enum err verify(const struct config *config, const struct variable *variables, size_t count)
 {
     const struct config_priv *priv = config->priv;
@@ -194,7 +195,7 @@ FALLIBLE config__from_env(struct config *config, struct errbuf *why)
     qsort(rows, count, sizeof(rows[0]), by_name);
     for (size_t i = 0; i < count; i++) {
         if (set_from(config, rows[i], &variables[i], why) != ERR_OK) {
-            failed = ERR_INVALID; /* etcd goes on; the last failure counts */
+            failed = ERR_INVALID; /* upstream continues, and reports the last error */
         }
     }
     TRY(verify(config, variables, count));

@@ -1,4 +1,5 @@
-/* The configuration file: YAML, each row of the table under its key. Unknown keys are warned of. */
+/* Loads the YAML configuration file: sets each row of the flag table from its key. config_keys.c warns about unknown
+ * keys. */
 #include "config/config_priv.h"
 
 #include <stdlib.h>
@@ -65,7 +66,7 @@ static const struct yaml_node *find_in_map(const struct yaml_node *map, const ch
     return NULL;
 }
 
-/* The key as it is, else in any case: encoding/json takes "Name" for name. */
+/* Finds a key, preferring an exact match to a case-insensitive one: Go's encoding/json accepts "Name" for "name". */
 static const struct yaml_node *find_key(const struct yaml_node *map, const char *key)
 {
     const struct yaml_node *exact = find_in_map(map, key, false);
@@ -77,7 +78,7 @@ bool config__merges_key(const struct yaml_pair *pair, const char *key)
     return find_merged(pair, key, true) != NULL;
 }
 
-/* Follows "a.b.c" from the top. */
+/* Finds the node at a dotted path such as "a.b.c", or returns NULL. */
 static const struct yaml_node *find_path(const struct yaml_node *node, const char *path)
 {
     char key[64];
@@ -99,7 +100,7 @@ const struct yaml_node *config__file_node(const struct config *config, const str
     return key[0] == 0 ? NULL : find_path(config->priv->file, key);
 }
 
-/* Where maps belong, nothing else may stand. */
+/* Rejects a section whose value is neither a map nor null, with upstream's error message. */
 static enum err check_maps(const struct yaml_node *root, struct errbuf *why)
 {
     static const struct {
@@ -128,7 +129,7 @@ static enum err check_maps(const struct yaml_node *root, struct errbuf *why)
     return ERR_OK;
 }
 
-/* Settings that etcd 3.7 does not have any more, and whose keys it ignores whatever they hold. */
+/* Returns true for a setting that etcd 3.7 has removed. Upstream ignores its key, whatever the value. */
 static bool is_removed(const struct config_row *row)
 {
     static const char *const names[] = {"debug", "discovery", "discovery-fallback",

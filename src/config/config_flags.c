@@ -3,11 +3,11 @@
 
 #define AT(member) .offset = offsetof(struct config, member)
 
-/* The warning for an older name. Compatibility: etcd 3.7 refuses it. */
-#define PAST(name) "--experimental-" name " is removed in v3.7. Use '--" name "' instead."
+/* The warning for a deprecated alias. Compatibility: etcd 3.7 rejects such a flag. */
+#define ALIAS_WARNING(name) "--experimental-" name " is removed in v3.7. Use '--" name "' instead."
 
-/* The row of an older name: the same setting, with the same defaults. */
-#define PAST_NAME(flag, type, member, default_value, default_shown)                                \
+/* The row of a deprecated --experimental- alias, which has the same setting and default as its successor. */
+#define DEPRECATED_ALIAS(flag, type, member, default_value, default_shown)                         \
     {                                                                                              \
         .name = "experimental-" flag,                                                              \
         .kind = CONFIG_KIND_##type,                                                                \
@@ -16,11 +16,11 @@
         .shown = default_shown,                                                                    \
         .help = "Deprecated alias of --" flag ".",                                                 \
         .successor = flag,                                                                         \
-        .warning = PAST(flag),                                                                     \
+        .warning = ALIAS_WARNING(flag),                                                            \
     }
 
-/* The row of a flag that is a feature gate today. Of some etcd says that they are past. */
-#define PAST_GATE(flag, id, feature, default_value, effect, text)                                  \
+/* The row of a flag that has become a feature gate. `text` is the deprecation warning, or NULL if upstream has none. */
+#define DEPRECATED_GATE(flag, id, feature, default_value, effect, text)                            \
     {                                                                                              \
         .name = "experimental-" flag,                                                              \
         .kind = CONFIG_KIND_GATE,                                                                  \
@@ -674,35 +674,36 @@ const struct config_row config__rows[] = {
      AT(enable_distributed_tracing),
      .initial = "false",
      .help = "Send traces of requests to an OpenTelemetry collector."},
-    PAST_NAME("enable-distributed-tracing", BOOL, enable_distributed_tracing, "false", NULL),
+    DEPRECATED_ALIAS("enable-distributed-tracing", BOOL, enable_distributed_tracing, "false", NULL),
     {.name = "distributed-tracing-address",
      .kind = CONFIG_KIND_STRING,
      AT(distributed_tracing_address),
      .initial = "localhost:4317",
      .help = "OTLP/gRPC address of the collector, without TLS."},
-    PAST_NAME("distributed-tracing-address", STRING, distributed_tracing_address, "localhost:4317",
-              NULL),
+    DEPRECATED_ALIAS("distributed-tracing-address", STRING, distributed_tracing_address,
+                     "localhost:4317", NULL),
     {.name = "distributed-tracing-service-name",
      .kind = CONFIG_KIND_STRING,
      AT(distributed_tracing_service_name),
      .initial = "etcd",
      .help = "Service name in traces; must be the same on every member."},
-    PAST_NAME("distributed-tracing-service-name", STRING, distributed_tracing_service_name, "etcd",
-              NULL),
+    DEPRECATED_ALIAS("distributed-tracing-service-name", STRING, distributed_tracing_service_name,
+                     "etcd", NULL),
     {.name = "distributed-tracing-instance-id",
      .kind = CONFIG_KIND_STRING,
      AT(distributed_tracing_instance_id),
      .shown = "",
      .help = "Service instance ID in traces; must be unique per member."},
-    PAST_NAME("distributed-tracing-instance-id", STRING, distributed_tracing_instance_id, NULL, ""),
+    DEPRECATED_ALIAS("distributed-tracing-instance-id", STRING, distributed_tracing_instance_id,
+                     NULL, ""),
     {.name = "distributed-tracing-sampling-rate",
      .kind = CONFIG_KIND_INT,
      AT(distributed_tracing_sampling_rate),
      .initial = "0",
      .help = "Number of requests to trace per million. Requests with a traceparent header follow "
              "the caller's sampling decision instead."},
-    PAST_NAME("distributed-tracing-sampling-rate", INT, distributed_tracing_sampling_rate, "0",
-              NULL),
+    DEPRECATED_ALIAS("distributed-tracing-sampling-rate", INT, distributed_tracing_sampling_rate,
+                     "0", NULL),
     {.section = "Experimental feature",
      .name = "experimental-initial-corrupt-check",
      .kind = CONFIG_KIND_GATE,
@@ -717,36 +718,39 @@ const struct config_row config__rows[] = {
      AT(corrupt_check_time_ns),
      .initial = "0s",
      .help = "Interval between data inconsistency checks across members; 0 disables them."},
-    PAST_NAME("corrupt-check-time", DURATION, corrupt_check_time_ns, "0s", NULL),
-    PAST_GATE("compact-hash-check-enabled", COMPACT_HASH_CHECK, "CompactHashCheck", "false",
-              "The leader periodically compares the members' hashes at the last compaction to "
-              "detect data inconsistency.",
-              GATE_WARNING("compact-hash-check-enabled", "CompactHashCheck")),
+    DEPRECATED_ALIAS("corrupt-check-time", DURATION, corrupt_check_time_ns, "0s", NULL),
+    DEPRECATED_GATE(
+        "compact-hash-check-enabled", COMPACT_HASH_CHECK, "CompactHashCheck", "false",
+        "The leader periodically compares the members' hashes at the last compaction to "
+        "detect data inconsistency.",
+        GATE_WARNING("compact-hash-check-enabled", "CompactHashCheck")),
     {.name = "compact-hash-check-time",
      .kind = CONFIG_KIND_DURATION,
      AT(compact_hash_check_time_ns),
      .initial = "1m",
      .help = "Interval between comparisons of the members' compaction hashes."},
-    PAST_NAME("compact-hash-check-time", DURATION, compact_hash_check_time_ns, "1m", NULL),
-    PAST_GATE("enable-lease-checkpoint", LEASE_CHECKPOINT, "LeaseCheckpoint", "false",
-              "Replicate the remaining TTL of leases, so that a leader change does not reset it.",
-              NULL),
-    PAST_GATE("enable-lease-checkpoint-persist", LEASE_CHECKPOINT_PERSIST, "LeaseCheckpointPersist",
-              "false", "Has no effect: lease checkpoints are always stored on disk.", NULL),
+    DEPRECATED_ALIAS("compact-hash-check-time", DURATION, compact_hash_check_time_ns, "1m", NULL),
+    DEPRECATED_GATE(
+        "enable-lease-checkpoint", LEASE_CHECKPOINT, "LeaseCheckpoint", "false",
+        "Replicate the remaining TTL of leases, so that a leader change does not reset it.", NULL),
+    DEPRECATED_GATE("enable-lease-checkpoint-persist", LEASE_CHECKPOINT_PERSIST,
+                    "LeaseCheckpointPersist", "false",
+                    "Has no effect: lease checkpoints are always stored on disk.", NULL),
     {.name = "compaction-batch-limit",
      .kind = CONFIG_KIND_INT,
      AT(compaction_batch_limit),
      .initial = "0",
      .shown = "1000",
      .help = "Maximum number of revisions per compaction batch; 0 means the default of 1000."},
-    PAST_NAME("compaction-batch-limit", INT, compaction_batch_limit, "0", "1000"),
+    DEPRECATED_ALIAS("compaction-batch-limit", INT, compaction_batch_limit, "0", "1000"),
     {.name = "compaction-sleep-interval",
      .kind = CONFIG_KIND_DURATION,
      AT(compaction_sleep_interval_ns),
      .initial = "0",
      .shown = "10ms",
      .help = "Pause between compaction batches; 0 means the default of 10ms."},
-    PAST_NAME("compaction-sleep-interval", DURATION, compaction_sleep_interval_ns, "0", "10ms"),
+    DEPRECATED_ALIAS("compaction-sleep-interval", DURATION, compaction_sleep_interval_ns, "0",
+                     "10ms"),
     {.name = "watch-progress-notify-interval",
      .kind = CONFIG_KIND_DURATION,
      AT(watch_progress_notify_interval_ns),
@@ -754,25 +758,26 @@ const struct config_row config__rows[] = {
      .shown = "10m",
      .help = "Interval between progress notifications to idle watchers that request them; 0 means "
              "the default of 10m."},
-    PAST_NAME("watch-progress-notify-interval", DURATION, watch_progress_notify_interval_ns, "0",
-              "10m"),
+    DEPRECATED_ALIAS("watch-progress-notify-interval", DURATION, watch_progress_notify_interval_ns,
+                     "0", "10m"),
     {.name = "warning-apply-duration",
      .kind = CONFIG_KIND_DURATION,
      AT(warning_apply_duration_ns),
      .initial = "100ms",
      .help = "Log a warning for an entry that takes longer than this to apply."},
-    PAST_NAME("warning-apply-duration", DURATION, warning_apply_duration_ns, "100ms", NULL),
-    PAST_GATE("txn-mode-write-with-shared-buffer", TXN_MODE_WRITE_WITH_SHARED_BUFFER,
-              "TxnModeWriteWithSharedBuffer", "true",
-              "Has no effect: this server does not use that buffer.",
-              GATE_WARNING("txn-mode-write-with-shared-buffer", "TxnModeWriteWithSharedBuffer")),
+    DEPRECATED_ALIAS("warning-apply-duration", DURATION, warning_apply_duration_ns, "100ms", NULL),
+    DEPRECATED_GATE(
+        "txn-mode-write-with-shared-buffer", TXN_MODE_WRITE_WITH_SHARED_BUFFER,
+        "TxnModeWriteWithSharedBuffer", "true",
+        "Has no effect: this server does not use that buffer.",
+        GATE_WARNING("txn-mode-write-with-shared-buffer", "TxnModeWriteWithSharedBuffer")),
     {.name = "bootstrap-defrag-threshold-megabytes",
      .kind = CONFIG_KIND_UINT,
      AT(bootstrap_defrag_threshold_megabytes),
      .initial = "0",
      .help = "Defragment at startup if that reclaims at least this many megabytes; 0 disables it."},
-    PAST_NAME("bootstrap-defrag-threshold-megabytes", UINT, bootstrap_defrag_threshold_megabytes,
-              "0", NULL),
+    DEPRECATED_ALIAS("bootstrap-defrag-threshold-megabytes", UINT,
+                     bootstrap_defrag_threshold_megabytes, "0", NULL),
     {.name = "max-learners",
      .kind = CONFIG_KIND_INT,
      AT(max_learners),
@@ -784,14 +789,14 @@ const struct config_row config__rows[] = {
      .initial = "1",
      .help = "Deprecated alias of --max-learners, kept for OpenShift's etcd operator.",
      .successor = "max-learners",
-     .warning = PAST("max-learners")},
+     .warning = ALIAS_WARNING("max-learners")},
     {.name = "downgrade-check-time",
      .kind = CONFIG_KIND_DURATION,
      AT(downgrade_check_time_ns),
      .initial = "5s",
      .help = "Has no effect: the interval of downgrade checks is not configurable."},
-    PAST_NAME("downgrade-check-time", DURATION, downgrade_check_time_ns, "5s", NULL),
-    PAST_NAME("memory-mlock", BOOL, memory_mlock, NULL, "false"),
+    DEPRECATED_ALIAS("downgrade-check-time", DURATION, downgrade_check_time_ns, "5s", NULL),
+    DEPRECATED_ALIAS("memory-mlock", BOOL, memory_mlock, NULL, "false"),
     {.name = "snapshot-catchup-entries",
      .kind = CONFIG_KIND_UINT,
      AT(snapshot_catchup_entries),
@@ -805,9 +810,10 @@ const struct config_row config__rows[] = {
      .help = "Deprecated alias of --snapshot-catchup-entries.",
      .key = "experimental-snapshot-catch-up-entries",
      .successor = "snapshot-catchup-entries",
-     .warning = PAST("snapshot-catchup-entries")},
-    PAST_GATE("stop-grpc-service-on-defrag", STOP_GRPC_SERVICE_ON_DEFRAG, "StopGRPCServiceOnDefrag",
-              "false", "Has no effect: defragmentation does not block requests.", NULL),
+     .warning = ALIAS_WARNING("snapshot-catchup-entries")},
+    DEPRECATED_GATE("stop-grpc-service-on-defrag", STOP_GRPC_SERVICE_ON_DEFRAG,
+                    "StopGRPCServiceOnDefrag", "false",
+                    "Has no effect: defragmentation does not block requests.", NULL),
     {.section = "Unsafe feature",
      .name = "force-new-cluster",
      .kind = CONFIG_KIND_BOOL,

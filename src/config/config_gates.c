@@ -1,6 +1,6 @@
-/* Feature gates: names, defaults, the two groups, and their older flags.
+/* --feature-gates: the gates, their defaults, and the deprecated flags that they replace.
  *
- * A group ("AllAlpha") sets the gates of its stage that were not set by name. */
+ * The groups AllAlpha and AllBeta set the gates of their stage that were not set by name. */
 #include "config/config_priv.h"
 
 #include "base/text/gotext.h"
@@ -10,7 +10,7 @@ enum stage {
     STAGE_BETA,
 };
 
-/* By name, as they are shown; groups first, as their names sort. */
+/* Indexes into `names`, which is in alphabetical order: the groups, and then the gates. */
 enum {
     NAME_ALL_ALPHA,
     NAME_ALL_BETA,
@@ -21,8 +21,8 @@ static const struct {
     const char *name;
     enum stage stage;
     bool initial;
-    const char *older; /* the flag it had, or NULL */
-    const char *note;  /* The help prints this after the gate, unless it is NULL. */
+    const char *deprecated_flag; /* the deprecated flag that the gate replaces, or NULL */
+    const char *note;            /* The help prints this after the gate, unless it is NULL. */
 } names[CONFIG_GATE_NAMES_MAX] = {
     [NAME_ALL_ALPHA] = {"AllAlpha", STAGE_ALPHA, false, NULL, NULL},
     [NAME_ALL_BETA] = {"AllBeta", STAGE_BETA, false, NULL, NULL},
@@ -72,7 +72,7 @@ void config__gates_help(struct buf *out, const char *indent)
 
 /* ---- setting --------------------------------------------------------------------------------- */
 
-/* One "Name=bool" of the list. */
+/* Applies one "Name=bool" of the list. */
 static enum err set_pair(enum config_gate_state *state, struct slice pair, struct errbuf *why)
 {
     struct slice name;
@@ -104,7 +104,7 @@ static enum err set_pair(enum config_gate_state *state, struct slice pair, struc
     return errf(why, ERR_INVALID, "unrecognized feature gate: %.*s", (int)name.len, shown);
 }
 
-/* A group that is set fills in the gates of its stage that are not. */
+/* Copies the state of each group to the gates of its stage that are unset. */
 static void spread_groups(enum config_gate_state *state)
 {
     for (size_t group = 0; group < NAME_FIRST_GATE; group++) {
@@ -140,8 +140,7 @@ FALLIBLE config__gates_set(struct config *config, struct slice text, struct errb
     return ERR_OK;
 }
 
-/* ---- finishing
- * ------------------------------------------------------------------------------------ */
+/* ---- effective values ------------------------------------------------------------------------ */
 
 static bool enabled(const struct config_priv *priv, size_t i)
 {
@@ -149,7 +148,7 @@ static bool enabled(const struct config_priv *priv, size_t i)
                                                : priv->gates[i] == CONFIG_GATE_ON;
 }
 
-/* What was set, as the gate's own String() shows it. */
+/* Formats the gates that were set, as upstream's FeatureGate.String() does. */
 static const char *gates_text(struct config *config)
 {
     struct buf text = {0};
@@ -170,10 +169,10 @@ FALLIBLE config__gates_finish(struct config *config, struct errbuf *why)
     struct config_priv *priv = config->priv;
     enum config_gate_state carried[CONFIG_GATE_NAMES_MAX];
     memcpy(carried, priv->gates, sizeof(carried));
-    /* The file shows the text as it stands there; flags show what it came to. */
+    /* Conflicts are searched for in the file's literal text, or, with flags, in the gates that ended up set. */
     const char *given = priv->gates_given != NULL ? priv->gates_given : gates_text(config);
     for (size_t i = NAME_FIRST_GATE; i < ARRAY_LEN(names); i++) {
-        if (names[i].older == NULL || !config__given(config, names[i].older)) {
+        if (names[i].deprecated_flag == NULL || !config__given(config, names[i].deprecated_flag)) {
             continue;
         }
         bool on = priv->old.gates[i - NAME_FIRST_GATE];
@@ -182,8 +181,8 @@ FALLIBLE config__gates_finish(struct config *config, struct errbuf *why)
             return errf(why, ERR_INVALID,
                         "cannot specify both flags: --%s=%s and --feature-gates=%s=%s at the same "
                         "time, please just use --feature-gates=%s=%s",
-                        names[i].older, on ? "true" : "false", names[i].name, now, names[i].name,
-                        now);
+                        names[i].deprecated_flag, on ? "true" : "false", names[i].name, now,
+                        names[i].name, now);
         }
         carried[i] = on ? CONFIG_GATE_ON : CONFIG_GATE_OFF;
     }

@@ -1,4 +1,4 @@
-/* What --help and a wrong flag print: the table's rows in etcd's layout. */
+/* Prints the usage and --help from the flag table, in upstream's layout. */
 #include "config/config_priv.h"
 
 #define INDENT "    "
@@ -47,7 +47,7 @@ static const char *shown(const struct config_row *row)
     return text == NULL ? "" : text;
 }
 
-/* Flags that are no settings: they stand in no row and in no file. */
+/* Flags that are not settings, and so have no row in the table and no key in the configuration file. */
 static const struct config_flag general[] = {
     {.section = "General",
      .name = "config-file",
@@ -70,28 +70,29 @@ static const struct config_flag general[] = {
      .is_bool = true},
 };
 
-static bool is_past(const struct config_row *row)
+static bool is_deprecated(const struct config_row *row)
 {
     return row->successor != NULL || row->kind == CONFIG_KIND_IGNORED ||
            strcmp(row->name, "log-package-levels") == 0;
 }
 
-/* The rows in the order of the help: first those of today by section, then all others together. */
+/* Returns the row at `index` in the order of --help: the current flags by section, and then all deprecated ones.
+ * *section_out is the heading to print above it, or NULL. */
 static const struct config_row *row_at(size_t index, const char **section_out)
 {
-    for (int past = 0; past < 2; past++) {
-        const char *section = past ? "Deprecated aliases, and flags without effect" : NULL;
+    for (int deprecated = 0; deprecated < 2; deprecated++) {
+        const char *section = deprecated ? "Deprecated aliases, and flags without effect" : NULL;
         for (size_t i = 0; i < config__flag_count(); i++) {
             const struct config_row *row = &config__rows[i];
-            section = row->section != NULL && !past ? row->section : section;
-            if (is_past(row) != (past == 1)) {
+            section = row->section != NULL && !deprecated ? row->section : section;
+            if (is_deprecated(row) != (deprecated == 1)) {
                 continue;
             }
             if (index-- == 0) {
                 *section_out = section;
                 return row;
             }
-            section = NULL; /* it stands above the first of them */
+            section = NULL; /* only the first row of a section gets the heading */
         }
     }
     return NULL;
@@ -114,7 +115,7 @@ bool config_flag_at(size_t index, struct config_flag *out)
         .initial = shown(row),
         .help = row->help,
         .is_bool = row->kind == CONFIG_KIND_BOOL || row->kind == CONFIG_KIND_GATE,
-        .is_past = is_past(row),
+        .is_deprecated = is_deprecated(row),
     };
     return true;
 }

@@ -1,12 +1,11 @@
-/* The machine's own address: that of the interface of the default route, found in what Linux
- * shows of its tables.
+/* Finds this machine's default IPv4 address, that of the default route's interface, from two Linux tables:
  *
  *   /proc/net/route     Iface Destination Gateway Flags RefCnt Use Metric Mask ...   (hexadecimal,
  *                       in the byte order of the machine)
- *   /proc/net/fib_trie  "|-- 10.0.0.7" followed by "/32 host LOCAL": an address of ours
+ *   /proc/net/fib_trie  "|-- 10.0.0.7" followed by "/32 host LOCAL": a local address
  *
- * The address is the one of ours that lies in a network of the default route's interface. Where
- * the files are missing or say nothing there is no default host, and nothing is replaced. */
+ * The result is the local address that lies in a network of that interface. If the files are missing or have no such
+ * address, there is no default host. */
 #include "config/config_priv.h"
 
 #include <stdio.h>
@@ -17,11 +16,11 @@
 
 struct route {
     char device[32];
-    uint32_t target; /* as the machine keeps it: compare with bytes as they lie */
+    uint32_t target; /* in network byte order, as is `mask` */
     uint32_t mask;
 };
 
-/* Files under /proc have no size: read until there is no more. */
+/* Reads until the end of the file, because files under /proc report no size. */
 static enum err read_table(struct disk *disk, const char *path, struct buf *out, struct errbuf *why)
 {
     struct file *file;
@@ -58,7 +57,7 @@ static size_t parse_routes(struct slice text, struct route *routes)
     return count;
 }
 
-/* Is the address in a network of `device` other than the default route itself? */
+/* Returns true if the address is in a network that is routed through `device`, other than by the default route. */
 static bool is_on_device(const struct route *routes, size_t count, const char *device,
                          const uint8_t bytes[4])
 {
@@ -74,7 +73,7 @@ static bool is_on_device(const struct route *routes, size_t count, const char *d
     return false;
 }
 
-/* The first address of ours in `text` that is on the device. */
+/* Returns the first local address in `text`, the contents of fib_trie, that is on the device; or NULL. */
 static const char *find_local(struct slice text, const struct route *routes, size_t count,
                               const char *device, struct arena *arena)
 {

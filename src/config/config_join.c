@@ -1,5 +1,5 @@
-/* --join: where a member listens and how others reach it, when the command line does not say so. The
- * answer is one address of this host, which joining finds out (bootstrap/own_host.h). */
+/* --join: derives the listen and advertise URLs that the flags leave open from one address of this host.
+ * bootstrap/own_host.h determines that address. */
 #include "config/join.h"
 
 #include "config/config_priv.h"
@@ -9,7 +9,7 @@
 #define HOST_NAME_PATH "/proc/sys/kernel/hostname"
 #define HOST_NAME_MAX_LEN 255
 
-/* One kind of addresses: those for members, or those for clients. */
+/* The listen and advertise URLs of the peer port or of the client port. */
 struct side {
     const char *listen_flag;
     const char *advertise_flag;
@@ -17,7 +17,7 @@ struct side {
     struct url_list *advertise;
     const char *port;
     bool is_secure;
-    bool has_local; /* this host's own programs use it, too */
+    bool has_local; /* also listen on 127.0.0.1, for local clients */
 };
 
 bool config_is_loopback(const char *host)
@@ -72,7 +72,7 @@ static FALLIBLE set_listen(struct config *config, const struct side *side, const
                 url_list_text(arena, side->listen), text);
 }
 
-/* The first address listened on that others can reach. */
+/* Advertises the first listen URL that other hosts can reach. */
 static FALLIBLE advertise_listened(struct config *config, const struct side *side, const char *host,
                                    struct errbuf *why)
 {

@@ -1,7 +1,8 @@
-/* Names that no setting has: which one was probably meant, and a warning for each in the file.
+/* Warns about unknown keys and suspicious values in the configuration file, and suggests the flag or key that a
+ * misspelled name was probably meant to be.
  *
- * Compatibility: etcd ignores unknown keys silently, so that a member with "data-dirr" begins an empty
- * data directory elsewhere. It also ignores a repeated key and a second document, which get warnings too. */
+ * Compatibility: upstream silently ignores unknown keys, so a member with "data-dirr" starts with an empty data
+ * directory elsewhere. It also ignores a repeated key and a second YAML document, which get warnings here too. */
 #include "config/config_priv.h"
 
 #include "base/edits.h"
@@ -10,17 +11,18 @@
 
 #include <strings.h>
 
-#define PART_LEN_LEAST 5 /* "name" and "file" are parts of too many names */
-#define DISTANCE_MAX 3   /* edits between a name and what was probably meant */
-/* Unknown keys that are named: each is compared with all that there are. */
-#define TOLD_MAX 32
-/* Bytes of a value that are looked at; aliases may repeat a large one. */
-#define LOOKED_MAX 4096u
+#define PART_LEN_MIN 5 /* "name" and "file" are parts of too many names */
+#define DISTANCE_MAX 3 /* maximum edit distance of a suggestion */
+/* The maximum number of keys that get a warning. It bounds the work: each is compared with every known key. */
+#define WARNINGS_MAX 32
+/* Only this many bytes of a value are scanned, because YAML aliases may repeat a large one. */
+#define SCANNED_LEN_MAX 4096u
 #define DEPTH_MAX 4 /* "discovery-config.client.secure.cert" has four parts */
 
-/* ---- neighbours ------------------------------------------------------------------------------ */
+/* ---- suggestions ----------------------------------------------------------------------------- */
 
-/* "ca-file" for "trusted-ca-file", in the same section: a whole part of the name. */
+/* Returns true if `typed` is the leading or trailing words of `candidate`, in the same section, as "ca-file" is of
+ * "trusted-ca-file". */
 static bool is_part(const char *typed, const char *candidate)
 {
     const char *typed_dot = strrchr(typed, '.');
@@ -29,7 +31,7 @@ static bool is_part(const char *typed, const char *candidate)
     size_t typed_len = strlen(typed) - section;
     size_t len = strlen(candidate);
     if (section != (dot == NULL ? 0 : (size_t)(dot - candidate) + 1) ||
-        strncmp(typed, candidate, section) != 0 || typed_len < PART_LEN_LEAST ||
+        strncmp(typed, candidate, section) != 0 || typed_len < PART_LEN_MIN ||
         len <= section + typed_len) {
         return false;
     }
@@ -41,12 +43,12 @@ static bool is_part(const char *typed, const char *candidate)
 
 struct nearest {
     const char *typed;
-    const char *found; /* NULL: none is near */
+    const char *found; /* the best suggestion so far, or NULL */
     size_t edits;
 };
 
-/* `meant` is the answer if `candidate` is what was typed but for a few letters. */
-static void look(struct nearest *nearest, const char *candidate, const char *meant)
+/* Makes `meant` the suggestion if `candidate` is the closest match so far, and within the allowed edit distance. */
+static void consider(struct nearest *nearest, const char *candidate, const char *meant)
 {
     size_t edits =
         is_part(nearest->typed, candidate) ? 1 : edit_distance(nearest->typed, candidate);
@@ -58,8 +60,8 @@ static void look(struct nearest *nearest, const char *candidate, const char *mea
 
 static struct nearest nearest_to(const char *typed)
 {
-    size_t most = strlen(typed) / 3;
-    return (struct nearest){.typed = typed, .edits = MIN(most, DISTANCE_MAX)};
+    size_t edits_max = strlen(typed) / 3;
+    return (struct nearest){.typed = typed, .edits = MIN(edits_max, DISTANCE_MAX)};
 }
 
 static bool is_current(const struct config_row *row)
@@ -72,13 +74,14 @@ const char *config__nearest_flag(const char *name)
     struct nearest nearest = nearest_to(name);
     for (size_t i = 0; i < config__flag_count(); i++) {
         if (is_current(&config__rows[i])) {
-            look(&nearest, config__rows[i].name, config__rows[i].name);
+            consider(&nearest, config__rows[i].name, config__rows[i].name);
         }
     }
     return nearest.found;
 }
 
-/* A key of the file; a flag's name leads to its key, which may be in a section. */
+/* Returns the key to suggest for `path`, or NULL. A flag's name matches too, and yields its key, which may be in a
+ * section. */
 static const char *nearest_key(const struct config *config, const char *path)
 {
     struct nearest nearest = nearest_to(path);
@@ -89,12 +92,12 @@ static const char *nearest_key(const struct config *config, const char *path)
         if (!is_current(row) || key[0] == 0) {
             continue;
         }
-        look(&nearest, key, key);
-        look(&nearest, row->name, key);
+        consider(&nearest, key, key);
+        consider(&nearest, row->name, key);
         if (dot != NULL) {
             size_t len = (size_t)(dot - key);
             const char *section = arena_strndup(&config->priv->arena, key, len);
-            look(&nearest, section, section);
+            consider(&nearest, section, section);
         }
     }
     return nearest.found;
@@ -115,7 +118,7 @@ static bool is_in_section(const char *key, const char *section)
     return strncasecmp(key, section, len) == 0 && key[len] == '.';
 }
 
-/* `row_out` is the setting's row. */
+/* Classifies a key. For KEY_SETTING, *row_out is set to the setting's row. */
 static enum key_kind kind_of(const char *path, const struct config_row **row_out)
 {
     enum key_kind kind = KEY_UNKNOWN;
@@ -180,7 +183,7 @@ const char *config__oddity(const char *value)
 static void check_value(const struct log *log, const char *path, const struct yaml_node *node)
 {
     struct slice text = node->text;
-    text.len = MIN(text.len, LOOKED_MAX);
+    text.len = MIN(text.len, SCANNED_LEN_MAX);
     const char *odd = node->kind == YAML_KIND_STRING ? odd_character(text) : NULL;
     for (size_t i = 0; node->kind == YAML_KIND_LIST && i < node->count; i++) {
         check_value(log, path, node->items[i]);
@@ -201,7 +204,7 @@ static void check_expansion(const struct config *config, const char *path,
         check_expansion(config, path, node->items[i]);
     }
     if (node->kind == YAML_KIND_STRING && env_file_has_expansion(node->text) &&
-        ++config->priv->lost_settings <= TOLD_MAX) {
+        ++config->priv->lost_settings <= WARNINGS_MAX) {
         struct log log = config_log(config);
         LOG_WARN(&log,
                  "the configuration file expands no variable, command, ~ or %H; write the result",
@@ -209,7 +212,7 @@ static void check_expansion(const struct config *config, const char *path,
     }
 }
 
-/* Compatibility: a plain number is nanoseconds, as in etcd; who writes 5 means another unit. */
+/* Compatibility: upstream reads a plain number as nanoseconds, but a user who writes 5 means another unit. */
 static void check_duration(const struct config *config, const struct config_row *row,
                            const struct yaml_node *node)
 {
@@ -247,7 +250,7 @@ static void warn_of_key(const struct config *config, const char *path, enum key_
     }
 }
 
-/* An ignored section takes its keys with it. */
+/* Reports each key of an ignored section as ignored too. */
 static void note_ignored_section(const struct config *config, const char *path,
                                  const struct yaml_node *map)
 {
@@ -272,7 +275,7 @@ static void check_repeated(const struct config *config, const struct yaml_node *
             continue;
         }
         config__note_ignored_key(config, path, map->pairs[index].value);
-        if (++config->priv->lost_settings <= TOLD_MAX) {
+        if (++config->priv->lost_settings <= WARNINGS_MAX) {
             struct log log = config_log(config);
             note_ignored_section(config, path, map->pairs[index].value);
             LOG_WARN(
@@ -301,7 +304,7 @@ static void check_merged(const struct config *config, const struct yaml_node *me
     }
 }
 
-/* Adds to *unknown. */
+/* Checks the keys of a map and of its sections, and adds the number of unknown ones to *unknown. */
 static void check_map(const struct config *config, const struct yaml_node *map, const char *section,
                       unsigned depth, size_t *unknown)
 {
@@ -312,9 +315,9 @@ static void check_map(const struct config *config, const struct yaml_node *map, 
         const char *path =
             arena_printf(&config->priv->arena, "%s%.*s", section, EDITS_LEN_MAX, key);
         const struct config_row *row = NULL;
-        /* "section.key" is only how messages name a nested key; written so, it sets nothing. */
+        /* "section.key" is only how messages name a nested key; as a literal key it sets nothing. */
         enum key_kind kind = strchr(key, '.') != NULL ? KEY_UNKNOWN : kind_of(path, &row);
-        /* "<<" takes over another map; "x-" begins the names of maps that are there for that. */
+        /* "<<" merges another map. By convention, the keys of maps that exist only to be merged begin with "x-". */
         if (pair->key->is_merge_key) {
             check_merged(config, pair->value, section, depth, unknown);
             continue;
@@ -338,7 +341,7 @@ static void check_map(const struct config *config, const struct yaml_node *map, 
         } else {
             *unknown += kind == KEY_UNKNOWN;
             config__note_ignored_key(config, path, pair->value);
-            if (*unknown <= TOLD_MAX) {
+            if (*unknown <= WARNINGS_MAX) {
                 note_ignored_section(config, path, pair->value);
                 warn_of_key(config, path, kind, pair->key->line);
             }

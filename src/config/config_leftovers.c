@@ -33,7 +33,8 @@ static const char *leftover_in(const char *value)
 const char *config__leftover(const struct config *config, const struct config_row *row)
 {
     const void *value = config__value(config, row);
-    /* The parsers of the first two skip white space, and a password may contain any character. */
+    /* The parsers of --initial-cluster and of the rotation JSON skip white space, and a password may contain any
+     * character. */
     if (value == &config->initial_cluster || value == &config->log_rotation_config_json ||
         config__is_secret(slice_str(row->name)) || !config__given(config, row->name)) {
         return NULL;
@@ -72,9 +73,9 @@ static const char *clean_path(struct arena *arena, const char *path)
 struct twin_search {
     struct disk *disk;
     struct arena arena;
-    const char *clean; /* of the data directory */
-    const char
-        *prefix; /* the directory that is being listed, with its slash; "": the current one */
+    const char *clean; /* the data directory, after clean_path() */
+    /* The directory that is being listed, with its slash; "" for the current one. */
+    const char *prefix;
     const char *found;
 };
 

@@ -1,14 +1,14 @@
-/* Inside the configuration: the table of flags and the steps of loading it.
+/* Internals of the configuration: the flag table and the loading steps.
  *
- * One row a flag says everything about it: its kind, where its value lives, its default, its key in
- * the file, what replaced it, and its help. Flags, environment, file, help and tests all walk the
- * same table, so a flag cannot exist for one and be unknown to another.
+ * One row describes each flag: its kind, where its value lives, its default, its key in the file, what replaced it,
+ * and its help. Flags, environment, file, help and tests all walk the same table, so a flag cannot exist for one and
+ * be unknown to another.
  *
  *   flags -> environment -> migrate old names -> gates -> validate (opens the log)
  *   file  ------------------^
  *
- * A flag of an older name ("experimental-...") keeps its value in a second `struct config`, at the
- * place of the flag that replaced it, until config__migrate() carries it over. */
+ * A deprecated alias ("experimental-...") keeps its value in a second `struct config`, at the offset of the flag
+ * that replaced it, until config__migrate() copies it over. */
 #ifndef CONFIG_CONFIG_PRIV_H
 #define CONFIG_CONFIG_PRIV_H
 
@@ -33,27 +33,30 @@ enum config_kind {
     CONFIG_KIND_FALLBACK, /* const char *: exit, proxy */
     CONFIG_KIND_V2,       /* const char *: v2store phases */
     CONFIG_KIND_GATES,    /* config_gates.c */
-    CONFIG_KIND_GATE,     /* bool: one gate's older flag */
-    CONFIG_KIND_IGNORED,  /* takes anything, does nothing, says so */
+    CONFIG_KIND_GATE,     /* bool: the deprecated flag of one gate */
+    CONFIG_KIND_IGNORED,  /* accepts any value, and logs that it is ignored */
 };
 
 /* What a first start does if --config-file overrides the flag or variable with another value. */
 enum config_guard {
     CONFIG_GUARD_NONE,
-    CONFIG_GUARD_CHECK, /* It protects data or access, but upstream starts, so --check-config fails (see also cert_auth.h). */
-    CONFIG_GUARD_START, /* It protects data or access, and upstream lacks it, so the start fails too. */
+    /* The setting protects data or access, but upstream starts anyway, so only --check-config fails (see also
+     * cert_auth.h). */
+    CONFIG_GUARD_CHECK,
+    /* The setting protects data or access, and upstream lacks it, so the start fails too. */
+    CONFIG_GUARD_START,
 };
 
 struct config_row {
     const char *section; /* the help section that begins here, or NULL */
     const char *name;
     enum config_kind kind;
-    size_t offset;         /* in struct config; of the older values when `successor` is set */
+    size_t offset;         /* in struct config; in priv->old if `successor` is set */
     const char *initial;   /* the default, as a flag's value; NULL: zero, "" or nothing */
     const char *shown;     /* the default as the help shows it; NULL: `initial` */
     const char *help;      /* sentences; a newline begins an indented line */
     const char *key;       /* "map.key" in the file; NULL: the name; "": not settable there */
-    const char *successor; /* what the flag is called today; NULL: it is no older name */
+    const char *successor; /* the flag that replaces this deprecated alias, or NULL */
     const char *warning;   /* logged when it is given; NULL: none */
     enum config_gate gate; /* CONFIG_KIND_GATE */
     enum config_guard guard;
@@ -88,7 +91,7 @@ extern const size_t config__alias_count;
 #define CONFIG_PEER_TIMEOUT_MIN_NS ((int64_t)5000000000)
 #define CONFIG_LIST_MAX 4096 /* parts of a comma list that is not URLs */
 
-/* What --feature-gates was told, one entry a known name. */
+/* The state of a gate or group, as set by --feature-gates. */
 enum config_gate_state {
     CONFIG_GATE_UNSET,
     CONFIG_GATE_OFF,
@@ -96,7 +99,7 @@ enum config_gate_state {
 };
 #define CONFIG_GATE_NAMES_MAX (CONFIG_GATE_COUNT + 2) /* with AllAlpha and AllBeta */
 
-/* Where a setting came from: sentences name it as it was typed. */
+/* Where a setting came from, so that error messages can name it as it was typed. */
 enum config_origin {
     CONFIG_ORIGIN_NONE, /* the default */
     CONFIG_ORIGIN_FLAG,
@@ -130,7 +133,7 @@ struct config_priv {
     struct arena arena;
     const struct config_input *in; /* during config_load() only */
     const char *git_sha;
-    struct config old;      /* values of flags by their older names */
+    struct config old;      /* values of the deprecated aliases */
     struct config defaults; /* as config__set_defaults() left them */
     enum config_origin origins[CONFIG_ROWS_MAX];
     struct config_binding bindings[CONFIG_ROWS_MAX];
@@ -143,31 +146,31 @@ struct config_priv {
     const char *const *environment; /* borrowed from `in` */
     const char *env_file;           /* NULL: none */
     const struct config_assignment *assignments; /* of that file, in order */
-    const struct yaml_node *file;  /* what the configuration file has; NULL: it could not be read */
-    size_t unknown_keys;           /* of the file */
+    const struct yaml_node *file;  /* the parsed configuration file; NULL: it could not be read */
+    size_t unknown_keys;           /* in the configuration file */
     uint32_t second_document_line; /* of the file; 0: it has one document */
-    size_t
-        lost_settings; /* other settings that were logged as ineffective or implausible; they fail a check */
+    /* The number of other settings that were logged as ineffective or implausible. They fail --check-config. */
+    size_t lost_settings;
     const char *overridden; /* the names for config_check_first_start(); NULL: none */
     /* A flag, variable or key that requires certificates, but sets nothing; NULL: none. */
     const char *ignored_cert_auth[CONFIG_PORT_COUNT];
     const char *cert_auth_faults[CONFIG_PORT_COUNT]; /* each with its remedy; NULL: none */
     enum config_gate_state gates[CONFIG_GATE_NAMES_MAX];
-    const char *gates_given; /* CONFIG_KIND_GATES in the file */
+    const char *gates_given; /* the text of feature-gates in the configuration file */
     struct log early;        /* before the configured logger: JSON on standard error */
     struct log_core *early_core;
     struct logging *logging;  /* NULL until the log is open */
-    const char *default_host; /* what took the place of 0.0.0.0, or NULL */
+    const char *default_host; /* the address advertised for 0.0.0.0, or NULL */
 };
 
 /* ---- rows and values (config_value.c) -------------------------------------------------------- */
 
-/* NULL when there is none of that name. */
+/* Returns the row with this name, or NULL. */
 const struct config_row *config__row(const char *name);
 size_t config__row_index(const struct config_row *row);
 bool config__given(const struct config *config, const char *name);
 /* The setting as the user typed it: "--cert-file", "ETCD_CERT_FILE" or, in the file,
- * "client-transport-security.cert-file"; by its older name when that was used. */
+ * "client-transport-security.cert-file"; under its deprecated alias if that was used. */
 const char *config__typed(const struct config *config, const struct config_row *row);
 /* The row's key in the file; "" when it has none. */
 const char *config__key(const struct config_row *row);
@@ -179,12 +182,12 @@ const void *config__value(const struct config *config, const struct config_row *
 /* Sets every value to its default. */
 void config__set_defaults(struct config *config);
 
-/* Sets a value from a flag's or variable's text. The sentence is the value's own. */
+/* Sets a value from the text of a flag or variable. The error message does not name the setting. */
 FALLIBLE config__set_text(struct config *config, const struct config_row *row, const char *value,
                           struct errbuf *why);
 
-/* Sets a value from the file, with encoding/json's sentences about kinds. A null changes nothing.
- * ERR_CANCELED: a URL list is wrong; the sentence is the whole line for standard error. */
+/* Sets a value from a node of the file; null changes nothing. Type errors have the messages of Go's encoding/json.
+ * ERR_CANCELED: a URL list is invalid, and `why` holds the whole line to print on standard error. */
 FALLIBLE config__set_node(struct config *config, const struct config_row *row,
                           const struct yaml_node *node, struct errbuf *why);
 
@@ -196,37 +199,37 @@ const char *config__upstream_origins(const struct config *config);
 
 /* Returns false unless the node is a whole number. */
 bool config__whole(const struct yaml_node *node, int64_t *out);
-/* Returns true if the value is not the default. It is false for the row of an older name. */
+/* Returns true if the value is not the default. It is false for the row of a deprecated alias. */
 bool config__differs(const struct config *config, const struct config_row *row);
 
 /* What encoding/json calls the node's kind: "string", "array". */
 const char *config__kind_name(const struct yaml_node *node);
 
-/* The value as a flag would be given. In the configuration's memory. */
+/* Formats the value as a flag would take it. The configuration owns the result. */
 const char *config__show(const struct config *config, const struct config_row *row);
-/* The same in `arena`. */
+/* Like config__show(), but allocates in `arena`. */
 const char *config__show_in(const struct config *config, const struct config_row *row,
                             struct arena *arena);
 
-/* `text` at commas; with `sorted` each once and in order. */
+/* Splits `text` at commas and trims the items. With `sorted`, also sorts them and removes duplicates. */
 FALLIBLE config__split(struct arena *arena, struct slice text, bool sorted,
                        struct config_strings *out, struct errbuf *why);
 
-/* A copy of `text` in quotes, for sentences. In the configuration's memory. */
+/* Returns `text` in Go's quotes, for error messages. The configuration owns the result. */
 const char *config__quote(const struct config *config, const char *text);
 
-/* A duration as Go prints it. In the configuration's memory. */
+/* Formats a duration as Go does. The configuration owns the result. */
 const char *config__duration(const struct config *config, int64_t ns);
 
-/* ---- names that are no setting's (config_keys.c) --------------------------------------------- */
+/* ---- unknown names (config_keys.c) ----------------------------------------------------------- */
 
-/* The flag that `name` may have been meant for, or NULL. */
+/* Returns the flag that the unknown `name` was probably meant to be, or NULL. */
 const char *config__nearest_flag(const char *name);
-/* What does not belong to the value of a flag or variable and came with it from a file of variables or a
- * word processor; or NULL. */
+/* Describes stray characters that an environment file or a word processor left in a value: surrounding quotes, a
+ * carriage return, or typographic characters. Returns NULL if there are none. */
 const char *config__oddity(const char *value);
-/* Warns of keys that have no effect, with the nearest that has, and of characters that a word processor
- * has put into values. Returns how many keys are unknown. */
+/* Warns about keys without effect, suggesting the nearest valid key, and about typographic characters in values.
+ * Returns the number of unknown keys. */
 size_t config__warn_of_keys(const struct config *config, const struct yaml_node *root);
 
 /* ---- mistakes on a terminal (config_advice.c) ------------------------------------------------ */
@@ -236,7 +239,7 @@ void config__advise(const struct config *config, const char *error, struct buf *
 
 /* ---- implausible values (config_slips.c) ----------------------------------------------------- */
 
-/* Warns of each, and disables a --dead-member-timeout that is too short. */
+/* Warns about each implausible value, and disables a --dead-member-timeout that is too short. */
 void config__check_slips(struct config *config);
 /* Returns true if the row is a duration, and the node a number that is implausible as nanoseconds. */
 bool config__lacks_unit(const struct config_row *row, const struct yaml_node *node);
@@ -273,25 +276,26 @@ void config__check_ignored_assignments(struct config *config);
 
 /* ---- gates (config_gates.c) ------------------------------------------------------------------ */
 
-/* "A=true,B=false". ERR_INVALID with featuregate's sentence. */
+/* Applies a list such as "A=true,B=false". Fails with ERR_INVALID and upstream's error message. */
 FALLIBLE config__gates_set(struct config *config, struct slice text, struct errbuf *why);
-/* Carries older flags over and works out every gate. ERR_INVALID: a gate is set twice. */
+/* Applies the deprecated flags, and computes the effective value of every gate. ERR_INVALID: a gate is set both by
+ * its deprecated flag and by --feature-gates. */
 FALLIBLE config__gates_finish(struct config *config, struct errbuf *why);
-/* The lines of the help. */
+/* Appends the list of gates for --help. */
 void config__gates_help(struct buf *out, const char *indent);
 
 /* ---- steps ----------------------------------------------------------------------------------- */
 
-/* Standard output and error, whatever they are. */
+/* Print to the standard output and standard error of config_input. */
 void config__print_out(const struct config *config, struct slice text);
 void config__print_err(const struct config *config, struct slice text);
 
-void config__usage(struct buf *out); /* a page for a wrong flag */
+void config__usage(struct buf *out); /* the short usage, printed after a flag error */
 void config__help(struct buf *out);  /* every flag */
 
 /* The value of an environment variable, or NULL; an empty one counts as none. */
 const char *config__getenv(const struct config *config, const char *name);
-/* ETCD_SOME_FLAG of "some-flag". In the configuration's memory. */
+/* Returns "ETCD_SOME_FLAG" for "some-flag". The configuration owns the result. */
 const char *config__env_name(const struct config *config, const char *flag);
 /* The inverse, for a name that begins with ETCD_. */
 const char *config__flag_name(const struct config *config, struct slice variable);
@@ -303,27 +307,25 @@ bool config__is_setting_variable(struct slice name);
 FALLIBLE config__read_service(struct config *config, struct errbuf *why);
 /* ERR_CANCELED: a conflict, already logged as fatal. */
 FALLIBLE config__from_env(struct config *config, struct errbuf *why);
-/* ERR_CANCELED: already said on standard error. */
+/* ERR_CANCELED: the error has already been printed on standard error. */
 FALLIBLE config__from_file(struct config *config, const char *path, struct errbuf *why);
 /* Returns the value under the row's own key in the configuration file, or NULL. */
 const struct yaml_node *config__file_node(const struct config *config,
                                           const struct config_row *row);
 /* Saves the values for --print-upstream-env, before later steps replace them with derived ones. */
 void config__record_given(struct config *config);
-/* Values under older names take the place of today's. */
+/* Copies the values of deprecated aliases to the settings that replaced them. */
 void config__migrate(struct config *config);
-/* Everything embed.Config.Validate() asks; opens the log on the way. */
+/* Makes the checks of upstream's embed.Config.Validate(), and opens the log. */
 FALLIBLE config__validate(struct config *config, struct errbuf *why);
-/* Who may become a v2 proxy needs no --advertise-client-urls. */
+/* Returns true if the process may become a v2 proxy, which needs no --advertise-client-urls. */
 bool config__may_be_proxy(const struct config *config);
-/* Logs a warning for each setting without effect. */
-/* Whether the data directory holds a log. Such a member ignores how a cluster is founded. */
-/* Settings that follow from others: default hosts and cluster, data directory, retention. */
+/* Derives the default hosts and initial cluster, the data directory and the compaction retention. */
 FALLIBLE config__derive(struct config *config, struct errbuf *why);
 
-/* The address of the default route's interface, in `arena`, or NULL with a sentence. */
+/* Returns the address of the default route's interface, in `arena`, or NULL with the reason in `why`. */
 const char *config__default_host(struct disk *disk, struct arena *arena, struct errbuf *why);
-/* Is the value of the flag of this name a secret? */
+/* Returns true if the value of this flag is a secret. */
 bool config__is_secret(struct slice flag);
 /* Returns true if the pair is a merge key whose maps have this key. */
 bool config__merges_key(const struct yaml_pair *pair, const char *key);
@@ -332,7 +334,7 @@ void config__redact_args(struct config *config);
 /* The host's name, in `arena`, or NULL. */
 const char *config__host_name(struct disk *disk, struct arena *arena);
 
-/* Makes config_check_first_start() fail, and name this flag, variable or key. */
+/* Makes config_check_first_start() fail with an error that names this flag, variable or key. */
 void config__note_lost_guard(const struct config *config, const char *name);
 
 #endif

@@ -87,7 +87,7 @@ static FALLIBLE read_assignments(struct config *config, struct slice file, struc
 
 static const char **service_environment(struct config_priv *priv)
 {
-    size_t count = 3; /* the unit's two, and the final NULL */
+    size_t count = 3; /* the two variables of the unit, and the final NULL */
     for (const struct config_assignment *at = priv->assignments; at != NULL; at = at->next) {
         count++;
     }

@@ -81,15 +81,17 @@ static const char *meant_variable(const struct config *config, const char *name,
     if (strcmp(name, "ETCD_CA_FILE") == 0 || strcmp(name, "ETCD_PEER_CA_FILE") == 0) {
         return strstr(name, "PEER") != NULL ? "ETCD_PEER_TRUSTED_CA_FILE" : "ETCD_TRUSTED_CA_FILE";
     }
-    size_t least = 3;
-    const char *flag = edit_distance(name, "ETCD_CONFIG_FILE") < least ? "config-file" : NULL;
+    size_t fewest_edits = 3;
+    const char *flag =
+        edit_distance(name, "ETCD_CONFIG_FILE") < fewest_edits ? "config-file" : NULL;
     for (size_t i = 0; i < config__flag_count(); i++) {
         const struct config_row *row = &config__rows[i];
         size_t edits = edit_distance(name, arena_printf(arena, "ETCD_%s", row->name));
         /* The variables of scripts resemble short names by chance: ETCD_BIN, ETCD_CERTS. */
         bool is_distinct = strlen(row->name) > 5 || strcmp(row->name, "name") == 0;
-        if (edits < least && row->kind != CONFIG_KIND_IGNORED && (is_distinct || edits < 2)) {
-            least = edits;
+        if (edits < fewest_edits && row->kind != CONFIG_KIND_IGNORED &&
+            (is_distinct || edits < 2)) {
+            fewest_edits = edits;
             flag = row->name;
         }
     }

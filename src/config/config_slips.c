@@ -10,8 +10,8 @@
 /* Plausible values, besides the default. A number without a row must not be negative. */
 static const struct range {
     const char *flag;
-    int64_t least;
-    int64_t most;
+    int64_t min;
+    int64_t max;
     const char *unit;
     bool takes_zero;
 } ranges[] = {
@@ -31,8 +31,8 @@ static const struct range {
     {"proxy-read-timeout", 100, INT64_MAX, "milliseconds", true},
 };
 
-/* The first setting needs the second. Leftovers and templates have such pairs, so they pass the check,
- * unless they leave a port open (cert_auth.h). */
+/* In each pair, the first setting needs the second. Templates and old configurations often have only the first, so
+ * that passes --check-config, unless it leaves a port open (cert_auth.h). */
 static const char *const pairs[][2] = {
     {"client-cert-auth", "trusted-ca-file"},
     {"peer-client-cert-auth", "peer-trusted-ca-file"},
@@ -72,12 +72,12 @@ static void check_range(const struct config *config, const struct range *range)
     const struct config_row *row = config__row(range->flag);
     struct arena *arena = &config->priv->arena;
     int64_t value = *(const int64_t *)config__value(config, row);
-    if (value >= (range->takes_zero ? 1 : 0) && (value < range->least || value > range->most)) {
-        bool is_low = value < range->least;
+    if (value >= (range->takes_zero ? 1 : 0) && (value < range->min || value > range->max)) {
+        bool is_low = value < range->min;
         report(config, row,
                arena_printf(arena, "it is %lld, but should be at %s %lld %s", (long long)value,
                             is_low ? "least" : "most",
-                            (long long)(is_low ? range->least : range->most), range->unit));
+                            (long long)(is_low ? range->min : range->max), range->unit));
     }
 }
 
@@ -184,7 +184,7 @@ bool config__lacks_unit(const struct config_row *row, const struct yaml_node *no
     return ns < 100 * GO_NS_PER_MS && (!is_brief || ns % GO_NS_PER_MS != 0);
 }
 
-/* ---- the settings behind an error ------------------------------------------------------------ */
+/* ---- the settings that caused an error ------------------------------------------------------- */
 
 static bool is_word_byte(char c)
 {

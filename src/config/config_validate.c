@@ -1,5 +1,5 @@
-/* What etcd checks before it starts, in its order and its words. The log opens after the first
- * check, so that the warnings of the later ones go where the user wants them. */
+/* Validates the configuration, in upstream's order and with its error messages. The log is opened after the first
+ * check, so that the warnings of later checks go to the configured outputs. */
 #include "config/config_priv.h"
 
 #include "base/text/redact.h"
@@ -14,7 +14,7 @@ static bool is_unix(const struct url *url)
     return strcmp(url->scheme, "unix") == 0 || strcmp(url->scheme, "unixs") == 0;
 }
 
-/* Listeners bind addresses, not names. */
+/* A listen URL must have an IP address or "localhost", not another host name. */
 static enum err check_bind(const struct url_list *list, struct errbuf *why)
 {
     for (size_t i = 0; i < list->count; i++) {
@@ -32,8 +32,8 @@ static enum err check_bind(const struct url_list *list, struct errbuf *why)
     return ERR_OK;
 }
 
-/* What is told to others must name a host, or for clients a socket in the file system, as from etcd 3.7
- * on. Members do not reach each other that way. */
+/* An advertised URL must name a host. With `takes_unix` it may name a Unix socket instead, which etcd 3.7 allows for
+ * client URLs but not for peer URLs. */
 static enum err check_host(const struct url_list *list, bool takes_unix, struct errbuf *why)
 {
     for (size_t i = 0; i < list->count; i++) {
@@ -74,8 +74,7 @@ static enum err check_urls(const struct config *config, struct errbuf *why)
                             why);
 }
 
-/* ---- finding the others
- * ---------------------------------------------------------------------------- */
+/* ---- discovery, joining and bootstrapping ---------------------------------------------------- */
 
 static bool has_v3_discovery(const struct config *config)
 {
@@ -236,8 +235,7 @@ static enum err check_bootstrap(const struct config *config, struct errbuf *why)
     return check_discovery(config, why);
 }
 
-/* ---- the rest
- * ----------------------------------------------------------------------------------------- */
+/* ---- other settings -------------------------------------------------------------------------- */
 
 static enum err check_ticks(const struct config *config, struct errbuf *why)
 {
@@ -283,10 +281,10 @@ static enum err check_v2(const struct config *config, struct errbuf *why)
 
 static enum err check_memory(const struct config *config, struct errbuf *why)
 {
-    if (config->max_memory_bytes > 0 && config->max_memory_bytes < CONFIG_MEMORY_LEAST) {
+    if (config->max_memory_bytes > 0 && config->max_memory_bytes < CONFIG_MEMORY_MIN) {
         return errf(why, ERR_INVALID,
                     "--max-memory-bytes must be 0 (unlimited) or at least %llu (set to %llu)",
-                    (unsigned long long)CONFIG_MEMORY_LEAST,
+                    (unsigned long long)CONFIG_MEMORY_MIN,
                     (unsigned long long)config->max_memory_bytes);
     }
     return ERR_OK;
@@ -341,7 +339,7 @@ static enum err check_compaction(const struct config *config, struct errbuf *why
     return ERR_OK;
 }
 
-/* "simple" or "jwt", and ",option=value" as often as one likes. */
+/* --auth-token is "simple" or "jwt", followed by any number of ",option=value". */
 static enum err check_auth_token(const struct config *config, struct errbuf *why)
 {
     struct slice part;
@@ -401,7 +399,7 @@ static enum err check_gates(const struct config *config, struct errbuf *why)
     return ERR_OK;
 }
 
-/* 12 or 13; 0 is what the library likes best. */
+/* Sets *out to 12 for TLS 1.2, 13 for TLS 1.3, or 0 for the TLS library's default. */
 static enum err tls_version(const struct config *config, const char *text, int *out,
                             struct errbuf *why)
 {
@@ -415,23 +413,23 @@ static enum err tls_version(const struct config *config, const char *text, int *
 
 static enum err check_tls(const struct config *config, struct errbuf *why)
 {
-    int least = 0;
-    int most = 0;
-    TRY(tls_version(config, config->tls_min_version, &least, why));
-    TRY(tls_version(config, config->tls_max_version, &most, why));
-    if (most != 0 && least > most) {
+    int min_version = 0;
+    int max_version = 0;
+    TRY(tls_version(config, config->tls_min_version, &min_version, why));
+    TRY(tls_version(config, config->tls_max_version, &max_version, why));
+    if (max_version != 0 && min_version > max_version) {
         return errf(why, ERR_INVALID, "min version (%s) is greater than max version (%s)",
                     config->tls_min_version, config->tls_max_version);
     }
-    if (least == 13 && config->cipher_suites.count > 0) {
+    if (min_version == 13 && config->cipher_suites.count > 0) {
         return errf(why, ERR_INVALID,
                     "cipher suites cannot be configured when only TLS1.3 is enabled");
     }
     return ERR_OK;
 }
 
-/* An older name and its successor cannot both be given. Gates have their own check. */
-static enum err check_older(const struct config *config, struct errbuf *why)
+/* A deprecated alias and its successor cannot both be given. Gates have their own check. */
+static enum err check_aliases(const struct config *config, struct errbuf *why)
 {
     for (size_t i = 0; i < config__row_count; i++) {
         const struct config_row *row = &config__rows[i];
@@ -474,7 +472,7 @@ static enum err open_log(struct config *config, struct errbuf *why)
 
 FALLIBLE config__validate(struct config *config, struct errbuf *why)
 {
-    TRY(check_older(config, why));
+    TRY(check_aliases(config, why));
     if (config->debug) {
         config->log_level = "debug";
     }

@@ -1,4 +1,4 @@
-/* One value of each kind: from text, from a node of the file, and back to text. */
+/* Converts the value of each kind of setting: from a flag's text, from a node of the YAML file, and back to text. */
 #include "config/config_priv.h"
 
 #include "base/text/gotext.h"
@@ -48,7 +48,7 @@ const char *config__key(const struct config_row *row)
     return row->key == NULL ? row->name : row->key;
 }
 
-/* The row itself, or the one of an older name that was given in its place. */
+/* Returns the row of a deprecated alias if that was given instead of `row`, or else `row`. */
 static const struct config_row *typed_row(const struct config *config, const struct config_row *row)
 {
     if (config__given(config, row->name)) {
@@ -121,7 +121,7 @@ static int by_text(const void *a, const void *b)
     return strcmp(*(const char *const *)a, *(const char *const *)b);
 }
 
-/* Sorts and drops what repeats. */
+/* Sorts the items and removes duplicates. Returns the new count. */
 static size_t unique(const char **items, size_t count)
 {
     size_t kept = 0;
@@ -226,7 +226,7 @@ static enum err set_cors(struct config *config, struct config_strings *place, co
                          struct errbuf *why)
 {
     struct arena *arena = &config->priv->arena;
-    if (strcmp(value, "*") == 0) { /* joins whatever is there */
+    if (strcmp(value, "*") == 0) { /* "*" is added to the existing origins */
         const char **items = arena_alloc(arena, (place->count + 1) * sizeof(*items));
         for (size_t i = 0; i < place->count; i++) {
             items[i] = place->items[i];
@@ -246,8 +246,7 @@ static enum err set_cors(struct config *config, struct config_strings *place, co
     return ERR_OK;
 }
 
-/* ---- choices
- * -------------------------------------------------------------------------------------- */
+/* ---- choices --------------------------------------------------------------------------------- */
 
 static bool is_among(const char *value, const char *const *words)
 {
@@ -259,7 +258,7 @@ static bool is_among(const char *value, const char *const *words)
     return false;
 }
 
-/* `words` are two. */
+/* Accepts one of `words`, which must have exactly two entries. */
 static enum err set_choice(const char **place, const char *const *words, const char *value,
                            struct errbuf *why)
 {
@@ -270,7 +269,7 @@ static enum err set_choice(const char **place, const char *const *words, const c
     return ERR_OK;
 }
 
-/* etcd keeps every phase that is named; only the one that skips a check has an effect. */
+/* --v2-deprecation: upstream accepts a list of phases. Only "write-only-skip-check" has an effect. */
 static enum err set_v2(struct config *config, const char **place, const char *value,
                        struct errbuf *why)
 {
@@ -288,10 +287,9 @@ static enum err set_v2(struct config *config, const char **place, const char *va
     return ERR_OK;
 }
 
-/* ---- from text
- * ------------------------------------------------------------------------------------ */
+/* ---- from text ------------------------------------------------------------------------------- */
 
-/* What goflag sets by itself. */
+/* Sets a value of a kind that goflag parses. */
 static enum err set_plain(struct config *config, const struct config_row *row, const char *value,
                           struct errbuf *why)
 {
@@ -386,8 +384,7 @@ void config__set_defaults(struct config *config)
     config->priv->defaults = *config;
 }
 
-/* ---- from the file
- * --------------------------------------------------------------------------------- */
+/* ---- from the file --------------------------------------------------------------------------- */
 
 const char *config__kind_name(const struct yaml_node *node)
 {
@@ -410,7 +407,7 @@ const char *config__kind_name(const struct yaml_node *node)
     UNREACHABLE();
 }
 
-/* The number as encoding/json would have written it: decimal, not as it stands in the file. */
+/* Appends a space and the number as Go's encoding/json formats it, which may differ from its spelling in the file. */
 static void append_number(struct buf *out, const struct yaml_node *node)
 {
     double magnitude = node->f64 < 0 ? -node->f64 : node->f64;
@@ -429,8 +426,8 @@ static void append_number(struct buf *out, const struct yaml_node *node)
     }
 }
 
-/* encoding/json's words for a node of the wrong kind, and where it stands. Numbers are shown where
- * numbers are wanted. */
+/* Returns the error of Go's encoding/json for a node of the wrong type, with the line number added. As in Go, the
+ * message includes a number's value only if a numeric type is expected. */
 static enum err wrong_kind(const struct config_row *row, const struct yaml_node *node,
                            const char *wanted, struct errbuf *why)
 {
@@ -455,7 +452,7 @@ static enum err wrong_kind(const struct config_row *row, const struct yaml_node 
     return err;
 }
 
-/* What Go's struct declares for a number: these three are 64 bits wide everywhere. */
+/* Returns the Go type of the setting in upstream's struct, for error messages. */
 static const char *number_type(const struct config_row *row)
 {
     static const char *const wide[] = {"quota-backend-bytes", "snapshot-count",
@@ -474,7 +471,8 @@ static const char *number_type(const struct config_row *row)
     return is_wide ? "uint64" : "uint";
 }
 
-/* A whole number: YAML has 1e3 as a float, which JSON then shows without its exponent. */
+/* A float with an integer value counts too: YAML reads 1e3 as a float, which upstream converts to the JSON integer
+ * 1000. */
 bool config__whole(const struct yaml_node *node, int64_t *out)
 {
     if (node->kind == YAML_KIND_INT) {
@@ -514,8 +512,8 @@ static enum err set_uint_node(uint64_t *place, const struct config_row *row,
     return ERR_OK;
 }
 
-/* The scalar as it stands in the file. Compatibility: etcd refuses a number or a boolean where it wants
- * a string; their author meant the word, be it `off`, `0x10` or `1`. */
+/* Returns a scalar's text as written in the file. Compatibility: upstream rejects a number or a boolean where it
+ * expects a string. Here it is taken literally, which is what the author of `off`, `0x10` or `1` meant. */
 static enum err node_text(const struct config_row *row, const struct yaml_node *node,
                           const char **out, struct errbuf *why)
 {
@@ -529,7 +527,7 @@ static enum err node_text(const struct config_row *row, const struct yaml_node *
     return ERR_OK;
 }
 
-/* A YAML list of texts, in its order. */
+/* Sets a list of strings from a YAML list, in order, or from comma-separated text. */
 static enum err set_list_node(struct config *config, struct config_strings *place,
                               const struct config_row *row, const struct yaml_node *node,
                               struct errbuf *why)
@@ -558,7 +556,7 @@ static enum err set_list_node(struct config *config, struct config_strings *plac
     return ERR_OK;
 }
 
-/* etcd writes this one itself and exits. */
+/* An invalid URL list returns ERR_CANCELED, because upstream prints this error directly and exits. */
 static enum err set_urls_node(struct config *config, struct url_list *place,
                               const struct config_row *row, const char *text, struct errbuf *why)
 {
@@ -615,7 +613,8 @@ static bool is_list_in_file(const struct config_row *row)
            (row->kind == CONFIG_KIND_SET && strcmp(row->name, "host-whitelist") != 0);
 }
 
-/* Settings that the file has as one text with commas, and that people write as a list or a map. */
+/* Returns true for a setting that upstream's file takes as comma-separated text, but users also write as a list or a
+ * map. */
 static bool is_comma_text(const struct config_row *row)
 {
     return row->kind == CONFIG_KIND_URLS || row->kind == CONFIG_KIND_CORS ||
@@ -623,7 +622,7 @@ static bool is_comma_text(const struct config_row *row)
            strcmp(row->name, "initial-cluster") == 0;
 }
 
-/* A list [a, b] as "a,b", a map {a: x, b: y} as "a=x,b=y". */
+/* Converts a list [a, b] to "a,b", and a map {a: x, b: y} to "a=x,b=y". */
 static enum err join_node(struct config *config, const struct config_row *row,
                           const struct yaml_node *node, const char **out, struct errbuf *why)
 {
@@ -656,7 +655,7 @@ static bool is_word(const char *text, const char *const *words)
     return *words != NULL;
 }
 
-/* A quoted number, duration or boolean, or 1 for true: what the flag takes. */
+/* Parses a scalar as the flag would, which accepts a quoted number, duration or boolean, and 1 for true. */
 static enum err set_as_flag(struct config *config, const struct config_row *row,
                             const struct yaml_node *node, const char *wanted, struct errbuf *why)
 {
@@ -768,14 +767,13 @@ bool config__is_upstream_syntax(const struct config_row *row, const struct yaml_
     if (row->kind == CONFIG_KIND_CORS && node->kind == YAML_KIND_STRING) {
         return node->text.len == 0 || slice_eq_str(node->text, "*") || is_url_list(node->text);
     }
-    /* Upstream keeps the spaces around the commas of these. */
+    /* Upstream keeps the spaces around the commas in a set and in auth-token. */
     bool is_trimmed = row->kind == CONFIG_KIND_SET || strcmp(row->name, "auth-token") == 0;
     return node->kind == YAML_KIND_STRING &&
            (!is_trimmed || strpbrk((const char *)node->text.data, " \t\n") == NULL);
 }
 
-/* ---- to text
- * --------------------------------------------------------------------------------------- */
+/* ---- to text --------------------------------------------------------------------------------- */
 
 const char *config__show(const struct config *config, const struct config_row *row)
 {

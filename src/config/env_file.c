@@ -1,3 +1,5 @@
+/* Parses and prints the lines of a systemd environment file, and notes where systemd reads them differently from a
+ * shell. */
 #include "config/env_file.h"
 
 #define NAME_BYTES "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_"

@@ -12,10 +12,10 @@ enum env_file_pitfall {
     ENV_FILE_INNER_QUOTE = 1 << 1, /* a"b" */
     ENV_FILE_COMMENT = 1 << 2,     /* a # b */
     ENV_FILE_EXPANSION = 1 << 3,   /* $A, `a`, %H or ~/, neither escaped nor in single quotes */
-    ENV_FILE_BROKEN_CONTINUATION =
-        1 << 4, /* Whitespace follows the backslash at the end of a line. */
-    ENV_FILE_CONTINUED_COMMENT =
-        1 << 5, /* The previous line is a comment that ends in a backslash. */
+    /* Whitespace follows the backslash at the end of a line. */
+    ENV_FILE_BROKEN_CONTINUATION = 1 << 4,
+    /* The previous line is a comment that ends in a backslash. */
+    ENV_FILE_CONTINUED_COMMENT = 1 << 5,
 };
 
 struct env_file_line {

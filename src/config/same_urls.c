@@ -3,10 +3,10 @@
 #include "env/resolver.h"
 
 /* A URL, and the addresses of its host. */
-struct place {
+struct resolved_url {
     const struct url *url;
-    struct resolved addresses; /* of a socket in the file system: none */
-    bool is_taken;             /* by one of the other list */
+    struct resolved addresses; /* empty for a Unix socket */
+    bool is_matched;           /* already matched with a URL of the other list */
 };
 
 bool same_urls_texts(const struct url_list *a, const struct url_list *b)
@@ -18,7 +18,7 @@ bool same_urls_texts(const struct url_list *a, const struct url_list *b)
     return are_same;
 }
 
-/* ["a" "b"], as Go's %q shows a list. */
+/* Formats a list as Go's %q does: ["a" "b"]. */
 static const char *quote_list(struct arena *arena, const struct url_list *list)
 {
     struct buf text = {0};
@@ -32,39 +32,43 @@ static const char *quote_list(struct arena *arena, const struct url_list *list)
     return copy;
 }
 
-static FALLIBLE find_addresses(struct same_urls *same, struct place *place, struct errbuf *why)
+static FALLIBLE find_addresses(struct same_urls *same, struct resolved_url *resolved_url,
+                               struct errbuf *why)
 {
     unsigned none = 0;
-    const char *host = place->url->hostname;
-    if (strncmp(place->url->scheme, "unix", 4) == 0 ||
-        same->resolver->addresses(same->arena, host, &none, &place->addresses, why) == ERR_OK) {
+    const char *host = resolved_url->url->hostname;
+    if (strncmp(resolved_url->url->scheme, "unix", 4) == 0 ||
+        same->resolver->addresses(same->arena, host, &none, &resolved_url->addresses, why) ==
+            ERR_OK) {
         return ERR_OK;
     }
     if (same->log != NULL) {
-        LOG_WARN(same->log, "failed to resolve URL Host", log_str("url", place->url->text),
+        LOG_WARN(same->log, "failed to resolve URL Host", log_str("url", resolved_url->url->text),
                  log_i64("seconds-to-try-again", same->patience_s), log_error(why->text));
     }
-    return same->resolver->addresses(same->arena, host, &same->patience_s, &place->addresses, why);
+    return same->resolver->addresses(same->arena, host, &same->patience_s, &resolved_url->addresses,
+                                     why);
 }
 
-/* NULL, and *reason, when one has no address. */
-static struct place *resolve(struct same_urls *same, const struct url_list *list,
-                             const char **reason)
+/* Resolves every URL of the list. Returns NULL and sets *reason if one cannot be resolved. */
+static struct resolved_url *resolve(struct same_urls *same, const struct url_list *list,
+                                    const char **reason)
 {
-    struct place *places = arena_alloc(same->arena, (list->count + 1) * sizeof(*places));
+    struct resolved_url *resolved_urls =
+        arena_alloc(same->arena, (list->count + 1) * sizeof(*resolved_urls));
     for (size_t i = 0; i < list->count; i++) {
         struct errbuf why = {""};
-        places[i] = (struct place){.url = &list->items[i]};
-        if (find_addresses(same, &places[i], &why) != ERR_OK) {
+        resolved_urls[i] = (struct resolved_url){.url = &list->items[i]};
+        if (find_addresses(same, &resolved_urls[i], &why) != ERR_OK) {
             *reason = arena_printf(same->arena, "failed to resolve \"%s\" (%s)",
                                    list->items[i].text, why.text);
             return NULL;
         }
     }
-    return places;
+    return resolved_urls;
 }
 
-static bool share_address(const struct place *a, const struct place *b)
+static bool share_address(const struct resolved_url *a, const struct resolved_url *b)
 {
     for (size_t i = 0; i < a->addresses.count; i++) {
         for (size_t k = 0; k < b->addresses.count; k++) {
@@ -76,7 +80,7 @@ static bool share_address(const struct place *a, const struct place *b)
     return false;
 }
 
-static bool is_same(const struct place *a, const struct place *b)
+static bool is_same(const struct resolved_url *a, const struct resolved_url *b)
 {
     return strcmp(a->url->text, b->url->text) == 0 ||
            (strcmp(a->url->scheme, b->url->scheme) == 0 &&
@@ -102,18 +106,18 @@ const char *same_urls_differ(struct same_urls *same, const struct url_list *a,
         return arena_printf(same->arena, "resolved urls: \"%s\" != \"%s\"", a->items[at].text,
                             b->items[at].text);
     }
-    struct place *ours = resolve(same, a, &reason);
-    struct place *theirs = ours == NULL ? NULL : resolve(same, b, &reason);
+    struct resolved_url *ours = resolve(same, a, &reason);
+    struct resolved_url *theirs = ours == NULL ? NULL : resolve(same, b, &reason);
     for (size_t i = 0; i < a->count && reason == NULL; i++) {
         size_t k = 0;
-        while (k < b->count && (theirs[k].is_taken || !is_same(&ours[i], &theirs[k]))) {
+        while (k < b->count && (theirs[k].is_matched || !is_same(&ours[i], &theirs[k]))) {
             k++;
         }
         if (k == b->count) {
             reason = arena_printf(same->arena, "resolved urls: \"%s\" matches none of %s",
                                   a->items[i].text, quote_list(same->arena, b));
         } else {
-            theirs[k].is_taken = true;
+            theirs[k].is_matched = true;
         }
     }
     return reason;

@@ -1,13 +1,13 @@
-/* Do two lists of URLs lead to the same places?
+/* Compares two lists of URLs by the addresses that they resolve to.
  *
- * "http://m1:2380" and "http://10.0.0.1:2380" do when the resolver says that m1 has that address, and
- * so do "[::1]" and "[0::1]". A host with several addresses fits by any of them.
+ * "http://m1:2380" equals "http://10.0.0.1:2380" if m1 resolves to that address, and "[::1]" equals "[0::1]". A host
+ * with several addresses matches by any of them.
  *
- * Compatibility: etcd asks the resolver only when the texts differ, and for up to 30 s in all, because a
- * container may start before its name is known (netutil.URLStringsEqual). It compares first addresses alone,
- * and takes "localhost" for an address.
+ * Compatibility: upstream (netutil.URLStringsEqual) resolves names only if the texts differ, and retries for up to
+ * 30 s in total, because a container may start before its name resolves. Unlike this module, it compares only the
+ * first addresses, and treats "localhost" as an address.
  *
- * Threads: any; may take as long as the resolver waits. */
+ * Threads: any; blocks while the resolver does. */
 #ifndef CONFIG_SAME_URLS_H
 #define CONFIG_SAME_URLS_H
 
@@ -18,18 +18,18 @@ struct resolver;
 
 #define SAME_URLS_PATIENCE_S 30
 
-/* What several comparisons share. */
+/* The state that several comparisons share. */
 struct same_urls {
     struct arena *arena;             /* for addresses and reasons */
     const struct resolver *resolver; /* NULL: URLs are compared as texts */
-    const struct log *log;           /* is told of names that cannot be resolved; may be NULL */
-    unsigned patience_s;             /* SAME_URLS_PATIENCE_S; counted down */
+    const struct log *log;           /* for warnings about unresolvable names; may be NULL */
+    unsigned patience_s;             /* seconds left for retries; starts at SAME_URLS_PATIENCE_S */
 };
 
-/* NULL: they do; else why not, in netutil's words. */
+/* Returns NULL if the lists are equivalent, or else the reason, worded as in upstream's netutil. */
 const char *same_urls_differ(struct same_urls *same, const struct url_list *a,
                              const struct url_list *b);
-/* As texts, without the resolver. */
+/* Returns true if the lists are equal as text, without resolving names. */
 bool same_urls_texts(const struct url_list *a, const struct url_list *b);
 
 #endif
