@@ -1,4 +1,4 @@
-/* What the files of codec/gzip.h share to call zlib. */
+/* zlib helpers, shared by the files that implement codec/gzip.h. */
 #ifndef CODEC_GZIP_PRIV_H
 #define CODEC_GZIP_PRIV_H
 
@@ -9,7 +9,7 @@
 
 #define STEP 65536
 
-/* The system's format codes: window bits, and 16 for "gzip header and trailer". */
+/* zlib's windowBits argument: a window of 2^15 bytes, plus 16 to select the gzip header and trailer. */
 #define GZIP_BITS (15 + 16)
 
 static inline voidpf z_alloc(voidpf, uInt count, uInt size)

@@ -64,7 +64,7 @@ struct gzip_writer *gzip_writer_new(enum gzip_effort effort)
     return writer;
 }
 
-/* Runs until all of `in` is taken, and with `is_last` until nothing more comes out. */
+/* Compresses all of `in`. With `is_last`, also flushes the remaining output and the trailer. */
 static void writer_run(struct gzip_writer *writer, struct slice in, bool is_last, struct buf *out)
 {
     ASSERT(in.len <= UINT32_MAX);

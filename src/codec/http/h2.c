@@ -212,7 +212,7 @@ static void on_goaway(struct h2 *h2, const nghttp2_goaway *goaway)
 static void on_reset_recv(struct h2 *h2, int32_t id)
 {
     const struct h2_stream *stream = h2__stream_of(h2, id);
-    if (stream == NULL || h2->options.is_client || stream->is_answered ||
+    if (stream == NULL || h2->options.is_client || stream->has_responded ||
         h2->now_ns - stream->opened_at >= H2_RESET_AGE_NS) {
         return;
     }
@@ -729,7 +729,7 @@ static void send_block(struct h2 *h2, const uint8_t *frame, size_t len)
     struct slice block = slice_of(frame + FRAME_HEAD_LEN, len - FRAME_HEAD_LEN);
     h2->owes_table_size = false;
     if (stream != NULL) {
-        stream->is_answered = true;
+        stream->has_responded = true;
     }
     if (stream != NULL && stream->head_is_usual) {
         /* Nothing stands in it but, maybe, a new size of the table. */

@@ -1,4 +1,4 @@
-/* Commands of a session's owner, which nghttp2 queues until h2_send(). */
+/* The operations with which the owner of an HTTP/2 session sends frames. nghttp2 queues them until h2_send(). */
 #include "codec/http/h2_priv.h"
 
 #include "base/uninitialized.h"
@@ -72,7 +72,7 @@ void h2_trailers(struct h2 *h2, int32_t id, const struct h2_field *fields, size_
 
 void h2_resume(struct h2 *h2, int32_t id)
 {
-    /* "Invalid argument" says that it is not deferred: it will be asked anyway. */
+    /* NGHTTP2_ERR_INVALID_ARGUMENT means that the stream is not deferred, so its data will be pulled anyway. */
     nghttp2_session_resume_data(h2->session, id);
 }
 
@@ -147,7 +147,7 @@ void h2_pong(struct h2 *h2)
     h2->owes_pong = false;
     int rv = nghttp2_submit_ping(h2->session, NGHTTP2_FLAG_ACK, h2->ping);
     ASSERT(rv == 0 || rv == NGHTTP2_ERR_FLOODED);
-    if (rv == NGHTTP2_ERR_FLOODED) { /* the peer does not read its answers */
+    if (rv == NGHTTP2_ERR_FLOODED) { /* the peer does not read the acknowledgments */
         h2_terminate(h2, H2_ENHANCE_YOUR_CALM, "received too many HTTP/2 control frames");
     }
 }

@@ -1,3 +1,5 @@
+/* Reassembles a header block that spans several frames, replaces its oversized HPACK strings with shorter ones, and
+ * splits it into frames again. h2_long.h gives the reason. */
 #include "codec/http/h2_long.h"
 
 #include "base/mem.h"
@@ -6,7 +8,7 @@
 #define HEAD_LEN 9
 #define FRAME_LEN_MAX 16384 /* SETTINGS_MAX_FRAME_SIZE */
 #define PRIORITY_LEN 5
-#define INT_BITS 28 /* of a length, behind its prefix */
+#define INT_BITS 28 /* maximum bits of an integer after its prefix */
 
 enum { FRAME_HEADERS = 1, FRAME_CONTINUATION = 9 };
 enum { FLAG_END_STREAM = 0x1, FLAG_END_HEADERS = 0x4, FLAG_PADDED = 0x8, FLAG_PRIORITY = 0x20 };
@@ -40,7 +42,7 @@ static bool int_skip(struct slice *in, uint8_t mask, size_t *out)
     return false;
 }
 
-/* RFC 7541 section 5.2, without Huffman's code. */
+/* Appends a string literal of `len` filler bytes, without Huffman coding (RFC 7541 section 5.2). */
 static void put_string(struct buf *out, size_t len)
 {
     size_t rest = len - 0x7f;
@@ -56,7 +58,9 @@ static void put_string(struct buf *out, size_t len)
     memset(buf_extend(out, len), 'x', len);
 }
 
-/* The first one that is too long stays long enough for a refusal, the others outgrow the table. */
+/* Copies one string literal to `out`, replacing it if it is oversized. The first replacement is still long enough to
+ * get the stream rejected; later ones only have to exceed the dynamic table. Returns false if the input is
+ * malformed. */
 static bool pass_string(struct slice *in, size_t string_max, unsigned *cuts, struct buf *out)
 {
     struct slice string = *in;
@@ -73,7 +77,7 @@ static bool pass_string(struct slice *in, size_t string_max, unsigned *cuts, str
     return true;
 }
 
-/* The representations of RFC 7541 section 6. True when a string was cut. */
+/* Copies a header block (RFC 7541 section 6) to `out`. Returns true if it is well-formed and a string was shortened. */
 static bool cut_strings(struct slice block, size_t string_max, struct buf *out)
 {
     unsigned cuts = 0;
@@ -100,7 +104,7 @@ static bool cut_strings(struct slice block, size_t string_max, struct buf *out)
 
 /* ---- frames ----------------------------------------------------------------------------- */
 
-/* What the gathered frames carry, without padding and priority. */
+/* Concatenates the payloads of the frames, without padding and priority. Returns false if a frame is malformed. */
 static bool join(struct slice frames, struct buf *block)
 {
     while (frames.len > 0) {
@@ -121,7 +125,7 @@ static bool join(struct slice frames, struct buf *block)
     return true;
 }
 
-/* `head` is that of the HEADERS frame. */
+/* Writes the block as HEADERS and CONTINUATION frames. `head` is the frame header of the original HEADERS frame. */
 static void split(const uint8_t *head, struct slice block, struct buf *frames)
 {
     uint8_t type = FRAME_HEADERS;
@@ -165,31 +169,32 @@ void h2_long_fini(struct h2_long *blocks)
     buf_fini(&blocks->frames);
 }
 
-static bool begins(const uint8_t *head)
+static bool begins_multi_frame_block(const uint8_t *head)
 {
     return head[3] == FRAME_HEADERS && (head[4] & FLAG_END_HEADERS) == 0;
 }
 
-/* How much of `in` lies before the next head that begins a block in several frames, or is cut. */
-static size_t passing(struct h2_long *blocks, struct slice in)
+/* Returns how many bytes of `in` can pass unchanged: those before the next frame header that starts a multi-frame
+ * block, or is incomplete. */
+static size_t passthrough_len(struct h2_long *blocks, struct slice in)
 {
     size_t at = blocks->skip;
-    while (at < in.len && in.len - at >= HEAD_LEN && !begins(in.data + at)) {
+    while (at < in.len && in.len - at >= HEAD_LEN && !begins_multi_frame_block(in.data + at)) {
         at += HEAD_LEN + payload_len(in.data + at);
     }
     blocks->skip = at > in.len ? at - in.len : 0;
     return MIN(at, in.len);
 }
 
-/* The rest of the last frame passes. */
-static struct slice give(struct h2_long *blocks, size_t skip)
+/* Returns the buffered frames to the caller. The next `skip` bytes, the rest of the last frame, pass unchanged. */
+static struct slice return_frames(struct h2_long *blocks, size_t skip)
 {
     blocks->skip = skip;
-    blocks->is_told = true;
+    blocks->is_returned = true;
     return buf_slice(&blocks->frames);
 }
 
-static bool take(struct h2_long *blocks, size_t until, struct slice *in)
+static bool fill_frames(struct h2_long *blocks, size_t until, struct slice *in)
 {
     size_t part = until - blocks->frames.len;
     part = MIN(part, in->len);
@@ -203,24 +208,25 @@ static struct slice gather(struct h2_long *blocks, struct slice *in)
     while (in->len > 0) {
         size_t body = blocks->at + HEAD_LEN;
         if (blocks->frames.len < body) {
-            if (!take(blocks, body, in)) {
+            if (!fill_frames(blocks, body, in)) {
                 break;
             }
             const uint8_t *head = blocks->frames.data + blocks->at;
-            bool is_ours = blocks->at == 0 ? begins(head) : head[3] == FRAME_CONTINUATION;
+            bool is_ours =
+                blocks->at == 0 ? begins_multi_frame_block(head) : head[3] == FRAME_CONTINUATION;
             if (!is_ours || ++blocks->frame_count > H2_LONG_FRAMES) {
-                return give(blocks, payload_len(head));
+                return return_frames(blocks, payload_len(head));
             }
         }
         size_t end = body + payload_len(blocks->frames.data + blocks->at);
-        if (!take(blocks, end, in)) {
+        if (!fill_frames(blocks, end, in)) {
             break;
         }
         bool is_last = (blocks->frames.data[blocks->at + 4] & FLAG_END_HEADERS) != 0;
         blocks->at = end;
         if (is_last) {
             shorten(blocks);
-            return give(blocks, 0);
+            return return_frames(blocks, 0);
         }
     }
     return SLICE_EMPTY;
@@ -228,15 +234,15 @@ static struct slice gather(struct h2_long *blocks, struct slice *in)
 
 struct slice h2_long_next(struct h2_long *blocks, struct slice *in)
 {
-    if (blocks->is_told) {
+    if (blocks->is_returned) {
         buf_fini(&blocks->frames);
         blocks->at = 0;
         blocks->frame_count = 0;
-        blocks->is_told = false;
+        blocks->is_returned = false;
     }
     if (blocks->frames.len == 0) {
         struct slice passed = *in;
-        passed.len = passing(blocks, passed);
+        passed.len = passthrough_len(blocks, passed);
         *in = slice_skip(*in, passed.len);
         if (passed.len > 0) {
             return passed;

@@ -1,14 +1,13 @@
-/* Header blocks with very long strings, as nghttp2 can take them. Inside of h2 only; server.
+/* A filter before nghttp2 that shortens oversized strings in header blocks. It is internal to h2, and for servers
+ * only.
  *
- * A string of more than 64 KiB in a header block ends nghttp2's session, and with it all watches of
- * the client. This stands before it and shortens such strings: what is left of the first is more
- * than a list of fields may have (HEADER_BYTES_MAX in net/server/http_h2.c), so the stream is refused, and
- * only the stream. Both sides' tables of fields stay the same: an entry that is longer than the
- * whole table empties it, whatever it holds (RFC 7541 section 4.4).
+ * A string of more than 64 KiB in a header block ends nghttp2's session, and with it all watches of the client. The
+ * filter shortens such strings. The first one stays longer than a header list may be (HEADER_BYTES_MAX in
+ * net/server/http_h2.c), so that only its stream is rejected. The HPACK dynamic tables of both sides stay in sync,
+ * because an entry that is larger than the table empties it, whatever its contents (RFC 7541 section 4.4).
  *
- * Frames are shorter than that, so only blocks in several frames are gathered, up to H2_LONG_FRAMES
- * of them; everything else passes where it lies. What makes no sense passes too, for nghttp2 to
- * judge. */
+ * A frame is shorter than 64 KiB, so only blocks that span several frames are buffered, up to H2_LONG_FRAMES frames.
+ * Everything else passes without a copy. Malformed input passes too, for nghttp2 to reject. */
 #ifndef CODEC_H2_LONG_H
 #define CODEC_H2_LONG_H
 
@@ -19,17 +18,17 @@
 
 struct h2_long {
     size_t string_max;
-    size_t skip;       /* payload still to pass, first the preface */
-    struct buf frames; /* a head that came in pieces, or a block being gathered */
-    size_t at;         /* in `frames`: of the frame that is not whole */
+    size_t skip;       /* bytes still to pass unchanged; initially the preface */
+    struct buf frames; /* an incomplete frame header, or the block being buffered */
+    size_t at;         /* offset in `frames` of the incomplete frame */
     unsigned frame_count;
-    bool is_told; /* `frames` was returned, and is done with at the next call */
+    bool is_returned; /* `frames` was returned, and the next call frees it */
 };
 
 void h2_long_init(struct h2_long *blocks, size_t string_max);
 void h2_long_fini(struct h2_long *blocks);
-/* Moves *in forward and returns what nghttp2 may have next, empty when that waits for more bytes.
- * Valid until the next call. */
+/* Consumes bytes from *in, and returns the next input for nghttp2, which is valid until the next call. The result is
+ * empty if more bytes are needed. */
 struct slice h2_long_next(struct h2_long *blocks, struct slice *in);
 
 #endif

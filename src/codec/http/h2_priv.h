@@ -1,4 +1,4 @@
-/* A session's inside, shared by h2.c (what comes, and what leaves) and h2_command.c (what the owner asks for). */
+/* The internals of an HTTP/2 session, shared by h2.c (input and output) and h2_command.c (the owner's operations). */
 #ifndef CODEC_H2_PRIV_H
 #define CODEC_H2_PRIV_H
 
@@ -16,20 +16,20 @@ struct h2_window {
     uint64_t received; /* Bytes since the window last grew, or since its reader fell behind. */
 };
 
-/* What nghttp2 hands back for a stream, from open() or h2_request() until closed(). */
+/* nghttp2's user data of a stream, from open() or h2_request() until closed(). */
 struct h2_stream {
     struct list link; /* h2->streams */
     void *owner;
     struct h2_window window;
     uint64_t kept;        /* Bytes that data() has kept and h2_consume() has not released. */
-    uint64_t length_left; /* of the content-length; H2_LENGTH_NONE: none was given */
-    uint32_t long_head;   /* bytes of its header block, if that is a long one */
-    uint64_t opened_at;   /* server: h2->now_ns when its request came */
-    bool is_answered;     /* server: a header block has left on it */
-    bool is_malformed;    /* reset for it: what still comes is not told */
+    uint64_t length_left; /* content-length not yet received, or H2_LENGTH_NONE */
+    uint32_t long_head;   /* size of the stream's header block, if it is a long one */
+    uint64_t opened_at;   /* server: h2->now_ns when the request arrived */
+    bool has_responded;   /* server: a header block has been sent */
+    bool is_malformed;    /* reset as malformed; further input is not reported */
     bool is_read_only;    /* see h2_abandon_read() */
-    bool head_is_usual;   /* its next header block is options.usual.head, nghttp2's is empty */
-    bool end_is_usual;    /* its last DATA frame has options.usual.trailers behind it */
+    bool head_is_usual;   /* the next header block is options.usual.head; nghttp2's is empty */
+    bool end_is_usual;    /* options.usual.trailers follows the last DATA frame */
 };
 
 /* The steps of h2_shutdown(). */
@@ -50,7 +50,7 @@ struct h2 {
     struct outq *out;        /* while h2_send() runs */
     size_t out_limit;
     uint64_t now_ns;
-    size_t resets_due; /* provoked by the peer, and not sent yet */
+    size_t resets_due; /* stream resets that the peer provoked, not sent yet */
     struct h2_guard guard;
     uint8_t rest[GUARD_HEAD_MAX]; /* an incomplete frame head at the end of the last input */
     size_t rest_len;
@@ -59,14 +59,15 @@ struct h2 {
     enum h2_drain drain;
     int32_t accepted_id;  /* the highest stream that open() has accepted */
     int32_t goaway_id;    /* the lowest last ID of a queued or sent GOAWAY; INT32_MAX at first */
-    uint32_t block_bytes; /* of the header block being received */
+    uint32_t block_bytes; /* size of the header block being received */
     uint32_t block_count;
-    uint64_t long_heads;            /* of all streams, in bytes */
-    struct h2_stream *block_stream; /* whose block it is, or NULL */
-    struct h2_fields fields;        /* the same, server only */
-    uint8_t ping[8];                /* the payload of the last PING, while its answer waits */
-    bool owes_pong;                 /* it does */
-    bool owes_table_size;  /* the next header block has to begin with it (RFC 7541 section 4.2) */
+    uint64_t long_heads;            /* sum of long_head over all streams */
+    struct h2_stream *block_stream; /* the stream of the block being received, or NULL */
+    struct h2_fields fields;        /* the fields of that block; server only */
+    uint8_t ping[8];                /* the payload of the last PING, until it is acknowledged */
+    bool owes_pong;                 /* that acknowledgment has not been sent */
+    /* The next header block must start with a table size update (RFC 7541 section 4.2). */
+    bool owes_table_size;
     bool has_new_window;   /* SETTINGS_INITIAL_WINDOW_SIZE came, and nothing has been sent since */
     const char *violation; /* for h2_take_violation() */
     bool is_over;          /* terminated by us or by a fatal error: input is ignored */

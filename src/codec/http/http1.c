@@ -300,7 +300,7 @@ static void lines_feed(struct http1 *parser, struct slice *in)
     }
     if (parser->lines.is_refused) {
         refuse(parser, 400, parser->lines.detail);
-    } else if (parser->lines.place == HTTP1_BEHIND) {
+    } else if (parser->lines.place == HTTP1_AFTER) {
         /* For llhttp the preface of HTTP/2 goes on behind its empty line. */
         if (!parser->has_head) {
             refuse(parser, 400, NULL);
@@ -358,7 +358,7 @@ FALLIBLE http1_feed(struct http1 *parser, struct slice *in)
     size_t len = in->len;
     size_t body_before = parser->body.len;
     while (in->len > 0 && !parser->is_complete && parser->status == 0) {
-        if (parser->lines.place != HTTP1_BEHIND) {
+        if (parser->lines.place != HTTP1_AFTER) {
             lines_feed(parser, in);
         } else if (parser->is_chunked) {
             chunks_feed(parser, in);

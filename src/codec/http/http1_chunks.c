@@ -1,3 +1,4 @@
+/* A state machine for the bytes around the data of a chunked body: SIZE [;EXTENSION] CRLF DATA CRLF. */
 #include "codec/http/http1_chunks.h"
 
 #define DIGITS_MAX 16

@@ -1,3 +1,4 @@
+/* Collects the header fields of an HTTP/1 message from llhttp's callbacks, and writes header fields. */
 #include "codec/http/http1_fields.h"
 
 #include "base/mem.h"

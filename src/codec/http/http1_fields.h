@@ -1,7 +1,7 @@
-/* The fields of an HTTP/1 head, gathered while llhttp cuts them out of the input.
+/* The header fields of an HTTP/1 message, collected piece by piece while llhttp parses the input.
  *
- * Names and values stand in one buffer, as offsets until the head is whole: the buffer moves while
- * it grows. Other text of the head (a request's target) may be put into the same buffer.
+ * Names and values are stored in one buffer. They are kept as offsets until the header is complete, because the
+ * buffer moves when it grows. Other text, such as a request's target, may be stored in the same buffer.
  *
  * Only for codec/http1*.
  *
@@ -26,32 +26,32 @@ struct http1_fields {
     size_t span_cap;
     struct http1_field *list;
     size_t list_cap;
-    bool in_value; /* the last span is in its value */
+    bool in_value; /* the value of the last field has begun */
 };
 
-/* Memory that one message may leave behind for the next on its connection. */
+/* A buffer up to this capacity is kept for the next message on the connection. */
 #define HTTP1_KEEP_MAX 16384
 
 void http1_fields_fini(struct http1_fields *fields);
 void http1_fields_reset(struct http1_fields *fields);
 
-/* A piece of a name; the first behind a value begins a field. False: that would be one more than
- * `max`. */
+/* Appends a piece of a name. The first piece after a value starts a new field. Returns false if that would exceed
+ * `max` fields. */
 bool http1_fields_name(struct http1_fields *fields, size_t max, const char *at, size_t len);
-/* A piece of the last field's value. Once a value is whole, call it with nothing: llhttp has no
- * piece of an empty one. */
+/* Appends a piece of the last field's value. Also call it with an empty piece when a value is complete, because
+ * llhttp reports no piece for an empty value. */
 void http1_fields_value(struct http1_fields *fields, const char *at, size_t len);
-/* All of them, `count` long, values without blanks around them. Borrowed until the next change. */
+/* Returns the `count` fields, with white space trimmed from the values. They are valid until the next change. */
 const struct http1_field *http1_fields_build(struct http1_fields *fields);
 
-/* "Name: value" and the line's end, line breaks in them as blanks. */
+/* Appends "Name: value" and CRLF. CR, LF and NUL in the name or value become spaces. */
 void http1_field_write(struct buf *out, const struct http1_field *field);
 
-/* Frees what is large, keeps the rest for later; empties it. */
+/* Empties the buffer, and frees its memory if that exceeds HTTP1_KEEP_MAX. */
 void http1_buf_recycle(struct buf *buf);
-bool http1_name_is(struct slice name, const char *text); /* of any letter case */
-/* RFC 9110 section 5.6.2. llhttp lets a blank before the colon pass, which others read as another
- * name: "Transfer-Encoding : chunked" must not get through. */
+bool http1_name_is(struct slice name, const char *text); /* case-insensitive */
+/* Returns true if the name is a token (RFC 9110 section 5.6.2). llhttp accepts a space before the colon, which other
+ * parsers read as a different name: "Transfer-Encoding : chunked" must be rejected. */
 bool http1_name_is_token(struct slice name);
 
 #endif

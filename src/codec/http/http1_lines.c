@@ -1,8 +1,9 @@
+/* Validates and normalizes the lines of a request header, byte by byte. http1_lines.h lists the rules. */
 #include "codec/http/http1_lines.h"
 
 #include "codec/http/http1_fields.h"
 
-/* What one byte becomes, at most: %XX. */
+/* The maximum output for one input byte: %XX. */
 #define BYTE_OUT 3
 
 static size_t refuse(struct http1_lines *lines, const char *detail)
@@ -21,7 +22,7 @@ static size_t line_end(struct http1_lines *lines, char *out)
     if (is_bare || (lines->place == HTTP1_NAME && lines->name_len > 0)) {
         return refuse(lines, NULL);
     }
-    lines->place = lines->place == HTTP1_NAME ? HTTP1_BEHIND : HTTP1_NAME;
+    lines->place = lines->place == HTTP1_NAME ? HTTP1_AFTER : HTTP1_NAME;
     lines->name_len = 0;
     out[0] = '\r';
     out[1] = '\n';
@@ -32,7 +33,7 @@ static size_t request_line_byte(struct http1_lines *lines, uint8_t c, char *out)
 {
     static const char digits[] = "0123456789ABCDEF";
     bool begins_word = lines->last == ' ';
-    /* llhttp knows RTSP and ICE as well. */
+    /* Reject two spaces in a row, and a protocol other than HTTP: llhttp also accepts RTSP and ICE. */
     if (begins_word && (c == ' ' || (lines->words == 2 && c != 'H'))) {
         return refuse(lines, NULL);
     }
@@ -52,7 +53,7 @@ static size_t name_byte(struct http1_lines *lines, uint8_t c, char *out)
     if (c == ':' && lines->name_len > 0) {
         lines->place = HTTP1_VALUE;
     } else if (!http1_name_is_token(slice_of(&c, 1))) {
-        /* Go's net/http has this text for blanks only. */
+        /* Go's net/http gives this detail only for a space. */
         return refuse(lines, c == ' ' && lines->name_len > 0 ? "invalid header name" : NULL);
     }
     lines->name_len++;
@@ -94,7 +95,7 @@ size_t http1_lines_take(struct http1_lines *lines, struct slice *in, char out[HT
 {
     size_t len = 0;
     size_t taken = 0;
-    while (taken < in->len && lines->place != HTTP1_BEHIND && len + BYTE_OUT <= HTTP1_LINES_OUT) {
+    while (taken < in->len && lines->place != HTTP1_AFTER && len + BYTE_OUT <= HTTP1_LINES_OUT) {
         uint8_t c = in->data[taken];
         len += take_byte(lines, c, out + len);
         if (lines->is_refused) {

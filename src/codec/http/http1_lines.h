@@ -1,8 +1,7 @@
-/* The lines of a request's head and of its trailers, in front of llhttp.
+/* Normalizes the lines of a request's header and trailers before llhttp parses them.
  *
- * Releases of llhttp disagree about which malformed lines they let pass, and about some that Go
- * accepts. Here such a line is refused, or written in the one way that they all read alike. So a
- * request means the same with each of them:
+ * Releases of llhttp disagree about which malformed lines they let pass, and about some that Go accepts. Such a line
+ * is refused here, or rewritten in a form that all releases read alike:
  *
  *   a line feed without a carriage return   ends the line, as in Go
  *   a carriage return without a line feed   refused
@@ -23,26 +22,27 @@
 #include "base/bytes.h"
 
 enum http1_place {
-    HTTP1_BEFORE, /* the request line; empty lines may come first: RFC 9112 section 2.2 */
+    HTTP1_BEFORE, /* before the request line; empty lines are allowed (RFC 9112 section 2.2) */
     HTTP1_REQUEST_LINE,
-    HTTP1_NAME, /* of a field, or the line that is empty */
+    HTTP1_NAME, /* in a field name, or at the start of a line */
     HTTP1_VALUE,
-    HTTP1_BEHIND, /* the empty line */
+    HTTP1_AFTER, /* after the empty line that ends the header */
 };
 
-/* Zero-initialised it waits for a head. */
+/* A zero-initialized struct expects a request line. */
 struct http1_lines {
     enum http1_place place;
-    bool is_trailers; /* begun with `place` HTTP1_NAME; a line feed alone is refused, as in Go */
-    uint8_t last;     /* byte that was taken */
-    unsigned words;   /* ended by a blank in the request line */
+    /* Parsing trailers: `place` starts as HTTP1_NAME, and a bare LF is refused, as in Go. */
+    bool is_trailers;
+    uint8_t last;   /* the previous input byte */
+    unsigned words; /* completed words of the request line */
     size_t name_len;
     bool is_refused;
-    const char *detail; /* of the refusal, or NULL */
+    const char *detail; /* the reason for the refusal, or NULL */
 };
 
-/* Takes bytes off the front of *in: up to the end of the lines, up to one that is refused, or as
- * many as `out` has room for. Returns how many bytes it has written to `out`. */
+/* http1_lines_take() consumes bytes from *in until the header ends, a byte is refused, or `out` is full. It returns
+ * the number of bytes written to `out`. */
 #define HTTP1_LINES_OUT 512
 size_t http1_lines_take(struct http1_lines *lines, struct slice *in, char out[HTTP1_LINES_OUT]);
 

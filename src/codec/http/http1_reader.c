@@ -1,3 +1,4 @@
+/* Parses one HTTP/1.1 response with llhttp's callbacks, and writes request headers. */
 #include "codec/http/http1_reader.h"
 
 #include "base/mem.h"
@@ -11,13 +12,13 @@ struct http1_reader {
     struct http1_fields fields;
     const struct http1_field *list;
     size_t list_count;
-    uint64_t head_len; /* bytes taken before the head was whole */
-    unsigned status;   /* 0: no head yet */
-    enum err refusal;  /* why a callback below stopped llhttp */
-    bool is_interim;   /* the head that has just ended is of a 1xx */
+    uint64_t head_len; /* bytes consumed while the header was incomplete */
+    unsigned status;   /* 0: the final header is not complete yet */
+    enum err refusal;  /* the error with which parsing has stopped */
+    bool is_interim;   /* the last complete header was that of a 1xx response */
     bool is_complete;
-    bool keeps;
-    bool is_crowded; /* a field too many has begun */
+    bool keeps_alive;
+    bool has_too_many_fields; /* the header has more than field_max fields */
 };
 
 static struct http1_reader *owner_of(llhttp_t *llhttp)
@@ -25,9 +26,9 @@ static struct http1_reader *owner_of(llhttp_t *llhttp)
     return CONTAINER_OF(llhttp, struct http1_reader, llhttp);
 }
 
-static int stop(struct http1_reader *answer, enum err why)
+static int stop(struct http1_reader *reader, enum err why)
 {
-    answer->refusal = why;
+    reader->refusal = why;
     return HPE_USER;
 }
 
@@ -39,29 +40,29 @@ static int on_begin(llhttp_t *llhttp)
 
 static int on_field(llhttp_t *llhttp, const char *at, size_t len)
 {
-    struct http1_reader *answer = owner_of(llhttp);
-    if (answer->status != 0) {
+    struct http1_reader *reader = owner_of(llhttp);
+    if (reader->status != 0) {
         return 0; /* a trailer */
     }
-    if (!http1_fields_name(&answer->fields, answer->options.field_max, at, len)) {
-        answer->is_crowded = true;
+    if (!http1_fields_name(&reader->fields, reader->options.field_max, at, len)) {
+        reader->has_too_many_fields = true;
     }
     return 0;
 }
 
-/* Not before: llhttp may hold a name back until it is whole, so that in the middle of one the
- * result would depend on how the bytes are cut. */
+/* The field limit is enforced only when a name is complete. llhttp may buffer a partial name, so an earlier check
+ * would depend on how the input is split. */
 static int on_field_complete(llhttp_t *llhttp)
 {
-    struct http1_reader *answer = owner_of(llhttp);
-    return answer->is_crowded ? stop(answer, ERR_TOO_LARGE) : 0;
+    struct http1_reader *reader = owner_of(llhttp);
+    return reader->has_too_many_fields ? stop(reader, ERR_TOO_LARGE) : 0;
 }
 
 static int on_value(llhttp_t *llhttp, const char *at, size_t len)
 {
-    struct http1_reader *answer = owner_of(llhttp);
-    if (answer->status == 0) {
-        http1_fields_value(&answer->fields, at, len);
+    struct http1_reader *reader = owner_of(llhttp);
+    if (reader->status == 0) {
+        http1_fields_value(&reader->fields, at, len);
     }
     return 0;
 }
@@ -71,50 +72,49 @@ static int on_value_complete(llhttp_t *llhttp)
     return on_value(llhttp, "", 0);
 }
 
-/* For llhttp, 1 means that there is no body. 101 would make the connection something else, which no
- * request here asks for. */
+/* Returning 1 makes llhttp expect no body. Status 101 is rejected, because no request here upgrades the protocol. */
 static int on_headers_complete(llhttp_t *llhttp)
 {
-    struct http1_reader *answer = owner_of(llhttp);
+    struct http1_reader *reader = owner_of(llhttp);
     unsigned status = llhttp->status_code;
     if (llhttp->http_major != 1 || status < 100 || status == 101) {
-        return stop(answer, ERR_INVALID);
+        return stop(reader, ERR_INVALID);
     }
-    answer->list = http1_fields_build(&answer->fields);
-    answer->list_count = answer->fields.count;
-    for (size_t i = 0; i < answer->list_count; i++) {
-        if (!http1_name_is_token(answer->list[i].name)) {
-            return stop(answer, ERR_INVALID);
+    reader->list = http1_fields_build(&reader->fields);
+    reader->list_count = reader->fields.count;
+    for (size_t i = 0; i < reader->list_count; i++) {
+        if (!http1_name_is_token(reader->list[i].name)) {
+            return stop(reader, ERR_INVALID);
         }
     }
-    answer->is_interim = status < 200;
-    if (answer->is_interim) {
+    reader->is_interim = status < 200;
+    if (reader->is_interim) {
         return 0;
     }
-    answer->status = status;
-    if (!answer->options.on_head(answer->options.ctx)) {
-        return stop(answer, ERR_CANCELED);
+    reader->status = status;
+    if (!reader->options.on_head(reader->options.ctx)) {
+        return stop(reader, ERR_CANCELED);
     }
-    return answer->options.is_head ? 1 : 0;
+    return reader->options.is_head ? 1 : 0;
 }
 
 static int on_body(llhttp_t *llhttp, const char *at, size_t len)
 {
-    struct http1_reader *answer = owner_of(llhttp);
-    if (len > 0 && !answer->options.on_body(answer->options.ctx, slice_of(at, len))) {
-        return stop(answer, ERR_CANCELED);
+    struct http1_reader *reader = owner_of(llhttp);
+    if (len > 0 && !reader->options.on_body(reader->options.ctx, slice_of(at, len))) {
+        return stop(reader, ERR_CANCELED);
     }
     return 0;
 }
 
 static int on_message_complete(llhttp_t *llhttp)
 {
-    struct http1_reader *answer = owner_of(llhttp);
-    if (answer->is_interim) {
+    struct http1_reader *reader = owner_of(llhttp);
+    if (reader->is_interim) {
         return 0;
     }
-    answer->is_complete = true;
-    answer->keeps = llhttp_should_keep_alive(llhttp) != 0;
+    reader->is_complete = true;
+    reader->keeps_alive = llhttp_should_keep_alive(llhttp) != 0;
     return HPE_PAUSED;
 }
 
@@ -131,104 +131,104 @@ static const llhttp_settings_t settings = {
 
 struct http1_reader *http1_reader_new(const struct http1_reader_options *options)
 {
-    struct http1_reader *answer = NEW(struct http1_reader);
-    answer->options = *options;
-    llhttp_init(&answer->llhttp, HTTP_RESPONSE, &settings);
-    return answer;
+    struct http1_reader *reader = NEW(struct http1_reader);
+    reader->options = *options;
+    llhttp_init(&reader->llhttp, HTTP_RESPONSE, &settings);
+    return reader;
 }
 
-void http1_reader_free(struct http1_reader **answer)
+void http1_reader_free(struct http1_reader **reader)
 {
-    if (*answer != NULL) {
-        http1_fields_fini(&(*answer)->fields);
-        mem_free(*answer);
-        *answer = NULL;
+    if (*reader != NULL) {
+        http1_fields_fini(&(*reader)->fields);
+        mem_free(*reader);
+        *reader = NULL;
     }
 }
 
-static enum err refuse(struct http1_reader *answer, enum err err, struct errbuf *why)
+static enum err refuse(struct http1_reader *reader, enum err err, struct errbuf *why)
 {
-    answer->refusal = err;
+    reader->refusal = err;
     if (err == ERR_CANCELED) {
         return err;
     }
     if (err == ERR_TOO_LARGE) {
         return errf(why, err, "the HTTP response header is longer than %zu bytes or %zu fields",
-                    answer->options.head_max, answer->options.field_max);
+                    reader->options.head_max, reader->options.field_max);
     }
     return errf(why, err, "malformed HTTP response");
 }
 
-FALLIBLE http1_reader_feed(struct http1_reader *answer, struct slice in, struct errbuf *why)
+FALLIBLE http1_reader_feed(struct http1_reader *reader, struct slice in, struct errbuf *why)
 {
-    ASSERT(!answer->is_complete);
-    if (answer->refusal != ERR_OK) {
-        return refuse(answer, answer->refusal, why);
+    ASSERT(!reader->is_complete);
+    if (reader->refusal != ERR_OK) {
+        return refuse(reader, reader->refusal, why);
     }
     if (in.len == 0) {
         return ERR_AGAIN;
     }
-    bool had_head = answer->status != 0;
-    llhttp_errno_t error = llhttp_execute(&answer->llhttp, (const char *)in.data, in.len);
-    if (answer->refusal != ERR_OK) {
-        return refuse(answer, answer->refusal, why);
+    bool had_head = reader->status != 0;
+    llhttp_errno_t error = llhttp_execute(&reader->llhttp, (const char *)in.data, in.len);
+    if (reader->refusal != ERR_OK) {
+        return refuse(reader, reader->refusal, why);
     }
     if (error != HPE_OK && error != HPE_PAUSED) {
-        return refuse(answer, ERR_INVALID, why);
+        return refuse(reader, ERR_INVALID, why);
     }
-    if (answer->is_complete) {
-        const char *end = llhttp_get_error_pos(&answer->llhttp);
+    if (reader->is_complete) {
+        const char *end = llhttp_get_error_pos(&reader->llhttp);
         bool is_all = end == (const char *)in.data + in.len;
-        return is_all ? ERR_OK : refuse(answer, ERR_INVALID, why);
+        return is_all ? ERR_OK : refuse(reader, ERR_INVALID, why);
     }
-    if (!had_head && answer->status == 0) {
-        answer->head_len += in.len;
-        if (answer->head_len > answer->options.head_max) {
-            return refuse(answer, ERR_TOO_LARGE, why);
+    if (!had_head && reader->status == 0) {
+        reader->head_len += in.len;
+        if (reader->head_len > reader->options.head_max) {
+            return refuse(reader, ERR_TOO_LARGE, why);
         }
     }
     return ERR_AGAIN;
 }
 
-FALLIBLE http1_reader_end(struct http1_reader *answer, struct errbuf *why)
+FALLIBLE http1_reader_end(struct http1_reader *reader, struct errbuf *why)
 {
-    if (answer->status == 0) {
-        return errf(why, ERR_EOF, answer->head_len == 0 ? "EOF" : "unexpected EOF");
+    if (reader->status == 0) {
+        return errf(why, ERR_EOF, reader->head_len == 0 ? "EOF" : "unexpected EOF");
     }
-    if (answer->refusal != ERR_OK || llhttp_finish(&answer->llhttp) != HPE_OK) {
-        /* The last may be HPE_PAUSED: on_message_complete() has been called. */
-        return answer->is_complete ? ERR_OK : errf(why, ERR_EOF, "unexpected EOF");
+    if (reader->refusal != ERR_OK || llhttp_finish(&reader->llhttp) != HPE_OK) {
+        /* llhttp_finish() returns HPE_PAUSED if it has called on_message_complete(). */
+        return reader->is_complete ? ERR_OK : errf(why, ERR_EOF, "unexpected EOF");
     }
     return ERR_OK;
 }
 
-bool http1_reader_keeps(const struct http1_reader *answer)
+bool http1_reader_keeps_alive(const struct http1_reader *reader)
 {
-    return answer->is_complete && answer->keeps;
+    return reader->is_complete && reader->keeps_alive;
 }
 
-unsigned http1_reader_status(const struct http1_reader *answer)
+unsigned http1_reader_status(const struct http1_reader *reader)
 {
-    return answer->status;
+    return reader->status;
 }
 
-bool http1_reader_field(const struct http1_reader *answer, const char *name, struct slice *out)
+bool http1_reader_field(const struct http1_reader *reader, const char *name, struct slice *out)
 {
-    for (size_t i = 0; i < answer->list_count; i++) {
-        if (http1_name_is(answer->list[i].name, name)) {
-            *out = answer->list[i].value;
+    for (size_t i = 0; i < reader->list_count; i++) {
+        if (http1_name_is(reader->list[i].name, name)) {
+            *out = reader->list[i].value;
             return true;
         }
     }
     return false;
 }
 
-bool http1_reader_field_at(const struct http1_reader *answer, size_t index, struct http1_field *out)
+bool http1_reader_field_at(const struct http1_reader *reader, size_t index, struct http1_field *out)
 {
-    if (index >= answer->list_count) {
+    if (index >= reader->list_count) {
         return false;
     }
-    *out = answer->list[index];
+    *out = reader->list[index];
     return true;
 }
 

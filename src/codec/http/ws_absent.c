@@ -1,5 +1,5 @@
-/* codec/http/ws.h without wslay, of which Debian has no static library: no connection is taken for a
- * WebSocket, so the rest is never called. */
+/* Implements codec/http/ws.h for builds without wslay, of which Debian has no static library. ws_accept() rejects
+ * every upgrade, so the other functions never get a WebSocket. */
 #include "codec/http/ws.h"
 
 FALLIBLE ws_accept(struct slice, struct buf *)

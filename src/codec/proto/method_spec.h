@@ -32,7 +32,7 @@ struct method_spec {
     const ProtobufCMessageDescriptor *request;
     const ProtobufCMessageDescriptor *response;
     enum admission_class admission;
-    bool is_for_learners; /* Compatibility: served also by a member that does not vote */
+    bool is_for_learners; /* Compatibility: a learner serves the method too */
 };
 
 #define METHOD_NAMES(service_, name_)                                                              \

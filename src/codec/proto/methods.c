@@ -1,3 +1,4 @@
+/* Builds the table of gRPC methods from the rows of methods.def. */
 #include "codec/proto/methods.h"
 
 #include "base/bytes.h"

@@ -1,3 +1,4 @@
+/* Escapes zero bytes in protobuf string fields, and validates the fields as UTF-8. pb_text.h gives the reason. */
 #include "codec/proto/pb_text.h"
 
 #include "base/text/utf8.h"

@@ -17,7 +17,7 @@
 char *pb_text_escape(struct arena *arena, struct slice bytes);
 /* Returns the bytes that `text` stands for: `text` itself, or a copy in the arena. */
 struct slice pb_text_bytes(struct arena *arena, struct slice text);
-/* Returns their number, and writes them unless `out` is NULL. */
+/* Writes the bytes that `text` stands for, unless `out` is NULL, and returns their number. */
 size_t pb_text_put(struct slice text, uint8_t *out);
 
 typedef bool pb_text_excuse_fn(void *ctx, struct slice text);

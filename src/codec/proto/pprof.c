@@ -1,5 +1,5 @@
-/* Texts are numbers of a list, whose first is "". Every place has a function of its own: pprof adds up
- * what has the same name. */
+/* Encodes profile.proto directly, field by field. Strings are indexes into the profile's string table, whose first
+ * entry is "". Each location ("place") gets its own Function message; pprof merges those with the same name. */
 #include "codec/proto/pprof.h"
 
 #include "base/coll.h"
@@ -8,7 +8,7 @@
 #include "codec/gzip.h"
 #include "codec/proto/pbwire.h"
 
-/* Fields of the messages. */
+/* Field numbers of profile.proto. */
 enum {
     PROFILE_SAMPLE_TYPE = 1,
     PROFILE_SAMPLE = 2,
@@ -64,15 +64,15 @@ struct pprof {
     struct arena arena;
     struct map places;
     struct map texts;
-    struct buf out;  /* the message so far */
-    struct buf part; /* of the field in the making */
+    struct buf out;  /* the Profile message so far */
+    struct buf part; /* the sub-message being built */
     size_t value_count;
     uint64_t place_count;
     uint64_t text_count;
     struct buf ranges; /* struct range of every mapping */
 };
 
-/* ---- the wire -------------------------------------------------------------------------------- */
+/* ---- wire format ----------------------------------------------------------------------------- */
 
 static void put_varint(struct buf *out, uint64_t value)
 {
@@ -93,14 +93,14 @@ static void put_bytes(struct buf *out, uint32_t field, struct slice bytes)
     buf_append_slice(out, bytes);
 }
 
-/* What has gathered in pprof->part as a field of the profile. */
+/* Appends the sub-message in pprof->part as a field of the profile, and clears it. */
 static void put_part(struct pprof *pprof, uint32_t field)
 {
     put_bytes(&pprof->out, field, buf_slice(&pprof->part));
     buf_reset(&pprof->part);
 }
 
-/* ---- texts ----------------------------------------------------------------------------------- */
+/* ---- string table ---------------------------------------------------------------------------- */
 
 static bool text_eq(const struct map_node *node, const void *key)
 {
@@ -172,7 +172,7 @@ void pprof_mapping(struct pprof *pprof, uint64_t start, uint64_t end, uint64_t o
     put_part(pprof, PROFILE_MAPPING);
 }
 
-/* The number of the mapping that has the address; 0: none. */
+/* Returns the ID of the mapping that contains the address, or 0. */
 static uint64_t mapping_of(const struct pprof *pprof, uint64_t address)
 {
     for (size_t at = 0; at < pprof->ranges.len; at += sizeof(struct range)) {

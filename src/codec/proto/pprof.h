@@ -1,4 +1,4 @@
-/* Profiles as `go tool pprof` reads them: the message perftools.profiles.Profile, compressed.
+/* Writes profiles for `go tool pprof`: the message perftools.profiles.Profile, compressed with gzip.
  *
  *     struct pprof *pprof = pprof_new(types, 2);
  *     uint64_t place = pprof_place(pprof, address, "mvcc_put");
@@ -22,24 +22,25 @@ struct pprof_type {
     const char *unit;
 };
 
-/* 1 to PPROF_VALUES_MAX types; they are copied. */
+/* Starts a profile whose samples have 1 to PPROF_VALUES_MAX values. The types are copied. */
 struct pprof *pprof_new(const struct pprof_type *types, size_t count);
 
-/* Every so many of the last type there is a sample; the time is since 1970. */
+/* Sets the sampling period, in the unit of the last type, and the profile's start (Unix time) and duration. */
 void pprof_set_period(struct pprof *pprof, int64_t period, int64_t time_ns, int64_t duration_ns);
-/* A file that is mapped at [start, end) from `offset` on. */
+/* Adds a file that is mapped at [start, end), beginning at the file offset `offset`. */
 void pprof_mapping(struct pprof *pprof, uint64_t start, uint64_t end, uint64_t offset,
                    const char *path);
 
-/* A place in the program: its number for samples. The same address gives the same; 0 gives a new one.
- * function NULL: not known. */
+/* Returns the location ID of an address, for pprof_sample(). Equal addresses get the same ID, except that 0 always
+ * gets a new one. `function` is NULL if it is unknown. */
 uint64_t pprof_place(struct pprof *pprof, uint64_t address, const char *function);
 
-/* `places` are a stack, the innermost first; one value of each type. thread: its name, or NULL. */
+/* Adds a sample. `places` is its stack, innermost first, and `values` has one value per type. `thread` is the
+ * thread's name, or NULL. */
 void pprof_sample(struct pprof *pprof, const uint64_t *places, size_t depth, const int64_t *values,
                   const char *thread);
 
-/* Appends the whole, and frees. */
+/* Appends the compressed profile to `out`, and frees *pprof. */
 void pprof_finish(struct pprof **pprof, struct buf *out);
 
 #endif

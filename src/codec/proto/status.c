@@ -1,3 +1,4 @@
+/* The gRPC code and message of each status. A KNOWN message is one that clientv3 recognizes; an OTHER one is not. */
 #include "codec/proto/status.h"
 
 #include "codec/proto/methods.h"
@@ -31,7 +32,7 @@ static const struct status_row rows[STATUS_COUNT] = {
     [STATUS_LEASE_EXISTS] = KNOWN(GRPC_FAILED_PRECONDITION, "etcdserver: lease already exists"),
     [STATUS_LEASE_TTL_TOO_LARGE] = KNOWN(GRPC_OUT_OF_RANGE, "etcdserver: too large lease TTL"),
     [STATUS_REQUEST_TOO_LARGE] = KNOWN(GRPC_INVALID_ARGUMENT, "etcdserver: request is too large"),
-    /* Known in rpctypes as ResourceExhausted, and Unknown on the wire: the error is not mapped. */
+    /* Upstream sends this error as Unknown, although rpctypes lists it as ResourceExhausted. */
     [STATUS_TOO_MANY_REQUESTS] = {GRPC_UNKNOWN, "etcdserver: too many requests",
                                   GRPC_RESOURCE_EXHAUSTED},
     [STATUS_NO_LEADER] = KNOWN(GRPC_UNAVAILABLE, "etcdserver: no leader"),
@@ -43,7 +44,7 @@ static const struct status_row rows[STATUS_COUNT] = {
         GRPC_UNAVAILABLE, "etcdserver: request timed out, possibly due to previous leader failure"),
     [STATUS_TIMEOUT_CONNECTION_LOST] =
         KNOWN(GRPC_UNAVAILABLE, "etcdserver: request timed out, possibly due to connection lost"),
-    /* Not mapped to a code in etcd either. */
+    /* Upstream maps this error to no code either. */
     [STATUS_TIMEOUT_TRANSFER] =
         OTHER(GRPC_UNKNOWN, "etcdserver: request timed out, leader transfer took too long"),
     [STATUS_NOT_LEADER] = KNOWN(GRPC_FAILED_PRECONDITION, "etcdserver: not leader"),
@@ -111,7 +112,7 @@ static const struct status_row rows[STATUS_COUNT] = {
     [STATUS_DOWNGRADE_WITH_REPLICAS] =
         OTHER(GRPC_FAILED_PRECONDITION, "etcdserver: cannot downgrade a cluster that has read "
                                         "replicas; remove them first"),
-    /* Not mapped to a code in etcd: it names the client's error here. */
+    /* Upstream sends this error as Unknown, although clientv3 knows it as FailedPrecondition. */
     [STATUS_MEMBER_NOT_ENOUGH_STARTED] =
         {GRPC_UNKNOWN, "etcdserver: re-configuration failed due to not enough started members",
          GRPC_FAILED_PRECONDITION},
@@ -125,9 +126,8 @@ static const struct status_row rows[STATUS_COUNT] = {
         KNOWN(GRPC_INVALID_ARGUMENT, "etcdserver: wrong downgrade target version format"),
     [STATUS_DOWNGRADE_BAD_TARGET] =
         KNOWN(GRPC_INVALID_ARGUMENT, "etcdserver: invalid downgrade target version"),
-    [STATUS_DOWNGRADE_UNDER_WAY] =
+    [STATUS_DOWNGRADE_IN_PROGRESS] =
         KNOWN(GRPC_FAILED_PRECONDITION, "etcdserver: cluster has a downgrade job in progress"),
-    /* Not etcd's. Clients ask another member. */
     [STATUS_CLUSTER_ID_MISMATCH] =
         KNOWN(GRPC_FAILED_PRECONDITION, "etcdserver: cluster ID mismatch"),
     [STATUS_NO_DOWNGRADE] =
@@ -135,6 +135,7 @@ static const struct status_row rows[STATUS_COUNT] = {
     [STATUS_NEEDS_CERTIFICATE] =
         OTHER(GRPC_FAILED_PRECONDITION,
               "etcdserver: a client certificate is required while authentication is disabled"),
+    /* Not upstream's. Clients retry on another member. */
     [STATUS_FENCED] =
         OTHER(GRPC_UNAVAILABLE,
               "etcdserver: data inconsistency detected: this member differs from the majority"),

@@ -1,13 +1,13 @@
-/* What a request can be refused with: etcd's own texts and gRPC codes, byte for byte.
+/* The errors with which a request can fail: upstream's messages and gRPC codes, byte for byte.
  *
- * One row a condition. Texts that are made at run time (a proposal over a limit names no number)
- * do not exist here by design: clients compare these strings. Source: etcd's rpctypes. */
+ * Each status has one constant message, without run-time details such as sizes, because clients compare these
+ * strings. Source: upstream's rpctypes. */
 #ifndef CODEC_STATUS_H
 #define CODEC_STATUS_H
 
 #include "codec/proto/grpc.h"
 
-/* The keys below it hold limits and quotas (state/rule.h). */
+/* The keys with this prefix hold limits and quotas (state/rule.h). */
 #define RULE_PREFIX "__etcdc_rules/"
 
 enum status {
@@ -82,20 +82,20 @@ enum status {
     STATUS_VERSION_UNKNOWN,
     STATUS_DOWNGRADE_BAD_FORMAT,
     STATUS_DOWNGRADE_BAD_TARGET,
-    STATUS_DOWNGRADE_UNDER_WAY,
+    STATUS_DOWNGRADE_IN_PROGRESS,
     STATUS_CLUSTER_ID_MISMATCH,
     STATUS_NO_DOWNGRADE,
     STATUS_FENCED,
     STATUS_NOT_SERVING,    /* The request has had no effect, and the client repeats it elsewhere. */
-    STATUS_REAUTHENTICATE, /* ends a stream whose user has to be checked from the start */
-    STATUS_MEMORY_SHORT,   /* with the request's own text */
+    STATUS_REAUTHENTICATE, /* ends a stream whose user must be authenticated again */
+    STATUS_MEMORY_SHORT,   /* the request carries its own message */
     STATUS_REPLY_DROPPED,
-    STATUS_LIMIT_EXCEEDED, /* a limit or a quota, which the request's own text names */
+    STATUS_LIMIT_EXCEEDED, /* a limit or a quota, which the request's own message names */
     STATUS_DELETES_RULES,
     STATUS_APPLIED_WITHOUT_READS,
     STATUS_PERMISSION_KEPT,   /* The grant was applied, but an older permission allows more. */
     STATUS_NEEDS_CERTIFICATE, /* --client-cert-optional, while authentication is disabled */
-    STATUS_OWN_TEXT,          /* the request's own text: what the system said about a file */
+    STATUS_OWN_TEXT,          /* the request carries its own message: a file system error */
     STATUS_COUNT,
 };
 
@@ -105,7 +105,7 @@ struct status_row {
     enum grpc_status known_code; /* as in status_known_code() */
 };
 
-/* Static storage. */
+/* Returns the row of a status, in static storage. */
 const struct status_row *status_row(enum status status);
 /* Returns the code under which clientv3 3.6 knows the text, or GRPC_OK. It shows other texts with their code. */
 enum grpc_status status_known_code(const char *text);

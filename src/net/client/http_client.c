@@ -263,7 +263,7 @@ static void on_input(struct stream *stream, struct slice bytes)
     }
     call->heard_at = loop_now(call->client->loop);
     enum err err = http1_reader_feed(call->response, bytes, &why);
-    if (err == ERR_OK && call->keeps && http1_reader_keeps(call->response) &&
+    if (err == ERR_OK && call->keeps && http1_reader_keeps_alive(call->response) &&
         stream->out.len == 0 && call->client->idle_count < call->client->idle_max) {
         call_keep_idle(call);
     } else if (err != ERR_AGAIN && err != ERR_CANCELED) {

@@ -68,7 +68,7 @@ enum status replicas_may_add(const struct server *server, struct server_request 
         return STATUS_REPLICAS_UNSUPPORTED;
     }
     if (server->machine->downgrade.major != 0) {
-        return STATUS_DOWNGRADE_UNDER_WAY;
+        return STATUS_DOWNGRADE_IN_PROGRESS;
     }
     for (size_t i = 0; i < member_set_count(members); i++) {
         const struct member *member = member_set_at(members, i);

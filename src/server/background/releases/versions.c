@@ -319,7 +319,7 @@ static enum status check_downgrade(const struct server *server, struct version t
     if (!is_target(server, current, target) || version_cmp(target, files) < 0) {
         return STATUS_DOWNGRADE_BAD_TARGET;
     }
-    return is_set(server->machine->downgrade) ? STATUS_DOWNGRADE_UNDER_WAY : STATUS_OK;
+    return is_set(server->machine->downgrade) ? STATUS_DOWNGRADE_IN_PROGRESS : STATUS_OK;
 }
 
 /* Compatibility: the response has the cluster version from before the downgrade. */
