@@ -119,7 +119,7 @@ int main(int argc, char **argv, char **environment)
         .open_input = posix_tty_open_input,
         .read_input = posix_tty_read_input,
         .close_input = posix_tty_close_input,
-        .ask = posix_tty_ask,
+        .prompt = posix_tty_ask,
         .has_output_failed = has_output_failed,
         .read_password = read_password,
         .await_input = await_input,

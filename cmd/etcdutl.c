@@ -44,7 +44,7 @@ int main(int argc, char **argv, char **environment)
     posix_open_standard_descriptors();
     static const struct terminal terminal = {.write = write_stream,
                                              .read = read_stdin,
-                                             .ask = posix_tty_ask,
+                                             .prompt = posix_tty_ask,
                                              .read_password = read_password,
                                              .remove_after_exit = posix_remove_after_exit,
                                              .is_watched = is_watched,

@@ -1,5 +1,6 @@
-/* The words are read again instead of the error being interpreted, because cobra's error often names the wrong one:
- * "etcdctl --ca-file ca.pem --no-sync get foo" is reported as the unknown command "foo". */
+/* Advice for a rejected command line. It parses the arguments again instead of interpreting the error, because
+ * cobra's error often names the wrong word: "etcdctl --ca-file ca.pem --no-sync get foo" is reported as the unknown
+ * command "foo". */
 #include "cli/advice.h"
 
 #include "base/edits.h"
@@ -78,7 +79,8 @@ static bool is_part(const char *part, const char *whole)
             (whole[whole_len - len - 1] == '-' && strcmp(whole + whole_len - len, part) == 0));
 }
 
-/* Two edits turn a short word into almost any other, so only its own letters in another order count. */
+/* Two edits turn a short word into almost any other, so for a short word they count only if all its characters occur
+ * in `name`. */
 static enum rank rank_spelling(const char *typed, const char *name)
 {
     enum { SHORT_LEN_MAX = 5 };
@@ -290,7 +292,7 @@ static void advise_flag(const struct advisor *advisor, const struct command_path
     candidates_fini(&owners);
 }
 
-/* Says nothing if the value is valid. NULL: it is missing. */
+/* Appends advice on a flag's value, unless it is valid. `value` is NULL if it is missing. */
 static void advise_value(struct pflag_set *flags, struct pflag *flag, const char *value,
                          struct buf *out)
 {

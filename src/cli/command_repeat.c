@@ -1,3 +1,4 @@
+/* Rebuilds the command line of a call with shell quoting, for messages that suggest a corrected command. */
 #include "cli/command_repeat.h"
 
 void command_quote(struct slice word, struct buf *out)

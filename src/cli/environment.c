@@ -1,3 +1,4 @@
+/* Looks up and merges lists of environment variables. */
 #include "cli/environment.h"
 
 #include "base/mem.h"

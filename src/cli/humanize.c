@@ -9,7 +9,7 @@ void humanize_bytes(uint64_t size, struct buf *out)
         buf_printf(out, "%llu B", (unsigned long long)size);
         return;
     }
-    /* go-humanize's own arithmetic, rounding errors of the logarithm included. */
+    /* The arithmetic matches go-humanize, including the rounding errors of the logarithm. */
     double exponent = floor(log((double)size) / log(1000));
     double value = floor((double)size / pow(1000, exponent) * 10 + 0.5) / 10;
     size_t unit = (size_t)exponent;

@@ -2,8 +2,8 @@
 
 #include "base/mem.h"
 
-/* Inside a line: "\" begins an escape, and "-" alone would be a hyphen, which cannot be copied into a
- * shell. */
+/* Escapes text for roff, in which "\" begins an escape, and a plain "-" becomes a hyphen that cannot be pasted into
+ * a shell. */
 static void append_escaped(struct slice text, struct buf *out)
 {
     static const char special[] = "\\-'`^~";
@@ -18,8 +18,8 @@ static void append_escaped(struct slice text, struct buf *out)
     }
 }
 
-/* Help wraps its sentences at about 95 columns, a page at its reader's width: longer lines than this
- * go on in the next one, unless that is indented. */
+/* Help text is wrapped at about 95 columns, and a manual page at the reader's width. So a line of at least this
+ * length is joined with the next one, unless that is indented. */
 #define WRAPPED_LEN_MIN 70
 
 void manual_text(const char *text, struct buf *out)
@@ -35,8 +35,8 @@ void manual_text(const char *text, struct buf *out)
         buf_append_str(out, line.data[0] == '.' ? "\\&" : "");
         append_escaped(line, out);
         buf_append_byte(out, '\n');
-        bool goes_on = rest.len > 0 && rest.data[0] != '\n';
-        if (goes_on && (line.len < WRAPPED_LEN_MIN || rest.data[0] == ' ')) {
+        bool continues = rest.len > 0 && rest.data[0] != '\n';
+        if (continues && (line.len < WRAPPED_LEN_MIN || rest.data[0] == ' ')) {
             buf_append_str(out, ".br\n");
         }
     }
@@ -65,7 +65,7 @@ void manual_flag(const struct pflag_spec *spec, struct buf *out)
     buf_append_str(out, "\\fB\\-\\-");
     append_escaped(slice_str(spec->name), out);
     buf_append_str(out, "\\fR");
-    /* The default stands behind the name, as in help; an empty one says nothing. */
+    /* The default follows the name, as in --help. An empty default is omitted. */
     struct buf initial = {0};
     pflag_format_initial(spec, &initial);
     if (initial.len > 0) {
@@ -85,7 +85,7 @@ static void append_flags(const struct pflag_spec *specs, size_t count, struct bu
     }
 }
 
-/* What may be typed: "etcdctl endpoint health [flags]". */
+/* Appends a command's usage as a heading: "etcdctl endpoint health [flags]". */
 static void append_heading(const struct command *command, const char *above, struct buf *out)
 {
     buf_append_str(out, ".SS \"");
@@ -95,7 +95,8 @@ static void append_heading(const struct command *command, const char *above, str
     buf_append_str(out, "\"\n");
 }
 
-/* Appends the commands of one group; NULL: of all. */
+/* Appends the subcommands of `parent` that are in `group`, or all if that is NULL. `above` is the parent's full
+ * name. */
 static void append_commands(const struct command *parent, const char *group, const char *above,
                             struct buf *out)
 {

@@ -1,3 +1,5 @@
+/* Finds secrets in the arguments by the names of their flags: a whole password or token, or the part of
+ * "user:password" after the colon. */
 #include "cli/secret_args.h"
 
 #include "base/text/redact.h"
@@ -32,7 +34,7 @@ static void blank(char *value, enum secret secret)
 const char *const *secret_args_take(struct arena *arena, int argc, char **argv)
 {
     const char **copy = arena_zalloc(arena, ((size_t)argc + 1) * sizeof(*copy));
-    enum secret next = SECRET_NONE;       /* the value of the previous flag */
+    enum secret next = SECRET_NONE;       /* how to hide the value of the previous flag */
     enum secret positional = SECRET_NONE; /* `user add NAME:PASSWORD` */
     for (int i = 0; i < argc; i++) {
         char *arg = argv[i];

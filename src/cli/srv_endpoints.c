@@ -1,3 +1,4 @@
+/* Looks up the client SRV records of a domain, and converts them to endpoint URLs. */
 #include "cli/srv_endpoints.h"
 
 struct found {
@@ -5,7 +6,7 @@ struct found {
     const struct srv_endpoints_options *options;
     const char **urls;
     size_t count;
-    bool is_answered;
+    bool has_records;
 };
 
 static void add_urls(struct found *found, const char *scheme, const struct srv_records *records,
@@ -29,8 +30,8 @@ static void add_urls(struct found *found, const char *scheme, const struct srv_r
     }
 }
 
-static void ask(struct found *found, const char *scheme, const char *base, struct buf *ignored,
-                struct buf *errors)
+static void lookup_service(struct found *found, const char *scheme, const char *base,
+                           struct buf *ignored, struct buf *errors)
 {
     const struct srv_endpoints_options *options = found->options;
     struct srv_records records;
@@ -38,7 +39,7 @@ static void ask(struct found *found, const char *scheme, const char *base, struc
     const char *service = arena_printf(found->arena, "%s%s%s", base,
                                        options->suffix[0] == 0 ? "" : "-", options->suffix);
     if (options->resolver->srv(found->arena, service, options->domain, &records, &why) == ERR_OK) {
-        found->is_answered = true;
+        found->has_records = true;
         add_urls(found, scheme, &records, ignored);
     } else {
         buf_printf(errors, "%s%s", errors->len == 0 ? "" : " and ", why.text);
@@ -56,9 +57,9 @@ FALLIBLE srv_endpoints(struct arena *arena, const struct srv_endpoints_options *
         return errf(why, ERR_UNSUPPORTED,
                     "--discovery-srv: this program was built without DNS lookups");
     }
-    ask(&found, "https", "etcd-client-ssl", ignored, &errors);
-    ask(&found, "http", "etcd-client", ignored, &errors);
-    if (found.is_answered) {
+    lookup_service(&found, "https", "etcd-client-ssl", ignored, &errors);
+    lookup_service(&found, "http", "etcd-client", ignored, &errors);
+    if (found.has_records) {
         *out = found.urls;
         *count_out = found.count;
     } else {

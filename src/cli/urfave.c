@@ -1,8 +1,7 @@
-/* A run goes down a chain of calls: the program, perhaps a group ("member"), the command. Each has
- * the flags of its level, parsed by Go's flag package.
+/* Parsing descends through up to three levels: the program, an optional group ("member"), and the command. Each
+ * level has a struct urfave_call with its own flags, which are parsed as by Go's flag package.
  *
- * urfave/cli prints four layouts of help, and every mistake in them is kept: scripts compare them.
- */
+ * urfave/cli prints four layouts of help. Their quirks are reproduced, because scripts compare the output. */
 #include "cli/urfave.h"
 
 #include "base/mem.h"
@@ -18,19 +17,19 @@ struct value {
     const char *text;
     const char **items;
     size_t item_count;
-    struct arena *arena; /* of the items */
+    struct arena *arena; /* holds the items */
 };
 
 struct urfave_call {
     const struct urfave_program *program;
-    const struct urfave_call *parent; /* NULL: of the program itself */
+    const struct urfave_call *parent; /* NULL at the program's level */
     const char *path;                 /* "etcdctl member" */
-    struct arena *arena;              /* of the whole run */
-    const struct urfave_flag *flags;  /* with -h, of the program with -v too */
+    struct arena *arena;              /* lives until urfave_run() returns */
+    const struct urfave_flag *flags;  /* including -h, and -v at the program's level */
     size_t flag_count;
-    struct value *values; /* one a flag */
-    struct goflag *names; /* one a name */
-    size_t *owners;       /* likewise: the index of its flag */
+    struct value *values; /* one per flag */
+    struct goflag *names; /* one per name; a flag may have two names */
+    size_t *owners;       /* for each name, the index of its flag */
     size_t name_count;
     struct goflag_set *set;
 };
@@ -75,7 +74,7 @@ static struct goflag spec_of(enum urfave_kind kind, const char *name, struct val
     UNREACHABLE();
 }
 
-#define NAMES_MAX 2 /* of a flag */
+#define NAMES_MAX 2 /* names per flag */
 
 static void add_flag(struct urfave_call *call, size_t index)
 {
@@ -119,7 +118,7 @@ static void call_init(struct urfave_call *call, const struct urfave_flag *flags,
     call->set = goflag_new(call->names, call->name_count);
 }
 
-/* Both names of one flag were given: not allowed, even if they agree. */
+/* Rejects a flag that was given under both of its names, even with the same value. */
 static enum err check_names(const struct urfave_call *call, struct errbuf *why)
 {
     for (size_t i = 1; i < call->name_count; i++) {
@@ -183,7 +182,7 @@ static void rows_print(struct rows *rows, struct buf *out)
     }
 }
 
-/* "--output simple, -o simple", and the usage with the initial value behind it. */
+/* Adds a flag's help row: "--output simple, -o simple", and its description followed by the default. */
 static void flag_row(struct rows *rows, struct arena *arena, const struct urfave_flag *flag)
 {
     const char *mark = strchr(flag->usage, '`');
@@ -274,7 +273,8 @@ static void show_group_help(const struct urfave_call *call, const struct urfave_
     print(call, &out);
 }
 
-/* `parent` is the call of the level above. The program's own help command has lost its name. */
+/* `parent` is the call of the level above. As in urfave/cli, the help of the top-level `help` command omits its
+ * name. */
 static void show_command_help(const struct urfave_call *parent,
                               const struct urfave_command *command)
 {
@@ -297,20 +297,20 @@ static void show_command_help(const struct urfave_call *parent,
 
 /* ---- running --------------------------------------------------------------------------------- */
 
-static int fail(const struct urfave_call *call, int code, const char *sentence)
+static int fail(const struct urfave_call *call, int code, const char *message)
 {
     struct buf text = {0};
-    buf_printf(&text, "%s\n", sentence);
+    buf_printf(&text, "%s\n", message);
     call->program->print_error(call->program->ctx, buf_slice(&text));
     buf_fini(&text);
     return code;
 }
 
-static void say(const struct urfave_call *call, const char *before, const char *sentence,
-                const char *after)
+static void print_message(const struct urfave_call *call, const char *before, const char *message,
+                          const char *after)
 {
     struct buf text = {0};
-    buf_printf(&text, "%s%s%s", before, sentence, after);
+    buf_printf(&text, "%s%s%s", before, message, after);
     print(call, &text);
 }
 
@@ -334,9 +334,9 @@ static bool is_flag(const struct urfave_call *call, const char *arg)
     return goflag_find(call->set, slice_of(name, strcspn(name, "="))) != NULL;
 }
 
-/* Moves the command's flags and their values before its arguments, where Go's flag package looks for
- * them. urfave/cli does not tell a boolean from others here, so what follows one moves with it, and
- * ends the flags: in "ls -r dir --sort", --sort is an argument. */
+/* Moves the command's flags and their values before its arguments, where Go's flag package looks for them.
+ * urfave/cli treats boolean flags like others here, so the word after one moves with it and ends the flags: in "ls
+ * -r dir --sort", --sort is an argument. */
 static const char *const *reorder(const struct urfave_call *call, const char *const *args,
                                   size_t count, size_t *count_out)
 {
@@ -417,7 +417,7 @@ static int run_command(const struct urfave_call *parent, const struct urfave_com
     enum err err = goflag_parse(call.set, (int)count, ordered, &why);
     err = err == ERR_OK ? check_names(&call, &why) : err;
     if (err != ERR_OK) {
-        say(parent, "Incorrect Usage: ", why.text, "\n\n");
+        print_message(parent, "Incorrect Usage: ", why.text, "\n\n");
         show_command_help(parent, command);
         code = fail(parent, 1, why.text);
     } else if (urfave_bool(&call, "help")) {
@@ -447,7 +447,7 @@ static int run_group(const struct urfave_call *parent, const struct urfave_comma
     int code = 0;
     call_init(&call, NULL, 0);
     if (goflag_parse(call.set, (int)count, args, &why) != ERR_OK) {
-        say(parent, "Incorrect Usage. ", why.text, "\n\n");
+        print_message(parent, "Incorrect Usage. ", why.text, "\n\n");
         show_group_help(&call, group);
         code = fail(parent, 1, why.text);
     } else if (urfave_bool(&call, "help")) {
@@ -472,12 +472,12 @@ static int run_program(struct urfave_call *call, const char *const *args, size_t
     struct errbuf twice;
     enum err err = goflag_parse(call->set, (int)count, args, &why);
     if (check_names(call, &twice) != ERR_OK) {
-        say(call, "", twice.text, "\n");
+        print_message(call, "", twice.text, "\n");
         show_program_help(call, NULL);
         return fail(call, 1, twice.text);
     }
     if (err != ERR_OK) {
-        say(call, "Incorrect Usage. ", why.text, "\n\n");
+        print_message(call, "Incorrect Usage. ", why.text, "\n\n");
         show_program_help(call, NULL);
         return fail(call, 1, why.text);
     }
@@ -486,7 +486,7 @@ static int run_program(struct urfave_call *call, const char *const *args, size_t
         return 0;
     }
     if (urfave_bool(call, "version")) {
-        say(call, program->version_text, "", "");
+        print_message(call, program->version_text, "", "");
         return 0;
     }
     size_t narg = urfave_narg(call);

@@ -1,9 +1,7 @@
-/* Command lines with the rules and the words of urfave/cli 1.22, which etcdctl has for the v2 API.
+/* A command-line parser with the rules and messages of urfave/cli 1.22, which upstream etcdctl uses for the v2 API.
  *
- * Flags are Go's (base/goflag). Those of the program stand before the command; those of a command
- * may stand anywhere behind its name. There is one level of commands below a command at most.
- *
- * It is no place for what commands do: a command's run() gets the parsed flags and does it.
+ * Flags have Go's syntax (base/goflag). The program's flags precede the command; a command's flags may be anywhere
+ * after its name. A command has at most one level of subcommands. Its run() gets the parsed flags and does the work.
  *
  * Ownership: tables and arguments are borrowed during urfave_run(); what the functions below return
  *            lives until the command's run() returns.
@@ -24,8 +22,8 @@ enum urfave_kind {
 struct urfave_flag {
     const char *names; /* "recursive, r" */
     enum urfave_kind kind;
-    const char *initial; /* as it would be typed; NULL: false, 0, "" */
-    const char *usage;   /* a `word` in it stands for the value in help */
+    const char *initial; /* the default, as it would be typed; NULL: false, 0 or "" */
+    const char *usage;   /* a `word` in backquotes becomes the value's placeholder in help */
 };
 
 struct urfave_call;
@@ -38,7 +36,7 @@ struct urfave_command {
     const char *description; /* or NULL */
     const struct urfave_flag *flags;
     size_t flag_count;
-    const struct urfave_command *children; /* then it has no flags and no run() */
+    const struct urfave_command *children; /* a command with children has no flags and no run() */
     size_t child_count;
     /* run() ignores the arguments after the first `args_used`, as upstream does; they get a warning. */
     bool ignores_surplus;
@@ -57,23 +55,23 @@ struct urfave_program {
     size_t command_count;
     void (*print)(void *ctx, struct slice text);
     void (*print_error)(void *ctx, struct slice text);
-    void *ctx; /* of both, and of the commands */
+    void *ctx; /* for print(), print_error() and the commands */
 };
 
-/* `args` without the program's name, up to NULL. Returns the exit code. */
+/* Parses and runs a command line. `args` excludes the program's name, and is NULL-terminated. Returns the exit code. */
 int urfave_run(const struct urfave_program *program, const char *const *args, size_t count);
 
 const struct urfave_program *urfave_program(const struct urfave_call *call);
 size_t urfave_narg(const struct urfave_call *call);
 const char *urfave_arg(const struct urfave_call *call, size_t index);
 
-/* The command's flags, by any of their names; they must be defined with that kind. */
+/* Return the value of a command's flag, by any of its names. The flag must be defined with that kind. */
 bool urfave_bool(const struct urfave_call *call, const char *name);
 int64_t urfave_int(const struct urfave_call *call, const char *name); /* also durations */
 const char *urfave_str(const struct urfave_call *call, const char *name);
 const char *const *urfave_strs(const struct urfave_call *call, const char *name, size_t *count_out);
 
-/* The program's flags. */
+/* Return the value of a flag of the program. */
 bool urfave_global_bool(const struct urfave_call *call, const char *name);
 int64_t urfave_global_int(const struct urfave_call *call, const char *name);
 const char *urfave_global_str(const struct urfave_call *call, const char *name);

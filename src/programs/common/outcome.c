@@ -178,8 +178,8 @@ static int confirm_deletes(struct ctl *ctl, uint64_t deletes)
                                     deletes == 1 ? "" : "s");
     ctl__flush(ctl);
     bool is_asked =
-        ctl->terminal->ask != NULL &&
-        ctl->terminal->ask(arena_printf(&ctl->arena, "Delete %s? [y/N] ", keys), &answer);
+        ctl->terminal->prompt != NULL &&
+        ctl->terminal->prompt(arena_printf(&ctl->arena, "Delete %s? [y/N] ", keys), &answer);
     bool is_confirmed =
         strcasecmp(buf_cstr(&answer), "y") == 0 || strcasecmp(buf_cstr(&answer), "yes") == 0;
     buf_fini(&answer);

@@ -342,8 +342,8 @@ static int confirm(struct plan *plan)
         return CTL_OK;
     }
     ctl__flush(ctl);
-    bool has_terminal =
-        ctl->terminal->ask != NULL && ctl->terminal->ask("Recover the cluster? [y/N] ", &reply);
+    bool has_terminal = ctl->terminal->prompt != NULL &&
+                        ctl->terminal->prompt("Recover the cluster? [y/N] ", &reply);
     bool is_confirmed =
         strcasecmp(buf_cstr(&reply), "y") == 0 || strcasecmp(buf_cstr(&reply), "yes") == 0;
     buf_fini(&reply);
