@@ -1,6 +1,6 @@
 /* The server's configuration: command line, environment or file in, one checked struct out.
  *
- * Flags, defaults, precedence, messages and exit statuses match etcd 3.6. A setting that has no effect here gets a
+ * Flags, defaults, precedence, messages and exit statuses match upstream. A setting that has no effect here gets a
  * warning.
  *
  *   int main(int argc, char **argv, char **environ)
