@@ -333,12 +333,13 @@ static FALLIBLE read_source(struct env *env, const struct config *config, struct
     struct file_info source;
     TRY(check_source(env->disk, config, &source, why));
     if (source.is_dir) {
-        const struct restore_point_wish wish = {.use = RESTORE_POINT_RESTORE,
-                                                .directory = path,
-                                                .timeline = config->restore_timeline,
-                                                .revision = (int64_t)config->restore_to_revision,
-                                                .time = config->restore_to_time,
-                                                .needs_users = !config->restore_accept_older_users};
+        const struct restore_point_request wish = {.use = RESTORE_POINT_RESTORE,
+                                                   .directory = path,
+                                                   .timeline = config->restore_timeline,
+                                                   .revision = (int64_t)config->restore_to_revision,
+                                                   .time = config->restore_to_time,
+                                                   .needs_users =
+                                                       !config->restore_accept_older_users};
         return restore_point_check(env, &wish, why);
     }
     if (posix_is_stream(path)) {

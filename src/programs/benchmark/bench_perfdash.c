@@ -1,7 +1,7 @@
-/* --report-perfdash: a report as a file for perfdash, the dashboard of Kubernetes' performance tests.
+/* --report-perfdash writes a report as a file for perfdash, the dashboard of Kubernetes' performance tests.
  *
- * Source: etcd 3.7 pkg/report: latencies in milliseconds, the folder of the variable ARTIFACTS or
- *         "_artifacts", and a name with the command and the time. */
+ * It follows pkg/report of etcd 3.7: latencies are in milliseconds, the directory is $ARTIFACTS or "_artifacts", and
+ * the file name contains the command and the time. */
 #include "base/text/gotime.h"
 #include "cli/environment.h"
 #include "cli/staged_file.h"
@@ -10,7 +10,7 @@
 
 #include <math.h>
 
-/* The percentile in milliseconds with four decimals; 0 when there are too few results for it. */
+/* Returns a percentile in milliseconds, rounded to four decimals, or 0 if there are too few results. */
 static double percentile(const struct bench_stats *stats, double wanted)
 {
     for (size_t i = 0; i < BENCH_PERCENTILES; i++) {
@@ -40,30 +40,30 @@ static void append_report(const struct bench_stats *stats, const char *operation
 void bench__write_perfdash(struct bench *bench, const struct bench_report *report, const char *part)
 {
     struct disk *disk = bench->env->disk;
-    const char *folder = environment_get(bench->environment, "ARTIFACTS");
+    const char *directory = environment_get(bench->environment, "ARTIFACTS");
     struct buf time = {0};
     struct buf text = {0};
-    struct buf said = {0};
+    struct buf message = {0};
     struct errbuf why = {{0}};
     if (!bench->has_perfdash) {
         return;
     }
-    folder = folder[0] == 0 ? "_artifacts" : folder;
+    directory = directory[0] == 0 ? "_artifacts" : directory;
     const char *operation =
         arena_printf(&bench->arena, "%s%s%s", bench->command, part[0] == 0 ? "" : "-", part);
     int64_t seconds = env_now_wall(bench->env) / (int64_t)NS_PER_SEC;
     go_format_time(seconds * (int64_t)NS_PER_SEC, &time);
-    const char *path = arena_printf(&bench->arena, "%s/EtcdAPI_benchmark_%s_%s.json", folder,
+    const char *path = arena_printf(&bench->arena, "%s/EtcdAPI_benchmark_%s_%s.json", directory,
                                     operation, buf_cstr(&time));
     append_report(bench_report_stats(report), operation, &text);
-    if (disk_mkdir_all(disk, folder, 0755, &why) != ERR_OK ||
+    if (disk_mkdir_all(disk, directory, 0755, &why) != ERR_OK ||
         staged_file_write(bench->env, path, buf_slice(&text), STAGED_REPLACE, &why) != ERR_OK) {
         bench__fail(bench, "cannot write the perfdash report: %s", why.text);
     } else {
-        buf_printf(&said, "Successfully created a JSON perf report at %s\n", path);
-        bench__print(bench, TERMINAL_STDOUT, buf_slice(&said));
+        buf_printf(&message, "Successfully created a JSON perf report at %s\n", path);
+        bench__print(bench, TERMINAL_STDOUT, buf_slice(&message));
     }
     buf_fini(&time);
     buf_fini(&text);
-    buf_fini(&said);
+    buf_fini(&message);
 }

@@ -8,20 +8,21 @@
 #include <stdlib.h>
 
 #define READ_LEN ((size_t)65536)
-/* Longest line: etcd cuts what it says about a request after a kilobyte, but not each name in it. */
+/* Longer lines are skipped. etcd truncates the description of a request after a kilobyte, but not each name in it. */
 #define LINE_LEN_MAX ((size_t)4 << 20)
 
-/* The times of changes and of lines come from the clocks of different hosts, and a line waits for the response. */
+/* Tolerance between the time of a change and that of its line. They come from the clocks of different hosts, and the
+ * line is written only with the response. */
 #define SKEW_MS 60000
 #define FAR_MS (INT64_MAX / 2)
 
 struct audit_change {
     int64_t revision;
-    bool is_put; /* for one of its keys */
+    bool is_put; /* the type of one change in the revision */
     int64_t ms;  /* 0: unknown; all lines then have the distance 0 */
     int64_t precision_ms;
-    char *who;           /* of the closest line; NULL: there is none */
-    int64_t distance_ms; /* of that line */
+    char *who;           /* author of the closest line, or NULL */
+    int64_t distance_ms; /* time between the change and the closest line */
     int64_t rival_ms;    /* the distance of the closest line with another author */
 };
 
@@ -56,7 +57,8 @@ static int by_revision(const void *a, const void *b)
     return THREE_WAY(left, right);
 }
 
-/* What was there at the last compaction comes by key, so revisions may be out of order, and there twice. */
+/* Sorts the changes and removes duplicates. Changes that survived the last compaction arrive in key order, so their
+ * revisions may be unordered and repeated. */
 static void sort(struct audit_log *log)
 {
     size_t kept = 0;
@@ -88,13 +90,13 @@ const char *audit_log_who(const struct audit_log *log, int64_t revision)
 
 /* ---- lines ----------------------------------------------------------------------------------- */
 
-/* A file on its way through. */
+/* The state of reading one file. */
 struct reading {
     struct audit_log *log;
-    const char *cluster_id;                /* that of `log`, as lines have it */
-    struct buf text;                       /* the beginning of a line */
+    const char *cluster_id;                /* log->cluster_id in hexadecimal */
+    struct buf text;                       /* input that is not parsed yet */
     bool is_too_long;                      /* the rest of the line is skipped */
-    struct buf time, method, user, client; /* of the line */
+    struct buf time, method, user, client; /* fields of the current line */
 };
 
 static void keep(struct buf *out, struct slice text)
@@ -103,7 +105,7 @@ static void keep(struct buf *out, struct slice text)
     buf_append_slice(out, text);
 }
 
-/* "10.0.0.9:33312", "[::1]:33312": the port says nothing. */
+/* Removes the port from an address such as "10.0.0.9:33312" or "[::1]:33312". */
 static struct slice host_of(struct slice client)
 {
     const uint8_t *colon = client.len == 0 ? NULL : memrchr(client.data, ':', client.len);
@@ -130,8 +132,10 @@ static bool can_make(struct slice method, const struct audit_change *change)
                : !slice_eq_str(method, "Put");
 }
 
-/* A change without a time may precede a restore, and so belong to a cluster with another ID. */
-static void note(struct reading *reading, int64_t revision, bool is_foreign)
+/* Records the current line's author for `revision`, if the line is the closest so far. A line of another cluster
+ * (`is_foreign`) counts only for a change without a time, which may precede a restore and so have another cluster
+ * ID. */
+static void record_author(struct reading *reading, int64_t revision, bool is_foreign)
 {
     bool is_expiry = slice_eq_str(buf_slice(&reading->method), "LeaseExpired");
     struct audit_log *log = reading->log;
@@ -160,8 +164,7 @@ static void note(struct reading *reading, int64_t revision, bool is_foreign)
 
 static void take_line(struct reading *reading, struct slice line)
 {
-    static const char needle[] =
-        "\"revision\":"; /* most lines may lack it, and need no closer look */
+    static const char needle[] = "\"revision\":"; /* a cheap filter before parsing */
     struct json_reader reader;
     struct slice name;
     int64_t revision = 0;
@@ -194,12 +197,12 @@ static void take_line(struct reading *reading, struct slice line)
         }
     }
     if (json_reader_finish(&reader, NULL) == ERR_OK) {
-        note(reading, revision, is_foreign);
+        record_author(reading, revision, is_foreign);
     }
     json_reader_fini(&reader);
 }
 
-/* Takes the whole lines of what is there. */
+/* Parses and consumes the complete lines in reading->text. */
 static void take_lines(struct reading *reading)
 {
     struct slice rest = buf_slice(&reading->text);
@@ -221,7 +224,7 @@ static void take_lines(struct reading *reading)
 
 /* ---- files ----------------------------------------------------------------------------------- */
 
-/* *is_whole_out: the file may end here. */
+/* Decompresses a piece and parses its lines. *is_whole_out is true if the gzip stream is complete so far. */
 static FALLIBLE unzip(struct reading *reading, struct gzip_reader *gzip, struct slice piece,
                       bool *is_whole_out)
 {
@@ -263,7 +266,7 @@ static FALLIBLE read_file(struct reading *reading, struct file *file, struct err
     if (err == ERR_OK && !is_whole) {
         err = errf(why, ERR_CORRUPT, "%s: the file is corrupt or truncated", file->path);
     }
-    take_line(reading, buf_slice(&reading->text)); /* without an end */
+    take_line(reading, buf_slice(&reading->text)); /* a last line without a newline */
     gzip_reader_free(&gzip);
     mem_free(piece);
     return err;

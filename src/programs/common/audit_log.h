@@ -1,36 +1,38 @@
-/* Who has made which revision, out of files that `etcd --audit-log` writes (api/audit.h).
+/* Finds the author of each revision in the files that `etcd --audit-log` writes (api/audit.h).
  *
- * Say which revisions matter, then read the files: those of all members, in any order, put away by rotation or
- * compressed with gzip. Memory grows with the revisions, not with the files. Lines that are no JSON object with a
- * revision are skipped. Another cluster, or a restored or forced one, can make the same revision. So a line counts only
- * if it names no other cluster, is close to the time of the change, and is clearly closer than any with another author.
+ * Register the revisions of interest with audit_log_want(), then read the files of all members, in any order. They may
+ * be rotated or compressed with gzip. Memory grows with the number of revisions, not with the size of the files. A line
+ * that is not a JSON object with a revision is skipped.
  *
- * Threads: the loop's. */
+ * Another cluster, or a restored or forced one, can produce the same revision number. So a line counts only if it names
+ * no other cluster, is close to the time of the change, and is clearly closer than any line with another author.
+ *
+ * Threads: loop thread only. */
 #ifndef CTL_AUDIT_LOG_H
 #define CTL_AUDIT_LOG_H
 
 #include "programs/common/ctl.h"
 
-struct audit_change; /* audit_log.c's */
+struct audit_change; /* private to audit_log.c */
 
-/* Zeroed is empty. */
+/* A zeroed struct is empty. */
 struct audit_log {
-    struct audit_change *changes; /* in the order of their revisions, once files are read */
+    struct audit_change *changes; /* sorted by revision, once files are read */
     size_t count;
     size_t cap;
     uint64_t
         cluster_id; /* The caller sets the ID of the cluster whose changes are wanted. 0: it is unknown. */
-    size_t columns; /* that the widest name takes */
+    size_t columns; /* display width of the longest author name */
 };
 
-/* The change was made by the time `ms`, which is late by at most `precision_ms`. 0: the time is unknown, so a line of
- * any timeline fits. */
+/* Registers a revision whose author is wanted. `ms` is the time of the change, late by at most `precision_ms`. If `ms`
+ * is 0, the time is unknown, and a line of any timeline matches. */
 void audit_log_want(struct audit_log *log, int64_t revision, bool is_put, int64_t ms,
                     int64_t precision_ms);
-/* An exit code, after the error has been printed. */
+/* Reads audit log files. Returns CTL_OK, or an exit code after printing the error. */
 int audit_log_read(struct ctl *ctl, struct audit_log *log, const char *const *paths, size_t count);
-/* The user, else the name in the client's certificate, else its address without the port. "": a lease has
- * expired. NULL: the files do not tell. */
+/* Returns the author: the user, else the name in the client's certificate, else the client's address without the port.
+ * Returns "" for a lease expiry, and NULL if the files do not identify the author. */
 const char *audit_log_who(const struct audit_log *log, int64_t revision);
 void audit_log_fini(struct audit_log *log);
 

@@ -9,12 +9,12 @@
 
 #include <inttypes.h>
 
-/* While a command reads a backup. */
+/* The state of a command that reads a backup. */
 struct backup_reading {
     struct ctl_source source;
     struct backup_read wanted;
-    struct client_options options; /* of the cluster */
-    const char *scratch;           /* the temporary folder; NULL: there is none */
+    struct client_options options; /* the cluster's, restored at the end */
+    const char *scratch;           /* the temporary directory, or NULL */
     bool is_served;
     uint64_t cluster_id;
     struct timeline times;
@@ -71,20 +71,20 @@ static FALLIBLE extract_chain(struct ctl *ctl, struct backup_folder *folder,
     return backup_extract(&replay, disk_exists(folder->disk, database), why);
 }
 
-static FALLIBLE extract_state(struct ctl *ctl, struct restore_point *moment, const char *database,
+static FALLIBLE extract_state(struct ctl *ctl, struct restore_point *point, const char *database,
                               struct errbuf *why)
 {
     struct backup_reading *reading = reading_of(ctl);
-    TRY(extract_chain(ctl, &moment->folder, &moment->chain, moment->revision, database, why));
+    TRY(extract_chain(ctl, &point->folder, &point->chain, point->revision, database, why));
     if (reading->wanted.read_users != NULL) {
-        TRY(reading->wanted.read_users(reading->wanted.users_ctx, &moment->folder,
-                                       moment->chain.snapshot, why));
+        TRY(reading->wanted.read_users(reading->wanted.users_ctx, &point->folder,
+                                       point->chain.snapshot, why));
     }
-    if (moment->ms != 0) {
-        /* The command asks for that time again. */
+    if (point->ms != 0) {
+        /* The command looks up the same time again, and must find this revision. */
         timeline_fini(&reading->times);
         add_point(reading,
-                  &(struct changefile_point){.revision = moment->revision, .ms = moment->ms});
+                  &(struct changefile_point){.revision = point->revision, .ms = point->ms});
     }
     return ERR_OK;
 }
@@ -125,9 +125,9 @@ static FALLIBLE extract_history(struct ctl *ctl, struct backup_folder *folder, c
 
 /* A timeline belongs to one cluster. Snapshots do not record its ID, and an off-site copy has no
  * status file. A corrupt file is skipped here; the extraction reports it if it is needed. */
-static uint64_t cluster_id_of(struct restore_point *moment)
+static uint64_t cluster_id_of(struct restore_point *point)
 {
-    struct backup_folder *folder = &moment->folder;
+    struct backup_folder *folder = &point->folder;
     uint64_t id = 0;
     for (size_t i = folder->count; i > 0 && id == 0; i--) {
         const struct backup_file *file = &folder->files[i - 1];
@@ -142,25 +142,25 @@ static uint64_t cluster_id_of(struct restore_point *moment)
         }
         changefile_reader_free(&reader);
     }
-    return id == 0 && moment->status.timeline == folder->timeline ? moment->status.cluster_id : id;
+    return id == 0 && point->status.timeline == folder->timeline ? point->status.cluster_id : id;
 }
 
 static FALLIBLE make_database(struct ctl *ctl, const char *database, bool *is_outdated_out,
                               struct errbuf *why)
 {
     const struct backup_read *wanted = &reading_of(ctl)->wanted;
-    const struct restore_point_wish wish = {.use = wanted->origin != NULL ? RESTORE_POINT_UNDO
-                                                                          : RESTORE_POINT_READ,
-                                            .directory = pflag_str(wanted->flags, "backup"),
-                                            .timeline = pflag_str(wanted->flags, "timeline"),
-                                            .revision = wanted->revision,
-                                            .time = wanted->time == NULL ? "" : wanted->time};
-    struct restore_point moment;
+    const struct restore_point_request request = {
+        .use = wanted->origin != NULL ? RESTORE_POINT_UNDO : RESTORE_POINT_READ,
+        .directory = pflag_str(wanted->flags, "backup"),
+        .timeline = pflag_str(wanted->flags, "timeline"),
+        .revision = wanted->revision,
+        .time = wanted->time == NULL ? "" : wanted->time};
+    struct restore_point point;
     enum err err;
     *is_outdated_out = false;
-    TRY(restore_point_open(ctl, &wish, &moment, why));
-    if (wanted->with_history && wish.timeline[0] == '\0' && wish.revision == 0 &&
-        wish.time[0] == '\0' && moment.folder.count < moment.folder.all_count) {
+    TRY(restore_point_open(ctl, &request, &point, why));
+    if (wanted->with_history && request.timeline[0] == '\0' && request.revision == 0 &&
+        request.time[0] == '\0' && point.folder.count < point.folder.all_count) {
         buf_append_str(&ctl->err, "This is the newest timeline. `etcdctl backup list` shows older "
                                   "ones for --timeline.\n");
     }
@@ -168,17 +168,17 @@ static FALLIBLE make_database(struct ctl *ctl, const char *database, bool *is_ou
         (void)!disk_unlink(ctl->env->disk, database, NULL); /* left by the previous attempt */
         timeline_fini(&reading_of(ctl)->times);
         buf_reset(&reading_of(ctl)->gaps);
-        err = wanted->with_history ? extract_history(ctl, &moment.folder, database, why)
-                                   : extract_state(ctl, &moment, database, why);
-    } while (err != ERR_OK && restore_point_avoid_unreadable(ctl, &moment, why));
-    reading_of(ctl)->cluster_id = err == ERR_OK ? cluster_id_of(&moment) : 0;
+        err = wanted->with_history ? extract_history(ctl, &point.folder, database, why)
+                                   : extract_state(ctl, &point, database, why);
+    } while (err != ERR_OK && restore_point_avoid_unreadable(ctl, &point, why));
+    reading_of(ctl)->cluster_id = err == ERR_OK ? cluster_id_of(&point) : 0;
     if (err == ERR_OK && wanted->origin != NULL) {
         wanted->origin->cluster_id = reading_of(ctl)->cluster_id;
-        wanted->origin->timeline = moment.folder.timeline;
-        wanted->origin->is_past_end = moment.is_past_end;
+        wanted->origin->timeline = point.folder.timeline;
+        wanted->origin->is_past_end = point.is_past_end;
     }
-    *is_outdated_out = restore_point_is_outdated(&moment, err);
-    restore_point_fini(&moment);
+    *is_outdated_out = restore_point_is_outdated(&point, err);
+    restore_point_fini(&point);
     return err;
 }
 
@@ -227,7 +227,8 @@ static FALLIBLE serve(struct ctl *ctl, const char *socket, struct errbuf *why)
     return terminal->serve(terminal->ctx, ctl->env, ctl->loop, data_dir, socket, why);
 }
 
-/* The cluster's users, certificates and limits of time mean nothing here. */
+/* Points the client options at the temporary member. The cluster's credentials, certificates and timeouts do not apply
+ * to it. */
 static void connect_to(struct ctl *ctl, const char *socket)
 {
     const char **endpoints = arena_alloc(&ctl->arena, sizeof(*endpoints));

@@ -14,7 +14,7 @@ struct changes_wait {
 static bool changes_on_change(void *ctx, const Mvccpb__Event *event)
 {
     const struct changes *changes = ((struct changes_wait *)ctx)->changes;
-    return changes->tell(changes->ctx, event);
+    return changes->on_event(changes->ctx, event);
 }
 
 static void changes_on_end(void *ctx, const char *error)

@@ -1,7 +1,7 @@
 /* Reads the retained changes of a key or a prefix, in the order of programs/undo/change_feed.h, and waits
  * until they are complete.
  *
- * Threads: the loop's.
+ * Threads: loop thread only.
  * Failure: an exit code, after the error has been printed. */
 #ifndef CTL_CHANGES_H
 #define CTL_CHANGES_H
@@ -16,7 +16,7 @@ struct changes {
     int64_t until;  /* the last revision to read; 0: the latest */
     bool with_prev; /* Events have prev_kv where it is retained. */
     /* Borrows the event until it returns. Returning false ends the read. */
-    bool (*tell)(void *ctx, const Mvccpb__Event *event);
+    bool (*on_event)(void *ctx, const Mvccpb__Event *event);
     void *ctx;
     /* Out: a compaction at this revision has removed changes from `since` on; 0: none has. */
     int64_t compacted;

@@ -13,7 +13,7 @@ bool ctl__member_list(struct ctl *ctl, struct client *client, bool is_serializab
     return is_ok;
 }
 
-/* What --endpoints says, or with --cluster what the members advertise. */
+/* Lists the endpoints of --endpoints or, with --cluster, the client URLs that the members advertise. */
 static int list_endpoints(struct ctl *ctl, const struct command_call *call, const char *const **out,
                           size_t *count_out)
 {
@@ -25,7 +25,8 @@ static int list_endpoints(struct ctl *ctl, const struct command_call *call, cons
     int code = ctl__connect(ctl);
     struct ctl_rpc rpc;
     if (code != CTL_OK) {
-        return CTL_ERROR; /* Compatibility: with --cluster, a failed login is no CTL_BAD_CONNECTION. */
+        /* Compatibility: with --cluster, a failed login is not CTL_BAD_CONNECTION. */
+        return CTL_ERROR;
     }
     if (!ctl__member_list(ctl, ctl->client, false, &rpc)) {
         return ctl__fail(ctl, CTL_ERROR,
@@ -52,7 +53,7 @@ int ctl__endpoints(struct ctl *ctl, const struct command_call *call, const char 
 {
     int code = ctl__setup(ctl, call);
     if (code == CTL_OK && pflag_narg(call->flags) > 0) {
-        /* Compatibility: arguments are ignored, as by etcdctl, but not silently. */
+        /* Compatibility: arguments are ignored, as in upstream etcdctl, but not silently. */
         buf_printf(&ctl->err, "Warning: \"%s\" is ignored: use --endpoints to select the members\n",
                    pflag_arg(call->flags, 0));
         ctl__flush(ctl);
@@ -60,7 +61,7 @@ int ctl__endpoints(struct ctl *ctl, const struct command_call *call, const char 
     return code == CTL_OK ? list_endpoints(ctl, call, endpoints, count) : code;
 }
 
-/* Whether a login failed because of the member, not because of the user name or the password. */
+/* Returns true if a login failed because of the member, not because of the user name or the password. */
 static bool is_unserved(uint32_t status)
 {
     return status == GRPC_UNAVAILABLE || status == GRPC_DEADLINE_EXCEEDED ||
@@ -86,10 +87,10 @@ int ctl__ask(struct ctl *ctl, const char *endpoint, struct ctl_rpc *rpc)
         rpc->deadline = ctl__deadline(ctl);
         ctl__call(ctl, client, rpc);
     } else if (is_unserved(status) || strstr(error, "not supported for learner") != NULL) {
-        rpc->error = error; /* the other endpoints are still asked */
+        rpc->error = error; /* the caller continues with the other endpoints */
         rpc->is_login_error = true;
     } else {
-        code = ctl__fail(ctl, CTL_BAD_CONNECTION, "%s", error); /* a wrong password, say */
+        code = ctl__fail(ctl, CTL_BAD_CONNECTION, "%s", error); /* such as a wrong password */
     }
     client_free(&client);
     return code;

@@ -13,7 +13,7 @@ void guarded_fini(struct guarded *guarded)
     arena_fini(&guarded->arena);
 }
 
-/* The operation for a key that has to be as it was seen; `key` is in the arena. */
+/* Adds the comparison mod_revision == `seen`, and returns an empty operation to fill in. `key` must be in the arena. */
 static Etcdserverpb__RequestOp *add(struct guarded *guarded, ProtobufCBinaryData key, int64_t seen)
 {
     struct arena *arena = &guarded->arena;

@@ -1,5 +1,5 @@
-/* Most resources have a folder of their name. Some of the oldest have another one, and those of an API
- * group that was added later, as by a CustomResourceDefinition, are in the folder of their group. */
+/* Most resources are stored under their own name. Some of the oldest use a different name. Resources of later API
+ * groups, such as custom resources, are stored under the name of their group. */
 #include "programs/common/kubernetes.h"
 
 #include "programs/undo/kube_object.h"

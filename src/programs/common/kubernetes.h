@@ -1,4 +1,4 @@
-/* Kubernetes' resources by the keys of its API server, which look like /registry/pods/default/web-1.
+/* Identifies Kubernetes resources by the keys of its API server, such as /registry/pods/default/web-1.
  *
  * Threads: no shared state. */
 #ifndef CTL_KUBERNETES_H
@@ -6,10 +6,11 @@
 
 #include "base/bytes.h"
 
-/* What all keys of the key's resource begin with: "/registry/pods/". Empty: the key is of none. */
+/* Returns the prefix of all keys of the same resource, such as "/registry/pods/", or an empty slice for any other
+ * key. */
 struct slice kubernetes_prefix(struct slice key);
-/* The resource's name as kubectl takes it, of what kubernetes_prefix() returned: "pods",
- * "certificates.cert-manager.io". It comes from a key and may have any bytes. */
+/* Appends the kubectl name of the resource with this kubernetes_prefix(), such as "pods" or
+ * "certificates.cert-manager.io". The name comes from a key, so it may contain any bytes. */
 void kubernetes_name(struct slice prefix, struct buf *out);
 
 #endif

@@ -27,14 +27,15 @@ static const struct member *find_responder(const struct members *members, uint64
 }
 
 /* Returns the requests that completed between two samples of a latency histogram, or NULL. */
-static const struct answer_times *times_between(struct arena *arena, const Etcdcpb__Usage *usage,
-                                                const uint64_t *before, size_t before_count,
-                                                const uint64_t *after, size_t count)
+static const struct request_latencies *times_between(struct arena *arena,
+                                                     const Etcdcpb__Usage *usage,
+                                                     const uint64_t *before, size_t before_count,
+                                                     const uint64_t *after, size_t count)
 {
     if (count != before_count || count != usage->n_latency_bounds + 1 || count < 2) {
         return NULL;
     }
-    struct answer_times *times = ARENA_NEW(arena, struct answer_times);
+    struct request_latencies *times = ARENA_NEW(arena, struct request_latencies);
     uint64_t below = 0;
     for (size_t i = 0; i < count; i++) {
         times->count += after[i] - before[i];
@@ -127,13 +128,13 @@ static void on_checkup(void *ctx, const struct checkup_result *result)
     members->diagnosis = &result->diagnosis;
 }
 
-void members_ask(struct members *members, uint64_t timeout_ns)
+void members_start_survey(struct members *members, uint64_t timeout_ns)
 {
     const struct survey_options survey = {
         .timeout_ns = timeout_ns, .done = on_survey, .ctx = members};
     const struct checkup_options checkup = {
         .timeout_ns = timeout_ns, .wants_usage = true, .done = on_checkup, .ctx = members};
-    ASSERT(members_are_asked(members));
+    ASSERT(members_is_idle(members));
     if (!members->wants_usage) {
         members->running.survey = survey_start(monitor_surveyor(members->monitor), &survey);
     } else {
@@ -141,7 +142,7 @@ void members_ask(struct members *members, uint64_t timeout_ns)
     }
 }
 
-bool members_are_asked(const struct members *members)
+bool members_is_idle(const struct members *members)
 {
     return members->running.survey == NULL && members->running.checkup == NULL;
 }

@@ -1,7 +1,7 @@
 /* The rows of `etcdctl top` and `member list --status`: the members of the most recent survey
  * (programs/survey/survey.h), sorted by name, with their rates since the survey before.
  *
- * Threads: the loop's. */
+ * Threads: loop thread only. */
 #ifndef CTL_MEMBERS_H
 #define CTL_MEMBERS_H
 
@@ -9,8 +9,8 @@
 #include "programs/diagnosis/monitor.h"
 #include "programs/survey/usage.h"
 
-/* The requests that completed between two surveys. */
-struct answer_times {
+/* Latencies of the requests that completed between two surveys. */
+struct request_latencies {
     uint64_t count;
     uint64_t p50; /* Both are bounds of etcd_server_request_duration_seconds, in nanoseconds. */
     uint64_t p99;
@@ -20,15 +20,15 @@ struct member {
     const struct health_member *health;
     uint64_t id;
     const char *name; /* A member without a name has its peer URL, its endpoint or its ID here. */
-    double applied_per_sec; /* It is negative unless the member responded to both surveys. */
-    /* These are NULL unless the member runs etcd.c and responded to both surveys. */
+    double applied_per_sec; /* negative unless the member responded to both surveys */
+    /* The next four fields are NULL unless the member runs etcd.c and responded to both surveys. */
     const Etcdcpb__ReportResponse *report;
     const struct usage_delta *usage;
-    const struct answer_times *reads;
-    const struct answer_times *writes;
+    const struct request_latencies *reads;
+    const struct request_latencies *writes;
 };
 
-/* At most one of these is set. */
+/* One survey, which is a full checkup with `wants_usage`. At most one field is set. */
 struct members_round {
     struct survey *survey;
     struct checkup *checkup;
@@ -37,27 +37,28 @@ struct members_round {
 struct members {
     struct member *list;
     size_t count;
-    const struct survey_result *result; /* It is NULL until the first survey has finished. */
-    const struct diagnosis *diagnosis;  /* The same, and always without `wants_usage`. */
+    const struct survey_result *result; /* NULL until the first survey has finished */
+    const struct diagnosis *diagnosis;  /* NULL like `result`, and always without `wants_usage` */
     /* The remaining fields are private. */
     struct ctl *ctl;
     bool wants_usage;
     struct monitor *monitor;
-    struct arena arena; /* It holds the rates of `list`. */
+    struct arena arena; /* holds the rates of `list` */
     struct members_round shown;
     struct members_round running;
 };
 
-/* Connects and logs in, after ctl__setup(). A login that fails for lack of a leader is no error.
+/* Connects and logs in, after ctl__setup(). A login that fails for lack of a leader is not an error.
  * With `wants_usage`, each survey includes the activity and the diagnosis, over at least `window_ns`.
- * Returns CTL_OK, or an exit code after printing the error. members_close() is needed after both. */
+ * Returns CTL_OK, or an exit code after printing the error. members_close() is needed in both cases. */
 int members_open(struct members *members, struct ctl *ctl, bool wants_usage, uint64_t window_ns);
 void members_close(struct members *members);
 struct client *members_client(const struct members *members);
 
-/* Starts a survey, which replaces the rows within the timeout. No other may be in progress. */
-void members_ask(struct members *members, uint64_t timeout_ns);
-bool members_are_asked(const struct members *members);
+/* Starts a survey, which replaces the rows within the timeout. It requires members_is_idle(), which returns true if no
+ * survey is in progress. */
+void members_start_survey(struct members *members, uint64_t timeout_ns);
+bool members_is_idle(const struct members *members);
 
 /* Returns the leader if it has returned its status, and otherwise NULL. */
 const struct member *members_leader(const struct members *members);

@@ -10,7 +10,7 @@
 
 /* The JSON outcome lists at most this many bytes of notes, and of omissions. Standard error has all of them. */
 #define LISTED_BYTES_MAX ((size_t)1 << 20)
-/* A longer sentence is cut. Callers shorten the keys that they quote. */
+/* A longer message is truncated. Callers shorten the keys that they quote. */
 #define TEXT_BYTES_MAX 8192
 
 struct outcome {
@@ -19,9 +19,9 @@ struct outcome {
     struct buf notes;
     struct buf omissions;
     struct buf prose;  /* standard output, if it is diverted */
-    struct buf error;  /* the last one that was printed */
-    const char *offer; /* the command that was printed with it, or NULL */
-    const char *noun;  /* what is deleted */
+    struct buf error;  /* the last error that was printed */
+    const char *offer; /* the command suggested with it, or NULL */
+    const char *noun;  /* what a deletion removes, such as "key" */
     bool has_output;
     bool has_lines;
     bool diverts_prose;
@@ -123,10 +123,10 @@ void outcome_on_output(struct ctl *ctl)
     }
 }
 
-void outcome_on_error(struct ctl *ctl, struct slice sentence)
+void outcome_on_error(struct ctl *ctl, struct slice message)
 {
     buf_reset(&ctl->outcome->error);
-    buf_append_slice(&ctl->outcome->error, sentence);
+    buf_append_slice(&ctl->outcome->error, message);
     ctl->outcome->offer = ctl->offer;
 }
 
@@ -156,7 +156,7 @@ static bool has_bound(const struct ctl *ctl)
     return bound != NULL && bound->changed;
 }
 
-/* One command accepts all that stands in the way, so that the user is not refused twice. */
+/* Suggests one command line with all the missing flags, so that the user is not refused twice. */
 static void offer_acceptance(struct ctl *ctl, uint64_t deletes)
 {
     bool needs_bound = exceeds_bound(ctl, deletes);
@@ -173,17 +173,17 @@ static void offer_acceptance(struct ctl *ctl, uint64_t deletes)
 
 static int confirm_deletes(struct ctl *ctl, uint64_t deletes)
 {
-    struct buf answer = {0};
+    struct buf reply = {0};
     const char *keys = arena_printf(&ctl->arena, "%" PRIu64 " %s%s", deletes, ctl->outcome->noun,
                                     deletes == 1 ? "" : "s");
     ctl__flush(ctl);
-    bool is_asked =
+    bool has_prompted =
         ctl->terminal->prompt != NULL &&
-        ctl->terminal->prompt(arena_printf(&ctl->arena, "Delete %s? [y/N] ", keys), &answer);
+        ctl->terminal->prompt(arena_printf(&ctl->arena, "Delete %s? [y/N] ", keys), &reply);
     bool is_confirmed =
-        strcasecmp(buf_cstr(&answer), "y") == 0 || strcasecmp(buf_cstr(&answer), "yes") == 0;
-    buf_fini(&answer);
-    if (is_asked) {
+        strcasecmp(buf_cstr(&reply), "y") == 0 || strcasecmp(buf_cstr(&reply), "yes") == 0;
+    buf_fini(&reply);
+    if (has_prompted) {
         return is_confirmed ? CTL_OK
                             : ctl__fail(ctl, CTL_ERROR,
                                         "the deletion was not confirmed; nothing was changed");
@@ -283,7 +283,7 @@ static void print_json(struct ctl *ctl, bool has_failed, bool is_partial)
 {
     const struct outcome *outcome = ctl->outcome;
     struct buf *out = &ctl->out;
-    /* An empty list of lines is a complete result. */
+    /* With one object per line, a complete result adds no outcome line, even if the output is empty. */
     bool is_due = outcome->has_lines ? has_failed || is_partial : !outcome->has_output;
     if (!is_due && outcome->fields.len == 0) {
         return;
@@ -322,7 +322,7 @@ int outcome_end(struct ctl *ctl, int code)
         print_json(ctl, has_failed, code == CTL_PARTIAL || outcome->omissions.len > 0);
     }
     ctl__flush(ctl);
-    /* The program would exit with 1 instead, which says that nothing was changed. */
+    /* After a write error the program would exit with 1, which means that nothing was changed. */
     const struct terminal *terminal = ctl->terminal;
     if (code == CTL_OK && outcome->has_changed && terminal->has_output_failed != NULL &&
         terminal->has_output_failed(terminal->ctx)) {

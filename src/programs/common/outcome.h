@@ -1,6 +1,6 @@
 /* How a command that upstream lacks reports what it has done. Scripts read exit statuses, not warnings:
  *
- *   0            All that was asked was done, from complete data, or --accept-partial has accepted what was left out.
+ *   0            All requested work was done, from complete data, or --accept-partial has accepted what was left out.
  *   CTL_PARTIAL  The output or the change is incomplete.
  *   CTL_DRIFT    A dry run with --exit-code is complete, and has found changes.
  *   others       The command has failed, and has changed nothing.
@@ -20,7 +20,7 @@
  * "outcome" is "complete", "partial" or "failed". That line is left out after other JSON on standard output, unless the
  * command has added fields or has called outcome_follow_lines().
  *
- * Threads: the loop's. */
+ * Threads: loop thread only. */
 #ifndef CTL_OUTCOME_H
 #define CTL_OUTCOME_H
 
@@ -43,7 +43,8 @@
      "confirmation on a terminal",                                                                 \
      NULL}
 
-/* Prints something that does not make the result wrong or incomplete. The text is a sentence, and safe to print. */
+/* Prints a note, which does not make the result wrong or incomplete. The text must be a sentence that is safe to
+ * print. */
 __attribute__((format(printf, 2, 3))) void outcome_note(struct ctl *ctl, const char *format, ...);
 /* Prints what the result lacks, or why it may be wrong. The command can no longer succeed without --accept-partial. */
 __attribute__((format(printf, 2, 3))) void outcome_omit(struct ctl *ctl, const char *format, ...);
@@ -65,22 +66,22 @@ void outcome_name_deletions(struct ctl *ctl, const char *noun);
 /* From now on, a failure means a partial result. */
 void outcome_begin_changes(struct ctl *ctl);
 
-/* Returns true with -w json. The command then prints no prose on standard output. */
+/* Returns true with -w json. The command then prints no plain text on standard output. */
 bool outcome_is_json(const struct ctl *ctl);
 /* Adds a field to the JSON outcome. */
 void outcome_count(struct ctl *ctl, const char *name, uint64_t count);
-/* Begins such a field, and returns the buffer to which the caller appends its value as JSON. */
+/* Begins a field of the JSON outcome, and returns the buffer to which the caller appends its value as JSON. */
 struct buf *outcome_field(struct ctl *ctl, const char *name);
 /* Declares that the output has one JSON object per line, so that any outcome but "complete" follows as another one. */
 void outcome_follow_lines(struct ctl *ctl);
-/* Declares that the output is prose. With -w json, its lines go into the field "report" instead. */
+/* Declares that the output is plain text. With -w json, its lines go into the field "report" instead. */
 void outcome_report_prose(struct ctl *ctl);
 
-/* For ctl.c. */
+/* The remaining functions are for ctl.c. */
 struct outcome *outcome_new(void);
 void outcome_free(struct outcome **outcome);
-void outcome_on_output(struct ctl *ctl); /* may take it */
-void outcome_on_error(struct ctl *ctl, struct slice sentence);
+void outcome_on_output(struct ctl *ctl); /* may move ctl->out into the report */
+void outcome_on_error(struct ctl *ctl, struct slice message);
 /* Returns the exit status, given the command's own. Upstream's commands keep theirs, unless they have an omission. */
 int outcome_end(struct ctl *ctl, int code);
 

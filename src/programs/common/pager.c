@@ -3,8 +3,8 @@
 #include "client/client_rpc.h"
 #include "programs/common/read_source.h"
 
-/* Larger pages are asked for again with fewer keys. */
-#define ANSWER_BYTES_MAX ((size_t)32 * 1024 * 1024)
+/* A larger page is requested again with fewer keys. */
+#define RESPONSE_BYTES_MAX ((size_t)32 * 1024 * 1024)
 
 int pager_open(struct ctl *ctl, const struct command_call *call)
 {
@@ -13,9 +13,9 @@ int pager_open(struct ctl *ctl, const struct command_call *call)
         return code;
     }
     if (ctl->options.reply_max == 0) {
-        ctl->options.reply_max = ANSWER_BYTES_MAX;
+        ctl->options.reply_max = RESPONSE_BYTES_MAX;
     }
-    ctl->options.log = NULL; /* it would tell of each page that is asked for again */
+    ctl->options.log = NULL; /* the client would log each oversized page as a failure */
     return ctl__connect(ctl);
 }
 

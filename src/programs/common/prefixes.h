@@ -1,7 +1,7 @@
-/* Keys grouped by the names between their slashes, and how often each group has changed.
+/* Counts changes per key prefix.
  *
- * Keys come from outside, so the memory has a bound: up to PREFIXES_MAX groups are counted one by one,
- * the changes of further ones together. Of a long prefix the first PREFIX_BYTES_MAX bytes count.
+ * Keys are untrusted input, so memory is bounded: up to PREFIXES_MAX prefixes have their own row, and changes of
+ * further ones count only in the totals. A prefix is truncated to PREFIX_BYTES_MAX bytes.
  *
  * Threads: one at a time. */
 #ifndef CTL_PREFIXES_H
@@ -24,22 +24,21 @@ enum prefixes_order { PREFIXES_BY_CHANGES, PREFIXES_BY_BYTES, PREFIXES_BY_NAME }
 
 struct prefixes {
     struct map map;
-    struct prefix_changes *rows; /* PREFIXES_MAX */
+    struct prefix_changes *rows; /* with a capacity of PREFIXES_MAX */
     size_t count;
     uint64_t seed;
-    /* Also of groups that have no row: */
+    /* The totals include the prefixes that have no row. */
     uint64_t total;
     uint64_t total_bytes;
 };
 
-/* seed: a random one, so that nobody can choose keys with equal hashes. */
+/* `seed` must be random, so that nobody can choose keys with colliding hashes. */
 void prefixes_init(struct prefixes *prefixes, uint64_t seed);
 void prefixes_fini(struct prefixes *prefixes);
 
 /* Adds one change, with its size in bytes. */
 void prefixes_add(struct prefixes *prefixes, struct slice prefix, uint64_t bytes);
-/* Sorts the rows: the largest number first, then by name. Before the next prefixes_add() it needs a
- * prefixes_reset(). */
+/* Sorts the rows, largest first and then by name. Call prefixes_reset() before the next prefixes_add(). */
 void prefixes_sort(struct prefixes *prefixes, enum prefixes_order order);
 /* Forgets everything that was counted. */
 void prefixes_reset(struct prefixes *prefixes);

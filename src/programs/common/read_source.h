@@ -4,7 +4,7 @@
  *     code = read_source_open(ctl, call, prefix, &revision);
  *     pager_init(&pager, ctl, prefix, revision);
  *
- * Threads: the loop's.
+ * Threads: loop thread only.
  * Failure: an exit code, after the error has been printed. */
 #ifndef CTL_READ_SOURCE_H
 #define CTL_READ_SOURCE_H
@@ -31,9 +31,8 @@
         {"rev", 0, PFLAG_INT64, "0", "read the store as of this revision (0: the latest)", NULL},  \
         KV_TIMELINE_FLAG
 
-/* Checks the flags and calls pager_open(), so that ctl->client reads the cluster or the backup. Of a
- * backup it can read only the keys that begin with `prefix`. *revision_out is the revision to read,
- * or 0 for the latest. */
+/* Checks the flags and calls pager_open(), so that ctl->client reads the cluster or the backup. From a backup, it can
+ * read only the keys that begin with `prefix`. *revision_out is the revision to read, or 0 for the latest. */
 int read_source_open(struct ctl *ctl, const struct command_call *call, struct slice prefix,
                      int64_t *revision_out);
 

@@ -14,7 +14,7 @@
 
 /* ---- offers ---------------------------------------------------------------------------------- */
 
-/* The advice is the part to keep if a long path leaves no room for both. */
+/* Appends advice to the error message. If both do not fit, as with a long path, the message is truncated. */
 static void add_advice(struct errbuf *why, const char *advice)
 {
     const struct errbuf cause = *why;
@@ -76,43 +76,43 @@ static FALLIBLE refuse_to_choose(struct ctl *ctl, struct backup_folder *folder, 
 
 /* ---- the timeline ---------------------------------------------------------------------------- */
 
-static void select_latest(struct ctl *ctl, struct restore_point *moment)
+static void select_latest(struct ctl *ctl, struct restore_point *point)
 {
     char id[BACKUP_TIMELINE_LEN + 1];
     char other[BACKUP_TIMELINE_LEN + 1];
-    uint64_t highest = moment->folder.timeline;
-    backup_select_latest(&moment->folder, moment->status.timeline,
+    uint64_t highest = point->folder.timeline;
+    backup_select_latest(&point->folder, point->status.timeline,
                          env_now_wall(ctl->env) / (int64_t)NS_PER_MS);
-    if (moment->folder.timeline != highest) {
+    if (point->folder.timeline != highest) {
         outcome_note(ctl,
                      "timeline %s began while the clock was ahead. Timeline %s began after "
                      "it ended, and is treated as the newest; choose another with --timeline.",
                      backup_timeline_text(highest, other),
-                     backup_timeline_text(moment->folder.timeline, id));
+                     backup_timeline_text(point->folder.timeline, id));
     }
 }
 
-static FALLIBLE open_timeline(struct ctl *ctl, const struct restore_point_wish *wish,
+static FALLIBLE open_timeline(struct ctl *ctl, const struct restore_point_request *request,
                               struct restore_point *out, struct errbuf *why)
 {
     struct disk *disk = ctl->env->disk;
     uint64_t timeline = 0;
-    *out = (struct restore_point){.wish = wish};
-    ctl->offer = NULL; /* of an earlier attempt */
+    *out = (struct restore_point){.request = request};
+    ctl->offer = NULL; /* left by an earlier attempt */
     /* A restore needs no status file, and an off-site copy has none. */
-    (void)!backup_status_read(disk, wish->directory, &ctl->arena, &out->status, NULL);
-    enum err err = backup_folder_open(disk, wish->directory, &out->folder, why);
-    if (err == ERR_OK && wish->timeline[0] != '\0' &&
-        (!backup_timeline_parse(slice_str(wish->timeline), &timeline) ||
+    (void)!backup_status_read(disk, request->directory, &ctl->arena, &out->status, NULL);
+    enum err err = backup_folder_open(disk, request->directory, &out->folder, why);
+    if (err == ERR_OK && request->timeline[0] != '\0' &&
+        (!backup_timeline_parse(slice_str(request->timeline), &timeline) ||
          !backup_folder_select(&out->folder, timeline))) {
         err = errf(why, ERR_INVALID,
                    "%s has no timeline \"%s\"; `etcdctl backup list` shows the valid values for "
                    "--timeline",
-                   wish->directory, wish->timeline);
+                   request->directory, request->timeline);
     }
     if (err != ERR_OK) {
         restore_point_fini(out);
-    } else if (wish->timeline[0] == '\0') {
+    } else if (request->timeline[0] == '\0') {
         select_latest(ctl, out);
     }
     return err;
@@ -198,16 +198,16 @@ void restore_point_warn_of_lineage(struct ctl *ctl, struct backup_folder *folder
 }
 
 /* Hosts that have lost their disks bootstrap an empty cluster, and the backup service follows it. */
-static FALLIBLE check_lineage(struct ctl *ctl, struct restore_point *moment, struct errbuf *why)
+static FALLIBLE check_lineage(struct ctl *ctl, struct restore_point *point, struct errbuf *why)
 {
-    struct backup_folder *folder = &moment->folder;
+    struct backup_folder *folder = &point->folder;
     char id[BACKUP_TIMELINE_LEN + 1];
     uint64_t origin = 0;
-    if (moment->wish->use != RESTORE_POINT_RESTORE || moment->wish->timeline[0] != '\0' ||
+    if (point->request->use != RESTORE_POINT_RESTORE || point->request->timeline[0] != '\0' ||
         !backup_lineage_is_broken(folder, &origin)) {
         return ERR_OK;
     }
-    /* A running service may have merged the file that proves the descent. The caller then starts again. */
+    /* A running service may have merged the file that proves the lineage. The caller then starts again. */
     if (backup_folder_is_outdated(folder)) {
         return errf(why, ERR_NOT_FOUND, "%s: files were deleted while they were read",
                     folder->path);
@@ -224,28 +224,28 @@ static FALLIBLE check_lineage(struct ctl *ctl, struct restore_point *moment, str
 
 /* Offers the last revision up to `wanted` that the selected timeline can restore, or else its first one.
  * It always returns an error, normally `err`. */
-static enum err offer_nearest(struct ctl *ctl, struct restore_point *moment, int64_t wanted,
+static enum err offer_nearest(struct ctl *ctl, struct restore_point *point, int64_t wanted,
                               enum err err, struct errbuf *why)
 {
     struct backup_span span;
     struct backup_span next;
     /* The offer names the timeline, so it would also accept an unrelated one. */
-    TRY(check_lineage(ctl, moment, why));
-    if (!backup_span_behind(&moment->folder, -1, &span)) {
+    TRY(check_lineage(ctl, point, why));
+    if (!backup_span_behind(&point->folder, -1, &span)) {
         return err;
     }
-    while (backup_span_behind(&moment->folder, span.last, &next) && next.first->last <= wanted) {
+    while (backup_span_behind(&point->folder, span.last, &next) && next.first->last <= wanted) {
         span = next;
     }
     int64_t nearest = wanted < span.first->last ? span.first->last : MIN(wanted, span.last);
     const char *flags =
-        restore_point_offer(ctl, moment->wish->use, moment->folder.timeline, nearest);
+        restore_point_offer(ctl, point->request->use, point->folder.timeline, nearest);
     add_advice(why, arena_printf(&ctl->arena, "for the nearest state, use %s%s", flags,
-                                 moment->ms != 0 ? " instead of the time" : ""));
+                                 point->ms != 0 ? " instead of the time" : ""));
     return err;
 }
 
-static FALLIBLE refuse_time(struct ctl *ctl, struct restore_point *moment,
+static FALLIBLE refuse_time(struct ctl *ctl, struct restore_point *point,
                             const struct backup_moment *found, struct errbuf *why)
 {
     struct buf text = {0};
@@ -260,40 +260,40 @@ static FALLIBLE refuse_time(struct ctl *ctl, struct restore_point *moment,
     errf(why, ERR_INVALID, "the backup has no data for the requested time, which is %s",
          buf_cstr(&text));
     buf_fini(&text);
-    return offer_nearest(ctl, moment, found->point.revision, ERR_INVALID, why);
+    return offer_nearest(ctl, point, found->point.revision, ERR_INVALID, why);
 }
 
-static FALLIBLE look_up_time(struct ctl *ctl, struct restore_point *moment,
+static FALLIBLE look_up_time(struct ctl *ctl, struct restore_point *point,
                              struct backup_moment *out, struct errbuf *why)
 {
-    struct backup_folder *folder = &moment->folder;
-    bool is_any_timeline = moment->wish->timeline[0] == '\0';
-    enum err err = backup_moment_at(folder, moment->ms, is_any_timeline, out, why);
+    struct backup_folder *folder = &point->folder;
+    bool is_any_timeline = point->request->timeline[0] == '\0';
+    enum err err = backup_moment_at(folder, point->ms, is_any_timeline, out, why);
     if (err == ERR_OK || err == ERR_INVALID) {
         return err;
     }
     if (folder->unreadable != NULL) {
-        return offer_nearest(ctl, moment, folder->unreadable->after, err, why);
+        return offer_nearest(ctl, point, folder->unreadable->after, err, why);
     }
     if (is_any_timeline) {
         backup_folder_select_first(folder);
     }
-    return offer_nearest(ctl, moment, 0, err, why);
+    return offer_nearest(ctl, point, 0, err, why);
 }
 
-static FALLIBLE find_time(struct ctl *ctl, const struct restore_point_wish *wish,
+static FALLIBLE find_time(struct ctl *ctl, const struct restore_point_request *request,
                           struct restore_point *out, struct errbuf *why)
 {
     char id[BACKUP_TIMELINE_LEN + 1];
     struct backup_moment found = {0};
     uint64_t expected = out->folder.timeline;
     int64_t now = env_now_wall(ctl->env) / (int64_t)NS_PER_MS;
-    TRY(time_text_parse(slice_str(wish->time), now, &out->ms, why));
+    TRY(time_text_parse(slice_str(request->time), now, &out->ms, why));
     /* The time in a file's name is truncated to a second, and its revision is exact. */
-    const char *slash = strrchr(wish->time, '/');
+    const char *slash = strrchr(request->time, '/');
     struct backup_file file;
-    if (backup_file_parse(slash == NULL ? wish->time : slash + 1, &file) &&
-        (wish->timeline[0] == '\0' || file.timeline == expected)) {
+    if (backup_file_parse(slash == NULL ? request->time : slash + 1, &file) &&
+        (request->timeline[0] == '\0' || file.timeline == expected)) {
         if (backup_folder_select(&out->folder, file.timeline)) {
             out->revision = file.last;
             return ERR_OK;
@@ -314,7 +314,7 @@ static FALLIBLE find_time(struct ctl *ctl, const struct restore_point_wish *wish
     bool is_covered = (found.next_ms != 0 && !found.is_uncertain) ||
                       out->ms / PRECISION_MS == found.point.ms / PRECISION_MS;
     out->is_past_end = !is_covered && found.next_ms == 0;
-    if (!is_covered && !(out->is_past_end && wish->use == RESTORE_POINT_UNDO)) {
+    if (!is_covered && !(out->is_past_end && request->use == RESTORE_POINT_UNDO)) {
         return refuse_time(ctl, out, &found, why);
     }
     if (found.timeline != expected) {
@@ -325,52 +325,53 @@ static FALLIBLE find_time(struct ctl *ctl, const struct restore_point_wish *wish
     return ERR_OK;
 }
 
-static FALLIBLE find_chain(struct restore_point *moment, struct errbuf *why)
+static FALLIBLE find_chain(struct restore_point *point, struct errbuf *why)
 {
-    TRY(backup_chain_to(&moment->folder, moment->revision, &moment->chain, why));
-    if (moment->ms != 0) {
-        backup_chain_prefer_before(&moment->folder, moment->revision, moment->ms, &moment->chain);
+    TRY(backup_chain_to(&point->folder, point->revision, &point->chain, why));
+    if (point->ms != 0) {
+        backup_chain_prefer_before(&point->folder, point->revision, point->ms, &point->chain);
     }
     return ERR_OK;
 }
 
-/* `recorded` is the last revision of the timeline. The service reports a file only after it has stored it. */
-static FALLIBLE check_is_newest(struct ctl *ctl, struct restore_point *moment, int64_t recorded,
+/* Fails unless the selected state is really the newest one. `recorded` is the last revision that the timeline should
+ * have; the service reports a file only after it has stored it. */
+static FALLIBLE check_is_newest(struct ctl *ctl, struct restore_point *point, int64_t recorded,
                                 struct errbuf *why)
 {
     char id[BACKUP_TIMELINE_LEN + 1];
-    const struct backup_status *status = &moment->status;
-    if (recorded > moment->revision) {
+    const struct backup_status *status = &point->status;
+    if (recorded > point->revision) {
         errf(why, ERR_INVALID, "%s: the files of revisions %" PRId64 " to %" PRId64 " are missing",
-             moment->folder.path, moment->revision + 1, recorded);
-    } else if (moment->wish->timeline[0] != '\0' || status->timeline == moment->folder.timeline) {
+             point->folder.path, point->revision + 1, recorded);
+    } else if (point->request->timeline[0] != '\0' || status->timeline == point->folder.timeline) {
         return ERR_OK;
-    } else if (status->timeline > moment->folder.timeline &&
-               backup_end_of_status(status).last > 0) {
+    } else if (status->timeline > point->folder.timeline && backup_end_of_status(status).last > 0) {
         errf(why, ERR_INVALID, "%s: the files of the newest timeline, %s, are missing",
-             moment->folder.path, backup_timeline_text(status->timeline, id));
+             point->folder.path, backup_timeline_text(status->timeline, id));
     } else {
-        return check_is_latest(ctl, &moment->folder, why);
+        return check_is_latest(ctl, &point->folder, why);
     }
-    return offer_nearest(ctl, moment, moment->revision, ERR_INVALID, why);
+    return offer_nearest(ctl, point, point->revision, ERR_INVALID, why);
 }
 
-/* Only a snapshot shows whether it has changed users or roles, so any that is lost may have. */
-static bool lacks_users(const struct restore_point *moment, struct changefile_point lost)
+/* Returns true if the restore needs users and would skip the `lost` snapshot. Only snapshots record users and roles, so
+ * any lost one may have changed them. */
+static bool lacks_users(const struct restore_point *point, struct changefile_point lost)
 {
-    return moment->wish->needs_users &&
-           backup_chain_skips(&moment->chain, moment->revision, moment->ms, lost);
+    return point->request->needs_users &&
+           backup_chain_skips(&point->chain, point->revision, point->ms, lost);
 }
 
-static FALLIBLE find(struct ctl *ctl, const struct restore_point_wish *wish,
+static FALLIBLE find(struct ctl *ctl, const struct restore_point_request *request,
                      struct restore_point *out, struct errbuf *why)
 {
-    bool is_any_timeline = wish->timeline[0] == '\0';
-    out->revision = wish->revision == 0 ? INT64_MAX : wish->revision;
-    if (wish->time[0] != '\0') {
-        TRY(find_time(ctl, wish, out, why));
-    } else if (wish->revision != 0 && is_any_timeline) {
-        TRY(select_by_revision(ctl, &out->folder, wish->revision, why));
+    bool is_any_timeline = request->timeline[0] == '\0';
+    out->revision = request->revision == 0 ? INT64_MAX : request->revision;
+    if (request->time[0] != '\0') {
+        TRY(find_time(ctl, request, out, why));
+    } else if (request->revision != 0 && is_any_timeline) {
+        TRY(select_by_revision(ctl, &out->folder, request->revision, why));
     }
     enum err err = find_chain(out, why);
     if (err != ERR_OK) {
@@ -391,14 +392,14 @@ static FALLIBLE find(struct ctl *ctl, const struct restore_point_wish *wish,
     return ERR_OK;
 }
 
-FALLIBLE restore_point_open(struct ctl *ctl, const struct restore_point_wish *wish,
+FALLIBLE restore_point_open(struct ctl *ctl, const struct restore_point_request *request,
                             struct restore_point *out, struct errbuf *why)
 {
     enum err err = ERR_OK;
     bool is_outdated = true;
     for (int i = 0; i < BACKUP_READ_TRIES && is_outdated; i++) {
-        TRY(open_timeline(ctl, wish, out, why));
-        err = find(ctl, wish, out, why);
+        TRY(open_timeline(ctl, request, out, why));
+        err = find(ctl, request, out, why);
         is_outdated = restore_point_is_outdated(out, err);
         if (err != ERR_OK) {
             restore_point_fini(out);
@@ -407,23 +408,23 @@ FALLIBLE restore_point_open(struct ctl *ctl, const struct restore_point_wish *wi
     return err;
 }
 
-bool restore_point_is_outdated(struct restore_point *moment, enum err err)
+bool restore_point_is_outdated(struct restore_point *point, enum err err)
 {
-    return err == ERR_NOT_FOUND && backup_folder_is_outdated(&moment->folder);
+    return err == ERR_NOT_FOUND && backup_folder_is_outdated(&point->folder);
 }
 
-void restore_point_fini(struct restore_point *moment)
+void restore_point_fini(struct restore_point *point)
 {
-    backup_folder_fini(&moment->folder);
-    backup_status_fini(&moment->status);
+    backup_folder_fini(&point->folder);
+    backup_status_fini(&point->status);
 }
 
 /* ---- corrupt files --------------------------------------------------------------------------- */
 
-bool restore_point_avoid_unreadable(struct ctl *ctl, struct restore_point *moment,
+bool restore_point_avoid_unreadable(struct ctl *ctl, struct restore_point *point,
                                     struct errbuf *why)
 {
-    struct backup_folder *folder = &moment->folder;
+    struct backup_folder *folder = &point->folder;
     if (folder->unreadable == NULL) {
         return false;
     }
@@ -431,12 +432,12 @@ bool restore_point_avoid_unreadable(struct ctl *ctl, struct restore_point *momen
     bool *drops = arena_zalloc(&folder->arena, folder->all_count * sizeof(drops[0]));
     drops[folder->unreadable - folder->all] = true;
     backup_folder_forget(folder, drops);
-    if (find_chain(moment, NULL) != ERR_OK) {
-        (void)!offer_nearest(ctl, moment, moment->revision, ERR_CORRUPT, why);
+    if (find_chain(point, NULL) != ERR_OK) {
+        (void)!offer_nearest(ctl, point, point->revision, ERR_CORRUPT, why);
         return false;
     }
     if (bad.is_snapshot && bad.timeline == folder->timeline &&
-        lacks_users(moment, (struct changefile_point){.revision = bad.last, .ms = bad.ms})) {
+        lacks_users(point, (struct changefile_point){.revision = bad.last, .ms = bad.ms})) {
         restore_point_offer_older_users(ctl, why);
         return false;
     }
@@ -448,16 +449,16 @@ bool restore_point_avoid_unreadable(struct ctl *ctl, struct restore_point *momen
 
 /* ---- without output -------------------------------------------------------------------------- */
 
-FALLIBLE restore_point_try(struct env *env, const struct restore_point_wish *wish,
+FALLIBLE restore_point_try(struct env *env, const struct restore_point_request *request,
                            restore_point_use_fn *use, const void *ctx, struct errbuf *why)
 {
     struct ctl ctl = {.env = env, .outcome = outcome_new()};
-    struct restore_point moment;
+    struct restore_point point;
     arena_init(&ctl.arena);
-    enum err err = restore_point_open(&ctl, wish, &moment, why);
+    enum err err = restore_point_open(&ctl, request, &point, why);
     if (err == ERR_OK) {
-        err = use == NULL ? ERR_OK : use(ctx, &moment, why);
-        restore_point_fini(&moment);
+        err = use == NULL ? ERR_OK : use(ctx, &point, why);
+        restore_point_fini(&point);
     }
     outcome_free(&ctl.outcome);
     buf_fini(&ctl.err);
@@ -465,8 +466,8 @@ FALLIBLE restore_point_try(struct env *env, const struct restore_point_wish *wis
     return err;
 }
 
-FALLIBLE restore_point_check(struct env *env, const struct restore_point_wish *wish,
+FALLIBLE restore_point_check(struct env *env, const struct restore_point_request *request,
                              struct errbuf *why)
 {
-    return restore_point_try(env, wish, NULL, NULL, why);
+    return restore_point_try(env, request, NULL, NULL, why);
 }

@@ -6,7 +6,7 @@
 #include "programs/undo/time_poll.h"
 #include "programs/undo/undo.h"
 
-/* More than any server keeps: a timeline after ten years has a tenth of them. */
+/* Loading stops after this many points. A server keeps about a tenth of that after ten years. */
 #define POINTS_MAX (1 << 20)
 
 static int64_t clock_ms(const struct ctl *ctl)
@@ -19,9 +19,9 @@ static void revision_times_on_done(void *is_done)
     *(bool *)is_done = true;
 }
 
-/* The caller frees the poll. */
-static struct time_poll *ask(struct ctl *ctl, const Etcdcpb__PointsRequest *request,
-                             const char *only)
+/* Sends the request to all endpoints, or only to `only`, and waits for the responses. The caller frees the poll. */
+static struct time_poll *poll_points(struct ctl *ctl, const Etcdcpb__PointsRequest *request,
+                                     const char *only)
 {
     const struct undo_store store = changes_store(ctl, ctl->client);
     bool is_done = false;
@@ -33,7 +33,7 @@ static struct time_poll *ask(struct ctl *ctl, const Etcdcpb__PointsRequest *requ
 
 /* ---- the revision of a time -------------------------------------------------------------------- */
 
-/* A time that can be given to --at and is not before `ms`: those have whole seconds. */
+/* Formats `ms` as an argument for --at, rounded up to a whole second. */
 static const char *print_after(struct ctl *ctl, int64_t ms)
 {
     struct buf text = {0};
@@ -126,7 +126,7 @@ int revision_times_find(struct ctl *ctl, const char *text, enum revision_times_u
         return ctl__fail_text(ctl, CTL_BAD_ARGS, slice_str(why.text));
     }
     const Etcdcpb__PointsRequest request = time_point_request(ms);
-    struct time_poll *poll = ask(ctl, &request, NULL);
+    struct time_poll *poll = poll_points(ctl, &request, NULL);
     const struct time_poll_result *polled = time_poll_result(poll);
     int code = polled->is_unsupported
                    ? ctl__fail(ctl, CTL_BAD_FEATURE,
@@ -161,7 +161,7 @@ static int load_member(struct ctl *ctl, const char *endpoint, const Etcdcpb__Poi
         if (!has_more) {
             return CTL_OK;
         }
-        poll = ask(ctl, &request, endpoint);
+        poll = poll_points(ctl, &request, endpoint);
         reply = time_poll_result(poll)->replies[0];
     }
     int code = ctl__fail_text(ctl, CTL_ERROR, slice_str(time_poll_result(poll)->error));
@@ -172,7 +172,7 @@ static int load_member(struct ctl *ctl, const char *endpoint, const Etcdcpb__Poi
 int revision_times_load(struct ctl *ctl, struct revision_times *out)
 {
     const Etcdcpb__PointsRequest request = ETCDCPB__POINTS_REQUEST__INIT;
-    struct time_poll *poll = ask(ctl, &request, NULL);
+    struct time_poll *poll = poll_points(ctl, &request, NULL);
     const struct time_poll_result *polled = time_poll_result(poll);
     int code = polled->error == NULL || polled->is_unsupported
                    ? CTL_OK

@@ -62,16 +62,16 @@ FALLIBLE scratch_make_beside(struct ctl *ctl, const char *path, const char **out
     while (len > 1 && path[len - 1] == '/') {
         len--;
     }
-    const char *folder = new_path(ctl, arena_strndup(&ctl->arena, path, len));
-    TRY(disk_mkdir_all(ctl->env->disk, folder, 0700, why));
-    if (ctl->terminal->remove_after_exit != NULL && !ctl->terminal->remove_after_exit(folder)) {
+    const char *directory = new_path(ctl, arena_strndup(&ctl->arena, path, len));
+    TRY(disk_mkdir_all(ctl->env->disk, directory, 0700, why));
+    if (ctl->terminal->remove_after_exit != NULL && !ctl->terminal->remove_after_exit(directory)) {
         outcome_note(ctl,
                      "cannot start a process to clean up. If this command is killed, "
                      "delete %s.",
-                     folder);
+                     directory);
         ctl__flush(ctl);
     }
-    *out = folder;
+    *out = directory;
     return ERR_OK;
 }
 

@@ -1,6 +1,6 @@
-/* Folders that one command needs for a while.
+/* Temporary directories for one command.
  *
- * Threads: the loop's. */
+ * Threads: loop thread only. */
 #ifndef CTL_SCRATCH_H
 #define CTL_SCRATCH_H
 
@@ -8,16 +8,18 @@
 
 /* Returns $TMPDIR or /var/tmp. */
 const char *scratch_parent(const struct ctl *ctl);
-/* Makes a folder in $TMPDIR or /var/tmp: /tmp may be in memory, and databases are large. An interrupt deletes
- * it, too, and ends the program, as soon as the loop turns, unless ctl__catch_interrupt() has been called.
- * A write to a closed pipe or a hangup always does so. After SIGKILL or a crash, only empty files remain
- * (env/posix/tools/posix_hidden_disk.h), so files cannot be moved out of it. *out lives as long as the run. */
+/* Creates a directory in $TMPDIR or /var/tmp, because /tmp may be in memory and databases are large. *out is valid
+ * until the command exits.
+ *
+ * An interrupt deletes the directory and exits in the next event-loop iteration, unless ctl__catch_interrupt() has been
+ * called. A write to a closed pipe or a hangup always does so. After SIGKILL or a crash, only empty files remain
+ * (env/posix/tools/posix_hidden_disk.h); for the same reason, files cannot be moved out of the directory. */
 FALLIBLE scratch_make(struct ctl *ctl, const char **out, struct errbuf *why);
-/* The same beside another file or folder, which need not be there. It suits any number of files. A signal ends
- * the program immediately, and another process then deletes the folder. */
+/* Creates a temporary directory next to `path`, which need not exist. It suits any number of files. A signal terminates
+ * the program immediately, and another process then deletes the directory. */
 FALLIBLE scratch_make_beside(struct ctl *ctl, const char *path, const char **out,
                              struct errbuf *why);
-/* Deletes it with all that is in it, as far as that can be done. */
+/* Deletes a temporary directory and its contents, on a best-effort basis. */
 void scratch_remove(struct ctl *ctl, const char *path);
 
 #endif

@@ -75,7 +75,8 @@ void auth__print_names(char **names, size_t count, struct buf *out)
 
 FALLIBLE auth__show_header(struct printer *p, const void *reply)
 {
-    const Etcdserverpb__AuthUserAddResponse *any = reply; /* all of them have the header alone */
+    /* All of these responses begin with the header. */
+    const Etcdserverpb__AuthUserAddResponse *any = reply;
     switch (p->format) {
     case PRINT_SIMPLE:
         UNREACHABLE();
@@ -95,7 +96,7 @@ FALLIBLE auth__show_header(struct printer *p, const void *reply)
 }
 
 int auth__change(const struct command_call *call, enum method_id method, const void *request,
-                 const char *said)
+                 const char *confirmation)
 {
     struct ctl *ctl = ctl_of(call);
     struct ctl_rpc rpc = {.method = method, .request = request};
@@ -105,18 +106,18 @@ int auth__change(const struct command_call *call, enum method_id method, const v
         return code;
     }
     if (ctl->printer.format == PRINT_SIMPLE) {
-        buf_printf(&ctl->out, "%s\n", said);
+        buf_printf(&ctl->out, "%s\n", confirmation);
         return CTL_OK;
     }
     return ctl__shown(ctl, auth__show_header(&ctl->printer, rpc.reply));
 }
 
-bool auth__has_args(const struct command_call *call, size_t count, const char *complaint, int *code)
+bool auth__has_args(const struct command_call *call, size_t count, const char *error, int *code)
 {
     if (pflag_narg(call->flags) == count) {
         return true;
     }
-    *code = ctl__fail(ctl_of(call), CTL_BAD_ARGS, "%s", complaint);
+    *code = ctl__fail(ctl_of(call), CTL_BAD_ARGS, "%s", error);
     return false;
 }
 
@@ -165,7 +166,8 @@ void auth__print_role(struct ctl *ctl, const char *name,
     for (size_t i = 0; i < ARRAY_LEN(rights); i++) {
         buf_printf(&ctl->out, "%s\n", rights[i].title);
         if (strcmp(name, "root") == 0 && role->n_perm == 0) {
-            buf_append_str(&ctl->out, "\t[, <open ended>\n"); /* it needs no permission */
+            /* Root has implicit access to all keys. */
+            buf_append_str(&ctl->out, "\t[, <open ended>\n");
         }
         for (size_t k = 0; k < role->n_perm; k++) {
             if (role->perm[k]->permtype == rights[i].type ||

@@ -40,7 +40,8 @@ static int print_parts(struct ctl *ctl, const Etcdserverpb__TxnResponse *reply)
     return code;
 }
 
-/* A member rejects a range that includes limits or quotas. This deletes the keys on both sides in one revision. */
+/* A member rejects the deletion of a range that includes limits or quotas. This function deletes the keys on both sides
+ * of them, in one revision. */
 static int delete_around_rules(struct ctl *ctl, const Etcdserverpb__DeleteRangeRequest *del)
 {
     Etcdserverpb__RequestOp *parts[2];
@@ -55,7 +56,8 @@ static int delete_around_rules(struct ctl *ctl, const Etcdserverpb__DeleteRangeR
     return code == CTL_OK ? print_parts(ctl, rpc.reply) : code;
 }
 
-/* Behind a proxy with --namespace, the range that the member rejects need not be the one that the client knows. */
+/* Returns true if the range includes the keys of limits and quotas. Through a proxy with --namespace, the member may
+ * see a different range than the client. */
 static bool overlaps_rules(const Etcdserverpb__DeleteRangeRequest *del)
 {
     struct slice end = pb_bytes(del->range_end);

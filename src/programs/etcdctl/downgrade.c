@@ -1,4 +1,4 @@
-/* downgrade validate, enable, cancel. */
+/* The commands `etcdctl downgrade validate`, `enable` and `cancel`. */
 #include "programs/etcdctl/commands.h"
 
 typedef Etcdserverpb__DowngradeRequest__DowngradeAction downgrade_action;

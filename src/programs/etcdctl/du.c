@@ -1,10 +1,10 @@
-/* du: which prefixes take how much of the store.
+/* `etcdctl du` reports storage usage by key prefix.
  *
- * Keys come in the order of their bytes, so those of one prefix come together: one row is open at a
- * time. Of the closed ones the largest are kept; the others are added up.
+ * Keys arrive in byte order, so those of one prefix are adjacent, and only one row is being summed at a time. Of the
+ * finished rows, the largest are kept, and the others are added up.
  *
- * With --history, an etcd.c member sums the rows from its index. Any other endpoint sends all retained
- * changes, which are sorted by key and counted the same way. */
+ * With --history, an etcd.c member sums the rows from its index. Any other endpoint sends all retained changes, which
+ * are sorted by key and counted the same way. */
 #include "cli/humanize.h"
 #include "client/client_rpc.h"
 #include "codec/proto/pb.h"
@@ -42,7 +42,7 @@ static const char du_long[] =
     "them.\n"
     "With upstream etcd or a proxy, --history downloads all retained revisions of the prefix.";
 
-#define ROWS_MAX 10000 /* shown; twice as many are kept */
+#define ROWS_MAX 10000 /* maximum of --limit; twice as many rows are kept */
 #define PREFIX_COLUMNS 80
 /* A smaller history is not worth a hint. */
 #define HINT_BYTES_MIN ((uint64_t)1000 * 1000)
@@ -66,7 +66,7 @@ struct du {
     size_t depth;
     size_t limit;
     bool has_history;
-    struct row *rows; /* the last one is open */
+    struct row *rows; /* the last one is still being summed */
     size_t count;
     struct du_usage total;
     struct du_usage others; /* of rows that are not shown */
@@ -81,7 +81,7 @@ static void usage_add(struct du_usage *sum, const struct du_usage *usage)
     sum->writes += usage->writes;
 }
 
-/* The largest first, then by name. */
+/* Orders rows by size, largest first, then by name. */
 static int compare_rows(const void *left, const void *right)
 {
     const struct row *a = left;
@@ -92,7 +92,7 @@ static int compare_rows(const void *left, const void *right)
     return slice_cmp(buf_slice(&a->prefix), buf_slice(&b->prefix));
 }
 
-/* Sorts the rows and keeps the first ones. */
+/* Sorts the rows, keeps the first du->limit, and adds the rest to du->others. */
 static void keep_largest(struct du *du)
 {
     if (du->count > 0) {
@@ -106,8 +106,8 @@ static void keep_largest(struct du *du)
     }
 }
 
-/* What the row of a key is called. All of what one resource of Kubernetes has is one row at least, also
- * where its folder lies in another one. */
+/* Returns the prefix that names a key's row. Each Kubernetes resource gets at least one row of its own, even if its
+ * prefix is nested in that of an API group. */
 static struct slice row_prefix(const struct du *du, struct slice key)
 {
     struct slice part = prefixes_part(key, du->prefix.len, du->depth);
@@ -274,7 +274,7 @@ static int count_changes(struct du *du, int64_t *revision)
     struct changes changes = {.key = du->prefix,
                               .is_prefix = true,
                               .until = *revision,
-                              .tell = sort_change,
+                              .on_event = sort_change,
                               .ctx = &sort};
     int code = changes_read(du->ctl, &changes);
     if (code == CTL_OK &&
@@ -353,7 +353,7 @@ static void hint_at_history(const struct du *du)
 
 /* ---- output ---------------------------------------------------------------------------------- */
 
-/* Name of the resource of Kubernetes that a row is about; none: empty. */
+/* Appends the name of the Kubernetes resource that has exactly this prefix, if there is one. */
 static void resource_of(struct slice prefix, struct buf *out)
 {
     struct slice resource = kubernetes_prefix(prefix);

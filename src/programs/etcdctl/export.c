@@ -1,5 +1,4 @@
-/* export: keys and values as text, an object for each key, in the order of the keys. The formats are
- * those that records.h reads. */
+/* `etcdctl export` prints one record per key, in key order, in the formats that records.h reads. */
 #include "base/digest.h"
 #include "codec/json/gojson.h"
 #include "codec/json/pbjson.h"
@@ -41,7 +40,7 @@ struct export {
 
 /* ---- JSON ------------------------------------------------------------------------------------ */
 
-/* Whether a value can stand in the output as it is and be read again byte for byte. */
+/* Returns true if a value is JSON that can be embedded in the output, and imported again byte for byte. */
 static bool is_json(struct slice value)
 {
     struct slice rest = value;
@@ -86,8 +85,8 @@ static void write_json(const struct export *export, const Mvccpb__KeyValue *kv, 
 
 /* ---- YAML ------------------------------------------------------------------------------------ */
 
-/* Whether text reads best line by line, and comes back so: it has several lines, and no blank that
- * indentation or line ends could take for theirs. */
+/* Returns true if text can be written as a YAML literal block and read back unchanged: it ends with exactly one
+ * newline, and has no CR, no leading white space and no blank at the end of a line. */
 static bool is_block(struct slice text)
 {
     if (text.len == 0 || memchr(text.data, '\n', text.len) == NULL ||

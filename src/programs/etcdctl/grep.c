@@ -74,24 +74,25 @@ enum grep_output { GREP_LINES, GREP_COUNTS, GREP_MATCHING_KEYS, GREP_OTHER_KEYS,
 struct grep {
     struct ctl *ctl;
     struct search search;
-    struct search unmasked; /* shows whether masking has changed the result of a key */
+    /* Repeats the search with the data of Secrets, to detect what masking hides. */
+    struct search unmasked;
     struct progress progress;
     struct slice prefix;
     enum grep_output output;
-    uint64_t lines_max; /* This applies per key. */
+    uint64_t lines_max; /* per key */
     bool shows_numbers;
     bool shows_binary;
     bool is_json;
     bool has_match;
     uint64_t scanned;
     uint64_t skipped;
-    uint64_t masked;    /* keys whose result it has changed */
+    uint64_t masked;    /* keys whose result masking has changed */
     uint64_t encrypted; /* keys whose result may depend on their plain text */
 };
 
 /* ---- output ---------------------------------------------------------------------------------- */
 
-/* The progress line and the results may share a terminal. */
+/* Writes the pending results. It first erases the progress line, which may be on the same terminal. */
 static void flush_output(struct grep *grep)
 {
     if (grep->ctl->out.len > 0) {
@@ -230,8 +231,8 @@ static void explain_failure(struct grep *grep, const struct pager *pager)
 
 /* ---- searching ------------------------------------------------------------------------------- */
 
-/* A Secret that gives the same number of hits with its data is no omission, so that searches of a Kubernetes cluster
- * usually succeed. */
+/* Counts the key if encryption or masking may have affected its result. A Secret with the same number of hits when
+ * unmasked does not count, so that searches of a Kubernetes cluster usually succeed. */
 static void check_hidden_data(struct grep *grep, const Mvccpb__KeyValue *kv, uint64_t count)
 {
     struct search_hit hit;
@@ -358,7 +359,7 @@ static int search_all(struct grep *grep, int64_t revision)
         return ctl__fail(grep->ctl, GREP_ERROR, "cannot write to standard output");
     }
     if (grep->output == GREP_NOTHING && grep->has_match) {
-        outcome_accept_omissions(grep->ctl); /* One match answers the question. */
+        outcome_accept_omissions(grep->ctl); /* With --quiet, one match is a complete result. */
         return GREP_MATCH;
     }
     report_hidden_data(grep);
@@ -377,7 +378,7 @@ static bool is_format(const struct pflag *write_out, const char *word)
     return false;
 }
 
-/* Rewrites a group of short flags such as -iw. Returns true if the next word is the value of its last. */
+/* Rewrites a group of short flags such as -iw. Returns true if the next word is the value of its last flag. */
 static bool rewrite_short_flags(const struct pflag_set *flags, char *word, const char *next)
 {
     for (char *letter = word + 1; *letter != 0 && *letter != '='; letter++) {

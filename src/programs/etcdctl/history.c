@@ -1,4 +1,4 @@
-/* history: what has become of a key, change by change. */
+/* `etcdctl history` prints the retained changes of a key or a prefix. */
 #include "codec/proto/pb.h"
 #include "programs/common/audit_log.h"
 #include "programs/common/backup_read.h"
@@ -50,7 +50,7 @@ static const char history_long[] =
 #define KEY_COLUMNS 40
 #define VALUE_COLUMNS 60
 #define WHO_COLUMNS 30
-/* What --limit may keep in memory. */
+/* With --limit, the command fails if the buffered output exceeds this size. */
 #define KEPT_BYTES_MAX ((size_t)256 * 1024 * 1024)
 /* Output is written in pieces of this size, because a system call costs more than a line. */
 #define FLUSH_BYTES ((size_t)32 * 1024)
@@ -64,18 +64,18 @@ struct history {
     int64_t since;               /* the first revision that is wanted; 0: the oldest */
     int64_t until;               /* the last one; 0: the latest */
     struct revision_times times; /* of the revisions, where the server knows them */
-    int64_t shown_second;        /* of shown_time, since 1970 */
-    struct buf shown_time;       /* Converting a time costs more than the rest of a line. */
+    int64_t shown_second;        /* the time in shown_time, in Unix seconds */
+    struct buf shown_time;       /* cached, because formatting a time is slow */
     bool has_who;
     struct audit_log who; /* with --audit-log */
-    /* With --limit the last changes wait here, printed, until the newest one is known. */
+    /* With --limit, the newest changes are buffered in `kept`, already formatted, until all have been read. */
     int64_t limit;
     struct heap kept;
     uint64_t arrivals;
     size_t kept_bytes;
     bool is_too_large;
     uint64_t unknown_authors;  /* among the changes that were printed */
-    uint64_t timeless_changes; /* whose authors are looked up */
+    uint64_t timeless_changes; /* changes without a time whose authors are looked up */
 };
 
 struct kept {
@@ -115,7 +115,8 @@ static bool has_times(const struct history *history)
     return history->times.count > 0;
 }
 
-/* Revisions have 16 digits after a restore. The times end with the newest one. */
+/* Returns the width of the REVISION column, from the newest revision that has a time. Revisions can have 16 digits
+ * after a restore. */
 static int revision_columns(const struct history *history)
 {
     const struct timeline *times = has_times(history) ? &history->times.members[0].timeline : NULL;
@@ -261,7 +262,7 @@ static void note_printed(struct history *history, int64_t revision)
     }
 }
 
-static bool tell(void *ctx, const Mvccpb__Event *event)
+static bool history_on_event(void *ctx, const Mvccpb__Event *event)
 {
     struct history *history = ctx;
     struct kept *kept = history->limit > 0 ? NEW(struct kept) : NULL;
@@ -308,7 +309,7 @@ static int check(struct ctl *ctl, const struct pflag_set *flags)
     return read_source_check(ctl, flags);
 }
 
-/* --since: a revision, or a time. What was current at that time is no change since then. */
+/* Resolves --since, a revision or a time. The revision that was current at that time is excluded. */
 static int read_since(struct history *history, const char *text)
 {
     if (text[0] == 0 ||
@@ -331,8 +332,8 @@ static bool want_who(void *ctx, const Mvccpb__Event *event)
     return true;
 }
 
-/* --audit-log: finds out which revisions matter, before the files are read. A shell that makes many names of one
- * pattern gives them as arguments behind the key. */
+/* Handles --audit-log: reads the changes once to collect their revisions, and then the files. Arguments after the key
+ * are audit logs too, because a shell expands a pattern to several arguments. */
 static int read_who(struct history *history, const struct pflag_set *flags)
 {
     const struct pflag *given = pflag_find(flags, SLICE("audit-log"));
@@ -340,7 +341,7 @@ static int read_who(struct history *history, const struct pflag_set *flags)
                               .is_prefix = history->is_prefix,
                               .since = history->since,
                               .until = history->until,
-                              .tell = want_who,
+                              .on_event = want_who,
                               .ctx = history};
     history->has_who = given->changed;
     int code = history->has_who ? changes_read(history->ctl, &changes) : CTL_OK;
@@ -355,7 +356,7 @@ static int read_who(struct history *history, const struct pflag_set *flags)
     return code;
 }
 
-/* `first` is the earliest revision whose changes were asked for. */
+/* `first` is the earliest revision whose changes were requested. */
 static void report_omissions(const struct history *history, int64_t first,
                              const struct changes *changes)
 {
@@ -396,7 +397,7 @@ static int read_changes(struct history *history, const struct pflag_set *flags)
                               .since = history->since,
                               .until = history->until,
                               .with_prev = history->has_diff,
-                              .tell = tell,
+                              .on_event = history_on_event,
                               .ctx = history};
     if (!history->is_json) {
         buf_printf(&ctl->out, "%*s  %s", revision_columns(history), "REVISION",
@@ -415,7 +416,7 @@ static int read_changes(struct history *history, const struct pflag_set *flags)
             "the requested history exceeds the memory limit of %zu MiB; use a lower --limit",
             KEPT_BYTES_MAX >> 20);
     }
-    /* If --limit is reached, nothing before the oldest of those changes was asked for. */
+    /* If --limit is reached, nothing before the oldest buffered change was requested. */
     int64_t first = history->limit > 0 && history->kept.count == (uint64_t)history->limit
                         ? CONTAINER_OF(heap_min(&history->kept), struct kept, node)->revision
                         : history->since;

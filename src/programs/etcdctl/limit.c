@@ -1,4 +1,4 @@
-/* limit set, limit list, limit del. */
+/* The commands `etcdctl limit set`, `list` and `del`. */
 #include "programs/etcdctl/rules.h"
 
 #include "programs/common/outcome.h"

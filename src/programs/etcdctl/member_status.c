@@ -6,7 +6,7 @@
 #include "programs/common/outcome.h"
 #include "programs/common/output/table.h"
 
-/* Priorities are shown once a voter has another one than this default of --leader-priority. */
+/* The default of --leader-priority. Priorities are shown only if some voter has a different one. */
 #define DEFAULT_PRIORITY 1
 
 /* Returns NULL unless the member is a voter that supports priorities. */
@@ -74,7 +74,7 @@ static const char *role_of(const struct health *health, const struct health_memb
     return row->probe->is_denied ? "permission denied" : "no answer";
 }
 
-/* A member is behind by the entries that others have committed and it has not applied. */
+/* Returns the number of entries that other members have committed and this member has not applied. */
 static uint64_t lag_of(const struct health *health, const Etcdserverpb__StatusResponse *status)
 {
     uint64_t newest = status->raftappliedindex;
@@ -228,8 +228,8 @@ int member_status_show(struct ctl *ctl, bool is_serializable)
         }
     }
     if (code == CTL_OK) {
-        members_ask(&members, ctl->command_timeout_ns);
-        while (!members_are_asked(&members)) {
+        members_start_survey(&members, ctl->command_timeout_ns);
+        while (!members_is_idle(&members)) {
             loop_turn(ctl->loop, true);
         }
         /* A gRPC proxy lists itself, so the request above has proved nothing. */

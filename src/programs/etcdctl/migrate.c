@@ -1,4 +1,4 @@
-/* migrate: works on files, without a server. */
+/* `etcdctl migrate` copies the v2 keys of a stopped member into its v3 store. It works on files, without a server. */
 #include "programs/etcdctl/commands.h"
 
 #include "env/posix/posix_process.h"
@@ -23,7 +23,8 @@ struct transformer {
     const char *program;
 };
 
-/* Programs that we run have no input of ours: a shell gives it to this one. */
+/* Runs the transformer through a shell, which redirects its input and output to files. ctl__exec() provides no
+ * input. */
 static enum err run_transformer(void *ctx, const char *from, const char *to, struct errbuf *why)
 {
     struct transformer *transformer = ctx;
@@ -38,7 +39,7 @@ static enum err run_transformer(void *ctx, const char *from, const char *to, str
     return ERR_IO;
 }
 
-/* Compatibility: without --data-dir, etcdctl 3.4 takes the directory it is started in. */
+/* Compatibility: without --data-dir, etcdctl 3.4 uses the current directory. */
 static const char *data_dir(const struct command_call *call)
 {
     const char *given = pflag_str(call->flags, "data-dir");
@@ -94,5 +95,5 @@ const struct command ctl__migrate_command = {
     .check_args = migrate_args,
     .surplus = COMMAND_SURPLUS_WARNED,
     .run = migrate_command_run,
-    .is_hidden = true, /* 3.6 has none: its suggestions stay what they are */
+    .is_hidden = true, /* etcdctl 3.6 lacks it, so it must not appear in suggestions */
 };

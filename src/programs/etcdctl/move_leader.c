@@ -21,8 +21,8 @@ static int target_argument(struct ctl *ctl, const struct command_call *call, uin
     return code;
 }
 
-/* Only the leader gives its place away. Endpoints that do not answer are passed over, where etcdctl
- * gives up at the first: a cluster without one of its members has a leader all the same. */
+/* Finds the leader among the endpoints, because only the leader can transfer leadership. Unresponsive endpoints are
+ * skipped, whereas upstream etcdctl fails at the first one: a cluster with a member down still has a leader. */
 static int find_leader(struct ctl *ctl, const char **endpoint_out, uint64_t *id_out)
 {
     const char *last_error = NULL;

@@ -1,4 +1,4 @@
-/* quota set, quota list, quota del. */
+/* The commands `etcdctl quota set`, `list` and `del`. */
 #include "programs/etcdctl/rules.h"
 
 #include "programs/common/outcome.h"

@@ -184,7 +184,7 @@ static int plan(struct restore *restore, const struct undo_request *request)
     return CTL_OK;
 }
 
-/* Serves these keys of the backup: their whole history, unless a state has been selected. */
+/* Connects ctl->client to these keys of the backup: their whole history, unless a state has been selected. */
 static int open_backup(struct restore *restore, struct slice key, bool is_prefix)
 {
     struct ctl *ctl = restore->ctl;
@@ -206,8 +206,8 @@ static void close_backup(struct restore *restore)
     backup_read_end(restore->ctl);
 }
 
-/* The history of all Kubernetes objects can be many times larger than one state. This reads only the
- * history of the Namespace, so that one state of the others suffices. */
+/* Finds the revision before the namespace was deleted. The history of all Kubernetes objects can be many times larger
+ * than one state, so only the history of the Namespace object is read. */
 static int locate_in_backup(struct restore *restore)
 {
     struct undo_request request = restore->request;
@@ -248,7 +248,7 @@ static int check_cluster(struct restore *restore)
                      id, summary->target_cluster_id);
 }
 
-/* The end of a backup is a gap too, if the cluster has changed since. */
+/* Rejects an --at time after the end of the backup, if the cluster has changed since then. */
 static int check_backup(struct restore *restore)
 {
     const struct undo_summary *summary = undo_summary(restore->undo);
@@ -265,7 +265,8 @@ static int check_backup(struct restore *restore)
     return CTL_OK;
 }
 
-/* A backup has full key names. Behind a namespace, they would overwrite and delete unrelated keys. */
+/* Avoids gRPC proxies with --namespace. A backup has full key names, which would overwrite and delete unrelated keys
+ * there. */
 static int avoid_namespaces(struct ctl *ctl)
 {
     /* An empty transaction waits for a usable endpoint, and needs no permission. */

@@ -74,7 +74,7 @@ static ProtobufCBinaryData bytes_of(struct slice slice)
     return (ProtobufCBinaryData){.data = (uint8_t *)(uintptr_t)slice.data, .len = slice.len};
 }
 
-/* The keys that the arguments from `at` on, --prefix and --from-key name. */
+/* Builds the key range from --prefix, --from-key and the arguments that start at index `at`. */
 static int key_arguments(const struct command_call *call, size_t at, struct slice *key,
                          struct slice *range_end)
 {
@@ -98,7 +98,7 @@ static int key_arguments(const struct command_call *call, size_t at, struct slic
     *range_end = has_end ? slice_str(auth__argument(call, at + 1)) : SLICE_EMPTY;
     bool is_whole = is_prefix && key->len == 0;
     if (key->len == 0) {
-        *key = slice_of("", 1); /* permissions have no empty key; none is smaller than this one */
+        *key = slice_of("", 1); /* a permission cannot have an empty key; "\0" is the smallest */
     }
     if (is_from || is_whole) {
         *range_end = slice_of("", 1);
@@ -166,7 +166,7 @@ static int role_revoke_run(const struct command_call *call)
     request.range_end = bytes_of(end);
     int key_len = (int)key.len;
     const char *text = (const char *)key.data;
-    const char *said =
+    const char *confirmation =
         end.len == 0 ? arena_printf(&ctl->arena, "Permission of key %.*s is revoked from role %s",
                                     key_len, text, request.role)
         : slice_eq(end, slice_of("", 1))
@@ -175,7 +175,7 @@ static int role_revoke_run(const struct command_call *call)
                            key_len, text, request.role)
             : arena_printf(&ctl->arena, "Permission of range [%.*s, %.*s) is revoked from role %s",
                            key_len, text, (int)end.len, (const char *)end.data, request.role);
-    return AUTH_CHANGE(call, METHOD_ROLE_REVOKE, &request, "%s", said);
+    return AUTH_CHANGE(call, METHOD_ROLE_REVOKE, &request, "%s", confirmation);
 }
 
 static int role_get_run(const struct command_call *call)

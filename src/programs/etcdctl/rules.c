@@ -1,5 +1,5 @@
 /* Rules are read and written as ordinary keys, so they can be listed and deleted through upstream etcd too. Only
- * etcdcpb.Rules/List tells whether a member enforces them, and how much of a quota is used. */
+ * etcdcpb.Rules/List reports whether a member enforces them, and how much of a quota is used. */
 #include "programs/etcdctl/rules.h"
 
 #include "codec/proto/pb.h"
@@ -110,8 +110,9 @@ struct enforcement {
     bool is_required; /* A member that enforces no rules makes the result incomplete. */
 };
 
-/* Unlike ctl__ask(), it treats a failed login as that member's problem and not the command's. */
-static void ask_member(struct ctl *ctl, const char *url, struct ctl_rpc *rpc)
+/* Makes a call to one member. Unlike ctl__ask(), it only records a failed login in *rpc, and does not fail the
+ * command. */
+static void call_member(struct ctl *ctl, const char *url, struct ctl_rpc *rpc)
 {
     struct client *client = NULL;
     rpc->error = "its client URL is invalid";
@@ -126,13 +127,13 @@ static void ask_member(struct ctl *ctl, const char *url, struct ctl_rpc *rpc)
     client_free(&client);
 }
 
-static struct ctl_rpc ask_for_rules(struct ctl *ctl, const Etcdserverpb__Member *member)
+static struct ctl_rpc query_member_rules(struct ctl *ctl, const Etcdserverpb__Member *member)
 {
     struct ctl_rpc rpc = {
         .method = METHOD_RULES, .request = &rules_request, .error = "it has not started"};
     for (size_t i = 0;
          i < member->n_clienturls && rpc.reply == NULL && rpc.status != GRPC_UNIMPLEMENTED; i++) {
-        ask_member(ctl, member->clienturls[i], &rpc);
+        call_member(ctl, member->clienturls[i], &rpc);
     }
     return rpc;
 }
@@ -140,7 +141,7 @@ static struct ctl_rpc ask_for_rules(struct ctl *ctl, const Etcdserverpb__Member 
 static void survey_member(struct ctl *ctl, const Etcdserverpb__Member *member,
                           struct enforcement *enforcement)
 {
-    struct ctl_rpc rpc = ask_for_rules(ctl, member);
+    struct ctl_rpc rpc = query_member_rules(ctl, member);
     if (rpc.reply != NULL) {
         enforcement->rules = enforcement->rules != NULL ? enforcement->rules : rpc.reply;
         return;
@@ -161,7 +162,7 @@ static void survey_member(struct ctl *ctl, const Etcdserverpb__Member *member,
     buf_fini(&name);
 }
 
-/* Asks each member but the one whose rules are known already. A member that is down takes --command-timeout. */
+/* Queries each member except the one whose rules are already known. A member that is down takes --command-timeout. */
 static void survey_members(struct ctl *ctl, struct enforcement *enforcement)
 {
     uint64_t known = enforcement->rules == NULL ? 0 : enforcement->rules->member_id;
@@ -181,7 +182,7 @@ static void survey_members(struct ctl *ctl, struct enforcement *enforcement)
 }
 
 /* Leaves enforcement->rules NULL if the endpoint does not support them. */
-static int ask_endpoint(struct ctl *ctl, struct enforcement *enforcement)
+static int query_endpoint(struct ctl *ctl, struct enforcement *enforcement)
 {
     struct ctl_rpc rpc = {
         .method = METHOD_RULES, .request = &rules_request, .deadline = ctl__deadline(ctl)};
@@ -261,7 +262,7 @@ int ctl__rule_read_all(struct ctl *ctl, const Etcdserverpb__RangeResponse **out)
 int ctl__rule_require_enforcement(struct ctl *ctl)
 {
     struct enforcement enforcement = {.is_required = true};
-    int code = ask_endpoint(ctl, &enforcement);
+    int code = query_endpoint(ctl, &enforcement);
     if (code == CTL_OK) {
         survey_members(ctl, &enforcement);
     }
@@ -277,7 +278,7 @@ static int check_before_set(struct ctl *ctl, struct slice key)
 {
     struct enforcement enforcement = {.is_required = true};
     const Etcdserverpb__RangeResponse *stored = NULL;
-    int code = ask_endpoint(ctl, &enforcement);
+    int code = query_endpoint(ctl, &enforcement);
     if (code == CTL_OK) {
         survey_members(ctl, &enforcement);
     }
@@ -326,14 +327,14 @@ int ctl__rule_read_active(struct ctl *ctl, const Etcdcpb__RulesResponse **out)
 {
     struct enforcement enforcement = {0};
     struct ctl_rpc rpc;
-    int code = ask_endpoint(ctl, &enforcement);
+    int code = query_endpoint(ctl, &enforcement);
     *out = enforcement.rules;
     if (code != CTL_OK || *out != NULL || !ctl__member_list(ctl, ctl->client, true, &rpc)) {
         return code;
     }
     const Etcdserverpb__MemberListResponse *list = rpc.reply;
     for (size_t i = 0; i < list->n_members && *out == NULL; i++) {
-        *out = ask_for_rules(ctl, list->members[i]).reply;
+        *out = query_member_rules(ctl, list->members[i]).reply;
     }
     return CTL_OK;
 }
@@ -556,7 +557,7 @@ static int read_listed(struct ctl *ctl, bool lists_quotas, struct enforcement *e
         return CTL_OK;
     }
     int code = ctl__rule_read_all(ctl, out);
-    code = code == CTL_OK ? ask_endpoint(ctl, enforcement) : code;
+    code = code == CTL_OK ? query_endpoint(ctl, enforcement) : code;
     if (code == CTL_OK && (enforcement->rules == NULL || (*out)->n_kvs > 0)) {
         survey_members(ctl, enforcement);
     }

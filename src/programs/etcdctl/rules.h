@@ -1,4 +1,4 @@
-/* What `etcdctl limit` and `etcdctl quota` share: storing, deleting and listing the keys of state/rule.h.
+/* Functions that `etcdctl limit` and `etcdctl quota` share: storing, deleting and listing the keys of state/rule.h.
  *
  * Functions return CTL_OK, or the exit code of an error that they have printed. */
 #ifndef CTL_COMMAND_RULES_H

@@ -1,4 +1,4 @@
-/* etcdctl ui: starts the page's server (src/programs/ui) and a browser. */
+/* `etcdctl ui` starts the server of the web UI (src/programs/ui) and a browser. */
 #include "programs/etcdctl/commands.h"
 
 #include "base/text/url.h"
@@ -28,7 +28,7 @@ static const char ui_long[] =
 
 static void browser_ended(void *, int, int)
 {
-    /* the address is printed, too, for machines without a browser */
+    /* A failure is harmless, because the address is also printed. */
 }
 
 static bool has_display(const struct ctl *ctl)
@@ -37,7 +37,8 @@ static bool has_display(const struct ctl *ctl)
            environment_get(ctl->environment, "WAYLAND_DISPLAY")[0] != 0;
 }
 
-/* Every local user can read a browser's arguments, so it gets a private file that leads to the address. */
+/* Writes a private HTML file that redirects to the address. The address is secret, and every local user can read a
+ * browser's arguments. */
 static FALLIBLE write_launcher(struct ctl *ctl, const char *address, const char **out,
                                struct errbuf *why)
 {
@@ -51,12 +52,12 @@ static FALLIBLE write_launcher(struct ctl *ctl, const char *address, const char 
     return disk_write_file(ctl->env->disk, *out, slice_str(page), why);
 }
 
-/* In a session of its own, so that the browser outlives Ctrl-C here. */
+/* Starts the browser in its own session, so that it survives Ctrl-C in this terminal. */
 static void open_browser(struct ctl *ctl, const char *address)
 {
     const struct terminal *terminal = ctl->terminal;
     const char *wanted = environment_get(ctl->environment, "BROWSER");
-    /* xdg-open understands lists and patterns of commands. */
+    /* If $BROWSER is a list or a pattern of commands, xdg-open interprets it. */
     bool is_command = wanted[0] != 0 && strpbrk(wanted, ": %") == NULL;
     const char *argv[] = {"setsid", is_command ? wanted : "xdg-open", NULL, NULL};
     const struct terminal_process process = {
@@ -99,7 +100,7 @@ static int confirm_revision(struct ctl *ctl, int64_t *revision)
     request.revision = *revision;
     request.count_only = true;
     if (!ctl__call(ctl, ctl->client, &rpc)) {
-        /* A user with permissions for some keys only sees a bad revision in the web UI. */
+        /* A user who may read only some keys cannot make this check; the web UI then reports a bad revision. */
         return rpc.status == GRPC_PERMISSION_DENIED ? CTL_OK : read_source_fail(ctl, rpc.error);
     }
     const Etcdserverpb__RangeResponse *reply = rpc.reply;
@@ -160,7 +161,7 @@ static int ui_run(const struct command_call *call)
         ERR_OK) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "--listen: %s", why.text);
     }
-    ctl->options.log = NULL; /* the page says what fails */
+    ctl->options.log = NULL; /* the web UI shows the errors */
     struct ui_fixed fixed;
     code = open_fixed(ctl, call->flags, &fixed);
     if (code != CTL_OK) {

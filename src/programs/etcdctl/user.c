@@ -45,7 +45,7 @@ static int user_list_run(const struct command_call *call)
 
 #define PASSWORD_LINE_MAX 4096
 
-static int ask_once(struct ctl *ctl, const char *prompt, char **out)
+static int prompt_password(struct ctl *ctl, const char *prompt, char **out)
 {
     struct buf password = {0};
     struct errbuf why = {{0}};
@@ -63,8 +63,8 @@ static int ask_once(struct ctl *ctl, const char *prompt, char **out)
                          : ctl__fail(ctl, CTL_BAD_ARGS, "failed to ask password: %s.", why.text);
 }
 
-/* Reads the first line of standard input; blanks belong to the password, unlike in etcdctl, which ends it
- * at the first one. */
+/* Reads the first line of standard input. Spaces are part of the password, whereas upstream etcdctl ends it at the
+ * first space. */
 static int read_new_password(struct ctl *ctl, char **out)
 {
     struct buf line = {0};
@@ -72,7 +72,7 @@ static int read_new_password(struct ctl *ctl, char **out)
     if (ctl__read_line(ctl, PASSWORD_LINE_MAX, &line) == ERR_TOO_LARGE) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "the password is too long");
     }
-    /* What was read beyond the line, or a last line without a newline. */
+    /* Add the input that was read beyond the line, or a last line without a newline. */
     buf_append_slice(&line, buf_slice(&ctl->in));
     if (text_mark_of(buf_slice(&line)) == TEXT_MARK_UTF8) {
         buf_append_str(&ctl->err, PASSWORD_MARK_DROPPED);
@@ -92,7 +92,7 @@ static int read_new_password(struct ctl *ctl, char **out)
     return CTL_OK;
 }
 
-/* Asked for twice, or with --interactive=false read from standard input. */
+/* Prompts for the password twice or, with --interactive=false, reads it from standard input. */
 static int new_password(const struct command_call *call, const char *user, char **out)
 {
     struct ctl *ctl = ctl_of(call);
@@ -100,12 +100,12 @@ static int new_password(const struct command_call *call, const char *user, char 
     if (!pflag_bool(call->flags, "interactive")) {
         return read_new_password(ctl, out);
     }
-    int code = ask_once(ctl, arena_printf(&ctl->arena, "Password of %s: ", user), out);
+    int code = prompt_password(ctl, arena_printf(&ctl->arena, "Password of %s: ", user), out);
     if (code == CTL_OK && (*out)[0] == 0) {
         return ctl__fail(ctl, CTL_BAD_ARGS, "empty password");
     }
     if (code == CTL_OK) {
-        code = ask_once(
+        code = prompt_password(
             ctl, arena_printf(&ctl->arena, "Type password of %s again for confirmation: ", user),
             &again);
     }
@@ -225,7 +225,7 @@ static int user_revoke_run(const struct command_call *call)
                        request.role, request.name);
 }
 
-/* Fetches the permissions of each role of a user. CTL_OK, or the code of a printed error. */
+/* Fetches the permissions of each role of a user. Returns CTL_OK, or an exit code after printing the error. */
 static int get_roles(struct ctl *ctl, const Etcdserverpb__AuthUserGetResponse *user,
                      const Etcdserverpb__AuthRoleGetResponse ***out)
 {
@@ -243,13 +243,13 @@ static int get_roles(struct ctl *ctl, const Etcdserverpb__AuthUserGetResponse *u
     return CTL_OK;
 }
 
-/* The answer of `user get` with one field more:
+/* Prints the response of `user get` with one more field:
  * "permissions":[{"role":"r","perm":[{"permType":1,"key":"...","range_end":"..."}]}] */
 static void json_of_user(struct printer *p, const Etcdserverpb__AuthUserGetResponse *user,
                          const Etcdserverpb__AuthRoleGetResponse *const *roles)
 {
     print__json(p, user);
-    p->out->len--; /* its closing bracket */
+    p->out->len--; /* remove the closing brace */
     bool is_empty = p->out->data[p->out->len - 1] == '{';
     buf_append_str(p->out, is_empty ? "\"permissions\":[" : ",\"permissions\":[");
     for (size_t i = 0; i < user->n_roles; i++) {

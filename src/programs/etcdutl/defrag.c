@@ -13,10 +13,12 @@ static const struct pflag_spec defrag_flags[] = {
 
 struct copying {
     struct progress bar;
-    const char *temporary; /* NULL once a signal would delete it */
+    /* Path of the copy; NULL once it is registered for deletion on a signal. */
+    const char *temporary;
 };
 
-/* Only now is the database locked. Before, a copy could have been another process's. */
+/* The first progress report shows that the database is locked. Until then, the temporary file could belong to another
+ * process, and must not be deleted on a signal. */
 static void on_copied(void *ctx, uint64_t done, uint64_t total)
 {
     struct copying *copying = ctx;

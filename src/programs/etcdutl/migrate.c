@@ -1,8 +1,8 @@
-/* migrate: which etcd a member's database is marked for. From 3.6 on the row meta/storageVersion says
- * it, and an etcd of a lower version does not start on it; 3.5 has no such row, and knows itself by
- * meta/term. Nothing else differs between the versions' databases.
+/* `etcdutl migrate` changes the storage version of a member's database.
  *
- * Source: etcdutl 3.7, whose refusals these are. */
+ * Since 3.6, the row meta/storageVersion holds that version, and an older etcd refuses to start on it. 3.5 has no such
+ * row, and is recognized by meta/term. Nothing else differs between the databases of these versions. The checks and
+ * their messages follow etcdutl 3.7. */
 #include "programs/etcdutl/utl_priv.h"
 
 #include "base/text/gotext.h"
@@ -28,8 +28,8 @@ static const char migrate_long[] =
 #define META SLICE("meta")
 #define STORAGE_VERSION SLICE("storageVersion")
 
-static const struct version version_first = {3, 5};  /* that can be migrated */
-static const struct version version_marked = {3, 6}; /* that has the row */
+static const struct version version_first = {3, 5};  /* the oldest that can be migrated */
+static const struct version version_marked = {3, 6}; /* the first with meta/storageVersion */
 static const struct version version_last = {3, 7};
 
 struct migration {
@@ -75,10 +75,10 @@ static FALLIBLE read_target(const char *text, struct version *out, struct errbuf
                       out->major, out->minor);
 }
 
-/* ---- the log --------------------------------------------------------------------------------- */
+/* ---- the WAL --------------------------------------------------------------------------------- */
 
-/* The lowest etcd that can read the entry; zero: any of these. Beyond 3.5's there is only a request
- * that etcd's tests make. */
+/* Returns the oldest etcd version that can read the entry, or zero if any supported version can. The only request that
+ * needs more than 3.5 is one that etcd's tests make. */
 static struct version entry_version(struct arena *arena, const struct raft_entry *entry)
 {
     Etcdserverpb__InternalRaftRequest *request = NULL;
@@ -95,7 +95,7 @@ static struct version entry_version(struct arena *arena, const struct raft_entry
     return version;
 }
 
-/* Looks at all entries behind the last snapshot. */
+/* Checks that the target version can read all WAL entries after the last snapshot. */
 static FALLIBLE check_log(struct migration *migration, struct errbuf *why)
 {
     struct disk *disk = migration->ctl->env->disk;
@@ -146,11 +146,11 @@ static FALLIBLE current_version(const struct migration *migration, struct versio
                      "still has the format of etcd 3.4 or older: run etcd 3.5 on it first");
 }
 
-/* Is there a way from one to the other? `why` has etcd's reason. */
+/* Checks that the database can be migrated from `current` to the target. The messages are upstream's. */
 static FALLIBLE plan(struct migration *migration, struct version current, struct errbuf *why)
 {
     struct version target = migration->target;
-    /* The first version on the way that this program does not know. */
+    /* The first version on the migration path that this program does not support. */
     uint32_t unknown = current.minor > version_last.minor ? current.minor : version_last.minor + 1;
     if (current.major != target.major) {
         return errf(

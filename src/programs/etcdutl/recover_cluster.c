@@ -18,9 +18,9 @@ struct plan {
     struct recover_sources sources;
     struct recovery_peers peers;
     /* Comma-separated labels, for messages. */
-    const char *silent; /* all members that --lost has to name */
-    const char *newer;  /* the sources that stand in the way */
-    const char *passed; /* those and the ones that --ignore names */
+    const char *silent; /* the unresponsive members, which --lost has to name */
+    const char *newer;  /* sources that may be newer than the chosen one, and are not ignored */
+    const char *passed; /* `newer`, and the sources that --ignore names */
     bool lacks_lost;    /* --lost omits a silent member. */
     int64_t highest;    /* the highest revision of any source */
 };
@@ -154,7 +154,7 @@ static void print_choice(struct plan *plan)
                "\nThe new cluster continues from %s, and loses any write after revision %" PRId64
                ".\n",
                chosen == local ? "this host's data" : "the backup", chosen->revision);
-    /* The WAL of unusable data may have anything. */
+    /* Local data that cannot be restored counts as newer, because its WAL may hold any later write. */
     note_source(plan, local,
                 chosen != local && (local->error != NULL || local->is_of_other_history ||
                                     recover_source_is_newer(local, chosen)));
@@ -214,8 +214,8 @@ static int check_none_serves(struct plan *plan)
         url);
 }
 
-/* A mistyped --ignore would change the source without notice. A wrong --lost shows that the operator is mistaken about
- * a member. */
+/* Validates the names in --ignore and --lost. A mistyped --ignore would silently change the source. A running member in
+ * --lost shows that the operator is mistaken about it. */
 static int check_names(struct plan *plan)
 {
     const struct pflag *ignored = pflag_find(plan->recovery->flags, SLICE("ignore"));
@@ -267,7 +267,7 @@ static const char *accepting_flags(struct plan *plan)
                         plan->passed[0] == 0 ? "" : "--ignore=", plan->passed);
 }
 
-/* Starting this host's member is enough if it completes a quorum. */
+/* Prints a note if starting this host's member would restore the quorum, which may make a recovery unnecessary. */
 static void mention_quorum(struct plan *plan)
 {
     const struct member_replay *local = &plan->recovery->local;
@@ -310,7 +310,8 @@ static void print_next_command(struct plan *plan)
     buf_append_byte(out, '\n');
 }
 
-/* Each refusal offers only its own acceptance, so that a pasted command accepts no risk that was not named. */
+/* Fails unless the operator has accepted each risk. Each error suggests only its own flag, so that a pasted command
+ * accepts no risk that was not named. */
 static int check_accepted(struct plan *plan)
 {
     struct ctl *ctl = plan->ctl;
@@ -389,7 +390,7 @@ static int restore_chosen(struct plan *plan)
     return code;
 }
 
-static int carry_out(struct plan *plan, const char *running)
+static int run_plan(struct plan *plan, const char *running)
 {
     struct ctl *ctl = plan->ctl;
     print_comparison(plan);
@@ -434,8 +435,7 @@ int recover_cluster(struct recovery *recovery, const char *running)
         err = recovery_peers_survey(ctl->env, ctl->loop, recovery->host.config,
                                     plan.sources.members, &plan.peers, &why);
     }
-    int code =
-        err == ERR_OK ? carry_out(&plan, running) : ctl__fail(ctl, CTL_ERROR, "%s", why.text);
+    int code = err == ERR_OK ? run_plan(&plan, running) : ctl__fail(ctl, CTL_ERROR, "%s", why.text);
     recovery_peers_fini(&plan.peers);
     member_set_free(&plan.sources.members);
     return code;

@@ -1,4 +1,4 @@
-/* `etcdutl recover --join`: replaces this host's member with an empty one that belongs to the cluster which serves. */
+/* `etcdutl recover --join` replaces this host's member with an empty one, and adds that to the running cluster. */
 #include "programs/etcdutl/recovery.h"
 
 #include "backup/snapshot.h"
@@ -9,7 +9,7 @@
 
 #include <inttypes.h>
 
-/* Sets *out to the most recent member of the one cluster that has a quorum. */
+/* Sets *out to the most up-to-date member of the one cluster that has a quorum. */
 static int find_cluster(struct recovery *recovery, const struct recovery_peers *peers,
                         const struct recovery_peer **out)
 {
@@ -46,8 +46,8 @@ static int find_cluster(struct recovery *recovery, const struct recovery_peers *
         "start its member");
 }
 
-/* Returns the revision of this host's data if that is above `limit`, and otherwise some number that is not. Data that
- * cannot be read counts as none, because that is a reason to join. */
+/* Returns the revision of this host's data if it exceeds `limit`, and otherwise any number up to `limit`. Unreadable
+ * data counts as none, because it is a reason to join. */
 static int64_t find_revision_above(struct recovery *recovery, int64_t limit)
 {
     struct disk *disk = recovery->ctl->env->disk;
@@ -65,7 +65,8 @@ static int64_t find_revision_above(struct recovery *recovery, int64_t limit)
                                                                    : database.revision;
 }
 
-/* A command on the wrong host, or an empty cluster at the old addresses, must not put the best data aside. */
+/* Fails if this host has a higher revision than the cluster. A command on the wrong host, or an empty cluster at the
+ * old addresses, must not move the newest data aside. */
 static int check_is_older(struct recovery *recovery, const struct recovery_peer *cluster)
 {
     struct ctl *ctl = recovery->ctl;
@@ -87,7 +88,8 @@ static int check_is_older(struct recovery *recovery, const struct recovery_peer 
                                : arena_printf(&ctl->arena, "has only %" PRId64, cluster->revision));
 }
 
-/* Other endpoints of --join may still belong to the old cluster. */
+/* Returns the client URLs of the responding voters of this cluster. Other endpoints of --join may still belong to the
+ * old cluster. */
 static struct config_strings endpoints_of(struct ctl *ctl, const struct recovery_peers *peers,
                                           uint64_t cluster_id)
 {
@@ -105,7 +107,7 @@ static struct config_strings endpoints_of(struct ctl *ctl, const struct recovery
     return (struct config_strings){.items = items, .count = count};
 }
 
-/* A member with a static --initial-cluster has no credentials of its own. */
+/* Falls back on the ETCDCTL_* variables, because a member with a static --initial-cluster has no --join credentials. */
 static void borrow_credentials(const struct ctl *ctl, struct config *config)
 {
     if (config->join_user[0] != 0 || config->join_cert[0] != 0) {

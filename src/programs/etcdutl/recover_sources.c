@@ -15,7 +15,7 @@
 struct selection {
     const char *snapshot;
     struct member_set *members; /* of the snapshot */
-    struct restore_point_wish wish;
+    struct restore_point_request request;
     struct restore_point point;
     bool is_directory; /* `point` is open. */
 };
@@ -83,8 +83,8 @@ static FALLIBLE select_in_directory(struct recovery *recovery, struct selection 
                                     struct recover_source *out, struct errbuf *why)
 {
     const struct restore_point *point = &selection->point;
-    selection->wish = utl__restore_wish(recovery->flags, pflag_str(recovery->flags, "backup"));
-    TRY(restore_point_open(recovery->ctl, &selection->wish, &selection->point, why));
+    selection->request = utl__restore_wish(recovery->flags, pflag_str(recovery->flags, "backup"));
+    TRY(restore_point_open(recovery->ctl, &selection->request, &selection->point, why));
     const struct backup_chain *chain = &point->chain;
     const struct backup_file *last =
         chain->count == 0 ? chain->snapshot : chain->changes[chain->count - 1];
@@ -180,8 +180,9 @@ static FALLIBLE restore_trial(struct recovery *recovery, struct selection *selec
     return err;
 }
 
-/* The backup ends among the entries of the WAL that are not known to be committed. If it has the same writes, it
- * confirms them, and the WAL may have further ones that were acknowledged. Otherwise a later leader has replaced them. */
+/* Handles a backup that ends among the WAL entries that are not known to be committed. If the backup has the same
+ * writes, it confirms them, and the WAL may have further ones that were acknowledged. Otherwise a later leader has
+ * replaced them. */
 static FALLIBLE confirm_by_backup(struct recovery *recovery, struct selection *selection,
                                   struct recover_sources *sources, struct errbuf *why)
 {
@@ -231,8 +232,9 @@ static bool is_later(const struct recover_source *source, const struct recover_s
     return other->current_ms != 0 && source->current_ms > other->current_ms + TIME_MARGIN_MS;
 }
 
-/* Revisions do not order the data of different clusters. Those have no member in common, unless one was bootstrapped
- * with the other's settings. Then only the times show it. */
+/* Marks a source that may belong to another cluster, because revisions do not order the data of different clusters.
+ * Such clusters have no member in common, unless one was bootstrapped with the other's settings; then only the times
+ * reveal it. */
 static void compare_histories(const struct selection *selection, struct recover_sources *sources)
 {
     struct recover_source *local = &sources->local;

@@ -3,7 +3,7 @@
  * Sources are ordered by their last committed revision. That also holds across recoveries, because each raises the
  * revision. Among equal revisions, a later version of the users and roles counts.
  *
- * Threads: the loop's. */
+ * Threads: loop thread only. */
 #ifndef ETCDUTL_RECOVER_SOURCES_H
 #define ETCDUTL_RECOVER_SOURCES_H
 
@@ -14,13 +14,14 @@ struct recover_source {
     bool exists;
     bool is_ignored;
     const char *error; /* why it cannot be restored, or NULL */
-    int64_t revision;  /* that a restore gives; 0: unknown */
+    int64_t revision;  /* the revision after a restore; 0: unknown */
     int64_t committed; /* Writes after this revision may never have been acknowledged. */
     uint64_t auth_revision;
     int64_t current_ms; /* when it last had all writes, since 1970; 0: unknown */
     bool has_v2_keys;   /* The cluster had some. Only this host's data restores them. */
     bool
-        is_of_other_history; /* It may be the wanted one, although the other has a higher revision. */
+        /* It may belong to another cluster, and so be the wanted one despite a lower revision. */
+        is_of_other_history;
 };
 
 struct recover_sources {

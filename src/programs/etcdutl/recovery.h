@@ -1,8 +1,9 @@
-/* What `etcdutl recover` and `etcdutl force-new-cluster` share: both replace the member in this host's data directory.
+/* Code that `etcdutl recover` and `etcdutl force-new-cluster` share. Both replace the member in this host's data
+ * directory.
  *
  * Functions that return an int give CTL_OK, or the exit status of an error that they have printed.
  *
- * Threads: the loop's. */
+ * Threads: loop thread only. */
 #ifndef ETCDUTL_RECOVERY_H
 #define ETCDUTL_RECOVERY_H
 
@@ -21,7 +22,7 @@ struct recovery {
     struct member_replay local; /* zero until recovery_replay() */
 };
 
-/* Reads the settings from arguments of `etcd`, up to NULL. Call recovery_close() also after an error. */
+/* Reads the settings from NULL-terminated arguments of `etcd`. Call recovery_close() even after an error. */
 int recovery_open(struct recovery *recovery, const struct command_call *call,
                   const char *const *arguments);
 /* Prepares the swap, and undoes an interrupted one. */
@@ -38,7 +39,7 @@ struct recovery_restore {
     const char *name;
     const char *const *peer_urls;
     size_t peer_url_count;
-    int64_t highest_revision; /* that clients may have seen */
+    int64_t highest_revision; /* the highest that clients may have seen */
 };
 
 /* Writes a single-member cluster with new IDs and a new revision, for recovery_commit(). */

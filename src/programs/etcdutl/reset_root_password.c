@@ -18,7 +18,8 @@ static const struct pflag_spec reset_flags[] = {
     {"password-file", 0, PFLAG_NONEMPTY, "", "file or pipe with the new password (required)", NULL},
 };
 
-/* Appends root's present hash, if any. The member may be running; a wrong result makes it discard the request. */
+/* Appends root's current password hash, if any. The member may be running; if the hash read here is wrong, the member
+ * discards the reset request. */
 static FALLIBLE read_present_hash(struct ctl *ctl, const char *dir, struct buf *out,
                                   struct errbuf *why)
 {

@@ -1,4 +1,4 @@
-/* snapshot restore: of etcdutl, and as etcdctl had it until 3.5. */
+/* `snapshot restore`, for etcdutl and, as in upstream until 3.5, for etcdctl. */
 #include "programs/etcdutl/utl_priv.h"
 
 #include "backup/split.h"
@@ -167,76 +167,77 @@ static void mention_leases(struct ctl *ctl, const struct buf *leases)
     buf_fini(&ids);
 }
 
-/* Clients may have seen any revision of the backup. A bump counts from the highest of them if an earlier restore has
- * raised it, or if the bump would not get above it otherwise. */
-static int64_t bump_base(const struct restore_point *moment, uint64_t bump)
+/* Returns the revision that the bump is added to. Clients may have seen any revision in the backup, so this is the
+ * highest one if it is in another timeline, or if the bump alone would not exceed it. */
+static int64_t bump_base(const struct restore_point *point, uint64_t bump)
 {
-    const struct backup_folder *folder = &moment->folder;
-    struct backup_file highest = {.timeline = moment->status.timeline,
-                                  .last = moment->status.covered.revision};
+    const struct backup_folder *folder = &point->folder;
+    struct backup_file highest = {.timeline = point->status.timeline,
+                                  .last = point->status.covered.revision};
     for (size_t i = 0; i < folder->all_count; i++) {
         highest = folder->all[i].last > highest.last ? folder->all[i] : highest;
     }
     bool is_far =
-        highest.last > moment->revision && (highest.timeline != folder->timeline ||
-                                            (uint64_t)(highest.last - moment->revision) >= bump);
-    return is_far ? highest.last : moment->revision;
+        highest.last > point->revision && (highest.timeline != folder->timeline ||
+                                           (uint64_t)(highest.last - point->revision) >= bump);
+    return is_far ? highest.last : point->revision;
 }
 
-static struct restore_id new_id(const struct restore_point *moment,
+static struct restore_id new_id(const struct restore_point *point,
                                 const struct restore_options *options)
 {
-    int64_t base = options->mark_compacted ? bump_base(moment, options->revision_bump) : 0;
-    const struct backup_folder *folder = &moment->folder;
+    int64_t base = options->mark_compacted ? bump_base(point, options->revision_bump) : 0;
+    const struct backup_folder *folder = &point->folder;
     ASSERT(folder->all_count > 0);
-    return (struct restore_id){.snapshot_revision = moment->chain.snapshot->last,
-                               .snapshot_s = moment->chain.snapshot->ms / 1000,
+    return (struct restore_id){.snapshot_revision = point->chain.snapshot->last,
+                               .snapshot_s = point->chain.snapshot->ms / 1000,
                                .bump_base = MAX(base, options->bump_base),
                                .generation = folder->all[folder->all_count - 1].timeline};
 }
 
-/* Snapshots differ in users, roles and leases. If the first host's is missing here, another may give the same state. */
-static void use_snapshot_of(const struct restore_id *id, struct restore_point *moment)
+/* Selects the snapshot that the first host has restored, because snapshots differ in users, roles and leases. If that
+ * snapshot is missing here, the chain is kept, since another snapshot may give the same state. */
+static void use_snapshot_of(const struct restore_id *id, struct restore_point *point)
 {
-    struct backup_folder *folder = &moment->folder;
-    for (size_t i = 0; i < folder->count && id->snapshot_revision <= moment->revision; i++) {
+    struct backup_folder *folder = &point->folder;
+    for (size_t i = 0; i < folder->count && id->snapshot_revision <= point->revision; i++) {
         const struct backup_file *file = &folder->files[i];
         struct backup_chain chain;
         if (file->is_snapshot && file->last == id->snapshot_revision &&
             file->ms / 1000 == id->snapshot_s) {
-            backup_chain_on(folder, file->last, moment->revision, &chain);
+            backup_chain_on(folder, file->last, point->revision, &chain);
             chain.snapshot = file;
-            moment->chain = chain.last >= moment->revision ? chain : moment->chain;
+            point->chain = chain.last >= point->revision ? chain : point->chain;
         }
     }
 }
 
-static FALLIBLE restore_moment(struct ctl *ctl, struct restore_point *moment,
-                               const struct restore_options *common, struct errbuf *why)
+static FALLIBLE restore_to_point(struct ctl *ctl, struct restore_point *point,
+                                 const struct restore_options *common, struct errbuf *why)
 {
     struct restore_options options = *common;
     struct backup_findings findings = {0};
-    struct timeline times = {.discarded_from_ms = moment->ms};
+    struct timeline times = {.discarded_from_ms = point->ms};
     struct restore_report report = {0};
-    struct restore_id id = common->repeats_id ? *common->id : new_id(moment, common);
+    struct restore_id id = common->repeats_id ? *common->id : new_id(point, common);
     if (common->repeats_id) {
-        use_snapshot_of(&id, moment);
+        use_snapshot_of(&id, point);
     }
     /* A compaction after the last write is in no change file. */
-    if (moment->status.timeline == moment->folder.timeline &&
-        moment->status.covered.revision == moment->revision) {
-        findings.compact_revision = moment->status.covered.compact_revision;
+    if (point->status.timeline == point->folder.timeline &&
+        point->status.covered.revision == point->revision) {
+        findings.compact_revision = point->status.covered.compact_revision;
     }
-    options.folder = &moment->folder;
-    options.chain = &moment->chain;
-    options.revision = moment->revision;
-    options.needs_users = moment->wish->needs_users;
-    options.users_ms = moment->ms;
+    options.folder = &point->folder;
+    options.chain = &point->chain;
+    options.revision = point->revision;
+    options.needs_users = point->request->needs_users;
+    options.users_ms = point->ms;
     options.bump_base = id.bump_base;
     options.id = &id;
     options.findings = &findings;
     options.report = &report;
-    options.snapshot_path = backup_folder_path(&moment->folder, moment->chain.snapshot);
+    options.snapshot_path = backup_folder_path(&point->folder, point->chain.snapshot);
     options.times = &times;
     enum err err = restore_run(&options, why);
     progress_end(options.ctx);
@@ -246,12 +247,12 @@ static FALLIBLE restore_moment(struct ctl *ctl, struct restore_point *moment,
             outcome_note(ctl, "the snapshot had active alarms, which were cleared: %s.",
                          buf_cstr(&report.alarms));
         }
-        if (moment->status.has_v2_keys) {
+        if (point->status.has_v2_keys) {
             outcome_note(ctl, BACKUP_V2_WARNING ".");
         }
-        bool is_current = moment->current_ms != 0;
+        bool is_current = point->current_ms != 0;
         show_restored(ctl, &options, is_current ? ", current at " : ", written by ",
-                      is_current ? moment->current_ms : findings.written_ms);
+                      is_current ? point->current_ms : findings.written_ms);
     } else if (findings.lacks_users) {
         restore_point_offer_older_users(ctl, why);
     }
@@ -262,10 +263,10 @@ static FALLIBLE restore_moment(struct ctl *ctl, struct restore_point *moment,
 }
 
 /* The newest timeline may be that of a restore to the wrong point. */
-static void mention_older_timelines(struct ctl *ctl, const struct restore_point_wish *wish,
+static void mention_older_timelines(struct ctl *ctl, const struct restore_point_request *request,
                                     const struct backup_folder *folder)
 {
-    if (wish->timeline[0] == '\0' && wish->revision == 0 && wish->time[0] == '\0' &&
+    if (request->timeline[0] == '\0' && request->revision == 0 && request->time[0] == '\0' &&
         folder->count < folder->all_count) {
         buf_append_str(&ctl->err, "Restoring the newest timeline, which began at ");
         time_text_print(backup_timeline_ms(folder->timeline), &ctl->err);
@@ -275,38 +276,38 @@ static void mention_older_timelines(struct ctl *ctl, const struct restore_point_
     }
 }
 
-struct restore_point_wish utl__restore_wish(const struct pflag_set *flags, const char *directory)
+struct restore_point_request utl__restore_wish(const struct pflag_set *flags, const char *directory)
 {
-    return (struct restore_point_wish){.use = RESTORE_POINT_RESTORE,
-                                       .directory = directory,
-                                       .timeline = pflag_str(flags, "timeline"),
-                                       .revision = pflag_i64(flags, "to-revision"),
-                                       .time = pflag_str(flags, "to-time"),
-                                       .needs_users = !pflag_bool(flags, "accept-older-users")};
+    return (struct restore_point_request){.use = RESTORE_POINT_RESTORE,
+                                          .directory = directory,
+                                          .timeline = pflag_str(flags, "timeline"),
+                                          .revision = pflag_i64(flags, "to-revision"),
+                                          .time = pflag_str(flags, "to-time"),
+                                          .needs_users = !pflag_bool(flags, "accept-older-users")};
 }
 
 static int restore_folder(struct ctl *ctl, const struct command_call *call, const char *dir,
                           const struct restore_options *options)
 {
-    struct restore_point_wish wish = utl__restore_wish(call->flags, dir);
+    struct restore_point_request request = utl__restore_wish(call->flags, dir);
     /* With --restore-id, the users must be those that the first host has restored. */
-    wish.needs_users &= !options->repeats_id;
+    request.needs_users &= !options->repeats_id;
     struct errbuf why = {{0}};
-    struct restore_point moment;
+    struct restore_point point;
     enum err err = ERR_OK;
     bool is_outdated = true;
     for (int i = 0; i < BACKUP_READ_TRIES && is_outdated; i++) {
-        err = restore_point_open(ctl, &wish, &moment, &why);
+        err = restore_point_open(ctl, &request, &point, &why);
         if (err != ERR_OK) {
             break;
         }
-        mention_older_timelines(ctl, &wish, &moment.folder);
+        mention_older_timelines(ctl, &request, &point.folder);
         ctl__flush(ctl);
         do {
-            err = restore_moment(ctl, &moment, options, &why);
-        } while (err != ERR_OK && restore_point_avoid_unreadable(ctl, &moment, &why));
-        is_outdated = restore_point_is_outdated(&moment, err);
-        restore_point_fini(&moment);
+            err = restore_to_point(ctl, &point, options, &why);
+        } while (err != ERR_OK && restore_point_avoid_unreadable(ctl, &point, &why));
+        is_outdated = restore_point_is_outdated(&point, err);
+        restore_point_fini(&point);
     }
     return err == ERR_OK ? CTL_OK : fail(options, ctl, &why);
 }
@@ -318,7 +319,8 @@ static enum err read_input(void *ctx, void *data, size_t len, size_t *n_out, str
     return ERR_OK;
 }
 
-/* A folder is made of the input, on the disk that has room for the restored directory. */
+/* Restores from standard input. It is first split into a temporary backup directory next to the new data directory,
+ * whose disk should have enough free space. */
 static int restore_input(struct ctl *ctl, const struct command_call *call,
                          const struct restore_options *options)
 {
@@ -382,7 +384,7 @@ int utl__restore_from(struct ctl *ctl, const struct command_call *call, const ch
                                       : restore_folder(ctl, call, source, options);
 }
 
-/* --mark-compacted=false asks for the history, as --bump-revision=0 does. */
+/* --mark-compacted=false keeps the history, as --bump-revision=0 does. */
 static bool bumps_by_default(const struct pflag_set *flags)
 {
     return !pflag_changed(flags, "bump-revision") && !pflag_changed(flags, "restore-id") &&

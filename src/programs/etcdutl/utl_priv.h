@@ -19,7 +19,8 @@ struct restore_options;
 int utl__restore_from(struct ctl *ctl, const struct command_call *call, const char *source,
                       const struct restore_options *options);
 /* Returns the state of a backup that --timeline, --to-revision, --to-time and --accept-older-users select. */
-struct restore_point_wish utl__restore_wish(const struct pflag_set *flags, const char *directory);
+struct restore_point_request utl__restore_wish(const struct pflag_set *flags,
+                                               const char *directory);
 /* The work of `snapshot status`; etcdutl 3.6 tells the storage version too. */
 int utl__status(struct ctl *ctl, const struct command_call *call, bool with_version);
 

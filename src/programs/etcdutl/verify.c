@@ -1,13 +1,12 @@
-/* verify: does the log of a member that is not running fit its database? Beyond etcd.
+/* `etcdutl verify` checks that the WAL and the database of a stopped member are consistent. Upstream lacks it.
  *
- *   database   every page: checksum, order of keys, in use once (bolt_check)
- *   log        every record behind the last snapshot: checksum, entries without a gap (wal_read)
- *   both       snapshot <= consistent index <= last entry; the term of that entry; and what the last
- *              entries have put is what the database has for these keys
+ *   database   every page has a valid checksum and ordered keys, and is used only once (bolt_check)
+ *   WAL        every record after the last snapshot has a valid checksum, and no entry is missing (wal_read)
+ *   both       snapshot <= consistent index <= last entry; the terms of that entry agree; and the database has the
+ *              values that the last applied entries have put
  *
- * Whether a put of the log took place can be told where nothing could refuse it and nothing behind
- * it could undo it: no alarm, no users, no lease, and no later entry that may touch the key. Others
- * are passed over, so a finding is never a false one. Nothing is changed. */
+ * A put is checked only if nothing could have rejected or undone it: there is no alarm, no authentication, no lease,
+ * and no later entry that may change the key. So there are no false positives. The command changes nothing. */
 #include "programs/etcdutl/utl_priv.h"
 
 #include "base/coll.h"
@@ -32,15 +31,15 @@ static const struct pflag_spec verify_flags[] = {
      NULL},
 };
 
-#define ENTRIES_MAX 1000 /* looked at for what they have put */
+#define ENTRIES_MAX 1000 /* the newest applied entries whose puts are checked */
 
-/* A key that one of the last entries names; the newest one counts. */
-struct wanted {
+/* A key that one of the last entries writes or deletes. The newest such entry counts. */
+struct expected_key {
     struct map_node node;
     struct slice key;
     struct slice value;
     raft_index index; /* of the entry */
-    bool is_sure;     /* the value must be there */
+    bool is_certain;  /* the database must have this value */
 };
 
 struct verification {
@@ -52,13 +51,13 @@ struct verification {
     struct wal_position start;
     struct wal_contents log;
     raft_index index; /* consistent_index */
-    raft_term term;   /* of that entry; 0: not known */
+    raft_term term;   /* term of the entry at `index`; 0: unknown */
     struct map keys;
-    size_t sure;
+    size_t certain_count;
 };
 
-__attribute__((format(printf, 2, 3))) static void found(struct verification *v, const char *format,
-                                                        ...)
+__attribute__((format(printf, 2, 3))) static void report_problem(struct verification *v,
+                                                                 const char *format, ...)
 {
     struct errbuf text = {{0}};
     va_list args;
@@ -69,9 +68,9 @@ __attribute__((format(printf, 2, 3))) static void found(struct verification *v, 
     buf_printf(&v->ctl->out, "%s\n", text.text);
 }
 
-/* ---- the log --------------------------------------------------------------------------------- */
+/* ---- the WAL --------------------------------------------------------------------------------- */
 
-/* Where a start would begin: at the newest snapshot of the log whose file can be read. */
+/* Finds the position from which a server would replay: the newest snapshot in the WAL whose file is readable. */
 static void find_start(struct verification *v, const struct wal_position *list, size_t count)
 {
     struct disk *disk = v->ctl->env->disk;
@@ -86,7 +85,8 @@ static void find_start(struct verification *v, const struct wal_position *list, 
             v->start = list[i];
             return;
         }
-        found(v, "the snapshot at entry %" PRIu64 " cannot be read: %s", list[i].index, why.text);
+        report_problem(v, "the snapshot at entry %" PRIu64 " cannot be read: %s", list[i].index,
+                       why.text);
     }
 }
 
@@ -103,7 +103,7 @@ static bool read_log(struct verification *v)
     }
     mem_free(list);
     if (err != ERR_OK) {
-        found(v, "the WAL cannot be read: %s", why.text);
+        report_problem(v, "the WAL cannot be read: %s", why.text);
     }
     return err == ERR_OK;
 }
@@ -128,11 +128,11 @@ static bool read_database(struct verification *v)
     bolt_tx_set_progress(v->tx, NULL);
     progress_end(&bar);
     if (err != ERR_OK) {
-        found(v, "the database is corrupt: %s", why.text);
+        report_problem(v, "the database is corrupt: %s", why.text);
         return false;
     }
     if (bolt_bucket(bolt_root(v->tx), SLICE("meta"), &meta) != ERR_OK) {
-        found(v, "the database has no bucket \"meta\": it is not an etcd database");
+        report_problem(v, "the database has no bucket \"meta\": it is not an etcd database");
         return false;
     }
     v->index = meta_number(meta, "consistent_index");
@@ -148,69 +148,72 @@ static bool compare_indices(struct verification *v)
     const char *received = arena_printf(&v->ctl->arena, "%s/%s", v->snap_dir,
                                         snap_db_name(&v->ctl->arena, v->start.index));
     if (v->index > last) {
-        found(v,
-              "the database has applied entry %" PRIu64 ", but the WAL ends with entry %" PRIu64
-              ": the WAL is outdated or truncated",
-              v->index, last);
+        report_problem(v,
+                       "the database has applied entry %" PRIu64
+                       ", but the WAL ends with entry %" PRIu64
+                       ": the WAL is outdated or truncated",
+                       v->index, last);
         return false;
     }
     if (v->index < v->start.index) {
         if (!disk_exists(v->ctl->env->disk, received)) {
-            found(v,
-                  "the database ends with entry %" PRIu64
-                  ", but the WAL begins after entry %" PRIu64
-                  ": the database is outdated, and the entries in between are lost",
-                  v->index, v->start.index);
+            report_problem(v,
+                           "the database ends with entry %" PRIu64
+                           ", but the WAL begins after entry %" PRIu64
+                           ": the database is outdated, and the entries in between are lost",
+                           v->index, v->start.index);
         }
-        return false; /* else the next start puts the received database in its place */
+        return false; /* if it exists, the next start installs the received database */
     }
     if (v->index == v->start.index) {
         return false;
     }
     raft_term term = v->log.entries[v->index - v->start.index - 1].term;
     if (v->term != 0 && v->term != term) {
-        found(v,
-              "entry %" PRIu64 " has term %" PRIu64 " in the database and term %" PRIu64
-              " in the WAL: they belong to different members",
-              v->index, v->term, term);
+        report_problem(v,
+                       "entry %" PRIu64 " has term %" PRIu64 " in the database and term %" PRIu64
+                       " in the WAL: they belong to different members",
+                       v->index, v->term, term);
         return false;
     }
     return true;
 }
 
-static bool wanted_eq(const struct map_node *node, const void *key)
+static bool expected_key_eq(const struct map_node *node, const void *key)
 {
-    return slice_eq(CONTAINER_OF_CONST(node, struct wanted, node)->key, *(const struct slice *)key);
+    return slice_eq(CONTAINER_OF_CONST(node, struct expected_key, node)->key,
+                    *(const struct slice *)key);
 }
 
-static struct wanted *wanted_find(const struct verification *v, struct slice key)
+static struct expected_key *expected_key_find(const struct verification *v, struct slice key)
 {
-    struct map_node *node = map_find(&v->keys, hash64(0, key), wanted_eq, &key);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct wanted, node);
+    struct map_node *node = map_find(&v->keys, hash64(0, key), expected_key_eq, &key);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct expected_key, node);
 }
 
-/* Entries come newest first. */
-static void note(struct verification *v, raft_index index, struct slice key, struct slice value,
-                 bool is_sure)
+/* Records a key, unless a newer entry has already recorded it. Entries are visited newest first. */
+static void note_key(struct verification *v, raft_index index, struct slice key, struct slice value,
+                     bool is_certain)
 {
-    if (key.len == 0 || wanted_find(v, key) != NULL) {
+    if (key.len == 0 || expected_key_find(v, key) != NULL) {
         return;
     }
-    struct wanted *wanted = ARENA_NEW(&v->ctl->arena, struct wanted);
-    *wanted = (struct wanted){.key = key, .value = value, .index = index, .is_sure = is_sure};
-    map_insert(&v->keys, &wanted->node, hash64(0, key));
-    v->sure += is_sure;
+    struct expected_key *expected_key = ARENA_NEW(&v->ctl->arena, struct expected_key);
+    *expected_key =
+        (struct expected_key){.key = key, .value = value, .index = index, .is_certain = is_certain};
+    map_insert(&v->keys, &expected_key->node, hash64(0, key));
+    v->certain_count += is_certain;
 }
 
 static void note_put(struct verification *v, raft_index index, const Etcdserverpb__PutRequest *put,
-                     bool is_sure)
+                     bool is_certain)
 {
     bool is_plain = put->lease == 0 && !put->ignore_value && !put->ignore_lease;
-    note(v, index, pb_bytes(put->key), pb_bytes(put->value), is_sure && is_plain);
+    note_key(v, index, pb_bytes(put->key), pb_bytes(put->value), is_certain && is_plain);
 }
 
-/* Notes the keys of both branches: which of them the transaction took is not known here. False: it may
- * delete a range. */
+/* Records the keys of one branch of a transaction as uncertain, because the branch that was taken is unknown. Returns
+ * false if the branch may delete a range. */
 static bool note_ops(struct verification *v, raft_index index, Etcdserverpb__RequestOp **ops,
                      size_t count)
 {
@@ -220,7 +223,7 @@ static bool note_ops(struct verification *v, raft_index index, Etcdserverpb__Req
             note_put(v, index, op->request_put, false);
         } else if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE &&
                    op->request_delete_range->range_end.len == 0) {
-            note(v, index, pb_bytes(op->request_delete_range->key), SLICE_EMPTY, false);
+            note_key(v, index, pb_bytes(op->request_delete_range->key), SLICE_EMPTY, false);
         } else if (op->request_case != ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE) {
             return false;
         }
@@ -228,7 +231,8 @@ static bool note_ops(struct verification *v, raft_index index, Etcdserverpb__Req
     return true;
 }
 
-/* False: what was put before this entry may be gone, or may have been refused. */
+/* Records the keys of an entry. Returns false if earlier puts cannot be checked, because they may have been deleted or
+ * rejected. */
 static bool note_entry(struct verification *v, const struct raft_entry *entry)
 {
     Etcdserverpb__InternalRaftRequest *request = NULL;
@@ -247,14 +251,14 @@ static bool note_entry(struct verification *v, const struct raft_entry *entry)
         return note_ops(v, entry->index, request->txn->success, request->txn->n_success) &&
                note_ops(v, entry->index, request->txn->failure, request->txn->n_failure);
     } else if (request->delete_range != NULL) {
-        note(v, entry->index, pb_bytes(request->delete_range->key), SLICE_EMPTY, false);
+        note_key(v, entry->index, pb_bytes(request->delete_range->key), SLICE_EMPTY, false);
         return request->delete_range->range_end.len == 0;
     }
     return request->alarm == NULL && request->auth_enable == NULL && request->auth_disable == NULL;
 }
 
-/* Alarms and users may have refused what the log has. */
-static bool may_have_refused(struct verification *v)
+/* Returns true if an alarm or authentication may have rejected puts that are in the WAL. */
+static bool may_have_rejected(struct verification *v)
 {
     struct bolt_bucket *bucket = NULL;
     struct bolt_cursor cursor;
@@ -271,43 +275,45 @@ static bool may_have_refused(struct verification *v)
            row.data[0] != 0;
 }
 
-static void report_key(struct verification *v, const struct wanted *wanted, const char *what)
+static void report_key(struct verification *v, const struct expected_key *expected_key,
+                       const char *what)
 {
     struct buf name = {0};
-    go_quote(wanted->key, &name);
-    found(v, "entry %" PRIu64 " has put the key %.200s, but the database %s", wanted->index,
-          buf_cstr(&name), what);
+    go_quote(expected_key->key, &name);
+    report_problem(v, "entry %" PRIu64 " has put the key %.200s, but the database %s",
+                   expected_key->index, buf_cstr(&name), what);
     buf_fini(&name);
 }
 
-/* Rows from the newest on: the first of each key is the present one. */
+/* Compares the recorded keys with the database. Rows are read newest first, so the first row of a key is its current
+ * one. */
 static void compare_rows(struct verification *v)
 {
     struct bolt_bucket *bucket = NULL;
     struct bolt_cursor cursor;
     struct bolt_item item;
     if (bolt_bucket(bolt_root(v->tx), SLICE("key"), &bucket) != ERR_OK) {
-        found(v, "the database has no bucket \"key\"");
+        report_problem(v, "the database has no bucket \"key\"");
         return;
     }
     bolt_cursor_init(&cursor, bucket);
     enum err err = bolt_cursor_last(&cursor, &item);
-    for (; err == ERR_OK && v->sure > 0; err = bolt_cursor_prev(&cursor, &item)) {
+    for (; err == ERR_OK && v->certain_count > 0; err = bolt_cursor_prev(&cursor, &item)) {
         struct mvcc_row row;
         if (mvcc_row_parse(item.value, &row) != ERR_OK) {
-            found(
+            report_problem(
                 v,
                 "a database record in bucket \"key\" is corrupt: it is not a valid key-value pair");
             return;
         }
-        struct wanted *wanted = wanted_find(v, row.key);
-        if (wanted == NULL || !wanted->is_sure) {
+        struct expected_key *expected_key = expected_key_find(v, row.key);
+        if (expected_key == NULL || !expected_key->is_certain) {
             continue;
         }
-        wanted->is_sure = false;
-        v->sure--;
-        if (item.key.len == TOMBSTONE_LEN || !slice_eq(row.value, wanted->value)) {
-            report_key(v, wanted, "has a different record for it");
+        expected_key->is_certain = false;
+        v->certain_count--;
+        if (item.key.len == TOMBSTONE_LEN || !slice_eq(row.value, expected_key->value)) {
+            report_key(v, expected_key, "has a different record for it");
         }
     }
 }
@@ -321,10 +327,10 @@ static void compare_last(struct verification *v)
     }
     compare_rows(v);
     for (struct map_node *node = map_any(&v->keys); node != NULL; node = map_any(&v->keys)) {
-        const struct wanted *wanted = CONTAINER_OF(node, struct wanted, node);
+        const struct expected_key *expected_key = CONTAINER_OF(node, struct expected_key, node);
         map_remove(&v->keys, node);
-        if (wanted->is_sure) {
-            report_key(v, wanted, "does not have it");
+        if (expected_key->is_certain) {
+            report_key(v, expected_key, "does not have it");
         }
     }
     map_fini(&v->keys);
@@ -336,7 +342,7 @@ static void verify(struct verification *v)
 {
     bool has_database = read_database(v);
     bool has_log = read_log(v);
-    if (has_database && has_log && compare_indices(v) && !may_have_refused(v)) {
+    if (has_database && has_log && compare_indices(v) && !may_have_rejected(v)) {
         compare_last(v);
     }
     if (v->findings == 0 && v->log.entry_count == 0) {

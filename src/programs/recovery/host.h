@@ -7,7 +7,7 @@
 #include "config/config.h"
 #include "state/membership/member.h"
 
-/* It must not move while it is open. */
+/* The struct must not move while it is open. */
 struct recovery_host {
     struct config *config;
     struct buf
@@ -18,8 +18,8 @@ struct recovery_host {
     bool is_loaded;
 };
 
-/* Takes the arguments that `etcd` would get, up to NULL, and borrows their texts. It creates no file. Call
- * recovery_host_close() also after an error. */
+/* Loads the settings from the NULL-terminated arguments that `etcd` would get, and borrows their texts. It creates no
+ * file. Call recovery_host_close() even after an error. */
 FALLIBLE recovery_host_open(struct recovery_host *host, struct env *env,
                             const char *const *arguments, struct errbuf *why);
 void recovery_host_close(struct recovery_host *host);

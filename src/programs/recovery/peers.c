@@ -141,7 +141,7 @@ static void add_members(struct peer_survey *survey, const struct member_set *mem
     }
 }
 
-/* A member with data ignores --initial-cluster, so an invalid one is no error here. */
+/* A member with data ignores --initial-cluster, so an invalid one is not an error here. */
 static void add_initial_cluster(struct peer_survey *survey)
 {
     struct url_map map;
@@ -229,7 +229,7 @@ static void contact_on_hash(struct http_fetch *, const struct http_fetch_respons
     }
 }
 
-/* A status needs a login. Without one, the revision comes with a hash of the member's data. */
+/* Takes the member's revision from its status. That needs a login, so the fallback is the header of /members/hashkv. */
 static void find_revision(struct contact *contact)
 {
     const struct survey_result *result = contact->survey->result;
@@ -317,9 +317,7 @@ FALLIBLE recovery_peers_survey(struct env *env, struct loop *loop, const struct 
     survey->http = http_client_new(env, loop);
     http_client_use_tls(survey->http, survey->tls);
     http_client_use_source(survey->http, config_local_address(config));
-    loop_turn(
-        loop,
-        false); /* The deadlines count from the loop's clock, which a long copy has left behind. */
+    loop_turn(loop, false); /* refresh the loop's clock, which is stale after a long copy */
     TRY(start_client_survey(survey, env, loop, known, why));
     add_members(survey, known);
     add_initial_cluster(survey);

@@ -16,15 +16,17 @@
 /* A member that is known to exist, or that has responded. */
 struct recovery_peer {
     member_id id;
-    const char *name;  /* "" if it has never started */
-    const char *url;   /* a peer URL */
-    bool is_own;       /* It has a peer URL of this host. */
-    bool is_replica;   /* It can never vote. */
-    const char *error; /* why it is silent; NULL: it has responded, and the following are set */
+    const char *name; /* "" if it has never started */
+    const char *url;  /* a peer URL */
+    bool is_own;      /* It has a peer URL of this host. */
+    bool is_replica;  /* It can never vote. */
+    /* Why it has not responded; NULL: it has, and the following fields are set. */
+    const char *error;
     uint64_t cluster_id;
-    const struct member_set *members; /* its own list, which has `id` */
-    int64_t revision;                 /* 0: unknown */
-    bool has_quorum;                  /* A majority of the voters in its list has responded. */
+    /* The member list that it has returned, which contains `id`. */
+    const struct member_set *members;
+    int64_t revision; /* 0: unknown */
+    bool has_quorum;  /* A majority of the voters in its list has responded. */
 };
 
 struct recovery_peers {

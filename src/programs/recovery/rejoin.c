@@ -4,8 +4,8 @@
 #include "codec/proto/raftpb.h"
 #include "storage/wal/wal.h"
 
-/* A server would wait forever, but an operator has to learn why the command cannot finish. It can be repeated. */
-#define PATIENCE_NS (60 * NS_PER_SEC)
+/* A server would wait forever, but the command gives up, so that the operator learns the cause. It can be repeated. */
+#define JOIN_TIMEOUT_NS (60 * NS_PER_SEC)
 
 struct rejoin {
     const struct rejoin_options *options;
@@ -79,7 +79,7 @@ FALLIBLE rejoin_run(const struct rejoin_options *options, struct rejoin_result *
     struct rejoin rejoin = {.options = options,
                             .join = join_cluster_new(options->env, options->loop, config)};
     timer_init(&rejoin.deadline, rejoin_on_deadline);
-    timer_start(options->loop, &rejoin.deadline, env_now_mono(options->env) + PATIENCE_NS);
+    timer_start(options->loop, &rejoin.deadline, env_now_mono(options->env) + JOIN_TIMEOUT_NS);
     enum err err = run_part(&rejoin, join_cluster_find_host, why);
     *out = (struct rejoin_result){.has_changed_cluster = err == ERR_OK};
     err = err == ERR_OK ? run_part(&rejoin, join_cluster_add, why) : err;

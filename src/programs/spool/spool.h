@@ -19,7 +19,7 @@ struct spool_options {
 struct spool_entry {
     struct slice key;
     struct slice value;
-    int64_t number; /* the caller's: a line number or a revision */
+    int64_t number; /* defined by the caller, such as a line number or a revision */
 };
 
 struct spool {

@@ -198,7 +198,8 @@ static bool is_plain(const struct records_part *part)
     return part->field == NULL || (!part->is_base64 && strcmp(part->field, "value_json") != 0);
 }
 
-/* Returns true if a part could be base64. *is_likely_out tells it from a word such as "true". */
+/* Returns true if a part is valid base64. *is_likely_out is false if that may be an accident, as with the word
+ * "true". */
 static bool could_be_base64(const struct records_part *part, bool *is_likely_out)
 {
     struct slice text = part->is_null ? SLICE_EMPTY : buf_slice(&part->bytes);
@@ -220,7 +221,8 @@ static bool is_hex(const struct records_part *part)
     return is_valid;
 }
 
-/* Hexadecimal digits are valid both as text and as base64. */
+/* Tracks whether all records could be from `get -w json-hex`. Hexadecimal digits are also valid as text and as
+ * base64. */
 static void look_for_hex(struct records *records, uint64_t line)
 {
     struct records_evidence *evidence = &records->evidence;
@@ -245,7 +247,7 @@ static void gather_evidence(struct records *records, uint64_t line)
     evidence->has_encoded_value |= is_likely;
 }
 
-/* Looks at a part that will be decoded because of the record's layout. */
+/* Checks whether a part that is assumed to be base64, only because of the record's layout, confirms that assumption. */
 static void check_layout(struct records *records, const struct records_part *part, uint64_t line)
 {
     struct records_evidence *evidence = &records->evidence;
@@ -255,7 +257,8 @@ static void check_layout(struct records *records, const struct records_part *par
     }
 }
 
-/* Returns ERR_EOF if the encoding of the records was not a guess. */
+/* At the end of the input, returns ERR_EOF if the encoding of the records is certain, and an error if it is
+ * ambiguous. */
 static FALLIBLE judge_evidence(struct records *records, struct errbuf *why)
 {
     const struct records_evidence *evidence = &records->evidence;

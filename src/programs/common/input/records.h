@@ -7,7 +7,7 @@
  *
  * Base64: "key" and "value" are base64 in a range response, and "value" is base64 next to Consul's
  * numeric "flags". Elsewhere they are text. But jq can remove those signs or decode the fields, and
- * `get --text` has the same layout. So a text whose contents do not bear out its layout is refused at
+ * `get --text` has the same layout. So a text whose contents do not confirm its layout is refused at
  * its end, unless it is an export or the caller has named the encoding.
  *
  * Truncation: a JSON array needs its closing bracket. A YAML list has no such end, so export encloses
@@ -59,7 +59,8 @@ void records_free(struct records **records);
  * ERR_TOO_LARGE  a record exceeds a limit
  * other          the read function's error */
 FALLIBLE records_next(struct records *records, struct record *out, struct errbuf *why);
-/* The same for a YAML list of anything, with the same encodings and checks for truncation. The two cannot be mixed. */
+/* Like records_next(), but returns the raw items of any YAML list, with the same text encodings and truncation checks.
+ * The two functions cannot be mixed on one input. */
 FALLIBLE records_next_node(struct records *records, const struct yaml_node **out,
                            struct errbuf *why);
 /* After ERR_EOF, returns why the text is only a part of what was dumped, or NULL. */

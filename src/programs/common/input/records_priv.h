@@ -1,4 +1,4 @@
-/* What records.c shares with the JSON and YAML readers. */
+/* Declarations that records.c shares with the JSON and YAML readers. */
 #ifndef CTL_INPUT_RECORDS_PRIV_H
 #define CTL_INPUT_RECORDS_PRIV_H
 
@@ -23,7 +23,7 @@ struct records_part {
 /* Finds export's header and trailer, which the YAML parser discards as comments. */
 struct records_frame {
     char text[RECORDS_COMMENT_LEN_MAX]; /* the current line without its indentation */
-    size_t len;                         /* of that line, even if `text` is too short for it */
+    size_t len;                         /* length of the line; may exceed `text` */
     size_t indent;                      /* of the current line */
     size_t marker_indent;               /* of the header and trailer */
     uint64_t header_line;               /* of the header that still needs a trailer; 0: none */
@@ -33,15 +33,15 @@ struct records_frame {
 /* What the records so far reveal about a text whose encoding is not known. */
 struct records_evidence {
     bool is_export;         /* The text has export's layout or header. */
-    bool has_text_key;      /* one that is not valid base64 */
-    bool has_text_value;    /* likewise */
-    bool has_encoded_value; /* one that is unlikely to be valid base64 by accident */
-    bool has_plain_key;     /* one that is not base64, or may be so by accident */
+    bool has_text_key;      /* a key is not valid base64 */
+    bool has_text_value;    /* a value is not valid base64 */
+    bool has_encoded_value; /* a value is very likely base64 */
+    bool has_plain_key;     /* a key is not base64, or only by accident */
     uint64_t assumed_line;  /* of the first record that is decoded only for its layout; 0: none */
     enum records_encoding assumed; /* for the last such record */
-    bool is_layout_confirmed;      /* Such a record is unlikely to be valid base64 by accident. */
+    bool is_layout_confirmed;      /* such a record is very likely base64 */
     uint64_t hex_line;   /* of the first record that could be from `get -w json-hex`; 0: none */
-    bool has_non_hex;    /* a record that cannot be */
+    bool has_non_hex;    /* some record is not from `get -w json-hex` */
     uint64_t first_line; /* of the first record whose encoding is not known; 0: none */
 };
 
@@ -83,7 +83,7 @@ __attribute__((format(printf, 4, 5))) FALLIBLE records__fail(struct records *rec
 
 /* Returns the text that has been read and not consumed. */
 struct slice records__rest(const struct records *records);
-/* Extends that text, unless input.is_done is set. Earlier slices of it become invalid. */
+/* Reads more text, unless input.is_done is set. Slices that records__rest() has returned become invalid. */
 FALLIBLE records__read_more(struct records *records, struct errbuf *why);
 
 /* Registers a field of the current record and rejects duplicates. *out is the part that the caller
@@ -91,10 +91,10 @@ FALLIBLE records__read_more(struct records *records, struct errbuf *why);
 FALLIBLE records__field(struct records *records, struct slice name, uint64_t line,
                         struct records_part **out, struct errbuf *why);
 
-/* Takes what any other field reveals about the record. `text` is a scalar other than null. */
+/* Interprets a field other than key and value, such as a lease or a revision. `text` is a scalar other than null. */
 void records__attribute(struct records *records, struct slice name, struct slice text,
                         bool is_number, struct record *out);
-/* Is called before and after the records of a response. */
+/* Ends the current group (see struct records). Call it before and after the records of a range response. */
 void records__end_group(struct records *records);
 /* Returns true if the current record has this field already. */
 bool records__has_field(const struct records *records, struct slice name);

@@ -63,8 +63,8 @@ static FALLIBLE scan_byte(struct records *records, uint8_t byte, struct errbuf *
     return ERR_OK;
 }
 
-/* A cut within a line would shorten a value and leave valid YAML. Only a trailer proves that a last
- * line without a line break is complete. */
+/* Checks the end of the input. Truncation within a line would shorten a value and leave valid YAML, so only a trailer
+ * proves that a last line without a line break is complete. */
 static FALLIBLE end_text(struct records *records, struct errbuf *why)
 {
     const struct records_frame *frame = &records->frame;
@@ -173,7 +173,7 @@ FALLIBLE records__yaml_item(struct records *records, const struct yaml_node **ou
     }
     enum err err = yaml_list_next(records->yaml, &records->arena, out, why);
     if (err == ERR_EOF && !yaml_list_was_found(records->yaml)) {
-        /* An export that fails before its first write leaves nothing else to detect. */
+        /* An export that fails before its first write leaves an empty file, so an empty input is an error. */
         return records__fail(records, 1, why,
                              "the input is empty, so the export may have failed: even an export of "
                              "zero keys contains \"[]\"");

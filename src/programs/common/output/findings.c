@@ -105,7 +105,7 @@ struct diagnosis findings_merge(struct arena *arena, const struct diagnosis *dia
     return out;
 }
 
-/* Follows the causes of a finding, each of which precedes it. One of the same member is preferred. */
+/* Returns the index of a finding's root cause. A cause precedes its effects; one on the same member is preferred. */
 static size_t root_of(const struct finding *findings, size_t index)
 {
     for (;;) {

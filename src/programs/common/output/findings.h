@@ -12,8 +12,8 @@
  * If it exceeds `rows` lines, equal findings are merged, and later ones lose
  * their details and then their lines; the first finding is always complete. */
 void findings_print(const struct diagnosis *diagnosis, size_t rows, struct buf *out);
-/* Returns a copy in which adjacent findings that say the same of several members are one, with the details of
- * the first. */
+/* Returns a copy in which adjacent findings that differ only in the member are merged, with the details of the
+ * first. */
 struct diagnosis findings_merge(struct arena *arena, const struct diagnosis *diagnosis);
 /* Appends one line, such as "WARNING m2: the disk is slow [slow-disk]". */
 void findings_print_headline(const struct finding *finding, struct buf *out);

@@ -8,8 +8,8 @@
 struct hint {
     struct list link;
     const char *endpoint;
-    struct buf failure; /* It explains the last call, or is empty. */
-    struct buf waiting; /* It explains the current wait, and is already on the screen. */
+    struct buf failure; /* why the last call failed, or empty */
+    struct buf waiting; /* the reason for the current wait, already printed */
 };
 
 struct hints {

@@ -2,9 +2,9 @@
 
 #include "cli/environment.h"
 
-/* Sequences that terminals since the VT100 know, and xterm's for the second screen. */
-#define SECOND_SCREEN "\033[?1049h"
-#define FIRST_SCREEN "\033[?1049l"
+/* VT100 escape sequences, and xterm's for the alternate screen. */
+#define ALTERNATE_SCREEN "\033[?1049h"
+#define NORMAL_SCREEN "\033[?1049l"
 #define HIDE_CURSOR "\033[?25l"
 #define SHOW_CURSOR "\033[?25h"
 #define CUT_LINES "\033[?7l" /* at the right edge */
@@ -44,7 +44,7 @@ bool live_open(struct live *live, struct ctl *ctl)
         return false;
     }
     terminal->on_interrupt(terminal->ctx, ctl->env, on_signal, live);
-    buf_append_str(&ctl->out, SECOND_SCREEN HIDE_CURSOR CUT_LINES);
+    buf_append_str(&ctl->out, ALTERNATE_SCREEN HIDE_CURSOR CUT_LINES);
     await_key(live);
     return true;
 }
@@ -52,7 +52,7 @@ bool live_open(struct live *live, struct ctl *ctl)
 void live_close(struct live *live)
 {
     const struct terminal *terminal = live->ctl->terminal;
-    buf_append_str(&live->ctl->out, WRAP_LINES SHOW_CURSOR FIRST_SCREEN);
+    buf_append_str(&live->ctl->out, WRAP_LINES SHOW_CURSOR NORMAL_SCREEN);
     ctl__flush(live->ctl);
     terminal->take_keys(terminal->ctx, false);
 }
@@ -70,7 +70,7 @@ void live_draw(struct live *live, struct slice text)
     for (size_t row = 0; row < rows && text.len > 0; row++) {
         struct slice line;
         text = slice_split(text, '\n', &line);
-        /* No line end behind the last row: the terminal would scroll. */
+        /* A newline after the last row would scroll the terminal. */
         buf_append_str(out, row == 0 ? "" : "\r\n");
         buf_append_slice(out, line);
         buf_append_str(out, ERASE_TO_LINE_END);

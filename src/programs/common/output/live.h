@@ -1,4 +1,4 @@
-/* A view that takes the whole terminal and is drawn again and again, until somebody types q or Ctrl-C.
+/* A full-screen view that is redrawn until the user types q or Ctrl-C.
  *
  *   struct live live;
  *   if (live_open(&live, ctl)) {
@@ -6,7 +6,7 @@
  *       live_close(&live);
  *   }
  *
- * Threads: the loop's. */
+ * Threads: loop thread only. */
 #ifndef CTL_OUTPUT_LIVE_H
 #define CTL_OUTPUT_LIVE_H
 
@@ -14,23 +14,23 @@
 
 struct live {
     struct ctl *ctl;
-    bool is_over; /* it should end */
+    bool is_over; /* the view should close */
     char
-        key; /* the last one that was typed and does not end it; 0: none, and who acts on it sets that */
+        key; /* the last key typed, other than q; 0: none. The caller resets it after handling it */
     bool has_key; /* private */
 };
 
-/* False: standard input and output are not a terminal that can do this. Signals are told to `live` as long
- * as the loop turns, also after live_close(). */
+/* Returns false unless standard input and output are a capable terminal. The signal handler refers to `live` for as
+ * long as the event loop runs, even after live_close(). */
 bool live_open(struct live *live, struct ctl *ctl);
-/* Leaves the terminal as it was before. */
+/* Restores the terminal. */
 void live_close(struct live *live);
 
-/* Lines that the window has now. */
+/* Returns the current height of the window. */
 size_t live_rows(const struct live *live);
-/* Text without control characters but line ends. What does not fit is cut off. */
+/* Redraws the screen. `text` has no control characters except newlines. Whatever does not fit is cut off. */
 void live_draw(struct live *live, struct slice text);
-/* Turns the loop once, and looks at the keys. */
+/* Runs one event-loop iteration, and reads any typed keys. */
 void live_turn(struct live *live);
 
 #endif

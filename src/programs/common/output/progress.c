@@ -21,7 +21,7 @@ static void append_amount(const struct progress *progress, uint64_t amount, stru
     }
 }
 
-/* Takes `line`. */
+/* Replaces the progress line with `line`, and frees `line`. */
 static void draw(struct ctl *ctl, struct buf *line)
 {
     ctl->terminal->write(ctl->terminal->ctx, TERMINAL_STDERR, SLICE(ERASE_LINE));

@@ -1,11 +1,10 @@
-/* How far long work is, in a line of standard error that is drawn again and again. Only for a person at
- * a terminal: nothing is written into a file or a pipe.
+/* A progress line on standard error, which is redrawn in place. It appears only on a terminal.
  *
  *     struct progress progress = {.ctl = ctl, .unit = "keys"};
  *     progress_show(&progress, done, total);     // as often as you like
  *     progress_end(&progress);                   // before anything else is printed
  *
- * Threads: the loop's. */
+ * Threads: loop thread only. */
 #ifndef CTL_OUTPUT_PROGRESS_H
 #define CTL_OUTPUT_PROGRESS_H
 
@@ -15,15 +14,15 @@ struct progress {
     struct ctl *ctl;
     const char *unit; /* NULL: bytes */
     /* Private. */
-    mono_ns drawn; /* when; 0: not yet */
+    mono_ns drawn; /* time of the last redraw; 0: none */
 };
 
-/* Whether standard error is a terminal. */
+/* Returns true if standard error is a terminal. */
 bool progress_is_watched(const struct ctl *ctl);
 
-/* total 0: not known. */
+/* Redraws the line, at a limited rate. `total` is 0 if it is unknown. */
 void progress_show(struct progress *progress, uint64_t done, uint64_t total);
-/* Takes the line away. */
+/* Erases the line, if this `progress` has drawn it. */
 void progress_end(struct progress *progress);
 
 /* Erases the line, whoever has drawn it. */

@@ -7,7 +7,7 @@
 #include "programs/common/output/width.h"
 #include "programs/decode/decode.h"
 
-/* Unicode's category Cc: U+009B, for one, begins a command to many terminals. */
+/* Unicode's category Cc. It includes U+009B, which starts an escape sequence on many terminals. */
 static bool is_control(uint32_t rune)
 {
     return rune < 0x20 || (rune >= 0x7f && rune < 0xa0);
@@ -26,7 +26,7 @@ bool readable_is_text(struct slice bytes)
     return true;
 }
 
-/* YAML 1.1 allows less than JSON, and takes two more characters for line ends. */
+/* YAML 1.1 allows fewer characters than JSON, and treats U+2028 and U+2029 as line breaks. */
 bool readable_is_yaml_text(struct slice text)
 {
     if (!readable_is_text(text)) {
@@ -53,7 +53,7 @@ void readable_line(struct slice bytes, size_t columns, struct buf *out)
         size_t len = utf8_decode(slice_skip(bytes, at), &rune);
         is_plain = is_plain && len > 0 && !decode_is_control(rune);
         width += len == 0 ? 4 : width_of_rune(rune);
-        /* Marks that take no column must not make a line endless. */
+        /* Zero-width characters count as one column, so that the length of the line is bounded. */
         width += len > 0 && width_of_rune(rune) == 0;
         at += len == 0 ? 1 : len;
     }

@@ -1,4 +1,4 @@
-/* The next step after a server has rejected a request. client/conn_error.h explains failures to reach a server. */
+/* Suggests the next step after a server has rejected a request. client/conn_error.h explains connection failures. */
 #ifndef CTL_OUTPUT_REMEDIES_H
 #define CTL_OUTPUT_REMEDIES_H
 

@@ -1,5 +1,6 @@
-/* The access of a cluster as a value: its roles, users, limits and quotas. `export --access` and `import --access`
- * move it between a cluster and a file (docs/operations/access-as-code.md).
+/* The access configuration of a cluster as an in-memory value: its roles, users, limits and quotas.
+ * `export --access` and `import --access` move it between a cluster and a file
+ * (docs/operations/access-as-code.md).
  *
  *   access.c           the value, and its items as text
  *   access_read.c      file to value
@@ -31,15 +32,15 @@ struct access_item {
     enum access_kind kind;
     struct slice name; /* of a rule, its key */
     uint64_t line;     /* in a file; otherwise 0 */
-    /* A role's. The role root has none, because it may do everything. */
+    /* For a role. The role root has no permissions, because it may do everything. */
     struct access_permission *permissions;
     size_t permission_count;
-    /* A user's. The API reveals neither of the last two. */
+    /* For a user. The API reveals neither `password_hash` nor `has_no_password`. */
     struct slice *roles;
     size_t role_count;
     struct slice password_hash; /* empty: not known, or no password matches */
     bool has_no_password;       /* etcd's option no_password */
-    struct rule rule;           /* A rule's subject borrows from `name`. */
+    struct rule rule;           /* for a limit or quota; its subject borrows from `name` */
 };
 
 struct access {
@@ -54,7 +55,7 @@ void access_fini(struct access *access);
 struct slice access_keep(struct access *access, struct slice bytes);
 /* Copies the name. The item is valid until the next call. */
 struct access_item *access_add(struct access *access, enum access_kind kind, struct slice name);
-/* Sorts the items and their lists, and merges what a list repeats. The functions below need that. */
+/* Sorts the items and their lists, and merges duplicates within a list. The functions below require sorted items. */
 void access_sort(struct access *access);
 
 /* Each returns NULL if there is none. */
@@ -86,8 +87,9 @@ FALLIBLE access_read(struct access *access, const char *name, text_input_read_fn
 
 /* ---- plans ----------------------------------------------------------------------------------- */
 
-/* In the order in which they are applied. Limits and quotas precede the users that they bound, and every grant
- * precedes every revocation. So at no step does a user lack a permission that it has before and afterwards. */
+/* The kinds of step, in the order in which they are applied. Limits and quotas precede the users that they restrict,
+ * and every grant precedes every revocation. So a user never temporarily loses a permission that it has both before and
+ * after the import. */
 enum access_op {
     OP_SET_RULE,
     OP_ADD_ROLE,

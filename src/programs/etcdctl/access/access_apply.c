@@ -89,7 +89,8 @@ static int revoke_role(struct ctl *ctl, struct slice user, struct slice role)
     return change(ctl, METHOD_USER_REVOKE, request);
 }
 
-/* Gives the temporary role to the users of `users` who have `role`, and are not in `skipped`, which may be NULL. */
+/* Grants the temporary role `bridge` to each user in `users` who has `role` and is not in `skipped`, which may be
+ * NULL. */
 static int grant_bridge(struct ctl *ctl, const struct access *users, const struct access *skipped,
                         struct slice role, struct slice bridge)
 {
@@ -139,7 +140,8 @@ static int narrow_permission(struct ctl *ctl, const struct access *cluster,
 
 /* ---- users ----------------------------------------------------------------------------------- */
 
-/* UserAdd takes no hash, and upstream would let the user log in with an empty password. So it gets one that nobody knows. */
+/* UserAdd accepts no hash, and upstream etcd would let the user log in with an empty password. So the user gets a
+ * random password. */
 static int add_user(struct ctl *ctl, const struct access_item *user)
 {
     Etcdserverpb__AuthUserAddRequest *request = NEW_REQUEST(ctl, auth_user_add);

@@ -7,20 +7,20 @@
  *
  * Functions that return an int return CTL_OK, or an exit code after printing the error.
  *
- * Threads: the loop's. */
+ * Threads: loop thread only. */
 #ifndef CTL_ACCESS_ACCESS_CLUSTER_H
 #define CTL_ACCESS_ACCESS_CLUSTER_H
 
 #include "programs/common/ctl.h"
 #include "programs/etcdctl/access/access.h"
 
-/* Each of these adds items, and sorts them. The API has no read of all at one moment. */
+/* Each of these functions adds items and sorts them. The API cannot read all items atomically. */
 int access_load(struct ctl *ctl, struct access *out);
 int access_load_rules(struct ctl *ctl, int64_t revision, struct access *out);
 int access_load_role(struct ctl *ctl, struct slice name, struct access *out);
 FALLIBLE access_load_snapshot(struct disk *disk, const char *path, struct access *out,
                               struct errbuf *why);
-/* Fails if the members enforce rules that `access` lacks, as behind a proxy with a namespace. */
+/* Fails if the members enforce rules that `access` lacks, as through a proxy with a namespace. */
 int access_check_rules(struct ctl *ctl, const struct access *access);
 /* Completes the users of `access`. Only a snapshot has their secrets, so it downloads one to a temporary file. */
 int access_load_secrets(struct ctl *ctl, struct access *access);

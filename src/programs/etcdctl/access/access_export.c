@@ -51,7 +51,8 @@ static int read_backup(const struct command_call *call, struct access_export *ex
     return code;
 }
 
-/* Each user and role takes a call of its own, so only a repeated result is known not to mix two states. */
+/* Reads until two consecutive results are equal. Each user and role needs its own call, so a single pass may mix two
+ * states. */
 static int read_until_stable(struct ctl *ctl, struct access *access)
 {
     struct buf last = {0};

@@ -141,7 +141,8 @@ static const char *name_of(struct ctl *ctl, const struct access_item *item)
 
 /* ---- checks ---------------------------------------------------------------------------------- */
 
-/* Without credentials, the cluster could be read only if authentication is disabled, or through a proxy that has some. */
+/* Finds the user that this command runs as. Without credentials, the cluster could be read only if authentication is
+ * disabled, or through a proxy that has its own. */
 static void identify_caller(struct access_import *import)
 {
     struct ctl *ctl = import->ctl;
@@ -177,8 +178,9 @@ static bool compares_passwords(const struct access_import *import)
     return false;
 }
 
-/* Compatibility: etcd 3.4 ignores the hash of a request, and would set the empty password. A member that does not
- * respond can run that release only beside 3.5, or beside etcd.c, which sends it a random password instead. */
+/* Returns true if all members accept a password hash. Compatibility: etcd 3.4 ignores the hash of a request, and would
+ * set the empty password. An unresponsive member can run 3.4 only in a cluster with 3.5, or with etcd.c, which sends it
+ * a random password instead. */
 static bool takes_hashes(struct ctl *ctl)
 {
     struct ctl_rpc list;
@@ -273,8 +275,8 @@ static int check_rule_steps(struct access_import *import)
     for (size_t i = 0; i < import->count; i++) {
         rules += import->steps[i].op == OP_SET_RULE && import->steps[i].before == NULL;
     }
-    if (rules >
-        RULES_MAX) { /* Beyond that number a member would ignore some, if only until the deletions. */
+    if (rules > RULES_MAX) {
+        /* Above the maximum, a member would ignore some rules, at least until the deletions are applied. */
         return ctl__fail(import->ctl, CTL_ERROR,
                          "the cluster would have %zu limits and quotas, more than the maximum of "
                          "%d; nothing was changed",
@@ -313,7 +315,8 @@ static int make_plan(struct access_import *import)
 
 /* ---- changes --------------------------------------------------------------------------------- */
 
-/* Passwords are not compared again, which would take another snapshot. */
+/* Reads the cluster again, and fails if it still differs from the file. Passwords are not compared, because that would
+ * need another snapshot. */
 static int verify(struct access_import *import)
 {
     struct ctl *ctl = import->ctl;

@@ -1,5 +1,5 @@
-/* The file of `import --access`. It rejects every field that it does not know, because a misspelled one would
- * revoke permissions or lift a limit. No message quotes a value, which could be a password. */
+/* Parses the file of `import --access`. Unknown fields are rejected, because a misspelled one would revoke permissions
+ * or lift a limit. No message quotes a value, which could be a password. */
 #include "programs/etcdctl/access/access.h"
 
 #include "base/digest.h"
@@ -72,7 +72,7 @@ static FALLIBLE check_fields(const struct parser *parser, const struct yaml_node
     return ERR_OK;
 }
 
-/* A scalar is taken as it is written, so that the names 007 and no stay what they are. */
+/* Reads a scalar as it is written, so that names such as 007 and "no" are not converted to a number or a Boolean. */
 static FALLIBLE read_bytes(const struct parser *parser, const struct yaml_node *node,
                            const char *field, struct slice *out)
 {
@@ -232,7 +232,7 @@ static FALLIBLE read_user(const struct parser *parser, const struct yaml_node *m
 
 /* ---- limits and quotas ----------------------------------------------------------------------- */
 
-/* The words are those of `etcdctl limit set`. */
+/* Reads the client that a limit applies to, in the syntax of `etcdctl limit set`. */
 static FALLIBLE read_client(const struct parser *parser, const struct yaml_node *node,
                             struct rule *rule)
 {

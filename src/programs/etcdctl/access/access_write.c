@@ -1,4 +1,4 @@
-/* The file of `export --access`. It has one line for each permission and bound, so that a diff shows what changed. */
+/* Writes the file of `export --access`, with one line per permission and bound, so that a diff shows what changed. */
 #include "programs/etcdctl/access/access.h"
 
 #include "base/digest.h"

@@ -8,7 +8,7 @@
 command_run_fn ctl__backup_run_run, ctl__backup_list_run, ctl__backup_status_run;
 command_run_fn ctl__backup_verify_run;
 
-/* Judges a directory as `backup status --older-than` does. The result lives as long as the run. */
+/* Checks a backup directory as `backup status --older-than` does. The result is valid until the command exits. */
 struct backup_check ctl__backup_check(struct ctl *ctl, const char *path, uint64_t age_max_ns);
 
 #endif

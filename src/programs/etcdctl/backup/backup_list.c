@@ -1,4 +1,4 @@
-/* `etcdctl backup list` and `backup status`: what there is in a backup's folder. They ask no server. */
+/* `etcdctl backup list` and `backup status` describe the contents of a backup directory. They contact no server. */
 #include "backup/ends.h"
 #include "backup/folder.h"
 #include "backup/latest.h"
@@ -17,8 +17,8 @@
 #define MS_PER_SEC 1000
 #define HOUR_MS 3600000
 
-/* A backup as it was found. */
-struct found {
+/* An opened backup directory, with its status file and its ledger. */
+struct backup_dir {
     struct backup_folder folder;
     struct backup_status status;
     struct ledger ledger;
@@ -26,7 +26,8 @@ struct found {
     struct errbuf status_why;
 };
 
-static FALLIBLE found_open(struct ctl *ctl, const char *path, struct found *out, struct errbuf *why)
+static FALLIBLE backup_dir_open(struct ctl *ctl, const char *path, struct backup_dir *out,
+                                struct errbuf *why)
 {
     struct disk *disk = ctl->env->disk;
     out->status_err = backup_status_read(disk, path, &ctl->arena, &out->status, &out->status_why);
@@ -44,7 +45,7 @@ static FALLIBLE found_open(struct ctl *ctl, const char *path, struct found *out,
     return ERR_OK;
 }
 
-static int look(struct ctl *ctl, const struct command_call *call, struct found *out)
+static int open_from_args(struct ctl *ctl, const struct command_call *call, struct backup_dir *out)
 {
     struct errbuf why = {{0}};
     if (pflag_narg(call->flags) != 1) {
@@ -56,30 +57,30 @@ static int look(struct ctl *ctl, const struct command_call *call, struct found *
         ctl->printer.format != PRINT_SIMPLE) {
         return ctl__shown(ctl, ERR_UNSUPPORTED);
     }
-    if (code == CTL_OK && found_open(ctl, pflag_arg(call->flags, 0), out, &why) != ERR_OK) {
+    if (code == CTL_OK && backup_dir_open(ctl, pflag_arg(call->flags, 0), out, &why) != ERR_OK) {
         return ctl__fail(ctl, CTL_ERROR, "%s", why.text);
     }
     return code;
 }
 
-static void found_fini(struct found *found)
+static void backup_dir_fini(struct backup_dir *backup_dir)
 {
-    backup_folder_fini(&found->folder);
-    backup_status_fini(&found->status);
-    ledger_fini(&found->ledger);
+    backup_folder_fini(&backup_dir->folder);
+    backup_status_fini(&backup_dir->status);
+    ledger_fini(&backup_dir->ledger);
 }
 
-static bool find_gap(struct found *found, const struct backup_span *span, int64_t *first_out,
-                     int64_t *last_out)
+static bool find_gap(struct backup_dir *backup_dir, const struct backup_span *span,
+                     int64_t *first_out, int64_t *last_out)
 {
-    if (backup_gap_behind(&found->folder, span, first_out, last_out)) {
+    if (backup_gap_behind(&backup_dir->folder, span, first_out, last_out)) {
         return true;
     }
-    if (span->last != backup_folder_last(&found->folder)) {
+    if (span->last != backup_folder_last(&backup_dir->folder)) {
         return false;
     }
     *first_out = span->last + 1;
-    *last_out = backup_end_expected(&found->folder, &found->status).last;
+    *last_out = backup_end_expected(&backup_dir->folder, &backup_dir->status).last;
     return *first_out <= *last_out;
 }
 
@@ -92,33 +93,35 @@ static void json_point(const char *name, int64_t revision, int64_t ms, struct bu
     buf_append_str(out, "\"}");
 }
 
-static void json_span(struct found *found, const struct backup_span *span, struct buf *out)
+static void json_span(struct backup_dir *backup_dir, const struct backup_span *span,
+                      struct buf *out)
 {
     int64_t first = 0;
     int64_t last = 0;
     const char *separator = "";
     char id[BACKUP_TIMELINE_LEN + 1];
-    buf_printf(out, "{\"timeline\":\"%s\",", backup_timeline_text(found->folder.timeline, id));
+    buf_printf(out, "{\"timeline\":\"%s\",", backup_timeline_text(backup_dir->folder.timeline, id));
     json_point("from", span->first->last, span->first->ms, out);
     buf_append_byte(out, ',');
     json_point("to", span->last, span->last_ms, out);
     buf_printf(out, ",\"bytes\":%" PRIu64 ",\"snapshots\":[", span->size);
-    for (size_t i = 0; i < found->folder.count; i++) {
-        const struct backup_file *file = &found->folder.files[i];
+    for (size_t i = 0; i < backup_dir->folder.count; i++) {
+        const struct backup_file *file = &backup_dir->folder.files[i];
         if (file->is_snapshot && file->last >= span->first->last && file->last <= span->last) {
             buf_printf(out, "%s\"%s\"", separator, file->name);
             separator = ",";
         }
     }
     buf_append_byte(out, ']');
-    if (find_gap(found, span, &first, &last)) {
+    if (find_gap(backup_dir, span, &first, &last)) {
         buf_printf(out, ",\"missing_behind\":{\"first\":%" PRId64 ",\"last\":%" PRId64 "}", first,
                    last);
     }
     buf_append_byte(out, '}');
 }
 
-static void show_line(struct found *found, const struct backup_span *span, struct buf *out)
+static void show_line(struct backup_dir *backup_dir, const struct backup_span *span,
+                      struct buf *out)
 {
     struct buf revisions = {0};
     struct buf size = {0};
@@ -134,53 +137,54 @@ static void show_line(struct found *found, const struct backup_span *span, struc
     buf_append_str(out, "  ");
     time_text_print(span->last_ms, out);
     buf_printf(out, "  %-25s  %9zu  %8s  %s\n", buf_cstr(&revisions), span->snapshots,
-               buf_cstr(&size), backup_timeline_text(found->folder.timeline, id));
-    if (find_gap(found, span, &first, &last)) {
+               buf_cstr(&size), backup_timeline_text(backup_dir->folder.timeline, id));
+    if (find_gap(backup_dir, span, &first, &last)) {
         buf_printf(out, "missing: revisions %" PRId64 " to %" PRId64 "\n", first, last);
     }
     buf_fini(&revisions);
     buf_fini(&size);
 }
 
-/* While nothing is written no file comes, and the backup is current even so. */
-static void add_quiet_time(const struct found *found, struct backup_span *span)
+/* Extends the span to the time in the status file. An idle cluster produces no files, but the backup is still
+ * current. */
+static void add_quiet_time(const struct backup_dir *backup_dir, struct backup_span *span)
 {
-    const struct changefile_point *covered = &found->status.covered;
-    if (found->status.timeline == found->folder.timeline && covered->revision == span->last &&
-        covered->ms > span->last_ms) {
+    const struct changefile_point *covered = &backup_dir->status.covered;
+    if (backup_dir->status.timeline == backup_dir->folder.timeline &&
+        covered->revision == span->last && covered->ms > span->last_ms) {
         span->last_ms = covered->ms;
     }
 }
 
-static void list_timeline(struct ctl *ctl, struct found *found, const char **separator)
+static void list_timeline(struct ctl *ctl, struct backup_dir *backup_dir, const char **separator)
 {
     struct backup_span span = {.last = -1};
     char id[BACKUP_TIMELINE_LEN + 1];
-    while (backup_span_behind(&found->folder, span.last, &span)) {
-        add_quiet_time(found, &span);
+    while (backup_span_behind(&backup_dir->folder, span.last, &span)) {
+        add_quiet_time(backup_dir, &span);
         if (ctl->printer.format == PRINT_JSON) {
             buf_append_str(&ctl->out, *separator);
-            json_span(found, &span, &ctl->out);
+            json_span(backup_dir, &span, &ctl->out);
             *separator = ",";
         } else {
-            show_line(found, &span, &ctl->out);
+            show_line(backup_dir, &span, &ctl->out);
         }
     }
     if (span.last < 0) {
         buf_printf(&ctl->err,
                    "Timeline %s has no snapshot, so its change files cannot be restored.\n",
-                   backup_timeline_text(found->folder.timeline, id));
+                   backup_timeline_text(backup_dir->folder.timeline, id));
     }
 }
 
-static void show_next(const struct found *found, bool is_json, struct buf *out)
+static void show_next(const struct backup_dir *backup_dir, bool is_json, struct buf *out)
 {
     static const char *const kinds[] = {[LOSS_REVISIONS] = "single revisions",
                                         [LOSS_HOURLY] = "hourly points",
                                         [LOSS_DAILY] = "daily points"};
     enum thinning_loss loss;
-    const struct backup_file *next = thinning_next(&found->folder, &loss);
-    if (next == NULL || found->status.space.max_size == 0) {
+    const struct backup_file *next = thinning_next(&backup_dir->folder, &loss);
+    if (next == NULL || backup_dir->status.space.max_size == 0) {
         return;
     }
     if (is_json) {
@@ -193,12 +197,12 @@ static void show_next(const struct found *found, bool is_json, struct buf *out)
     }
 }
 
-static void show_notices(const struct found *found, bool is_json, struct buf *out)
+static void show_notices(const struct backup_dir *backup_dir, bool is_json, struct buf *out)
 {
     size_t count = 0;
-    for (size_t i = 0; i < found->folder.all_count; i++) {
-        const struct backup_file *file = &found->folder.all[i];
-        const struct ledger_notice *notice = ledger_find(&found->ledger, file);
+    for (size_t i = 0; i < backup_dir->folder.all_count; i++) {
+        const struct backup_file *file = &backup_dir->folder.all[i];
+        const struct ledger_notice *notice = ledger_find(&backup_dir->ledger, file);
         if (notice != NULL && is_json) {
             buf_printf(out, "%s{\"snapshot\":\"%s\",\"seconds_left\":%" PRId64 "}",
                        count++ == 0 ? ",\"announced\":[" : ",", file->name,
@@ -211,28 +215,28 @@ static void show_notices(const struct found *found, bool is_json, struct buf *ou
     buf_append_str(out, count > 0 ? "]" : "");
 }
 
-static void show_space(const struct found *found, bool is_json, struct buf *out)
+static void show_space(const struct backup_dir *backup_dir, bool is_json, struct buf *out)
 {
     if (is_json) {
-        backup_space_write(&found->status.space, out);
-    } else if (found->status.space.size != 0) {
-        backup_space_describe(&found->status.space, out);
+        backup_space_write(&backup_dir->status.space, out);
+    } else if (backup_dir->status.space.size != 0) {
+        backup_space_describe(&backup_dir->status.space, out);
         buf_append_byte(out, '\n');
     }
-    show_next(found, is_json, out);
-    if (!is_json && found->ledger.grace_ms > 0) {
+    show_next(backup_dir, is_json, out);
+    if (!is_json && backup_dir->ledger.grace_ms > 0) {
         buf_printf(
             out, "The previous release did not enforce this budget. It applies in %" PRId64 " h.\n",
-            found->ledger.grace_ms / HOUR_MS);
+            backup_dir->ledger.grace_ms / HOUR_MS);
     }
-    show_notices(found, is_json, out);
+    show_notices(backup_dir, is_json, out);
 }
 
 int ctl__backup_list_run(const struct command_call *call)
 {
     struct ctl *ctl = ctl_of(call);
-    struct found found = {0};
-    int code = look(ctl, call, &found);
+    struct backup_dir backup_dir = {0};
+    int code = open_from_args(ctl, call, &backup_dir);
     if (code != CTL_OK) {
         return code;
     }
@@ -244,22 +248,22 @@ int ctl__backup_list_run(const struct command_call *call)
         buf_printf(&ctl->out, "%-*s  %-*s  %-25s  SNAPSHOTS      SIZE  TIMELINE\n",
                    TIME_TEXT_COLUMNS, "FROM", TIME_TEXT_COLUMNS, "TO", "REVISIONS");
     }
-    for (bool has = backup_folder_select_first(&found.folder); has;
-         has = backup_folder_select_next(&found.folder)) {
-        list_timeline(ctl, &found, &separator);
+    for (bool has = backup_folder_select_first(&backup_dir.folder); has;
+         has = backup_folder_select_next(&backup_dir.folder)) {
+        list_timeline(ctl, &backup_dir, &separator);
     }
     if (is_json) {
         buf_append_byte(&ctl->out, ']');
-        show_space(&found, true, &ctl->out);
+        show_space(&backup_dir, true, &ctl->out);
         buf_append_str(&ctl->out, "}\n");
     } else {
-        ctl__flush(ctl); /* Scripts read the table, so this follows on standard error. */
-        show_space(&found, false, &ctl->err);
+        ctl__flush(ctl); /* Scripts parse the table, so the space report goes to standard error. */
+        show_space(&backup_dir, false, &ctl->err);
     }
-    backup_select_latest(&found.folder, found.status.timeline,
+    backup_select_latest(&backup_dir.folder, backup_dir.status.timeline,
                          env_now_wall(ctl->env) / (int64_t)NS_PER_MS);
-    restore_point_warn_of_lineage(ctl, &found.folder);
-    found_fini(&found);
+    restore_point_warn_of_lineage(ctl, &backup_dir.folder);
+    backup_dir_fini(&backup_dir);
     return CTL_OK;
 }
 
@@ -277,20 +281,20 @@ static void show_point(const char *what, struct changefile_point point, struct b
 }
 
 /* Appends the gaps of all timelines, as lines or as the elements of a JSON array. The newest timeline stays selected. */
-static void show_gaps(struct found *found, bool is_json, struct buf *out)
+static void show_gaps(struct backup_dir *backup_dir, bool is_json, struct buf *out)
 {
-    struct backup_folder *folder = &found->folder;
+    struct backup_folder *folder = &backup_dir->folder;
     char id[BACKUP_TIMELINE_LEN + 1];
     const char *separator = "";
-    for (bool has = !found->status.deletes_sent && backup_folder_select_first(folder); has;
+    for (bool has = !backup_dir->status.deletes_sent && backup_folder_select_first(folder); has;
          has = backup_folder_select_next(folder)) {
         struct backup_span span = {.last = -1};
         int64_t first = 0;
         int64_t last = 0;
-        bool is_older = folder->timeline != found->status.timeline;
+        bool is_older = folder->timeline != backup_dir->status.timeline;
         backup_timeline_text(folder->timeline, id);
         while (backup_span_behind(folder, span.last, &span)) {
-            if (!find_gap(found, &span, &first, &last)) {
+            if (!find_gap(backup_dir, &span, &first, &last)) {
                 continue;
             }
             if (is_json) {
@@ -307,11 +311,11 @@ static void show_gaps(struct found *found, bool is_json, struct buf *out)
 }
 
 /* Prints status.json, with one more field if there are gaps. */
-static void json_status(struct found *found, struct buf *out)
+static void json_status(struct backup_dir *backup_dir, struct buf *out)
 {
     struct buf gaps = {0};
-    show_gaps(found, true, &gaps);
-    backup_status_write(&found->status, out);
+    show_gaps(backup_dir, true, &gaps);
+    backup_status_write(&backup_dir->status, out);
     if (gaps.len > 0) {
         ASSERT(memcmp(out->data + out->len - 2, "}\n", 2) == 0);
         out->len -= 2;
@@ -320,32 +324,33 @@ static void json_status(struct found *found, struct buf *out)
     buf_fini(&gaps);
 }
 
-/* The service's report does not hold if the newest files have been lost since. */
-static struct changefile_point find_covered(struct found *found)
+/* Returns the newest point that the backup covers: the one in the status file, unless the newest files have been
+ * lost. */
+static struct changefile_point find_covered(struct backup_dir *backup_dir)
 {
-    const struct backup_status *status = &found->status;
+    const struct backup_status *status = &backup_dir->status;
     struct backup_span span = {.last = -1};
-    uint64_t selected = found->folder.timeline;
-    backup_folder_select(&found->folder, status->timeline);
-    while (backup_span_behind(&found->folder, span.last, &span)) {
+    uint64_t selected = backup_dir->folder.timeline;
+    backup_folder_select(&backup_dir->folder, status->timeline);
+    while (backup_span_behind(&backup_dir->folder, span.last, &span)) {
     }
-    backup_folder_select(&found->folder, selected);
+    backup_folder_select(&backup_dir->folder, selected);
     return status->deletes_sent || span.last >= status->covered.revision
                ? status->covered
                : (struct changefile_point){.revision = span.last, .ms = span.last_ms};
 }
 
-static void show_status(struct found *found, struct buf *out)
+static void show_status(struct backup_dir *backup_dir, struct buf *out)
 {
-    const struct backup_status *status = &found->status;
+    const struct backup_status *status = &backup_dir->status;
     char id[BACKUP_TIMELINE_LEN + 1];
-    show_point("current to: ", find_covered(found), out);
+    show_point("current to: ", find_covered(backup_dir), out);
     show_point("snapshot:   ", status->snapshot, out);
     if (status->has_hook) {
         show_point("uploaded:   ", status->uploaded, out);
     }
     buf_printf(out, "timeline:   %s\n", backup_timeline_text(status->timeline, id));
-    show_gaps(found, false, out);
+    show_gaps(backup_dir, false, out);
     if (status->unsent > 0) {
         buf_printf(out, "unsent:     %" PRIu64 " files\n", status->unsent);
     }
@@ -357,7 +362,7 @@ static void show_status(struct found *found, struct buf *out)
     }
 }
 
-/* A time in the future would hide a service that has stopped. */
+/* Fails if `ms` is too old, or in the future, which would hide a service that has stopped. */
 static FALLIBLE check_age(const char *what, int64_t ms, int64_t now_ms, int64_t limit_ms,
                           struct errbuf *why)
 {
@@ -378,10 +383,11 @@ static FALLIBLE check_age(const char *what, int64_t ms, int64_t now_ms, int64_t 
     return ERR_OK;
 }
 
-static FALLIBLE judge(struct found *found, int64_t now_ms, int64_t limit_ms, struct errbuf *why)
+static FALLIBLE check_status(struct backup_dir *backup_dir, int64_t now_ms, int64_t limit_ms,
+                             struct errbuf *why)
 {
-    const struct backup_status *status = &found->status;
-    struct backup_folder *folder = &found->folder;
+    const struct backup_status *status = &backup_dir->status;
+    struct backup_folder *folder = &backup_dir->folder;
     TRY(check_age("the backup", status->covered.ms, now_ms, limit_ms, why));
     if (folder->timeline > status->timeline) {
         return errf(why, ERR_AGAIN,
@@ -391,7 +397,7 @@ static FALLIBLE judge(struct found *found, int64_t now_ms, int64_t limit_ms, str
     backup_folder_select(folder, status->timeline);
     TRY(backup_check_newest(folder, status->covered.revision, status->snapshot,
                             status->deletes_sent ? &status->uploads : NULL, why));
-    /* A service of a release without timelines reports failing uploads only as a trouble. */
+    /* A service of a release without timelines reports failing uploads only in status->troubles. */
     for (size_t i = 0; i < status->trouble_count && !status->has_hook; i++) {
         if (strstr(status->troubles[i], "--exec failed") != NULL) {
             return errf(why, ERR_IO, "%s", status->troubles[i]);
@@ -405,60 +411,61 @@ static FALLIBLE judge(struct found *found, int64_t now_ms, int64_t limit_ms, str
 int ctl__backup_status_run(const struct command_call *call)
 {
     struct ctl *ctl = ctl_of(call);
-    struct found found = {0};
+    struct backup_dir backup_dir = {0};
     struct errbuf why = {{0}};
-    int code = look(ctl, call, &found);
+    int code = open_from_args(ctl, call, &backup_dir);
     if (code != CTL_OK) {
         return code;
     }
-    if (found.status_err != ERR_OK) {
-        code = ctl__fail(ctl, CTL_ERROR, "%s", found.status_why.text);
+    if (backup_dir.status_err != ERR_OK) {
+        code = ctl__fail(ctl, CTL_ERROR, "%s", backup_dir.status_why.text);
     } else {
         int64_t now_ms = env_now_wall(ctl->env) / (int64_t)NS_PER_MS;
         int64_t limit_ms = pflag_i64(call->flags, "older-than") / (int64_t)NS_PER_MS;
         if (ctl->printer.format == PRINT_JSON) {
-            json_status(&found, &ctl->out);
+            json_status(&backup_dir, &ctl->out);
         } else {
-            show_status(&found, &ctl->out);
+            show_status(&backup_dir, &ctl->out);
         }
-        if (judge(&found, now_ms, limit_ms, &why) != ERR_OK) {
+        if (check_status(&backup_dir, now_ms, limit_ms, &why) != ERR_OK) {
             code = ctl__fail(ctl, CTL_ERROR, "%s", why.text);
-        } else if (found.ledger.count > 0) {
+        } else if (backup_dir.ledger.count > 0) {
             /* Without Prometheus, this check is the alert. */
             code = ctl__fail(
                 ctl, CTL_ERROR,
                 "the backup is current, but %zu of its daily snapshots will be deleted for lack of "
                 "space; see `etcdctl backup list`, and raise --max-size or enlarge the volume",
-                found.ledger.count);
+                backup_dir.ledger.count);
         }
     }
-    found_fini(&found);
+    backup_dir_fini(&backup_dir);
     return code;
 }
 
 struct backup_check ctl__backup_check(struct ctl *ctl, const char *path, uint64_t age_max_ns)
 {
     struct backup_check check = {.directory = path};
-    struct found found = {0};
+    struct backup_dir backup_dir = {0};
     struct errbuf why = {{0}};
-    if (found_open(ctl, path, &found, &why) != ERR_OK) {
+    if (backup_dir_open(ctl, path, &backup_dir, &why) != ERR_OK) {
         check.problem = arena_printf(&ctl->arena, "%s", why.text);
         return check;
     }
     int64_t now_ms = env_now_wall(ctl->env) / (int64_t)NS_PER_MS;
-    if (found.status_err != ERR_OK) {
-        check.problem = arena_printf(&ctl->arena, "%s", found.status_why.text);
-    } else if (judge(&found, now_ms, (int64_t)(age_max_ns / NS_PER_MS), &why) != ERR_OK) {
+    if (backup_dir.status_err != ERR_OK) {
+        check.problem = arena_printf(&ctl->arena, "%s", backup_dir.status_why.text);
+    } else if (check_status(&backup_dir, now_ms, (int64_t)(age_max_ns / NS_PER_MS), &why) !=
+               ERR_OK) {
         check.problem = arena_printf(&ctl->arena, "%s", why.text);
     }
-    if (found.status_err == ERR_OK && found.status.trouble_count > 0) {
-        check.failure = arena_printf(&ctl->arena, "%s", found.status.troubles[0]);
+    if (backup_dir.status_err == ERR_OK && backup_dir.status.trouble_count > 0) {
+        check.failure = arena_printf(&ctl->arena, "%s", backup_dir.status.troubles[0]);
     }
-    check.cluster_id = found.status.cluster_id;
-    if (backup_folder_select_first(&found.folder) &&
-        found.folder.timeline < found.status.timeline) {
-        check.timeline_start = (double)backup_timeline_ms(found.status.timeline) / MS_PER_SEC;
+    check.cluster_id = backup_dir.status.cluster_id;
+    if (backup_folder_select_first(&backup_dir.folder) &&
+        backup_dir.folder.timeline < backup_dir.status.timeline) {
+        check.timeline_start = (double)backup_timeline_ms(backup_dir.status.timeline) / MS_PER_SEC;
     }
-    found_fini(&found);
+    backup_dir_fini(&backup_dir);
     return check;
 }

@@ -1,4 +1,4 @@
-/* The command `etcdctl backup run`: joins the backup service to the flags, the terminal and the signals. */
+/* The command `etcdctl backup run`: connects the backup service to the flags, the terminal and the signals. */
 #include "programs/etcdctl/backup/backup_commands.h"
 
 #include "base/text/duration.h"
@@ -93,7 +93,7 @@ static const char *period_text(struct arena *arena, int64_t ms)
     return copy;
 }
 
-/* Logs the periods as they were understood, and warns of those that are probably mistakes. */
+/* Logs the periods as parsed, and warns of those that are probably mistakes. */
 static void log_retention(struct ctl *ctl, const struct pflag_set *flags,
                           const struct retention *retention)
 {

@@ -6,7 +6,7 @@
 struct period {
     const struct backup_file *snapshot;
     const struct backup_file
-        *next; /* This snapshot ends the period; it is NULL for the last one. */
+        *next; /* the snapshot that ends the period; NULL for the last period */
     int64_t last;
     uint64_t seed;
     bool has_checksum; /* The last period ends with a file that has a history checksum. */

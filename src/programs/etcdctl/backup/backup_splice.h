@@ -1,5 +1,5 @@
-/* Looks for two histories in one span. Releases without timelines continued in the same directory after a restore of
- * the cluster, if its revision had passed the recorded one.
+/* Detects two different histories spliced into one span. Releases without timelines continued in the same directory
+ * after a restore of the cluster, if its revision had passed the recorded one.
  *
  * Threads: one at a time; blocks. */
 #ifndef CTL_BACKUP_SPLICE_H

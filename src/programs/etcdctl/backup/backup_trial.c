@@ -6,7 +6,7 @@
 
 #include <inttypes.h>
 
-/* As in struct restore_point_wish. */
+/* The revision that selects the newest state, as in struct restore_point_request. */
 #define NEWEST 0
 
 static enum err restore(const void *ctx, struct restore_point *point, struct errbuf *why)
@@ -23,7 +23,7 @@ static enum err restore(const void *ctx, struct restore_point *point, struct err
         .chain = &point->chain,
         .revision = point->revision,
         .findings = &findings,
-        .needs_users = point->wish->needs_users,
+        .needs_users = point->request->needs_users,
         .id = &id,
         .data_dir = trials->data_dir,
         .name = "default",
@@ -48,15 +48,15 @@ static enum err restore(const void *ctx, struct restore_point *point, struct err
     return err;
 }
 
-static struct restore_point_wish wish_for(const struct backup_trials *trials, const char *timeline,
-                                          int64_t revision)
+static struct restore_point_request request_for(const struct backup_trials *trials,
+                                                const char *timeline, int64_t revision)
 {
-    return (struct restore_point_wish){.use = RESTORE_POINT_RESTORE,
-                                       .directory = trials->directory,
-                                       .timeline = timeline,
-                                       .revision = revision,
-                                       .time = "",
-                                       .needs_users = true};
+    return (struct restore_point_request){.use = RESTORE_POINT_RESTORE,
+                                          .directory = trials->directory,
+                                          .timeline = timeline,
+                                          .revision = revision,
+                                          .time = "",
+                                          .needs_users = true};
 }
 
 static void report(const struct backup_trials *trials, const char *what, enum err err,
@@ -93,7 +93,8 @@ static bool has_state(struct backup_folder *folder)
            backup_end_expected(folder, &none).snapshot.revision != 0;
 }
 
-/* Returns false if the files have changed during a failed attempt, which then proves nothing. */
+/* Runs the trial for the first snapshot after `after`. Returns false if the files changed during a failed attempt,
+ * which must then be repeated. */
 static bool try_next(const struct backup_trials *trials, uint64_t timeline, int64_t after,
                      bool is_last_try, int64_t *revision_out)
 {
@@ -104,9 +105,9 @@ static bool try_next(const struct backup_trials *trials, uint64_t timeline, int6
     enum err err = backup_folder_open(trials->ctl->env->disk, trials->directory, &folder, &why);
     if (err == ERR_OK && backup_folder_select(&folder, timeline) && has_state(&folder)) {
         *revision_out = next_revision(&folder, after);
-        const struct restore_point_wish wish =
-            wish_for(trials, backup_timeline_text(timeline, id), *revision_out);
-        err = restore_point_try(trials->ctl->env, &wish, restore, trials, &why);
+        const struct restore_point_request request =
+            request_for(trials, backup_timeline_text(timeline, id), *revision_out);
+        err = restore_point_try(trials->ctl->env, &request, restore, trials, &why);
     }
     bool is_final = err == ERR_OK || is_last_try || !backup_folder_is_outdated(&folder);
     backup_folder_fini(&folder);
@@ -137,8 +138,8 @@ void backup_trials_run(const struct backup_trials *trials, uint64_t timeline)
 void backup_trials_check_default(const struct backup_trials *trials)
 {
     struct errbuf why = {{0}};
-    const struct restore_point_wish wish = wish_for(trials, "", NEWEST);
-    enum err err = restore_point_check(trials->ctl->env, &wish, &why);
+    const struct restore_point_request request = request_for(trials, "", NEWEST);
+    enum err err = restore_point_check(trials->ctl->env, &request, &why);
     if (err != ERR_OK) {
         report(trials, "a restore without --timeline", err, &why);
     }

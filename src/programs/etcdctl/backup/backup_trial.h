@@ -3,7 +3,7 @@
  * A trial selects its state with restore_point_open() and builds it with restore_run(), so it fails whenever the real
  * restore does. It is stricter in one respect: it does not work around a corrupt file.
  *
- * Threads: the loop's; blocks. */
+ * Threads: loop thread only; blocks. */
 #ifndef CTL_BACKUP_TRIAL_H
 #define CTL_BACKUP_TRIAL_H
 

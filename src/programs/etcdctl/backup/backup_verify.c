@@ -69,10 +69,10 @@ struct verification {
     const char *unproven;
     const char *pending;
     struct buf passed;    /* the names of the timeline's files that have passed step 1 */
-    size_t passed_before; /* This many of them passed in trial restores or earlier attempts. */
+    size_t passed_before; /* how many of them passed in trial restores or earlier attempts */
     bool has_vanished;    /* A listed file was gone in this attempt. */
     size_t file_count;
-    int64_t confirmed; /* The last hash that matched in the current span has this revision. */
+    int64_t confirmed; /* revision of the last matching hash in the span */
     bool is_live_compared;
     struct changefile_hash *hashes; /* of the selected timeline, by revision */
     size_t hash_count;
@@ -84,14 +84,16 @@ struct verification {
     struct backup_trials trials;
     struct buf failures; /* of struct failure, from the trial restores of the timeline */
     const char *scratch;
-    const char *database;             /* the copy */
-    const struct backup_file *copied; /* the first snapshot of the span that is there, or NULL */
+    const char *database; /* path of the temporary copy of step 3 */
+    /* The first snapshot of the span that the copy holds, or NULL. */
+    const struct backup_file *copied;
 };
 
-__attribute__((format(printf, 2, 3))) static void found(struct verification *v, const char *format,
-                                                        ...)
+__attribute__((format(printf, 2, 3))) static void report_problem(struct verification *v,
+                                                                 const char *format, ...)
 {
-    char text[2 * sizeof(struct errbuf)]; /* An error message ends with its advice. */
+    /* Large enough to keep the advice at the end of an error. */
+    char text[2 * sizeof(struct errbuf)];
     char id[BACKUP_TIMELINE_LEN + 1];
     va_list args;
     va_start(args, format);
@@ -104,7 +106,7 @@ __attribute__((format(printf, 2, 3))) static void found(struct verification *v, 
     v->findings++;
 }
 
-/* Also the time to notice an interrupt: scratch_make(). */
+/* Also runs the event loop once, so that an interrupt is handled (see scratch_make()). */
 static void show_progress(struct verification *v, uint64_t done, uint64_t total)
 {
     progress_show(&v->progress, done, total);
@@ -160,7 +162,8 @@ static FALLIBLE read_changes(struct verification *v, const struct backup_file *f
     return err == ERR_EOF ? ERR_OK : err;
 }
 
-/* `reached` is the last revision of the change files before this one. */
+/* Returns true if change file `at` overlaps another one. `reached` is the last revision of the change files before
+ * it. */
 static bool overlaps(const struct backup_folder *folder, size_t at, int64_t reached)
 {
     size_t next = at + 1;
@@ -192,8 +195,8 @@ static void check_links(struct verification *v)
     for (size_t i = 1; i < count; i++) {
         if (links[i - 1].revision == links[i].revision &&
             changefile_checksums_conflict(links[i - 1].checksum, links[i].checksum)) {
-            found(v, "%s and %s hold different histories", links[i - 1].file->name,
-                  links[i].file->name);
+            report_problem(v, "%s and %s hold different histories", links[i - 1].file->name,
+                           links[i].file->name);
             break;
         }
     }
@@ -243,7 +246,8 @@ static void show_bytes(void *ctx, uint64_t done, uint64_t total)
     show_progress(v, done, total);
 }
 
-/* Makes the copy. With `is_checking`, it fails unless the change files that it reads pass step 1. */
+/* Restores the span into v->database. With `is_checking`, it fails unless the change files that it reads pass step
+ * 1. */
 static FALLIBLE restore_span(struct verification *v, const struct backup_span *span,
                              bool is_checking, struct errbuf *why)
 {
@@ -279,7 +283,7 @@ static bool is_needed_by(const struct backup_span *span, const struct backup_fil
                                     file->last > span->first->last && file->last <= span->last));
 }
 
-/* Checks the files that the span needs, or the others. */
+/* Runs step 1 on the files that the span needs or, if `is_needed` is false, on all others. */
 static void check_some(struct verification *v, const struct backup_span *span, bool is_needed)
 {
     const struct bolt_progress progress = {.show = show_checked, .ctx = v};
@@ -301,15 +305,16 @@ static void check_some(struct verification *v, const struct backup_span *span, b
             note_passed(v, file);
         } else {
             v->has_vanished = v->has_vanished || err == ERR_NOT_FOUND;
-            found(v, "%s", why.text);
+            report_problem(v, "%s", why.text);
         }
         v->done = MIN(v->done + file->size, v->total);
         show_progress(v, v->done, v->total);
     }
 }
 
-/* Restoring the first span checks its files too, which saves a pass. The other files come first, because only a
- * restore can follow a merge. If it fails, step 1 names a fault of a file, and step 3 any other. */
+/* Step 1. Restoring the first span also checks its files, which saves a pass. The other files are checked first,
+ * because only a restore can continue after a concurrent merge. If the restore fails, step 1 reports a corrupt file,
+ * and step 3 any other cause. */
 static void check_files(struct verification *v)
 {
     struct backup_span span = {.last = -1};
@@ -354,10 +359,11 @@ static FALLIBLE check_hash(struct verification *v, const struct changefile_hash 
     if (info.compact_revision > 0 && info.compact_revision > want->compact_revision) {
         /* The snapshot was compacted further, so it cannot give that hash any more. */
         if (want->revision == v->live.revision && want->hash == v->live.hash) {
-            found(v,
-                  "cannot compare with the cluster: the backup is compacted at revision %" PRId64
-                  ", and the cluster only at %" PRId64 ", so it may have been restored",
-                  info.compact_revision, want->compact_revision);
+            report_problem(
+                v,
+                "cannot compare with the cluster: the backup is compacted at revision %" PRId64
+                ", and the cluster only at %" PRId64 ", so it may have been restored",
+                info.compact_revision, want->compact_revision);
         }
         return ERR_OK;
     }
@@ -367,15 +373,15 @@ static FALLIBLE check_hash(struct verification *v, const struct changefile_hash 
     if (backup_hash_matches(&got, want->hash)) {
         v->confirmed = want->revision;
     } else {
-        found(v,
-              "revision %" PRId64 " does not match the cluster's history: HashKV is %" PRIu32
-              ", not %" PRIu32,
-              want->revision, got.upstream, want->hash);
+        report_problem(v,
+                       "revision %" PRId64
+                       " does not match the cluster's history: HashKV is %" PRIu32 ", not %" PRIu32,
+                       want->revision, got.upstream, want->hash);
     }
     return ERR_OK;
 }
 
-/* A server could start with the copy. */
+/* Checks that a server could start with the copy. */
 static FALLIBLE check_start(struct verification *v, struct errbuf *why)
 {
     struct backend_options options = {.env = v->ctl->env, .path = v->database, .no_sync = true};
@@ -389,7 +395,7 @@ static FALLIBLE check_start(struct verification *v, struct errbuf *why)
                                     "revision gives a database that a server cannot open");
 }
 
-/* Hashing both as if compacted at the last revision compares the live keys. */
+/* Step 4. Both databases are hashed as if compacted at the last revision, which compares their live keys. */
 static FALLIBLE check_newest_snapshot(struct verification *v, const struct backup_span *span,
                                       struct errbuf *why)
 {
@@ -470,7 +476,8 @@ static FALLIBLE check_span(struct verification *v, const struct backup_span *spa
     return v->folder.timeline == 0 ? check_splices(v, span, why) : ERR_OK;
 }
 
-/* The service stores a snapshot at once, and the last changes before it only with its next file. */
+/* Returns true if the gap after `span` is only temporary. The service stores a snapshot immediately, but the last
+ * changes before it only with its next file. */
 static bool is_gap_pending(struct verification *v, const struct backup_span *span)
 {
     struct backup_span next;
@@ -500,7 +507,7 @@ static void check_gaps(struct verification *v)
                              " are not recorded yet; the newest snapshot has their result.",
                              first, last);
         } else {
-            found(v, "revisions %" PRId64 " to %" PRId64 " are missing", first, last);
+            report_problem(v, "revisions %" PRId64 " to %" PRId64 " are missing", first, last);
         }
     }
 }
@@ -517,14 +524,14 @@ static void check_spans(struct verification *v)
         enum err err = span.changes > 0 || !has_more ? check_span(v, &span, &why) : ERR_OK;
         if (err != ERR_OK) {
             v->has_vanished = v->has_vanished || err == ERR_NOT_FOUND;
-            found(v, "%s", why.text);
+            report_problem(v, "%s", why.text);
         }
     }
 }
 
 /* ---- the cluster ----------------------------------------------------------------------------- */
 
-/* A failure only means false here: the request for the hash reports it. */
+/* Returns true if the cluster is at this revision. An error returns false; the following HashKV request reports it. */
 static bool is_current(struct ctl *ctl, int64_t revision)
 {
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
@@ -536,8 +543,8 @@ static bool is_current(struct ctl *ctl, int64_t revision)
     return reply != NULL && reply->header != NULL && reply->header->revision == revision;
 }
 
-/* What the cluster has at the newest revision of the backup becomes one more hash to compare with. */
-static int ask_cluster(struct verification *v, struct changefile_hash *out)
+/* Fetches the cluster's hash at the newest revision of the backup, as one more hash to compare with. */
+static int fetch_cluster_hash(struct verification *v, struct changefile_hash *out)
 {
     Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
     struct ctl *ctl = v->ctl;
@@ -551,15 +558,15 @@ static int ask_cluster(struct verification *v, struct changefile_hash *out)
     /* If the cluster is compacted at its current revision, only a request for revision 0 returns a usable hash. */
     int64_t revision = request.revision;
     request.revision = is_current(ctl, revision) ? 0 : revision;
-    bool is_answered = ctl__call(ctl, ctl->client, &rpc);
+    bool is_ok = ctl__call(ctl, ctl->client, &rpc);
     const Etcdserverpb__HashKVResponse *reply = rpc.reply;
-    if (is_answered && request.revision == 0 &&
+    if (is_ok && request.revision == 0 &&
         (reply->header == NULL || reply->header->revision != revision)) {
         request.revision = revision;
-        is_answered = ctl__call(ctl, ctl->client, &rpc);
+        is_ok = ctl__call(ctl, ctl->client, &rpc);
         reply = rpc.reply;
     }
-    if (!is_answered) {
+    if (!is_ok) {
         return ctl__fail(ctl, CTL_ERROR, "cannot get the cluster's hash of revision %lld: %s",
                          (long long)revision, rpc.error);
     }
@@ -584,14 +591,15 @@ static void on_trial_failed(void *ctx, enum err err, const char *message)
     buf_append(&v->failures, &failure, sizeof(failure));
 }
 
-/* A corrupt file or a gap fails restores too, and has its own line if `has_findings`. */
+/* Reports the failed trial restores. With `has_findings`, it omits those that a corrupt file or a gap has caused,
+ * because these are already reported. */
 static void report_failures(struct verification *v, bool has_findings)
 {
     for (size_t at = 0; at < v->failures.len; at += sizeof(struct failure)) {
         struct failure failure;
         memcpy(&failure, v->failures.data + at, sizeof(failure));
         if (!has_findings || (failure.err != ERR_CORRUPT && failure.err != ERR_NOT_FOUND)) {
-            found(v, "%s", failure.message);
+            report_problem(v, "%s", failure.message);
         }
     }
     buf_fini(&v->failures);
@@ -617,12 +625,13 @@ static void check_listed(struct verification *v, bool is_newest)
         progress_end(&v->progress);
     }
     if (v->findings == before && is_newest && v->live.revision != 0 && !v->is_live_compared) {
-        found(v, "cannot compare with the cluster: revision %" PRId64 " is no longer in the backup",
-              v->live.revision);
+        report_problem(
+            v, "cannot compare with the cluster: revision %" PRId64 " is no longer in the backup",
+            v->live.revision);
     }
 }
 
-/* If the listing fails, the findings of the last attempt stand. */
+/* Lists the directory again. Returns false if that fails; the findings of the last attempt are then final. */
 static bool list_again(struct verification *v)
 {
     struct backup_folder folder;
@@ -678,7 +687,7 @@ static int verify(struct verification *v, bool with_cluster)
     backup_select_latest(&v->folder, v->status.timeline,
                          env_now_wall(v->ctl->env) / (int64_t)NS_PER_MS);
     uint64_t newest = v->folder.timeline;
-    int code = with_cluster ? ask_cluster(v, &v->live) : CTL_OK;
+    int code = with_cluster ? fetch_cluster_hash(v, &v->live) : CTL_OK;
     if (code != CTL_OK) {
         return code;
     }
@@ -719,7 +728,7 @@ int ctl__backup_verify_run(const struct command_call *call)
     const char *path = pflag_arg(call->flags, 0);
     outcome_report_prose(ctl);
     (void)!backup_status_read(ctl->env->disk, path, &ctl->arena, &v.status,
-                              NULL); /* a copy has none */
+                              NULL); /* an off-site copy has none */
     backup_status_fini(&v.status);   /* only its revisions are used */
     if (backup_folder_open(ctl->env->disk, path, &v.folder, &why) != ERR_OK) {
         return ctl__fail(ctl, CTL_ERROR, "%s", why.text);
@@ -732,8 +741,7 @@ int ctl__backup_verify_run(const struct command_call *call)
     outcome_count(ctl, "hashes", v.hash_checked);
     outcome_count(ctl, "problems", v.findings);
     if (v.findings > 0) {
-        outcome_accept_omissions(
-            ctl); /* A problem is worse than a missing proof, and keeps its status. */
+        outcome_accept_omissions(ctl); /* a problem's exit status takes precedence */
     }
     if (code == CTL_OK && v.hash_checked == 0) {
         buf_printf(&ctl->out,

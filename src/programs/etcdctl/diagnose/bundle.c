@@ -24,7 +24,7 @@ static const struct part {
     const char *path;
     enum content content;
     bool is_timed; /* The path is followed by a number of seconds. */
-    bool is_late;  /* It is requested when the others have ended. */
+    bool is_late;  /* It is requested after the others have completed. */
 } parts[] = {
     {"metrics-start.txt", "/metrics", CONTENT_TEXT, false, false},
     {"metrics-end.txt", "/metrics", CONTENT_TEXT, false, true},
@@ -108,7 +108,8 @@ static void add_message(struct bundle *bundle, const char *directory, const char
     buf_fini(&text);
 }
 
-/* The JSON form of a ClientUsage has its user and host in base64, so they are put beside it. */
+/* Adds clients.json. The JSON form of a ClientUsage has its user and host in base64, so they are written separately as
+ * text. */
 static void add_clients(struct bundle *bundle, const char *directory, const Etcdcpb__Usage *usage)
 {
     struct buf text = {0};
@@ -140,7 +141,8 @@ static void note_missing(struct bundle *bundle, const char *directory, const cha
     bundle->missing_count++;
 }
 
-/* A member chooses its name, so only harmless characters are kept. The ID makes the result unique. */
+/* Returns a member's directory in the archive. Member names are untrusted, so only harmless characters are kept. The ID
+ * makes the result unique. */
 static const char *directory_of(struct bundle *bundle, const struct health_member *row,
                                 size_t index)
 {
@@ -158,7 +160,8 @@ static const char *directory_of(struct bundle *bundle, const struct health_membe
 
 /* ---- contents -------------------------------------------------------------------------------- */
 
-/* Only two fields are taken, because a later version might add one with secrets. */
+/* Adds the command line and the replication progress from /debug/vars. Other fields are omitted, because a later
+ * version might add one with secrets. */
 static void add_vars(struct bundle *bundle, const char *directory, const char *name,
                      struct slice body)
 {
@@ -251,7 +254,7 @@ static void add_evidence(struct bundle *bundle, const char *directory,
     buf_fini(&text);
 }
 
-/* A whole Report is not added, because it has a hash of --initial-cluster-token. */
+/* Adds each member's status and parts of its Report. The whole Report has a hash of --initial-cluster-token. */
 static void add_members(struct bundle *bundle, const struct health *health)
 {
     struct buf text = {0};
@@ -293,8 +296,8 @@ static void add_diagnosis(struct bundle *bundle, const struct diagnosis *diagnos
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
-/* Metrics come from where the diagnosis has found them. That may be a --listen-client-http-urls, which serves the
- * other paths too. */
+/* Metrics are fetched from the URL at which the diagnosis found them. That may be one of --listen-client-http-urls,
+ * which serves the other paths too. */
 static void start_fetch(struct bundle *bundle, struct fetch *fetch, const struct source *source,
                         const struct sample *sample, const char *path, uint64_t timeout_ns)
 {
@@ -395,7 +398,7 @@ int bundle_new(struct ctl *ctl, const char *path, struct bundle **out)
 {
     struct errbuf why = {{0}};
     struct file *probe = NULL;
-    /* A bad path is reported before the measurement, and an interrupt of that leaves no empty file. */
+    /* Check the path before sampling, and delete the file again, so that an interrupt leaves no empty file. */
     enum err err =
         disk_open(ctl->env->disk, path, FILE_WRITE | FILE_CREATE | FILE_EXCLUSIVE, &probe, &why);
     file_close(&probe);

@@ -17,7 +17,7 @@ struct bundle;
 
 /* Checks that the file is new and can be created. Returns CTL_OK, or the code of a printed error. */
 int bundle_new(struct ctl *ctl, const char *path, struct bundle **out);
-void bundle_free(struct bundle **bundle); /* It is safe on NULL. */
+void bundle_free(struct bundle **bundle); /* safe on NULL */
 
 /* Starts the requests, which run while the caller samples. The CPU profile covers that duration. */
 void bundle_begin(struct bundle *bundle, const struct surveyor *surveyor,

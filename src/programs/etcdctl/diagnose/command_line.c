@@ -7,7 +7,7 @@ static bool contains(struct slice text, const char *part)
     return text.len > 0 && memmem(text.data, text.len, part, strlen(part)) != NULL;
 }
 
-/* These words mark a flag whose value is hidden even if it looks like another flag. */
+/* Returns true for a secret flag. The argument after it is redacted even if it looks like another flag. */
 static bool is_secret(struct slice flag)
 {
     static const char *const words[] = {"password", "user", "secret", "token", "discovery"};
@@ -60,7 +60,7 @@ void command_line_redact(const struct json *arguments, struct buf *out)
         bool looks_like_flag = slice_starts(argument, SLICE("-"));
         if (!looks_like_flag || is_secret(pending)) {
             append_value(pending, argument, out);
-            /* A secret flag may have been a switch, and then this is a flag whose value follows. */
+            /* If the secret flag was Boolean, this argument is itself a flag, and its value may follow. */
             bool may_be_flag = looks_like_flag && !contains(argument, "=");
             pending = may_be_flag && is_secret(argument) ? argument : SLICE_EMPTY;
         } else {

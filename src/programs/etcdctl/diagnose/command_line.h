@@ -1,7 +1,7 @@
-/* A member's command line, in a form that may be given to others.
+/* Redacts a member's command line, so that it can be shared.
  *
- * Upstream etcd serves its command line unredacted, and any version may have a secret flag that is unknown here.
- * So a value is kept only if its flag is known to be harmless.
+ * Upstream etcd serves its command line unredacted, and any version may have a secret flag that is unknown here. So a
+ * value is kept only if its flag is known to be harmless.
  *
  * Threads: pure functions. */
 #ifndef CTL_DIAGNOSE_COMMAND_LINE_H

@@ -39,11 +39,11 @@ static const char diagnose_long[] =
 #define SEARCHES_MAX 2
 /* Each checkup waits this long for a member that hangs, unless --command-timeout is given. */
 #define TIMEOUT_NS (2 * NS_PER_SEC)
-/* Sampling continues for at most this long, to tell a failover from an outage. */
+/* Sampling continues for at most this long, to distinguish a failover from an outage. */
 #define EXTENSION_NS (10 * NS_PER_SEC)
 #define EXTENSION_STEP_NS (500 * NS_PER_MS)
 #define BACKUP_AGE_MAX_NS (300 * NS_PER_SEC)
-/* The prompt takes the last line of a terminal of 24. */
+/* The report fits a terminal of 24 rows, with one row left for the prompt. */
 #define SCREEN_ROWS 23
 
 struct diagnose {
@@ -51,12 +51,12 @@ struct diagnose {
     uint64_t duration_ns;
     uint64_t timeout_ns;
     struct backup_check backup;
-    const Etcdserverpb__MemberListResponse *local_list; /* It is NULL without --data-dir. */
+    const Etcdserverpb__MemberListResponse *local_list; /* NULL without --data-dir */
     struct monitor *monitor;
-    struct checkup *checkup; /* This is the most recent one. */
+    struct checkup *checkup; /* the most recent one */
     const struct checkup_result *result;
     bool is_done;
-    struct bundle *bundle; /* It is NULL without --bundle. */
+    struct bundle *bundle; /* NULL without --bundle */
 };
 
 static void diagnose_on_checkup(void *ctx, const struct checkup_result *result)
@@ -82,7 +82,7 @@ static void check_at(struct diagnose *diagnose, mono_ns at)
     ctl__wait(diagnose->ctl, &diagnose->is_done);
 }
 
-/* The member list needs a login, and a login needs a quorum. */
+/* Falls back on the member list in a local data directory. The MemberList call needs a login, which needs a quorum. */
 static void use_local_list(struct diagnose *diagnose)
 {
     const struct sample *sample = diagnose->result->sample;
@@ -108,7 +108,7 @@ static void sample_cluster(struct diagnose *diagnose)
     struct env *env = diagnose->ctl->env;
     check_at(diagnose, 0);
     use_local_list(diagnose);
-    /* Rates count from the first sample that has a member, so the ways to the members are found first. */
+    /* Rates count from the first sample that has a member, so all member endpoints are discovered first. */
     for (size_t i = 0; i < SEARCHES_MAX && diagnose->result->may_see_more; i++) {
         check_at(diagnose, 0);
     }
@@ -118,7 +118,7 @@ static void sample_cluster(struct diagnose *diagnose)
         bundle_begin(diagnose->bundle, monitor_surveyor(diagnose->monitor),
                      diagnose->result->sample, diagnose->duration_ns);
     }
-    /* Steps that have passed while a member hung are left out. */
+    /* Samples whose time has passed while a member hung are skipped. */
     for (uint64_t step = 1; step < STEPS; step++) {
         mono_ns at = began + diagnose->duration_ns * step / STEPS;
         if (env_now_mono(env) <= at) {
@@ -131,7 +131,7 @@ static void sample_cluster(struct diagnose *diagnose)
     }
 }
 
-/* Only wrong credentials end the command. Any other failure of the login is a symptom. */
+/* Only wrong credentials make the command fail. Any other login failure is a symptom for the diagnosis. */
 static int connect_monitor(struct diagnose *diagnose, const struct pflag *urls)
 {
     struct ctl *ctl = diagnose->ctl;

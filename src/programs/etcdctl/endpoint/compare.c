@@ -1,7 +1,7 @@
 /* Compares every member with the first voter, at one revision. Whatever cannot be read is a failure.
  *
  * Equal hashes are sufficient. Learners have none, and hashes depend on the compaction, so otherwise the keys
- * themselves are compared. Each response must come from the member that was asked: an advertised URL may lead to
+ * themselves are compared. Each response must come from the member that was addressed: an advertised URL may lead to
  * another one. */
 #include "programs/etcdctl/endpoint/compare.h"
 
@@ -16,7 +16,7 @@
 struct compared {
     const Etcdserverpb__Member *member;
     struct client *client;
-    const Etcdserverpb__HashKVResponse *hash; /* NULL: it has given none. */
+    const Etcdserverpb__HashKVResponse *hash; /* NULL: the member has returned none */
 };
 
 struct compare {
@@ -29,8 +29,9 @@ struct compare {
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-/* A learner rejects a borrowed token until it has applied the login. */
-static FALLIBLE ask(struct compare *compare, struct client *client, struct ctl_rpc *rpc)
+/* Makes a call, and retries it while it is unauthenticated: a learner rejects a voter's token until it has applied the
+ * login. */
+static FALLIBLE call_with_retry(struct compare *compare, struct client *client, struct ctl_rpc *rpc)
 {
     rpc->deadline = ctl__deadline(compare->ctl);
     while (!ctl__call(compare->ctl, client, rpc)) {
@@ -53,7 +54,7 @@ static bool is_from(const struct compare *compare, const Etcdserverpb__ResponseH
 static FALLIBLE read_range(struct compare *compare, const struct compared *at, struct ctl_rpc *rpc)
 {
     rpc->method = METHOD_RANGE;
-    TRY(ask(compare, at->client, rpc));
+    TRY(call_with_retry(compare, at->client, rpc));
     const Etcdserverpb__RangeResponse *response = rpc->reply;
     return is_from(compare, response->header, at->member)
                ? ERR_OK
@@ -62,7 +63,7 @@ static FALLIBLE read_range(struct compare *compare, const struct compared *at, s
                       at->member->clienturls[0]);
 }
 
-/* A voter's read is linearizable, and so proves that it belongs to a quorum. */
+/* Reads a member's current revision. On a voter the read is linearizable, which proves that it belongs to a quorum. */
 static FALLIBLE read_revision(struct compare *compare, const struct compared *at, int64_t *out)
 {
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
@@ -80,7 +81,7 @@ static void read_hash(struct compare *compare, struct compared *at)
     Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
     struct ctl_rpc rpc = {.method = METHOD_HASH_KV, .request = &request};
     request.revision = compare->revision;
-    if (!at->member->islearner && ask(compare, at->client, &rpc) == ERR_OK) {
+    if (!at->member->islearner && call_with_retry(compare, at->client, &rpc) == ERR_OK) {
         const Etcdserverpb__HashKVResponse *hash = rpc.reply;
         at->hash = is_from(compare, hash->header, at->member) ? hash : NULL;
     }
@@ -98,8 +99,8 @@ static FALLIBLE borrow_token(struct compare *compare, struct client_options *opt
     request->name = arena_printf(&compare->ctl->arena, "%s", options->username);
     request->password = arena_printf(&compare->ctl->arena, "%s", options->password);
     options->username = options->password = NULL;
-    if (ask(compare, compare->reference.client, &rpc) != ERR_OK) {
-        return rpc.status == GRPC_FAILED_PRECONDITION ? ERR_OK : ERR_IO; /* It is disabled. */
+    if (call_with_retry(compare, compare->reference.client, &rpc) != ERR_OK) {
+        return rpc.status == GRPC_FAILED_PRECONDITION ? ERR_OK : ERR_IO; /* auth is disabled */
     }
     options->token = ((const Etcdserverpb__AuthenticateResponse *)rpc.reply)->token;
     return ERR_OK;
@@ -197,16 +198,17 @@ static FALLIBLE compare_keys(struct compare *compare, const struct compared *oth
 
 /* ---- members --------------------------------------------------------------------------------- */
 
-/* The sides of a split cluster have the same IDs, and the same data until their next write. */
+/* Checks that the member has the same leader as the reference. The sides of a split cluster have the same IDs, and the
+ * same data until their next write. */
 static FALLIBLE check_leader(struct compare *compare, struct client *client)
 {
     const Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
     const char *name = compare->reference.member->name;
     struct ctl_rpc rpc = {.method = METHOD_STATUS, .request = &request};
     bool is_member = false;
-    TRY(ask(compare, client, &rpc));
+    TRY(call_with_retry(compare, client, &rpc));
     const Etcdserverpb__StatusResponse *status = rpc.reply;
-    TRY(ask(compare, compare->reference.client, &rpc));
+    TRY(call_with_retry(compare, compare->reference.client, &rpc));
     const Etcdserverpb__StatusResponse *wanted = rpc.reply;
     for (size_t i = 0; i < compare->list->n_members; i++) {
         is_member |= is_from(compare, status->header, compare->list->members[i]);
@@ -221,7 +223,8 @@ static FALLIBLE check_leader(struct compare *compare, struct client *client)
                       wanted->leader);
 }
 
-/* A member that a restore has skipped has all revisions of the restored ones, and more. */
+/* Waits until the member has reached the compared revision. It must not be ahead of the reference either, as a member
+ * that was left out of a restore would be. */
 static FALLIBLE await_revision(struct compare *compare, const struct compared *other)
 {
     mono_ns deadline = ctl__deadline(compare->ctl);

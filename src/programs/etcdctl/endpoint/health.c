@@ -1,6 +1,6 @@
-/* Checks all endpoints at once, each with a client of its own, and lists them in the order of their responses.
- *
- * An endpoint passes only on evidence: an empty alarm list, which a member returns after a write, or else its /health. */
+/* `etcdctl endpoint health` checks all endpoints concurrently, each with its own client, and lists them in the order of
+ * their responses. An endpoint is healthy only on positive evidence: an empty alarm list, which needs a Raft write, or
+ * else its /health. */
 #include "programs/etcdctl/endpoint/health.h"
 
 #include "client/client_rpc.h"
@@ -12,7 +12,7 @@
 
 /* The status only explains a failure, so it must add little to the command's timeout. */
 #define EXPLANATION_NS (500 * NS_PER_MS)
-/* A gRPC proxy passes each request to another member, and so soon to the leader. */
+/* A gRPC proxy forwards each request to a different member, so this many attempts should reach the leader. */
 #define PROXY_ATTEMPTS 20
 #define TOLERANCE_POLL_NS (100 * NS_PER_MS)
 
@@ -42,7 +42,7 @@ void ctl__warn_of_clusters(struct ctl *ctl, const struct endpoint_seen *list, si
 
 struct health_check;
 
-/* One endpoint on its way through login, a read and the list of alarms. */
+/* The check of one endpoint: a login, a read, the alarm list and the status. */
 struct probe {
     struct health_check *check;
     const char *endpoint;
@@ -50,8 +50,8 @@ struct probe {
     mono_ns started;
     mono_ns deadline;
     uint64_t took_ns;
-    uint64_t cluster_id; /* 0: it did not say */
-    uint64_t member_id;  /* likewise */
+    uint64_t cluster_id; /* 0: unknown */
+    uint64_t member_id;  /* 0: unknown */
     bool has_status;
     /* The request for /health, if the user may not list the alarms. */
     struct surveyor *surveyor;
@@ -62,11 +62,11 @@ struct probe {
 struct health_check {
     struct ctl *ctl;
     struct probe *probes;
-    struct print_health *list; /* in the order of the answers */
+    struct print_health *list; /* in the order of the responses */
     size_t count;
-    size_t answered;
+    size_t done_count;
     bool is_over;
-    bool is_partial; /* Neither the leader nor all voters have been asked. */
+    bool is_partial; /* Neither the leader nor all voters have been queried. */
 };
 
 static struct client_options options_of(const struct probe *probe)
@@ -81,14 +81,14 @@ static struct client_options options_of(const struct probe *probe)
 static void probe_end(struct probe *probe, const char *error)
 {
     struct health_check *check = probe->check;
-    ASSERT(check->answered < check->count);
-    check->list[check->answered++] = (struct print_health){
+    ASSERT(check->done_count < check->count);
+    check->list[check->done_count++] = (struct print_health){
         .endpoint = probe->endpoint,
         .is_healthy = error[0] == 0,
         .took_ns = probe->took_ns,
         .error = arena_printf(&check->ctl->arena, "%s", error),
     };
-    check->is_over = check->answered == check->count;
+    check->is_over = check->done_count == check->count;
 }
 
 static bool is_refusal(const struct client_result *result)
@@ -144,7 +144,7 @@ static void on_health_page(struct fetch *fetch)
     }
 }
 
-static void ask_health_page(struct probe *probe)
+static void request_health_page(struct probe *probe)
 {
     struct ctl *ctl = probe->check->ctl;
     struct client_options options = options_of(probe);
@@ -160,8 +160,8 @@ static void ask_health_page(struct probe *probe)
                 probe->deadline > now ? probe->deadline - now : 0);
 }
 
-/* Members that differ without a majority serve reads and raise no alarm. The alarm list is evidence enough if the
- * status is unavailable, as without the permission for it. */
+/* Checks the status for a data inconsistency: members that disagree without a majority serve reads and raise no alarm.
+ * If the status is unavailable, as without permission, the empty alarm list is sufficient. */
 static void probe_status(void *ctx, const struct client_result *result, void *reply)
 {
     struct probe *probe = ctx;
@@ -178,7 +178,7 @@ static void explain_missing_alarms(void *ctx, const struct client_result *result
                                   fault != NULL ? ": " : "", fault != NULL ? fault : ""));
 }
 
-static void ask_status(struct probe *probe, mono_ns deadline, client_rpc_fn *done)
+static void request_status(struct probe *probe, mono_ns deadline, client_rpc_fn *done)
 {
     Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
     client_rpc_start(probe->client, METHOD_STATUS, &request, deadline, done, probe);
@@ -188,19 +188,19 @@ static void probe_alarms(void *ctx, const struct client_result *result, void *re
 {
     struct probe *probe = ctx;
     if (is_refusal(result)) {
-        ask_health_page(probe);
+        request_health_page(probe);
         return;
     }
     if (result->status != GRPC_OK) {
-        ask_status(probe, env_now_mono(probe->check->ctl->env) + EXPLANATION_NS,
-                   explain_missing_alarms);
+        request_status(probe, env_now_mono(probe->check->ctl->env) + EXPLANATION_NS,
+                       explain_missing_alarms);
         return;
     }
     const Etcdserverpb__AlarmResponse *alarms = reply;
     probe->cluster_id = alarms->header == NULL ? 0 : alarms->header->cluster_id;
     probe->member_id = alarms->header == NULL ? 0 : alarms->header->member_id;
     if (alarms->n_alarms == 0) {
-        ask_status(probe, probe->deadline, probe_status);
+        request_status(probe, probe->deadline, probe_status);
         return;
     }
     struct buf error = {0};
@@ -267,8 +267,9 @@ static bool has_lost(const Etcdcpb__ReportResponse *report, uint64_t id)
     return false;
 }
 
-/* Returns why this member doubts that three or more voters can lose one, or NULL. A follower knows only its own links. */
-static const char *weakness_in(const Etcdcpb__ReportResponse *report)
+/* Returns why, according to this member, a cluster of three or more voters cannot tolerate a failure, or NULL. A
+ * follower knows only its own connections. */
+static const char *quorum_risk_in(const Etcdcpb__ReportResponse *report)
 {
     const Etcdcpb__FailureTolerance *tolerance = report->failure_tolerance;
     size_t voters = 0;
@@ -302,11 +303,12 @@ static bool covers_voters(const struct health_check *check, const Etcdcpb__Repor
     return true;
 }
 
-/* The leader decides, unless it runs upstream etcd or is behind a shared URL. */
-static const char *find_weakness(struct health_check *check)
+/* Returns why the cluster cannot tolerate a failure, or NULL. The leader's report decides. If the leader runs upstream
+ * etcd or is hidden behind a shared URL, the followers' reports do. */
+static const char *find_quorum_risk(struct health_check *check)
 {
     Etcdcpb__ReportRequest request = ETCDCPB__REPORT_REQUEST__INIT;
-    const char *weakness = NULL;
+    const char *risk = NULL;
     for (size_t i = 0; i < check->count * (check->is_partial ? PROXY_ATTEMPTS : 1); i++) {
         const struct probe *probe = &check->probes[i % check->count];
         struct ctl_rpc rpc = {
@@ -323,28 +325,28 @@ static const char *find_weakness(struct health_check *check)
         const Etcdcpb__ReportResponse *report = rpc.reply;
         check->is_partial = report->failure_tolerance == NULL && !covers_voters(check, report);
         if (report->failure_tolerance != NULL) {
-            return weakness_in(report);
+            return quorum_risk_in(report);
         }
-        weakness = weakness != NULL ? weakness : weakness_in(report);
+        risk = risk != NULL ? risk : quorum_risk_in(report);
     }
-    return weakness;
+    return risk;
 }
 
-/* Healthy endpoints show neither a broken link between followers nor a voter that has never started. The leader learns
- * of a restored link only within seconds, so a weakness counts if it outlasts the command's timeout. */
-static const char *find_lasting_weakness(struct health_check *check)
+/* Healthy endpoints reveal neither a broken connection between followers nor a voter that has never started. The leader
+ * needs seconds to notice a restored connection, so a risk counts only if it outlasts the command's timeout. */
+static const char *find_persistent_risk(struct health_check *check)
 {
     mono_ns deadline = ctl__deadline(check->ctl);
-    const char *weakness = find_weakness(check);
-    while (weakness != NULL && env_now_mono(check->ctl->env) < deadline) {
+    const char *risk = find_quorum_risk(check);
+    while (risk != NULL && env_now_mono(check->ctl->env) < deadline) {
         ctl__sleep(check->ctl, TOLERANCE_POLL_NS);
-        weakness = find_weakness(check);
+        risk = find_quorum_risk(check);
     }
     if (check->is_partial) {
         buf_append_str(&check->ctl->err, "Warning: these endpoints do not reach every voter, so it "
                                          "is unknown whether one may be stopped\n");
     }
-    return weakness;
+    return risk;
 }
 
 int ctl__endpoint_health(const struct command_call *call)
@@ -373,17 +375,16 @@ int ctl__endpoint_health(const struct command_call *call)
     }
     ctl__warn_of_clusters(ctl, seen, check.count);
     code = ctl__shown(ctl, print_health(&ctl->printer, check.list, check.count));
-    const char *weakness =
-        is_healthy && pflag_bool(call->flags, "cluster") ? find_lasting_weakness(&check) : NULL;
+    const char *risk =
+        is_healthy && pflag_bool(call->flags, "cluster") ? find_persistent_risk(&check) : NULL;
     for (size_t i = 0; i < check.count; i++) {
         fetch_fini(&check.probes[i].fetch);
         surveyor_free(&check.probes[i].surveyor);
         client_free(&check.probes[i].client);
     }
-    if (code == CTL_OK && weakness != NULL) {
-        code =
-            ctl__fail(ctl, CTL_ERROR,
-                      "unhealthy cluster: stopping a member could stop all writes: %s", weakness);
+    if (code == CTL_OK && risk != NULL) {
+        code = ctl__fail(ctl, CTL_ERROR,
+                         "unhealthy cluster: stopping a member could stop all writes: %s", risk);
     } else if (code == CTL_OK && !is_healthy) {
         code = ctl__fail(ctl, CTL_ERROR, "unhealthy cluster");
     }

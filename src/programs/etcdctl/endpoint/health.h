@@ -12,7 +12,7 @@ struct endpoint_seen {
     uint64_t cluster_id;
 };
 
-/* Warns if the cluster IDs differ. Members that were started each on its own look healthy, and share no data. */
+/* Warns if the cluster IDs differ. Members that were bootstrapped separately look healthy, but share no data. */
 void ctl__warn_of_clusters(struct ctl *ctl, const struct endpoint_seen *list, size_t count);
 
 #endif

@@ -138,7 +138,7 @@ static int prepare(struct import *import, struct source *source)
     if (code != CTL_OK) {
         return code;
     }
-    /* This is harmless only because the deletions still need the user's approval. */
+    /* A note is sufficient here, because the deletions still need the user's approval. */
     if (import->planned.deleted > 0 && import->under_prefix_count == 0) {
         outcome_note(ctl, "%s lists none of the keys to prune, so it may be the wrong file",
                      import->name);

@@ -13,7 +13,7 @@
 #define PROBE_BYTES_MIN 1024
 #define NO_REVISION (-1) /* No key has this mod_revision. */
 
-/* A result of apply_part(), beside the exit codes: the deletes must precede the remaining puts. */
+/* A result of apply_part(), in addition to the exit codes: the deletes must precede the remaining puts. */
 #define NEEDS_SPACE (-1)
 
 struct applier {
@@ -22,7 +22,8 @@ struct applier {
     struct progress progress;
     struct import_batch batch;
     enum import_part parts[IMPORT_BATCH_KEYS]; /* of the batch's entries */
-    bool is_obsolete[IMPORT_BATCH_KEYS]; /* the key to delete is gone, or the key has got a lease */
+    /* The key to delete no longer exists, or the key now has a lease. */
+    bool is_obsolete[IMPORT_BATCH_KEYS];
     bool is_leased[IMPORT_BATCH_KEYS];
     size_t obsolete_count;
     bool is_probing; /* Nothing is changed, and only the permissions are tested. */
@@ -63,8 +64,8 @@ static int probe_size(struct import *import)
     if (spool_read(&reader, &put, &why) != ERR_OK) {
         code = import__spool_failed(import, &why);
     } else {
-        /* The server checks the size of the request even though the guard always fails. A quota
-         * says nothing here, because other changes may free the space. */
+        /* The server checks the size of the request even though the guard always fails. A quota error is ignored here,
+         * because other changes may free the space. */
         guarded_put(&guarded, put.key, put.value, NO_REVISION);
         if (!guarded_send(&guarded, &rpc) && !import__is_over_quota(&rpc)) {
             code = ctl__fail(import->ctl, CTL_ERROR, "%s:%" PRId64 ": cannot write key %s: %s%s",
@@ -89,8 +90,8 @@ static int check_conflict(void *ctx, const struct spool_entry *entry,
     if (applier->is_obsolete[index]) {
         return CTL_OK;
     }
-    /* The absence of a key to delete is what the plan wants, and a key that has got a lease since
-     * the plan belongs to its holder. */
+    /* A change is skipped if the key to delete is already absent, or if the key has gained a lease since the plan, and
+     * so belongs to the lease holder. */
     if (is_leased || (stored == NULL && applier->parts[index] == IMPORT_DELETE)) {
         applier->is_leased[index] = is_leased;
         applier->obsolete_count++;
@@ -137,7 +138,7 @@ static struct import_counts build_txn(struct applier *applier, size_t first, siz
             continue;
         }
         if (applier->is_probing) {
-            /* A delete needs the same permission as a put, but has no value and meets no quota. */
+            /* A delete needs the same permission as a put, but has no value and is not subject to quotas. */
             guarded_delete(&applier->guarded, entry->key, NO_REVISION);
         } else if (applier->parts[i] != IMPORT_DELETE) {
             guarded_put(&applier->guarded, entry->key, entry->value, entry->number);

@@ -1,5 +1,6 @@
-/* What the phases of `etcdctl import` share; import.c describes them. Functions that return an int
- * return CTL_OK, or an exit code after printing the error. */
+/* Declarations that the phases of `etcdctl import` share; import.c describes the phases.
+ *
+ * Functions that return an int return CTL_OK, or an exit code after printing the error. */
 #ifndef CTL_COMMAND_IMPORT_IMPORT_PRIV_H
 #define CTL_COMMAND_IMPORT_IMPORT_PRIV_H
 
@@ -32,7 +33,7 @@ struct record;
 
 struct import_revisions {
     bool are_checked; /* --if-unchanged */
-    int64_t newest;   /* of the input's records */
+    int64_t newest;   /* the highest mod_revision in the input */
     uint64_t conflicts;
     struct buf value; /* scratch */
 };
@@ -66,7 +67,7 @@ struct import {
     bool has_all_permissions; /* false: not known */
     struct quota_forecast *quotas;
     size_t quota_count;
-    int64_t last_revision; /* an estimate of the import's last one */
+    int64_t last_revision; /* estimated last revision of the import */
 };
 
 /* Entries that are read from the server or written to it together. */
@@ -121,17 +122,17 @@ int import__check_quotas(struct import *import);
 
 /* ---- import_unchanged.c -------------------------------------------------------------------------- */
 
-/* Without --if-unchanged, these change nothing and allow everything. */
+/* Without --if-unchanged, the following functions change nothing and allow everything. */
 
 /* Appends the record's revision to its value, which is then valid until the next call. */
 int import__attach_revision(struct import *import, struct record *record);
-/* Takes it off again, and returns it. */
+/* Removes the appended revision from the entry's value, and returns it. */
 int64_t import__detach_revision(const struct import *import, struct spool_entry *entry);
 /* Each reports a key that has changed since the export as an omission, and returns false. */
 bool import__may_put(struct import *import, struct slice key, int64_t exported,
                      const Mvccpb__KeyValue *stored);
 bool import__may_delete(struct import *import, const Mvccpb__KeyValue *stored);
-/* Call it after the plan. */
+/* Prints the summary of the conflicts. Call it after planning. */
 void import__report_conflicts(struct import *import);
 
 /* ---- import_apply.c ------------------------------------------------------------------------------ */

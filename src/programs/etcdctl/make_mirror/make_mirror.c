@@ -1,9 +1,9 @@
-/* make-mirror: all keys of a prefix as they are at one revision, then every change behind it.
+/* `etcdctl make-mirror` copies all keys of a prefix at one revision, and then replicates every later change.
  *
- * As etcdctl's, with three flags more (mirror_priv.h): --checkpoint goes on where the mirror
- * stopped, --prune deletes what the source does not have, --leases gives the copies their leases.
- * Where etcdctl puts keys under another name when it starts at --rev, because it looks at
- * --dest-prefix only before a whole copy, this one keeps to the prefixes. */
+ * It has three more flags than upstream etcdctl (mirror_priv.h): --checkpoint resumes where the mirror stopped, --prune
+ * deletes keys that the source does not have, and --leases copies the leases of the keys. With --rev, upstream writes
+ * keys under different names, because it handles --dest-prefix only before a full copy. This command always maps the
+ * prefixes in the same way. */
 #include "programs/etcdctl/make_mirror/mirror_priv.h"
 
 #include "client/client_rpc.h"
@@ -51,13 +51,12 @@ static const struct pflag_spec mirror_flags[] = {
 };
 
 #define REPORT_NS (30 * NS_PER_SEC)
-#define AGAIN_NS NS_PER_SEC
+#define RETRY_NS NS_PER_SEC
 /* A smaller maximum than the default, because the size of a response has no limit here. */
 #define PAGE_KEYS_MAX 1000
-/* How often the checkpoint moves on while none of our keys changes, so that compaction does not take
- * what is behind it. */
+/* Interval at which the checkpoint advances while no mirrored key changes, so that it stays ahead of compaction. */
 #define PROGRESS_NS (60 * NS_PER_SEC)
-/* Changes that wait for the destination; beyond it the source is held up. */
+/* The watch on the source is paused while more than this many bytes of changes wait for the destination. */
 #define QUEUE_BYTES_MAX ((size_t)16 * 1024 * 1024)
 
 static ProtobufCBinaryData binary(struct slice bytes)
@@ -65,7 +64,7 @@ static ProtobufCBinaryData binary(struct slice bytes)
     return (ProtobufCBinaryData){.data = (uint8_t *)(uintptr_t)bytes.data, .len = bytes.len};
 }
 
-/* All keys of a prefix, as [key, end). */
+/* Returns the range [key, end) of all keys with a prefix. */
 static void prefix_range(struct arena *arena, struct slice prefix, struct slice *key_out,
                          struct slice *end_out)
 {
@@ -75,7 +74,7 @@ static void prefix_range(struct arena *arena, struct slice prefix, struct slice 
 
 static int range_failed(struct mirror *mirror, const struct ctl_rpc *rpc)
 {
-    /* Compacted under a copy: the next one begins at a later revision. */
+    /* The source was compacted during a copy, so the copy restarts at a later revision. */
     if (mirror->checkpoint_key.len > 0 && rpc->status == GRPC_OUT_OF_RANGE) {
         mirror->must_copy = true;
         return MIRROR_AGAIN;
@@ -119,7 +118,8 @@ static bool is_from_other_cluster(const struct mirror *mirror,
            header->cluster_id != mirror->done.cluster_id;
 }
 
-/* Another history may be empty or stale, and the destination then has the only copy of the data. */
+/* Stops mirroring from a restored or replaced source. It may be empty or stale, and the destination then has the only
+ * copy of the data. */
 static int refuse_source(const struct mirror *mirror, const Etcdserverpb__ResponseHeader *header)
 {
     bool has_checkpoint = mirror->checkpoint_key.len > 0;
@@ -139,15 +139,15 @@ static int refuse_source(const struct mirror *mirror, const Etcdserverpb__Respon
 
 struct copy {
     struct mirror *mirror;
-    struct arena arena; /* of one page */
+    struct arena arena; /* holds the current page */
     struct range_pager source;
-    struct buf target_from; /* up to here the destination is pruned */
+    struct buf target_from; /* the destination is pruned up to this key */
     struct slice target_end;
     struct progress progress;
-    uint64_t count; /* keys of the source so far */
+    uint64_t count; /* keys read from the source so far */
 };
 
-/* Deletes what the destination has in [copy->target_from, end) and `page` has not. */
+/* Deletes the destination's keys in [copy->target_from, end) that are not in the source's `page`. */
 static int prune(struct copy *copy, const Etcdserverpb__RangeResponse *page, struct slice end)
 {
     struct mirror *mirror = copy->mirror;
@@ -161,10 +161,10 @@ static int prune(struct copy *copy, const Etcdserverpb__RangeResponse *page, str
     target.is_unpinned = true; /* A compaction of the destination must not interrupt the copy. */
     target.limit = target.limit_max = PAGE_KEYS_MAX;
     while (target.has_more && code == CTL_OK) {
-        const Etcdserverpb__RangeResponse *there = NULL;
-        code = next_page(mirror, mirror->target, &arena, &target, &there);
-        for (size_t i = 0; code == CTL_OK && i < there->n_kvs; i++) {
-            struct slice key = pb_bytes(there->kvs[i]->key);
+        const Etcdserverpb__RangeResponse *target_page = NULL;
+        code = next_page(mirror, mirror->target, &arena, &target, &target_page);
+        for (size_t i = 0; code == CTL_OK && i < target_page->n_kvs; i++) {
+            struct slice key = pb_bytes(target_page->kvs[i]->key);
             int order = 1;
             for (; at < page->n_kvs && order > 0; at += order > 0) {
                 order =
@@ -225,7 +225,7 @@ static int copy_page(struct copy *copy)
     return code;
 }
 
-/* The source as of mirror->done.revision, from behind mirror->done.after on. */
+/* Copies the source's keys at mirror->done.revision, starting after the key mirror->done.after. */
 static int copy_all(struct mirror *mirror)
 {
     struct copy copy = {.mirror = mirror, .progress = {.ctl = mirror->ctl, .unit = "keys"}};
@@ -252,7 +252,7 @@ static int copy_all(struct mirror *mirror)
     }
     if (code == CTL_OK) {
         mirror->done.after = SLICE_EMPTY;
-        code = mirror__note(mirror);
+        code = mirror__write_checkpoint(mirror);
     }
     range_pager_fini(&copy.source);
     buf_fini(&copy.target_from);
@@ -261,14 +261,14 @@ static int copy_all(struct mirror *mirror)
     return code;
 }
 
-/* The source's cluster and revision now. */
-static int look_at_source(struct mirror *mirror, struct mirror_checkpoint *out)
+/* Reads the source's cluster ID and current revision. */
+static int read_source_position(struct mirror *mirror, struct mirror_checkpoint *out)
 {
     struct arena arena;
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     const Etcdserverpb__RangeResponse *reply = NULL;
     arena_init(&arena);
-    /* Any key does; with a prefix one that its readers may ask for. */
+    /* Any key gives the header. With a prefix, use one that the user has permission to read. */
     request.key = binary(mirror->prefix.len == 0 ? SLICE("foo") : mirror->prefix);
     int code = range(mirror, mirror->source, &arena, &request, &reply);
     if (code == CTL_OK && reply->header != NULL) {
@@ -281,7 +281,7 @@ static int look_at_source(struct mirror *mirror, struct mirror_checkpoint *out)
 
 /* ---- the changes ----------------------------------------------------------------------------- */
 
-/* What the source has told and the destination not got yet. */
+/* The watch on the source, with the queue of responses that are not yet written to the destination. */
 struct follow {
     struct mirror *mirror;
     struct client_watcher *watcher;
@@ -320,7 +320,7 @@ static void on_update(struct client_watch *watch, const struct client_watch_upda
     struct slice bytes = pb_encode_arena(update->response, &kept->arena);
     enum err err = pb_decode_limits(&kept->arena, &etcdserverpb__watch_response__descriptor, bytes,
                                     CLIENT_REPLY_LIMITS, &copy, &why);
-    ASSERT(err == ERR_OK); /* we have just encoded it */
+    ASSERT(err == ERR_OK); /* the bytes were just encoded */
     kept->response = copy;
     kept->bytes = bytes.len;
     follow->bytes += bytes.len;
@@ -328,7 +328,7 @@ static void on_update(struct client_watch *watch, const struct client_watch_upda
     client_watcher_pause(follow->watcher, follow->bytes > QUEUE_BYTES_MAX);
 }
 
-static void ask_progress(struct timer *timer)
+static void request_progress(struct timer *timer)
 {
     struct follow *follow = CONTAINER_OF(timer, struct follow, progress);
     client_watcher_progress(follow->watcher);
@@ -343,7 +343,7 @@ static void update_free(struct follow *follow, struct update *update)
     mem_free(update);
 }
 
-/* A response has whole revisions, in their order; or none, and tells how far the watch is. */
+/* Applies a watch response. It has whole revisions in order, or no events if it is a progress notification. */
 static int apply(struct mirror *mirror, const Etcdserverpb__WatchResponse *response)
 {
     int code = CTL_OK;
@@ -354,7 +354,7 @@ static int apply(struct mirror *mirror, const Etcdserverpb__WatchResponse *respo
         response->header->revision > mirror->done.revision) {
         code = mirror__flush(mirror);
         mirror->done.revision = response->header->revision;
-        return code == CTL_OK ? mirror__note(mirror) : code;
+        return code == CTL_OK ? mirror__write_checkpoint(mirror) : code;
     }
     for (size_t from = 0, to = 0; from < response->n_events && code == CTL_OK; from = to) {
         int64_t revision = response->events[from]->kv->mod_revision;
@@ -369,7 +369,7 @@ static int apply(struct mirror *mirror, const Etcdserverpb__WatchResponse *respo
     return code;
 }
 
-static int work_off(struct follow *follow)
+static int apply_queued(struct follow *follow)
 {
     int code = CTL_OK;
     while (!list_empty(&follow->updates) && code == CTL_OK) {
@@ -381,7 +381,7 @@ static int work_off(struct follow *follow)
     return code == CTL_OK ? mirror__flush(follow->mirror) : code;
 }
 
-/* Everything behind mirror->done.revision, until something ends it. */
+/* Replicates all changes after mirror->done.revision, until the watch or a write fails. */
 static int follow_changes(struct mirror *mirror)
 {
     struct ctl *ctl = mirror->ctl;
@@ -395,10 +395,10 @@ static int follow_changes(struct mirror *mirror)
     arena_init(&arena);
     list_init(&follow.updates);
     prefix_range(&arena, mirror->prefix, &options.key, &options.range_end);
-    /* With a checkpoint we can come back, so a member without a leader is left for another one. */
+    /* With a checkpoint the mirror can resume, so the watch requires a leader and leaves a member that has none. */
     follow.watcher = client_watcher_new(mirror->source, has_checkpoint);
     struct client_watch *watch = client_watch_start(follow.watcher, &options, on_update, &follow);
-    timer_init(&follow.progress, ask_progress);
+    timer_init(&follow.progress, request_progress);
     if (has_checkpoint) {
         timer_start(ctl->loop, &follow.progress, env_now_mono(ctl->env) + PROGRESS_NS);
     }
@@ -406,7 +406,7 @@ static int follow_changes(struct mirror *mirror)
         if (list_empty(&follow.updates)) {
             loop_turn(ctl->loop, true);
         } else {
-            code = work_off(&follow);
+            code = apply_queued(&follow);
         }
     }
     if (code == CTL_OK && has_checkpoint && follow.is_compacted) {
@@ -429,7 +429,7 @@ static int follow_changes(struct mirror *mirror)
 
 /* ---- where to begin -------------------------------------------------------------------------- */
 
-/* A key whose lease has run out in the destination while no mirror ran. */
+/* Copies one key again, because its lease expired in the destination while no mirror was running. */
 static int copy_key(struct mirror *mirror, struct slice key)
 {
     struct arena arena;
@@ -449,7 +449,7 @@ static int copy_key(struct mirror *mirror, struct slice key)
     return code;
 }
 
-/* From the checkpoint, or from --rev, or from a copy of everything, on to the end. */
+/* Mirrors until an error. It starts from the checkpoint, from --rev, or with a full copy. */
 static int mirror_from(struct mirror *mirror, int64_t start_revision, struct arena *arena)
 {
     struct ctl *ctl = mirror->ctl;
@@ -461,7 +461,7 @@ static int mirror_from(struct mirror *mirror, int64_t start_revision, struct are
         code = mirror__load(mirror, arena, &has_checkpoint);
     }
     if (code == CTL_OK) {
-        code = look_at_source(mirror, &now);
+        code = read_source_position(mirror, &now);
     }
     if (code != CTL_OK) {
         return code;
@@ -491,7 +491,7 @@ static int mirror_from(struct mirror *mirror, int64_t start_revision, struct are
     }
     mirror->must_copy = false;
     if (has_checkpoint && !must_copy && mirror->leases != NULL) {
-        code = mirror_leases_take_over(mirror->leases, copy_key);
+        code = mirror_leases_resume(mirror->leases, copy_key);
         code = code == CTL_OK ? mirror__flush(mirror) : code;
     }
     if (code == CTL_OK && must_copy) {
@@ -516,7 +516,7 @@ static void report(struct timer *timer)
     timer_start(ctl->loop, timer, env_now_mono(ctl->env) + REPORT_NS);
 }
 
-/* A client of the destination; its own flags, and the time limits and sizes of the source's. */
+/* Connects to the destination with the --dest-* flags, and with the timeouts and size limits of the source. */
 static int connect_target(struct ctl *ctl, const struct command_call *call, struct client **out)
 {
     static const struct conn_settings settings = {.prefix = "--dest-",
@@ -560,7 +560,7 @@ static int run(struct mirror *mirror, const struct command_call *call)
         mirror__discard(mirror);
         arena_fini(&arena);
         if (code < 0) {
-            ctl__sleep(ctl, AGAIN_NS);
+            ctl__sleep(ctl, RETRY_NS);
         }
     }
     timer_stop(ctl->loop, &reporting.timer);
@@ -601,7 +601,7 @@ static int make_mirror_run(const struct command_call *call)
         bool keeps_prefix = target_prefix[0] == 0 && !pflag_bool(flags, "no-dest-prefix");
         mirror.target_prefix = keeps_prefix ? mirror.prefix : slice_str(target_prefix);
         mirror.source = ctl->client;
-        /* The checkpoint is one more; 0 is no limit, as in etcdctl. */
+        /* The checkpoint takes one operation of each transaction. 0 means no limit, as in upstream etcdctl. */
         bool makes_room = mirror.checkpoint_key.len > 0 && ops_max > 1;
         mirror.ops_max = ops_max == 0 ? SIZE_MAX : (size_t)ops_max - makes_room;
         arena_init(&mirror.arena);

@@ -1,7 +1,9 @@
-/* make-mirror's leases. The destination gets a lease with the same id and the same time to live when
- * the first key that hangs on it is written, and it is renewed there for as long as the source has
- * it. While the source cannot be asked, it is renewed too: the copy outlives the original's outage.
- * Without the mirror it ends after its time to live, unless its owner comes and renews it. */
+/* The leases of make-mirror.
+ *
+ * When the first key of a lease is written, the destination gets a lease with the same ID and TTL. The mirror renews it
+ * for as long as the source has the lease, and also while the source is unreachable, so that the copy survives an
+ * outage of the source. Once the mirror stops, the lease expires after its TTL, unless its owner renews it in the
+ * destination. */
 #include "programs/etcdctl/make_mirror/mirror_priv.h"
 
 #include "base/digest.h"
@@ -15,8 +17,8 @@ struct held {
     struct list link;
     int64_t id;
     struct client_keep *keep;
-    bool is_listed; /* the source had it at the last look */
-    bool is_lost;   /* gone from the destination */
+    bool is_listed; /* the source had it at the last poll */
+    bool is_lost;   /* renewal in the destination has failed */
 };
 
 struct mirror_leases {
@@ -52,9 +54,9 @@ static void drop(struct mirror_leases *leases, struct held *held)
     mem_free(held);
 }
 
-/* ---- what the source still has --------------------------------------------------------------- */
+/* ---- polling the source ---------------------------------------------------------------------- */
 
-static void listed(void *ctx, const struct client_result *result, void *reply)
+static void on_lease_list(void *ctx, const struct client_result *result, void *reply)
 {
     struct mirror_leases *leases = ctx;
     const Etcdserverpb__LeaseLeasesResponse *list = reply;
@@ -83,17 +85,17 @@ static void poll_source(struct timer *timer)
 {
     struct mirror_leases *leases = CONTAINER_OF(timer, struct mirror_leases, poll);
     Etcdserverpb__LeaseLeasesRequest request = ETCDSERVERPB__LEASE_LEASES_REQUEST__INIT;
-    /* Leases that come while the question is under way count as listed. */
+    /* Leases that are added while the request is in flight count as listed. */
     for (struct list *node = leases->all.next; node != &leases->all; node = node->next) {
         CONTAINER_OF(node, struct held, link)->is_listed = false;
     }
     leases->rpc = client_rpc_start(leases->mirror->source, METHOD_LEASE_LIST, &request, UINT64_MAX,
-                                   listed, leases);
+                                   on_lease_list, leases);
 }
 
-/* ---- holding --------------------------------------------------------------------------------- */
+/* ---- granting and renewing ------------------------------------------------------------------- */
 
-static void kept(struct client_keep *keep, int64_t ttl_s, const char *error, void *ctx)
+static void on_keep_alive(struct client_keep *keep, int64_t ttl_s, const char *error, void *ctx)
 {
     struct held *held = ctx;
     (void)keep;
@@ -108,12 +110,12 @@ static void hold(struct mirror_leases *leases, int64_t id, int64_t ttl_s)
     held->is_listed = true;
     list_add_tail(&leases->all, &held->link);
     map_insert(&leases->ids, &held->node, id_hash(id));
-    held->keep = client_keep_start(leases->keeper, id, ttl_s, kept, held);
+    held->keep = client_keep_start(leases->keeper, id, ttl_s, on_keep_alive, held);
 }
 
-/* What the source says of a lease; *out is NULL when it has ended. */
-static int ask(struct mirror_leases *leases, struct arena *arena, int64_t id, bool wants_keys,
-               const Etcdserverpb__LeaseTimeToLiveResponse **out)
+/* Reads a lease from the source. *out is NULL if the lease has expired or was revoked. */
+static int read_source_lease(struct mirror_leases *leases, struct arena *arena, int64_t id,
+                             bool wants_keys, const Etcdserverpb__LeaseTimeToLiveResponse **out)
 {
     Etcdserverpb__LeaseTimeToLiveRequest request = ETCDSERVERPB__LEASE_TIME_TO_LIVE_REQUEST__INIT;
     struct ctl_rpc rpc = {.method = METHOD_LEASE_TIME_TO_LIVE, .request = &request};
@@ -128,7 +130,7 @@ static int ask(struct mirror_leases *leases, struct arena *arena, int64_t id, bo
     return CTL_OK;
 }
 
-/* *is_new_out: the destination did not have it. */
+/* Grants the lease in the destination, and starts renewing it. *is_new_out is false if it already existed there. */
 static int grant(struct mirror_leases *leases, struct arena *arena, int64_t id, int64_t ttl_s,
                  bool *is_new_out)
 {
@@ -137,7 +139,7 @@ static int grant(struct mirror_leases *leases, struct arena *arena, int64_t id, 
     request.id = id;
     request.ttl = ttl_s;
     *is_new_out = mirror__call(leases->mirror, leases->mirror->target, arena, &rpc);
-    if (!*is_new_out && rpc.status != GRPC_FAILED_PRECONDITION) { /* it exists */
+    if (!*is_new_out && rpc.status != GRPC_FAILED_PRECONDITION) { /* lease exists */
         return mirror__failed(leases->mirror, &rpc);
     }
     hold(leases, id, ttl_s);
@@ -158,9 +160,9 @@ int mirror_leases_hold(struct mirror_leases *leases, int64_t id, int64_t *id_out
     const Etcdserverpb__LeaseTimeToLiveResponse *lease = NULL;
     bool is_new = false;
     arena_init(&arena);
-    int code = ask(leases, &arena, id, false, &lease);
+    int code = read_source_lease(leases, &arena, id, false, &lease);
     if (lease == NULL) {
-        *id_out = 0; /* the deletion of its keys is on its way */
+        *id_out = 0; /* the deletion of its keys will follow */
     } else {
         code = grant(leases, &arena, id, lease->grantedttl, &is_new);
     }
@@ -175,14 +177,15 @@ void mirror_leases_forget(struct mirror_leases *leases)
     }
 }
 
-/* One lease of the source after a time without this mirror. */
-static int take_over(struct mirror_leases *leases, struct arena *arena, int64_t id,
-                     int (*copy)(struct mirror *mirror, struct slice key))
+/* Resumes renewing one lease of the source, if it has a mirrored key. If the lease has expired in the destination, its
+ * keys are copied again. */
+static int resume_lease(struct mirror_leases *leases, struct arena *arena, int64_t id,
+                        int (*copy)(struct mirror *mirror, struct slice key))
 {
     const Etcdserverpb__LeaseTimeToLiveResponse *lease = NULL;
     bool is_new = false;
     bool is_ours = false;
-    int code = ask(leases, arena, id, true, &lease);
+    int code = read_source_lease(leases, arena, id, true, &lease);
     for (size_t i = 0; lease != NULL && i < lease->n_keys; i++) {
         is_ours = is_ours || slice_starts(pb_bytes(lease->keys[i]), leases->mirror->prefix);
     }
@@ -198,8 +201,8 @@ static int take_over(struct mirror_leases *leases, struct arena *arena, int64_t 
     return code;
 }
 
-int mirror_leases_take_over(struct mirror_leases *leases,
-                            int (*copy)(struct mirror *mirror, struct slice key))
+int mirror_leases_resume(struct mirror_leases *leases,
+                         int (*copy)(struct mirror *mirror, struct slice key))
 {
     struct arena list_arena;
     struct arena arena;
@@ -213,7 +216,7 @@ int mirror_leases_take_over(struct mirror_leases *leases,
     } else {
         const Etcdserverpb__LeaseLeasesResponse *list = rpc.reply;
         for (size_t i = 0; i < list->n_leases && code == CTL_OK; i++) {
-            code = take_over(leases, &arena, list->leases[i]->id, copy);
+            code = resume_lease(leases, &arena, list->leases[i]->id, copy);
             arena_reset(&arena);
         }
     }

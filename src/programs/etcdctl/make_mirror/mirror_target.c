@@ -1,11 +1,11 @@
-/* make-mirror's writes. A transaction with a checkpoint is
+/* Writes to the destination of make-mirror. A transaction with a checkpoint is
  *
- *   if   mod(checkpoint) = what the last one left
+ *   if   mod(checkpoint) = the revision of the previous transaction
  *   then the changes; put checkpoint
  *   else get checkpoint
  *
- * and its second answer tells a repeated transaction, whose own checkpoint stands there, from one of
- * another mirror. */
+ * If the guard fails, the returned checkpoint shows whether an earlier attempt of the same transaction was applied, or
+ * another mirror has written it. */
 #include "programs/etcdctl/make_mirror/mirror_priv.h"
 
 #include "base/digest.h"
@@ -13,7 +13,8 @@
 #include "codec/proto/pb.h"
 #include "programs/etcdctl/rules.h"
 
-/* Values up to etcd's limit for a request (1.5 MiB) go alone, small ones together. */
+/* Small values share a transaction up to this size. A larger one, up to etcd's request limit (1.5 MiB), is sent
+ * alone. */
 #define TXN_BYTES_MAX ((size_t)512 * 1024)
 #define RETRY_FIRST_NS (250 * NS_PER_MS)
 #define RETRY_MAX_NS (10 * NS_PER_SEC)
@@ -35,12 +36,12 @@ bool mirror__call(struct mirror *mirror, struct client *client, struct arena *ar
                   struct ctl_rpc *rpc)
 {
     rpc->arena = arena;
-    /* As in etcdctl a call waits as long as it takes: also for a server that is not up yet. */
+    /* As in upstream etcdctl, a call has no timeout, and also waits for a server that is not up yet. */
     rpc->deadline = UINT64_MAX;
     return ctl__call(mirror->ctl, client, rpc);
 }
 
-static bool may_pass(uint32_t status)
+static bool is_transient(uint32_t status)
 {
     return status == GRPC_UNAVAILABLE || status == GRPC_DEADLINE_EXCEEDED ||
            status == GRPC_CANCELED || status == GRPC_RESOURCE_EXHAUSTED || status == GRPC_ABORTED;
@@ -48,7 +49,7 @@ static bool may_pass(uint32_t status)
 
 int mirror__failed(struct mirror *mirror, const struct ctl_rpc *rpc)
 {
-    if (mirror->checkpoint_key.len > 0 && may_pass(rpc->status)) {
+    if (mirror->checkpoint_key.len > 0 && is_transient(rpc->status)) {
         LOG_WARN(&mirror->ctl->log, "mirroring is stalled; retrying",
                  log_str("method", method_path(rpc->method)), log_str("error", rpc->error));
         return MIRROR_AGAIN;
@@ -213,20 +214,20 @@ void mirror__discard(struct mirror *mirror)
     arena_reset(&mirror->arena);
 }
 
-/* The checkpoint is not as we left it: an earlier try of this transaction was done, or another
- * mirror of the same source was faster. */
-static int was_moved(struct mirror *mirror, struct arena *arena,
-                     const Etcdserverpb__TxnResponse *reply, struct slice ours)
+/* Handles a failed guard on the checkpoint. Either an earlier attempt of this transaction was applied, or another
+ * mirror of the same source was faster. Any other change of the key is an error. */
+static int handle_checkpoint_conflict(struct mirror *mirror, struct arena *arena,
+                                      const Etcdserverpb__TxnResponse *reply, struct slice ours)
 {
-    const Etcdserverpb__RangeResponse *there =
+    const Etcdserverpb__RangeResponse *stored =
         reply->n_responses == 1 ? reply->responses[0]->response_range : NULL;
-    if (there != NULL && there->n_kvs == 1) {
+    if (stored != NULL && stored->n_kvs == 1) {
         struct mirror_checkpoint other;
-        mirror->checkpoint_mod = there->kvs[0]->mod_revision;
-        if (slice_eq(pb_bytes(there->kvs[0]->value), ours)) {
+        mirror->checkpoint_mod = stored->kvs[0]->mod_revision;
+        if (slice_eq(pb_bytes(stored->kvs[0]->value), ours)) {
             return CTL_OK;
         }
-        int code = checkpoint_parse(mirror, arena, pb_bytes(there->kvs[0]->value), &other);
+        int code = checkpoint_parse(mirror, arena, pb_bytes(stored->kvs[0]->value), &other);
         if (code != CTL_OK || other.cluster_id == mirror->done.cluster_id) {
             return code == CTL_OK ? MIRROR_RELOAD : code;
         }
@@ -235,12 +236,13 @@ static int was_moved(struct mirror *mirror, struct arena *arena,
                      "mirroring stopped: another client changed the key \"%.*s\", which records "
                      "the mirror's progress on the destination cluster (it was %s)",
                      (int)mirror->checkpoint_key.len, (const char *)mirror->checkpoint_key.data,
-                     there != NULL && there->n_kvs == 1
+                     stored != NULL && stored->n_kvs == 1
                          ? "overwritten by a mirror of another cluster"
                          : "deleted");
 }
 
-/* CTL_OK: it is done. *no_lease_out: the destination lacks one of its leases. */
+/* Sends the pending transaction once. Returns CTL_OK if it is applied. *no_lease_out is true if the destination lacks
+ * one of its leases. */
 static int send(struct mirror *mirror, struct arena *arena, bool *no_lease_out)
 {
     Etcdserverpb__TxnRequest request = ETCDSERVERPB__TXN_REQUEST__INIT;
@@ -271,25 +273,25 @@ static int send(struct mirror *mirror, struct arena *arena, bool *no_lease_out)
     request.n_success = mirror->op_count;
     struct ctl_rpc rpc = {
         .method = METHOD_TXN, .request = &request, .is_idempotent = has_checkpoint};
-    bool is_answered = mirror__call(mirror, mirror->target, arena, &rpc);
+    bool is_ok = mirror__call(mirror, mirror->target, arena, &rpc);
     mirror->op_count = count;
     const Etcdserverpb__TxnResponse *reply = rpc.reply;
     int code = CTL_OK;
-    *no_lease_out = !is_answered && rpc.status == GRPC_NOT_FOUND;
-    if (!is_answered) {
+    *no_lease_out = !is_ok && rpc.status == GRPC_NOT_FOUND;
+    if (!is_ok) {
         code =
             *no_lease_out && mirror->leases != NULL ? MIRROR_AGAIN : mirror__failed(mirror, &rpc);
     } else if (!has_checkpoint || reply->succeeded) {
         mirror->checkpoint_mod = reply->header == NULL ? 0 : reply->header->revision;
     } else {
-        code = was_moved(mirror, arena, reply, buf_slice(&checkpoint));
+        code = handle_checkpoint_conflict(mirror, arena, reply, buf_slice(&checkpoint));
     }
     buf_fini(&checkpoint);
     return code;
 }
 
 /* Grants the leases of the transaction again. */
-static int renew_leases(struct mirror *mirror)
+static int regrant_leases(struct mirror *mirror)
 {
     mirror_leases_forget(mirror->leases);
     for (size_t i = 0; i < mirror->op_count; i++) {
@@ -318,7 +320,7 @@ static int write_all(struct mirror *mirror)
         }
         if (no_lease) {
             code = tries < LEASE_TRIES
-                       ? renew_leases(mirror)
+                       ? regrant_leases(mirror)
                        : ctl__fail(mirror->ctl, CTL_ERROR,
                                    "mirroring stopped: leases on the destination cluster keep "
                                    "expiring or being revoked before their keys are written");
@@ -344,7 +346,7 @@ int mirror__flush(struct mirror *mirror)
     return mirror->op_count == 0 ? CTL_OK : write_all(mirror);
 }
 
-int mirror__note(struct mirror *mirror)
+int mirror__write_checkpoint(struct mirror *mirror)
 {
     ASSERT(mirror->op_count == 0);
     return mirror->checkpoint_key.len == 0 ? CTL_OK : write_all(mirror);
@@ -365,7 +367,7 @@ static bool is_full(const struct mirror *mirror)
     return mirror->op_count >= mirror->ops_max || mirror->bytes >= TXN_BYTES_MAX;
 }
 
-/* Can these changes join the transaction as a whole? */
+/* Returns true if all of these changes fit into the pending transaction. */
 static bool fits(struct mirror *mirror, Mvccpb__Event *const *events, size_t count)
 {
     size_t bytes = 0;
@@ -392,7 +394,7 @@ static int add(struct mirror *mirror, const Mvccpb__Event *event)
     int64_t lease = 0;
     struct slice key = mirror__map(mirror, &mirror->arena, pb_bytes(kv->key));
     if (slice_eq(key, mirror->checkpoint_key)) {
-        return CTL_OK; /* a chain of mirrors: each has its own */
+        return CTL_OK; /* in a chain of mirrors, each has its own checkpoint */
     }
     if (ctl__skips_rule(mirror->ctl, key, &mirror->has_skipped_rule)) {
         return CTL_OK;

@@ -9,7 +9,8 @@
 /* A connected member gets this long to serve the read. That covers several elections with the default timeout. */
 #define READ_LIMIT_NS (10 * NS_PER_SEC)
 #define RETRY_NS (100 * NS_PER_MS)
-/* One request would expose a round-robin proxy that serves only us. Other clients make its choice random. */
+/* Number of Status requests that must all reach the same member. One would expose a round-robin proxy that has no other
+ * clients, but other clients make its choice random. */
 #define MEMBER_PROBES 8
 
 #define UNCONFIRMED "cannot confirm that the snapshot is current: "
@@ -65,7 +66,7 @@ static void read_on_end(struct client_stream *stream, const struct client_result
     if (result->status != GRPC_OK) {
         read->error = arena_printf(&read->ctl->arena, "%s", result->error);
         read->is_transient = result->status == GRPC_UNAVAILABLE;
-        /* A member of ours that refuses reads for lack of memory still serves AuthStatus, which is linearizable too. */
+        /* An etcd.c member that rejects reads for lack of memory still serves AuthStatus, which is linearizable too. */
         if (read->method == METHOD_RANGE && strstr(read->error, "memory is short") != NULL) {
             read->method = METHOD_AUTH_STATUS;
             read->is_transient = true;
@@ -168,7 +169,7 @@ FALLIBLE barrier_check_file(struct ctl *ctl, const struct barrier *barrier, cons
 
 FALLIBLE barrier_check_member(struct ctl *ctl, const struct barrier *barrier, struct errbuf *why)
 {
-    /* Unlike a serializable read, this is in no proxy's cache. */
+    /* Unlike a serializable read, a Status request is never served from a proxy's cache. */
     const Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
     TRY(check_denial(barrier, why));
     for (int i = 0; i < MEMBER_PROBES; i++) {

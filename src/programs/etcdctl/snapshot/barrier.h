@@ -5,7 +5,7 @@
  * members. So the revision in a saved file is compared with that of the read. A stream cannot be read back, and needs an
  * endpoint whose responses all come from one member.
  *
- * Threads: the loop's. The functions turn the loop.
+ * Threads: loop thread only. The functions turn the loop.
  * Failure: ERR_AGAIN if the snapshot may be outdated, with a message that names --consistency=s. */
 #ifndef CTL_SNAPSHOT_BARRIER_H
 #define CTL_SNAPSHOT_BARRIER_H
@@ -15,15 +15,15 @@
 struct barrier {
     int64_t revision;
     uint64_t member_id; /* of the member that served the read */
-    /* If not NULL, the user was refused the read, and both checks fail with this. The download is still attempted, so
-     * that its own refusal is reported and reaches the audit log. */
+    /* If not NULL, the user was denied the read, and both checks fail with this error. The download is still attempted,
+     * so that its own denial is reported and reaches the audit log. */
     const char *denial;
     /* If not NULL, the member was reachable but did not serve the read, for this reason. */
     const char *failure;
 };
 
-/* Makes the read, and waits for an election if necessary. If it `is_optional`, it leaves half of the time until the
- * deadline for the download, and its failure is reported only in out->failure.
+/* Makes the linearizable read, and waits for an election if necessary. With `is_optional`, it leaves half of the time
+ * until the deadline for the download, and reports a failed read only in out->failure.
  *
  * ERR_IO   the endpoint is unreachable until the deadline */
 FALLIBLE barrier_pass(struct ctl *ctl, mono_ns deadline, bool is_optional, struct barrier *out,

@@ -11,7 +11,7 @@
 
 #define NAME_COLUMNS 20
 #define ADDRESS_COLUMNS 47 /* an IPv6 address with its port */
-#define CLIENT_COLUMNS 25  /* They remain of 80 for the address and the user. */
+#define CLIENT_COLUMNS 25  /* what remains of 80 for the address and the user */
 #define USER_COLUMNS_MIN 8
 #define HIDDEN "only users with the role root may see the clients"
 
@@ -25,9 +25,9 @@ static double per_second(const struct member *member, uint64_t count)
     return (double)count * (double)NS_PER_SEC / (double)member->usage->interval_ns;
 }
 
-/* ---- how long answers take ------------------------------------------------------------------- */
+/* ---- request latencies ----------------------------------------------------------------------- */
 
-/* "<4ms": the member only knows what it did not exceed. */
+/* Appends a latency such as "<4ms". The member's histogram gives only an upper bound. */
 static void show_bound(uint64_t bound_ns, struct buf *out)
 {
     char text[32];
@@ -35,7 +35,7 @@ static void show_bound(uint64_t bound_ns, struct buf *out)
     buf_printf(out, "%6s  ", text);
 }
 
-static void show_times(const struct member *member, const struct answer_times *times,
+static void show_times(const struct member *member, const struct request_latencies *times,
                        struct buf *out)
 {
     if (times == NULL || times->count == 0) {
@@ -47,7 +47,7 @@ static void show_times(const struct member *member, const struct answer_times *t
     }
 }
 
-void clients_show_answers(const struct members *members, struct buf *out)
+void clients_show_latencies(const struct members *members, struct buf *out)
 {
     bool has_title = false;
     for (size_t i = 0; i < members->count; i++) {
@@ -69,7 +69,7 @@ void clients_show_answers(const struct members *members, struct buf *out)
 }
 
 static void json_times(const char *name, const struct member *member,
-                       const struct answer_times *times, struct buf *out)
+                       const struct request_latencies *times, struct buf *out)
 {
     if (times == NULL) {
         return;
@@ -83,7 +83,7 @@ static void json_times(const char *name, const struct member *member,
     buf_append_byte(out, '}');
 }
 
-void clients_json_answers(const struct member *member, struct buf *out)
+void clients_json_latencies(const struct member *member, struct buf *out)
 {
     if (has_report(member)) {
         json_times("reads", member, member->reads, out);
@@ -92,13 +92,13 @@ void clients_json_answers(const struct member *member, struct buf *out)
     }
 }
 
-/* ---- who asks most --------------------------------------------------------------------------- */
+/* ---- busiest clients ------------------------------------------------------------------------- */
 
 /* One user on one host, summed over the members. The numbers are per second, except for the gauges. */
 struct client_row {
     struct slice address;
     struct slice user;
-    const char *member; /* The client causes the most work on this one. */
+    const char *member; /* the member on which the client causes the most work */
     double member_weight;
     double weight;
     double requests;
@@ -107,7 +107,7 @@ struct client_row {
     double received;
     double sent;
     double opened;
-    double loop_share; /* This is the highest share of the time of one member's event loop. */
+    double loop_share; /* the highest share of any one member's event-loop time */
     uint64_t connections;
     uint64_t watches;
 };
@@ -115,7 +115,7 @@ struct client_row {
 struct client_rows {
     struct client_row *list; /* the busiest first */
     size_t count;
-    bool are_hidden; /* by a member at least */
+    bool are_hidden; /* at least one member hides its clients */
     bool are_known;
 };
 

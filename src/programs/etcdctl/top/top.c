@@ -1,6 +1,5 @@
-/* top: how the members of a cluster are doing, and which clients ask and which keys change most.
- *
- * A watch counts the changes between two rounds of questions to the members. */
+/* `etcdctl top` shows the state of the members, the busiest clients and the most frequently changed prefixes. A watch
+ * counts the changes between two surveys of the members. */
 #include "base/replica_id.h"
 #include "cli/humanize.h"
 #include "client/client_rpc.h"
@@ -38,7 +37,7 @@ static const char top_long[] =
 
 #define INTERVAL_MIN_NS (100 * NS_PER_MS)
 #define LIMIT_MAX PREFIXES_MAX
-#define NAME_COLUMNS 20 /* at most */
+#define NAME_COLUMNS 20 /* maximum width */
 /* A member's row has 80 columns with a name of this length. Longer names displace the version. */
 #define SHORT_NAME_COLUMNS 13
 #define VERSION_COLUMNS 6
@@ -49,7 +48,7 @@ static const char top_long[] =
 /* Rates for the findings and the fsync latency cover this time, or an interval. */
 #define WINDOW_NS (10 * NS_PER_SEC)
 
-/* By enum prefixes_order, up to NULL. Their first letters are keys of the live view. */
+/* Indexed by enum prefixes_order, and NULL-terminated. In the live view, typing the initial of a name selects it. */
 static const char *const orders[] = {"changes", "bytes", "name", NULL};
 
 struct top {
@@ -58,19 +57,19 @@ struct top {
     struct slice prefix; /* whose changes are counted */
     struct slice prefix_end;
     size_t depth;
-    size_t limit; /* rows of prefixes */
+    size_t limit; /* maximum rows of prefixes and of clients */
     uint64_t interval_ns;
     enum prefixes_order order;
     struct members members;
     struct prefixes prefixes;
     struct timer timer;
-    bool is_time;
+    bool has_timer_fired;
     struct client_watcher *watcher;
     struct client_watch *watch;
-    bool has_watch;     /* the server has it */
-    bool is_answered;   /* the server has taken or refused it */
-    double seconds;     /* for which changes were counted */
-    struct buf refused; /* why no changes are counted */
+    bool has_watch;          /* the server has accepted the watch */
+    bool has_watch_response; /* the server has accepted or rejected the watch */
+    double seconds;          /* how long changes were counted */
+    struct buf watch_error;  /* the error that ended the watch, or empty */
 };
 
 /* ---- changes --------------------------------------------------------------------------------- */
@@ -78,10 +77,10 @@ struct top {
 static void on_changes(struct client_watch *, const struct client_watch_update *update, void *ctx)
 {
     struct top *top = ctx;
-    top->is_answered = true;
+    top->has_watch_response = true;
     if (update->is_end) {
-        buf_reset(&top->refused);
-        buf_append_str(&top->refused, update->error);
+        buf_reset(&top->watch_error);
+        buf_append_str(&top->watch_error, update->error);
         return;
     }
     top->has_watch = true;
@@ -101,16 +100,16 @@ static void watch_start(struct top *top)
         .created_notify = true,
     };
     top->has_watch = false;
-    buf_reset(&top->refused);
+    buf_reset(&top->watch_error);
     top->watch = client_watch_start(top->watcher, &options, on_changes, top);
 }
 
-/* Why no changes are counted; empty: they are. */
+/* Returns why no changes are counted, or an empty slice if they are. */
 static struct slice watch_problem(const struct top *top)
 {
-    return top->refused.len > 0 ? buf_slice(&top->refused)
-           : !top->has_watch    ? SLICE("no server has accepted the watch yet")
-                                : SLICE_EMPTY;
+    return top->watch_error.len > 0 ? buf_slice(&top->watch_error)
+           : !top->has_watch        ? SLICE("no server has accepted the watch yet")
+                                    : SLICE_EMPTY;
 }
 
 /* ---- output ---------------------------------------------------------------------------------- */
@@ -150,7 +149,7 @@ static void errors_of(const struct top *top, const struct member *member, struct
     }
 }
 
-/* Text on one line, filled up with blanks. */
+/* Appends text on one line, padded with spaces to `columns`. */
 static void show_cell(struct slice text, size_t columns, struct buf *out)
 {
     struct buf cell = {0};
@@ -372,7 +371,7 @@ static void json_member(const struct top *top, const struct member *member, stru
             buf_printf(out, ",\"fsync_seconds\":%.6f", fsync_of(top, member));
         }
         json_text("version", slice_str(status->version), out);
-        clients_json_answers(member, out);
+        clients_json_latencies(member, out);
     }
     errors_of(top, member, &errors);
     if (errors.len > 0) {
@@ -417,30 +416,30 @@ static void show_json(const struct top *top, struct buf *out)
 
 static void on_time(struct timer *timer)
 {
-    CONTAINER_OF(timer, struct top, timer)->is_time = true;
+    CONTAINER_OF(timer, struct top, timer)->has_timer_fired = true;
 }
 
-/* Turns the loop until then, or until `is_enough` is set, or somebody ends the view. */
-static void wait_until(struct top *top, mono_ns then, const bool *is_enough)
+/* Runs the event loop until the deadline, until *is_done is set, or until the user closes the view. */
+static void wait_until(struct top *top, mono_ns deadline, const bool *is_done)
 {
-    top->is_time = false;
+    top->has_timer_fired = false;
     timer_init(&top->timer, on_time);
-    timer_start(top->ctl->loop, &top->timer, then);
-    while (!top->is_time && !top->live.is_over && !*is_enough) {
+    timer_start(top->ctl->loop, &top->timer, deadline);
+    while (!top->has_timer_fired && !top->live.is_over && !*is_done) {
         live_turn(&top->live);
     }
     timer_stop(top->ctl->loop, &top->timer);
 }
 
-static void ask_members(struct top *top, uint64_t timeout_ns)
+static void survey_members(struct top *top, uint64_t timeout_ns)
 {
-    members_ask(&top->members, timeout_ns);
-    while (!members_are_asked(&top->members) && !top->live.is_over) {
+    members_start_survey(&top->members, timeout_ns);
+    while (!members_is_idle(&top->members) && !top->live.is_over) {
         live_turn(&top->live);
     }
 }
 
-/* Takes the order that was typed, if one was. */
+/* Applies the sort order that the user has typed, if any. */
 static void read_key(struct top *top)
 {
     for (size_t i = 0; i < ARRAY_LEN(orders) - 1; i++) {
@@ -451,14 +450,14 @@ static void read_key(struct top *top)
     top->live.key = 0;
 }
 
-/* Counts changes for an interval, and then asks the members. */
-static void look(struct top *top, uint64_t timeout_ns)
+/* Counts changes for one interval, and then surveys the members. */
+static void sample_interval(struct top *top, uint64_t timeout_ns)
 {
     static const bool never = false;
     mono_ns since = env_now_mono(top->ctl->env);
     prefixes_reset(&top->prefixes);
     wait_until(top, since + top->interval_ns, &never);
-    ask_members(top, timeout_ns);
+    survey_members(top, timeout_ns);
     top->seconds = (double)(env_now_mono(top->ctl->env) - since) / (double)NS_PER_SEC;
     read_key(top);
     prefixes_sort(&top->prefixes, top->order);
@@ -469,8 +468,8 @@ static int find_members(struct top *top, uint64_t timeout_ns)
 {
     mono_ns deadline = ctl__deadline(top->ctl);
     for (;;) {
-        members_ask(&top->members, timeout_ns);
-        while (!members_are_asked(&top->members)) {
+        members_start_survey(&top->members, timeout_ns);
+        while (!members_is_idle(&top->members)) {
             loop_turn(top->ctl->loop, true);
         }
         const struct survey_result *result = top->members.result;
@@ -491,14 +490,15 @@ static void show_once(struct top *top)
 {
     uint64_t timeout_ns = top->ctl->command_timeout_ns;
     /* Without a leader, no server accepts the watch. */
-    top->is_answered = top->is_answered || top->members.result->health.state == HEALTH_NO_LEADER;
-    wait_until(top, ctl__deadline(top->ctl), &top->is_answered);
-    look(top, timeout_ns);
+    top->has_watch_response =
+        top->has_watch_response || top->members.result->health.state == HEALTH_NO_LEADER;
+    wait_until(top, ctl__deadline(top->ctl), &top->has_watch_response);
+    sample_interval(top, timeout_ns);
     if (top->ctl->printer.format == PRINT_JSON) {
         show_json(top, &top->ctl->out);
     } else {
         show_members(top, &top->ctl->out);
-        clients_show_answers(&top->members, &top->ctl->out);
+        clients_show_latencies(&top->members, &top->ctl->out);
         show_cluster(top, &top->ctl->out);
         clients_show(&top->members, top->limit, &top->ctl->out);
         show_prefixes(top, &top->ctl->out);
@@ -507,12 +507,12 @@ static void show_once(struct top *top)
     }
 }
 
-/* Lines of the prefixes that are none: an empty one, the title, others, total. */
+/* Rows of the prefix table that are not prefixes: a blank line, the title, others and total. */
 #define OTHER_ROWS 4
-/* The same of the clients: an empty one, the title. */
+/* Rows of the client table that are not clients: a blank line and the title. */
 #define CLIENT_OTHER_ROWS 2
 
-/* With these, there is space for one client and one prefix. */
+/* With more free rows than this, one client and one prefix fit. */
 #define TABLE_ROWS_MIN (OTHER_ROWS + CLIENT_OTHER_ROWS + 1)
 
 static size_t count_rows(const struct buf *text)
@@ -524,8 +524,8 @@ static size_t count_rows(const struct buf *text)
     return rows;
 }
 
-/* Rows that the window has left below `text`, and `others` that have to fit, too. */
-static size_t room_below(const struct top *top, const struct buf *text, size_t others)
+/* Returns the rows that remain in the window below `text`, after reserving `others` rows. */
+static size_t free_rows(const struct top *top, const struct buf *text, size_t others)
 {
     size_t rows = live_rows(&top->live);
     size_t taken = others + count_rows(text);
@@ -540,32 +540,31 @@ static void draw(struct top *top)
     size_t limit = top->limit;
     show_title(&text);
     show_members(top, &text);
-    /* In a small window, the latencies give way to the findings, and those to the prefixes. */
+    /* In a small window, the latencies are dropped first, and then the findings, to leave space for the prefixes. */
     show_cluster(top, &cluster);
-    clients_show_answers(&top->members, &latencies);
-    if (room_below(top, &text, count_rows(&cluster) + count_rows(&latencies) + TABLE_ROWS_MIN) >
-        0) {
+    clients_show_latencies(&top->members, &latencies);
+    if (free_rows(top, &text, count_rows(&cluster) + count_rows(&latencies) + TABLE_ROWS_MIN) > 0) {
         buf_append_slice(&text, buf_slice(&latencies));
     }
-    if (room_below(top, &text, count_rows(&cluster) + OTHER_ROWS - 1) > 0) {
+    if (free_rows(top, &text, count_rows(&cluster) + OTHER_ROWS - 1) > 0) {
         buf_append_slice(&text, buf_slice(&cluster));
     }
     buf_fini(&cluster);
     buf_fini(&latencies);
     /* Clients and prefixes share what is left. */
-    size_t room = room_below(top, &text, OTHER_ROWS + CLIENT_OTHER_ROWS) / 2;
-    if (room > 0) {
-        clients_show(&top->members, MIN(room, limit), &text);
+    size_t rows_left = free_rows(top, &text, OTHER_ROWS + CLIENT_OTHER_ROWS) / 2;
+    if (rows_left > 0) {
+        clients_show(&top->members, MIN(rows_left, limit), &text);
     }
-    room = room_below(top, &text, OTHER_ROWS);
-    top->limit = MIN(room, limit);
+    rows_left = free_rows(top, &text, OTHER_ROWS);
+    top->limit = MIN(rows_left, limit);
     show_prefixes(top, &text);
     top->limit = limit;
     live_draw(&top->live, buf_slice(&text));
     buf_fini(&text);
 }
 
-/* A member that does not answer holds up the view for no longer than this, or an interval. */
+/* An unresponsive member delays the view by at most this long, or by one interval if that is longer. */
 #define LIVE_TIMEOUT_NS NS_PER_SEC
 
 static void show_live(struct top *top)
@@ -573,9 +572,9 @@ static void show_live(struct top *top)
     uint64_t timeout_ns = MAX(top->interval_ns, LIVE_TIMEOUT_NS);
     draw(top);
     while (!top->live.is_over) {
-        look(top, timeout_ns);
+        sample_interval(top, timeout_ns);
         draw(top);
-        if (top->refused.len > 0) { /* compacted while the servers were away, say */
+        if (top->watch_error.len > 0) { /* for example, compacted while the servers were down */
             client_watch_free(&top->watch);
             watch_start(top);
         }
@@ -649,7 +648,7 @@ static int top_run(const struct command_call *call)
     client_watcher_free(&top.watcher);
     members_close(&top.members);
     prefixes_fini(&top.prefixes);
-    buf_fini(&top.refused);
+    buf_fini(&top.watch_error);
     return code;
 }
 
