@@ -1,6 +1,7 @@
 #include "backup/batch.h"
 
-/* A commit does not sync. Small ones reuse their memory, which is cheaper than faulting in more. */
+/* Limits of one transaction. Commits do not sync, and small transactions reuse their memory, which is cheaper than
+ * faulting in more. */
 #define BYTES_MAX ((uint64_t)1 << 20)
 #define ROWS_MAX 4000
 #define FILL_PERCENT 90 /* rows come in ascending order */

@@ -1,8 +1,8 @@
-/* Writes very many rows into a database file in transactions of a bounded size. The file is not synced:
- * the caller syncs it when it is complete, and makes it anew after a crash.
+/* Bulk-loads rows into a database file in transactions of bounded size. The file is not synced: the caller syncs it
+ * when it is complete, and recreates it after a crash.
  *
  * Threads: one at a time.
- * Failure: sentences name the file. After an error it is good for batch_close() only. */
+ * Failure: error messages name the file. After an error, only batch_close() may be called. */
 #ifndef BACKUP_BATCH_H
 #define BACKUP_BATCH_H
 
@@ -14,21 +14,22 @@ struct batch {
     struct errbuf *why;
     struct bolt *db;
     struct bolt_tx *tx;
-    struct bolt_bucket *buckets[BUCKET_COUNT]; /* of the transaction; NULL: not asked for yet */
+    /* Cached for the transaction; NULL: not opened yet. */
+    struct bolt_bucket *buckets[BUCKET_COUNT];
     uint64_t bytes;
     uint64_t rows;
 };
 
-/* Makes the file if it is not there. */
+/* Creates the file if it does not exist. */
 FALLIBLE batch_open(struct disk *disk, const char *path, struct errbuf *why, struct batch *out);
-/* Commits, unless something has failed, and closes. Safe after a failed batch_open(). */
+/* Commits if `err` is ERR_OK, and closes the database. Safe after a failed batch_open(). */
 FALLIBLE batch_close(struct batch *batch, enum err err);
 
-/* Valid until the next batch_put(). */
+/* Opens or creates a bucket. *out is valid until the next batch_put(). */
 FALLIBLE batch_bucket(struct batch *batch, enum backend_bucket name, struct bolt_bucket **out);
 FALLIBLE batch_put(struct batch *batch, enum backend_bucket name, struct slice key,
                    struct slice value);
-/* `err` with the sentence of what went wrong in the transaction; ERR_OK stays as it is. */
+/* Returns `err`. Unless that is ERR_OK, it also sets batch->why to the transaction's error message. */
 FALLIBLE batch_explain(const struct batch *batch, enum err err);
 
 #endif

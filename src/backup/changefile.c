@@ -1,9 +1,9 @@
-/* A file is one gzip member, or several. In it stand records (proto/backup.proto), each behind its length
- * as a varint:
+/* A change file consists of one or more gzip members. Their content is a sequence of records (proto/backup.proto),
+ * each prefixed with its length as a varint:
  *
- *   Begin  { Change | Point | Lease | Hash }  End
+ *     Begin  { Change | Point | Lease | Hash }  End
  *
- * gzip's checksum covers them. End proves that nothing is missing between the two. */
+ * The gzip checksum covers the records. End counts the changes, which proves that none is missing. */
 #include "backup/changefile.h"
 
 #include "base/digest.h"
@@ -54,7 +54,7 @@ static uint64_t checksum_add(uint64_t checksum, struct revision revision, bool i
 struct changefile_writer {
     struct changefile_point users;
     struct gzip_writer *gzip;
-    struct buf text; /* records that gzip has not got yet */
+    struct buf text; /* records not yet compressed */
     struct buf file;
     uint64_t len;
     uint64_t changes;
@@ -198,17 +198,17 @@ void changefile_writer_finish(struct changefile_writer *writer, struct changefil
 
 struct changefile_reader {
     struct changefile_source source;
-    struct file *file; /* the source, if changefile_reader_open() made it */
+    struct file *file; /* the source, if opened by changefile_reader_open() */
     uint64_t offset;
     struct gzip_reader *gzip;
-    struct buf in;      /* as read from the source */
-    size_t in_at;       /* of it gzip has got so much */
-    struct buf text;    /* the content */
-    size_t text_at;     /* of it so much was told */
+    struct buf in;      /* compressed input */
+    size_t in_at;       /* bytes of `in` passed to gzip */
+    struct buf text;    /* decompressed records */
+    size_t text_at;     /* bytes of `text` already returned */
     struct arena arena; /* of the last record */
     bool is_inside;     /* between Begin and End */
-    bool is_member_end; /* gzip's checksum came, and was right */
-    bool is_full;       /* gzip may have more for `text` without new bytes */
+    bool is_member_end; /* the gzip member has ended with a valid checksum */
+    bool is_full;       /* gzip filled its output, and may have more without new input */
     struct revision last;
     uint64_t changes; /* since Begin */
     uint64_t checksum;
@@ -263,12 +263,12 @@ struct slice changefile_reader_rest(const struct changefile_reader *reader)
     return slice_skip(buf_slice(&reader->in), reader->in_at);
 }
 
-static FALLIBLE damaged(const struct changefile_reader *reader, struct errbuf *why, const char *how)
+static FALLIBLE corrupt(const struct changefile_reader *reader, struct errbuf *why, const char *how)
 {
     return errf(why, ERR_CORRUPT, "%s: %s", reader->source.name, how);
 }
 
-/* ERR_EOF when the source has ended, or goes on with something else behind a whole file. */
+/* Refills `in`. Returns ERR_EOF at the end of the source, or if other data follows a complete file. */
 static FALLIBLE fill_in(struct changefile_reader *reader, struct errbuf *why)
 {
     size_t count = 0;
@@ -287,32 +287,32 @@ static FALLIBLE fill_in(struct changefile_reader *reader, struct errbuf *why)
     return reader->in.len == 0 || is_other ? ERR_EOF : ERR_OK;
 }
 
-/* Appends to `text`. ERR_EOF: the source has ended, where a file may end. */
+/* Decompresses more input into `text`. Returns ERR_EOF if the source ends after a complete file. */
 static FALLIBLE fill_text(struct changefile_reader *reader, struct errbuf *why)
 {
-    size_t told = reader->text_at;
-    if (told > 0) {
-        memmove(reader->text.data, reader->text.data + told, reader->text.len - told);
-        reader->text.len -= told;
+    size_t consumed = reader->text_at;
+    if (consumed > 0) {
+        memmove(reader->text.data, reader->text.data + consumed, reader->text.len - consumed);
+        reader->text.len -= consumed;
         reader->text_at = 0;
     }
     enum err err = fill_in(reader, why);
     if (err == ERR_EOF && (!reader->is_member_end || reader->is_inside || reader->text.len > 0)) {
-        return damaged(reader, why, "the file is truncated");
+        return corrupt(reader, why, "the file is truncated");
     }
     TRY(err);
     struct slice in = changefile_reader_rest(reader);
     size_t before = in.len;
     size_t len = reader->text.len;
     if (gzip_reader_add(reader->gzip, &in, &reader->text, &reader->is_member_end) != ERR_OK) {
-        return damaged(reader, why, "the file is corrupt, or is not a change file");
+        return corrupt(reader, why, "the file is corrupt, or is not a change file");
     }
     reader->in_at += before - in.len;
     reader->is_full = reader->text.len - len == GZIP_READER_STEP;
     return ERR_OK;
 }
 
-/* Bytes from `text_at` on; false: more are needed. */
+/* Sets *out to the record at `text_at`. Returns false if it is incomplete, or with *err set if it is invalid. */
 static bool has_record(const struct changefile_reader *reader, struct slice *out, enum err *err)
 {
     uint64_t len = 0;
@@ -339,7 +339,7 @@ static FALLIBLE check_time(const struct changefile_reader *reader,
     bool is_valid = point->ms >= 0 && point->ms <= TIME_MS_MAX && point->compact_revision >= 0 &&
                     point->compact_revision <= point->revision &&
                     point->revision <= REVISION_MAIN_MAX;
-    return is_valid ? ERR_OK : damaged(reader, why, "a timestamp or revision is out of range");
+    return is_valid ? ERR_OK : corrupt(reader, why, "a timestamp or revision is out of range");
 }
 
 static FALLIBLE check_begin(struct changefile_reader *reader, const Backuppb__Begin *begin,
@@ -352,7 +352,7 @@ static FALLIBLE check_begin(struct changefile_reader *reader, const Backuppb__Be
                     reader->source.name, begin->format);
     }
     if (reader->is_inside || begin->revision < 0 || begin->revision > REVISION_MAIN_MAX) {
-        return damaged(reader, why, "a header record is invalid");
+        return corrupt(reader, why, "a header record is invalid");
     }
     reader->is_inside = true;
     reader->changes = 0;
@@ -372,7 +372,7 @@ static FALLIBLE check_change(struct changefile_reader *reader, const Backuppb__C
     out->revision = (struct revision){.main = change->revision, .sub = change->sub};
     if (!reader->is_inside || change->revision > REVISION_MAIN_MAX ||
         revision_cmp(reader->last, out->revision) >= 0) {
-        return damaged(reader, why, "a change is out of order");
+        return corrupt(reader, why, "a change is out of order");
     }
     reader->last = out->revision;
     reader->changes++;
@@ -387,7 +387,7 @@ static FALLIBLE check_point(struct changefile_reader *reader, const Backuppb__Po
                             struct changefile_record *out, struct errbuf *why)
 {
     if (!reader->is_inside || point->revision < reader->last.main) {
-        return damaged(reader, why, "a timestamp is out of order");
+        return corrupt(reader, why, "a timestamp is out of order");
     }
     out->kind = CHANGEFILE_POINT;
     out->point = (struct changefile_point){.revision = point->revision,
@@ -402,7 +402,7 @@ static FALLIBLE check_end(struct changefile_reader *reader, const Backuppb__End 
 {
     if (!reader->is_inside || end->revision < reader->last.main ||
         end->changes != reader->changes) {
-        return damaged(reader, why, "changes are missing");
+        return corrupt(reader, why, "changes are missing");
     }
     reader->is_inside = false;
     out->kind = CHANGEFILE_END;
@@ -421,7 +421,7 @@ static FALLIBLE read_record(struct changefile_reader *reader, struct slice bytes
     Backuppb__Record *record = NULL;
     arena_reset(&reader->arena);
     if (pb_decode(&reader->arena, &backuppb__record__descriptor, bytes, &record, NULL) != ERR_OK) {
-        return damaged(reader, why, "a record cannot be read");
+        return corrupt(reader, why, "a record cannot be read");
     }
     *out = (struct changefile_record){0};
     if (record->begin != NULL) {
@@ -437,7 +437,7 @@ static FALLIBLE read_record(struct changefile_reader *reader, struct slice bytes
         return check_end(reader, record->end, out, why);
     }
     if ((record->lease == NULL && record->hash == NULL) || !reader->is_inside) {
-        return damaged(reader, why, "a record has an unknown type");
+        return corrupt(reader, why, "a record has an unknown type");
     }
     if (record->hash != NULL) {
         out->kind = CHANGEFILE_HASH;
@@ -459,7 +459,7 @@ FALLIBLE changefile_reader_next(struct changefile_reader *reader, struct changef
     enum err err = ERR_OK;
     while (!has_record(reader, &bytes, &err)) {
         if (err != ERR_OK) {
-            return damaged(reader, why, "a record cannot be read");
+            return corrupt(reader, why, "a record cannot be read");
         }
         TRY(fill_text(reader, why));
     }
@@ -468,7 +468,7 @@ FALLIBLE changefile_reader_next(struct changefile_reader *reader, struct changef
     TRY(read_record(reader, bytes, out, why));
     out->checksum_before = before;
     out->checksum = reader->checksum;
-    /* The end counts when gzip's checksum has been right. */
+    /* An End record is returned only after the gzip checksum has been verified. */
     while (out->kind == CHANGEFILE_END && !reader->is_member_end &&
            reader->text_at == reader->text.len) {
         TRY(fill_text(reader, why));
@@ -484,7 +484,7 @@ FALLIBLE changefile_read_end(struct disk *disk, const char *path, struct changef
     struct changefile_record record;
     TRY(changefile_reader_open(disk, path, &reader, why));
     enum err err = changefile_reader_next(reader, &first, why);
-    err = err == ERR_EOF ? damaged(reader, why, "the file is empty") : err;
+    err = err == ERR_EOF ? corrupt(reader, why, "the file is empty") : err;
     while (err == ERR_OK && (err = changefile_reader_next(reader, &record, why)) == ERR_OK) {
         if (record.kind == CHANGEFILE_END) {
             *out = record;

@@ -1,6 +1,6 @@
-/* Change files of a backup: what was written to a cluster between two revisions, as rows of etcd's
- * database, with the times at which revisions were current. Several files joined, one behind the other,
- * are one file (docs/internals/formats/backup.md).
+/* Reads and writes the change files of a backup. A change file has the writes between two revisions, as rows of
+ * etcd's database, and the times at which revisions were current. The concatenation of change files is also a valid
+ * change file (docs/internals/formats/backup.md).
  *
  * Threads: one at a time. */
 #ifndef BACKUP_CHANGEFILE_H
@@ -9,7 +9,7 @@
 #include "env/env.h"
 #include "storage/revision.h"
 
-/* At this time the store had this revision. */
+/* A point in time, and the revision that the store had then. */
 struct changefile_point {
     int64_t revision;
     int64_t ms;               /* since 1970; 0: not known */
@@ -31,7 +31,7 @@ uint64_t changefile_checksum_start(int64_t revision);
  * different starts prove nothing. */
 bool changefile_checksums_conflict(uint64_t a, uint64_t b);
 
-/* What the cluster answered to HashKV of a revision. */
+/* The cluster's HashKV response for a revision. */
 struct changefile_hash {
     int64_t revision;
     int64_t compact_revision; /* the hash also depends on it */
@@ -40,29 +40,29 @@ struct changefile_hash {
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-/* Keeps the compressed file in memory. */
+/* A writer builds the compressed file in memory. */
 struct changefile_writer;
-/* A file with all changes behind `begin`. */
+/* Starts a file for the changes after `begin`. */
 struct changefile_writer *changefile_writer_new(const struct changefile_origin *origin,
                                                 struct changefile_point begin);
 void changefile_writer_free(struct changefile_writer **writer); /* finished or not; safe on NULL */
 
-/* `row`: a KeyValue as Go marshals it (kv_row_encode()); of a deletion with its key only. In the order of
- * revisions; a transaction's changes count `sub` from 0. */
+/* Appends a change, in revision order; `sub` counts from 0 within a transaction. `row` is a KeyValue as upstream
+ * etcd marshals it (kv_row_encode()), and has only the key for a deletion. */
 void changefile_writer_change(struct changefile_writer *writer, struct revision revision,
                               bool is_delete, struct slice row);
-/* Behind the changes of that revision. */
+/* Appends a point. Call it after the changes of the point's revision. */
 void changefile_writer_point(struct changefile_writer *writer, struct changefile_point point);
 void changefile_writer_lease(struct changefile_writer *writer, int64_t id, int64_t ttl_s);
-/* Behind the changes of that revision. */
+/* Appends a hash. Call it after the changes of the hash's revision. */
 void changefile_writer_hash(struct changefile_writer *writer, const struct changefile_hash *hash);
 /* Makes the last record name the newest snapshot that changed users or roles, so that a restore notices its loss. */
 void changefile_writer_users(struct changefile_writer *writer, struct changefile_point snapshot);
-/* Bytes that went in so far. */
+/* Returns the uncompressed size of the records so far. */
 uint64_t changefile_writer_len(const struct changefile_writer *writer);
 /* Returns the history checksum after the last change. */
 uint64_t changefile_writer_checksum(const struct changefile_writer *writer);
-/* Appends the whole file to `out`. It has all changes up to `end`. */
+/* Finishes the file, which must have all changes up to `end`, and appends it to `out`. */
 void changefile_writer_finish(struct changefile_writer *writer, struct changefile_point end,
                               struct buf *out);
 
@@ -92,11 +92,11 @@ struct changefile_record {
     struct changefile_point users; /* see changefile_writer_users(); revision 0: not recorded */
 };
 
-/* Where the bytes come from. `read` gives up to `len`, and 0 in *n_out at the end. */
+/* The input of a reader. `read` returns up to `len` bytes, and sets *n_out to 0 at the end. */
 struct changefile_source {
     enum err (*read)(void *ctx, void *data, size_t len, size_t *n_out, struct errbuf *why);
     void *ctx;
-    const char *name; /* for sentences; borrowed while the reader lives */
+    const char *name; /* for error messages; borrowed until the reader is freed */
 };
 
 struct changefile_reader;
@@ -105,17 +105,17 @@ FALLIBLE changefile_reader_open(struct disk *disk, const char *path, struct chan
                                 struct errbuf *why);
 void changefile_reader_free(struct changefile_reader **reader); /* safe on NULL */
 
-/* The next record. A file begins with CHANGEFILE_BEGIN and is whole up to each CHANGEFILE_END.
+/* Reads the next record. A file begins with CHANGEFILE_BEGIN, and is complete up to each CHANGEFILE_END.
  *
- * ERR_EOF       behind the last CHANGEFILE_END: the source has ended, or goes on with what is no change file
- * ERR_CORRUPT   damaged, cut short, or of a later format: the sentence names the file
- * other errors  of the source */
+ * ERR_EOF      after the last CHANGEFILE_END: the source has ended, or continues with other data
+ * ERR_CORRUPT  the file is corrupt, truncated, or of a newer format; the message names it
+ * other        errors of the source */
 FALLIBLE changefile_reader_next(struct changefile_reader *reader, struct changefile_record *out,
                                 struct errbuf *why);
 /* Reads a whole file, and returns its last CHANGEFILE_END with the origin of its first record. */
 FALLIBLE changefile_read_end(struct disk *disk, const char *path, struct changefile_record *out,
                              struct errbuf *why);
-/* After CHANGEFILE_END and ERR_EOF: bytes that were read from the source and come behind it. */
+/* After CHANGEFILE_END or ERR_EOF, returns the input that was read from the source but not consumed. */
 struct slice changefile_reader_rest(const struct changefile_reader *reader);
 
 #endif

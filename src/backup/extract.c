@@ -52,7 +52,7 @@ static FALLIBLE copy_keys(struct extract *e)
     err = bolt_cursor_last(&cursor, &item);
     if (err == ERR_OK) {
         (void)!revision_decode(item.key, &e->newest,
-                               &is_tombstone); /* copy_row() says what is wrong */
+                               &is_tombstone); /* copy_row() reports an error */
         return backup_database_scan(&e->source, BUCKET_KEY, copy_row, e, e->why);
     }
     return err == ERR_NOT_FOUND ? ERR_OK : explain(e, err);

@@ -81,7 +81,7 @@ static FALLIBLE read_sizes(struct backup_folder *folder, struct errbuf *why)
         struct file_info info;
         enum err err = disk_stat(folder->disk, backup_folder_path(folder, file), &info, why);
         if (err == ERR_NOT_FOUND) {
-            continue; /* deleted since its name was read: it has been joined, or is too old */
+            continue; /* merged or expired since the listing */
         }
         TRY(err);
         file->size = info.size;
@@ -252,10 +252,10 @@ const char *backup_folder_path(struct backup_folder *folder, const struct backup
 
 /* ---- chains ---------------------------------------------------------------------------------- */
 
-void backup_chain_on(struct backup_folder *folder, int64_t after, int64_t revision,
-                     struct backup_chain *out)
+void backup_chain_from(struct backup_folder *folder, int64_t after, int64_t revision,
+                       struct backup_chain *out)
 {
-    const struct backup_file *best = NULL; /* begins early enough, and leads farthest */
+    const struct backup_file *best = NULL; /* of the files that connect, the one that ends last */
     size_t i = 0;
     *out = (struct backup_chain){.after = after, .last = after};
     out->changes = arena_alloc(&folder->arena, folder->count * sizeof(out->changes[0]));
@@ -277,7 +277,7 @@ void backup_chain_on(struct backup_folder *folder, int64_t after, int64_t revisi
 static void follow(struct backup_folder *folder, const struct backup_file *snapshot,
                    int64_t revision, struct backup_chain *out)
 {
-    backup_chain_on(folder, snapshot->last, revision, out);
+    backup_chain_from(folder, snapshot->last, revision, out);
     out->snapshot = snapshot;
 }
 
@@ -294,9 +294,9 @@ static FALLIBLE no_snapshot(const struct backup_folder *folder, struct errbuf *w
                 folder->path, backup_timeline_text(folder->timeline, id));
 }
 
-/* The oldest snapshot behind a revision; NULL: there is none. */
-static const struct backup_file *snapshot_behind(const struct backup_folder *folder,
-                                                 int64_t revision)
+/* Returns the oldest snapshot after `revision`, or NULL. */
+static const struct backup_file *snapshot_after(const struct backup_folder *folder,
+                                                int64_t revision)
 {
     for (size_t i = 0; i < folder->count; i++) {
         if (folder->files[i].is_snapshot && folder->files[i].last > revision) {
@@ -306,9 +306,9 @@ static const struct backup_file *snapshot_behind(const struct backup_folder *fol
     return NULL;
 }
 
-/* The first file behind a gap that the chain ends at; NULL: there is none. */
-static const struct backup_file *behind_gap(const struct backup_folder *folder,
-                                            const struct backup_chain *chain)
+/* Returns the first file after the gap at which the chain ends, or NULL. */
+static const struct backup_file *file_after_gap(const struct backup_folder *folder,
+                                                const struct backup_chain *chain)
 {
     for (size_t i = 0; i < folder->count; i++) {
         if (folder->files[i].last > chain->last) {
@@ -321,7 +321,7 @@ static const struct backup_file *behind_gap(const struct backup_folder *folder,
 FALLIBLE backup_chain_to(struct backup_folder *folder, int64_t revision, struct backup_chain *out,
                          struct errbuf *why)
 {
-    const struct backup_file *first = snapshot_behind(folder, -1);
+    const struct backup_file *first = snapshot_after(folder, -1);
     const struct backup_file *snapshot = NULL;
     if (first == NULL) {
         return no_snapshot(folder, why);
@@ -338,7 +338,7 @@ FALLIBLE backup_chain_to(struct backup_folder *folder, int64_t revision, struct 
                     folder->path, first->last);
     }
     follow(folder, snapshot, revision, out);
-    const struct backup_file *later = behind_gap(folder, out);
+    const struct backup_file *later = file_after_gap(folder, out);
     if (out->last >= revision || (revision == INT64_MAX && later == NULL)) {
         return ERR_OK;
     }
@@ -383,9 +383,9 @@ bool backup_chain_skips(const struct backup_chain *chain, int64_t revision, int6
     return is_newer && is_due;
 }
 
-bool backup_span_behind(struct backup_folder *folder, int64_t revision, struct backup_span *out)
+bool backup_span_after(struct backup_folder *folder, int64_t revision, struct backup_span *out)
 {
-    const struct backup_file *first = snapshot_behind(folder, revision);
+    const struct backup_file *first = snapshot_after(folder, revision);
     struct backup_chain chain;
     if (first == NULL) {
         return false;
@@ -407,7 +407,8 @@ bool backup_span_behind(struct backup_folder *folder, int64_t revision, struct b
     return true;
 }
 
-static bool is_of_older_times(const struct backup_folder *folder, const struct backup_span *span)
+static bool is_before_all_changes(const struct backup_folder *folder,
+                                  const struct backup_span *span)
 {
     for (size_t i = 0; i < folder->count; i++) {
         if (!folder->files[i].is_snapshot && folder->files[i].last <= span->last) {
@@ -433,15 +434,16 @@ static bool is_labeled_gap(struct backup_folder *folder, int64_t revision,
     return false;
 }
 
-/* For a span without change files. Like any other gap, this one ends when the revisions after it expire. */
+/* Returns true if snapshot labels record a gap after `span`, which has no change files. Like any other gap, it is no
+ * longer reported once the revisions after it expire. */
 static bool has_recorded_gap(struct backup_folder *folder, struct backup_span span)
 {
     struct backup_span later;
-    while (backup_span_behind(folder, span.last, &later)) {
+    while (backup_span_after(folder, span.last, &later)) {
         if (!is_labeled_gap(folder, span.last, &later)) {
             return false;
         }
-        if (!is_of_older_times(folder, &later)) {
+        if (!is_before_all_changes(folder, &later)) {
             break;
         }
         span = later;
@@ -458,11 +460,11 @@ static bool may_have_expired(const struct backup_folder *folder, const struct ba
     return may;
 }
 
-bool backup_gap_behind(struct backup_folder *folder, const struct backup_span *span,
-                       int64_t *first_out, int64_t *last_out)
+bool backup_gap_after(struct backup_folder *folder, const struct backup_span *span,
+                      int64_t *first_out, int64_t *last_out)
 {
-    const struct backup_file *next = snapshot_behind(folder, span->last);
-    if (next != NULL && is_of_older_times(folder, span) && may_have_expired(folder, span) &&
+    const struct backup_file *next = snapshot_after(folder, span->last);
+    if (next != NULL && is_before_all_changes(folder, span) && may_have_expired(folder, span) &&
         !has_recorded_gap(folder, *span)) {
         return false;
     }

@@ -37,17 +37,16 @@ struct backup_file {
     bool is_snapshot;
     bool is_compressed; /* a snapshot whose name ends in .db.gz (backup/gzip/compressed.h) */
     bool is_sent;       /* its name ends in BACKUP_SENT_END (backup/sent.h) */
-    int64_t
-        after; /* its changes are those behind this revision; of a snapshot the same as `last` */
+    int64_t after; /* the file has the changes after this revision; equals `last` for a snapshot */
     int64_t last;
-    int64_t ms; /* of the last revision, to a second */
+    int64_t ms; /* the time of the last revision, in whole seconds */
     uint64_t size;
-    const char *name; /* without the folder */
+    const char *name; /* without the directory */
 };
 
-/* Appends the file's name, which tells all but its size. */
+/* Appends the file's name, which encodes everything but its size. */
 void backup_file_name(const struct backup_file *file, struct buf *out);
-/* The reverse; false: it is no name of a backup's file. `name` is borrowed. */
+/* Parses a file name, and borrows it. Returns false if it is not the name of a backup file. */
 bool backup_file_parse(const char *name, struct backup_file *out);
 
 /* Compares everything that the name holds, except for compression. */
@@ -94,27 +93,27 @@ void backup_folder_forget(struct backup_folder *folder, const bool *drops);
 const struct backup_file *backup_folder_newest_snapshot(const struct backup_folder *folder);
 /* Returns the highest revision in any file of the selected timeline, or 0. */
 int64_t backup_folder_last(const struct backup_folder *folder);
-/* These count whole blocks of the file system. The second one covers all timelines. */
+/* Disk usage, rounded up to file system blocks. backup_folder_bytes() covers all timelines. */
 uint64_t backup_file_bytes(const struct backup_file *file);
 uint64_t backup_folder_bytes(const struct backup_folder *folder);
-/* The whole path of a file, in the folder's arena. */
+/* Returns the full path of a file, allocated in folder->arena. */
 const char *backup_folder_path(struct backup_folder *folder, const struct backup_file *file);
 
-/* ---- what leads to a revision ---------------------------------------------------------------- */
+/* ---- chains and spans ------------------------------------------------------------------------ */
 
 struct backup_chain {
-    const struct backup_file *snapshot; /* NULL: it leads on from `after` */
+    const struct backup_file *snapshot; /* NULL: the chain starts at `after`, without a snapshot */
     int64_t after;                      /* the snapshot's revision */
-    const struct backup_file **changes; /* in their order; they may overlap */
+    const struct backup_file **changes; /* in revision order; they may overlap */
     size_t count;
-    int64_t last; /* how far they lead */
+    int64_t last; /* the last revision that the chain reaches */
 };
 
-/* The newest snapshot that is not newer than `revision`, and what leads from there to it. INT64_MAX: to
- * the newest revision there is. The chain is the folder's.
+/* Finds the newest snapshot at or before `revision`, and the change files from there to `revision`. INT64_MAX means
+ * the newest revision. The chain points into `folder`.
  *
- * ERR_NOT_FOUND   there is no snapshot that old, or changes in between are missing, or it is not reached
- *                 yet: the sentence says which revisions there are */
+ * ERR_NOT_FOUND  the revision is older or newer than the backup, or changes before it are missing; the message names
+ * the available revisions */
 FALLIBLE backup_chain_to(struct backup_folder *folder, int64_t revision, struct backup_chain *out,
                          struct errbuf *why);
 /* Replaces the chain's snapshot, which must lead to `revision`, with the newest one taken by time `ms`, if that
@@ -125,26 +124,26 @@ void backup_chain_prefer_before(struct backup_folder *folder, int64_t revision, 
  * from an older one. */
 bool backup_chain_skips(const struct backup_chain *chain, int64_t revision, int64_t ms,
                         struct changefile_point snapshot);
-/* What leads on from a revision to another one, or as far as it goes. */
-void backup_chain_on(struct backup_folder *folder, int64_t after, int64_t revision,
-                     struct backup_chain *out);
+/* Builds the chain of change files from revision `after` to `revision`, or to the first gap. */
+void backup_chain_from(struct backup_folder *folder, int64_t after, int64_t revision,
+                       struct backup_chain *out);
 
-/* A stretch of history without a gap: each revision from a snapshot on can be restored. */
+/* A range of history without a gap: every revision from its first snapshot on can be restored. */
 struct backup_span {
     const struct backup_file *first; /* a snapshot */
     int64_t last;
     int64_t last_ms;
     size_t snapshots;
-    size_t changes; /* files; 0: only the snapshot's revision is there */
-    uint64_t size;  /* of all these files */
+    size_t changes; /* number of change files; 0: only the snapshot's revision exists */
+    uint64_t size;  /* of all its files, in bytes */
 };
 
-/* The first one that begins behind this revision; false: there is none. Begin with -1, go on with `last`. */
-bool backup_span_behind(struct backup_folder *folder, int64_t revision, struct backup_span *out);
+/* Finds the first span that begins after `revision`, or returns false. To iterate, pass -1, then each span's `last`. */
+bool backup_span_after(struct backup_folder *folder, int64_t revision, struct backup_span *out);
 /* Returns true if revisions are missing after a span: the cluster compacted them before they were recorded, or a
  * file was lost. Retention leaves old snapshots without any change files; that is a gap only if the ledger or the label of a later
  * snapshot says so. A revision bump is no gap. */
-bool backup_gap_behind(struct backup_folder *folder, const struct backup_span *span,
-                       int64_t *first_out, int64_t *last_out);
+bool backup_gap_after(struct backup_folder *folder, const struct backup_span *span,
+                      int64_t *first_out, int64_t *last_out);
 
 #endif

@@ -170,20 +170,20 @@ TEST(backup_folder, spans_are_what_can_be_restored_without_a_gap)
     put_changes(25, 30); /* behind a gap */
     put_snapshot(27);
     open_folder();
-    assert_true(backup_span_behind(&folder, -1, &span));
+    assert_true(backup_span_after(&folder, -1, &span));
     assert_int_equal(span.first->last, 5);
     assert_int_equal(span.last, 5);
     assert_int_equal(span.changes, 0);
-    assert_true(backup_span_behind(&folder, span.last, &span));
+    assert_true(backup_span_after(&folder, span.last, &span));
     assert_int_equal(span.first->last, 10);
     assert_int_equal(span.last, 20);
     assert_int_equal(span.last_ms, DAY + 20 * SEC);
     assert_int_equal(span.snapshots, 2);
     assert_int_equal(span.changes, 2);
-    assert_true(backup_span_behind(&folder, span.last, &span));
+    assert_true(backup_span_after(&folder, span.last, &span));
     assert_int_equal(span.first->last, 27);
     assert_int_equal(span.last, 30);
-    assert_false(backup_span_behind(&folder, span.last, &span));
+    assert_false(backup_span_after(&folder, span.last, &span));
     backup_folder_fini(&folder);
 }
 
@@ -240,8 +240,8 @@ TEST(backup_folder, a_file_that_is_lost_after_the_newest_snapshot_is_a_gap)
     put_snapshot(10);
     put_changes(13, 20);
     open_folder();
-    assert_true(backup_span_behind(&folder, -1, &span));
-    assert_true(backup_gap_behind(&folder, &span, &first, &last));
+    assert_true(backup_span_after(&folder, -1, &span));
+    assert_true(backup_gap_after(&folder, &span, &first, &last));
     assert_int_equal(first, 11);
     assert_int_equal(last, 20);
     backup_folder_fini(&folder);

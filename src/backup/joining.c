@@ -4,10 +4,10 @@
 
 #define COPY_STEP ((size_t)1 << 20)
 
-/* ---- which files ----------------------------------------------------------------------------- */
+/* ---- choosing files -------------------------------------------------------------------------- */
 
-/* All change files, and behind each how many snapshots are older than its end: no joined file goes beyond a snapshot,
- * because what is behind one is kept for longer. */
+/* The change files of a timeline. periods[i] is the number of snapshots before the end of files[i]. Only files of
+ * one period are merged, because the changes after a snapshot are retained longer than those before it. */
 struct run {
     const struct backup_file **files;
     size_t *periods;
@@ -38,7 +38,7 @@ static struct run all_changes(struct backup_folder *folder)
     return run;
 }
 
-/* May this file be the next one of those from `first` on, which have `size` bytes? */
+/* Returns true if file `next` can be added to the merge that starts at file `first` and has `size` bytes so far. */
 static bool may_follow(const struct run *run, size_t first, size_t next, uint64_t size,
                        const char *pinned)
 {
@@ -50,13 +50,13 @@ static bool may_follow(const struct run *run, size_t first, size_t next, uint64_
         return true;
     }
     const struct backup_file *before = run->files[next - 1];
-    bool is_behind = file->after > before->after && file->last > before->last;
+    bool is_later = file->after > before->after && file->last > before->last;
     /* The time in a name must be the latest in its file (backup/lookup.c), also after the clock was set back. */
-    return is_behind && file->after <= before->last && file->ms >= before->ms &&
+    return is_later && file->after <= before->last && file->ms >= before->ms &&
            run->periods[next] == run->periods[first];
 }
 
-/* The first two or more in [from, to) that may become one. */
+/* Finds the first sequence of two or more files in [from, to) that can be merged. */
 static bool choose_between(const struct run *run, size_t from, size_t to, const char *pinned,
                            struct joining *out)
 {
@@ -80,7 +80,7 @@ bool joining_choose(struct backup_folder *folder, int64_t joined, const char *pi
     struct run run = all_changes(folder);
     run.bytes_max = bytes_max;
     size_t newest = count_snapshots(folder, INT64_MAX);
-    size_t open = 0; /* the first file that ends behind the newest snapshot */
+    size_t open = 0; /* the first file that ends after the newest snapshot */
     while (open < run.count && run.periods[open] < newest) {
         open++;
     }
@@ -93,7 +93,7 @@ bool joining_choose(struct backup_folder *folder, int64_t joined, const char *pi
     return run.count - open >= JOINING_COUNT && choose_between(&run, open, run.count, pinned, out);
 }
 
-bool joining_has_twice(const struct backup_folder *folder, const struct backup_file *file)
+bool joining_is_redundant(const struct backup_folder *folder, const struct backup_file *file)
 {
     for (size_t i = 0; i < folder->count && !file->is_snapshot; i++) {
         const struct backup_file *other = &folder->files[i];
@@ -107,7 +107,7 @@ bool joining_has_twice(const struct backup_folder *folder, const struct backup_f
     return false;
 }
 
-/* ---- one file of them ------------------------------------------------------------------------ */
+/* ---- merging --------------------------------------------------------------------------------- */
 
 static FALLIBLE append_file(struct disk *disk, const char *from, struct file *to, uint64_t *offset,
                             struct errbuf *why)

@@ -189,7 +189,7 @@ TEST(joining, files_that_are_left_beside_the_joined_one_are_found)
     open_folder();
     static const bool twice[] = {false, true, false, true, false};
     for (size_t i = 0; i < folder.count; i++) {
-        assert_int_equal(joining_has_twice(&folder, &folder.files[i]), twice[i]);
+        assert_int_equal(joining_is_redundant(&folder, &folder.files[i]), twice[i]);
     }
     backup_folder_fini(&folder);
 }

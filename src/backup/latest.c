@@ -5,8 +5,8 @@
 
 #define LABEL_HEAD_LEN 1024
 
-/* Names have a precision of one second, and the contents have milliseconds. The name serves for an unreadable file:
- * whoever needs that file reports the error. */
+/* Returns a file's time in milliseconds, from its content; the name has only seconds. For an unreadable file, the
+ * time in the name is used, and the code that needs the file reports the error. */
 static int64_t exact_ms(struct backup_folder *folder, const struct backup_file *file)
 {
     const char *path = backup_folder_path(folder, file);
@@ -56,7 +56,7 @@ void backup_select_latest(struct backup_folder *folder, uint64_t recording, int6
     /* The ID decides, because the first files may have expired. The first snapshot decides within that second. */
     struct backup_span first;
     if (!is_known || backup_timeline_ms(candidate) / 1000 < ended_ms / 1000 ||
-        !backup_folder_select(folder, candidate) || !backup_span_behind(folder, -1, &first) ||
+        !backup_folder_select(folder, candidate) || !backup_span_after(folder, -1, &first) ||
         exact_ms(folder, first.first) <= ended_ms) {
         backup_folder_select(folder, highest);
     }

@@ -12,9 +12,9 @@
 /* The clock of the backup host may be this far ahead of the reader's. */
 #define BACKUP_SKEW_MS 60000
 
-/* Selects the timeline with the highest ID, with one exception. If IDs are in the future, those timelines continued
- * under a corrected clock, and another one began after their end, then that one is selected.
- * `recording` is the timeline in status.json, or 0. A directory with a status file needs no exception. */
+/* Selects the timeline with the highest ID, unless that ID came from a clock that ran ahead. If the timelines with
+ * future IDs continued under a corrected clock, and another timeline began after they ended, that one is selected.
+ * `recording` is the timeline in status.json, or 0; if it is set, the highest ID is always selected. */
 void backup_select_latest(struct backup_folder *folder, uint64_t recording, int64_t now_ms);
 
 #endif

@@ -6,7 +6,7 @@
 /* The header and each notice have this size. */
 #define RECORD_BYTES 32
 #define CRC_BYTES 4
-/* Room for 255 notices. If more do not fit on the volume, a restart begins all of them again. */
+/* Space for 255 notices. If more do not fit on the volume, all notice periods start again after a restart. */
 #define RESERVED_BYTES 8192
 #define LEN_MAX ((size_t)16 << 20)
 #define ROUND_MS INT64_C(600000)
@@ -68,7 +68,8 @@ static void encode(const struct ledger *ledger, uint8_t *out)
     put_be32(out, checksum(out, ledger->count));
 }
 
-/* Changes are deleted from the oldest, so none were after the first change file of the newest timeline. */
+/* Infers the horizon when there is no ledger. Changes are deleted oldest first, so none was deleted after the first
+ * change file of the newest timeline. */
 static void infer_horizon(const struct backup_folder *folder, struct ledger *out)
 {
     for (size_t i = folder->all_count; i-- > 0 && folder->all[i].timeline >= out->timeline;) {

@@ -1,8 +1,9 @@
-/* The ledger of a backup directory: which changes the service has deleted, and which daily points it has announced.
+/* The ledger of a backup directory: which changes the service has deleted, and which daily snapshots it has
+ * announced for deletion.
  *
- * It matters most on a full volume, where status.json cannot be replaced. So it is a file of its own, which is overwritten
- * in place (docs/internals/formats/backup.md). A torn or lost ledger is harmless: the announcements start again, and the
- * change files that are gone count as expired.
+ * It matters most on a full volume, where status.json cannot be replaced. So it is a file of its own, which is
+ * overwritten in place (docs/internals/formats/backup.md). A torn or lost ledger is harmless: the announcements
+ * start again, and the change files that are gone count as expired.
  *
  * Threads: one at a time; blocks. */
 #ifndef BACKUP_LEDGER_H

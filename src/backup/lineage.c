@@ -139,7 +139,7 @@ static enum evidence find_parent(struct backup_folder *folder, uint64_t timeline
     struct backup_snapshot_info info;
     struct samples samples = {0};
     struct errbuf why;
-    size_t most = 0;
+    size_t shared_max = 0;
     if (backup_snapshot_read_info(folder->disk, path, &info, &why) != ERR_OK ||
         with_keys(folder->disk, path, take_samples, &samples) != ERR_OK) {
         return EVIDENCE_UNREADABLE;
@@ -157,12 +157,12 @@ static enum evidence find_parent(struct backup_folder *folder, uint64_t timeline
         bool is_behind = info.revision < backup_folder_last(folder);
         bool has_forked = samples.is_contradicted || (shared > 0 && is_behind);
         is_refuted = is_refuted || has_forked;
-        if (shared > 0 && shared >= most && (info.is_restored || !has_forked)) {
-            most = shared;
+        if (shared > 0 && shared >= shared_max && (info.is_restored || !has_forked)) {
+            shared_max = shared;
             *parent_out = folder->timeline;
         }
     }
-    return most > 0                          ? EVIDENCE_PARENT
+    return shared_max > 0                    ? EVIDENCE_PARENT
            : is_refuted && !info.is_restored ? EVIDENCE_UNRELATED
                                              : EVIDENCE_NONE;
 }

@@ -1,4 +1,4 @@
-/* Tells a timeline that continues the data of an older one from a timeline of an unrelated cluster.
+/* Distinguishes a timeline that continues the data of an older one from a timeline of an unrelated cluster.
  *
  * The cluster ID cannot do that: a restore changes it, and hosts that have lost their disks bootstrap an empty
  * cluster with the old one. So the first snapshot decides. It descends from an older timeline if

@@ -140,7 +140,7 @@ static FALLIBLE visit_span(struct lookup *l, const struct backup_span *span)
     struct changefile_point point = point_of_name(span->first);
     point.is_after_step = true;
     visit(l, point);
-    backup_chain_on(folder, span->first->last, span->changes == 0 ? 0 : INT64_MAX, &chain);
+    backup_chain_from(folder, span->first->last, span->changes == 0 ? 0 : INT64_MAX, &chain);
     for (size_t i = 0; i < chain.count; i++) {
         TRY(visit_changes(l, chain.changes[i]));
     }
@@ -156,7 +156,7 @@ static FALLIBLE visit_timeline(struct lookup *l)
 {
     struct backup_folder *folder = l->folder;
     struct backup_span span = {.last = -1};
-    while (backup_span_behind(folder, span.last, &span)) {
+    while (backup_span_after(folder, span.last, &span)) {
         TRY(visit_span(l, &span));
     }
     /* Change files after the last span have no snapshot. Their times must not resolve to an older state. */

@@ -11,21 +11,21 @@
 struct replay {
     const struct backup_replay *options;
     struct errbuf *why;
-    struct backup_folder *folder; /* that of the options, or the same opened again */
+    struct backup_folder *folder; /* options->folder, or a newer listing of it */
     struct batch batch;
-    const char *name;             /* of the file that is read */
-    struct revision last;         /* no change up to this one is missing in the database */
-    uint64_t cluster_id;          /* of the first change file */
-    uint64_t checksum;            /* the history checksum at `last`; 0: not known */
-    struct changefile_point told; /* the last point that the callback got */
-    int64_t first_ms;             /* the time of the first such point */
-    int64_t verified;             /* the checksums of all changes up to this revision were right */
-    bool is_past;                 /* a change after the wanted revision has been read */
-    bool has_end_time;            /* the last record had a time */
+    const char *name;                 /* of the file being read */
+    struct revision last;             /* the database has every change up to this one */
+    uint64_t cluster_id;              /* of the first change file */
+    uint64_t checksum;                /* the history checksum at `last`; 0: not known */
+    struct changefile_point reported; /* the last point passed to the callback */
+    int64_t first_ms;                 /* the time of the first such point */
+    int64_t verified;                 /* checksums are verified up to this revision */
+    bool is_past;                     /* a change after the wanted revision has been read */
+    bool has_end_time;                /* the last record had a time */
     struct backup_findings *findings;
 };
 
-static FALLIBLE damaged(const struct replay *r, const char *how)
+static FALLIBLE corrupt(const struct replay *r, const char *how)
 {
     return errf(r->why, ERR_CORRUPT, "%s: %s", r->name, how);
 }
@@ -44,7 +44,7 @@ bool backup_range_has(const struct backup_range *range, struct slice key)
 
 /* ---- the database ---------------------------------------------------------------------------- */
 
-/* The database has all changes up to chain->after, also where compaction has taken the last rows away. */
+/* Checks that the database has no row after chain->after. It may end earlier, if compaction removed its last rows. */
 static FALLIBLE check_database(struct replay *r)
 {
     const struct backup_chain *chain = r->options->chain;
@@ -63,11 +63,11 @@ static FALLIBLE check_database(struct replay *r)
     }
     TRY(batch_explain(&r->batch, err));
     if (revision_decode(item.key, &last, &is_tombstone) != ERR_OK) {
-        return damaged(r, "the snapshot's last database record has an invalid revision");
+        return corrupt(r, "the snapshot's last database record has an invalid revision");
     }
     return last.main <= chain->after
                ? ERR_OK
-               : damaged(r, "contains later revisions than its file name indicates");
+               : corrupt(r, "contains later revisions than its file name indicates");
 }
 
 /* ---- leases ---------------------------------------------------------------------------------- */
@@ -102,7 +102,7 @@ static void forget_guess(struct buf *guesses, int64_t id)
     }
 }
 
-/* ttl_s 0: not known, so that a lease that exists stays as it is. */
+/* Creates or updates a lease. `ttl_s` is 0 if the TTL is unknown; an existing lease then stays unchanged. */
 static FALLIBLE add_lease(struct replay *r, int64_t id, int64_t ttl_s)
 {
     uint8_t key[8];
@@ -152,17 +152,17 @@ static FALLIBLE on_change(struct replay *r, const struct changefile_record *reco
     if (r->is_past || revision_cmp(record->revision, r->last) <= 0) {
         return ERR_OK;
     }
-    /* Each write that changes something makes one revision. */
+    /* A change file has every revision, so a jump means that changes are missing. */
     if (record->revision.main > r->last.main + 1) {
         return errf(r->why, ERR_CORRUPT, "%s: revisions %" PRId64 " to %" PRId64 " are missing",
                     r->name, r->last.main + 1, record->revision.main - 1);
     }
     if (kv_row_decode(record->row, &row) != ERR_OK || row.key.len == 0 ||
         (!record->is_delete && !is_put_of(&row, record->revision.main))) {
-        return damaged(r, "a change is not a valid key-value pair");
+        return corrupt(r, "a change is not a valid key-value pair");
     }
     if (changefile_checksums_conflict(r->checksum, record->checksum_before)) {
-        return damaged(r, "continues a different history than the previous file");
+        return corrupt(r, "continues a different history than the previous file");
     }
     r->checksum = record->checksum;
     r->last = record->revision;
@@ -178,10 +178,10 @@ static FALLIBLE on_change(struct replay *r, const struct changefile_record *reco
 static FALLIBLE on_begin(struct replay *r, const struct changefile_record *record)
 {
     if (r->cluster_id != 0 && record->origin.cluster_id != r->cluster_id) {
-        return damaged(r, "belongs to a different cluster than the previous files");
+        return corrupt(r, "belongs to a different cluster than the previous files");
     }
     if (record->origin.timeline != r->folder->timeline) {
-        return damaged(r, "belongs to a different timeline than its name");
+        return corrupt(r, "belongs to a different timeline than its name");
     }
     r->cluster_id = record->origin.cluster_id;
     return ERR_OK;
@@ -202,12 +202,12 @@ static void on_point(struct replay *r, const struct changefile_point *point)
     }
     /* Files may overlap. */
     bool is_new = point->revision >= r->last.main &&
-                  (point->revision > r->told.revision || point->ms > r->told.ms);
+                  (point->revision > r->reported.revision || point->ms > r->reported.ms);
     bool is_plausible =
         point->ms > 0 && point->ms >= r->first_ms && point->ms <= options->now_ms + CLOCK_SKEW_MS;
     if (options->point != NULL && is_new && is_plausible) {
         r->first_ms = r->first_ms == 0 ? point->ms : r->first_ms;
-        r->told = *point;
+        r->reported = *point;
         options->point(options->ctx, point);
     }
 }
@@ -258,7 +258,7 @@ static FALLIBLE show_record(const struct replay *r, const struct backup_file *fi
     return r->options->record == NULL ? ERR_OK : r->options->record(r->options->ctx, file, record);
 }
 
-/* Reads the whole file, also behind the wanted revision: its leases may be told there. */
+/* Reads the whole file, even past the target revision, because the TTL of a lease may be recorded there. */
 static FALLIBLE read_file(struct replay *r, const struct backup_file *file)
 {
     struct changefile_reader *reader = NULL;
@@ -277,19 +277,19 @@ static FALLIBLE read_file(struct replay *r, const struct backup_file *file)
     }
     if (err == ERR_EOF) {
         bool is_short = r->last.main < file->last && r->last.main < r->options->revision;
-        err = is_short ? damaged(r, "ends before the revision in its file name")
+        err = is_short ? corrupt(r, "ends before the revision in its file name")
                        : show_record(r, file, NULL);
     }
     r->folder->unreadable = err == ERR_CORRUPT ? file : NULL;
     return err;
 }
 
-/* ---- all of it ------------------------------------------------------------------------------- */
+/* ---- the chain ------------------------------------------------------------------------------- */
 
 /* Reports the time of the newest revision from the file's name, which is truncated to seconds. */
-static void tell_end(struct replay *r, const struct backup_file *file)
+static void report_end_time(struct replay *r, const struct backup_file *file)
 {
-    int64_t ms = file->ms > r->told.ms ? file->ms : r->told.ms + 1;
+    int64_t ms = file->ms > r->reported.ms ? file->ms : r->reported.ms + 1;
     on_point(r, &(struct changefile_point){.revision = file->last, .ms = ms});
 }
 
@@ -308,13 +308,13 @@ static FALLIBLE read_chain(struct replay *r, const struct backup_chain *chain)
         }
     }
     if (chain->count > 0 && !r->has_end_time) {
-        tell_end(r, chain->changes[chain->count - 1]);
+        report_end_time(r, chain->changes[chain->count - 1]);
     }
     return ERR_OK;
 }
 
-/* A backup that goes on joins small files to larger ones, and deletes them. When that has taken a file away,
- * what is there instead leads on from where we are. */
+/* A running backup service merges small files and deletes them. If a file of the chain has disappeared, this
+ * function lists the directory again and continues from the last replayed revision. */
 static FALLIBLE read_rest(struct replay *r)
 {
     struct backup_folder folder;
@@ -323,7 +323,7 @@ static FALLIBLE read_rest(struct replay *r)
     TRY(backup_folder_open(r->folder->disk, r->folder->path, &folder, &ignored));
     struct backup_folder *before = r->folder;
     backup_folder_select(&folder, before->timeline);
-    backup_chain_on(&folder, r->last.main, r->options->revision, &chain);
+    backup_chain_from(&folder, r->last.main, r->options->revision, &chain);
     r->folder = &folder;
     enum err err = chain.last >= r->options->revision ? read_chain(r, &chain) : ERR_NOT_FOUND;
     r->folder = before;
@@ -342,7 +342,7 @@ static FALLIBLE check_later_files(struct replay *r)
         const struct backup_file *file = &folder->files[i];
         end = file->is_snapshot && file->last > r->options->revision ? file->last : end;
     }
-    backup_chain_on(folder, r->options->chain->last, end, &later);
+    backup_chain_from(folder, r->options->chain->last, end, &later);
     enum err err = ERR_OK;
     for (size_t i = 0; i < later.count && err == ERR_OK; i++) {
         struct changefile_reader *reader = NULL;

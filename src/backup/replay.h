@@ -1,22 +1,22 @@
-/* Brings a database from a backup's snapshot to a later revision: the rows of the change files that lead
- * there are written into bucket `key`, in batches, so that memory stays bounded.
+/* Replays change files onto a copy of a backup's snapshot, up to a target revision. The rows are written into bucket
+ * `key` in batches, so that memory stays bounded.
  *
- * HashKV of the result is the cluster's at that revision, once both are compacted to the same one. Leases
- * that the snapshot lacks are made, with the TTL that the change files tell. What else a database has,
- * such as users and roles, stays the snapshot's.
+ * The result has the same HashKV as the cluster at that revision, once both are compacted to the same revision.
+ * Leases that the snapshot lacks are created with the TTL from the change files. Everything else, such as users and
+ * roles, stays as in the snapshot.
  *
  * Threads: one at a time; blocks until done.
- * Failure: the database is left half made. */
+ * Failure: the database is left incomplete. */
 #ifndef BACKUP_REPLAY_H
 #define BACKUP_REPLAY_H
 
 #include "backup/folder.h"
 
-/* TTL in seconds of a lease that no change file tells about: Kubernetes gives its events so much, which
- * are most of the keys with a lease there. */
+/* The TTL of a lease for which no change file records one. It is the TTL of Kubernetes events, which are most of the
+ * leased keys in such a cluster. */
 #define BACKUP_LEASE_TTL_S 3600
 
-/* Keys as etcd's requests name them: `end` empty: `key` alone; "\0": all from `key` on. */
+/* A key range as in etcd's requests. An empty `end` means only `key`; "\0" means all keys from `key` on. */
 struct backup_range {
     struct slice key;
     struct slice end;
@@ -35,10 +35,10 @@ struct backup_replay {
     struct backup_folder *folder;
     const struct backup_chain *chain;
     int64_t revision; /* the last one to write; at most chain->last */
-    /* Path of a copy of the chain's snapshot, without the digest behind it; or of one that has been
-     * brought to chain->after. */
+    /* The path of a copy of the chain's snapshot without its trailing digest, or of a database that has been
+     * replayed up to chain->after. */
     const char *database;
-    const struct backup_range *range; /* NULL: all keys, and leases: see backup/extract.h */
+    const struct backup_range *range; /* NULL: all keys, with leases; see backup/extract.h */
     /* Fail if a change file shows that a snapshot after the chain's has changed users or roles, by `revision` and by
      * the time `users_ms` (0: any). */
     bool needs_users;
@@ -48,8 +48,8 @@ struct backup_replay {
     void (*point)(void *ctx, const struct changefile_point *point);
     /* Gets the number of bytes read from change files, now and then. May be NULL. */
     void (*progress)(void *ctx, uint64_t done, uint64_t total);
-    /* Gets each record that is read, and NULL at the end of each file. Its error ends the replay, and so does damage
-     * after the wanted revision. May be NULL. */
+    /* Gets each record that is read, and NULL at the end of each file. Its error ends the replay, and so does
+     * corruption after the wanted revision. May be NULL. */
     enum err (*record)(void *ctx, const struct backup_file *file,
                        const struct changefile_record *record);
     void *ctx;

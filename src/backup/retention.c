@@ -64,7 +64,7 @@ void retention_keep_last_states(const struct backup_file *files, size_t count, b
     }
 }
 
-/* A change file that stays can also lead on from an hourly snapshot. Its revisions are then listed as restorable, so the
+/* A change file that stays can also follow an hourly snapshot. Its revisions are then listed as restorable, so the
  * snapshots with their users and roles must stay too. */
 static void keep_reachable_users(const struct backup_file *files, size_t count, bool *drops)
 {

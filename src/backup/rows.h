@@ -11,7 +11,7 @@ struct backup_rows {
     struct disk *disk;
     const char *database;
     struct backup_folder *folder;     /* NULL: there are no change files */
-    const struct backup_chain *chain; /* leads on from the database */
+    const struct backup_chain *chain; /* continues from the database */
     struct slice tail;                /* Change files in memory may follow the chain. */
     uint64_t seed;                    /* random, for the hashes of keys */
 };

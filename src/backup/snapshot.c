@@ -6,7 +6,7 @@
 #include "base/mem.h"
 
 #define STEP ((size_t)1 << 20)
-#define SECTOR 512 /* pages are multiples of it, so a digest behind them shows in the size */
+#define SECTOR 512 /* page sizes are multiples of it, so the file size reveals a digest */
 
 /* A meta page uses its first 80 bytes, and the smallest page has 1,024. */
 #define LABEL_AT 512

@@ -47,7 +47,7 @@ FALLIBLE backup_snapshot_read_info(struct disk *disk, const char *path,
  * that the revisions in between never existed. An unreadable snapshot gives false. */
 bool backup_snapshot_is_bumped_after(struct disk *disk, const char *path, int64_t revision);
 
-/* backup/lineage.h. The values are stored. */
+/* How a timeline relates to older ones (backup/lineage.h). The values are stored in labels. */
 enum backup_descent {
     DESCENT_UNKNOWN = 0,
     DESCENT_CONTINUES =

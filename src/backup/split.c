@@ -19,11 +19,11 @@ struct split {
     struct disk *disk;
     const char *dir;
     struct errbuf *why;
-    struct buf in; /* read from the source, and of no file yet */
+    struct buf in; /* input not yet written to a file */
     bool is_ended;
-    struct file *file; /* the one that is written */
+    struct file *file; /* the file being written */
     uint64_t written;
-    char part[32]; /* its name until all are there */
+    char part[32]; /* its temporary name */
     struct backup_file *files;
     size_t count;
     size_t cap;
@@ -32,7 +32,7 @@ struct split {
     size_t point_cap;
 };
 
-static FALLIBLE damaged(const struct split *s, const char *how)
+static FALLIBLE corrupt(const struct split *s, const char *how)
 {
     return errf(s->why, ERR_CORRUPT, "%s: %s", s->source->name, how);
 }
@@ -105,7 +105,7 @@ static FALLIBLE copy_snapshot(struct split *s, uint64_t len)
         uint64_t left = len - s->written;
         TRY(fill(s, left < STEP ? (size_t)left : STEP));
         if (s->in.len == 0) {
-            return damaged(s, "a snapshot is truncated");
+            return corrupt(s, "a snapshot is truncated");
         }
         size_t count = s->in.len < left ? s->in.len : (size_t)left;
         TRY(append(s, slice_of(s->in.data, count)));
@@ -145,13 +145,13 @@ static FALLIBLE copy_members(struct split *s, uint64_t len, struct gzip_reader *
         TRY(fill(s, 1));
         struct slice rest = buf_slice(&s->in);
         if (rest.len == 0) {
-            return damaged(s, "a snapshot is truncated");
+            return corrupt(s, "a snapshot is truncated");
         }
         while (rest.len > 0 && (done < len || !is_end)) {
             buf_reset(content);
             if (gzip_reader_add(reader, &rest, content, &is_end) != ERR_OK ||
                 content->len > len - done) {
-                return damaged(s, "a compressed snapshot is corrupt or truncated");
+                return corrupt(s, "a compressed snapshot is corrupt or truncated");
             }
             done += content->len;
         }
@@ -178,7 +178,7 @@ static FALLIBLE take_snapshot(struct split *s, struct slice head, bool is_compre
     struct backup_file file = {.is_snapshot = true, .is_compressed = is_compressed};
     struct backup_snapshot_info info;
     if (!bolt_copy_len(head, &len)) {
-        return damaged(s, "contains data other than the *.db and *.changes.gz files of a backup");
+        return corrupt(s, "contains data other than the *.db and *.changes.gz files of a backup");
     }
     backup_snapshot_read_label(head, &file);
     TRY(begin_file(s));
@@ -193,7 +193,7 @@ static FALLIBLE take_snapshot(struct split *s, struct slice head, bool is_compre
 
 /* ---- change files ---------------------------------------------------------------------------- */
 
-/* What the reader takes also goes into the file. */
+/* The source of the change file reader. It also copies the bytes that it returns into the current file. */
 static enum err read_through(void *ctx, void *data, size_t len, size_t *n_out, struct errbuf *)
 {
     struct split *s = ctx;
@@ -207,8 +207,8 @@ static enum err read_through(void *ctx, void *data, size_t len, size_t *n_out, s
     return ERR_OK;
 }
 
-/* The reader has taken bytes that belong to the next file. */
-static FALLIBLE give_back(struct split *s, struct slice rest)
+/* Moves `rest`, which was read ahead and belongs to the next file, from the current file back to the input. */
+static FALLIBLE push_back(struct split *s, struct slice rest)
 {
     struct buf in = {0};
     buf_append_slice(&in, rest);
@@ -226,7 +226,7 @@ static FALLIBLE read_changes(struct split *s, struct changefile_reader *reader,
     do {
         enum err err = changefile_reader_next(reader, &record, s->why);
         if (err != ERR_OK) {
-            return err == ERR_EOF ? damaged(s, "a change file is empty") : err;
+            return err == ERR_EOF ? corrupt(s, "a change file is empty") : err;
         }
         if (record.kind == CHANGEFILE_BEGIN) {
             out->after = record.point.revision;
@@ -236,7 +236,7 @@ static FALLIBLE read_changes(struct split *s, struct changefile_reader *reader,
     } while (record.kind != CHANGEFILE_END);
     out->last = record.point.revision;
     out->ms = record.point.ms;
-    return give_back(s, changefile_reader_rest(reader));
+    return push_back(s, changefile_reader_rest(reader));
 }
 
 static FALLIBLE take_changes(struct split *s)
@@ -302,7 +302,7 @@ static FALLIBLE name_files(struct split *s, int64_t now_ms)
         /* A file with an invalid name would be ignored, and the restore would silently be older. */
         err = backup_file_parse(strrchr(buf_cstr(&to), '/') + 1, &parsed)
                   ? disk_rename(s->disk, path_of(s, s->part, &from), buf_cstr(&to), s->why)
-                  : damaged(s, "a file has an invalid timeline or timestamp");
+                  : corrupt(s, "a file has an invalid timeline or timestamp");
     }
     buf_fini(&from);
     buf_fini(&to);

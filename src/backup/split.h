@@ -1,9 +1,8 @@
-/* Takes apart the files of a backup that come one behind the other, as `cat` gives them, and puts them into
- * a folder. Their order does not matter. Each begins with what tells its kind and its length:
+/* Splits a concatenation of backup files, as `cat` produces it, into a directory. Their order does not matter. The
+ * content of each file shows its kind and its length:
  *
- *   a snapshot     two meta pages of the database, which say how long it is; 32 bytes of digest follow. It may be
- *                  compressed with gzip
- *   a change file  gzip, up to the record CHANGEFILE_END
+ *     snapshot     two meta pages give the database's length, and a 32-byte digest follows; it may be gzipped
+ *     change file  gzip data, up to the record CHANGEFILE_END
  *
  * Timelines and times come from the contents. A snapshot without a label, or a change file without a time, gets the
  * first time that a change file records for its revision or a later one.
@@ -14,10 +13,10 @@
 
 #include "backup/changefile.h"
 
-/* `dir` exists and is empty. `now_ms`: the time of what no change file knows.
+/* `dir` must exist and be empty. A file whose time cannot be determined gets `now_ms`.
  *
- * ERR_CORRUPT    something else stands in between, or the end is missing
- * other errors   of the source and of the disk; some files may be there */
+ * ERR_CORRUPT  the input contains other data, or is truncated
+ * other        errors of the source and of the disk; some files may have been written */
 FALLIBLE backup_split(const struct changefile_source *source, struct disk *disk, const char *dir,
                       int64_t now_ms, struct errbuf *why);
 

@@ -200,7 +200,7 @@ static int64_t follow_files(struct backup_folder *folder, int64_t revision,
 {
     for (;;) {
         struct backup_chain chain;
-        backup_chain_on(folder, revision, INT64_MAX, &chain);
+        backup_chain_from(folder, revision, INT64_MAX, &chain);
         for (size_t i = 0; i < chain.count && chain.changes[i]->size > 0; i++) {
             revision = chain.changes[i]->last;
         }

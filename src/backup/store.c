@@ -15,8 +15,8 @@ static FALLIBLE sync_folder_of(struct disk *disk, const char *path, struct errbu
     return err == ERR_FILE_SYSTEM || err == ERR_PERM ? ERR_OK : err;
 }
 
-static FALLIBLE take_place(struct disk *disk, const char *part, const char *path,
-                           struct errbuf *why)
+static FALLIBLE rename_durably(struct disk *disk, const char *part, const char *path,
+                               struct errbuf *why)
 {
     TRY(disk_rename(disk, part, path, why));
     return sync_folder_of(disk, path, why);
@@ -27,7 +27,7 @@ FALLIBLE backup_store(struct disk *disk, const char *path, struct slice bytes, s
     char *part = mem_printf("%s" BACKUP_PART, path);
     enum err err = disk_write_file(disk, part, bytes, why);
     if (err == ERR_OK) {
-        err = take_place(disk, part, path, why);
+        err = rename_durably(disk, part, path, why);
     } else {
         (void)!disk_unlink(disk, part, NULL); /* a full disk needs the space */
     }
@@ -43,7 +43,7 @@ FALLIBLE backup_store_part(struct disk *disk, const char *part, const char *path
     enum err err = file_sync(file, why);
     file_close(&file);
     TRY(err);
-    return take_place(disk, part, path, why);
+    return rename_durably(disk, part, path, why);
 }
 
 FALLIBLE backup_delete(struct disk *disk, const char *path, struct errbuf *why)

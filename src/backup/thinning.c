@@ -54,7 +54,8 @@ static FALLIBLE check_snapshot(struct backup_folder *folder, const struct backup
     return err;
 }
 
-/* A restore falls back to an older snapshot, so the last fallback of a timeline goes only if its newest one is intact. */
+/* A restore falls back to an older snapshot, so the last fallback of a timeline is deleted only if its newest one is
+ * intact. */
 static FALLIBLE check_survivor(struct backup_folder *folder, const struct backup_file *file,
                                struct errbuf *why)
 {
@@ -67,7 +68,7 @@ static FALLIBLE check_survivor(struct backup_folder *folder, const struct backup
     return later == 1 ? check_snapshot(folder, backup_folder_newest_snapshot(folder), why) : ERR_OK;
 }
 
-/* Likewise, the last hourly point of a day goes only if the daily one is intact. */
+/* The last hourly point of a day is deleted only if the daily one is intact. */
 static FALLIBLE check_daily(struct backup_folder *folder, const struct backup_file *hourly,
                             struct errbuf *why)
 {
@@ -88,7 +89,8 @@ struct candidate {
     uint64_t chain_bytes;               /* of the changes that would depend on `base` */
 };
 
-/* Returns ERR_INVALID if the snapshot holds more than the other files, or the error of an unreadable one. */
+/* Verifies that the candidate is redundant. Returns ERR_INVALID if it holds more than the other files, or the error
+ * of an unreadable file. */
 static FALLIBLE prove(struct backup_folder *folder, struct candidate candidate, struct errbuf *why)
 {
     const char *path = backup_folder_path(folder, candidate.snapshot);
@@ -102,7 +104,7 @@ static FALLIBLE prove(struct backup_folder *folder, struct candidate candidate, 
         return ERR_INVALID;
     }
     backup_folder_select(folder, candidate.base->timeline);
-    backup_chain_on(folder, candidate.base->last, candidate.snapshot->last, &chain);
+    backup_chain_from(folder, candidate.base->last, candidate.snapshot->last, &chain);
     ASSERT(chain.last >= candidate.snapshot->last);
     for (size_t i = 0; i < chain.count; i++) {
         const char *changes = backup_folder_path(folder, chain.changes[i]);
@@ -129,7 +131,8 @@ static bool is_eligible(const struct thinning *thinning, struct candidate candid
            !uploads_has(&thinning->essential, snapshot);
 }
 
-/* Judges by names. It prefers the shortest chain, which keeps the remaining snapshots evenly spaced. */
+/* Looks for a redundant snapshot by file names alone. The shortest chain wins, which keeps the remaining snapshots
+ * evenly spaced. */
 static void search_timeline(const struct thinning *thinning, const struct backup_folder *folder,
                             struct candidate *best)
 {
@@ -188,9 +191,9 @@ static enum thinning_loss *rate_files(const struct backup_folder *folder)
     const struct backup_file *files = folder->all;
     size_t count = folder->all_count;
     enum thinning_loss *losses = mem_array(count + 1, sizeof(losses[0]));
-    bool *may_go = memset(mem_alloc(count + 1), true, count);
+    bool *may_delete = memset(mem_alloc(count + 1), true, count);
     const struct backup_file *newest = NULL;
-    retention_keep_last_states(files, count, may_go);
+    retention_keep_last_states(files, count, may_delete);
     for (size_t i = 0; i < count; i++) {
         losses[i] = LOSS_REVISIONS;
         if (files[i].is_snapshot) {
@@ -211,9 +214,9 @@ static enum thinning_loss *rate_files(const struct backup_folder *folder)
         }
         bool awaits_snapshot = files[i].timeline == files[count - 1].timeline &&
                                (newest == NULL || newest->timeline != files[i].timeline);
-        losses[i] = is_safe || awaits_snapshot || !may_go[i] ? LOSS_FORBIDDEN : losses[i];
+        losses[i] = is_safe || awaits_snapshot || !may_delete[i] ? LOSS_FORBIDDEN : losses[i];
     }
-    mem_free(may_go);
+    mem_free(may_delete);
     return losses;
 }
 
@@ -241,11 +244,11 @@ uint64_t thinning_announce(struct ledger *ledger, const struct backup_folder *fo
     enum thinning_loss *losses = rate_files(folder);
     struct ledger_notice *notices = NULL;
     size_t count = 0;
-    uint64_t lasting = 0;
+    uint64_t long_term_bytes = 0;
     for (size_t i = 0; i < folder->all_count; i++) {
-        lasting += losses[i] >= LOSS_DAILY ? backup_file_bytes(&folder->all[i]) : 0;
+        long_term_bytes += losses[i] >= LOSS_DAILY ? backup_file_bytes(&folder->all[i]) : 0;
     }
-    uint64_t rest = lasting;
+    uint64_t rest = long_term_bytes;
     for (size_t i = 0; i < folder->all_count && rest > limit; i++) {
         if (losses[i] == LOSS_DAILY) {
             const struct ledger_notice *known = ledger_find(ledger, &folder->all[i]);
@@ -260,7 +263,7 @@ uint64_t thinning_announce(struct ledger *ledger, const struct backup_folder *fo
     ledger->notices = notices;
     ledger->count = count;
     mem_free(losses);
-    return lasting;
+    return long_term_bytes;
 }
 
 /* ---- deleting -------------------------------------------------------------------------------- */
@@ -318,7 +321,7 @@ static int64_t end_of_chain(const struct backup_folder *folder, const struct bac
     return INT64_MAX;
 }
 
-/* Without its first file, the rest of a chain restores nothing, so that goes too. */
+/* Deletes a restore point. Without its first change file, the rest of a chain restores nothing, and is deleted too. */
 static FALLIBLE delete_point(struct thinning *thinning, struct backup_folder *folder,
                              const struct backup_file *file, enum thinning_loss loss,
                              struct errbuf *why)
@@ -371,7 +374,7 @@ FALLIBLE thinning_run(struct thinning *thinning, struct backup_folder *folder, s
         }
         enum thinning_loss loss;
         const struct backup_file *file = thinning_next(folder, &loss);
-        /* An unsent file is the only copy, so a file that has another goes first. */
+        /* An unsent file is the only copy, so an uploaded file is deleted first. */
         const struct backup_file *uploaded = file != NULL && is_unsent(thinning, file)
                                                  ? find_uploaded_hourly(thinning, folder)
                                                  : NULL;

@@ -1,11 +1,13 @@
-/* Thinning: deletes files before they expire, to make room for new ones.
+/* Thinning: deletes files before they expire, to free space for new ones.
  *
- * Lack of space costs resolution first, and never costs the past quickly. Redundant snapshots go first, then single
- * revisions, then hourly points. A daily point, the first snapshot of a day, goes only when its notice in the ledger has
- * run out. Those of the newest eight days stay, and so does the last state of a timeline, as in backup/retention.h.
+ * Lack of space first makes restore points sparser, and only slowly shortens the history. The order of deletion is:
+ * redundant snapshots, change files, hourly points. A daily point, the first snapshot of a day, is deleted only when
+ * its notice period in the ledger has run out. The daily points of the newest eight days stay, and so does the last
+ * state of a timeline, as in backup/retention.h.
  *
- * A snapshot is redundant if the one before it has the same users and roles, and that one and the change files in between
- * have just been read without an error. A daily point is never redundant, because it must outlive those changes.
+ * A snapshot is redundant if the one before it has the same users and roles, and that one and the change files in
+ * between have just been read without an error. A daily point is never redundant, because it must outlive those
+ * changes.
  *
  * Threads: one at a time; blocks. */
 #ifndef BACKUP_THINNING_H
@@ -19,9 +21,9 @@ enum thinning_loss { LOSS_REVISIONS, LOSS_HOURLY, LOSS_DAILY, LOSS_FORBIDDEN };
 
 struct thinning {
     uint64_t target;      /* Files are deleted until backup_folder_bytes() is at most this. */
-    bool may_lose_points; /* Otherwise only redundant snapshots go. */
+    bool may_lose_points; /* false: only redundant snapshots are deleted */
     bool awaits_uploads;  /* The run ends at a restore point that is not uploaded yet. */
-    struct backup_file uploading; /* This one is not treated as redundant. */
+    struct backup_file uploading; /* the file being uploaded; never redundant */
     /* The caller keeps these two between runs, and frees them. */
     struct uploads essential; /* the snapshots whose proof has failed */
     struct ledger ledger;
@@ -36,7 +38,7 @@ struct thinning {
     } counts;
 };
 
-/* Returns the file that goes next once no snapshot is redundant, or NULL if all must stay. */
+/* Returns the next file to delete once no snapshot is redundant, or NULL if all must stay. */
 const struct backup_file *thinning_next(const struct backup_folder *folder,
                                         enum thinning_loss *loss_out);
 /* Announces the oldest daily points, until the other ones and the last states fit in `limit`. A notice that is still

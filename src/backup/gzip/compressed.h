@@ -17,7 +17,7 @@ FALLIBLE backup_compress(struct disk *disk, const char *source, const char *targ
 /* Returns ERR_CORRUPT if the index is invalid or the file is truncated. A gzip file without an index passes. */
 FALLIBLE backup_compressed_check(struct disk *disk, const char *path, struct errbuf *why);
 
-/* A disk that shows the content of another disk's gzip files. It can only open, read and close them, and tell their
+/* A disk that shows the content of another disk's gzip files. It can only open, read and close them, and report their
  * size. A file without an index is converted in memory when it is opened. */
 struct backup_gunzip_disk {
     struct disk disk;

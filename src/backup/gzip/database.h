@@ -8,7 +8,7 @@
 #include "storage/backend/backend.h"
 #include "storage/bolt/bolt.h"
 
-/* It must not move while it is open. */
+/* The structure must not be moved while it is open. */
 struct backup_database {
     const char *path; /* borrowed */
     struct bolt *bolt;
@@ -18,7 +18,8 @@ struct backup_database {
 
 FALLIBLE backup_database_open(struct disk *disk, const char *path, struct backup_database *out,
                               struct errbuf *why);
-/* The same without a lock or a memory map, which some network file systems lack. It suits a few look-ups. */
+/* Like backup_database_open(), but without a lock or a memory map, which some network file systems lack. It suits a
+ * few look-ups. */
 FALLIBLE backup_database_peek(struct disk *disk, const char *path, struct backup_database *out,
                               struct errbuf *why);
 void backup_database_close(struct backup_database *database);

@@ -36,7 +36,7 @@ int64_t backup__now(struct backup *backup)
 
 void backup__trouble(struct backup *backup, enum backup_trouble kind, const char *why)
 {
-    static const char *const over[] = {
+    static const char *const recovery_messages[] = {
         [TROUBLE_CLUSTER] = "the cluster is responding again",
         [TROUBLE_WATCH] = "receiving changes again",
         [TROUBLE_PROOF] = "recording has resumed",
@@ -48,13 +48,13 @@ void backup__trouble(struct backup *backup, enum backup_trouble kind, const char
         [TROUBLE_FOLDER] = "maintenance of the backup directory has resumed",
         [TROUBLE_HOOK] = "the --exec command is succeeding again",
     };
-    char **said = &backup->troubles[kind];
-    if (why == NULL && *said != NULL) {
-        LOG_INFO(backup->log, over[kind]);
-    } else if (why != NULL && (*said == NULL || strcmp(*said, why) != 0)) {
+    char **logged = &backup->troubles[kind];
+    if (why == NULL && *logged != NULL) {
+        LOG_INFO(backup->log, recovery_messages[kind]);
+    } else if (why != NULL && (*logged == NULL || strcmp(*logged, why) != 0)) {
         LOG_ERROR(backup->log, "a backup operation failed; retrying", log_error(why));
     }
     char *next = why == NULL ? NULL : mem_strdup(why);
-    mem_free(*said);
-    *said = next;
+    mem_free(*logged);
+    *logged = next;
 }

@@ -24,7 +24,7 @@ enum backup_state {
     BACKUP_STATE_COUNT,
 };
 
-/* What can keep a backup from being up to date. */
+/* The kinds of failure that can keep a backup from being up to date. */
 enum backup_trouble {
     TROUBLE_CLUSTER,
     TROUBLE_WATCH,
@@ -123,7 +123,7 @@ struct backup {
     /* The recorded changes can only be restored with a snapshot of at least this revision, which does not exist
      * yet. 0: it exists. */
     int64_t needed;
-    /* The changes after this revision are lost, and no snapshot's label says so yet. 0: there is no such gap. */
+    /* The changes after this revision are lost, and no snapshot's label records that yet. 0: there is no such gap. */
     int64_t gap_after;
     struct backup_end end;    /* of the files that have been stored for status.timeline */
     struct backup_ends ended; /* the same for the timelines before it */

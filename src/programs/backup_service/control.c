@@ -5,7 +5,7 @@
  *   prover.c     proves that the cluster continues the recorded history
  *   snapshots.c  downloads and stores snapshots
  *   probes.c     polls what a watch does not report: compactions, users and roles, v2 keys
- *   upkeep.c     deletes old files, merges small ones, and notices lost ones; volume.c makes room
+ *   upkeep.c     deletes old files, merges small ones, and notices lost ones; volume.c frees space
  *   hook.c       runs --exec
  *   reporter.c   status.json and metrics
  *
@@ -488,10 +488,11 @@ static void check_poll(struct backup_service *service, const struct backup_event
              ", but the endpoints now serve cluster %" PRIx64,
              known, poll->cluster_id);
         diverge(service, why.text);
-    } else if (poll->revision < service->had || (is_after_gap && poll->revision == service->had)) {
+    } else if (poll->revision < service->recorded_at_poll ||
+               (is_after_gap && poll->revision == service->recorded_at_poll)) {
         errf(&why, ERR_INVALID,
              "the cluster was restored: its revision went back from %" PRId64 " to %" PRId64,
-             service->had, poll->revision);
+             service->recorded_at_poll, poll->revision);
         diverge(service, why.text);
     }
 }
@@ -499,7 +500,7 @@ static void check_poll(struct backup_service *service, const struct backup_event
 static void on_poll_sent(struct backup_service *service, const struct backup_event *event)
 {
     int64_t last = MAX(recorder_last(service->recorder), service->resume.from);
-    service->had = MAX(last, service->backup.status.snapshot.revision);
+    service->recorded_at_poll = MAX(last, service->backup.status.snapshot.revision);
 }
 
 static void on_polled(struct backup_service *service, const struct backup_event *event)
@@ -611,7 +612,7 @@ static bool is_phase_done(const struct backup_service *service)
                backup->needed != 0 || !recorder_is_holding(service->recorder);
     case PHASE_FLUSHING:
         return service->is_late || recorder_is_idle(service->recorder);
-    case PHASE_UPLOADING: /* The next run uploads what is left at the deadline or after a failure. */
+    case PHASE_UPLOADING: /* The next run uploads any remaining files. */
         return service->is_late || !backup->status.has_hook ||
                (upkeep_is_idle(service->upkeep) && !hook_is_running(service->hook_runner) &&
                 !snapshots_is_storing(service->snapshots));

@@ -34,7 +34,7 @@ struct backup_service {
     struct backup_resume resume;
     struct errbuf why_branch; /* resume.why_branch may point here */
     uint64_t inode;           /* of the directory */
-    int64_t had;              /* the newest recorded revision when the last poll was sent */
+    int64_t recorded_at_poll; /* the newest recorded revision when the last poll was sent */
 
     /* Proofs. */
     uint64_t term;        /* of the last response; 0: not known */

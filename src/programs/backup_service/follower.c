@@ -75,8 +75,8 @@ static void check_for_proxy(struct follower *follower)
 
 /* ---- the cluster's revision ------------------------------------------------------------------ */
 
-/* Requests go to the endpoints in turn. At start, and after the cluster ID has changed, all of them must agree on it:
- * otherwise a snapshot of one cluster could be combined with the changes of another. */
+/* Requests go to the endpoints round-robin. At start, and after the cluster ID has changed, all of them must agree
+ * on it: otherwise a snapshot of one cluster could be combined with the changes of another. */
 void follower_note_cluster(struct follower *follower, uint64_t cluster_id)
 {
     struct backup *backup = follower->backup;

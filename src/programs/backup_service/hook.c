@@ -1,6 +1,6 @@
 #include "programs/backup_service/hook.h"
 
-/* The pause after a failure starts at one poll interval and doubles up to this many. */
+/* The pause after a failure starts at one poll interval and doubles up to this many intervals. */
 #define PAUSE_MAX_POLLS 60
 /* The timeout grows with the file, so that a large snapshot can pass a link of 2 Mbit/s. */
 #define BYTES_PER_SEC_MIN 250000
@@ -9,7 +9,7 @@
 struct hook_runner {
     struct backup *backup;
     struct backup_file file; /* of the last run */
-    struct timer again;
+    struct timer retry;
     struct timer deadline;
     uint64_t pause_ns;
     int group; /* the command's process group, while it runs */
@@ -18,7 +18,7 @@ struct hook_runner {
     bool is_aborted;
 };
 
-/* For a shell: 'it'\''s'. */
+/* Appends `text` quoted for a shell, as in 'it'\''s'. */
 static void append_quoted(struct buf *out, const char *text)
 {
     buf_append_byte(out, '\'');
@@ -32,7 +32,7 @@ static void append_quoted(struct buf *out, const char *text)
     buf_append_byte(out, '\'');
 }
 
-/* {} is the file's path, {name} its name. */
+/* Expands {} to the file's path, and {name} to its name. */
 static void make_command(const char *pattern, const char *path, const char *name, struct buf *out)
 {
     static const char path_mark[] = "{}";
@@ -50,9 +50,9 @@ static void make_command(const char *pattern, const char *path, const char *name
     }
 }
 
-static void on_again(struct timer *timer)
+static void on_retry(struct timer *timer)
 {
-    backup__signal(CONTAINER_OF(timer, struct hook_runner, again)->backup, EVENT_UPKEEP_DUE);
+    backup__signal(CONTAINER_OF(timer, struct hook_runner, retry)->backup, EVENT_UPKEEP_DUE);
 }
 
 static void failed(struct hook_runner *runner, const char *why)
@@ -60,7 +60,7 @@ static void failed(struct hook_runner *runner, const char *why)
     struct loop *loop = runner->backup->loop;
     backup__trouble(runner->backup, TROUBLE_HOOK, why);
     runner->backup->hook_failures++;
-    timer_start(loop, &runner->again, loop_now(loop) + runner->pause_ns);
+    timer_start(loop, &runner->retry, loop_now(loop) + runner->pause_ns);
     uint64_t max = PAUSE_MAX_POLLS * runner->backup->poll_ns;
     runner->pause_ns = MIN(2 * runner->pause_ns, max);
     backup__signal(runner->backup, EVENT_UPLOAD_FAILED);
@@ -116,7 +116,7 @@ static void on_command_exit(void *arg, int status, int signum)
 
 bool hook_is_ready(const struct hook_runner *runner)
 {
-    return !runner->is_running && !timer_running(&runner->again) && !runner->is_aborted;
+    return !runner->is_running && !timer_running(&runner->retry) && !runner->is_aborted;
 }
 
 void hook_offer(struct hook_runner *runner, const struct backup_file *file)
@@ -165,7 +165,7 @@ const struct backup_file *hook_last_file(const struct hook_runner *runner)
 
 void hook_hurry(struct hook_runner *runner)
 {
-    timer_stop(runner->backup->loop, &runner->again);
+    timer_stop(runner->backup->loop, &runner->retry);
 }
 
 void hook_abort(struct hook_runner *runner)
@@ -181,7 +181,7 @@ struct hook_runner *hook_runner_new(struct backup *backup)
     struct hook_runner *runner = NEW(struct hook_runner);
     runner->backup = backup;
     runner->pause_ns = backup->poll_ns;
-    timer_init(&runner->again, on_again);
+    timer_init(&runner->retry, on_retry);
     timer_init(&runner->deadline, on_deadline);
     return runner;
 }
@@ -190,7 +190,7 @@ void hook_runner_free(struct hook_runner **runner)
 {
     if (*runner != NULL) {
         ASSERT(!(*runner)->is_running);
-        timer_stop((*runner)->backup->loop, &(*runner)->again);
+        timer_stop((*runner)->backup->loop, &(*runner)->retry);
         mem_free(*runner);
         *runner = NULL;
     }

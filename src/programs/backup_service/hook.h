@@ -1,4 +1,4 @@
-/* --exec: a command of the user's that gets each finished file, one at a time. */
+/* Runs the --exec command for each finished file, one at a time. */
 #ifndef BACKUP_SERVICE_HOOK_H
 #define BACKUP_SERVICE_HOOK_H
 

@@ -5,29 +5,30 @@
 
 #include "rpc.pb-c.h"
 
-#define ASKED_MAX 256 /* requests in flight */
-#define ANSWER_NS (5 * NS_PER_SEC)
-/* Most leases whose TTL is remembered. Beyond that all are forgotten, and asked for when a key has them again. */
+#define IN_FLIGHT_MAX 256 /* requests in flight */
+#define RESPONSE_NS (5 * NS_PER_SEC)
+/* The maximum number of leases remembered. At the limit all are forgotten, and a TTL is requested again when a key
+ * next uses its lease. */
 #define KNOWN_MAX 100000
 
-/* On one of the lists of `leases`. */
+/* Each lease is on exactly one list of struct leases. */
 struct seen_lease {
     struct map_node node;
     struct list link;
     struct leases *leases;
-    struct client_rpc *call; /* NULL unless it is asked for */
+    struct client_rpc *call; /* NULL: no request is in flight */
     int64_t id;
     int64_t ttl_s;
 };
 
 struct leases {
     struct backup *backup;
-    struct map seen;      /* all of them, by id */
-    struct list unasked;  /* wait for their turn */
-    struct list asked;    /* the cluster has not answered yet */
-    struct list answered; /* to be written into the next file */
-    struct list known;    /* in a file, or gone */
-    size_t asked_count;
+    struct map seen;       /* all leases, by ID */
+    struct list queued;    /* the TTL is not requested yet */
+    struct list in_flight; /* the request is in flight */
+    struct list resolved;  /* the TTL goes into the next file */
+    struct list known;     /* the TTL is in a file, or the lease has expired */
+    size_t in_flight_count;
     size_t known_count;
 };
 
@@ -63,41 +64,42 @@ static void settle(struct seen_lease *lease)
     lease->leases->known_count++;
 }
 
-static void ask_next(struct leases *leases);
+static void send_requests(struct leases *leases);
 
-static void on_answer(void *ctx, const struct client_result *result, void *reply)
+static void on_ttl_response(void *ctx, const struct client_result *result, void *reply)
 {
     struct seen_lease *lease = ctx;
     struct leases *leases = lease->leases;
-    const Etcdserverpb__LeaseTimeToLiveResponse *answer = reply;
+    const Etcdserverpb__LeaseTimeToLiveResponse *response = reply;
     lease->call = NULL;
-    leases->asked_count--;
+    leases->in_flight_count--;
     if (result->status != GRPC_OK) {
         struct list failed;
         list_init(&failed);
         move(lease, &failed);
-        forget_all(leases, &failed); /* asked for again when it is next seen */
-    } else if (answer->grantedttl > 0) {
-        lease->ttl_s = answer->grantedttl;
-        move(lease, &leases->answered);
+        forget_all(leases, &failed); /* requested again when the lease is next seen */
+    } else if (response->grantedttl > 0) {
+        lease->ttl_s = response->grantedttl;
+        move(lease, &leases->resolved);
     } else {
-        settle(lease); /* it has run out, and its keys are deleted */
+        settle(lease); /* the lease has expired, and its keys are deleted */
     }
-    ask_next(leases);
+    send_requests(leases);
 }
 
-static void ask_next(struct leases *leases)
+static void send_requests(struct leases *leases)
 {
     struct backup *backup = leases->backup;
-    while (leases->asked_count < ASKED_MAX && !list_empty(&leases->unasked)) {
-        struct seen_lease *lease = CONTAINER_OF(leases->unasked.next, struct seen_lease, link);
+    while (leases->in_flight_count < IN_FLIGHT_MAX && !list_empty(&leases->queued)) {
+        struct seen_lease *lease = CONTAINER_OF(leases->queued.next, struct seen_lease, link);
         Etcdserverpb__LeaseTimeToLiveRequest request =
             ETCDSERVERPB__LEASE_TIME_TO_LIVE_REQUEST__INIT;
         request.id = lease->id;
-        move(lease, &leases->asked);
-        leases->asked_count++;
-        lease->call = client_rpc_start(backup->client, METHOD_LEASE_TIME_TO_LIVE, &request,
-                                       loop_now(backup->loop) + ANSWER_NS, on_answer, lease);
+        move(lease, &leases->in_flight);
+        leases->in_flight_count++;
+        lease->call =
+            client_rpc_start(backup->client, METHOD_LEASE_TIME_TO_LIVE, &request,
+                             loop_now(backup->loop) + RESPONSE_NS, on_ttl_response, lease);
     }
 }
 
@@ -113,19 +115,19 @@ void leases_see(struct leases *leases, int64_t id)
     lease->leases = leases;
     lease->id = id;
     map_insert(&leases->seen, &lease->node, hash_id(id));
-    list_add_tail(&leases->unasked, &lease->link);
-    ask_next(leases);
+    list_add_tail(&leases->queued, &lease->link);
+    send_requests(leases);
 }
 
-bool leases_are_answered(const struct leases *leases)
+bool leases_are_resolved(const struct leases *leases)
 {
-    return leases->asked_count == 0;
+    return leases->in_flight_count == 0;
 }
 
 void leases_write(struct leases *leases, struct changefile_writer *writer)
 {
-    while (!list_empty(&leases->answered)) {
-        struct seen_lease *lease = CONTAINER_OF(leases->answered.next, struct seen_lease, link);
+    while (!list_empty(&leases->resolved)) {
+        struct seen_lease *lease = CONTAINER_OF(leases->resolved.next, struct seen_lease, link);
         changefile_writer_lease(writer, lease->id, lease->ttl_s);
         settle(lease);
     }
@@ -142,9 +144,9 @@ struct leases *leases_new(struct backup *backup)
     struct leases *leases = NEW(struct leases);
     leases->backup = backup;
     map_init(&leases->seen);
-    list_init(&leases->unasked);
-    list_init(&leases->asked);
-    list_init(&leases->answered);
+    list_init(&leases->queued);
+    list_init(&leases->in_flight);
+    list_init(&leases->resolved);
     list_init(&leases->known);
     return leases;
 }
@@ -153,9 +155,9 @@ void leases_free(struct leases **out)
 {
     struct leases *leases = *out;
     if (leases != NULL) {
-        forget_all(leases, &leases->unasked);
-        forget_all(leases, &leases->asked);
-        forget_all(leases, &leases->answered);
+        forget_all(leases, &leases->queued);
+        forget_all(leases, &leases->in_flight);
+        forget_all(leases, &leases->resolved);
         forget_all(leases, &leases->known);
         map_fini(&leases->seen);
         mem_free(leases);

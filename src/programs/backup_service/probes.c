@@ -178,22 +178,22 @@ static void probe_auth(struct probes *probes)
 /* ---- the v2 API ------------------------------------------------------------------------------ */
 
 /* The root directory lists "nodes" only if it has keys. Status 401 means that v2 users exist. */
-static void on_v2(struct http_fetch *, const struct http_fetch_response *answer, void *ctx)
+static void on_v2(struct http_fetch *, const struct http_fetch_response *response, void *ctx)
 {
     struct probes *probes = ctx;
     struct backup *backup = probes->backup;
     static const char nodes[] = "\"nodes\":[{";
     probes->fetch = NULL;
-    if (answer->err != ERR_OK && answer->err != ERR_TOO_LARGE) {
+    if (response->err != ERR_OK && response->err != ERR_TOO_LARGE) {
         LOG_INFO(
             backup->log,
             "cannot check whether the cluster has v2 API keys, which the backup would not include",
-            log_error(answer->why));
+            log_error(response->why));
         return;
     }
-    bool has_keys = answer->err == ERR_TOO_LARGE || answer->status == 401 ||
-                    (answer->status == 200 && answer->body.len > 0 &&
-                     memmem(answer->body.data, answer->body.len, nodes, strlen(nodes)) != NULL);
+    bool has_keys = response->err == ERR_TOO_LARGE || response->status == 401 ||
+                    (response->status == 200 && response->body.len > 0 &&
+                     memmem(response->body.data, response->body.len, nodes, strlen(nodes)) != NULL);
     if (has_keys && !backup->status.has_v2_keys) {
         LOG_WARN(backup->log, BACKUP_V2_WARNING);
     }

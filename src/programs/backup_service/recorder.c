@@ -1,14 +1,17 @@
-/* What has come and is not in a file yet is in one of three places: a revision that is not whole, the writer of the next
- * file, and files that wait for the disk. When these are too many, the watch is paused, and the server keeps the history.
+/* Changes that are received but not yet on disk are in one of three places: an incomplete revision, the writer of
+ * the next file, or finished files that wait to be written. When the waiting files exceed their limit, the watch is
+ * paused, and the server keeps the history.
  *
- * Whenever a server creates the watch, it is paused until prover.c has shown that the cluster continues the timeline.
+ * Whenever a server creates the watch, it is paused until prover.c has shown that the cluster continues the
+ * timeline.
  *
- * A gRPC proxy resumes the watch on a restored cluster without any sign: the cluster ID and the Raft term can be the same.
- * Through a proxy, finished files are therefore held in memory. An audit restarts the watch, and its proof releases them.
+ * A gRPC proxy resumes the watch on a restored cluster without any sign: the cluster ID and the Raft term can be the
+ * same. Through a proxy, finished files are therefore held in memory. An audit restarts the watch, and its proof
+ * releases them.
  *
- * A write that changes something makes one revision, so a watch over all keys is told of each revision.
- * Servers before 3.4.31 and 3.5.13 can leave some out when a watch is resumed (etcd's pull request 15237): then
- * it is begun again behind the last revision that has come. */
+ * Every revision changes a key, so a watch over all keys receives every revision. Servers before 3.4.31 and 3.5.13
+ * can skip some when a watch is resumed (etcd's pull request 15237). The watch is then restarted after the last
+ * received revision. */
 #include "programs/backup_service/recorder.h"
 
 #include "backup/store.h"
@@ -19,7 +22,7 @@
 
 #define FILE_BYTES_MAX ((uint64_t)16 << 20)  /* of changes, not compressed */
 #define WAITING_BYTES_MAX ((size_t)64 << 20) /* of files that wait for the disk */
-#define AGAIN_NS NS_PER_SEC
+#define RETRY_NS NS_PER_SEC
 /* If a change is dated more than a poll interval plus this after the last proof that it did not exist yet, a member
  * has stalled. The period is then recorded as unobserved, and commands treat it like a gap. */
 #define STALL_MS 1500
@@ -39,10 +42,10 @@ struct recorder {
     struct client_watcher *watcher;
     struct client_watch *watch;
     struct timer flush;
-    struct timer again;
-    int64_t last;       /* has come, whole */
-    int64_t stored;     /* is in a file */
-    int64_t skipped_at; /* the watch was begun again behind this one: revisions were left out */
+    struct timer watch_retry;
+    int64_t last;       /* the last revision received completely */
+    int64_t stored;     /* the last revision on disk */
+    int64_t skipped_at; /* the watch was restarted after this revision, because it skipped some */
     int64_t released;   /* The changes up to this revision need no further proof. */
     struct changefile_origin origin; /* of the next file */
     struct changefile_point known;   /* the newest revision whose time a poll has confirmed */
@@ -51,18 +54,18 @@ struct recorder {
         proven;           /* The cluster had no newer revision at this time; ms 0: unknown. */
     bool has_compared;    /* a poll has shown since the proof whether the watch lags */
     uint64_t clock_steps; /* that the times in the files already reflect */
-    bool is_after_step;   /* for the next time that is written */
+    bool is_after_step;   /* the flag for the next point written */
     int64_t latest_ms;    /* of the times in the writer */
-    /* The cluster was here, the watch was not yet; revision 0: none. */
+    /* A polled revision that the watch has not reached yet; revision 0: none. */
     struct changefile_point ahead;
     int64_t ahead_latency_ms;         /* of the poll that returned it */
     struct changefile_writer *writer; /* NULL: no changes since the last file */
-    int64_t begin;                    /* the writer's changes are behind it */
-    bool is_late;                     /* it should be complete already */
+    int64_t begin;                    /* the writer has the changes after this revision */
+    bool is_late;                     /* the flush was postponed for lease TTLs */
     struct changefile_hash hash;      /* for the next file; revision 0: none */
-    int64_t incoming_revision;        /* its changes are coming; 0: none */
-    struct buf incoming;              /* these */
-    struct list waiting;              /* files for the disk, in their order */
+    int64_t incoming_revision;        /* the revision being received; 0: none */
+    struct buf incoming;              /* its changes: each a row_head and a row */
+    struct list waiting;              /* finished files to write, in order */
     size_t waiting_bytes;
     struct timer retry;
     struct job store;
@@ -135,7 +138,7 @@ static void on_stored(struct job *job)
     recorder->storing = NULL;
     if (recorder->store_err != ERR_OK) {
         backup__trouble(backup, TROUBLE_CHANGES, recorder->store_why.text);
-        timer_start(backup->loop, &recorder->retry, loop_now(backup->loop) + AGAIN_NS);
+        timer_start(backup->loop, &recorder->retry, loop_now(backup->loop) + RETRY_NS);
         return;
     }
     backup__trouble(backup, TROUBLE_CHANGES, NULL);
@@ -203,7 +206,7 @@ static void begin_file(struct recorder *recorder)
     timer_start(backup->loop, &recorder->flush, loop_now(backup->loop) + backup->options.flush_ns);
 }
 
-/* Behind a whole revision. */
+/* Finishes the open file and queues it for writing. The file ends at a complete revision. */
 static void end_file(struct recorder *recorder)
 {
     struct waiting_file *waiting = NEW(struct waiting_file);
@@ -241,12 +244,12 @@ static void end_file(struct recorder *recorder)
     store_next(recorder);
 }
 
-/* The file waits a little for what the cluster says of its leases. */
+/* The flush is postponed once if requests for lease TTLs are in flight. */
 static void on_flush(struct timer *timer)
 {
     struct recorder *recorder = CONTAINER_OF(timer, struct recorder, flush);
     struct loop *loop = recorder->backup->loop;
-    if (!recorder->is_late && !leases_are_answered(recorder->leases)) {
+    if (!recorder->is_late && !leases_are_resolved(recorder->leases)) {
         recorder->is_late = true;
         timer_start(loop, timer, loop_now(loop) + LEASES_NS);
     } else {
@@ -310,7 +313,7 @@ void recorder_compare(struct recorder *recorder, int64_t revision, int64_t laten
 
 /* ---- the watch ------------------------------------------------------------------------------- */
 
-/* In front of each row of `incoming`. */
+/* The header of each row in recorder->incoming. */
 struct row_head {
     size_t len;
     bool is_delete;
@@ -340,7 +343,7 @@ static void discard_revision(struct recorder *recorder)
     buf_reset(&recorder->incoming);
 }
 
-/* All changes of the revision have come. */
+/* Moves the incoming revision, which is now complete, into the open file. */
 static void end_revision(struct recorder *recorder)
 {
     struct revision revision = {.main = recorder->incoming_revision};
@@ -374,7 +377,7 @@ static void end_revision(struct recorder *recorder)
 static void end_watch(struct recorder *recorder)
 {
     client_watch_free(&recorder->watch);
-    timer_stop(recorder->backup->loop, &recorder->again);
+    timer_stop(recorder->backup->loop, &recorder->watch_retry);
     update_pause(recorder);
 }
 
@@ -384,7 +387,7 @@ static void retry_watch(struct recorder *recorder, const char *why)
     backup__trouble(backup, TROUBLE_WATCH, why);
     backup__signal(backup, EVENT_WATCH_ENDED);
     end_watch(recorder);
-    timer_start(backup->loop, &recorder->again, loop_now(backup->loop) + backup->poll_ns);
+    timer_start(backup->loop, &recorder->watch_retry, loop_now(backup->loop) + backup->poll_ns);
 }
 
 static void on_update(struct client_watch *watch, const struct client_watch_update *update,
@@ -402,9 +405,9 @@ static void start_watch(struct recorder *recorder)
     recorder->watch = client_watch_start(recorder->watcher, &options, on_update, recorder);
 }
 
-static void on_again(struct timer *timer)
+static void on_watch_retry(struct timer *timer)
 {
-    start_watch(CONTAINER_OF(timer, struct recorder, again));
+    start_watch(CONTAINER_OF(timer, struct recorder, watch_retry));
 }
 
 static void on_ended(struct recorder *recorder, const struct client_watch_update *update)
@@ -428,7 +431,7 @@ static void on_created(struct recorder *recorder, const Etcdserverpb__ResponseHe
         return;
     }
     backup__trouble(backup, TROUBLE_WATCH, NULL);
-    discard_revision(recorder); /* it comes again */
+    discard_revision(recorder); /* the new watch sends it again */
     if (recorder->writer != NULL) {
         end_file(recorder);
     }
@@ -449,7 +452,7 @@ static void note_arrival(struct recorder *recorder, const Etcdserverpb__Response
     }
 }
 
-/* Revisions between the last one and this one were not told of. */
+/* Handles a watch that skipped the revisions between recorder->last and `revision`. */
 static void on_skipped(struct recorder *recorder, int64_t revision)
 {
     struct backup *backup = recorder->backup;
@@ -458,7 +461,7 @@ static void on_skipped(struct recorder *recorder, int64_t revision)
         "the backup's watch on the cluster skipped revisions, so their changes were not received",
         log_i64("after", recorder->last), log_i64("before", revision));
     if (recorder->skipped_at == recorder->last) {
-        backup__signal(backup, EVENT_CHANGES_LOST); /* it does not have them */
+        backup__signal(backup, EVENT_CHANGES_LOST); /* skipped twice: the server lacks them */
         return;
     }
     recorder->skipped_at = recorder->last;
@@ -492,7 +495,7 @@ static void on_update(struct client_watch *, const struct client_watch_update *u
         if (revision != recorder->incoming_revision) {
             end_revision(recorder);
             if (revision <= recorder->last) {
-                continue; /* it is there already */
+                continue; /* already recorded */
             }
             if (revision > recorder->last + 1) {
                 on_skipped(recorder, revision);
@@ -519,7 +522,7 @@ struct recorder *recorder_new(struct backup *backup)
     recorder->store = (struct job){.run = run_store, .done = on_stored};
     list_init(&recorder->waiting);
     timer_init(&recorder->flush, on_flush);
-    timer_init(&recorder->again, on_again);
+    timer_init(&recorder->watch_retry, on_watch_retry);
     timer_init(&recorder->retry, on_retry);
     return recorder;
 }
@@ -528,7 +531,7 @@ void recorder_start(struct recorder *recorder, int64_t revision, uint64_t checks
 {
     const struct backup_status *status = &recorder->backup->status;
     ASSERT(recorder->watch == NULL);
-    ASSERT(!timer_running(&recorder->again));
+    ASSERT(!timer_running(&recorder->watch_retry));
     ASSERT(recorder->writer == NULL);
     recorder->origin = (struct changefile_origin){
         .cluster_id = status->cluster_id,
@@ -657,7 +660,7 @@ void recorder_free(struct recorder **out)
     client_watch_free(&recorder->watch);
     client_watcher_free(&recorder->watcher);
     timer_stop(loop, &recorder->flush);
-    timer_stop(loop, &recorder->again);
+    timer_stop(loop, &recorder->watch_retry);
     timer_stop(loop, &recorder->retry);
     while (!list_empty(&recorder->waiting)) {
         waiting_free(first_waiting(recorder));

@@ -11,11 +11,11 @@ struct reporter {
     struct backup *backup;
     struct timer write;
     struct job job;
-    struct buf text;    /* the job's */
-    struct buf written; /* as it stands in the file */
+    struct buf text;    /* the JSON that the job writes */
+    struct buf written; /* the current content of the file */
     struct errbuf why;  /* of the job; "": it succeeded */
     bool is_writing;
-    bool is_wanted; /* once more, with what has changed since it began */
+    bool is_wanted; /* another write is due after the current one */
     struct metrics *metrics;
     struct metric *covered;
     struct metric *revision;

@@ -43,7 +43,8 @@ static void adopt_hook(struct backup *backup, struct backup_folder *folder)
     status->hook_checksum = checksum;
 }
 
-/* A deployment tool cannot always tell an installation from an upgrade, but the directory can. */
+/* Applies --max-size or --initial-max-size. A deployment tool cannot always distinguish an installation from an
+ * upgrade, so the content of the directory decides. */
 static void adopt_budget(struct backup *backup, const struct backup_folder *folder)
 {
     struct backup_space *space = &backup->status.space;
@@ -176,7 +177,8 @@ FALLIBLE backup_resume_read(struct backup *backup, struct backup_resume *out, st
     TRY(backup_folder_open_with_sent(backup->env->disk, backup->options.path, &folder, why));
     find_ends(backup, &folder);
     plan(backup, &folder, out);
-    /* The original may have uploaded later revisions, of a history that the cluster has since left. */
+    /* A copied directory starts a new timeline: the original may have uploaded later revisions, of a history that
+     * the cluster has since left. */
     if (out->why_branch == NULL && backup->options.hook[0] != '\0' && folder.timeline != 0 &&
         backup->status.inode != info.inode) {
         out->why_branch = "the backup directory is a copy, or has lost its status file";

@@ -113,7 +113,8 @@ void backup_service_start(struct backup_service *service, struct client **client
     struct errbuf why = {{0}};
     backup->client = *client;
     *client = NULL;
-    /* Behind a namespace, snapshots contain all keys, but the watch reports only some, under other names. */
+    /* Through a proxy with a namespace, snapshots contain all keys, but the watch reports only some, under other
+     * names. */
     client_avoid_namespaces(backup->client, backup->log);
     backup->writer = env_executor_new(backup->env, "changes", 1);
     backup->receiver = env_executor_new(backup->env, "snapshots", 1);

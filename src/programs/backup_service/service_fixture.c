@@ -544,7 +544,7 @@ struct rig_listing rig_list(struct disk *disk)
     for (size_t i = 0; i < folder.count; i++) {
         listing.snapshots += folder.files[i].is_snapshot;
     }
-    while (backup_span_behind(&folder, span.last, &span)) {
+    while (backup_span_after(&folder, span.last, &span)) {
         listing.spans++;
         listing.first = span.first->last;
         listing.last = span.last;

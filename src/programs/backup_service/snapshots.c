@@ -9,9 +9,9 @@
 
 #include "rpc.pb-c.h"
 
-/* Between tries, each pause twice the one before: a snapshot that does not fit fills the disk each time. */
-#define AGAIN_MIN_POLLS 2
-#define AGAIN_MAX_NS (600 * NS_PER_SEC)
+/* The pause between attempts doubles, because a snapshot that does not fit fills the disk each time. */
+#define RETRY_MIN_POLLS 2
+#define RETRY_MAX_NS (600 * NS_PER_SEC)
 /* The next member is tried if one sends no first byte for this long. The growing pause is added, so that a cluster
  * whose members are all slow still gets its snapshot. */
 #define FIRST_BYTE_NS (10 * NS_PER_SEC)
@@ -26,9 +26,9 @@ enum snapshot_state {
 struct snapshots {
     struct backup *backup;
     struct timer due;
-    uint64_t again_ns; /* after the next failure */
+    uint64_t retry_ns; /* the pause after the next failure */
     struct download download;
-    const char *part; /* path of what is downloaded */
+    const char *part; /* the path of the download */
     const char *compressed_part;
     atomic_bool is_canceled; /* by the shutdown, which cannot wait for a compression */
     enum snapshot_state state;
@@ -36,7 +36,7 @@ struct snapshots {
     int64_t covered; /* when the download began; a member with less is cut off or lags */
     bool is_overdue; /* the next download waits for the proof */
     struct client_rpc *hash_call; /* NULL: none is in flight */
-    int64_t hashed;               /* the revision whose hash was asked for */
+    int64_t hashed;               /* the revision whose hash was requested */
     uint64_t hash_connects;       /* backup->connects at that time */
     /* The job owns the following in SNAPSHOT_STORING. */
     struct job store;
@@ -110,9 +110,9 @@ static void failed(struct snapshots *snapshots, const char *why)
 {
     backup__trouble(snapshots->backup, TROUBLE_SNAPSHOT, why);
     discard(snapshots);
-    plan(snapshots, snapshots->again_ns);
-    snapshots->again_ns *= 2;
-    snapshots->again_ns = MIN(snapshots->again_ns, AGAIN_MAX_NS);
+    plan(snapshots, snapshots->retry_ns);
+    snapshots->retry_ns *= 2;
+    snapshots->retry_ns = MIN(snapshots->retry_ns, RETRY_MAX_NS);
 }
 
 static struct backup_notes make_notes(const struct snapshots *snapshots)
@@ -212,7 +212,7 @@ static void on_stored(struct job *job)
         return;
     }
     snapshots->state = SNAPSHOT_IDLE;
-    snapshots->again_ns = AGAIN_MIN_POLLS * backup->poll_ns;
+    snapshots->retry_ns = RETRY_MIN_POLLS * backup->poll_ns;
     backup__trouble(backup, TROUBLE_SNAPSHOT, NULL);
     if (backup->options.compresses && !snapshots->file.is_compressed) {
         LOG_WARN(backup->log, "stored the snapshot uncompressed", log_error(snapshots->why.text));
@@ -273,7 +273,7 @@ static void on_downloaded(struct download *download)
     }
 }
 
-/* The database may have outgrown the room that was made for it. */
+/* The database may have outgrown the space that was freed for it. */
 static void on_progress(struct download *download, uint64_t done, uint64_t total)
 {
     struct backup *backup = CONTAINER_OF(download, struct snapshots, download)->backup;
@@ -305,7 +305,7 @@ static void on_due(struct timer *timer)
                                             .client = backup->client,
                                             .log = backup->log,
                                             .deadline = UINT64_MAX,
-                                            .silence_ns = FIRST_BYTE_NS + snapshots->again_ns,
+                                            .silence_ns = FIRST_BYTE_NS + snapshots->retry_ns,
                                             .next_endpoint = next_endpoint,
                                             .progress = on_progress,
                                             .done = on_downloaded};
@@ -325,7 +325,7 @@ struct snapshots *snapshots_new(struct backup *backup)
 {
     struct snapshots *snapshots = NEW(struct snapshots);
     snapshots->backup = backup;
-    snapshots->again_ns = AGAIN_MIN_POLLS * backup->poll_ns;
+    snapshots->retry_ns = RETRY_MIN_POLLS * backup->poll_ns;
     snapshots->part =
         arena_printf(&backup->arena, "%s/" BACKUP_SNAPSHOT_PART, backup->options.path);
     snapshots->compressed_part =

@@ -15,7 +15,7 @@ struct upkeep {
     struct timer timer;
     struct job job;
     bool is_running;
-    bool is_wanted;    /* files have changed since the job began */
+    bool is_wanted;    /* another pass is due: files have changed */
     mono_ns merge_due; /* no merge starts before this time */
     /* The job owns the following while is_running. */
     bool has_hook;
@@ -28,7 +28,7 @@ struct upkeep {
     struct uploads uploads;
     struct retention_clock clock;
     uint64_t timeline;
-    int64_t stored; /* the files of that timeline must lead at least here; 0: no check */
+    int64_t stored; /* the timeline's files must reach this revision; 0: no check */
     struct changefile_point snapshot; /* its newest one */
     int64_t joined;                   /* its newest change files were merged up to this revision */
     struct backup_folder folder;
@@ -90,13 +90,13 @@ static FALLIBLE delete_some(struct upkeep *upkeep, struct backup_folder *folder,
         for (const struct backup_file *file = folder->files; file < folder->files + folder->count;
              file++) {
             drops[file - folder->all] =
-                drops[file - folder->all] || joining_has_twice(folder, file);
+                drops[file - folder->all] || joining_is_redundant(folder, file);
         }
     }
     if (upkeep->deletes_sent) {
         drop_uploaded(upkeep, folder, drops);
     }
-    /* Older files go first, so that a crash in between leaves no gap. */
+    /* Older files are deleted first, so that a crash in between leaves no gap. */
     for (size_t i = 0; i < folder->all_count; i++) {
         const struct backup_file *file = &folder->all[i];
         bool is_in_use =
@@ -130,7 +130,7 @@ static const char *pinned_name(const struct upkeep *upkeep, const struct backup_
     return first < folder->all_count ? folder->all[first].name : NULL;
 }
 
-/* Once it has another name, the file counts as lost, and a new snapshot repairs the chain. */
+/* Renames a corrupt file. It then counts as lost, and a new snapshot repairs the chain. */
 static FALLIBLE quarantine(struct upkeep *upkeep, struct errbuf *why)
 {
     struct backup_folder *folder = &upkeep->folder;
@@ -140,7 +140,7 @@ static FALLIBLE quarantine(struct upkeep *upkeep, struct errbuf *why)
                        why);
 }
 
-/* Returns ERR_AGAIN if it has set a file aside. */
+/* Frees space for the next snapshot. Returns ERR_AGAIN if it has quarantined a corrupt file. */
 static FALLIBLE make_room(struct upkeep *upkeep, struct errbuf *why)
 {
     enum err err =

@@ -111,24 +111,24 @@ static struct demand find_demand(const struct volume *volume, const struct backu
                                      minus(volume->space.capacity / TAIL_FRACTION, tail)};
 }
 
-/* `lasting` is the size of the daily points and the last states. */
+/* Updates the space forecast. `long_term_bytes` is the size of the daily points and the last states. */
 static void predict(struct volume *volume, const struct backup *backup,
                     const struct backup_folder *folder, struct retention_clock clock,
-                    uint64_t reserve, uint64_t lasting)
+                    uint64_t reserve, uint64_t long_term_bytes)
 {
     const struct thinning *thinning = &volume->thinning;
     struct backup_space *space = &volume->space;
-    bool makes_way = space->max_size != 0 || backup->options.deletes_sent;
-    struct forecast forecast =
-        forecast_make(&backup->options.retention, folder, clock, makes_way ? 0 : thinning->target);
+    bool deletes_for_space = space->max_size != 0 || backup->options.deletes_sent;
+    struct forecast forecast = forecast_make(&backup->options.retention, folder, clock,
+                                             deletes_for_space ? 0 : thinning->target);
     volume->is_measured = forecast.minimum > 0; /* There is a snapshot. */
     space->size = backup_folder_bytes(folder);
     if (backup->options.deletes_sent) {
         forecast.needed = space->size;
     }
-    if (makes_way) {
+    if (deletes_for_space) {
         /* Only the files that cannot be deleted now matter. The margin gives time to react. */
-        uint64_t kept = thinning->may_lose_points ? lasting : space->size;
+        uint64_t kept = thinning->may_lose_points ? long_term_bytes : space->size;
         bool is_short = thinning->ledger.count > 0 || space->size > thinning->target ||
                         kept + space->capacity / TAIL_FRACTION > thinning->target;
         forecast.full_in_ms = is_short ? 0 : INT64_MAX;
@@ -175,11 +175,11 @@ FALLIBLE volume_make_room(struct volume *volume, const struct backup *backup,
     thinning->may_lose_points = has_budget && ledger->grace_ms == 0;
     thinning->awaits_uploads = size + demand.reserve <= volume->room;
     enum err err = thinning_run(thinning, folder, why);
-    uint64_t lasting =
+    uint64_t long_term_bytes =
         thinning_announce(ledger, folder, has_budget ? minus(capacity, demand.coming) : UNLIMITED);
-    predict(volume, backup, folder, clock, demand.reserve, lasting);
+    predict(volume, backup, folder, clock, demand.reserve, long_term_bytes);
     /* While no snapshot fits, changes must not take the last of the volume. They could never be deleted, so there would
-     * be no room for a snapshot even after a flooded database has shrunk again. */
+     * be no space for a snapshot even after a flooded database has shrunk again. */
     volume->is_full = has_budget && minus(volume->room, volume->space.size) <
                                         MIN(volume->database_bytes, scale / TAIL_FRACTION);
     /* The next job tries again, and a restart before that only prolongs the notices. */

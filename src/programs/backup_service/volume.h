@@ -1,5 +1,5 @@
-/* Keeps room for the next snapshot, on the volume and within the size budget, and reports how long that will last.
- * It is a step of the upkeep's job. */
+/* Keeps enough space free for the next snapshot, on the volume and within the size budget, and forecasts when space
+ * will run out. This is one step of the job in upkeep.c. */
 #ifndef BACKUP_SERVICE_VOLUME_H
 #define BACKUP_SERVICE_VOLUME_H
 
@@ -9,14 +9,16 @@
 /* Zero is its initial state. The job owns it between volume_prepare() and volume_report(). */
 struct volume {
     struct thinning thinning;
-    uint64_t merge_bytes; /* A merged change file may have this size. */
+    uint64_t merge_bytes; /* the maximum size of a merged change file */
     bool has_thinned;     /* since the service started */
     /* Private. */
     struct backup_space space;
     uint64_t database_bytes;
-    uint64_t room;       /* for the backup's files on the volume, including the existing ones */
-    mono_ns room_is_due; /* It does not shrink before this time. */
-    mono_ns prepared;    /* when the last job began */
+    /* The bytes that the volume allows the backup, including its existing files. */
+    uint64_t room;
+    /* `room` may not shrink before this time, because freed space can be reported late. */
+    mono_ns room_is_due;
+    mono_ns prepared; /* when the last job began */
     bool has_ledger;
     bool is_ledger_new; /* The directory had none, and no job has measured it yet. */
     bool is_full;
@@ -25,8 +27,9 @@ struct volume {
     bool wants_snapshot;
     int64_t snapshot_ms; /* of the newest snapshot when the job began */
     int64_t hurried_ms;  /* its value at the last EVENT_SNAPSHOT_DUE */
-    mono_ns short_until; /* It has deleted revisions that --keep asks for. */
-    mono_ns logged[2];   /* when it last said that the space suffices, and that it does not */
+    /* Space is reported as short until this time, because revisions within --keep were deleted. */
+    mono_ns short_until;
+    mono_ns logged[2]; /* when the forecast was last logged: [0] as sufficient, [1] as short */
 };
 
 void volume_fini(struct volume *volume);

@@ -97,7 +97,7 @@ static int64_t count_points(struct rig *rig, bool restores)
     int64_t count = 0;
     assert_int_equal(backup_folder_open(rig_disk(rig), RIG_PATH, &folder, NULL), ERR_OK);
     assert_int_equal(folder.count, folder.all_count);
-    while (backup_span_behind(&folder, span.last, &span)) {
+    while (backup_span_after(&folder, span.last, &span)) {
         count += span.last - span.first->last + 1;
         for (int64_t revision = span.first->last; restores && revision <= span.last; revision++) {
             rig_check_restore(rig, rig_disk(rig), revision);

@@ -98,19 +98,19 @@ static FALLIBLE extract_history(struct ctl *ctl, struct backup_folder *folder, c
     struct backup_span next;
     struct backup_chain chain;
     bool has_begun = false;
-    bool has_more = backup_span_behind(folder, -1, &next);
+    bool has_more = backup_span_after(folder, -1, &next);
     while (has_more) {
         struct gap gap;
         span = next;
-        has_more = backup_span_behind(folder, span.last, &next);
+        has_more = backup_span_after(folder, span.last, &next);
         has_begun = has_begun || span.changes > 0 || !has_more;
         if (!has_begun) {
             continue;
         }
-        backup_chain_on(folder, span.first->last, INT64_MAX, &chain);
+        backup_chain_from(folder, span.first->last, INT64_MAX, &chain);
         chain.snapshot = span.first;
         TRY(extract_chain(ctl, folder, &chain, chain.last, database, why));
-        if (backup_gap_behind(folder, &span, &gap.first, &gap.last)) {
+        if (backup_gap_after(folder, &span, &gap.first, &gap.last)) {
             buf_append(&reading_of(ctl)->gaps, &gap, sizeof(gap));
             if (reading_of(ctl)->wanted.origin != NULL) {
                 struct backup_origin *origin = reading_of(ctl)->wanted.origin;

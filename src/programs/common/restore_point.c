@@ -50,11 +50,11 @@ static void list_choices(struct backup_folder *folder, struct buf *out)
     for (bool has = backup_folder_select_first(folder); has;
          has = backup_folder_select_next(folder)) {
         struct backup_span first;
-        if (!backup_span_behind(folder, -1, &first)) {
+        if (!backup_span_after(folder, -1, &first)) {
             continue;
         }
         struct backup_span last = first;
-        while (backup_span_behind(folder, last.last, &last)) {
+        while (backup_span_after(folder, last.last, &last)) {
         }
         buf_printf(out, "  --timeline=%s  revisions %" PRId64 " to %" PRId64 ", from ",
                    backup_timeline_text(folder->timeline, id), first.first->last, last.last);
@@ -121,7 +121,7 @@ static FALLIBLE open_timeline(struct ctl *ctl, const struct restore_point_reques
 static bool begins_by(struct backup_folder *folder, int64_t revision)
 {
     struct backup_span first;
-    return backup_span_behind(folder, -1, &first) && first.first->last <= revision;
+    return backup_span_after(folder, -1, &first) && first.first->last <= revision;
 }
 
 /* Selects the timeline whose range includes the revision, or else the last one that ends before it. */
@@ -231,10 +231,10 @@ static enum err offer_nearest(struct ctl *ctl, struct restore_point *point, int6
     struct backup_span next;
     /* The offer names the timeline, so it would also accept an unrelated one. */
     TRY(check_lineage(ctl, point, why));
-    if (!backup_span_behind(&point->folder, -1, &span)) {
+    if (!backup_span_after(&point->folder, -1, &span)) {
         return err;
     }
-    while (backup_span_behind(&point->folder, span.last, &next) && next.first->last <= wanted) {
+    while (backup_span_after(&point->folder, span.last, &next) && next.first->last <= wanted) {
         span = next;
     }
     int64_t nearest = wanted < span.first->last ? span.first->last : MIN(wanted, span.last);

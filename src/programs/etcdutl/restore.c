@@ -205,7 +205,7 @@ static void use_snapshot_of(const struct restore_id *id, struct restore_point *p
         struct backup_chain chain;
         if (file->is_snapshot && file->last == id->snapshot_revision &&
             file->ms / 1000 == id->snapshot_s) {
-            backup_chain_on(folder, file->last, point->revision, &chain);
+            backup_chain_from(folder, file->last, point->revision, &chain);
             chain.snapshot = file;
             point->chain = chain.last >= point->revision ? chain : point->chain;
         }

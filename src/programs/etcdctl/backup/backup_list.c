@@ -73,7 +73,7 @@ static void backup_dir_fini(struct backup_dir *backup_dir)
 static bool find_gap(struct backup_dir *backup_dir, const struct backup_span *span,
                      int64_t *first_out, int64_t *last_out)
 {
-    if (backup_gap_behind(&backup_dir->folder, span, first_out, last_out)) {
+    if (backup_gap_after(&backup_dir->folder, span, first_out, last_out)) {
         return true;
     }
     if (span->last != backup_folder_last(&backup_dir->folder)) {
@@ -160,7 +160,7 @@ static void list_timeline(struct ctl *ctl, struct backup_dir *backup_dir, const 
 {
     struct backup_span span = {.last = -1};
     char id[BACKUP_TIMELINE_LEN + 1];
-    while (backup_span_behind(&backup_dir->folder, span.last, &span)) {
+    while (backup_span_after(&backup_dir->folder, span.last, &span)) {
         add_quiet_time(backup_dir, &span);
         if (ctl->printer.format == PRINT_JSON) {
             buf_append_str(&ctl->out, *separator);
@@ -293,7 +293,7 @@ static void show_gaps(struct backup_dir *backup_dir, bool is_json, struct buf *o
         int64_t last = 0;
         bool is_older = folder->timeline != backup_dir->status.timeline;
         backup_timeline_text(folder->timeline, id);
-        while (backup_span_behind(folder, span.last, &span)) {
+        while (backup_span_after(folder, span.last, &span)) {
             if (!find_gap(backup_dir, &span, &first, &last)) {
                 continue;
             }
@@ -332,7 +332,7 @@ static struct changefile_point find_covered(struct backup_dir *backup_dir)
     struct backup_span span = {.last = -1};
     uint64_t selected = backup_dir->folder.timeline;
     backup_folder_select(&backup_dir->folder, status->timeline);
-    while (backup_span_behind(&backup_dir->folder, span.last, &span)) {
+    while (backup_span_after(&backup_dir->folder, span.last, &span)) {
     }
     backup_folder_select(&backup_dir->folder, selected);
     return status->deletes_sent || span.last >= status->covered.revision

@@ -19,7 +19,7 @@ static FALLIBLE check_listed(struct backup_folder *folder, struct period *period
     struct changefile_record end;
     uint64_t replayed = 0;
     uint64_t taken = 0;
-    backup_chain_on(folder, period->snapshot->last, period->last, &chain);
+    backup_chain_from(folder, period->snapshot->last, period->last, &chain);
     if (chain.last < period->last) {
         return errf(why, ERR_NOT_FOUND,
                     "%s: the change files that follow the snapshot %s are no longer in the backup",

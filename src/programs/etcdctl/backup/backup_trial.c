@@ -77,7 +77,7 @@ static int64_t next_revision(struct backup_folder *folder, int64_t after)
         }
         if (snapshot != NULL && file->last > snapshot->last) {
             struct backup_chain chain;
-            backup_chain_on(folder, snapshot->last, file->last - 1, &chain);
+            backup_chain_from(folder, snapshot->last, file->last - 1, &chain);
             return chain.last < file->last ? chain.last : file->last - 1;
         }
         snapshot = file;

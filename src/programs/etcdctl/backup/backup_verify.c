@@ -266,7 +266,7 @@ static FALLIBLE restore_span(struct verification *v, const struct backup_span *s
                                          .record = is_checking ? check_replayed : NULL,
                                          .ctx = v};
     TRY(snapshot_file_copy(&copy, why));
-    backup_chain_on(&v->folder, span->first->last, span->last, &chain);
+    backup_chain_from(&v->folder, span->first->last, span->last, &chain);
     v->extent = NO_EXTENT;
     enum err err =
         span->first->last == span->last ? ERR_OK : backup_replay_run(&replay, &findings, why);
@@ -320,7 +320,7 @@ static void check_files(struct verification *v)
     struct backup_span span = {.last = -1};
     struct backup_span next;
     unsigned before = v->findings;
-    while (span.changes == 0 && backup_span_behind(&v->folder, span.last, &next)) {
+    while (span.changes == 0 && backup_span_after(&v->folder, span.last, &next)) {
         span = next;
     }
     v->passed_before = v->passed.len / sizeof(const char *);
@@ -483,7 +483,7 @@ static bool is_gap_pending(struct verification *v, const struct backup_span *spa
     struct backup_span next;
     if (v->status.cluster_id == 0 || v->status.timeline != v->folder.timeline ||
         v->status.covered.revision > span->last ||
-        !backup_span_behind(&v->folder, span->last, &next) || next.changes > 0 ||
+        !backup_span_after(&v->folder, span->last, &next) || next.changes > 0 ||
         next.snapshots > 1 || next.last < backup_folder_last(&v->folder)) {
         return false;
     }
@@ -496,8 +496,8 @@ static void check_gaps(struct verification *v)
     struct backup_span span = {.last = -1};
     int64_t first = 0;
     int64_t last = 0;
-    while (backup_span_behind(&v->folder, span.last, &span)) {
-        if (!backup_gap_behind(&v->folder, &span, &first, &last)) {
+    while (backup_span_after(&v->folder, span.last, &span)) {
+        if (!backup_gap_after(&v->folder, &span, &first, &last)) {
             continue;
         }
         if (is_gap_pending(v, &span)) {
@@ -517,9 +517,9 @@ static void check_spans(struct verification *v)
     struct backup_span span = {0};
     struct backup_span next = {0};
     struct errbuf why = {{0}};
-    bool has_more = backup_span_behind(&v->folder, -1, &span);
+    bool has_more = backup_span_after(&v->folder, -1, &span);
     for (; has_more; span = next) {
-        has_more = backup_span_behind(&v->folder, span.last, &next);
+        has_more = backup_span_after(&v->folder, span.last, &next);
         /* An older snapshot without changes after it has no history to compare. */
         enum err err = span.changes > 0 || !has_more ? check_span(v, &span, &why) : ERR_OK;
         if (err != ERR_OK) {
