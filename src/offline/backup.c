@@ -30,9 +30,9 @@ struct backup {
     struct wal_contents log;
 };
 
-/* ---- the log --------------------------------------------------------------------------------- */
+/* ---- the WAL --------------------------------------------------------------------------------- */
 
-/* The newest .snap file that the log knows, or none. */
+/* Loads the newest .snap file that the WAL has a record of, if there is one. */
 static FALLIBLE load_snapshot(struct backup *b)
 {
     struct wal_position *list = NULL;
@@ -43,8 +43,8 @@ static FALLIBLE load_snapshot(struct backup *b)
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-/* "/0/members/8e9e05c52164694d/attributes": a member's name and URLs. */
-static bool names_member(struct slice path)
+/* Returns true for the v2 key of a member's name and URLs, such as "/0/members/8e9e05c52164694d/attributes". */
+static bool is_member_attributes(struct slice path)
 {
     struct slice prefix = SLICE("/0/members/");
     struct slice end = SLICE("/attributes");
@@ -52,7 +52,8 @@ static bool names_member(struct slice path)
            slice_eq(slice_skip(path, path.len - end.len), end);
 }
 
-/* What an entry is to the new cluster. */
+/* Returns false for entries that the new cluster must not apply: configuration changes, member attributes, and v3
+ * requests unless with_v3 is set. */
 static bool is_kept(const struct backup *b, const struct raft_entry *entry)
 {
     struct slice method = SLICE_EMPTY;
@@ -72,12 +73,12 @@ static bool is_kept(const struct backup *b, const struct raft_entry *entry)
         path = field.number == FIELD_V2_PATH ? field.bytes : path;
     }
     if (method.len > 0) {
-        return !(slice_eq_str(method, "PUT") && names_member(path));
+        return !(slice_eq_str(method, "PUT") && is_member_attributes(path));
     }
     return b->options->with_v3 || !has_header;
 }
 
-/* Others move what is behind an entry that they drop; then indices in the database are wrong. */
+/* Empties the unwanted entries. Dropping them would renumber the later ones, and invalidate the database's indexes. */
 static void empty_entries(struct backup *b)
 {
     size_t count = 0;
@@ -169,15 +170,16 @@ static FALLIBLE copy_database(struct backup *b, const char *target)
     return err;
 }
 
-/* Nobody is a member, and without the v3 keys the database begins behind the log's last entry. */
-static FALLIBLE change_rows(struct backup *b, struct bolt_tx *tx)
+/* Removes the membership from the database. Without v3 data, also sets the consistent index to the WAL's commit
+ * index. */
+static FALLIBLE reset_membership(struct backup *b, struct bolt_tx *tx)
 {
-    static const enum backend_bucket gone[] = {BUCKET_MEMBERS, BUCKET_MEMBERS_REMOVED,
-                                               BUCKET_CLUSTER};
+    static const enum backend_bucket dropped[] = {BUCKET_MEMBERS, BUCKET_MEMBERS_REMOVED,
+                                                  BUCKET_CLUSTER};
     struct bolt_bucket *meta = NULL;
     uint8_t number[8];
-    for (size_t i = 0; i < ARRAY_LEN(gone); i++) {
-        enum err err = bolt_bucket_drop(bolt_root(tx), slice_str(backend_bucket_name(gone[i])));
+    for (size_t i = 0; i < ARRAY_LEN(dropped); i++) {
+        enum err err = bolt_bucket_drop(bolt_root(tx), slice_str(backend_bucket_name(dropped[i])));
         if (err != ERR_NOT_FOUND) {
             TRY(err);
         }
@@ -204,7 +206,7 @@ static FALLIBLE write_database(struct backup *b)
     TRY(bolt_open(b->disk, path, &options, &db, b->why));
     enum err err = bolt_write_begin(db, &tx, b->why);
     if (err == ERR_OK) {
-        err = change_rows(b, tx);
+        err = reset_membership(b, tx);
         if (err != ERR_OK) {
             errf(b->why, err, "%s: %s", path, bolt_tx_why(tx));
         }
@@ -217,7 +219,7 @@ static FALLIBLE write_database(struct backup *b)
     return err;
 }
 
-/* ---- all of it ------------------------------------------------------------------------------- */
+/* ---- the backup ------------------------------------------------------------------------------ */
 
 static void note_name(const char *, void *ctx)
 {
@@ -225,7 +227,7 @@ static void note_name(const char *, void *ctx)
     *has_any = true;
 }
 
-/* The target may be a member's directory by mistake, which must not get the mark. */
+/* Requires an empty target. It may be a member's directory by mistake, which must not be marked as incomplete. */
 static FALLIBLE check_target(struct backup *b)
 {
     bool has_any = false;

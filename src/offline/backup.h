@@ -1,14 +1,13 @@
-/* Backup of the v2 API's time: a copy of a member's directory, log and all, that a new cluster can be
- * founded from with --force-new-cluster. Unlike a snapshot it holds the keys of the v2 API.
+/* The v2-style backup: a copy of a member's data directory, including the WAL, from which a new cluster can be
+ * bootstrapped with --force-new-cluster. Unlike a snapshot, it contains the keys of the v2 API.
  *
- * The copy belongs to nobody: its log has ids of its own, and of the source's membership only what
- * stands in the .snap file. Entries that changed members, or named them, are empty ones in the copy, so
- * that indices stay what they were. The source is only read, and a server may run on it, unless its
- * database is wanted too.
+ * The copy has new member and cluster IDs, and keeps only the membership in the .snap file. Entries that change or
+ * publish members are replaced with empty ones, so that indexes stay the same. The source is only read, and a server
+ * may be running on it unless the v3 database is copied too.
  *
  * Source:  etcdctl 3.4's and etcdutl 3.5's `backup`.
  * Threads: the env's loop thread; blocks until done.
- * Failure: a sentence; the target may be left half made, and no server starts from it then. */
+ * Failure: the target may be left incomplete; no server starts from it then. */
 #ifndef OFFLINE_BACKUP_H
 #define OFFLINE_BACKUP_H
 
@@ -20,12 +19,12 @@ struct backup_options {
     const struct log *log;
     const char *data_dir;
     const char *wal_dir;        /* NULL: in data_dir */
-    const char *backup_dir;     /* may have no member/snap with anything in it, and no log */
+    const char *backup_dir;     /* must have no WAL, and nothing in member/snap */
     const char *backup_wal_dir; /* NULL: in backup_dir */
-    bool with_v3;               /* the database, and the entries that wrote it */
+    bool with_v3;               /* also copy the database and the v3 entries */
 };
 
-/* ERR_LOCKED: a server has the database open. Others: of the disk, ERR_CORRUPT. */
+/* Returns ERR_LOCKED if a server has the database open, ERR_CORRUPT, or an error of the disk. */
 FALLIBLE backup_run(const struct backup_options *options, struct errbuf *why);
 
 #endif

@@ -7,7 +7,7 @@
  *   5. move the new member into place
  *   6. remove the mark
  *
- * NAME/member tells whether the files in the WAL directory are old or new, so the steps can be undone from any point.
+ * NAME/member shows whether the files in the WAL directory are old or new, so the steps can be undone from any point.
  * They are never completed instead, because the reasons for the swap may no longer hold. The temporary directories never
  * contain old data. */
 #include "offline/data_swap.h"
@@ -103,7 +103,7 @@ static void collect_wal_file(const char *name, void *ctx)
     }
 }
 
-static void collect_lasting_file(const char *name, void *ctx)
+static void collect_permanent_file(const char *name, void *ctx)
 {
     if (strstr(name, ".tmp") == NULL) {
         buf_append(ctx, name, strlen(name) + 1);
@@ -145,7 +145,7 @@ static FALLIBLE move_wal(struct data_swap *swap, const char *from, const char *t
 static FALLIBLE copy_files(struct data_swap *swap, const char *from, const char *to,
                            struct errbuf *why)
 {
-    return transfer_files(swap, from, to, collect_lasting_file, copy_file, why);
+    return transfer_files(swap, from, to, collect_permanent_file, copy_file, why);
 }
 
 /* Returns NULL if the directory is missing, or was empty and has been removed. */

@@ -49,7 +49,7 @@ FALLIBLE data_swap_open(struct data_swap *swap, struct disk *disk, const char *d
 /* Deletes the temporary files, and either directory if it is new and empty. Safe on a zeroed structure. */
 void data_swap_close(struct data_swap *swap);
 
-/* Keeps servers from the old database until the swap is closed. Tools may still read it.
+/* Prevents servers from opening the old database until the swap is closed. Tools may still read it.
  *
  * ERR_LOCKED: the member is running */
 FALLIBLE data_swap_lock_member(struct data_swap *swap, struct errbuf *why);

@@ -226,7 +226,7 @@ static FALLIBLE apply_log(struct replayer *r)
     return ERR_OK;
 }
 
-/* ---- what the member knew of itself ---------------------------------------------------------- */
+/* ---- warnings and the last time -------------------------------------------------------------- */
 
 static void add_doubt(struct member_replay *out, const char *text)
 {
@@ -239,7 +239,7 @@ static void find_doubts(struct replayer *r)
     const struct alarms *alarms = r->machine->alarms;
     struct buf status = {0};
     struct errbuf mark;
-    /* The first byte is the verdict on the data, and 0 means sound. */
+    /* The first byte of the member status is 0 if the data is consistent. */
     if (read_state_file(r, SIDE_FILE_MEMBER_STATUS, &status) != ERR_OK ||
         (status.len > 0 && status.data[0] != 0)) {
         add_doubt(r->out, "this member rejects clients, because its data differed from the "

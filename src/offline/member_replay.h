@@ -5,7 +5,7 @@
  * have acknowledged them.
  *
  * Threads: the env's loop thread; blocks until done.
- * Failure: an entry that cannot be applied ends the process, as it would end the server. */
+ * Failure: an entry that cannot be applied aborts the process, as it would abort the server. */
 #ifndef OFFLINE_MEMBER_REPLAY_H
 #define OFFLINE_MEMBER_REPLAY_H
 

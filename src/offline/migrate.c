@@ -1,6 +1,6 @@
-/* The v2 store is rebuilt as a server does it at a start: from the newest .snap file and the entries
- * behind it. A machine does that over a database of its own, which claims to have every entry: then
- * entries change nothing but what lives in memory. */
+/* The v2 store is rebuilt as a server does at startup: from the newest .snap file and the WAL entries after it. The
+ * state machine runs on a scratch database whose consistent index is the last entry, so the entries change only the
+ * in-memory state. */
 #include "offline/migrate.h"
 
 #include "base/mem.h"
@@ -153,7 +153,7 @@ static void add_nodes(struct migration *m, const struct keys2_node *node)
     }
 }
 
-/* The whole tree but hidden keys, as a client would get it. */
+/* Reads the whole v2 tree except hidden keys, as a client would get it. */
 static FALLIBLE read_tree(struct migration *m, const struct keys2_node **out)
 {
     const struct v2_read read = {.path = SLICE(V2_KEYS),
@@ -165,15 +165,15 @@ static FALLIBLE read_tree(struct migration *m, const struct keys2_node **out)
     struct buf text = {0};
     struct keys2_result result = {0};
     v2store_get(m->machine->v2, &read, &outcome, &text);
-    const struct client2_response answer = {.status = 200, .body = buf_slice(&text)};
-    enum err err = keys2_read(&m->arena, &answer, &result, m->why);
+    const struct client2_response response = {.status = 200, .body = buf_slice(&text)};
+    enum err err = keys2_read(&m->arena, &response, &result, m->why);
     *out = result.event.node;
     buf_fini(&text);
     v2_outcome_fini(&outcome);
     return err;
 }
 
-/* ---- a program of the user's ----------------------------------------------------------------- */
+/* ---- the --transformer program --------------------------------------------------------------- */
 
 static void write_nodes(const struct migration *m, const struct keys2_node *node, struct buf *out)
 {
@@ -253,7 +253,8 @@ static int by_revision(const void *a, const void *b)
     return THREE_WAY(first, second);
 }
 
-/* etcd writes over rows of the same revision, and so loses v3 keys. */
+/* Fails if the v3 store has reached the revision of a migrated key. Upstream etcd overwrites such rows, and loses v3
+ * keys. */
 static FALLIBLE check_revisions(struct migration *m, struct bolt_bucket *keys)
 {
     struct bolt_cursor cursor;
@@ -277,8 +278,8 @@ static FALLIBLE check_revisions(struct migration *m, struct bolt_bucket *keys)
                       last.main, m->rows[0].mod_revision);
 }
 
-/* Entries behind the database's index are applied to it when the member starts; revisions that they
- * would take then must not be taken here. */
+/* Fails if the WAL has v3 requests after the consistent index. The member would apply them at startup, at revisions
+ * that could collide with those of the migrated keys. */
 static FALLIBLE check_log(struct migration *m, uint64_t consistent)
 {
     for (size_t i = 0; i < m->log.entry_count; i++) {
@@ -299,8 +300,7 @@ static FALLIBLE check_log(struct migration *m, uint64_t consistent)
     return ERR_OK;
 }
 
-/* Writes the consistent index without the digest that may stand behind it: that is of other
- * rows. */
+/* Writes the consistent index without the digest that may follow it, because the migration invalidates that digest. */
 static FALLIBLE put_index(struct migration *m, struct bolt_bucket *meta)
 {
     struct slice row = SLICE_EMPTY;
@@ -366,7 +366,7 @@ static FALLIBLE write_database(struct migration *m)
     return err;
 }
 
-/* ---- all of it ------------------------------------------------------------------------------- */
+/* ---- the migration --------------------------------------------------------------------------- */
 
 static FALLIBLE run(struct migration *m)
 {

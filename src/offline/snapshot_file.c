@@ -36,7 +36,7 @@ static const struct {
     {0, MAGIC("-----BEGIN AGE"), "is encrypted with age; decrypt it first"},
     {0, MAGIC("-----BEGIN PGP MESSAGE"), "is encrypted with OpenPGP; decrypt it first"},
     {0, MAGIC("Salted__"), "is encrypted with OpenSSL; decrypt it first"},
-    /* The first meta page is valid if it is whole, so this one is not. */
+    /* The bbolt magic number. This entry is reached only if the meta page is not valid. */
     {16, MAGIC("\xed\xda\x0c\xed"), "is truncated or corrupt: it has no valid meta page"},
 };
 
@@ -164,7 +164,7 @@ static FALLIBLE check_digest(struct copying *c, struct errbuf *why)
     return err;
 }
 
-/* For a source without a whole digest. */
+/* Checks that a source without a complete digest ends at a sector boundary. */
 static FALLIBLE check_end(const struct copying *c, struct errbuf *why)
 {
     return c->copied % SECTOR == 0
