@@ -49,7 +49,7 @@ static struct skip *skips_of(const struct evaluation *e, size_t *count_out)
     return (struct skip *)(void *)e->skips.data;
 }
 
-/* A diagnosis is passed on to others, and a URL in it may contain a password. */
+/* Copies text with the passwords in URLs redacted, because a diagnosis is often shared. */
 static const char *copy_redacted(const struct evaluation *e, const char *text)
 {
     struct buf safe = {0};
@@ -290,7 +290,7 @@ static void quote_for_unexplained(const struct evaluation *e, struct finding *fi
             const char *quote = quote_errors(e, sample_find(e->now, one->member_id), one->evidence);
             one->evidence = text_clauses(e, one->evidence, copy_redacted(e, quote));
             if (e->now->count == 1 && !sample_has_all_members(e->now)) {
-                one->command = ASK_ALL_MEMBERS;
+                one->command = DIAGNOSE_ALL_MEMBERS;
             }
         }
     }
@@ -329,7 +329,7 @@ static size_t tier_of(const struct finding *finding, bool yields)
            yields;
 }
 
-/* Many read only the first finding. If that is a symptom, it names the next fault that was measured. */
+/* Many users read only the first finding. If that is a symptom, the next measured fault is added to its evidence. */
 static void name_next_fault(const struct evaluation *e, struct finding *ranked, size_t count)
 {
     for (size_t i = 1; i < count && ranked[0].is_symptom && !is_unrelated_to_cpu(ranked); i++) {

@@ -12,16 +12,16 @@
 
 /* The values are the exit codes of `etcdctl diagnose`. */
 enum severity {
-    SEVERITY_INFO = 0, /* The cluster is healthy nevertheless. */
+    SEVERITY_INFO = 0, /* the cluster is still healthy */
     SEVERITY_WARNING = 1,
     SEVERITY_CRITICAL = 2,
 };
 
 struct finding {
-    const char *rule; /* This name is stable, such as "slow-disk". */
+    const char *rule; /* a stable name, such as "slow-disk" */
     enum severity severity;
-    const char *member;   /* It is "" if the finding concerns the whole cluster. */
-    uint64_t member_id;   /* It is 0 if there is no member, or if its ID is unknown. */
+    const char *member;   /* "" if the finding concerns the whole cluster */
+    uint64_t member_id;   /* 0 if there is no member, or its ID is unknown */
     const char *summary;  /* A few words without the member, such as "slow disk". */
     const char *evidence; /* What was measured. */
     const char *command;  /* What to run next. */
@@ -56,13 +56,13 @@ struct member_reading {
 };
 
 struct diagnosis {
-    enum severity severity; /* It is the highest of the findings. */
+    enum severity severity; /* the highest of all findings */
     /* Present faults precede risks, the worst of each is first, and a cause precedes its symptoms. */
     const struct finding *findings;
     size_t finding_count;
     const struct unchecked *unchecked;
     size_t unchecked_count;
-    double seconds; /* Rates were measured over this time; it is 0 after the first sample. */
+    double seconds; /* the window of the rates; 0 after the first sample */
     /* A finding will become critical if it lasts for a few more seconds, such as a missing leader. */
     bool is_provisional;
     bool lacks_metrics; /* Members respond, but most rules could run on none of them. */

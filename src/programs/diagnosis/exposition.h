@@ -17,12 +17,12 @@
 
 struct series {
     const char *name;
-    const char *labels; /* This is the text between the braces, or "". */
-    double value;       /* It is finite. */
+    const char *labels; /* the text between the braces, or "" */
+    double value;       /* always finite */
 };
 
 struct exposition {
-    const struct series *series; /* They are in the order of the text. */
+    const struct series *series; /* in the order of the text */
     size_t count;
 };
 

@@ -17,36 +17,37 @@ double fetch_parse_date(struct slice text)
     return strptime(date, "%a, %d %b %Y %T GMT", &tm) == NULL ? NAN : (double)timegm(&tm);
 }
 
-static void take_answer(struct fetch *fetch, const struct http_fetch *call,
-                        const struct http_fetch_response *answer)
+static void read_response(struct fetch *fetch, const struct http_fetch *call,
+                          const struct http_fetch_response *response)
 {
     struct slice field;
     /* The server read its clock between the request and the head of its response, and truncated it to seconds. */
     double date = http_fetch_field(call, "Date", &field) ? fetch_parse_date(field) : NAN;
     wall_ns head_at =
-        env_now_wall(fetch->env) - (wall_ns)(env_now_mono(fetch->env) - answer->head_at);
+        env_now_wall(fetch->env) - (wall_ns)(env_now_mono(fetch->env) - response->head_at);
     fetch->clock_min = date - (double)head_at / (double)NS_PER_SEC;
     fetch->clock_max = date + 1 - (double)fetch->sent_at / (double)NS_PER_SEC;
-    fetch->received_at = answer->head_at;
-    fetch->certificate_expiry = answer->certificate_expiry;
+    fetch->received_at = response->head_at;
+    fetch->certificate_expiry = response->certificate_expiry;
     if (!http_fetch_field(call, "Content-Encoding", &field) || !slice_eq_str(field, "gzip")) {
-        buf_append_slice(&fetch->body, answer->body);
-    } else if (gzip_decode(answer->body, FETCH_LEN_MAX, &fetch->body) != ERR_OK) {
+        buf_append_slice(&fetch->body, response->body);
+    } else if (gzip_decode(response->body, FETCH_LEN_MAX, &fetch->body) != ERR_OK) {
         errf(&fetch->why, ERR_CORRUPT, "the response is too large, or invalid gzip");
     }
 }
 
-static void fetch_on_end(struct http_fetch *call, const struct http_fetch_response *answer,
+static void fetch_on_end(struct http_fetch *call, const struct http_fetch_response *response,
                          void *ctx)
 {
     struct fetch *fetch = ctx;
-    if (answer->err != ERR_OK) {
-        errf(&fetch->why, answer->err, "%s",
-             answer->why[0] == 0 ? "the connection failed" : answer->why);
-    } else if (answer->status != 200 && !(answer->status == 503 && fetch->accepts_unavailable)) {
-        errf(&fetch->why, ERR_IO, "HTTP status %u", answer->status);
+    if (response->err != ERR_OK) {
+        errf(&fetch->why, response->err, "%s",
+             response->why[0] == 0 ? "the connection failed" : response->why);
+    } else if (response->status != 200 &&
+               !(response->status == 503 && fetch->accepts_unavailable)) {
+        errf(&fetch->why, ERR_IO, "HTTP status %u", response->status);
     } else {
-        take_answer(fetch, call, answer);
+        read_response(fetch, call, response);
     }
     fetch->call = NULL;
     fetch->is_done = true;

@@ -11,16 +11,16 @@
 #define FETCH_LEN_MAX ((size_t)16 * 1024 * 1024)
 
 struct fetch {
-    /* The caller sets these. done() may be NULL, and may free the fetch. */
+    /* Set by the caller. done() may be NULL, and may free the fetch. */
     void (*done)(struct fetch *fetch);
     void *ctx;
     bool accepts_unavailable; /* Status 503 counts like 200. */
-    /* These are the result. */
+    /* The result. */
     bool is_done;
-    struct errbuf why; /* It is empty if the whole response has arrived, with status 200. */
+    struct errbuf why; /* empty if the whole response has arrived, with status 200 */
     struct buf body;
     mono_ns received_at;
-    double clock_min; /* These three are as in struct member_sample. */
+    double clock_min; /* this and the next two: see struct member_sample */
     double clock_max;
     int64_t certificate_expiry;
     /* The remaining fields are private. */

@@ -32,8 +32,7 @@ struct monitor {
     struct monitor_options options;
     struct surveyor *surveyor;
     struct arena arena;
-    const char *
-        *given; /* These are the endpoints that the user named, if the monitor is thorough. */
+    const char **given; /* the endpoints that the user named; only with is_thorough */
     size_t given_count;
     bool skips_verification;
     bool has_password;
@@ -140,7 +139,8 @@ static size_t count_sharing(const struct health *health, const struct health_mem
     return count;
 }
 
-/* The row of a member that does not respond has its advertised URL, whose scheme an endpoint may omit. */
+/* Returns true if the row is at this endpoint. The row of a member that does not respond has its advertised URL,
+ * whose scheme the endpoint may omit. */
 static bool is_at(const struct health_member *row, const char *endpoint)
 {
     const char *url = row->probe->endpoint;
@@ -149,7 +149,7 @@ static bool is_at(const struct health_member *row, const char *endpoint)
            (row->status == NULL && separator != NULL && strcmp(separator + 3, endpoint) == 0);
 }
 
-/* Without a member list, every endpoint has a row. */
+/* Returns true if the endpoint belongs to no member. Without a member list, every endpoint has a row. */
 static bool is_stray(const struct health *health, const char *endpoint)
 {
     for (size_t i = 0; i < health->count; i++) {
@@ -160,15 +160,17 @@ static bool is_stray(const struct health *health, const char *endpoint)
     return health->is_complete;
 }
 
-/* A member that has not applied the login cannot accept its token, and so may only seem to be down. */
+/* Returns true if the member is worth scraping. A member that has not applied the login cannot accept its token, and
+ * so may only seem to be down. */
 static bool may_have_metrics(const struct monitor *monitor, const struct health_member *row)
 {
     return row->state != HEALTH_MEMBER_DOWN ||
            (monitor->has_password && monitor->options.is_thorough && !row->probe->is_refused);
 }
 
-/* The member logs the connection as rejected, so it is a last resort. The last metrics decide, because a member that
- * has not rejoined since its start may not tell the survey that it has no leader. */
+/* Returns true if the member's peer URL should be tested. The member logs that connection as rejected, so the test
+ * is a last resort. The previous metrics decide, because a member that has not rejoined since its start may not
+ * report to the survey that it has no leader. */
 static bool should_test_peer_url(const struct monitor *monitor, const Etcdserverpb__Member *listed)
 {
     if (!monitor->is_on_member_host || monitor->count == 0 || listed->n_peerurls == 0) {
@@ -179,7 +181,8 @@ static bool should_test_peer_url(const struct monitor *monitor, const Etcdserver
     return last != NULL && exposition_sum(last->metrics, "etcd_server_has_leader") == 0;
 }
 
-/* /health names an alarm without a login. A status is preferred, because it names all of them. */
+/* Starts all scrapes. If no member has returned a status, /health is fetched too: it needs no login, but names only
+ * one alarm. */
 static void scrape_members(struct checkup *checkup, const struct health *health,
                            uint64_t timeout_ns)
 {
@@ -252,7 +255,8 @@ static const char *explain_no_metrics(struct checkup *checkup, const struct memb
                            : "none of --metrics-urls belongs to the member";
 }
 
-/* Behind a proxy or a load balancer, the response may come from anyone. */
+/* Assigns scraped metrics to the member. Behind a proxy or a load balancer they may be another server's, so the ID
+ * in them is checked. */
 static void take_metrics(struct checkup *checkup, struct member_sample *member)
 {
     const struct scrape *scrape = scrape_of(checkup, member);
@@ -286,7 +290,8 @@ static void take_metrics(struct checkup *checkup, struct member_sample *member)
     }
 }
 
-/* A Report has the metrics only on request, because it is not compressed. */
+/* Falls back to the metrics in the member's Report. A Report includes them only on request, because it is not
+ * compressed. */
 static void take_reported_metrics(struct checkup *checkup, struct member_sample *member)
 {
     const Etcdcpb__Evidence *evidence = member_evidence(member);
@@ -305,7 +310,8 @@ static void take_reported_metrics(struct checkup *checkup, struct member_sample 
     }
 }
 
-/* Other errors may come from a second name of a member whose gRPC port serves no HTTP. */
+/* Lists the given endpoints that belong to no member and have a known connection error. Other errors may come from a
+ * second name of a member whose gRPC port serves no HTTP. */
 static const char *list_dead_endpoints(struct checkup *checkup)
 {
     const char *list = NULL;
@@ -359,7 +365,8 @@ static bool have_no_common_member(const struct exposition *a, const struct expos
     return exposition_sum(a, KNOWN_PEERS) > 0;
 }
 
-/* A token is valid in one cluster only, so another may return no status with its ID. The smaller one is foreign. */
+/* Returns a given endpoint of another cluster, judged by the member lists in the metrics, or NULL. A token is valid
+ * in one cluster only, so the other may return no status with its ID. The smaller cluster counts as foreign. */
 static const char *find_foreign_by_metrics(const struct checkup *checkup)
 {
     for (size_t i = checkup->scrape_count; i-- > 0;) {

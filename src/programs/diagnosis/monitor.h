@@ -29,13 +29,13 @@ struct monitor_options {
     /* Further URLs that serve the /metrics of members, in any order. They are borrowed. */
     const char *const *metrics_urls;
     size_t metrics_url_count;
-    /* This is for one examination instead of a live display. Surveys are thorough (programs/survey/survey.h), a lack of
-     * evidence is a warning, and symptoms that a display would flicker with are findings too. */
+    /* Selects a one-time examination instead of a live display. Surveys are thorough (programs/survey/survey.h), a
+     * lack of evidence is a warning, and symptoms that would flicker in a display are findings too. */
     bool is_thorough;
-    bool wants_settings; /* It is passed to the survey. */
+    bool wants_settings; /* passed to the survey */
 };
 
-/* Creates a surveyor, and has its errors. */
+/* Creates a monitor and its surveyor. The errors are those of surveyor_new(). */
 FALLIBLE monitor_new(struct env *env, struct loop *loop, const struct client_options *cluster,
                      const struct monitor_options *options, struct monitor **out,
                      struct errbuf *why);
@@ -52,7 +52,7 @@ struct checkup_result {
     const struct survey_result *survey;
     struct diagnosis diagnosis;
     const struct sample *sample;
-    bool may_see_more; /* The next checkup uses a further way to members or their metrics. */
+    bool may_see_more; /* the next checkup has another way to reach members or their metrics */
 };
 
 struct checkup_options {
@@ -60,7 +60,7 @@ struct checkup_options {
     /* These two are passed to the survey. Without the usage, no finding names a client. */
     bool wants_usage;
     bool wants_alarms;
-    /* It is called once, and may free the checkup. The result lives until then. The call comes within
+    /* Called once, and may free the checkup. The result lives until then. The call comes within
      * twice the timeout, and usually within the timeout even if a member hangs. */
     void (*done)(void *ctx, const struct checkup_result *result);
     void *ctx;

@@ -1,4 +1,4 @@
-/* What the rules see of the last 15 minutes: the gauges of server/recent.h, which need no login. */
+/* Reports events of the last 15 minutes, from the gauges of server/recent.h, which need no login. */
 #include "programs/diagnosis/rules.h"
 
 /* Requests time out after about this long. One shorter event is only information. */

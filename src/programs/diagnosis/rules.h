@@ -1,7 +1,7 @@
-/* What the rules of rules.def share. It is private to this directory.
+/* Helpers for the rules of rules.def, private to this directory.
  *
  * A rule calls rule_report() for what it finds, and rule_skip() for what it cannot judge. If it calls
- * neither, it vouches for the cluster. A finding is critical only if requests fail or are about to, or
+ * neither, the check has passed. A finding is critical only if requests fail or are about to, or
  * data is at risk; a rolling restart must not cause one. */
 #ifndef DIAGNOSIS_RULES_H
 #define DIAGNOSIS_RULES_H
@@ -21,16 +21,16 @@
 #define UNREAD_WATCH "Watch: the client reads"
 
 #define READ_LOG "journalctl -u etcd -n 50"
-#define ASK_ALL_MEMBERS "etcdctl diagnose --endpoints=URLS_OF_ALL_MEMBERS"
+#define DIAGNOSE_ALL_MEMBERS "etcdctl diagnose --endpoints=URLS_OF_ALL_MEMBERS"
 #define LIST_MEMBERS "etcdctl member list --status --consistency=s"
 
 struct evaluation {
     struct arena *arena;
-    const struct sample *const *samples; /* The oldest is first. */
+    const struct sample *const *samples; /* oldest first */
     size_t count;
-    const struct sample *now; /* This is the last of them. */
+    const struct sample *now; /* the newest sample */
     const struct backup_check *backup;
-    bool is_provisional;  /* A rule sets it; see struct diagnosis. */
+    bool is_provisional;  /* set by a rule; see struct diagnosis */
     bool has_long_pauses; /* A starved member pauses for so long that any request would be slow. */
     /* The remaining fields are private to diagnosis.c. */
     size_t rule;
@@ -89,8 +89,8 @@ const char *skip_reason_of_silent(const struct member_sample *member);
 const struct sample *sample_earlier(const struct evaluation *e, double seconds);
 /* Returns the sample before the newest, or the newest if it is the only one. */
 const struct sample *sample_previous(const struct evaluation *e);
-/* Returns the seconds since the end of the oldest sample from which on `holds` is true of all samples; 0 if
- * there is only the newest, or none. */
+/* Returns for how many seconds `holds` has been true of every sample; 0 if it is true of the newest only, or not at
+ * all. */
 double sample_lasted(const struct evaluation *e,
                      bool (*holds)(const struct sample *, const struct member_sample *),
                      const struct member_sample *member);
@@ -142,7 +142,7 @@ struct slice member_setting(const struct member_sample *member, const char *name
 struct observations {
     double count; /* It is NAN if the histogram is missing. */
     double mean;  /* It is NAN without observations. */
-    double slow;  /* This many exceeded the bound, which must be one of the histogram's. */
+    double slow;  /* the number above the bound, which must be a bucket bound */
 };
 struct observations member_observations(struct arena *arena, const struct member_sample *member,
                                         const struct member_sample *before, const char *histogram,
@@ -177,7 +177,7 @@ const char *text_list(const struct evaluation *e, const char *list, const char *
 /* Joins two texts with a semicolon; either may be "". */
 const char *text_clauses(const struct evaluation *e, const char *first, const char *second);
 
-/* ---- the members' own words (rules_log.c, rules_network.c) ----------------------------------- */
+/* ---- errors members report (rules_log.c, rules_network.c) ------------------------------------ */
 
 /* Returns the warning about a write that has timed out within the last minute, or NULL. */
 const Etcdcpb__LogWarning *find_write_timeout(const struct member_sample *member);
@@ -207,7 +207,7 @@ const char *describe_setting(const struct evaluation *e, const struct member_sam
 
 /* Returns true if this program calls the method. */
 bool method_is_of_survey(struct slice method);
-/* Returns the increase of a gRPC counter. If `method` is NULL, all count that this program does not call. */
+/* Returns the increase of a gRPC counter for one method. NULL selects all methods that this program does not call. */
 double count_calls(const struct member_sample *member, const struct member_sample *before,
                    const char *counter, const char *method);
 /* Names the work that dominates the window, by bytes or else by requests, or returns "". */

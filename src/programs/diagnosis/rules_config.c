@@ -16,7 +16,7 @@
 
 /* ---- certificates ---------------------------------------------------------------------------- */
 
-/* `excuse` is "", or why connections may work without this certificate. */
+/* Reports a certificate that has expired or expires soon. `excuse` is why connections may work without it, or "". */
 static void check_expiry(struct evaluation *e, const struct member_sample *member, double expiry,
                          const char *excuse, const char *what, const char *path)
 {
@@ -61,8 +61,9 @@ static bool is_fresh(const struct evaluation *e, const struct member_sample *mem
     return lifetime > 0 && expiry->value - e->now->wall > OVERDUE_SHARE * lifetime;
 }
 
-/* Checks the first to expire among the certificates that are spare, or among the others, unless it is fresh. Returns
- * the first expiry of all those. */
+/* Checks the certificate that expires first, unless it is too early to renew it. `is_spare` selects the CAs that
+ * have a later one in their file; otherwise all other certificates count. Returns the earliest expiry of the
+ * selection. */
 static double check_exported(struct evaluation *e, const struct member_sample *member,
                              bool is_spare)
 {
@@ -139,7 +140,8 @@ void rule_certificate(struct evaluation *e)
     }
 }
 
-/* Only peers are known to verify the certificate. If this program does, its connection fails and says so. */
+/* Reports a certificate without a needed key usage. Only peers are known to verify it; if this program does, its own
+ * connection fails with that error. */
 void rule_certificate_usage(struct evaluation *e, const struct member_sample *member)
 {
     bool has_peers = e->now->count > 1 || member_metric(member, "etcd_network_known_peers") > 1;
@@ -242,7 +244,8 @@ static const char *peer_host(const struct evaluation *e, const Etcdserverpb__Mem
     return has_host ? url.hostname : "";
 }
 
-/* Members may share the URL of a load balancer, on purpose. One that is local cannot lead to several. */
+/* Reports client URLs that are shared or local. Members may share a load balancer's URL on purpose, but a local URL
+ * cannot lead to several members. */
 void rule_client_urls(struct evaluation *e)
 {
     FOR_EACH_MEMBER (e->now, member) {
@@ -272,7 +275,7 @@ void rule_client_urls(struct evaluation *e)
 
 /* ---- metrics --------------------------------------------------------------------------------- */
 
-/* Without metrics, the absence of other findings says almost nothing. */
+/* Without metrics, the absence of other findings means almost nothing. */
 void rule_no_metrics(struct evaluation *e)
 {
     const struct member_sample *running = NULL;
@@ -311,7 +314,7 @@ static const char *difference(const struct evaluation *e, const struct member_sa
     const char **values = (const char **)arena_zalloc(e->arena, e->now->count * sizeof(*values));
     const char *own = value_of(e, member, name);
     size_t common = 0;
-    size_t most = 0;
+    size_t votes_max = 0;
     for (size_t i = 0; i < e->now->count; i++) {
         values[i] = value_of(e, &e->now->members[i], name);
     }
@@ -320,10 +323,10 @@ static const char *difference(const struct evaluation *e, const struct member_sa
         for (size_t k = 0; k < e->now->count; k++) {
             votes += is_equal(values[i], values[k]) && member_is_voter(&e->now->members[k]);
         }
-        common = votes > most ? i : common;
-        most = MAX(votes, most);
+        common = votes > votes_max ? i : common;
+        votes_max = MAX(votes, votes_max);
     }
-    return own == NULL || most == 0 || is_equal(own, values[common])
+    return own == NULL || votes_max == 0 || is_equal(own, values[common])
                ? NULL
                : arena_printf(e->arena, "%s, but %s on %s", own, values[common],
                               e->now->members[common].name);
@@ -407,7 +410,8 @@ void rule_untested(struct evaluation *e)
     }
 }
 
-/* A read replica never leads, and may be sized for other work. */
+/* Returns the value of a setting, or NULL. Read replicas are left out, because they never lead and may be sized for
+ * other work. */
 static const char *setting_of(const struct evaluation *e, const struct member_sample *member,
                               const char *name)
 {

@@ -120,7 +120,7 @@ const char *quote_failure_about(const struct evaluation *e, const struct member_
     return "";
 }
 
-/* Returns true if it occurred in intervals that are not adjacent, which the burst of a failover does not. */
+/* Returns true if the failure recurred in non-adjacent intervals, unlike the single burst of a failover. */
 static bool keeps_failing(const struct evaluation *e, const struct member_sample *member,
                           const Etcdcpb__LogWarning *failure)
 {
@@ -139,7 +139,7 @@ static bool keeps_failing(const struct evaluation *e, const struct member_sample
     return last_rise > first_rise + 1 && 2 * last_rise >= e->count;
 }
 
-/* Returns how the messages of the failures that a series of HANDLED counts begin. */
+/* Returns "METHOD (CODE)", the prefix of the failure messages that a series of HANDLED counts. */
 static struct slice operation_of(const struct evaluation *e, const struct series *series)
 {
     return slice_str(arena_printf(e->arena, "%s (%s)",
@@ -155,13 +155,13 @@ static const Etcdcpb__LogWarning *find_failure(const struct evaluation *e,
     const Etcdcpb__Evidence *evidence = member_evidence(member);
     const Etcdcpb__LogWarning *found = NULL;
     struct slice operation = operation_of(e, series);
-    double most = 0;
+    double highest = 0;
     for (size_t i = 0; evidence != NULL && i < evidence->n_failures; i++) {
         const Etcdcpb__LogWarning *failure = evidence->failures[i];
         double count = failures_in_window(e, member, failure);
-        if (count > most && slice_starts(slice_str(failure->message), operation)) {
+        if (count > highest && slice_starts(slice_str(failure->message), operation)) {
             found = failure;
-            most = count;
+            highest = count;
         }
     }
     return found;
@@ -174,7 +174,7 @@ static const struct error_code {
     bool blames_client;
     bool is_routine; /* A correct client of a healthy cluster gets it now and then. */
     const char
-        *meaning; /* It stands in for the text, which only root gets, and only from etcd.c. */
+        *meaning; /* replaces the error message, which only root can read, and only from etcd.c */
 } error_codes[] = {
     {"Unknown", false, false, ""},
     {"Internal", false, false, ""},
@@ -331,7 +331,7 @@ void rule_client_errors(struct evaluation *e, const struct member_sample *member
 {
     const Etcdcpb__Evidence *evidence = e->now->is_thorough ? member_evidence(member) : NULL;
     const Etcdcpb__LogWarning *worst = NULL;
-    double most = 0;
+    double highest = 0;
     for (size_t i = 0; evidence != NULL && i < evidence->n_failures; i++) {
         const Etcdcpb__LogWarning *failure = evidence->failures[i];
         if (failure->count < REPETITIONS || failure->age > RECENT_AGE_NS ||
@@ -345,24 +345,25 @@ void rule_client_errors(struct evaluation *e, const struct member_sample *member
                                                  rule_has_reported(e, "requests-rejected")))) {
             continue;
         }
-        if (count > most && keeps_failing(e, member, failure)) {
+        if (count > highest && keeps_failing(e, member, failure)) {
             worst = failure;
-            most = count;
+            highest = count;
         } else if (worst == NULL && !mentions(failure, "(Unavailable)")) {
             worst = failure;
         }
     }
     if (worst != NULL) {
-        rule_report(e, most > 0 ? SEVERITY_WARNING : SEVERITY_INFO, member,
-                    most > 0 ? "a client keeps getting an error"
-                             : "a client has recently got an error",
+        rule_report(e, highest > 0 ? SEVERITY_WARNING : SEVERITY_INFO, member,
+                    highest > 0 ? "a client keeps getting an error"
+                                : "a client has recently got an error",
                     arena_printf(e->arena, "%llu times %s", (unsigned long long)worst->count,
                                  quote_failure(e, member, worst)),
                     remedy_of(worst)->command);
     }
 }
 
-/* The revisions of all members count, because this one may lag. */
+/* Reports a watcher that waits for a future revision. The highest revision of all members counts, because this one
+ * may lag. */
 void rule_watcher_ahead(struct evaluation *e, const struct member_sample *member,
                         const struct member_sample *before)
 {

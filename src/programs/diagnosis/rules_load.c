@@ -5,15 +5,15 @@
 
 #include <stdlib.h>
 
-/* Queues grow quickly from about this utilization on. */
+/* The utilization above which queues grow quickly. */
 #define SATURATED 0.75
-/* This is the highest bound of etcdc_loop_stall_seconds. */
+/* The highest bucket bound of etcdc_loop_stall_seconds. */
 #define STALL_SECONDS 0.262144
 #define STALLS 3
 /* At this share of --max-memory-bytes, a member begins to reject large requests. */
 #define NEAR_LIMIT 0.8
 #define AT_LIMIT 0.95
-/* Less of the busy time does not make one client the cause. */
+/* The minimum share of the busy time at which one client is named as the cause. */
 #define CLIENT_SHARE 0.25
 /* A client without keys and with fewer requests per second only observes, as this program does. */
 #define OBSERVER_REQUESTS 50
@@ -29,17 +29,17 @@
 #define PEER_DESCRIPTORS 118
 /* This many password checks take about half a second of a CPU. */
 #define QUEUED_LOGINS 8
-/* Fewer requests in the window have no dominant method. */
+/* The minimum number of requests in the window for a dominant method to be named. */
 #define DOMINANT_REQUESTS 10
 /* A leak grows by at least this share during the sample. */
 #define LEAK_GROWTH 0.002
-/* A client's requests are large from this mean size on, if they add up to that many bytes per second. */
+/* A client is reported if its requests have at least this mean size and this total rate. */
 #define LARGE_REQUEST_BYTES 500e3
 #define BULK_BYTES_PER_SEC 5e6
 /* A client does not reuse its connections if it opens this many per second, with few requests on each. */
 #define CHURN_PER_SEC 20
 #define CHURN_REQUESTS 5
-/* From these numbers on, watch events per write and expired leases per second are a notable part of the load. */
+/* Thresholds at which watch events per write, and expired leases per second, are a notable part of the load. */
 #define FAN_OUT 50
 #define EXPIRIES_PER_SEC 100
 
@@ -133,14 +133,14 @@ static const char *describe_bulk(const struct evaluation *e, const struct member
         return text;
     }
     double seconds = (double)usage.interval_ns / (double)NS_PER_SEC;
-    double most = BULK_BYTES_PER_SEC * seconds;
+    double highest = BULK_BYTES_PER_SEC * seconds;
     for (size_t i = 0; i < usage.count; i++) {
         const Etcdcpb__ClientUsage *client = &usage.clients[i];
         bool reads = client->bytes_sent > client->bytes_received;
         double bytes = (double)(reads ? client->bytes_sent : client->bytes_received);
         double count = (double)(reads ? client->reads : client->writes);
-        if (bytes > most && count >= 2 && bytes >= LARGE_REQUEST_BYTES * count) {
-            most = bytes;
+        if (bytes > highest && count >= 2 && bytes >= LARGE_REQUEST_BYTES * count) {
+            highest = bytes;
             text = arena_printf(
                 e->arena, "%s made %.0f %s of %s on average in %s, and used %s of the event loop",
                 name_client(e, client), count, reads ? "range reads" : "writes",
@@ -278,11 +278,11 @@ static const char *describe_hoarder(const struct evaluation *e, const struct mem
     const Etcdcpb__Usage *usage =
         member_report(member) == NULL ? NULL : member_report(member)->usage;
     const char *text = "";
-    uint64_t most = HOARDED;
+    uint64_t highest = HOARDED;
     for (size_t i = 0; usage != NULL && i < usage->n_clients; i++) {
         const Etcdcpb__ClientUsage *client = usage->clients[i];
-        if (client->connections + client->watches > most) {
-            most = client->connections + client->watches;
+        if (client->connections + client->watches > highest) {
+            highest = client->connections + client->watches;
             text = arena_printf(e->arena, "a client at %s holds %llu connections and %llu watches",
                                 text_of(e, slice_of(client->host.data, client->host.len)),
                                 (unsigned long long)client->connections,
@@ -373,8 +373,9 @@ void rule_memory(struct evaluation *e, const struct member_sample *member)
 
 /* ---- CPU ------------------------------------------------------------------------------------- */
 
-/* The kernel counts the wait for a CPU. Late ticks also show what it cannot see, such as a hypervisor's pauses; but
- * one pause is no condition, and a blocking read delays ticks too. */
+/* Reports CPU starvation. The kernel counts the wait for a CPU. Late timer ticks also reveal what it cannot see,
+ * such as a hypervisor's pauses; they are ignored after a single pause, and with blocking reads, which delay ticks
+ * too. */
 void rule_starved(struct evaluation *e, const struct member_sample *member,
                   const struct member_sample *before)
 {
@@ -430,7 +431,8 @@ struct culprit {
     bool writes;
 };
 
-/* The whole run counts, because a slow request may have begun before the window. */
+/* Returns true if the client has ever used keys. The whole run counts, because a slow request may have begun before
+ * the window. */
 static bool has_used_keys(const Etcdcpb__Usage *usage, uint64_t id)
 {
     for (size_t i = 0; i < usage->n_clients; i++) {
@@ -523,7 +525,8 @@ static bool check_load(struct evaluation *e, const struct member_sample *member,
     return true;
 }
 
-/* Every member applies a write, but only the one that received it knows the client. That one comes first. */
+/* Reports overloaded members. Every member applies a write, but only the one that received it knows the client, so
+ * that member is checked first. */
 void rule_overloaded(struct evaluation *e)
 {
     const struct member_sample *members = e->now->members;
@@ -562,7 +565,7 @@ static void check_limit(struct evaluation *e, const char *counter, const char *s
 {
     const struct member_sample *busiest = NULL;
     const struct series *worst = NULL;
-    double most = 0;
+    double highest = 0;
     double all = 0;
     FOR_EACH_MEMBER (e->now, member) {
         const struct member_sample *before = member_before(e, member);
@@ -571,8 +574,8 @@ static void check_limit(struct evaluation *e, const char *counter, const char *s
                                ? 0
                                : series_increase(series, before);
             all += count;
-            if (count > most) {
-                most = count;
+            if (count > highest) {
+                highest = count;
                 worst = series;
                 busiest = member;
             }
@@ -617,7 +620,7 @@ static bool has_slow_watchers(const struct sample *sample, const struct member_s
                          "etcd_debugging_mvcc_slow_watcher_total") > 0;
 }
 
-/* A new watcher that starts in the past lags too, but only briefly. */
+/* Reports watchers that lag for a second or more. A new watcher that starts in the past lags too, but only briefly. */
 void rule_watchers(struct evaluation *e, const struct member_sample *member,
                    const struct member_sample *)
 {

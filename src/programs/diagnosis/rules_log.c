@@ -7,7 +7,8 @@
 
 #define QUOTE_AGE_NS (60 * NS_PER_SEC)
 #define QUOTES_MAX 2
-/* A warning persists if it was logged this often, and last at most that long ago. Periodic ones come every 5 s. */
+/* A warning persists if it was logged REPETITIONS times, most recently within PERSISTING_AGE_NS. Periodic warnings
+ * come every 5 s. */
 #define REPETITIONS 3
 #define PERSISTING_AGE_NS (6 * NS_PER_SEC)
 /* Some failures are logged only once, such as that of a reload. */
@@ -15,7 +16,8 @@
 /* Older warnings are information, up to this age. */
 #define PAST_AGE_NS ((uint64_t)PAST_SECONDS * NS_PER_SEC)
 
-/* The journal gives all of standard error one priority. Without -r, older releases search only the last 50 lines. */
+/* The command filters by text, because the journal gives all of standard error one priority. Without -r, older
+ * releases search only the last 50 lines. */
 #define READ_WARNINGS "journalctl -u etcd -r -n 50 -g '(level...|\\t)(warn|error)'"
 
 /* A higher kind is quoted first. */
@@ -105,7 +107,7 @@ static void add_logged(struct logged_list *list, struct logged item)
     list->items[at] = item;
 }
 
-/* `only` is NULL for all members. */
+/* Lists the distinct warnings up to an age, of the member `only`, or of all members if that is NULL. */
 static struct logged_list list_logged(const struct evaluation *e, const struct member_sample *only,
                                       uint64_t age_max_ns)
 {
@@ -149,7 +151,7 @@ static const char *quote_logged(const struct evaluation *e, const struct logged 
                               text_seconds(e, (double)warning->age / (double)NS_PER_SEC));
 }
 
-/* A lasting fault may have been logged only when it began. */
+/* Quotes recent warnings, or else older ones: a persistent fault may have been logged only when it began. */
 static const char *quote_warnings(const struct evaluation *e, const struct member_sample *member)
 {
     struct logged_list list = list_logged(e, member, QUOTE_AGE_NS);
@@ -297,7 +299,7 @@ void rule_warnings(struct evaluation *e)
             count_in_window(e, item) > 0) {
             report_logged(e, SEVERITY_WARNING, item, false);
         } else if (e->now->is_thorough) {
-            /* The server words a failure of its own that needs an operator in this way. */
+            /* The server's warnings about failures that need an operator begin with "cannot ". */
             bool is_failure =
                 warning->is_error || slice_starts(slice_str(warning->message), SLICE("cannot "));
             report_logged(

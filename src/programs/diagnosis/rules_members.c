@@ -32,7 +32,8 @@ static bool is_silent(const struct sample *sample, const struct member_sample *)
     return true;
 }
 
-/* Without its status, nothing shows if a learner's leader is stale, so any voter that responds overrules it. */
+/* Returns true if no member that responds has a leader. Without its status, a learner's leader may be stale, so any
+ * voter that responds overrules it. */
 static bool is_leaderless(const struct sample *sample, const struct member_sample *)
 {
     bool has_voter = false;
@@ -48,7 +49,8 @@ static bool is_leaderless(const struct sample *sample, const struct member_sampl
     return has_voter || !has_led_learner;
 }
 
-/* Upstream members stay connected to one that hangs. But it no longer acknowledges the leader's heartbeats. */
+/* Returns true if an upstream leader has received nothing from the member. Upstream members stay connected to one
+ * that hangs, so only the missing heartbeat responses reveal it. */
 static bool is_silent_to(const struct evaluation *e, const struct member_sample *leader,
                          uint64_t id)
 {
@@ -131,13 +133,13 @@ static struct voters count_voters(const struct evaluation *e)
 
 /* What is known of the members that have no row, because there is no member list. */
 struct unlisted {
-    size_t peers; /* The metrics of one member have the IDs of this many, without read replicas. */
-    size_t lost;  /* No member that responds has a connection to this many of them. */
-    const char *links;     /* This describes those. */
-    size_t running;        /* This many voters respond. */
-    size_t silent;         /* This many endpoints do not respond, and their members are unknown. */
-    size_t refusing;       /* At this many of those, nothing listens. */
-    const char *endpoints; /* These are the silent ones. */
+    size_t peers;          /* peers in one member's metrics, without read replicas */
+    size_t lost;           /* peers that no responding member is connected to */
+    const char *links;     /* a description of the lost peers */
+    size_t running;        /* voters that respond */
+    size_t silent;         /* endpoints without a response or a known member */
+    size_t refusing;       /* silent endpoints at which nothing listens */
+    const char *endpoints; /* the names of the silent endpoints */
 };
 
 static bool is_unlisted(const struct evaluation *e, const struct series *known)
@@ -186,7 +188,8 @@ static struct unlisted count_unlisted(const struct evaluation *e)
     return out;
 }
 
-/* The list needs a login if authentication is enabled, and a login needs a leader. */
+/* Returns the command to suggest. Listing members needs a login if authentication is enabled, and a login needs a
+ * leader. */
 static const char *command_without_leader(const struct evaluation *e)
 {
     FOR_EACH_MEMBER (e->now, member) {
@@ -197,7 +200,8 @@ static const char *command_without_leader(const struct evaluation *e)
     return READ_LOG;
 }
 
-/* A member accepts no client before its first quorum, but its metrics listener has its errors. */
+/* Returns advice for a cluster in which no member responds. A member accepts no client before its first quorum, but
+ * its metrics listener reports its errors. */
 static const char *advise_on_silence(const struct evaluation *e)
 {
     if (e->now->listener_count > 0) {
@@ -267,7 +271,7 @@ static const char *advise_on_error(const struct evaluation *e, const struct memb
                : arena_printf(e->arena, "%s (%s)", probe->advice, error);
 }
 
-/* The endpoints may fail for different reasons. */
+/* Returns the endpoints' common error, or each one's if they differ. */
 static const char *list_errors(const struct evaluation *e)
 {
     const char *text = "";
@@ -298,9 +302,9 @@ void rule_unreachable(struct evaluation *e)
     }
 }
 
-/* Without a member list, the members that respond may be the ones that are cut off. That is ruled out if the missing
- * ones are too few for a majority, or if connections to half of the cluster are refused. Some may be
- * learners, so it also takes more time than an election. */
+/* Checks the quorum without a member list. The members that respond may be the ones that are cut off. That is ruled
+ * out if the missing ones are too few for a majority, or if connections to half of the cluster are refused. Some may
+ * be learners, so the outage must also last longer than an election. */
 static void check_unlisted_quorum(struct evaluation *e)
 {
     struct unlisted unlisted = count_unlisted(e);
@@ -324,8 +328,9 @@ static void check_unlisted_quorum(struct evaluation *e)
                 down < unlisted.lost ? "etcdctl diagnose --data-dir=DIR" : READ_LOG);
 }
 
-/* A host without power refuses nothing, so nothing proves it down. Its silence counts if its endpoint was given, or if
- * another member responds at its advertised URL, which shows that no forwarded port is in between. */
+/* Reports a quorum loss that shows only as silence, because a host without power refuses no connection. A member's
+ * silence counts if its endpoint was given, or if another member responds at its advertised URL, which shows that no
+ * forwarded port is in between. */
 static void check_silent_majority(struct evaluation *e)
 {
     const char *names = "";
@@ -441,7 +446,8 @@ static bool omits_member(const struct member_sample *member, uint64_t id)
     return true;
 }
 
-/* Returns 0 if it is unknown. A token is valid on one side of a split only, so the other returns no status. */
+/* Returns the member's leader, or 0 if unknown. A token is valid on one side of a split only, so the other side
+ * returns no status, and its metrics are used. */
 static uint64_t leader_of(const struct member_sample *member)
 {
     if (member->health->status != NULL) {
@@ -524,7 +530,8 @@ static void find_unlisted_peers(struct evaluation *e)
     }
 }
 
-/* A host completes the TCP handshake for a process that is stopped, so a peer's connection then times out in a read. */
+/* Returns the summary for a failed member. A host completes the TCP handshake for a stopped process, so a peer's
+ * connection to it times out in a read. */
 static const char *summarize_down(const struct evaluation *e, const struct member_sample *member,
                                   const char *rejection)
 {
@@ -532,7 +539,8 @@ static const char *summarize_down(const struct evaluation *e, const struct membe
     if (member_has_timed_out(member) && code == CONN_ERROR_SILENT) {
         return "the member is frozen, or has just been cut off";
     }
-    /* These errors need a process that responds, or are not the member's fault. */
+    /* Only errors before CONN_ERROR_LOOKUP replace the summary: they need a process that responds, or are not the
+     * member's fault. */
     bool is_absent = code >= CONN_ERROR_LOOKUP && code != CONN_ERROR_UNKNOWN;
     code = MIN(conn_error_of(rejection), code);
     if (!is_absent && code < CONN_ERROR_LOOKUP) {
@@ -560,7 +568,7 @@ void rule_member_down(struct evaluation *e)
                 arena_printf(e->arena, "%s; %zu of %zu voters remain, and %zu are needed", evidence,
                              voters.all - voters.failed, voters.all, voters.all / 2 + 1);
         }
-        /* A new member that runs serves no clients while its peers reject it, and only their logs say why. */
+        /* A new member that runs serves no clients while its peers reject it, and only their logs show why. */
         const char *logged = member_has_timed_out(member) || is_new ? quote_rejection(e, NULL) : "";
         const char *links = text_clauses(e, quote_links(e, member), logged);
         rule_report(e, is_new && !member_is_voter(member) ? SEVERITY_INFO : SEVERITY_WARNING,
@@ -609,8 +617,8 @@ static const char *explain_unreachable(const struct evaluation *e,
     return member->health->error;
 }
 
-/* A proxy or a forwarded port hides members that are healthy. If all others respond at their advertised
- * URLs, there is none in between. Two that do are enough to withhold the verdict "healthy". */
+/* Reports members that this program cannot reach. That is only information if a proxy or a forwarded port may hide
+ * them. It is a warning if all others respond at their advertised URLs, or in a thorough sample if two do. */
 void rule_member_unreachable(struct evaluation *e)
 {
     size_t reached = 0;
@@ -647,7 +655,7 @@ static void report_leaderless_cluster(struct evaluation *e)
         silent = member_is_running(member) ? silent : text_list(e, silent, member->name);
     }
     /* Without a member list, the silent ones are given endpoints. A host has that list in its data directory. */
-    bool has_asked_others = !e->now->health->is_complete && silent[0] != 0;
+    bool has_tried_others = !e->now->health->is_complete && silent[0] != 0;
     const char *evidence =
         is_outage ? arena_printf(e->arena, "no member that responds has had one for at least %s",
                                  text_seconds(e, lasted))
@@ -666,8 +674,8 @@ static void report_leaderless_cluster(struct evaluation *e)
                      evidence, may_be_cut_off ? " here" : "",
                      silent[0] == 0 ? "" : "; no response from ", silent),
         !may_be_cut_off    ? command_without_leader(e)
-        : has_asked_others ? "etcdctl diagnose  # on a member's host"
-                           : ASK_ALL_MEMBERS);
+        : has_tried_others ? "etcdctl diagnose  # on a member's host"
+                           : DIAGNOSE_ALL_MEMBERS);
 }
 
 /* Members without a leader get no test requests, so those cannot show this outage. */

@@ -17,11 +17,11 @@
 /* TCP finds a link's capacity by losing far fewer segments. Each loss delays a request by 200 ms or more. */
 #define LOST_SEGMENTS 3
 #define LOST_SHARE 0.02
-/* Heartbeats alone take under a tenth of this. */
+/* The rate at which a link counts as busy. Heartbeats alone take under a tenth of it. */
 #define BUSY_BYTES_PER_SEC 20e3
 /* A peer is dialed every 100 ms, but the start time of a process is known only to a second. */
 #define REDIAL_SECONDS 2.0
-/* Upstream etcd warns from the same difference on. */
+/* Upstream etcd warns at the same clock difference. */
 #define SKEW_SECONDS 1.0
 /* The search for the member to blame takes cubic time. */
 #define LINKED_MEMBERS_MAX 64
@@ -153,7 +153,8 @@ static double saturated_rate(const struct evaluation *e, const struct member_sam
     return -1;
 }
 
-/* In TLS 1.3, a server rejects a client after the client's handshake, which may look like a closed connection. */
+/* Returns true if the error shows that this program accepted the server's certificate. In TLS 1.3, a server rejects
+ * a client after the client's handshake, which may look like a closed connection. */
 static bool was_verified(const char *error)
 {
     return error != NULL && (conn_error_of(error) == CONN_ERROR_OWN_REJECTED ||
@@ -203,7 +204,8 @@ static size_t most_faulty(const struct evaluation *e, const char *const *faults)
     return worst;
 }
 
-/* The members' connection errors need a login and etcd.c. Their peer ports and their certificates need neither. */
+/* Reports a link fault without the members' connection errors, which need a login and etcd.c. Their peer ports and
+ * certificates are used instead. */
 static void report_without_errors(struct evaluation *e, const struct link_rule *rule,
                                   const struct member_sample *member, const char *evidence)
 {
@@ -263,7 +265,7 @@ static void report_links(struct evaluation *e, const struct link_rule *rule,
             evidence = text_clauses(
                 e, evidence, logged[0] != 0 ? logged : quote_errors(e, failure.to, evidence));
         }
-        /* The member that verifies a certificate is not the one that has it. */
+        /* A wrong name is the fault of the certificate's owner, not of the member that verifies it. */
         if (failure.cause == CONN_ERROR_WRONG_NAME) {
             member = failure.to;
         }

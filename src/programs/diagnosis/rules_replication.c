@@ -5,7 +5,7 @@
 #define LAG_SECONDS 1.0
 /* Requests time out after about this long. */
 #define STALL_SECONDS 5.0
-/* A rolling restart of three members causes at most three. */
+/* A rolling restart of three members causes at most three elections. */
 #define ELECTIONS_IN_QUARTER_HOUR 4
 #define ELECTIONS_IN_WINDOW 3
 
@@ -34,7 +34,8 @@ static double committed_of(const struct sample *sample)
     return highest;
 }
 
-/* Members respond at different times, so a difference within one sample proves nothing. */
+/* Reports a member that has not applied what was committed in an earlier sample. Members respond at different times,
+ * so a difference within one sample proves nothing. */
 void rule_lag(struct evaluation *e)
 {
     const struct sample *earlier = sample_earlier(e, LAG_SECONDS);
@@ -73,7 +74,8 @@ static const char *summarize_stall(const struct member_sample *member)
                : "writes do not complete";
 }
 
-/* A client that gives up and retries later leaves samples without a pending write. */
+/* Reports writes that fail or time out. They are counted, because a client that gives up and retries later leaves
+ * samples without a pending write. */
 static void check_failed_writes(struct evaluation *e, const struct member_sample *member,
                                 const struct member_sample *before)
 {
@@ -105,7 +107,7 @@ static void check_failed_writes(struct evaluation *e, const struct member_sample
 void rule_writes_stalled(struct evaluation *e, const struct member_sample *member,
                          const struct member_sample *before)
 {
-    /* The leader knows it also while no client is waiting. */
+    /* The leader detects a lack of progress even while no client is waiting. */
     if (member_metric(member, "etcd_server_is_leader") == 1 &&
         member_metric(member, "etcdc_server_progressing") == 0) {
         const char *fault = health_fault(member->health->status);
@@ -136,7 +138,8 @@ void rule_writes_stalled(struct evaluation *e, const struct member_sample *membe
                         READ_LOG);
 }
 
-/* Upstream etcd has only a count since its start, which includes the first leader. */
+/* Returns the number of leader changes in 15 minutes. For upstream etcd it is a mean: that has only a count since
+ * its start, which includes the first leader. */
 static double recent_elections(struct evaluation *e, const struct member_sample *member)
 {
     double recent = member_metric(member, "etcdc_server_recent_leader_changes");

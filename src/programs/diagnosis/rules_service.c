@@ -1,7 +1,7 @@
 /* Rules about whether each member serves its clients: by its own account, and by test requests. */
 #include "programs/diagnosis/rules.h"
 
-/* A rolling restart causes one, and its rollback another. */
+/* A rolling restart causes one restart, and its rollback another. */
 #define RESTARTS 3
 /* A member that has run for this long has left its crash loop. */
 #define STABLE_SECONDS (5 * MINUTE)
@@ -103,7 +103,8 @@ void rule_not_serving(struct evaluation *e)
 
 /* ---- test requests --------------------------------------------------------------------------- */
 
-/* `member` may be NULL. Upstream's learners serve neither test, and a gRPC proxy lists members by itself. */
+/* Returns the outcome of a test; `member` may be NULL. Upstream's learners serve neither test, and a gRPC proxy
+ * serves the member list itself. */
 static struct health_outcome outcome_of(const struct member_sample *member, enum health_test test)
 {
     const struct health_probe *probe = member == NULL ? NULL : member->health->probe;
@@ -130,10 +131,10 @@ static struct health_outcome outcome_of(const struct member_sample *member, enum
 
 struct tally {
     size_t passed;
-    size_t slow; /* These are among the passed ones. */
+    size_t slow; /* a subset of `passed` */
     size_t failed;
     uint64_t longest_ns;
-    const char *error; /* This is the last one. */
+    const char *error; /* the last error */
 };
 
 static struct tally tally_of(const struct evaluation *e, const struct member_sample *member,

@@ -28,9 +28,9 @@
 #define LEASE_SIZE 64
 /* From this many leases without keys on, a leak is likely; a tenth is enough if they fill the quota. */
 #define LEAKED_LEASES 10000
-/* Most fsyncs should take less. It is a bound of the histogram, above the 25 ms of slow but supported disks. */
+/* Most fsyncs should be faster than this histogram bound, which is above the 25 ms of slow but supported disks. */
 #define USUAL_FSYNC_SECONDS 0.032
-/* This bound of the histogram is closest to the second from which a member logs an fsync. */
+/* The histogram bound closest to 1 s, above which a member logs an fsync as slow. */
 #define STALLED_FSYNC_SECONDS 1.024
 /* Fewer slow fsyncs in 15 minutes are outliers, however idle the cluster is. */
 #define PAST_SLOW_FSYNCS 10
@@ -447,7 +447,8 @@ static const struct member_sample *find_fullest(struct evaluation *e)
     return fullest;
 }
 
-/* Upstream etcd counts leases only since its start, and any of its keys may have one. */
+/* Reports many leases without keys. For upstream etcd the numbers are estimates: it counts leases only since its
+ * start, and any of its keys may have one. */
 void rule_leases(struct evaluation *e)
 {
     const struct member_sample *member = find_fullest(e);
@@ -480,8 +481,8 @@ static const char *defrag_command(const struct evaluation *e, const struct membe
                         text_for_shell(probe == NULL ? "" : probe->endpoint, "URL"));
 }
 
-/* Compaction comes first, unless most of the file is free. Upstream etcd counts the pages that a compaction has
- * freed as in use until later writes, which the alarm prevents. */
+/* Returns true if defragmentation is the next step. Compaction comes first, unless most of the file is free.
+ * Upstream etcd counts the pages that a compaction has freed as in use until later writes, which the alarm prevents. */
 static bool may_shrink(const struct member_sample *member)
 {
     double used = member_metric(member, DB_IN_USE) / member_metric(member, DB_SIZE);
@@ -512,7 +513,7 @@ static const struct member_sample *find_larger_quota(const struct evaluation *e,
     return NULL;
 }
 
-/* Returns what fills the quota, or "" if another finding says so. */
+/* Returns what fills the quota, or "" if another finding explains it. */
 static const char *explain_size(const struct evaluation *e, const struct member_sample *member)
 {
     if (rule_has_reported(e, "lease-leak")) {

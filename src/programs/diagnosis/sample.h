@@ -14,7 +14,7 @@
 #define KNOWN_PEERS "etcd_network_known_peers"
 
 struct member_sample {
-    uint64_t id;      /* It is 0 if only the endpoint is known. */
+    uint64_t id;      /* 0 if only the endpoint is known */
     const char *name; /* A member without a name has its ID or its endpoint here. */
     const struct health_member *health;
     bool is_given; /* The sample is thorough, and the user has named the member's endpoint. */
