@@ -1,10 +1,10 @@
-/* Calls of the gateway, on their way to the cluster.
+/* Forwards the gRPC calls of the JSON gateway to the cluster.
  *
- * A unary call goes through the client, which waits for a connection and sends again what may be
- * sent again. A stream is bound to one member and ends with it: the page opens it again.
+ * A unary call goes through the client, which waits for a connection and retries repeatable requests. A stream is
+ * bound to one member and fails with it; the web UI then reopens it.
  *
- * The gateway trusts what its handlers send. So each message of the cluster is decoded here once:
- * a server that sends nonsense is an error that the page shows. */
+ * The gateway trusts the messages that its handlers send. So each response of the cluster is first decoded here, and
+ * a malformed one becomes an error that the web UI shows. */
 #include "programs/ui/ui_priv.h"
 
 #include "client/cause.h"
@@ -39,7 +39,7 @@ static bool is_message(const ProtobufCMessageDescriptor *type, struct slice byte
 
 #define BAD_REPLY "the server's response cannot be decoded as a message of this method"
 
-/* Ends the call as the cluster has, with a hint where its words give none. */
+/* Finishes the call with the cluster's status. Timeouts and oversized responses get advice added to the message. */
 static void finish(struct grpc_call *call, const struct client_result *result)
 {
     const char *text = result->message;
@@ -59,7 +59,7 @@ static void finish(struct grpc_call *call, const struct client_result *result)
     buf_fini(&cause);
 }
 
-/* False: the call is refused, and has ended. */
+/* Returns false, after failing the call, if too many calls are in flight. */
 static bool is_admitted(struct grpc_call *call)
 {
     const struct ui *ui = ui_of(call);
@@ -74,7 +74,7 @@ static bool is_admitted(struct grpc_call *call)
 
 /* ---- unary calls ------------------------------------------------------------------------------ */
 
-/* Lives in the call's arena. */
+/* A forwarded unary call, allocated in the call's arena. */
 struct unary {
     struct client_call upstream;
     struct grpc_call *call;
@@ -136,8 +136,8 @@ static mono_ns deadline_of(const struct grpc_call *call)
     mono_ns own = method_of(call)->is_long_running || ui->options.timeout_ns == 0
                       ? UINT64_MAX
                       : loop_now(ui->options.loop) + ui->options.timeout_ns;
-    mono_ns asked = grpc_call_deadline(call);
-    return MIN(asked, own);
+    mono_ns requested = grpc_call_deadline(call);
+    return MIN(requested, own);
 }
 
 static void unary_message(struct grpc_call *call, struct slice message)
@@ -183,7 +183,7 @@ static const struct grpc_handler password_handler = {
 
 /* ---- streams ---------------------------------------------------------------------------------- */
 
-/* Lives in the call's arena. */
+/* A forwarded stream, allocated in the call's arena. */
 struct pipe {
     struct client_stream upstream;
     struct grpc_call *call;
@@ -219,7 +219,7 @@ static const struct client_stream_handler upstream_events = {
     .writable = upstream_writable,
 };
 
-/* NULL: the call was refused. */
+/* Opens the stream to the cluster. Returns NULL if the call was rejected. */
 static struct pipe *pipe_open(struct grpc_call *call)
 {
     if (!is_admitted(call)) {
@@ -277,7 +277,7 @@ static const struct grpc_handler bidi_handler = {
     .writable = stream_writable,
 };
 
-/* The only message of a stream of replies. */
+/* Forwards the single request of a server-streaming call. */
 static void replies_message(struct grpc_call *call, struct slice message)
 {
     struct pipe *pipe = pipe_open(call);

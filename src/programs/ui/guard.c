@@ -42,7 +42,8 @@ void guard_init(struct guard *guard, const char *host, const char *port, bool is
     hex_text(secrets, guard->token);
     hex_text(secrets + GUARD_SECRET_LEN, guard->session);
     snprintf(guard->port, sizeof(guard->port), "%s", port);
-    /* A server at all addresses has TLS, and a browser only comes by a name that is in the certificate. */
+    /* A server on a wildcard address accepts any Host. It requires TLS, so a browser can only use a name that is in
+     * the certificate. */
     if (!is_any_address(host)) {
         snprintf(guard->host, sizeof(guard->host), format, host);
     }
@@ -53,7 +54,8 @@ static bool is_secret(struct slice text, const char *secret)
     return secret_equal(text, slice_of(secret, 2 * GUARD_SECRET_LEN));
 }
 
-/* "127.0.0.1:8080" is ours, as is "localhost:8080"; browsers leave the scheme's own port out. */
+/* Returns true if the Host header names this server, as in "127.0.0.1:8080" or "localhost:8080". Browsers omit the
+ * scheme's default port. */
 static bool is_own_host(const struct guard *guard, struct slice host)
 {
     const char *usual_port = guard->is_secure ? "443" : "80";
@@ -66,7 +68,7 @@ static bool is_own_host(const struct guard *guard, struct slice host)
         return false;
     }
     bool has_port = host.len > 0 && host.data[host.len - 1] != ']' &&
-                    memchr(host.data, ':', host.len) != NULL; /* another one */
+                    memchr(host.data, ':', host.len) != NULL; /* a different port */
     return host.len > 0 && !has_port &&
            (guard->host[0] == 0 || slice_eq_str(host, guard->host) ||
             slice_eq_str(host, "localhost"));

@@ -34,7 +34,7 @@ struct guard {
     bool is_secure; /* TLS */
 };
 
-/* What of a request counts. Empty: the field is not there. */
+/* The parts of a request that access control examines. An absent header is an empty slice. */
 struct guard_request {
     struct slice host;
     struct slice origin;
@@ -60,7 +60,7 @@ void guard_init(struct guard *guard, const char *host, const char *port, bool is
                 const uint8_t *secrets);
 enum guard_verdict guard_judge(struct guard *guard, const struct guard_request *request);
 
-/* Whether only programs of this machine can reach a listener there. */
+/* Returns true if a listener on `host` is reachable only from this machine. */
 bool guard_is_loopback(const char *host);
 
 #endif

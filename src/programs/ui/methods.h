@@ -1,4 +1,4 @@
-/* The gRPC methods that the page may call through the JSON gateway, and which of them only read.
+/* The gRPC methods that the web UI may call through the JSON gateway, and which of them are read-only.
  *
  * Threads: pure functions. */
 #ifndef UI_METHODS_H
@@ -7,10 +7,9 @@
 #include "base/bytes.h"
 #include "codec/proto/methods.h"
 
-/* The method behind a path of the JSON gateway; NULL: there is none. */
+/* Returns the method at a path of the JSON gateway, or NULL. */
 const struct method *ui_method_at(struct slice path);
-/* Whether the message, for a method with METHOD_ACCESS_BY_MESSAGE, changes nothing. One that makes no sense
- * counts as a write. */
+/* Returns true if a request to a METHOD_ACCESS_BY_MESSAGE method changes nothing. A malformed one counts as a write. */
 bool ui_message_reads(const struct method *method, struct slice message);
 
 #endif

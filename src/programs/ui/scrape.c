@@ -5,7 +5,7 @@
 
 #define TIMEOUT_NS (30 * NS_PER_SEC)
 
-/* Lives in its request's arena. */
+/* A scrape in progress, allocated in its request's arena. */
 struct scrape {
     struct ui *ui;
     struct http_request *request;

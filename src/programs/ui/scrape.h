@@ -1,7 +1,7 @@
-/* GET /ui/metrics?endpoint=URL: what a member serves as /metrics.
+/* GET /ui/metrics?endpoint=URL: returns a member's /metrics.
  *
- * Only endpoints that were given or that members advertise are asked, and no redirect is followed:
- * a page must not make this program ask other servers.
+ * Only endpoints that were given or that members advertise are contacted, and no redirect is followed, so that a web
+ * page cannot make this program send requests to other servers.
  *
  * Threads: loop thread only. */
 #ifndef UI_SCRAPE_H

@@ -48,7 +48,7 @@
 #define UI_SEARCH_MATCHES_MAX 200
 
 struct ui_search *ui_search_new(struct ui *ui);
-/* Cancels the steps in progress, and turns the loop until they have responded. */
+/* Cancels the steps in progress, and runs the loop until they have responded. */
 void ui_search_stop(struct ui_search *search);
 /* No step may be in progress. It is safe on NULL. */
 void ui_search_free(struct ui_search **search);

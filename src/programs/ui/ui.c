@@ -12,17 +12,17 @@
 
 #define HEAD_TIMEOUT_NS (10 * NS_PER_SEC)
 #define IDLE_TIMEOUT_NS (120 * NS_PER_SEC)
-/* What is under way when the program ends gets no more time than that. */
+/* The time that requests in flight get to complete at shutdown. */
 #define GRACE_NS (100 * NS_PER_MS)
 
 #define TOO_LARGE "the request is too large: --max-request-bytes allows larger ones"
 #define BODY_REFUSAL "{\"error\":\"" TOO_LARGE "\",\"code\":8,\"message\":\"" TOO_LARGE "\"}"
 
-/* ---- answering --------------------------------------------------------------------------------- */
+/* ---- responses ------------------------------------------------------------------------------- */
 
-/* Scripts and styles come from this server alone, as files; no other page may frame this one, open
- * it for messages, or load its answers. */
-static const struct http_field guarding[] = {
+/* Security headers of every response. Scripts and styles load only as files from this server, and no other page may
+ * frame the web UI, exchange messages with it, or load its responses. */
+static const struct http_field security_headers[] = {
     {SLICE("Content-Security-Policy"),
      SLICE("default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; "
            "img-src 'self' data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'")},
@@ -34,19 +34,19 @@ static const struct http_field guarding[] = {
 };
 #define OWN_FIELDS_MAX 4
 
-struct answer_fields {
-    struct http_field list[ARRAY_LEN(guarding) + 1 + OWN_FIELDS_MAX];
+struct response_fields {
+    struct http_field list[ARRAY_LEN(security_headers) + 1 + OWN_FIELDS_MAX];
     size_t count;
 };
 
-/* Answers with a tag are asked for again each time, the others are not kept at all. */
-static struct answer_fields gather(const struct http_field *fields, size_t count)
+/* Adds the security and caching headers. Responses with an ETag are revalidated; all others are not cached. */
+static struct response_fields response_fields_of(const struct http_field *fields, size_t count)
 {
-    struct answer_fields all = {.count = 0};
+    struct response_fields all = {.count = 0};
     bool has_tag = false;
     ASSERT(count <= OWN_FIELDS_MAX);
-    for (size_t i = 0; i < ARRAY_LEN(guarding); i++) {
-        all.list[all.count++] = guarding[i];
+    for (size_t i = 0; i < ARRAY_LEN(security_headers); i++) {
+        all.list[all.count++] = security_headers[i];
     }
     for (size_t i = 0; i < count; i++) {
         has_tag = has_tag || http_field_is(&fields[i], "ETag");
@@ -60,7 +60,7 @@ static struct answer_fields gather(const struct http_field *fields, size_t count
 void ui__reply(void *, struct http_request *request, unsigned status,
                const struct http_field *fields, size_t count, struct slice body)
 {
-    struct answer_fields all = gather(fields, count);
+    struct response_fields all = response_fields_of(fields, count);
     http_reply(request, status, all.list, all.count, body);
 }
 
@@ -68,7 +68,7 @@ void ui__reply_begin(void *, struct http_request *request, unsigned status,
                      const struct http_field *fields, size_t count, http_event_fn *on_event,
                      void *ctx)
 {
-    struct answer_fields all = gather(fields, count);
+    struct response_fields all = response_fields_of(fields, count);
     http_reply_begin(request, status, all.list, all.count, on_event, ctx);
 }
 
@@ -84,9 +84,9 @@ void ui__reply_json(struct ui *ui, struct http_request *request, struct slice js
     reply_as(ui, request, 200, "application/json", json);
 }
 
-/* ---- the page's files --------------------------------------------------------------------------- */
+/* ---- static files ---------------------------------------------------------------------------- */
 
-static const struct ui_file *file_called(struct slice name)
+static const struct ui_file *file_named(struct slice name)
 {
     for (size_t i = 0; i < ui_file_count; i++) {
         if (slice_eq_str(name, ui_files[i].name)) {
@@ -101,9 +101,9 @@ static const struct ui_file *file_at(struct slice path)
 {
     const struct slice directory = SLICE("/ui/");
     if (slice_eq_str(path, "/")) {
-        return file_called(SLICE("index.html"));
+        return file_named(SLICE("index.html"));
     }
-    return slice_starts(path, directory) ? file_called(slice_skip(path, directory.len)) : NULL;
+    return slice_starts(path, directory) ? file_named(slice_skip(path, directory.len)) : NULL;
 }
 
 static void serve_file(struct ui *ui, struct http_request *request, const struct ui_file *file)
@@ -148,7 +148,7 @@ static void serve_info(struct ui *ui, struct http_request *request)
     buf_fini(&out);
 }
 
-/* ---- who asks ----------------------------------------------------------------------------------- */
+/* ---- access control -------------------------------------------------------------------------- */
 
 static struct slice field_of(const struct http_request *request, const char *name)
 {
@@ -200,9 +200,9 @@ static void begin_session(struct ui *ui, struct http_request *request)
     ui__reply(ui, request, 200, fields, ARRAY_LEN(fields), slice_str(body));
 }
 
-/* People see the refusal of the page itself, scripts that of the rest. */
-static void turn_away(struct ui *ui, struct http_request *request, bool is_entry,
-                      enum grpc_status status, const char *text)
+/* Rejects a request: in plain text for the entry page, which a person reads, and as a gateway error otherwise. */
+static void reject_request(struct ui *ui, struct http_request *request, bool is_entry,
+                           enum grpc_status status, const char *text)
 {
     if (is_entry) {
         reply_as(ui, request, 403, "text/plain; charset=utf-8",
@@ -212,10 +212,10 @@ static void turn_away(struct ui *ui, struct http_request *request, bool is_entry
     }
 }
 
-/* False: the request has been answered. */
-static bool is_welcome(struct ui *ui, struct http_request *request, bool is_entry)
+/* Applies the guard. Returns false if it has already responded, with a rejection or a new session. */
+static bool authorize(struct ui *ui, struct http_request *request, bool is_entry)
 {
-    struct guard_request asked = {
+    struct guard_request guarded = {
         .host = field_of(request, "Host"),
         .origin = field_of(request, "Origin"),
         .site = field_of(request, "Sec-Fetch-Site"),
@@ -224,32 +224,34 @@ static bool is_welcome(struct ui *ui, struct http_request *request, bool is_entr
         .is_static = is_get_or_head(request) && file_at(http_path(request)) != NULL,
     };
     if (is_entry) {
-        http_query_get(http_query(request), "token", 0, http_arena(request), &asked.token);
+        http_query_get(http_query(request), "token", 0, http_arena(request), &guarded.token);
     }
-    switch (guard_judge(&ui->guard, &asked)) {
+    switch (guard_judge(&ui->guard, &guarded)) {
     case GUARD_SERVE:
         return true;
     case GUARD_BEGIN_SESSION:
         begin_session(ui, request);
         return false;
     case GUARD_WRONG_HOST:
-        turn_away(ui, request, is_entry, GRPC_PERMISSION_DENIED,
-                  "unrecognized Host header: use the address that etcdctl has printed");
+        reject_request(ui, request, is_entry, GRPC_PERMISSION_DENIED,
+                       "unrecognized Host header: use the address that etcdctl has printed");
         return false;
     case GUARD_OTHER_SITE:
-        turn_away(ui, request, is_entry, GRPC_PERMISSION_DENIED,
-                  "cross-site requests are rejected: type the address, or let etcdctl open it");
+        reject_request(
+            ui, request, is_entry, GRPC_PERMISSION_DENIED,
+            "cross-site requests are rejected: type the address, or let etcdctl open it");
         return false;
     case GUARD_WRONG_TOKEN:
-        turn_away(ui, request, is_entry, GRPC_UNAUTHENTICATED,
-                  "the token in this address is invalid: open the address that the running "
-                  "`etcdctl ui` has printed");
+        reject_request(ui, request, is_entry, GRPC_UNAUTHENTICATED,
+                       "the token in this address is invalid: open the address that the running "
+                       "`etcdctl ui` has printed");
         return false;
     case GUARD_NO_SESSION:
-        turn_away(ui, request, is_entry, GRPC_UNAUTHENTICATED,
-                  "this browser has no session here: open the address that `etcdctl ui` has "
-                  "printed. If that fails, another browser or program has used the address first: "
-                  "start `etcdctl ui` again");
+        reject_request(
+            ui, request, is_entry, GRPC_UNAUTHENTICATED,
+            "this browser has no session here: open the address that `etcdctl ui` has "
+            "printed. If that fails, another browser or program has used the address first: "
+            "start `etcdctl ui` again");
         return false;
     }
     UNREACHABLE();
@@ -299,8 +301,8 @@ static void on_request(struct http_request *request, void *ctx)
         slice_eq_str(http_path(request), "/") && slice_eq_str(http_method(request), "GET");
     http_server_stats(ui->server, &stats);
     if (stats.connections > UI_CONNECTIONS_MAX) {
-        turn_away(ui, request, is_entry, GRPC_RESOURCE_EXHAUSTED, "too many connections");
-    } else if (is_welcome(ui, request, is_entry)) {
+        reject_request(ui, request, is_entry, GRPC_RESOURCE_EXHAUSTED, "too many connections");
+    } else if (authorize(ui, request, is_entry)) {
         route(ui, request);
     }
 }
@@ -311,7 +313,7 @@ static bool has_secret(struct http_request *request, void *)
     return method != NULL && pb_has_password(method->spec.request);
 }
 
-/* ---- life --------------------------------------------------------------------------------------- */
+/* ---- life cycle ------------------------------------------------------------------------------ */
 
 static FALLIBLE open_tls(struct ui *ui, struct errbuf *why)
 {
@@ -357,10 +359,10 @@ static FALLIBLE listen_for_browser(struct ui *ui, struct errbuf *why)
     return ERR_OK;
 }
 
-/* Calls would log in by themselves when they are refused, but watches are only told that they may not. */
+/* The client logs in at startup. A rejected call would trigger a login automatically, but a watch would only fail. */
 static void on_login(struct client *, const struct client_result *, void *)
 {
-    /* the page's calls try again, and show why */
+    /* An error needs no handling: the web UI's calls retry the login, and show the cause. */
 }
 
 static uint32_t request_max(const struct client_options *cluster)
@@ -406,7 +408,7 @@ FALLIBLE ui_new(const struct ui_options *options, struct ui **out, struct errbuf
     ui->gateway = (struct gateway_host){
         .loop = options->loop,
         .pool = env_pool(options->env, POOL_CODEC),
-        /* In JSON: base64 makes four bytes of three. */
+        /* The body is JSON, in which base64 turns three bytes into four. */
         .body_max = (size_t)request_max(&options->cluster) * 2,
         .says_error_twice = true,
         .reply = ui__reply,

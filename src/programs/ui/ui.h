@@ -1,7 +1,7 @@
-/* The page of `etcdctl ui`: an HTTP server on loopback that gives a browser its files, and speaks to
- * a cluster for it, as the user that etcdctl is.
+/* The server of `etcdctl ui`: an HTTP server, on loopback by default, that serves the web UI's files and
+ * forwards its requests to a cluster with etcdctl's credentials.
  *
- *   browser ── http_server ── guard.c      whose request it is
+ *   browser ── http_server ── guard.c      access control
  *                        ├── page/         index.html and what it loads, in the binary
  *                        ├── net/gateway   POST /v3/…: JSON to gRPC calls inside the process
  *                        │     └── forward.c   these calls, to the cluster ───────┐
@@ -10,7 +10,7 @@
  *                        ├── search.c      POST /ui/search: names and values ─────┤
  *                        └── scrape.c      GET /ui/metrics: a member's /metrics ──┘
  *
- * Without `may_write` nothing that changes the cluster gets to it (methods.h).
+ * Without `may_write` no request that changes the cluster is forwarded (methods.h).
  *
  * Ownership: the options and what they point to outlive the ui.
  * Threads:   loop thread only. */
@@ -34,7 +34,7 @@ struct ui_options {
     struct client_options cluster; /* endpoints, certificates, user */
     uint64_t timeout_ns;           /* of a short call */
     const char *version;           /* of the program */
-    const char *host;              /* to listen at */
+    const char *host;              /* to listen on */
     const char *port;              /* "0": the system chooses */
     const char *cert_file;         /* for the browser; "": without TLS */
     const char *key_file;
@@ -45,14 +45,13 @@ struct ui_options {
 
 /* Listens and starts connecting to the cluster.
  *
- * ERR_INVALID  an address that others can reach, and no TLS; endpoints or certificates that make no
- *              sense
- * else         listening has failed */
+ * ERR_INVALID  the address is reachable from other hosts without TLS, or endpoints or certificates are invalid
+ * other        listening has failed */
 FALLIBLE ui_new(const struct ui_options *options, struct ui **out, struct errbuf *why);
-/* Ends what is under way, turning the loop. NULLs; safe on NULL. */
+/* Runs the loop until the requests in flight have ended, and frees the server. Sets *ui to NULL; safe on NULL. */
 void ui_free(struct ui **ui);
 
-/* Where the browser is to begin. Good for one browser. */
+/* Returns the URL to open. Its token is valid for one browser. */
 const char *ui_address(const struct ui *ui);
 
 #endif

@@ -10,18 +10,18 @@
 /* The cause and the next step follow this. page/api.js adds no advice of its own. */
 #define UI_NO_MEMBER "no member is available"
 
-/* Larger answers of the cluster are refused with the advice to ask for less, unless
- * --max-recv-bytes allows them: one takes several times its length while it becomes JSON. */
+/* Larger responses of the cluster are rejected with the advice to request fewer keys, unless --max-recv-bytes allows
+ * them. Converting a response to JSON takes several times its size in memory. */
 #define UI_REPLY_MAX ((size_t)16 * 1024 * 1024)
 #define UI_CONNECTIONS_MAX 64
-#define UI_CALLS_MAX 64 /* to the cluster at once */
+#define UI_CALLS_MAX 64 /* concurrent calls to the cluster */
 
 struct ui {
     struct ui_options options;
-    struct arena arena; /* what lives as long as the ui */
+    struct arena arena; /* freed with the ui */
     struct client *client;
     struct http_server *server;
-    struct tls *tls; /* for the browser; NULL: without */
+    struct tls *tls; /* for the browser; NULL: no TLS */
     struct gateway_host gateway;
     struct guard guard;
     const char *address;
@@ -31,7 +31,7 @@ struct ui {
     struct ui_undo *undo;
 };
 
-/* A file of the page: generated from src/programs/ui/page by pack_page.py. */
+/* A static file of the web UI, compiled in from src/programs/ui/page. */
 struct ui_file {
     const char *name; /* "main.js" */
     const char *type;
@@ -42,7 +42,7 @@ struct ui_file {
 extern const struct ui_file ui_files[];
 extern const size_t ui_file_count;
 
-/* ui.c: http_reply() and http_reply_begin() with the fields that every answer has. */
+/* ui.c: http_reply() and http_reply_begin() with the headers that every response has. */
 void ui__reply(void *ui, struct http_request *request, unsigned status,
                const struct http_field *fields, size_t count, struct slice body);
 void ui__reply_begin(void *ui, struct http_request *request, unsigned status,
@@ -50,7 +50,7 @@ void ui__reply_begin(void *ui, struct http_request *request, unsigned status,
                      void *ctx);
 void ui__reply_json(struct ui *ui, struct http_request *request, struct slice json);
 
-/* forward.c: the services whose calls go to the cluster, and a request for them. */
+/* forward.c: registers the services that are forwarded to the cluster, and serves a gateway request for one. */
 void ui__add_services(struct ui *ui);
 void ui__call(struct ui *ui, struct http_request *request);
 
