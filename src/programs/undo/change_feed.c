@@ -26,7 +26,7 @@
  * A read limit of etcd.c withholds events and progress responses too, for any length of time. So before the feed
  * leaves way 2, times out, or trusts the silence of a server that seems old, it makes a request that only etcd.c serves,
  * and that waits for the same limit. Its success does not end the suspicion, because a watch also waits for its turn
- * among other watches. Our proxy passes it to the members in turn. If only some serve it, the feed leaves way 2, because
+ * among other watches. Our proxy forwards it round-robin. If only some serve it, the feed leaves way 2, because
  * an upstream member may drop the proxy's progress requests, but it does not take silence for the end. */
 #include "programs/undo/change_feed.h"
 
@@ -44,7 +44,7 @@
 /* A lightly loaded server reads its history at least this fast. */
 #define READ_BYTES_PER_SEC 10000000
 /* The wait after a full response is this many times longer, because more almost always follows. */
-#define FULL_PATIENCE 10
+#define FULL_WAIT_FACTOR 10
 /* Behind a proxy, the feed fails after this many silent watches that follow a full response. */
 #define SILENT_WATCHES_MAX 4
 /* The number of limit checks that almost surely reach every member behind a busy proxy. */
@@ -52,17 +52,17 @@
 
 enum route {
     ROUTE_UNKNOWN,
-    ROUTE_DIRECT,       /* Progress requests work. */
-    ROUTE_OLD_SERVER,   /* Responses to them mean nothing. */
-    ROUTE_PROXY_WIDE,   /* They are of no use, and the watch covers all keys. */
-    ROUTE_PROXY_NARROW, /* They are of no use, and a watch of all keys has failed. */
+    ROUTE_DIRECT,       /* progress requests work */
+    ROUTE_OLD_SERVER,   /* progress responses prove nothing */
+    ROUTE_PROXY_WIDE,   /* no progress responses; the watch covers all keys */
+    ROUTE_PROXY_NARROW, /* no progress responses, and a watch of all keys has failed */
 };
 
 struct stream {
     struct client_watcher *watcher;
     struct client_watch *watch;
     bool is_created;
-    mono_ns heard; /* the time of its start, its creation or its last events */
+    mono_ns active_at; /* the time of its start, its creation or its last events */
 };
 
 struct change_feed {
@@ -72,7 +72,7 @@ struct change_feed {
     struct client_rpc *status;
     struct client_rpc *limit_check;
     unsigned unimplemented_checks;
-    bool may_be_limited; /* A member has served or throttled that request. */
+    bool may_be_limited; /* a member has served or throttled a limit check */
     struct timer timer;
     struct stream main;
     struct stream probe;
@@ -89,7 +89,7 @@ struct change_feed {
     size_t revisions;        /* in the current or last response */
     bool is_in_response;     /* More fragments of the response follow. */
     bool expects_more;       /* The last response of any watch was full. */
-    bool has_short_response; /* It had events, and was not full. */
+    bool has_short_response; /* the last response had events, and was not full */
     unsigned silent_watches; /* since that response */
     bool is_unconfirmed;
     bool has_delivered;
@@ -171,7 +171,7 @@ static void handle_event(struct change_feed *feed, const Mvccpb__Event *event)
 
 static void handle_events(struct change_feed *feed, const Etcdserverpb__WatchResponse *response)
 {
-    feed->main.heard = now_of(feed);
+    feed->main.active_at = now_of(feed);
     if (!feed->is_in_response) {
         feed->revisions = 0;
         if (feed->responses > 0 && feed->route != ROUTE_DIRECT &&
@@ -231,10 +231,10 @@ static void feed_on_update(struct client_watch *, const struct client_watch_upda
         handle_events(feed, response);
     } else if (response->created) {
         feed->main.is_created = true;
-        feed->main.heard = now_of(feed);
+        feed->main.active_at = now_of(feed);
         feed->repeat_count = feed->seen_count;
     } else if (response->header != NULL && feed->route != ROUTE_OLD_SERVER) {
-        feed->main.heard = now_of(feed); /* A lagging member responds with an older revision. */
+        feed->main.active_at = now_of(feed); /* A lagging member responds with an older revision. */
         if (response->header->revision >= feed->newest) {
             end_feed(feed, NULL);
         }
@@ -248,7 +248,7 @@ static void feed_on_probe(struct client_watch *, const struct client_watch_updat
     if (update->is_end || (update->response->created && !feed->probe.is_created)) {
         /* A probe that was rejected gets no response either, and leads to the safe choice. */
         feed->probe.is_created = true;
-        feed->probe.heard = now_of(feed);
+        feed->probe.active_at = now_of(feed);
     } else if (!update->response->created && update->response->n_events == 0 &&
                feed->route == ROUTE_UNKNOWN) {
         feed->route = ROUTE_DIRECT;
@@ -266,7 +266,7 @@ static void stream_open(struct change_feed *feed, struct stream *stream,
                         const struct client_watch_options *options, client_watch_fn *fn)
 {
     stream_close(stream);
-    stream->heard = now_of(feed);
+    stream->active_at = now_of(feed);
     stream->watcher = client_watcher_new_strict(feed->options.store->client);
     stream->watch = client_watch_start(stream->watcher, options, fn, feed);
 }
@@ -311,10 +311,10 @@ static void start_probe(struct change_feed *feed)
 }
 
 /* Returns the length of the silence that ends a watch without progress responses. */
-static uint64_t patience(const struct change_feed *feed)
+static uint64_t silence_limit_ns(const struct change_feed *feed)
 {
     if (feed->route == ROUTE_OLD_SERVER && feed->responses > 0) {
-        return feed->revisions >= REVISIONS_FULL ? FULL_PATIENCE * feed->read_ns : QUIET_NS;
+        return feed->revisions >= REVISIONS_FULL ? FULL_WAIT_FACTOR * feed->read_ns : QUIET_NS;
     }
     return feed->responses > 0 ? QUIET_NS : feed->read_ns;
 }
@@ -328,8 +328,8 @@ static void feed_on_limit_check(void *ctx, const struct client_result *result, v
     if (reply != NULL || client_error_is_throttle(result->message)) {
         feed->may_be_limited = true;
         feed->route = feed->route == ROUTE_OLD_SERVER ? ROUTE_UNKNOWN : feed->route;
-        feed->main.heard = now_of(feed);
-        feed->probe.heard = feed->main.heard;
+        feed->main.active_at = now_of(feed);
+        feed->probe.active_at = feed->main.active_at;
     } else if (result->status == GRPC_UNIMPLEMENTED) {
         feed->unimplemented_checks++;
         (void)suspect_limit(feed);
@@ -338,7 +338,8 @@ static void feed_on_limit_check(void *ctx, const struct client_result *result, v
     }
 }
 
-/* Returns true until a server without limits is known to be a possible cause of a silence, and starts to check that. */
+/* Returns true while a read limit may explain the silence, and starts a limit check. The suspicion ends when enough
+ * checks have reached a server without limits. */
 static bool suspect_limit(struct change_feed *feed)
 {
     const struct undo_store *store = feed->options.store;
@@ -367,16 +368,16 @@ static void end_by_silence(struct change_feed *feed)
 
 static void judge_silence(struct change_feed *feed, mono_ns now)
 {
-    uint64_t silence = now - feed->main.heard;
+    uint64_t silence = now - feed->main.active_at;
     if (feed->route == ROUTE_UNKNOWN) {
         if (feed->probe.watcher == NULL && silence > PROBE_NS) {
             start_probe(feed);
-        } else if (feed->probe.is_created && now > feed->probe.heard + PROBE_NS &&
+        } else if (feed->probe.is_created && now > feed->probe.active_at + PROBE_NS &&
                    !suspect_limit(feed)) {
             feed->route = ROUTE_PROXY_WIDE;
             restart_soon(feed);
         }
-    } else if (feed->route != ROUTE_DIRECT && silence > patience(feed)) {
+    } else if (feed->route != ROUTE_DIRECT && silence > silence_limit_ns(feed)) {
         if (feed->route != ROUTE_OLD_SERVER && feed->responses > 0) {
             restart_soon(feed);
         } else if (feed->route == ROUTE_PROXY_WIDE) {
@@ -404,11 +405,11 @@ static void tick(struct change_feed *feed)
         !feed->is_in_response) {
         judge_silence(feed, now);
     } else if (feed->route == ROUTE_PROXY_WIDE && !feed->main.is_created &&
-               now - feed->main.heard > feed->read_ns) {
+               now - feed->main.active_at > feed->read_ns) {
         narrow(feed);
     }
     if (!feed->is_over && timeout_ns > 0 &&
-        now > feed->main.heard + timeout_ns + FULL_PATIENCE * feed->read_ns &&
+        now > feed->main.active_at + timeout_ns + FULL_WAIT_FACTOR * feed->read_ns &&
         !suspect_limit(feed)) {
         end_feed(feed, "context deadline exceeded");
     }

@@ -21,7 +21,7 @@ struct change_feed_options {
     bool with_prev; /* Events have prev_kv where it is retained. */
     /* Borrows the event until it returns. Returning false ends the feed without an error. */
     bool (*on_change)(void *ctx, const Mvccpb__Event *event);
-    /* Is called once. `error` is NULL after success, and valid until change_feed_free(). */
+    /* Called once. `error` is NULL after success, and valid until change_feed_free(). */
     void (*on_end)(void *ctx, const char *error);
     void *ctx;
 };

@@ -271,7 +271,8 @@ static bool fail_without_old_values(struct undo *undo)
                       key.text, undo->options.wording->use_backup);
 }
 
-/* A deletion after the hole has the key's last value. But of a prefix, the hole may hide any number of other keys. */
+/* Reports the revisions that neither the backup nor the history covers. For one key, a deletion after that hole has
+ * the last value; for a prefix, the hole may hide any number of other keys. */
 static void report_hole(struct undo *undo)
 {
     const struct key_planner *keys = undo->keys;

@@ -99,7 +99,8 @@ void undo__decide_object(const struct undo *undo, struct undo_change *change,
 
 /* ---- the plan --------------------------------------------------------------------------------- */
 
-/* The API server keeps its allocations in keys of its own, which only it can update safely. */
+/* Warns about restored Service addresses. The API server keeps its allocations in keys of its own, which only it can
+ * update safely. */
 static void note_addresses(struct undo *undo)
 {
     struct namespace_planner *planner = undo->namespace;
@@ -241,7 +242,7 @@ static int compare_addresses(const void *left, const void *right)
     return slice_cmp(((const struct address *)left)->text, ((const struct address *)right)->text);
 }
 
-/* Two Services with one address would receive each other's traffic. */
+/* Skips a Service whose address is now taken: two Services with one address would receive each other's traffic. */
 static bool service_step(struct undo *undo)
 {
     struct namespace_planner *planner = undo->namespace;
@@ -565,7 +566,7 @@ static bool fail_without_deletion(struct undo *undo)
                       may_be_compacted ? ". If its deletion has been compacted, " : "", hint);
 }
 
-/* A backup has the right state only if no later deletion, and no change before this one, can be in a hole. */
+/* Reports an omission if a hole in the backup may hide a later deletion, or a change before this deletion. */
 static void report_hole(struct undo *undo)
 {
     struct undo_hole hole = undo__hole(undo);

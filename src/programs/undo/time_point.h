@@ -1,7 +1,7 @@
 /* Finds the revision of a time in the responses of members to etcd.c's Timeline.Points method.
  *
  * No member can have applied a revision before it was written, so a member that lagged errs only
- * towards older revisions. The member with the highest revision therefore knows best. The result
+ * towards older revisions. The member with the highest revision is therefore the most accurate. The result
  * counts only if some member's window around the time is short (state/timeline.h).
  *
  * Threads: pure functions. */

@@ -18,7 +18,7 @@ struct time_poll {
     struct time_poll_result result;
     struct poll_call *calls;
     size_t waiting;
-    int64_t time_ms; /* of the request; 0: it asks for a revision */
+    int64_t time_ms; /* of the request; 0: the request is by revision */
     bool has_reply;
     struct timer end;
     void (*done)(void *ctx);
@@ -57,7 +57,8 @@ static bool is_sufficient(const struct time_poll *poll)
            (found.result == TIME_POINT_FOUND && found.is_verified);
 }
 
-/* A member cannot tell that its clock is wrong until it is corrected. */
+/* Warns if a member's clock differs from this host's. The member itself notices a wrong clock only when it is
+ * corrected. */
 static void compare_clocks(struct time_poll *poll, size_t index)
 {
     int64_t ours = env_now_wall(poll->env) / (int64_t)NS_PER_MS;

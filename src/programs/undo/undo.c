@@ -220,7 +220,7 @@ void undo__start_feed(struct undo *undo, struct slice key, bool is_prefix,
 }
 
 /* The target's whole history is read, not only what follows the backup: after a restore, its revisions are not the
- * backup's, but it still knows best what it has deleted. */
+ * backup's, but it is still the authority on what it has deleted. */
 bool undo__continue_feed(struct undo *undo, struct slice key, bool is_prefix,
                          bool (*on_change)(void *undo, const Mvccpb__Event *event))
 {
@@ -232,8 +232,9 @@ bool undo__continue_feed(struct undo *undo, struct slice key, bool is_prefix,
     return true;
 }
 
-/* The time before a backup's beginning is no hole: whoever names a backup asks for the period that it retains. A gap
- * always is one, because a target that has not compacted that period may have another history. */
+/* The time before a backup begins is not a hole, because a user who names a backup wants the period that it retains.
+ * A gap in the backup always is a hole, because a target that has not compacted that period may have another
+ * history. */
 struct undo_hole undo__hole(const struct undo *undo)
 {
     const struct undo_options *options = &undo->options;

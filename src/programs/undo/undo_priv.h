@@ -77,7 +77,7 @@ struct undo {
 
 /* undo.c */
 void undo__resume(void *undo);
-/* These two end the work, and return false for the step to pass on. */
+/* The next three functions end the work, and return false for the step to pass on. */
 bool undo__finish(struct undo *undo);
 __attribute__((format(printf, 2, 3))) bool undo__fail(struct undo *undo, const char *format, ...);
 bool undo__fail_spool(struct undo *undo, enum err err, const struct errbuf *why);
@@ -116,7 +116,8 @@ void undo__count(struct undo_counts *counts, enum undo_action action);
 struct spool_entry undo__encode(struct undo *undo, const struct undo_change *change);
 struct undo_change undo__decode(const struct spool_entry *entry);
 
-/* plan_keys.c, plan_namespace.c, plan_quotas.c and apply.c: the first steps, and the ends of their states. */
+/* plan_keys.c, plan_namespace.c, plan_quotas.c and apply.c: the first step of each, and the function that frees its
+ * state. */
 bool undo__plan_keys(struct undo *undo);
 void undo__free_keys(struct undo *undo);
 bool undo__plan_namespace(struct undo *undo);
