@@ -19,7 +19,7 @@ enum cbor_major {
     CBOR_SIMPLE,
 };
 
-/* These are values of the low five bits of an item's first byte. */
+/* Values of the low five bits of an item's first byte. */
 enum {
     CBOR_FALSE = 20,
     CBOR_TRUE,

@@ -20,7 +20,8 @@ static bool lacks_final_newline(const struct document *document)
     return value.len > 0 && value.data[value.len - 1] != '\n';
 }
 
-/* Indentation would hide what JSON has in common with a text, such as the same JSON with a typo. */
+/* Treats JSON as plain text if the other value is text. Indenting it would hide what the two have in common, such as
+ * the same JSON with a typo. */
 static void match_text(struct document *document, const struct document *other)
 {
     if (document->result.kind == DECODE_JSON && other->result.kind == DECODE_TEXT) {

@@ -2,7 +2,7 @@
  *
  * A value is "k8s\0" and a runtime.Unknown: 1 {1 apiVersion, 2 kind}, 2 the object,
  * 3 contentEncoding, 4 contentType. Go writes every field that is not a pointer, even if it is zero,
- * so the schema tells which zeros JSON omits. Bytes that do not fit the schema are never dropped:
+ * so the schema specifies which zeros JSON omits. Bytes that do not fit the schema are never dropped:
  * they appear under their field number. */
 #include "programs/decode/tree.h"
 

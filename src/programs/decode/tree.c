@@ -52,7 +52,7 @@ static size_t count_digits(struct slice text)
 }
 
 /* This is the natural order of kubectl's YAML library: punctuation, then numbers by their value,
- * then letters. Unlike there, leading zeros make a number larger, which keeps the order total. */
+ * then alphabetic characters. Unlike there, leading zeros make a number larger, which keeps the order total. */
 int tree_compare_keys(struct slice a, struct slice b)
 {
     while (a.len > 0 && b.len > 0) {

@@ -146,7 +146,7 @@ static void write_indent(struct writer *writer, size_t indent)
 
 static void write_quoted(struct writer *writer, struct slice text, uint8_t quote)
 {
-    static const char letters[] = {[0] = '0',    ['\a'] = 'a', ['\b'] = 'b',
+    static const char escapes[] = {[0] = '0',    ['\a'] = 'a', ['\b'] = 'b',
                                    ['\t'] = 't', ['\n'] = 'n', ['\v'] = 'v',
                                    ['\f'] = 'f', ['\r'] = 'r', [0x1b] = 'e'};
     struct buf *out = writer->out;
@@ -154,8 +154,8 @@ static void write_quoted(struct writer *writer, struct slice text, uint8_t quote
     while (text.len > 0 && !is_full(writer)) {
         uint32_t rune = 0;
         size_t len = utf8_decode(text, &rune);
-        if (rune < sizeof(letters) && letters[rune] != 0) {
-            buf_printf(out, "\\%c", letters[rune]);
+        if (rune < sizeof(escapes) && escapes[rune] != 0) {
+            buf_printf(out, "\\%c", escapes[rune]);
         } else if (needs_escape(rune)) {
             buf_printf(out, rune < 0x100 ? "\\x%02X" : "\\u%04X", rune);
         } else {
