@@ -7,10 +7,10 @@
 #define PCRE2_CODE_UNIT_WIDTH 8
 #include <pcre2.h>
 
-/* This is the cost of trying one item of a pattern. Passing over a byte costs 1. */
+/* The cost of trying one item of a pattern. Passing over a byte costs 1. */
 #define STEP_COST 8
 #define MATCH_LIMIT 100000000
-/* This bounds the backtracking state. A group can repeat some hundred thousand times within it. */
+/* The limit of the backtracking state. A group can repeat some hundred thousand times within it. */
 #define STACK_BYTES_MAX ((size_t)64 * 1024 * 1024)
 #define STACK_BYTES_MIN ((size_t)32 * 1024)
 
@@ -27,7 +27,7 @@ struct matcher {
     pcre2_match_context *context;
     pcre2_match_data *data;
     pcre2_jit_stack *stack; /* It is NULL where PCRE2 has no JIT compiler. */
-    /* These belong to the match in progress. */
+    /* State of the match in progress. */
     uint64_t budget;
     size_t position;
 };

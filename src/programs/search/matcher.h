@@ -33,7 +33,7 @@ struct matcher_options {
     bool is_whole_line;
 };
 
-/* These are byte offsets in a line; start <= end. */
+/* Byte offsets in a line; start <= end. */
 struct matcher_span {
     size_t start;
     size_t end;

@@ -8,10 +8,10 @@ struct translation {
     bool is_extended;
     struct buf *out;
     struct errbuf *why;
-    size_t atom; /* This is the offset in `out` of what a quantifier would repeat, or NO_ATOM. */
-    bool is_repeated;                /* The atom already has a quantifier. */
-    bool is_first;                   /* The current alternative is still empty. */
-    size_t groups[GROUPS_DEPTH_MAX]; /* These are the offsets in `out` of the open groups. */
+    size_t atom;      /* the offset in `out` of what a quantifier would repeat, or NO_ATOM */
+    bool is_repeated; /* The atom already has a quantifier. */
+    bool is_first;    /* The current alternative is still empty. */
+    size_t groups[GROUPS_DEPTH_MAX]; /* the offsets in `out` of the open groups */
     size_t depth;
 };
 

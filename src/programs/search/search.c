@@ -54,7 +54,8 @@ static uint8_t peek_marker(const struct search *search)
     return is_marked ? search->rest.data[0] : 0;
 }
 
-/* Returns false after the last line. An original has the number of its YAML line. */
+/* Reads the next line to search, or returns false after the last. An "original" is a line of text that the YAML
+ * hides in escapes or base64 (decode_options.with_originals); it has the number of its YAML line. */
 static bool next_line(struct search *search, struct search_hit *out, uint8_t *marker_out)
 {
     *out = (struct search_hit){.line = search->key};
@@ -89,8 +90,9 @@ static void add_label(struct search *search, struct search_hit *hit)
     hit->line = buf_slice(&search->labeled);
 }
 
-/* An original that would only repeat the hit in its YAML line is none, but the data of a Secret follows such a hit,
- * because its base64 is unreadable. An inverted search selects a YAML line if none of its originals matches either. */
+/* Returns true if the line is a hit. An original is skipped if its YAML line has already matched, unless it is
+ * Secret data, whose base64 is unreadable. An inverted search selects a YAML line only if none of its originals
+ * matches either. */
 static bool is_hit(struct search *search, struct search_hit *hit, uint8_t marker, bool matches)
 {
     if (marker == 0) {

@@ -28,13 +28,13 @@ struct search_options {
 };
 
 struct search_hit {
-    uint64_t line_number;     /* It is 0 for the key name. */
+    uint64_t line_number;     /* 0 for the key name */
     struct slice line;        /* It has no newline, unless it is a key name with one. */
-    struct matcher_span span; /* It is empty in an inverted search. */
+    struct matcher_span span; /* empty in an inverted search */
 };
 
 struct search {
-    uint64_t work; /* This is the total of all keys so far. */
+    uint64_t work; /* the total of all keys so far */
     /* Both flags are set when the search reaches the value of the current key. */
     bool is_masked;    /* show_secrets would search more of it. */
     bool is_encrypted; /* Only its ciphertext is searched. */
@@ -45,11 +45,11 @@ struct search {
     struct slice value;
     struct buf decoded;
     bool is_decoded;
-    struct search_hit shown; /* This is the last line that was no original. */
+    struct search_hit shown; /* the last line that was not an original */
     bool has_shown_matched;
     struct slice name;  /* of the field whose originals follow */
     struct buf labeled; /* the line of a hit in an original */
-    struct slice text;  /* This is the stored value, or the last hit in its decoded form. */
+    struct slice text;  /* the stored value, or the last hit in its decoded form */
     struct slice rest;
     uint64_t next_line;
     uint64_t budget;
