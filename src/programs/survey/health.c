@@ -6,7 +6,7 @@ struct evidence {
     struct arena *arena;
     const struct health_probe *const *probes;
     size_t probe_count;
-    uint64_t cluster_id; /* It is 0 if it is unknown. */
+    uint64_t cluster_id; /* 0 if unknown */
     struct health health;
 };
 

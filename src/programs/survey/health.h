@@ -25,7 +25,7 @@
 /* Further peers of a member are ignored, and make its links unknown. */
 #define HEALTH_LINKS_MAX 128
 
-/* These are the connections of a member according to its /metrics, which upstream etcd has too. */
+/* The peer connections of a member according to its /metrics, which upstream etcd has too. */
 struct health_links {
     bool is_known;
     bool has_leader;
@@ -33,7 +33,7 @@ struct health_links {
     size_t count;
 };
 
-/* These requests test a member's service without a write. */
+/* Requests that test a member's service without a write. */
 enum health_test {
     HEALTH_TEST_READ,  /* A linearizable read needs a quorum, and a member that applies entries. */
     HEALTH_TEST_LEASE, /* A lease look-up takes the path of a renewal, to the leader's peer URL. */
@@ -47,11 +47,11 @@ struct health_outcome {
     uint64_t took_ns;
 };
 
-/* This is the outcome of one status request to one endpoint. */
+/* The outcome of one status request to one endpoint. */
 struct health_probe {
     const char *endpoint;
     bool is_proxy;
-    uint64_t member_id; /* This member responded, now or earlier; 0 if none has. */
+    uint64_t member_id; /* the member that responded, now or earlier; 0: none */
     const Etcdserverpb__StatusResponse *status; /* It is NULL or has a header. */
     const Etcdcpb__ReportResponse *report;      /* It is NULL unless the member runs etcd.c. */
     mono_ns responded_at;
@@ -60,7 +60,7 @@ struct health_probe {
     /* The following fields apply if there is no status. */
     const char *error;
     const char *advice; /* The cause of a failed connection and the next step, or NULL. */
-    uint32_t code;      /* This is the gRPC status; a connection error has GRPC_UNAVAILABLE. */
+    uint32_t code;      /* the gRPC status; GRPC_UNAVAILABLE for a connection error */
     bool is_refused;    /* The host is reachable, but nothing listens on the port. */
     bool is_leaderless; /* The server reported that it has no leader. */
     bool is_denied;     /* The server has a leader, but denies the user its status. */
@@ -80,7 +80,7 @@ struct health_member {
     enum health_member_state state;
     const struct health_probe *probe;           /* It is NULL if no endpoint leads to the member. */
     const Etcdserverpb__StatusResponse *status; /* It is NULL unless the member returned one. */
-    const char *error;                          /* This explains a missing status, or is "". */
+    const char *error;                          /* why there is no status, or "" */
     bool is_direct;                             /* It has responded at a URL that it advertises. */
     bool is_foreign;                            /* Another cluster responds at the member's URL. */
 };
@@ -94,13 +94,13 @@ enum health_state {
 
 struct health {
     enum health_state state;
-    struct health_member *members; /* They are in the order of the member list. */
+    struct health_member *members; /* in the order of the member list */
     size_t count;
-    uint64_t leader; /* It is 0 if it is unknown. */
+    uint64_t leader; /* 0 if unknown */
     bool is_quorum_lost;
     bool is_complete; /* There was a member list. */
     bool via_proxy;
-    const char *note;                           /* This explains an incomplete list, or is "". */
+    const char *note;                           /* why the list is incomplete, or "" */
     const Etcdcpb__FailureTolerance *tolerance; /* It is NULL unless the leader reported it. */
 };
 
@@ -110,13 +110,13 @@ struct health health_classify(struct arena *arena, const Etcdserverpb__MemberLis
 
 /* Returns the error in which the member reports a data inconsistency, or NULL. `status` may be NULL. */
 const char *health_inconsistency(const Etcdserverpb__StatusResponse *status);
-/* The same for the reason why an etcd.c member considers itself unhealthy. */
+/* Returns the reason why an etcd.c member considers itself unhealthy, or NULL. `status` may be NULL. */
 const char *health_fault(const Etcdserverpb__StatusResponse *status);
 
 /* Reads the links from a complete response to GET /metrics. */
 void health_links_parse(struct slice metrics, struct health_links *out);
 
-/* These return the names that programs/ui/members.h documents. */
+/* The state names that programs/ui/members.h documents. */
 const char *health_state_name(enum health_state state);
 const char *health_member_state_name(enum health_member_state state);
 

@@ -17,7 +17,7 @@ struct poller_endpoint {
     char *text;
     bool is_given;  /* The user named it, so it stays when no member advertises it. */
     bool is_down;   /* Its connection was lost or could not be established. */
-    struct buf why; /* This is the connection error while it is down. */
+    struct buf why; /* the connection error, while it is down */
     /* The owner notes here what it has learned about the server. A new connection clears both. */
     bool lacks_report;
     uint64_t member_id;

@@ -13,9 +13,9 @@
 #include "client/cause.h"
 #include "programs/survey/poller.h"
 
-/* A gRPC proxy forwards requests to its members in turn, so this many reach all of a usual cluster. */
+/* A gRPC proxy forwards requests round-robin, so this many probes reach all members of a typical cluster. */
 #define PROXY_PROBES 7
-/* At most this many members are asked for their /metrics, and a longer response is discarded. */
+/* The maximum number of members whose /metrics are fetched, and the maximum size of a response. */
 #define SCRAPES_MAX 7
 #define METRICS_LEN_MAX ((size_t)4 * 1024 * 1024)
 /* If a load balancer chooses at random, this many connections miss one of three members in 0.2 % of all cases.
@@ -34,7 +34,7 @@ struct surveyor {
     struct tls *tls;
     struct http_client *http;
     bool wants_tls;
-    struct buf list; /* This is the most recent MemberListResponse, or empty. */
+    struct buf list; /* the most recent MemberListResponse, or empty */
     uint64_t cluster_id;
     size_t survey_count;
 };
@@ -143,7 +143,7 @@ static void on_test(void *ctx, const struct client_result *result, void *)
     struct test *test = ctx;
     struct survey *survey = test->probe->survey;
     struct health_outcome *outcome = &test->probe->seen.tests[test - test->probe->tests];
-    /* These statuses concern the user, and not the service. */
+    /* Errors that concern the user, and not the service, do not fail the test. */
     bool is_denied =
         result->status == GRPC_PERMISSION_DENIED || result->status == GRPC_UNAUTHENTICATED ||
         result->status == GRPC_INVALID_ARGUMENT || result->status == GRPC_RESOURCE_EXHAUSTED;
@@ -174,7 +174,7 @@ static void send_tests(struct probe *probe)
     send_test(probe, HEALTH_TEST_LEASE, METHOD_LEASE_TIME_TO_LIVE, &lease);
 }
 
-/* Listing the alarms costs a write if there are none. */
+/* Returns true if the status mentions an alarm. Alarms are listed only then, because listing them costs a write. */
 static bool shows_alarm(const Etcdserverpb__StatusResponse *status)
 {
     for (size_t i = 0; i < status->n_errors; i++) {
@@ -320,7 +320,7 @@ static size_t count_agreeing(struct survey *survey, const Etcdserverpb__MemberLi
 /* A tie goes to the larger cluster, and then to the first endpoint, so the order of responses does not matter. */
 static void choose_list(struct survey *survey)
 {
-    size_t most = 0;
+    size_t best_count = 0;
     survey->list = NULL;
     LIST_FOR_EACH (&survey->probes, node) {
         const Etcdserverpb__MemberListResponse *list = CONTAINER_OF(node, struct probe, link)->list;
@@ -328,10 +328,10 @@ static void choose_list(struct survey *survey)
             continue;
         }
         size_t count = count_agreeing(survey, list);
-        if (survey->list == NULL || count > most ||
-            (count == most && list->n_members > survey->list->n_members)) {
+        if (survey->list == NULL || count > best_count ||
+            (count == best_count && list->n_members > survey->list->n_members)) {
             survey->list = list;
-            most = count;
+            best_count = count;
         }
     }
     ASSERT(survey->list != NULL);
@@ -442,14 +442,14 @@ static void classify(struct survey *survey)
 
 /* ---- links from /metrics --------------------------------------------------------------------- */
 
-/* After a failure the links stay unknown, and so the member in question is not declared down. */
-static void on_metrics(struct http_fetch *, const struct http_fetch_response *answer, void *ctx)
+/* After a failure the links stay unknown, and so the unreachable member is not declared down. */
+static void on_metrics(struct http_fetch *, const struct http_fetch_response *response, void *ctx)
 {
     struct probe *probe = ctx;
     probe->scrape = NULL;
-    if (answer->err == ERR_OK) {
+    if (response->err == ERR_OK) {
         struct health_links *links = ARENA_NEW(&probe->survey->arena, struct health_links);
-        health_links_parse(answer->body, links);
+        health_links_parse(response->body, links);
         probe->seen.links = links;
     }
     wake(probe->survey);
@@ -500,7 +500,7 @@ static void scrape_if_needed(struct survey *survey)
     survey->has_scraped = count > 0;
 }
 
-/* A member that hangs must leave time to ask the others about it. */
+/* Halfway to the deadline, the links are fetched from the other members, in case one hangs. */
 static void on_halfway(struct timer *timer)
 {
     scrape_if_needed(CONTAINER_OF(timer, struct survey, halfway));

@@ -36,7 +36,7 @@ struct survey_result {
         *alarms;                  /* It is NULL unless some are active, wanted and read. */
     const char *foreign_endpoint; /* A given endpoint that serves another cluster, or NULL. */
     bool may_reach_more;          /* The next survey has more connections to a load balancer. */
-    /* These two are the cause of HEALTH_UNKNOWN. */
+    /* The cause of HEALTH_UNKNOWN. */
     uint32_t status;
     const char *error;
 };
@@ -45,14 +45,14 @@ struct survey_options {
     uint64_t timeout_ns;
     bool wants_usage; /* Members of etcd.c then report it (programs/survey/usage.h). */
     bool wants_alarms;
-    /* These three are passed on in etcdcpb.ReportRequest. */
+    /* Passed on in etcdcpb.ReportRequest. */
     bool wants_evidence;
     bool wants_metrics;
     bool wants_settings;
     /* Runs each health_test at each member, and has it check that it could rejoin. If a load balancer hides members, later surveys also use more
  * connections to it; what the surveyor's client_options point to must then still be valid. */
     bool is_thorough;
-    /* It is called once, within the timeout, and may free the survey. The result lives until then. */
+    /* Called once, within the timeout, and may free the survey. The result lives until then. */
     void (*done)(void *ctx, const struct survey_result *result);
     void *ctx;
 };
