@@ -168,7 +168,7 @@ static void survey_members(struct ctl *ctl, struct enforcement *enforcement)
     uint64_t known = enforcement->rules == NULL ? 0 : enforcement->rules->member_id;
     struct ctl_rpc rpc;
     /* Linearizable, because the endpoint may not have applied the client URLs of a member that has just started. */
-    if (!ctl__member_list(ctl, ctl->client, true, &rpc)) {
+    if (!ctl__member_list(ctl, ctl->client, false, &rpc)) {
         outcome_note(ctl, "cannot check whether all members enforce limits and quotas: %s",
                      rpc.error);
         return;
