@@ -33,16 +33,17 @@ if get_option('fuzz')
   alias_target('fuzzers', fuzz_programs)
 elif not get_option('tests').disabled()
   # Without libFuzzer each target becomes a program that replays its corpus.
+  # A row of `fuzzers` that ends in 'full' leaves that to `make test-full`.
   replay_main = static_library('replay_main', files('replay_main.c'), include_directories: inc)
   foreach fuzzer : fuzzers
     test('corpus_' + fuzzer[0], executable(fuzzer[0] + '_replay', fuzzer[1], override_options: fast_compile,
         include_directories: inc, dependencies: [fuzzer[2], sim_env_dep], link_whole: replay_main, link_args: fast_link),
       args: [meson.project_source_root() / 'corpus' / fuzzer[0] + '.tar'],
-      protocol: 'tap', suite: 'corpus', timeout: 300)
+      protocol: 'tap', suite: ['corpus', fuzzer.get(3, 'quick')], timeout: 300)
   endforeach
 endif
 
-test('corpus_size', find_program('../tools/fuzz-all'), args: 'check', protocol: 'tap', suite: 'corpus')
+test('corpus_size', find_program('../tools/fuzz-all'), args: 'check', protocol: 'tap', suite: ['corpus', 'quick'])
 
 if get_option('benches')
   foreach bench : benches

@@ -24,7 +24,7 @@ fuzzers += [
   ['gateway', files('gateway_fuzz.c'), testbed_dep],
   ['join', files('join_fuzz.c'), [testbed_dep, script_dep]],
   ['member_files', files('member_files_fuzz.c'), testbed_dep],
-  ['server', files('server_fuzz.c'), [testbed_dep, script_dep]],
+  ['server', files('server_fuzz.c'), [testbed_dep, script_dep], 'full'], # slow
   ['ui', files('ui_fuzz.c'), [testbed_dep, ui_dep]],
   ['v2_proxy', files('v2_proxy_fuzz.c'), [testbed_dep, proxy_dep]],
   ['v2http', files('v2http_fuzz.c'), testbed_dep],
