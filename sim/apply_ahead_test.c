@@ -8,6 +8,8 @@
 
 #include "unit.h"
 
+FILE_TIER(TIER_FULL);
+
 #define FOREVER_NS (3600 * NS_PER_SEC)
 #define STEP_NS (10 * NS_PER_MS)
 #define BACKLOG_BYTES 400000

@@ -241,7 +241,7 @@ static void suffer(struct run *run, enum failure failure, unsigned victim, uint6
     run_close(run);
 }
 
-TEST(availability, only_writes_in_flight_at_a_failing_member_fail)
+FULL_TEST(availability, only_writes_in_flight_at_a_failing_member_fail)
 {
     enum { CASES = 2 * ONE_LINK + 1 };
     uint64_t first = test_number("SEED", 1);
@@ -257,7 +257,7 @@ TEST(availability, only_writes_in_flight_at_a_failing_member_fail)
     }
 }
 
-TEST(availability, without_the_flag_a_member_keeps_its_clients)
+FULL_TEST(availability, without_the_flag_a_member_keeps_its_clients)
 {
     struct run run;
     run_open(&run, 1, "--client-failover=false");
@@ -267,7 +267,7 @@ TEST(availability, without_the_flag_a_member_keeps_its_clients)
     assert_true(run.watch_delay_ns > DEADLINE_NS);
 }
 
-TEST(availability, a_single_endpoint_outlasts_a_short_fault)
+FULL_TEST(availability, a_single_endpoint_outlasts_a_short_fault)
 {
     for (unsigned i = 0; i < 2; i++) {
         struct run run;
@@ -290,7 +290,7 @@ TEST(availability, three_attempts_outlast_a_short_fault_with_all_endpoints)
     assert_int_equal(run.failed, 0);
 }
 
-TEST(availability, a_read_with_a_long_deadline_outlasts_a_long_fault)
+FULL_TEST(availability, a_read_with_a_long_deadline_outlasts_a_long_fault)
 {
     struct run run;
     run_open(&run, 1, NULL);
@@ -306,7 +306,7 @@ TEST(availability, a_read_with_a_long_deadline_outlasts_a_long_fault)
     assert_int_equal(run.failed, 0);
 }
 
-TEST(availability, a_slow_but_steady_member_serves_a_single_endpoint)
+FULL_TEST(availability, a_slow_but_steady_member_serves_a_single_endpoint)
 {
     struct run run;
     run_open(&run, 1, NULL);
@@ -320,7 +320,7 @@ TEST(availability, a_slow_but_steady_member_serves_a_single_endpoint)
     assert_int_equal(run.failed, 0);
 }
 
-TEST(availability, equally_slow_members_refuse_nothing)
+FULL_TEST(availability, equally_slow_members_refuse_nothing)
 {
     struct run run;
     run_open(&run, 1, NULL);
@@ -332,7 +332,7 @@ TEST(availability, equally_slow_members_refuse_nothing)
     assert_int_equal(run.refused + run.failed, 0);
 }
 
-TEST(availability, an_election_refuses_nothing_and_loses_no_forwarded_write)
+FULL_TEST(availability, an_election_refuses_nothing_and_loses_no_forwarded_write)
 {
     struct run run;
     run_open(&run, 1, NULL);
@@ -344,7 +344,7 @@ TEST(availability, an_election_refuses_nothing_and_loses_no_forwarded_write)
     assert_int_equal(run.refused + run.failed, 0);
 }
 
-TEST(availability, a_removal_fails_no_request)
+FULL_TEST(availability, a_removal_fails_no_request)
 {
     for (unsigned i = 0; i < 2; i++) {
         struct run run;
@@ -363,7 +363,7 @@ TEST(availability, a_removal_fails_no_request)
     }
 }
 
-TEST(availability, a_restarted_member_accepts_clients_when_it_has_caught_up)
+FULL_TEST(availability, a_restarted_member_accepts_clients_when_it_has_caught_up)
 {
     struct cluster c;
     struct tally puts = {0};
@@ -384,7 +384,7 @@ TEST(availability, a_restarted_member_accepts_clients_when_it_has_caught_up)
     cluster_close(&c);
 }
 
-TEST(availability, an_idle_watch_moves_after_a_compaction)
+FULL_TEST(availability, an_idle_watch_moves_after_a_compaction)
 {
     struct run run;
     struct tally writes = {0};

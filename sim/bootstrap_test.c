@@ -17,6 +17,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+FILE_TIER(TIER_FULL);
+
 #define SEEDS 40
 #define STEP_NS (20 * NS_PER_MS)
 #define PATIENCE_NS (120 * NS_PER_SEC)

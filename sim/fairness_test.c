@@ -13,6 +13,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+FILE_TIER(TIER_FULL);
+
 #define MB ((uint64_t)1000 * 1000)
 #define MEMBERS 3
 #define STEP_NS NS_PER_MS
@@ -200,7 +202,7 @@ TEST(fairness, a_quiet_client_does_not_wait_for_a_flood)
 
 /* The follower's own large put waits at the leader for those of the other members. If the follower took that
  * for a slow link, it would forward several at a time, and the quiet client would wait for all of them. */
-TEST(fairness, a_quiet_client_at_a_follower_waits_for_one_round_of_the_members)
+LONG_TEST(fairness, a_quiet_client_at_a_follower_waits_for_one_round_of_the_members)
 {
     const uint64_t rate = 30 * MB;
     const size_t value_bytes = 400000;
@@ -304,14 +306,14 @@ static void expect_throughput_kept(uint64_t delay_ns, uint64_t later_sync_ns, un
     assert_in_range(measured[1], measured[0] * percent / 100, UINT32_MAX);
 }
 
-TEST(fairness, a_long_round_trip_costs_a_flood_no_throughput)
+LONG_TEST(fairness, a_long_round_trip_costs_a_flood_no_throughput)
 {
     expect_throughput_kept(50 * NS_PER_MS, 2 * NS_PER_MS, 90);
 }
 
 /* The database shares the disk, so the throughput depends on how their fsyncs interleave. A window that stayed at
  * its minimum would leave a twentieth. */
-TEST(fairness, the_window_adapts_to_a_disk_that_has_become_slow)
+LONG_TEST(fairness, the_window_adapts_to_a_disk_that_has_become_slow)
 {
     expect_throughput_kept(NS_PER_MS, 50 * NS_PER_MS, 50);
 }
@@ -396,7 +398,7 @@ TEST(fairness, a_connection_keeps_its_order_across_a_leadership_transfer)
     cluster_close(cluster);
 }
 
-TEST(fairness, the_window_is_short_again_when_the_disk_has_recovered)
+LONG_TEST(fairness, the_window_is_short_again_when_the_disk_has_recovered)
 {
     struct scene scene;
     scene_open(&scene, 1, 2 * NS_PER_MS, 2 * MB);

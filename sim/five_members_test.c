@@ -11,6 +11,8 @@
 
 #include <stdlib.h>
 
+FILE_TIER(TIER_FULL);
+
 #define MEMBERS 5
 #define CALL_NS (3 * NS_PER_SEC)
 

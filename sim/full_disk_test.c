@@ -5,6 +5,8 @@
 
 #include "unit.h"
 
+FILE_TIER(TIER_FULL);
+
 #define SEGMENT_BYTES ((uint64_t)1 << 20)
 #define VALUE_BYTES 10000
 /* This many puts exceed what a WAL has preallocated. */

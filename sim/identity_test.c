@@ -27,6 +27,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+FILE_TIER(TIER_FULL);
+
 #define SEEDS 12
 #define STEP_NS (50 * NS_PER_MS)
 #define PATIENCE_NS (120 * NS_PER_SEC)

@@ -6,6 +6,8 @@
 
 #include <stdlib.h>
 
+FILE_TIER(TIER_FULL);
+
 #define MEMBERS 4
 #define VOTERS 3 /* --cluster-size */
 #define PATIENCE_NS (120 * NS_PER_SEC)
@@ -283,7 +285,7 @@ static unsigned weather(uint64_t seed)
     return storm.removals;
 }
 
-TEST(join, a_cluster_that_replaces_its_members_keeps_its_size_under_faults)
+LONG_TEST(join, a_cluster_that_replaces_its_members_keeps_its_size_under_faults)
 {
     unsigned removals = 0;
     const char *seed = getenv("SEED");

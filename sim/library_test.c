@@ -11,6 +11,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+FILE_TIER(TIER_FULL);
+
 #define SEEDS 5
 #define FAULTS 3
 

@@ -13,6 +13,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+FILE_TIER(TIER_FULL);
+
 /* This is the oracle of a quota's usage: the size of the prefix's keys in a Range response. */
 static struct key_count stored_at(struct world *w, const char *prefix, int64_t revision)
 {

@@ -6,6 +6,8 @@
 
 #include "unit.h"
 
+FILE_TIER(TIER_FULL);
+
 #define MIB ((uint64_t)1 << 20)
 #define LIMIT (64 * MIB)
 /* The usual bound of a queue, in proportion to the limit. */

@@ -10,6 +10,8 @@
 
 #include <stdio.h>
 
+FILE_TIER(TIER_FULL);
+
 #define MB ((uint64_t)1000 * 1000)
 #define MEMBERS 3
 #define VALUE_BYTES (MB / 10)
@@ -179,7 +181,7 @@ TEST(overload, of_the_links_by_clients_of_all_members)
     expect_graceful_overload(&o);
 }
 
-TEST(overload, of_the_links_by_clients_of_the_leader)
+LONG_TEST(overload, of_the_links_by_clients_of_the_leader)
 {
     struct overload o;
     open_with_slow_uplinks(&o);
@@ -188,7 +190,7 @@ TEST(overload, of_the_links_by_clients_of_the_leader)
 }
 
 /* The leader does not learn that a client of another member has given up. */
-TEST(overload, of_the_links_by_clients_of_one_follower)
+LONG_TEST(overload, of_the_links_by_clients_of_one_follower)
 {
     struct overload o;
     open_with_slow_uplinks(&o);

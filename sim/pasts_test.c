@@ -19,6 +19,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+FILE_TIER(TIER_FULL);
+
 #define ROUNDS 6
 
 static const char *const step_names[PAST_STEP_COUNT] = {

@@ -16,6 +16,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+FILE_TIER(TIER_FULL);
+
 #define SEEDS 3
 #define STEPS 30
 #define MEMBERS 3

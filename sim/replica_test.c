@@ -7,6 +7,8 @@
 
 #include "unit.h"
 
+FILE_TIER(TIER_FULL);
+
 static const char *const short_log[] = {"--snapshot-count=50", "--snapshot-catchup-entries=10",
                                         "--snapshot-catchup-bytes=0", NULL};
 

@@ -6,6 +6,8 @@
 
 #include "unit.h"
 
+FILE_TIER(TIER_FULL);
+
 #define MB ((uint64_t)1000 * 1000)
 #define VALUE_BYTES (MB / 4)
 #define CLIENTS 8

@@ -6,6 +6,8 @@
 
 #include <stdio.h>
 
+FILE_TIER(TIER_FULL);
+
 #define MB ((uint64_t)1000 * 1000)
 
 static raft_term term_of(struct cluster *cluster)
@@ -49,7 +51,7 @@ static void expect_efficient_catch_up(unsigned count, uint64_t rate)
     cluster_close(&c);
 }
 
-TEST(slow_network, a_follower_that_lacks_more_than_the_peer_queue_holds_is_sent_it_once)
+LONG_TEST(slow_network, a_follower_that_lacks_more_than_the_peer_queue_holds_is_sent_it_once)
 {
     expect_efficient_catch_up(72, 25 * MB);
 }
@@ -94,7 +96,7 @@ TEST(slow_network, a_far_follower_that_restarts_quickly_is_sent_its_entries_once
     }
 }
 
-TEST(slow_network, a_burst_of_large_puts_at_the_leader_waits_outside_the_raft_log)
+LONG_TEST(slow_network, a_burst_of_large_puts_at_the_leader_waits_outside_the_raft_log)
 {
     enum { COUNT = 72 };
     struct cluster c;
@@ -483,7 +485,7 @@ TEST(slow_network, a_member_that_crashes_right_after_a_snapshot_under_writes_sta
     }
 }
 
-TEST(slow_network, a_member_that_crashes_at_any_step_of_installing_a_snapshot_starts_again)
+LONG_TEST(slow_network, a_member_that_crashes_at_any_step_of_installing_a_snapshot_starts_again)
 {
     unsigned ahead = 0;
     bool is_installed = false;

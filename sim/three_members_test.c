@@ -10,6 +10,8 @@
 
 #include <stdlib.h>
 
+FILE_TIER(TIER_FULL);
+
 #define MEMBERS 3
 #define CALL_NS (10 * NS_PER_SEC)
 

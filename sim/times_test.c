@@ -12,6 +12,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+FILE_TIER(TIER_FULL);
+
 #define SEEDS 12
 #define FAULTS 8
 #define REVISIONS_MAX 8192

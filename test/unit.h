@@ -13,15 +13,31 @@
 
 #include <cmocka.h>
 
-void unit_register(const char *name, void (*fn)(void **state));
+/* Who runs a test. `make unit` and `make test-long` run all tiers. */
+enum test_tier : uint8_t {
+    TIER_QUICK, /* `make test` */
+    TIER_FULL,  /* `make test-full`: the test is slow, unless a comment gives another reason */
+    TIER_LONG,  /* not CI, which reports it as skipped: a slow variant of a test in CI */
+};
 
-#define TEST(module, name)                                                                         \
-    static void module##_##name(void **unit_state);                                                \
-    __attribute__((constructor)) static void module##_##name##_register(void)                      \
+/* TEST() is in the quick tier, unless its file says FILE_TIER(TIER_FULL), which completes this
+ * tentative definition. */
+[[maybe_unused]] static enum test_tier unit_file_tier;
+#define FILE_TIER(tier) static enum test_tier unit_file_tier = tier
+
+void unit_register(const char *name, void (*fn)(void **state), enum test_tier tier);
+
+#define UNIT_TEST(title, fn, tier)                                                                 \
+    static void fn(void **unit_state);                                                             \
+    __attribute__((constructor)) static void fn##_register(void)                                   \
     {                                                                                              \
-        unit_register(#module ": " #name, module##_##name);                                        \
+        unit_register(title, fn, tier);                                                            \
     }                                                                                              \
-    static void module##_##name([[maybe_unused]] void **unit_state)
+    static void fn([[maybe_unused]] void **unit_state)
+
+#define TEST(module, name) UNIT_TEST(#module ": " #name, module##_##name, unit_file_tier)
+#define FULL_TEST(module, name) UNIT_TEST(#module ": " #name, module##_##name, TIER_FULL)
+#define LONG_TEST(module, name) UNIT_TEST(#module ": " #name, module##_##name, TIER_LONG)
 
 /* An empty directory of this test's own, removed when the program ends. Static storage until the
  * next call. Under $TMPDIR, else the current directory's build tree, else /var/tmp: never tmpfs by

@@ -12,16 +12,24 @@
 #define DIRS_MAX 4096
 
 static struct CMUnitTest tests[TESTS_MAX];
+static enum test_tier tiers[TESTS_MAX];
 static size_t test_count;
 static char dirs[DIRS_MAX][96];
 static size_t dir_count;
 
-void unit_register(const char *name, void (*fn)(void **state))
+static const char *const tier_names[] = {
+    [TIER_QUICK] = "quick",
+    [TIER_FULL] = "full",
+    [TIER_LONG] = "long",
+};
+
+void unit_register(const char *name, void (*fn)(void **state), enum test_tier tier)
 {
     if (test_count == TESTS_MAX) {
         fprintf(stderr, "too many tests in one program\n");
         abort();
     }
+    tiers[test_count] = tier;
     tests[test_count++] = (struct CMUnitTest){.name = name, .test_func = fn};
 }
 
@@ -59,20 +67,18 @@ bool test_is_long(void)
     return value != NULL && value[0] != '\0' && strcmp(value, "0") != 0;
 }
 
-/* Returns true if no argument excludes the test, and one selects it or none selects any. */
-static bool is_selected(const char *name, char **parts, int count)
+/* An argument selects the tests that have it in their names, or as --tier=NAME those of a tier.
+ * Without arguments, all are selected. */
+static bool is_selected(size_t test, char **arguments, int count)
 {
-    bool has_selection = false;
-    bool is_named = false;
+    char tier[32];
+    snprintf(tier, sizeof(tier), "--tier=%s", tier_names[tiers[test]]);
     for (int i = 0; i < count; i++) {
-        if (parts[i][0] != '-') {
-            has_selection = true;
-            is_named |= strstr(name, parts[i]) != NULL;
-        } else if (strstr(name, parts[i] + 1) != NULL) {
-            return false;
+        if (strcmp(arguments[i], tier) == 0 || strstr(tests[test].name, arguments[i]) != nullptr) {
+            return true;
         }
     }
-    return is_named || !has_selection;
+    return count == 0;
 }
 
 static int remove_entry(const char *path, const struct stat *info, int kind, struct FTW *walk)
@@ -90,18 +96,17 @@ int main(int argc, char **argv)
         fprintf(stderr, "there is no planted bug %s in this build\n", bug);
         return 2;
     }
-    /* An argument selects the tests whose names contain it; with a leading '-', all others. */
-    size_t kept = 0;
-    for (size_t i = 0; i < test_count; i++) {
-        if (is_selected(tests[i].name, argv + 1, argc - 1)) {
-            tests[kept++] = tests[i];
-        }
-    }
-    if (test_number("LIST", 0) == 1) { /* tools/mutants runs the tests one by one. */
-        for (size_t i = 0; i < kept; i++) {
-            puts(tests[i].name);
+    if (test_number("LIST", 0) == 1) { /* for tools/run-tests */
+        for (size_t i = 0; i < test_count; i++) {
+            printf("%s %s\n", tier_names[tiers[i]], tests[i].name);
         }
         return 0;
+    }
+    size_t kept = 0;
+    for (size_t i = 0; i < test_count; i++) {
+        if (is_selected(i, argv + 1, argc - 1)) {
+            tests[kept++] = tests[i];
+        }
     }
     if (getenv("CMOCKA_MESSAGE_OUTPUT") == NULL) {
         cmocka_set_message_output(CM_OUTPUT_TAP);

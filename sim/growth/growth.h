@@ -78,7 +78,7 @@ void growth_check(struct growth_case *c);
     {                                                                                              \
         growth_register(&name_##_case);                                                            \
     }                                                                                              \
-    TEST(growth, name_)                                                                            \
+    FULL_TEST(growth, name_)                                                                       \
     {                                                                                              \
         growth_check(&name_##_case);                                                               \
     }

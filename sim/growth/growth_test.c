@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-TEST(growth, every_kind_of_request_succeeds_in_some_case)
+FULL_TEST(growth, every_kind_of_request_succeeds_in_some_case)
 {
     static const char *const names[] = {
 #define ROW(kind, ...) #kind,
@@ -41,7 +41,7 @@ static bool has_case(const struct background_task *task)
     return false;
 }
 
-TEST(growth, every_background_task_is_named_by_some_case)
+FULL_TEST(growth, every_background_task_is_named_by_some_case)
 {
     for (size_t i = 0; background_task_at(i) != NULL; i++) {
         if (!has_case(background_task_at(i))) {

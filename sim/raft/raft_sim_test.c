@@ -109,7 +109,8 @@ static void planted(enum raft_bug bug, const char *name)
     assert_true(is_found);
 }
 
-TEST(raft_sim, planted_mistakes_are_found)
+/* Searches for seeds; `make test` runs the recorded ones. */
+LONG_TEST(raft_sim, planted_mistakes_are_found)
 {
     planted(RAFT_BUG_TERM_NOT_DURABLE, "a term led twice");
     planted(RAFT_BUG_LOG_NOT_DURABLE, "a vote from a forgotten election");

@@ -3,6 +3,8 @@
 #include "env/posix/posix.h"
 #include "unit.h"
 
+FILE_TIER(TIER_FULL);
+
 #define SEC INT64_C(1000)
 
 static const char *dir;

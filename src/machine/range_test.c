@@ -252,7 +252,7 @@ static void in_slices(struct run *run, const RangeRequest *request, uint32_t *se
     range_close(&range);
 }
 
-TEST(range, slices_give_the_bytes_of_the_whole)
+FULL_TEST(range, slices_give_the_bytes_of_the_whole)
 {
     uint32_t seed = 20;
     for (unsigned round = 0; round < (test_is_long() ? 4u : 1u); round++) {

@@ -2,6 +2,8 @@
 #include "server/server_fixture.h"
 #include "server/slow_database_fixture.h"
 
+FILE_TIER(TIER_FULL);
+
 #define VALUE_BYTES 10000
 #define PENDING_MAX 200000
 

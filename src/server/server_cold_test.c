@@ -5,6 +5,8 @@
 #include "base/digest.h"
 #include "server/request/read_ahead.h"
 
+FILE_TIER(TIER_FULL);
+
 #define KEYS 300
 #define UNITS_MAX 65536 /* 256 MiB */
 #define LEASE 7

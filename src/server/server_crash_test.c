@@ -9,6 +9,8 @@
 
 #include <stdlib.h>
 
+FILE_TIER(TIER_FULL);
+
 #define KEYS 5
 #define WRITES 60
 #define BATCH 6 /* writes submitted together, the last of them beyond WRITES */
@@ -386,7 +388,7 @@ TEST(server_crash, every_acknowledged_write_is_there_after_a_power_cut_or_a_kill
     run(1, 0);
 }
 
-TEST(server_crash, with_other_seeds_too)
+LONG_TEST(server_crash, with_other_seeds_too)
 {
     run(2, 0);
     if (test_is_long()) {
@@ -394,7 +396,7 @@ TEST(server_crash, with_other_seeds_too)
     }
 }
 
-TEST(server_crash, in_the_middle_of_an_entry_that_spans_turns_too)
+LONG_TEST(server_crash, in_the_middle_of_an_entry_that_spans_turns_too)
 {
     run(4, 1);
     if (test_is_long()) {

@@ -4,6 +4,8 @@
  * 13514, 13654, 13766.) */
 #include "server/server_fixture.h"
 
+FILE_TIER(TIER_FULL);
+
 #define COPIES_MAX 64
 #define STEPS 60
 

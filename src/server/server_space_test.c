@@ -7,6 +7,8 @@
 
 #include <stdlib.h>
 
+FILE_TIER(TIER_FULL);
+
 #define SEGMENT_BYTES ((uint64_t)256 << 10)
 
 static struct config *config;

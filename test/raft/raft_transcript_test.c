@@ -231,7 +231,8 @@ TEST(raft_transcript, our_stories_end_as_they_were_told)
     assert_int_equal(differing, 0);
 }
 
-TEST(raft_transcript, the_scripts_of_etcd_raft_get_its_answers)
+/* Needs Go, which downloads the scripts. */
+FULL_TEST(raft_transcript, the_scripts_of_etcd_raft_get_its_answers)
 {
     int count;
     int differing;

@@ -89,7 +89,8 @@ static int exhaust_tasks(void)
     return 0;
 }
 
-TEST(posix_limits, under_a_limit_on_tasks_every_executor_gets_a_thread)
+/* Needs root. */
+FULL_TEST(posix_limits, under_a_limit_on_tasks_every_executor_gets_a_thread)
 {
     int status = 0;
     pid_t child = fork();

@@ -251,7 +251,8 @@ TEST(posix_net, bytes_cross_over_ipv4)
     world_fini(&world);
 }
 
-TEST(posix_net, bytes_cross_over_ipv6)
+/* Needs IPv6. */
+FULL_TEST(posix_net, bytes_cross_over_ipv6)
 {
     struct world world;
     struct errbuf why;

@@ -5,6 +5,8 @@
 
 #include "unit.h"
 
+FILE_TIER(TIER_FULL);
+
 #define SAW(rig, state) (((rig)->states & (1u << (state))) != 0)
 
 /* Starts the service on a cluster with some history, and records further changes after the snapshot. */

@@ -6,6 +6,8 @@
 
 #include "unit.h"
 
+FILE_TIER(TIER_FULL);
+
 #define HOUR_MS INT64_C(3600000)
 #define DAY_MS (24 * HOUR_MS)
 #define HOUR_NS (3600 * NS_PER_SEC)
@@ -201,7 +203,7 @@ static void pass_days(struct rig *rig, int days)
     }
 }
 
-TEST(backup_volume, a_mistyped_budget_costs_old_daily_points_only_after_three_days_of_alerts)
+LONG_TEST(backup_volume, a_mistyped_budget_costs_old_daily_points_only_after_three_days_of_alerts)
 {
     struct rig rig;
     begin(&rig, 4, 0);

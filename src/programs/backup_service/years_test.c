@@ -12,6 +12,8 @@
 
 #include "unit.h"
 
+FILE_TIER(TIER_FULL);
+
 #define HOUR_MS INT64_C(3600000)
 #define DAY_MS (24 * HOUR_MS)
 #define HOUR_NS (3600 * NS_PER_SEC)

@@ -2,6 +2,8 @@
 
 #include "unit.h"
 
+FILE_TIER(TIER_FULL);
+
 #define MODEL_LINES_MAX 40
 
 static unsigned next_random(uint64_t *state, unsigned bound)

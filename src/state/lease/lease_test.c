@@ -487,7 +487,7 @@ TEST(lease, a_hundred_thousand_leases_cost_little_and_end_in_small_slices)
     teardown(&f);
 }
 
-TEST(lease, ten_thousand_of_a_million_end_in_one_second_and_in_small_slices)
+LONG_TEST(lease, ten_thousand_of_a_million_end_in_one_second_and_in_small_slices)
 {
     enum { COUNT = 1000000, ENDING = 10000, WINDOW = 512, PART = 10000 };
     struct fixture f;

@@ -12,6 +12,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+FILE_TIER(TIER_FULL);
+
 #define KEPT 400 /* entry i deletes the row of entry i - KEPT */
 
 struct outcome {

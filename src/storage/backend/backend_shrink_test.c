@@ -8,6 +8,8 @@
 #include "storage/backend/backend_check_fixture.h"
 #include "unit.h"
 
+FILE_TIER(TIER_FULL);
+
 #define MIB ((uint64_t)1 << 20)
 #define ROW_BYTES 64000
 #define MINUTE (60 * NS_PER_SEC)

@@ -7,6 +7,8 @@
 #include "test/bolt/bolt_model.h"
 #include "unit.h"
 
+FILE_TIER(TIER_FULL);
+
 static struct bolt *open_db(struct disk *disk, const char *path, struct bolt_options options)
 {
     struct bolt *db = NULL;

@@ -308,7 +308,7 @@ TEST(bolt_crash, at_every_call_leaves_the_old_or_the_new_state)
 }
 
 /* Pages move to the front of the file and its end is cut off, between two crashes and at them. */
-TEST(bolt_crash, while_the_file_shrinks_leaves_the_old_or_the_new_state)
+LONG_TEST(bolt_crash, while_the_file_shrinks_leaves_the_old_or_the_new_state)
 {
     struct bolt_options options = small_pages;
     options.growth_bytes = options.page_size;
@@ -320,7 +320,7 @@ TEST(bolt_crash, while_the_file_shrinks_leaves_the_old_or_the_new_state)
     fail_everywhere(options, 11);
 }
 
-TEST(bolt_crash, a_failed_call_stops_writing_and_keeps_the_file_whole)
+FULL_TEST(bolt_crash, a_failed_call_stops_writing_and_keeps_the_file_whole)
 {
     for (uint64_t seed = 4; seed <= (test_is_long() ? 5 : 4); seed++) {
         fail_everywhere((struct bolt_options){0}, seed);
@@ -329,7 +329,7 @@ TEST(bolt_crash, a_failed_call_stops_writing_and_keeps_the_file_whole)
 }
 
 /* With and without a reserve. Only a file that cannot even be made ends the story. */
-TEST(bolt_crash, a_commit_that_a_full_disk_has_no_room_for_is_undone_and_may_be_tried_again)
+FULL_TEST(bolt_crash, a_commit_that_a_full_disk_has_no_room_for_is_undone_and_may_be_tried_again)
 {
     unsigned full = 0;
     unsigned refused = 0;

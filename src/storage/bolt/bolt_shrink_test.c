@@ -12,6 +12,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+FILE_TIER(TIER_FULL);
+
 #define MIB ((uint64_t)1 << 20)
 
 static struct bolt *open_db(struct disk *disk, const char *name, struct bolt_options options)

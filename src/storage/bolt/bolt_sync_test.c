@@ -12,6 +12,8 @@
 
 #include <stdio.h>
 
+FILE_TIER(TIER_FULL);
+
 #define STEP 2000 /* bytes: many steps even for small trees */
 
 struct fixture {

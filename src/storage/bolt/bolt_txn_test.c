@@ -9,6 +9,8 @@
 
 #include <stdio.h>
 
+FILE_TIER(TIER_FULL);
+
 static char path[256];
 
 static struct bolt *open_with(const char *file, struct bolt_options options)
@@ -122,14 +124,14 @@ static void run(uint64_t seed, const char *kind, struct bolt_options options, un
     model_free(&model);
 }
 
-TEST(bolt_txn, random_changes_agree_with_the_model)
+LONG_TEST(bolt_txn, random_changes_agree_with_the_model)
 {
     for (uint64_t seed = 1; seed <= (test_is_long() ? 6 : 1); seed++) {
         run(seed, "even", (struct bolt_options){.no_sync = true}, 40, 200);
     }
 }
 
-TEST(bolt_txn, random_changes_on_small_pages)
+LONG_TEST(bolt_txn, random_changes_on_small_pages)
 {
     for (uint64_t seed = 11; seed <= (test_is_long() ? 14 : 11); seed++) {
         run(seed, "growing", (struct bolt_options){.no_sync = true, .page_size = 1024}, 30, 1000);
@@ -137,14 +139,14 @@ TEST(bolt_txn, random_changes_on_small_pages)
     }
 }
 
-TEST(bolt_txn, random_nested_buckets)
+LONG_TEST(bolt_txn, random_nested_buckets)
 {
     for (uint64_t seed = 21; seed <= (test_is_long() ? 28 : 21); seed++) {
         run(seed, "nested", (struct bolt_options){.no_sync = true}, 60, 60);
     }
 }
 
-TEST(bolt_txn, random_changes_without_a_map)
+LONG_TEST(bolt_txn, random_changes_without_a_map)
 {
     for (uint64_t seed = 31; seed <= (test_is_long() ? 33 : 31); seed++) {
         run(seed, "even", (struct bolt_options){.no_sync = true, .no_map = true}, 40, 200);

@@ -10,7 +10,7 @@ import time
 
 os.environ.setdefault("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
 
-from harness import ETCD, ETCDCTL, LONG_ONLY, Server, Skip, contains, ctl, equal, long_tier, reference, run, test, wait_until, which  # noqa: E402
+from harness import ETCD, ETCDCTL, LONG_ONLY, Server, Skip, contains, ctl, equal, long_tier, quick_tier, reference, run, test, wait_until, which  # noqa: E402
 
 try:
     import grpc
@@ -256,6 +256,7 @@ def our_etcdctl_keeps_a_lease_alive_over_a_restart_until_it_is_revoked():
 # ---- time ---------------------------------------------------------------------------------------
 
 @test
+@quick_tier
 def an_unrenewed_lease_runs_out_with_all_its_keys_in_one_revision():
     before = leases.revision() + 1
     began = time.monotonic()
@@ -273,6 +274,7 @@ def an_unrenewed_lease_runs_out_with_all_its_keys_in_one_revision():
 
 
 @test
+@quick_tier
 def renewals_keep_leases_alive_on_one_stream_in_order():
     idents = list(range(1000, 1050))
     pipelined(leases.client, "/etcdserverpb.Lease/LeaseGrant", [message(f1=2, f2=ident) for ident in idents])
@@ -501,6 +503,7 @@ def a_single_member_checkpoints_a_lease_and_upstream_never_shortens_it():
 # ---- python3-etcd3 ------------------------------------------------------------------------------
 
 @test
+@quick_tier
 def python_etcd3_grants_refreshes_and_revokes():
     try:
         import etcd3  # pylint: disable=import-outside-toplevel

@@ -6,7 +6,7 @@ import time
 
 os.environ.setdefault("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
 
-from harness import ETCD, Server, Skip, contains, equal, long_tier, memory_within, pick_seed, reference, run, test, wait_until, which  # noqa: E402
+from harness import ETCD, Server, Skip, contains, equal, long_tier, memory_within, pick_seed, quick_tier, reference, run, test, wait_until, which  # noqa: E402
 from pbtiny import Client, delete_request, put_request  # noqa: E402
 from watch_history import FLAGS, LONG, SMALL_WINDOW, check_metrics, history  # noqa: E402
 from watchlib import Stream, create_request, progress_request  # noqa: E402
@@ -28,6 +28,7 @@ def lone(events_wanted, kills, seed):
 
 @test
 @long_tier
+@quick_tier
 def histories_under_load_compaction_kills_and_slow_readers():
     if LONG:
         total = 0
@@ -96,6 +97,7 @@ def debians_etcdctl_prints_the_same_of_both():
 
 
 @test
+@quick_tier
 def python3_etcd3_watches():
     try:
         import etcd3
@@ -127,6 +129,7 @@ def python3_etcd3_watches():
 # ---- notes, slow readers, floods ----------------------------------------------------------------
 
 @test
+@quick_tier
 def progress_notes_come_at_intervals_to_quiet_watchers_that_asked():
     server = Server(flags=["--watch-progress-notify-interval=200ms"]).start()
     stream = Stream(server)

@@ -5,7 +5,7 @@ from typing import Callable
 
 from grpc import RpcError
 
-from harness import RECENT, Server, contains, ctl, equal, in_this_tier, long_tier, official, run, test
+from harness import RECENT, Server, contains, ctl, equal, in_this_tier, long_tier, official, quick_tier, run, test
 from cluster import Cluster
 from pbtiny import Client, field, parse, put_request
 
@@ -180,6 +180,7 @@ def wait_until_served(server: Server) -> None:
 
 
 @test
+@quick_tier
 def a_token_is_good_at_every_member_and_rights_change_everywhere():
     cluster = Cluster().start()
     found_users(cluster.members[0])
@@ -308,6 +309,7 @@ def logins_that_wait_have_a_limit_in_memory_and_go_with_their_clients():
 
 
 @test
+@quick_tier
 def a_token_that_nobody_gave_out_is_refused():
     server = Server().start()
     client = Client(server)

@@ -8,7 +8,7 @@ import subprocess
 import threading
 import time
 
-from harness import BUILD, Server, equal, pick_seed, run, test
+from harness import BUILD, Server, equal, long_tier, pick_seed, run, test
 from acked import hash_kv
 from backups import Backup, read_status
 from cluster import Cluster, Load
@@ -110,4 +110,4 @@ def what_is_restored_has_the_hash_of_the_cluster_whatever_was_killed():
     cluster.stop()
 
 
-run()
+run(long_tier)  # CI covers the subject with the soak test and backup_model.

@@ -13,7 +13,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from harness import BUILD, ETCD, IS_LONG, Server, binaries, contains, ctl, equal, pick_seed, run, scratch, test, wait_until
+from harness import BUILD, ETCD, IS_LONG, Server, binaries, contains, ctl, equal, pick_seed, quick_tier, run, scratch, test, wait_until
 import backup_files
 import pbtiny
 from badfs import shim
@@ -37,6 +37,7 @@ def restore(folder, *args, server=None, check=True, stdin=None):
 
 
 @test
+@quick_tier
 def the_hash_at_each_revision_is_the_clusters():
     for binary in binaries():
         dice = random.Random(pick_seed(1))
@@ -146,6 +147,7 @@ def a_short_stall_of_the_backup_is_a_gap_of_the_restored_cluster():
 
 
 @test
+@quick_tier
 def three_members_restore_the_same_folder_far_above():
     server = Server().start()
     folder = scratch("three")

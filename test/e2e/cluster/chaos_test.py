@@ -12,7 +12,7 @@ import signal
 import time
 from collections.abc import Callable
 
-from harness import ETCD, pick_seed, run, test
+from harness import ETCD, long_tier, pick_seed, run, test
 from cluster import Cluster
 from history import Log, Wrong
 from mounts import fill, mounted
@@ -225,4 +225,4 @@ def a_cluster_under_faults_is_one_store_to_its_clients() -> None:
             raise
 
 
-run()
+run(long_tier)  # CI covers the subject with the soak test and sim.

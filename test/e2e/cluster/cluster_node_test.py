@@ -2,7 +2,7 @@
 import json
 import subprocess
 
-from harness import ctl, equal, run, test, wait_until
+from harness import ctl, equal, long_tier, run, test, wait_until
 from cluster import Cluster
 from node_client import FOLDER, installed
 
@@ -33,4 +33,4 @@ def a_leaders_death_costs_it_an_election():
     cluster.stop()
 
 
-run()
+run(long_tier)  # CI covers the subject with node_etcd3 and cluster_clients.

@@ -2,7 +2,7 @@
 import signal
 import time
 
-from harness import contains, ctl, equal, run, test
+from harness import contains, ctl, equal, quick_tier, run, test
 from cluster import Cluster, Load, same_state, status
 from pbtiny import Client, message
 
@@ -96,4 +96,4 @@ def each_member_restarts_from_its_directory():
     cluster.stop()
 
 
-run()
+run(quick_tier)

@@ -10,7 +10,7 @@ import shutil
 import time
 from collections.abc import Callable
 
-from harness import ETCD, RECENT, Skip, ctl, equal, official, pick_seed, run, skipped_part, test
+from harness import ETCD, RECENT, Skip, ctl, equal, long_tier, official, pick_seed, run, skipped_part, test
 from acked import header_revision
 from cluster import Cluster, added, must, status
 from netns import Host, Network
@@ -205,4 +205,4 @@ def five_members_that_change_are_one_store_to_their_clients() -> None:
     story.cluster.stop()
 
 
-run()
+run(long_tier)  # CI covers the subject with the soak test and sim.

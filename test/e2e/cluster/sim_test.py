@@ -6,7 +6,7 @@ tools/planted-seeds runs the recorded case of each planted bug.
 import os
 import subprocess
 
-from harness import LONG_ONLY, Skip, built, contains, equal, pick_seed, run, test
+from harness import LONG_ONLY, Skip, built, contains, equal, pick_seed, quick_tier, run, test
 from datadir import long_form
 
 TOOL = "tools/sim"
@@ -30,6 +30,7 @@ def simulate(*arguments: str, **env: str) -> tuple[int, str]:
 
 
 @test
+@quick_tier
 def all_seeds_go_well() -> None:
     status, text = simulate("--seed", FIRST_SEED, "--count", str(SEEDS))
     equal(status, 0, text)

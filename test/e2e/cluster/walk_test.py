@@ -4,7 +4,7 @@ import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import E2E, IS_LONG, equal, official, pick_seed, run, test
+from harness import E2E, IS_LONG, equal, long_tier, official, pick_seed, run, test
 from netns import Network
 
 WALKS = int(os.environ.get("WALKS") or (40 if IS_LONG else 2))
@@ -27,4 +27,4 @@ def legitimate_operator_steps_lose_no_write_and_get_no_member_accused():
         equal([seed for seed, has_failed in zip(seeds, pool.map(fails, seeds)) if has_failed], [], "the seeds that failed")
 
 
-run()
+run(long_tier)  # CI covers the subject with the soak test, releases and pasts.

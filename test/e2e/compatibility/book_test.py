@@ -2,7 +2,7 @@
 with Debian's etcdctl and with ours."""
 import json
 
-from harness import ETCDCTL, Server, Skip, ctl, equal, contains, run, test, which
+from harness import ETCDCTL, Server, Skip, ctl, equal, contains, quick_tier, run, test, which
 
 BINARIES = {"ours": lambda: ETCDCTL, "stock": lambda: which("etcdctl")}
 
@@ -107,4 +107,4 @@ def a_lease_that_is_not_there_is_refused():
     server.stop()
 
 
-run()
+run(quick_tier)

@@ -6,7 +6,7 @@ from unittest import mock
 # The client's generated messages are older than the protobuf runtime that Debian ships with them.
 os.environ.setdefault("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
 
-from harness import Server, equal, run, test  # noqa: E402
+from harness import Server, equal, quick_tier, run, test  # noqa: E402
 
 try:
     import etcd3
@@ -165,4 +165,4 @@ def data_survives_a_restart():
     equal(again.get("/kept")[0], b"yes")
 
 
-run()
+run(quick_tier)

@@ -6,7 +6,7 @@ import subprocess
 import threading
 import time
 
-from harness import Server, equal, pick_seed, run, test
+from harness import Server, equal, long_tier, pick_seed, run, test
 
 try:
     import grpc
@@ -93,4 +93,4 @@ def renewals_and_watches_for_one_answer_each():
     flat_out(lambda: first_answer("Watch/Watch", message(f1=message(f1=b"a"))))
 
 
-run()
+run(long_tier)  # CI covers the subject with python_etcd3 and go_flat_out.

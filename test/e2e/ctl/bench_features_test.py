@@ -4,7 +4,7 @@ import re
 import subprocess
 import sys
 
-from harness import ROOT, Skip, contains, equal, official, run, test
+from harness import ROOT, Skip, contains, equal, long_tier, official, run, test
 
 
 def bench(*arguments: str) -> subprocess.CompletedProcess[str]:
@@ -31,4 +31,4 @@ def an_unknown_row_is_an_error() -> None:
     contains(done.stderr, "no row has such a name")
 
 
-run()
+run(long_tier)  # CI covers the subject with benchmark and placement.

@@ -66,4 +66,4 @@ def each_job_of_the_large_benchmark_completes():
     contains(done.stderr, "the stores need")
 
 
-run()
+run(long_tier)  # CI covers the subject with benchmark and placement.

@@ -4,7 +4,7 @@ import signal
 import subprocess
 import threading
 
-from harness import ETCDCTL, Server, alarm_comes, contains, ctl, equal, if_official, long_tier, official, run, test
+from harness import ETCDCTL, Server, alarm_comes, contains, ctl, equal, if_official, long_tier, official, quick_tier, run, test
 from certificates import Authority, SecureServer
 from cluster import Cluster
 
@@ -63,6 +63,7 @@ def as_saved(text):
 
 
 @test
+@quick_tier
 def a_transaction_is_read_as_people_save_it():
     server = Server().start()
     for name, text, refusal in as_saved(TXN):
@@ -78,6 +79,7 @@ def a_transaction_is_read_as_people_save_it():
 
 
 @test
+@quick_tier
 def a_transaction_compares_leases_by_their_hexadecimal_id():
     server = Server().start()
     lease = ctl(server, "lease", "grant", "500")[1].split()[1]
@@ -153,6 +155,7 @@ def a_password_from_standard_input_is_the_whole_line():
 
 
 @test
+@quick_tier
 def auth_enable_makes_the_role_of_root():
     for binary in (None, *if_official("3.7")):
         server = Server(binary=binary).start()
@@ -164,6 +167,7 @@ def auth_enable_makes_the_role_of_root():
 
 
 @test
+@quick_tier
 def permissions_are_granted_and_shown():
     server = Server().start()
     ctl(server, "role", "add", "r")

@@ -10,7 +10,7 @@ import types
 import urllib.request
 from pathlib import Path
 
-from harness import Server, contains, equal, run, test, wait_until
+from harness import Server, contains, equal, long_tier, run, test, wait_until
 from alone import be_alone, need_to_be_alone
 from docs_session import sessions
 from guides import Guide
@@ -116,4 +116,4 @@ def a_real_api_server_stores_secrets_and_an_empty_host_rejoins():
 
 
 be_alone(ADDRESSES)
-run()
+run(long_tier)  # CI covers the subject with runbook, packages, tls and docs.

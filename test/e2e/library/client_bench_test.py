@@ -6,7 +6,7 @@ import re
 import subprocess
 import time
 
-from harness import BUILD, ctl, equal, run, test
+from harness import BUILD, ctl, equal, long_tier, run, test
 from client_common import servers
 
 BENCHMARK = os.path.join(BUILD, "benchmark")
@@ -109,4 +109,4 @@ def what_makes_no_sense_is_refused():
 
 
 if __name__ == "__main__":
-    run()
+    run(long_tier)  # CI covers the subject with benchmark and placement.

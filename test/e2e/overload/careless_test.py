@@ -18,7 +18,7 @@ import threading
 import time
 from pathlib import Path
 
-from harness import ETCD, ROOT, equal, free_port, pick_seed, run, scratch, test, wait_until, which
+from harness import ETCD, ROOT, equal, free_port, long_tier, pick_seed, run, scratch, test, wait_until, which
 from cluster import Cluster, same_state
 from grpc_proxy import Proxy
 
@@ -282,4 +282,4 @@ def no_request_stops_a_server_or_leaks_or_exhausts_its_memory():
     equal([name for name in names if not totals["sent" if name in NEVER_SUCCEED else "ok"][name]], [], "never sent, or never successful")
 
 
-run()
+run(long_tier)  # CI covers the subject with half_done, hostile_grpc and memory.

@@ -10,7 +10,7 @@ import time
 
 from grpc import RpcError
 
-from harness import Server, contains, ctl, equal, run, test, which
+from harness import Server, contains, ctl, equal, long_tier, run, test, which
 from cluster import Cluster
 from exhaustion import PATIENT, Beside
 from h2raw import ACK, DATA, PREFACE, SETTINGS, WINDOW_UPDATE, Peer, frame, literal, settings, window_update
@@ -324,4 +324,4 @@ def guessed_passwords_and_a_used_up_quota():
     equal(guarded.stop() <= {0, -15}, True)
 
 
-run()
+run(long_tier)  # CI covers the subject with hostile, hostile_grpc, hostile_slow, memory and limits.

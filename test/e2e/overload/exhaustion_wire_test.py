@@ -9,7 +9,7 @@ import time
 import urllib.error
 import urllib.request
 
-from harness import ETCD, Server, equal, free_port, run, scratch, test
+from harness import ETCD, Server, equal, free_port, long_tier, run, scratch, test
 from certificates import Authority
 from cluster import Cluster, status
 from exhaustion import PATIENT, Beside
@@ -218,4 +218,4 @@ def the_members_stop_cleanly_after_all_that():
     equal(beside.stop() <= {0, -15}, True)
 
 
-run()
+run(long_tier)  # CI covers the subject with hostile, hostile_grpc, hostile_slow, memory and limits.

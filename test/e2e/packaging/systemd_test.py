@@ -7,7 +7,7 @@ import os
 import re
 import shutil
 
-from harness import IS_LONG, LONG_ONLY, Skip, Unsupported, contains, equal, run, test, wait_until
+from harness import IS_LONG, LONG_ONLY, Skip, Unsupported, contains, equal, long_tier, run, test, wait_until
 from booted_hosts import booted, system
 from docs_session import sessions
 from machine import make_packages, make_previous_packages
@@ -331,4 +331,4 @@ if __name__ == "__main__":
         make_previous_packages()
         for codename in RELEASES.values():
             system(codename)
-    run()
+    run(long_tier)  # CI covers the subject with runbook, packages, tls and docs.

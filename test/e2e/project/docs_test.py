@@ -27,7 +27,7 @@ def read(path):
 def every_unit_test_that_the_failures_name_is_there():
     found = set()
     for path in glob.glob(os.path.join(ROOT, "src/**/*_test.c"), recursive=True) + glob.glob(os.path.join(ROOT, "sim/*_test.c")):
-        found |= set(re.findall(r"^TEST\((\w+),\s*(\w+)\)", read(path), re.M))
+        found |= set(re.findall(r"^(?:FULL_|LONG_)?TEST\((\w+),\s*(\w+)\)", read(path), re.M))
     named = re.findall(r"`(\w+): (\w{8,})`", table())
     missing = [f"{module}: {name}" for module, name in named if (module, name) not in found]
     if missing or len(named) < 10:

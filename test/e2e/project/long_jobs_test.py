@@ -19,6 +19,7 @@ def new_checkout():
     (tree / "tools").mkdir()
     for name in "test-long", "run-tests":
         shutil.copy(f"{ROOT}/tools/{name}", tree / "tools")
+    (tree / "test").symlink_to(f"{ROOT}/test")
     (tree / ".gitignore").write_text("/build/\n")
     subprocess.run(f"git init -q && {COMMIT}", shell=True, cwd=tree, check=True)
     return tree
@@ -41,6 +42,15 @@ def every_end_to_end_test_is_in_one_job():
         parts = [part for choice in choices if choice[0] == name for part in choice[1:] or [""]]
         for title in re.findall(r"^@test\n(?:@.*\n)*def (\w+)", Path(ROOT, path).read_text(), re.M):
             equal(sum(part in title for part in parts), 1, f"{name}: {title}")
+
+
+@test
+def a_table_with_an_unknown_name_stops_every_run():
+    tree = new_checkout()
+    tool = tree / "tools/test-long"
+    tool.write_text(tool.read_text().replace('LONG_FORMS = {', 'LONG_FORMS = {"old": "gone/ renamed:part",'))
+    done = subprocess.run([sys.executable, tool, "--list"], capture_output=True, text=True, check=False)
+    equal((done.returncode, done.stderr), (1, "tools/test-long: its tables name what does not exist: gone/ renamed\n"))
 
 
 @test

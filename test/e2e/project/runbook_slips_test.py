@@ -5,7 +5,7 @@ import contextlib
 import re
 import signal
 
-from harness import equal, run, test
+from harness import equal, long_tier, run, test
 from docs_session import sessions
 from packaged_hosts import FOUNDERS, RUNBOOKS, read, section
 from runbook_sites import ROWS, check, earlier_state, page, prepare_learner, recommended, runs_ours, upstream, upstream_programs
@@ -113,4 +113,4 @@ def a_trial():
     try_slips(read("getting-started/try-as-a-learner.md"), incident)
 
 
-run()
+run(long_tier)  # CI covers the subject with runbook and recovery_tools.

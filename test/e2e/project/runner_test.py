@@ -9,6 +9,7 @@ import shutil
 import subprocess
 import sys
 import textwrap
+import unittest.mock
 
 from harness import BUILD, ROOT, contains, equal, run, scratch, test, which
 
@@ -236,6 +237,24 @@ def a_test_of_the_long_tier_runs_unless_it_is_reported_as_skipped_or_another_is_
     is_red(body, "it ran", is_test=False)
     equal(is_green(body, is_test=False, flags=["--strict"], ETCDC_SHORT="1").splitlines()[-1], "1 passed, 0 failed, 1 skipped")
     equal(is_green(body, is_test=False, flags=["made_up:lambda"]).splitlines()[-1], "1 passed, 0 failed, 0 skipped")
+
+
+@test
+def a_mark_decides_the_tier_of_a_test_or_of_a_whole_program() -> None:
+    marks = {"a": "@quick_tier", "a_2": "", "a_3": "@long_tier", "a_4": "@quick_tier\n@long_tier"}
+    body = "".join(f"@test\n{mark}\ndef {name}():\n    equal(1, 2)\n" for name, mark in marks.items())
+    for mark, selection, wanted in (("", ":--tier=quick", "a, a 4"), ("quick_tier", ":--tier=quick", "a, a 2, a 3, a 4"),
+                                    ("", "", "a, a 2"), ("long_tier", "", "")):
+        output = outcome(f"{body}run({mark})", is_test=False, flags=[f"made_up{selection}"], ETCDC_SHORT="" if selection else "1")[1]
+        equal(", ".join(re.findall("^failed: made_up: (.*)", output, re.M)), wanted, output)
+
+
+@test
+def a_list_with_an_unknown_name_is_noticed() -> None:
+    lists = RUNNER["unknown_names"].__globals__
+    for name in "SEEDS_IN_CI", "CORPUS_STRIDES_IN_CI", "SANITIZED_IN_FULL", "THREADED_IN_FULL", "EXCLUSIVE", "LONGEST", "NOT_COVERED":
+        with unittest.mock.patch.dict(lists, {name: [*lists[name], "renamed"]}):
+            equal(RUNNER["unknown_names"](), {"renamed"}, name)
 
 
 @test

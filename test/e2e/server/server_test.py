@@ -8,7 +8,7 @@ import socket
 import subprocess
 import time
 
-from harness import ETCD, Server, alarm_comes, contains, ctl, equal, free_port, run, scratch, test, wait_until
+from harness import ETCD, Server, alarm_comes, contains, ctl, equal, free_port, quick_tier, run, scratch, test, wait_until
 from pbtiny import Client, field, message, op, put_request, range_request, txn_request
 
 
@@ -40,6 +40,7 @@ def program(*args, env=None, cwd=None):
 # ---- logs and signals ---------------------------------------------------------------------------
 
 @test
+@quick_tier
 def the_lines_that_scripts_wait_for_are_logged_in_order():
     server = Server().start()
     end = time.monotonic() + 30
@@ -85,6 +86,7 @@ def console_format_levels_and_files():
 # ---- data ---------------------------------------------------------------------------------------
 
 @test
+@quick_tier
 def data_survives_clean_stops_and_kills():
     server = Server().start()
     for i in range(30):
@@ -183,6 +185,7 @@ def a_port_that_is_taken_is_refused_before_anything_is_written():
 
 
 @test
+@quick_tier
 def a_damaged_database_is_refused_with_its_name():
     server = Server().start()
     ctl(server, "put", "k", "v")
@@ -270,6 +273,7 @@ def version_and_help():
 
 
 @test
+@quick_tier
 def bad_command_lines_are_refused_as_go_refuses_them():
     for args, status, part in (
             (["--nope"], 2, "flag provided but not defined: -nope"),
@@ -287,6 +291,7 @@ def bad_command_lines_are_refused_as_go_refuses_them():
 
 
 @test
+@quick_tier
 def environment_and_file_configure_the_server():
     server = Server(name="fromenv")
     server.command = lambda: [server.binary]
@@ -322,6 +327,7 @@ def still_serves(server):
 
 
 @test
+@quick_tier
 def a_transaction_nested_5000_deep_is_an_error_to_its_sender_only():
     server = Server().start()
     client = Client(server)
@@ -372,6 +378,7 @@ def the_quota_raises_an_alarm_and_recovers():
 
 
 @test
+@quick_tier
 def garbage_on_the_wire_harms_nobody():
     server = Server().start()
     preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
@@ -396,6 +403,7 @@ def garbage_on_the_wire_harms_nobody():
 
 
 @test
+@quick_tier
 def unknown_fields_and_odd_enums_do_not_crash():
     server = Server().start()
     client = Client(server)

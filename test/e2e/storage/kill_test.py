@@ -12,7 +12,7 @@ import subprocess
 import threading
 import time
 
-from harness import USES_UPSTREAM, Server, equal, pick_seed, run, test
+from harness import USES_UPSTREAM, Server, equal, pick_seed, quick_tier, run, test
 from acked import Load, everything, put
 from datadir import Directory, check_db, files, hash_kv, long_form, note, observe, revision, same, serving
 from failpoints import ETCD, UNDER_LOAD, Failpoints
@@ -176,4 +176,4 @@ def nothing_acknowledged_is_lost_by_kills_under_load():
         server.stop()
 
 
-run()
+run(quick_tier)

@@ -5,7 +5,7 @@ import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import BUILD, Server, contains, ctl, equal, run, test
+from harness import BUILD, Server, contains, ctl, equal, quick_tier, run, test
 from backups import Clock, backup_ctl
 from old_data import ARCHIVES, LOGIN, contents, members_in, start, unpack
 
@@ -110,4 +110,4 @@ def a_snapshot_and_a_continuous_backup_restore_the_saved_state():
     for_each_release(check_backups)
 
 
-run()
+run(quick_tier)

@@ -16,7 +16,7 @@ import subprocess
 import threading
 import time
 
-from harness import BUILD, WAIT_SECONDS, Server, ctl, equal, run, scratch, test, wait_until
+from harness import BUILD, WAIT_SECONDS, Server, ctl, equal, long_tier, run, scratch, test, wait_until
 from acked import CrashLoad, Load, everything, header_revision, new_keys
 from backups import Backup, read_status, restore_into
 from cluster import Cluster, same_state
@@ -354,4 +354,4 @@ def all_members_survive_a_cut_while_one_disk_hangs(disk, cuts):
     print(f"# writes acknowledged by the member whose disk hung: {sum(counts[::2])} as a follower, {sum(counts[1::2])} as the leader")
 
 
-run()
+run(long_tier)  # CI covers the subject with power, server_crash and restore_backup.

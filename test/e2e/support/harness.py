@@ -27,6 +27,7 @@ import urllib.error
 import urllib.request
 import weakref
 from collections.abc import Callable
+from typing import NoReturn
 
 E2E = os.path.dirname(os.path.dirname(os.path.realpath(__file__)))
 ROOT = os.path.dirname(os.path.dirname(E2E))
@@ -64,9 +65,10 @@ _servers = []
 _abandoned = []  # directories of servers that nothing refers to any more
 _tests = []
 after_test = {}  # functions by their owners; each runs once when the current test ends, and can fail it
+_quick_tier_names = set()
 _long_tier_names = set()
 _skipped_parts = set()
-_status = None  # of run(), once it has ended
+_status = None  # once finish() has been called
 
 # A shell starts what it puts in the background with SIGINT ignored, and programs started here would inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -497,6 +499,13 @@ def test(function):
     return function
 
 
+def quick_tier(function: Callable[..., object]) -> Callable[..., object]:
+    """Below @test: `make test` runs the test too, against build/asan. It may need only the package set `test` of
+    tools/setup, and no privileges."""
+    _quick_tier_names.add(function.__name__)
+    return function
+
+
 def long_tier(function: Callable[..., object]) -> Callable[..., object]:
     """Below @test, or a decorator that keeps the function's name: `make test-full` reports the test as skipped, and every
     other run includes it. No test without this mark may depend on it."""
@@ -539,12 +548,25 @@ def _clean():
 atexit.register(_clean)
 
 
-def run():
-    """Runs the tests in order of definition, prints TAP, and exits. Arguments select tests by parts of their names."""
+def finish(status: int) -> NoReturn:
+    """Cleans up and exits, without finalizing the interpreter."""
     global _status
-    if unknown := [part for part in sys.argv[1:] if not any(part in t.__name__ for t in _tests)]:
-        sys.exit(f"no test has {unknown[0]} in its name")
-    tests = [t for t in _tests if any(part in t.__name__ for part in sys.argv[1:] or [""])]
+    _status = status
+    sys.exit(status)
+
+
+def run(mark=None):
+    """Runs the tests in order of definition, prints TAP, and exits. Arguments select tests by parts of their names, and
+    --tier=quick those of `make test`.
+
+    run(quick_tier) and run(long_tier) give that mark to all tests. tools/run-tests finds both in the source."""
+    def is_selected(function, argument):
+        return function.__name__ in _quick_tier_names if argument == "--tier=quick" else argument in function.__name__
+    for function in _tests if mark else ():
+        mark(function)
+    if unknown := [argument for argument in sys.argv[1:] if not any(is_selected(t, argument) for t in _tests)]:
+        sys.exit(f"no test matches {unknown[0]}")
+    tests = [t for t in _tests if any(is_selected(t, argument) for argument in sys.argv[1:] or [""])]
     print(f"1..{len(tests)}", flush=True)
     if IS_LONG:
         pick_seed()  # prints the seed of the module `random`
@@ -576,5 +598,4 @@ def run():
             print(f"ok {number} - {title} # SKIP {skip}", flush=True)
         else:
             print(f"ok {number} - {title} # {time.monotonic() - began:.1f} s", flush=True)
-    _status = 1 if failed else 0
-    sys.exit(_status)
+    finish(1 if failed else 0)

@@ -9,7 +9,7 @@ import subprocess
 import threading
 import time
 
-from harness import (ETCD, RECENT, Server, Skip, contains, ctl, equal, free_port, if_official, in_this_tier, official, run, test,
+from harness import (ETCD, RECENT, Server, Skip, contains, ctl, equal, free_port, if_official, in_this_tier, official, quick_tier, run, test,
                      wait_until, which)
 import h2raw
 from certificates import Authority, SecureServer, openssl
@@ -33,6 +33,7 @@ def put_and_get(server: SecureServer, binary: str | None) -> None:
 
 
 @test
+@quick_tier
 def every_client_finds_its_protocol():
     server = SecureServer(authority, shown, client=alice).start()
     put_and_get(server, None)
@@ -68,6 +69,7 @@ def http2_settings_come_before_the_clients_preface():
 
 
 @test
+@quick_tier
 def a_certificate_stands_for_a_user():
     """CVE-2018-16886 (GHSA-h6xx): through the gateway everybody was the user that the server's own certificate names."""
     server = SecureServer(authority, shown, client=alice).start()
@@ -107,6 +109,7 @@ def official_clients_put_and_get():
 
 
 @test
+@quick_tier
 def python_etcd3_speaks_tls():
     try:
         import etcd3  # pylint: disable=import-outside-toplevel
@@ -390,6 +393,7 @@ def replicate(cluster: Cluster) -> None:
 
 
 @test
+@quick_tier
 def members_speak_tls_among_themselves():
     replicate(secure_members([None] * 3, *PEERS))
     replicate(secure_members([None] * 3, "--peer-auto-tls"))

@@ -6,7 +6,7 @@ import shutil
 import signal
 import threading
 
-from harness import ETCD, Server, equal, run, scratch, test, which
+from harness import ETCD, Server, equal, long_tier, run, scratch, test, which
 from v2lib import V2, plain
 
 KEYS = 4000
@@ -94,4 +94,4 @@ def a_listing_is_of_one_moment_while_others_write() -> None:
     equal(server.stop(), -signal.SIGTERM)
 
 
-run()
+run(long_tier)  # CI covers the subject with the other programs of v2.
