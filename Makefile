@@ -1,4 +1,4 @@
-# Verbs over Meson and Ninja; `make help` lists them. Everything builds out of tree in build/<kind>.
+# Verbs over Meson and Ninja; `make help-all` lists them. Everything builds out of tree in build/<kind>.
 MESON := meson
 JOBS ?= $(shell nproc)
 T ?=
@@ -82,14 +82,20 @@ endif
 asan unit mutants failpoints sim-build sim-seeds: export CCACHE_NOHASHDIR = 1
 
 .DEFAULT_GOAL := debug
-.PHONY: help debug release install failpoints sim sim-build sim-seeds asan tsan fuzz-build run cluster \
+.PHONY: help help-all debug release install failpoints sim sim-build sim-seeds asan tsan fuzz-build run cluster \
         test test-full test-long test-kubernetes check unit unit-long mutants asan-setup corpus deps-unit main-programs upstream-versions \
         e2e e2e-asan e2e-tsan soak parity fmt fmt-check lint lint-new layers docs docs-flags docs-check fuzz fuzz-pack fuzz-cover bench bench-figures bench-compare bench-growth \
         bench-conditions bench-availability bench-kubernetes bench-large bench-replicas bench-fairness bench-features bench-instructions cover cover-build clean deps deps-test deb static e2e-static dist image artifacts
 
-help: ## this list
-	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort | \
-	    awk -F'\t' '{ printf "  make %-18s %s\n", $$1, $$2 }'
+FIRST_TARGETS := run cluster release install test unit e2e test-full sim fmt clean help-all
+# $(call describe,TARGETS): prints the comment after the two hash signs of each.
+describe = for target in $(1); do sed -nE "s/^$$target:.*\#\# //p" $(MAKEFILE_LIST) | xargs -d '\n' printf '  make %-18s %s\n' $$target; done
+
+help: ## the targets to start with
+	@$(call describe,$(FIRST_TARGETS))
+
+help-all: ## all targets
+	@$(call describe,$$(sed -nE 's/^([a-z0-9-]+):.*## .*/\1/p' $(MAKEFILE_LIST) | sort))
 
 deps: ## install what building needs (Debian packages, only those missing; root or sudo)
 	@tools/setup build
