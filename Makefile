@@ -271,8 +271,8 @@ e2e-tsan: deps-test asan ## clusters under load, under TSan; T=book for another 
 	@ETCDC_FORCE_OFFLOAD=restless $(RUN_TESTS) tsan $(or $(T),$(TSAN_E2E))
 	@$(if $(T),true,ETCDC_SANITIZED=$(CURDIR)/build/tsan $(RUN_TESTS) tsan client_sequences)
 
-soak: deps-test release ## real clusters with random features and faults (root): new seeds for TIME=20m, or SEED=7
-	@/usr/bin/python3 test/e2e/soak/soak.py $(SEED) --time=$(TIME) $(STEPS:%=--steps=%) --with='$(WITH)' --jobs=$(JOBS)
+soak: deps-test release ## real clusters with random features and faults (root): new seeds for TIME=20m, or SEED=7; P=walk for another profile
+	@/usr/bin/python3 test/e2e/soak/soak.py $(SEED) $(P:%=--profile=%) --only='$(ONLY)' --time=$(TIME) $(STEPS:%=--steps=%) --with='$(WITH)' --jobs=$(JOBS)
 
 parity: deps-test release ## stock clients under faults, compared with upstream etcd (root): N=13 new seeds, or SEED=7
 	@tools/setup full parity

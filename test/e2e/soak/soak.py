@@ -1,4 +1,4 @@
-"""Runs seeds of the soak test, and lists the pairs of features that have not met yet. See test/e2e/soak/README.md."""
+"""Runs seeds of a profile on real clusters, and lists the pairs of features that have not met yet. See test/e2e/soak/README.md."""
 import argparse
 import collections
 import concurrent.futures
@@ -18,7 +18,7 @@ from harness import ROOT, Skip, Unsupported, scratch
 from soak_clients import build_client
 from soak_expected import known_fault
 from soak_member import program
-from soak_plan import NAMES, STEPS_PER_SEED, Plan, meets, pairs, plan_of, possible_pairs
+from soak_plan import PROFILES, Plan, meets, pairs, plan_of, possible_pairs
 
 OUTPUT = Path(ROOT, "build/soak")
 # No process of a seed outlives its PID namespace.
@@ -27,7 +27,7 @@ SECONDS_PER_STEP = 150
 
 
 def logs_of(plan):
-    return OUTPUT / f"{plan.seed}-{os.getpid()}"
+    return OUTPUT / f"{plan.name}-{plan.seed}-{os.getpid()}"
 
 
 class Outcome(NamedTuple):
@@ -49,26 +49,28 @@ class Outcome(NamedTuple):
                 alike[re.sub(r"[\da-f]*\d[\da-f]*", "", text)].append(text)
             lines += [f"  {line}" for line in (directory / "timeline").read_text().splitlines()]
             lines += [f"  finding: {texts[0]}" + (f" (and {len(texts) - 1} like it)" if texts[1:] else "") for texts in alike.values()]
-            lines.append(f"  logs: {directory}; to repeat: make soak SEED={self.plan.seed} STEPS={len(self.plan.steps)}")
+            only = f" ONLY='{' '.join(self.plan.only)}'" if self.plan.only else ""
+            lines.append(f"  logs: {directory}; to repeat: make soak P={self.plan.name} SEED={self.plan.seed} STEPS={len(self.plan.steps)}{only}")
         return "\n".join(lines)
 
 
-def prepare(features):
-    """Builds what the seeds need, because they have no network. Returns the client program."""
+def prepare(profile, features):
+    """Builds what the seeds need, because they have no network. Returns the client program, if the profile has one."""
     if (probe := subprocess.run([*ISOLATED, "true"], capture_output=True, text=True, check=False)).returncode != 0:
         raise Unsupported(probe.stderr)
     if "upstream" in features:
-        program("upstream")
+        program("upstream", profile.upstream)
     if "previous" in features:
         os.environ["ETCDC_PREVIOUS"] = os.path.dirname(program("previous"))
-    return build_client(scratch("client"))
+    return build_client(scratch("client")) if profile.workload == "Libraries" else ""
 
 
 def run_seed(plan, client, keeps_logs=False, checks_alerts=True):
     directory, temporary, began = logs_of(plan), scratch("seed"), time.monotonic()
     shutil.rmtree(directory, ignore_errors=True)
     directory.mkdir(parents=True)
-    command = [*ISOLATED, sys.executable, Path(__file__).with_name("soak_run.py"), str(plan.seed), str(len(plan.steps)), client,
+    arguments = json.dumps([plan.name, plan.seed, len(plan.steps), plan.only])
+    command = [*ISOLATED, sys.executable, Path(__file__).with_name("soak_run.py"), arguments, client,
                "alerts" if checks_alerts else "no-alerts", directory]
     with open(directory / "timeline", "wb") as timeline:
         try:
@@ -85,11 +87,12 @@ def run_seed(plan, client, keeps_logs=False, checks_alerts=True):
     failures = [text for name, text in verdicts if not name] + [f"the run ended with {status}; see its timeline"] * (status != 0)
     if not failures and not keeps_logs:
         shutil.rmtree(directory)
+    plan = plan._replace(steps=(*map(tuple, result["steps"]), *plan.steps[len(result["steps"]):]))  # A run replaces impossible steps.
     return Outcome(plan, result["steps"], failures, {name for name, _ in verdicts if name}, time.monotonic() - began)
 
 
-def describe_unmet(met):
-    possible = possible_pairs() | met
+def describe_unmet(name, met):
+    possible = possible_pairs(name) | met
     unmet = sorted(possible - met)
     lines = [f"{len(met)} of {len(possible)} pairs have met" + ("; these have not:" if unmet else "")]
     lines += [f"  {one}: {' '.join(other for _, other in group)}" for one, group in itertools.groupby(unmet, lambda pair: pair[0])]
@@ -104,25 +107,30 @@ def duration(text):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("seeds", nargs="*", type=int, help="run these and keep their logs, instead of new ones")
+    parser.add_argument("--profile", choices=PROFILES, default="soak")
     parser.add_argument("--time", type=duration, default="5m", help="start new seeds for so long: 90, 20m, 8h or forever")
-    parser.add_argument("--steps", type=int, default=STEPS_PER_SEED, help="faults and operations per seed")
+    parser.add_argument("--steps", type=int, help="faults and operations per seed")
     parser.add_argument("--jobs", type=int, default=2, help="concurrent seeds")
     parser.add_argument("--with", dest="conditions", default="", help="choose new seeds by features and steps: 'jwt restore -upstream'")
+    parser.add_argument("--only", default="", help="leave out all other steps: 'kill pause'")
     options = parser.parse_args()
-    conditions = options.conditions.split()
-    if unknown := {word.removeprefix("-") for word in conditions} - NAMES:
-        parser.error(f"no feature or step is named {min(unknown)}; there are: {' '.join(sorted(NAMES))}")
+    profile, conditions, only = PROFILES[options.profile], options.conditions.split(), options.only.split()
+    names = profile.names()
+    if unknown := {word.removeprefix("-") for word in conditions} - names:
+        parser.error(f"no feature or step is named {min(unknown)}; there are: {' '.join(sorted(names))}")
+    if unknown := set(only) - profile.step_names():
+        parser.error(f"no step is named {min(unknown)}; there are: {' '.join(sorted(profile.step_names()))}")
     os.environ["ETCDC_LONG"] = "1"  # allows building the previous release
-    client = prepare(set().union(*(plan_of(seed).features for seed in options.seeds)) or
-                     {name for name in NAMES if f"-{name}" not in conditions})
+    client = prepare(profile, set().union(*(plan_of(options.profile, seed).features for seed in options.seeds)) or
+                     {name for name in names if f"-{name}" not in conditions})
     seeds = iter(options.seeds or itertools.count(random.SystemRandom().randrange(10**8)))
     end = time.monotonic() + (float("inf") if options.seeds else options.time)
-    ledger, outcomes = OUTPUT / "runs.jsonl", []
+    ledger, outcomes = OUTPUT / f"{options.profile}.jsonl", []
 
     def work(_):
         while time.monotonic() < end and (seed := next(seeds, None)) is not None:
-            plan = plan_of(seed, options.steps)
-            if meets(conditions, plan.features.union(*plan.steps)):
+            plan = plan_of(options.profile, seed, options.steps, only)
+            if (plan.steps or not only) and meets(conditions, plan.features.union(*plan.steps)):
                 outcomes.append(outcome := run_seed(plan, client, keeps_logs=bool(options.seeds)))
                 print(outcome, flush=True)
                 with open(ledger, "a", encoding="ascii") as file:
@@ -136,7 +144,7 @@ def main():
         sys.exit("no seed has run")
     if not options.seeds:
         runs = map(json.loads, ledger.read_text().splitlines())
-        print(describe_unmet(set().union(*(pairs(features, steps) for features, steps in runs if steps))))
+        print(describe_unmet(options.profile, set().union(*(pairs(features, steps) for features, steps in runs if steps))))
     for name, count in collections.Counter(name for outcome in outcomes for name in outcome.known).most_common():
         print(f"known fault in {count} seeds: {name}")
     failed = sum(bool(outcome.failures) for outcome in outcomes)

@@ -1,5 +1,6 @@
-"""The faults of the soak. Each is a context manager for one member, and yields a function that tells whether it took effect."""
+"""The faults of all profiles. Each is a context manager for one member, and yields a function that tells whether it took effect."""
 import contextlib
+import itertools
 import signal
 import threading
 import time
@@ -21,6 +22,11 @@ DISABLING = MASKABLE | {"kill", "pause", "vanish"}
 
 def state_of(process):
     return Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()[0]
+
+
+def some_member(site, choose):
+    """A running member; the leader more than half of the time."""
+    return choose.choice((site.leader(), choose.choice(site.running())))
 
 
 def _peers(site, member):
@@ -106,6 +112,28 @@ def bad_link(site, member, choose):
     return _losing(site, _both_ways(member, [peer]), percent)
 
 
+def partition_of_two(site, member, choose):
+    """The two still reach each other."""
+    second, *others = choose.sample([other for other in site.members if other is not member], len(site.members) - 1)
+    return _losing(site, [link for one in (member, second) for link in _both_ways(one, [other.number for other in others])])
+
+
+def lossy_network(site, member, choose):
+    return _losing(site, list(itertools.permutations((each.number for each in site.members), 2)), choose.randrange(5, 31))
+
+
+@contextlib.contextmanager
+def slow_links(site, member, choose):
+    """Packets between the member and its peers are late, and out of order."""
+    def delayed():
+        return Path(f"/proc/{member.process.pid}/net/dev").read_text().partition("tun-h")[2].split()[2]  # packets received
+    before = delayed()
+    for peer in _peers(site, member):
+        site.network.delay(member.number, peer)
+    yield lambda: delayed() != before
+    site.network.heal()
+
+
 @contextlib.contextmanager
 def _stalling(member, delay_ms):
     before = member.stall.delayed()
@@ -135,8 +163,8 @@ def applicable(site, names):
 def inject(site, names, choose, alerts):
     """Applies each fault to a different member, and ends them together. Returns the period in which clients with all
     endpoints should not have noticed them, or None."""
-    leader, seconds = site.leader(), choose.choice((1, 3, 6, 10))
-    victims = choose.sample(site.members, len(site.members))
+    leader, seconds = site.leader(), choose.choice(site.plan.profile.fault_seconds)
+    victims = choose.sample(site.running(), len(site.running()))
     if choose.random() < 0.5:
         victims.sort(key=lambda member: member is not leader)
     if names == ("kill",) and choose.random() < 0.3:

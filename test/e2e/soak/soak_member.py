@@ -9,6 +9,7 @@ import urllib.request
 from pathlib import Path
 
 from harness import ETCD, official, scratch
+from mounts import mounted
 from netns import Host
 from previous_release import previous_server
 from slowfs import Disk, Stall, slow_disk
@@ -17,12 +18,13 @@ from soak_plan import SHORT_TOKEN_SECONDS
 
 CLOUD_DISK = Disk(fsync_ms=2, bytes_per_second=125e6, read_ms=1)
 SMALL_QUOTA_BYTES = 32 << 20
+OWN_DISK_BYTES = 4 << 30  # a sparse file
 
 
 @functools.cache
-def program(release):
+def program(release, upstream="3.7"):
     if release == "upstream":
-        return official("3.7") + "/etcd"
+        return os.environ.get("ETCDC_THIRD") or official(upstream) + "/etcd"
     return previous_server() if release == "previous" else ETCD
 
 
@@ -38,7 +40,10 @@ class Member(Host):
         self.log = f"{site.logs}/{name}.log"
         self.lifetime = None
         self.stall = Stall()
-        self.disk = site.cleanup.enter_context(slow_disk(CLOUD_DISK, self.stall)) if site.has("cloud-disk") else scratch("disk")
+        if site.has("cloud-disk"):
+            self.disk = site.cleanup.enter_context(slow_disk(CLOUD_DISK, self.stall))
+        else:
+            self.disk = mounted(OWN_DISK_BYTES, "xfs") if site.has("own-disk") else scratch("disk")
         self.data_dir = f"{self.disk}/data"
         self.wal_dir = f"{self.disk}/wal" if site.has("wal-dir") else None
         self.certificate = f"{self.dir}/member.pem"
@@ -46,6 +51,11 @@ class Member(Host):
         self.env = {"ETCDC_FORCE_OFFLOAD": "1"} if site.has("io-threads") else {}
         if site.has("tls"):
             self.issue_certificate()
+
+    @property
+    def root_password(self):
+        """For the clients of acked.py."""
+        return self.site.passwords.get("root")
 
     def issue_certificate(self):
         """Replaces the certificate and its key, which share one file. Returns the certificate."""
@@ -80,7 +90,8 @@ class Member(Host):
     def _own_flags(self):
         site = self.site
         yield from self.join_flags
-        yield f"--io-threads={2 if site.has('io-threads') else 0}"
+        if "io-threads" in site.plan.profile.features:
+            yield f"--io-threads={2 if site.has('io-threads') else 0}"
         if site.has("priorities") and not self.is_replica:
             yield f"--leader-priority={site.plan.generator('priority/' + self.name).randrange(3)}"
         if site.has("frequent-snapshots"):
@@ -92,7 +103,8 @@ class Member(Host):
 
     def command(self):
         own = () if self.release == "upstream" else self._own_flags()
-        return [*self.network.inside(self.number), program(self.release), *self._common_flags(), *self.cluster_flags, *own, *self.flags]
+        self.binary = program(self.release, self.site.plan.profile.upstream)
+        return [*self.network.inside(self.number), self.binary, *self._common_flags(), *self.cluster_flags, *own, *self.flags]
 
     def start(self, *flags):
         """The flags apply to this start alone."""

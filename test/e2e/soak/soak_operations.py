@@ -1,6 +1,6 @@
 """What the operator of the soak does: the runbooks of docs/operations, and routine work. Clients keep running.
 
-Each operation takes the run (soak_run.py), its site, and a generator."""
+Each operation takes the running workload (soak_workloads.py), its site, and a generator."""
 import os
 import signal
 import socket
@@ -10,7 +10,9 @@ import time
 
 from harness import ETCDCTL, scratch
 from backups import read_status
+from mounts import fill
 from soak_checks import check_members, compare_contents, contents, run_restore, wait_for_backup
+from soak_faults import some_member
 from soak_journal import Abort, eventually
 from soak_member import SMALL_QUOTA_BYTES
 
@@ -78,6 +80,26 @@ def _reclaim_space(site):
     eventually("progress", obstacle)
 
 
+def full_disk(run, site, choose):
+    """Needs the feature own-disk, and the workload Recorders, whose history includes the large puts."""
+    member = some_member(site, choose)
+    site.note(f"fill the disk of {member.name}")
+    filler, prober, end = fill(member.disk, leave=64 << 10), run.prober(member), time.monotonic() + 4
+    while time.monotonic() < end and prober.put(1, padding=10**6):
+        pass
+    time.sleep(choose.choice(site.plan.profile.fault_seconds))
+    os.unlink(filler)
+    if member.release == "upstream" and not member.is_running():  # It exits on a full disk.
+        member.accept_exit()
+        member.start()
+
+    def obstacle():
+        """The member raises the alarm again until it has noticed the free space."""
+        site.try_ctl("alarm", "disarm")
+        return None if prober.put(1) else f"{member.name} still refuses writes"
+    eventually("progress", obstacle)
+
+
 def rotate_password(run, site, choose):
     user, password = choose.choice(sorted(site.passwords)), f"{choose.getrandbits(64):x}"
     run.clients.stop([user])
@@ -114,19 +136,25 @@ def _joins(site, member):
     return site.has("join") and member.release != "upstream"
 
 
-def _remove(site, member):
+def remove_member(site, member):
     site.ctl("member", "remove", site.id_of(member), repeats_on=NOT_YET, done_on="member not found")
 
 
-def _add(site, member):
-    """Makes a voter of a machine without data."""
+def start_newcomer(site, member):
+    """Makes a learner of a machine without data."""
     site.journal.facts.add("learner")
+    member.release = site.plan.profile.joining_release or member.release
     site.configure(member)
     if not _joins(site, member):
         site.ctl("member", "add", member.name, "--learner", f"--peer-urls={member.peer_url}", repeats_on=NOT_YET, done_on="already exists")
-        for other in site.members:
+        for other in site.running():
             site.ctl("get", "marker", at=other.url)  # the new member takes the member list of any peer
     member.start()
+
+
+def add_member(site, member):
+    """Makes a voter of a machine without data."""
+    start_newcomer(site, member)
 
     def obstacle():
         if not member.is_running():
@@ -148,7 +176,7 @@ def _add(site, member):
 
 def _grow(site, size, choose):
     while len(site.voters()) < size:
-        _add(site, site.new_member(choose.choice(site.releases)))
+        add_member(site, site.new_member(choose.choice(site.releases)))
 
 
 def _publish_endpoints(run, site):
@@ -180,8 +208,8 @@ def replace_disk(run, site, choose):
     member.erase()
     site.members.remove(member)
     if not _joins(site, member):
-        _remove(site, member)
-    _add(site, member)
+        remove_member(site, member)
+    add_member(site, member)
 
 
 def replace_machine(run, site, choose):
@@ -192,7 +220,7 @@ def replace_machine(run, site, choose):
     site.retired.append(member)
     if choose.random() < 0.5:
         member.kill()
-    _remove(site, member)
+    remove_member(site, member)
     _grow(site, len(site.voters()) + 1, choose)
     member.accept_exit()
     _switch_on(site, [member], choose)

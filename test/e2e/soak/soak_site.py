@@ -1,6 +1,5 @@
 """The deployment of one seed: members, proxies and the backup service, and the commands of its operator."""
 import contextlib
-import itertools
 import json
 import os
 import re
@@ -54,8 +53,10 @@ class Site:
         self.client_certificate = self.authority.sign("client", subject="/O=clients")  # a proxy must have no common name
         self.token_key = self.authority.sign("token")[1]
         self.cluster_token = "etcd-cluster"
-        self.passwords = {}  # by user, except root; empty until authentication is enabled
+        self.passwords = {}  # by user; empty until clients log in
         self.members, self.retired = [], []
+        self.machines = []  # all that new_member() has returned
+        self.usual_release = None  # what the operator installs, if the profile has first_releases
         self.releases = ["current"] + [release for release in ("upstream", "previous") if self.has(release)]
         self.backup_dir = scratch("backup")
         commands = {"gateway": self._gateway_command, "proxy": self._proxy_command, "backup": self._backup_command}
@@ -63,13 +64,19 @@ class Site:
         self.recoveries = 0
         self.symptoms = []  # for each present fault, the alerts of which it must raise one if it lasts
         self.marker = 0  # the operator's latest write, which every member must serve
-        self._names = itertools.count(1)
 
     def has(self, feature):
         return feature in self.plan.features
 
     def voters(self):
         return [member for member in self.members if not member.is_replica]
+
+    def running(self):
+        """Includes a member that has exited by itself, which check_running() reports."""
+        return [member for member in self.members if member.process is not None]
+
+    def stopped(self):
+        return [member for member in self.members if member.process is None]
 
     def endpoints(self):
         return ",".join(member.url for member in self.voters())
@@ -169,7 +176,10 @@ class Site:
         if len(self.members) + len(self.retired) == HOSTS:
             self.retired.pop(0).kill()
         number = min(set(range(HOSTS)) - {member.number for member in self.members + self.retired})
-        return Member(self, number, f"{'r' if is_replica else 'm'}{next(self._names)}", release, is_replica)
+        member = Member(self, number, f"{'r' if is_replica else 'm'}{len(self.machines) + 1}", release, is_replica)
+        member.env |= self.plan.generator("settings").choice(self.plan.profile.settings)
+        self.machines.append(member)
+        return member
 
     def initial_cluster(self, members):
         return ["--initial-cluster=" + ",".join(f"{member.name}={member.peer_url}" for member in members),
@@ -203,11 +213,16 @@ class Site:
             replica.start()
             self.wait_healthy(replica)
 
-    def start(self):
+    def start(self, data=None):
         choose = self.plan.generator("releases")
         releases = self.releases[::-1] + [choose.choice(self.releases) for _ in range(self.plan.size)]
         releases = releases[:self.plan.size]
         choose.shuffle(releases)
+        if self.plan.profile.first_releases:
+            self.usual_release = choose.choice(self.plan.profile.first_releases)
+            releases = [self.usual_release] * self.plan.size
+        if "ETCDC_THIRD" in os.environ and self.plan.size >= 3:
+            releases[2] = "upstream"
         for release in releases:
             self.members.append(self.new_member(os.environ.get("ETCDC_SOAK_RELEASE", release)))
         self.configure(state="new")
@@ -215,7 +230,8 @@ class Site:
             member.start()
         self.wait_healthy()
         self.configure()
-        self.ctl("import", "--encoding=text", stdin=json.dumps([{"key": key, "value": value} for key, value in static_data().items()]))
+        if data:
+            self.ctl("import", "--encoding=text", stdin=json.dumps([{"key": key, "value": value} for key, value in data.items()]))
         if self.has("passwords"):
             self._enable_authentication()
         self.add_replica()

@@ -5,19 +5,21 @@ from datetime import datetime, timezone
 from pathlib import Path
 
 from harness import IS_LONG, equal, run, scratch, test
+import soak_faults
 import soak_history
 from soak import prepare, run_seed
 from soak_clients import LIBRARY_ENV
 from soak_history import Record
 from soak_leaders import Lifetime, excused_renewals, other_leaders
-from soak_plan import plan_of
+from soak_plan import PROFILES, plan_of
+from soak_run import operation_of
 
 KEY = "app/register/0"
 
 
 @functools.cache
 def client():
-    return prepare(features=())
+    return prepare(PROFILES["soak"], features=())
 
 
 def put(at, value, revision=0, error=""):
@@ -89,8 +91,14 @@ def a_stale_renewal_needs_a_leader_of_another_release():
         equal(len(list(excused_renewals(records, periods))), count, (call, done, text))
 
 
+@test
+def each_step_of_a_profile_is_either_a_fault_or_an_operation():
+    names = set().union(*(profile.step_names() for profile in PROFILES.values()))
+    equal([name for name in names if hasattr(soak_faults, name) == bool(operation_of(name))], [])
+
+
 def passes(seed, steps, subjects):
-    plan = plan_of(seed, steps)
+    plan = plan_of("soak", seed, steps)
     assert set(subjects.split()) <= plan.features.union(*plan.steps), f"choose a new seed for {subjects}; this is {plan}"
     outcome = run_seed(plan, client(), checks_alerts=IS_LONG)
     assert not outcome.failures, str(outcome)
