@@ -1,10 +1,9 @@
-/* Do leases end when they should? Keys that begin with CHECK_LEASE_PREFIX are put with a lease, and
- * deleted by its end alone. So the history says when a lease has ended.
+/* Checks that leases end on time. Keys that begin with CHECK_LEASE_PREFIX are attached to a lease, and are deleted only
+ * when it expires or is revoked, so the history shows when a lease has ended.
  *
- *   never early   a lease lives for its time since the last renewal that was answered, unless
- *                 a client asked for its end
- *   never late    long after that nothing of it is left; only when nothing is broken
- *   at once       all keys of a lease go in one revision, and none comes after it */
+ *   never early   a lease lives for its TTL after the last acknowledged renewal, unless a client revokes it
+ *   never late    long after that, nothing of it is left; checked only while no fault is active
+ *   atomic        all keys of a lease are deleted in one revision, and none is attached afterwards */
 #ifndef SIM_CHECK_LEASE_H
 #define SIM_CHECK_LEASE_H
 
@@ -15,8 +14,8 @@
 struct check_lease {
     int64_t id;
     uint64_t granted_ns; /* its time to live */
-    uint64_t renewed;    /* when the last renewal that was answered was sent, at the earliest */
-    bool is_revoked;     /* a client has asked for it */
+    uint64_t renewed;    /* the earliest time at which the last acknowledged renewal was sent */
+    bool is_revoked;     /* a client has requested its revocation */
     uint64_t ended;      /* when its keys went; 0: they have not */
 };
 

@@ -1,12 +1,11 @@
-/* Is a reply right? Every request, a transaction or a single operation seen as one, is done again on
- * the history (history.h) at the revision that its reply names.
+/* Checks the replies to key-value requests. Every request is treated as a transaction, and is replayed on the history
+ * (history.h) at the revision in its reply.
  *
- * Linearizable: that revision is no older than the newest one that any member had applied when the
- * request began; and of those that changed something each has a revision of its own, with its
- * changes and no others. A request without an answer may have changed something or not, once at the
- * most: that is for check_once.
+ * Linearizable: that revision is no older than the newest one that any member had applied when the request began. Each
+ * request that changed something has a revision of its own, with its changes and no others. A request without a reply
+ * may have been applied at most once, which check_once verifies.
  *
- * Serializable: the reply is the state at some revision, whatever the time. */
+ * Serializable: the reply is the state at some revision, however old. */
 #ifndef SIM_CHECK_REQUEST_H
 #define SIM_CHECK_REQUEST_H
 

@@ -34,9 +34,9 @@ static struct history_change change(int64_t revision, uint32_t sub, const char *
     };
 }
 
-static void tell(struct world *world, const char *member, struct history_change one)
+static void record_change(struct world *world, const char *member, struct history_change one)
 {
-    history_tell(world->history, member, &one, 1, 0);
+    history_record(world->history, member, &one, 1, 0);
 }
 
 static void open_world(struct world *world)
@@ -45,9 +45,9 @@ static void open_world(struct world *world)
     arena_init(&world->arena);
     world->history = history_new(&world->verdict);
     struct history_change both[] = {change(2, 0, "a", "1", 2, 1), change(2, 1, "b", "1", 2, 1)};
-    history_tell(world->history, "m1", both, 2, 0);
-    tell(world, "m1", change(3, 0, "a", "2", 2, 2));
-    tell(world, "m1", change(4, 0, "b", NULL, 0, 0));
+    history_record(world->history, "m1", both, 2, 0);
+    record_change(world, "m1", change(3, 0, "a", "2", 2, 2));
+    record_change(world, "m1", change(4, 0, "b", NULL, 0, 0));
 }
 
 static void expect_and_close(struct world *world, const char *wrong)
@@ -65,7 +65,7 @@ TEST(history, members_that_apply_the_same_agree)
 {
     struct world world;
     open_world(&world);
-    tell(&world, "m2", change(3, 0, "a", "2", 2, 2));
+    record_change(&world, "m2", change(3, 0, "a", "2", 2, 2));
     expect_and_close(&world, NULL);
 }
 
@@ -73,13 +73,13 @@ TEST(history, members_that_differ_are_found)
 {
     struct world world;
     open_world(&world);
-    tell(&world, "m2", change(3, 0, "a", "3", 2, 2));
+    record_change(&world, "m2", change(3, 0, "a", "3", 2, 2));
     expect_and_close(&world, "members differ in revision 3");
     open_world(&world);
-    tell(&world, "m2", change(2, 0, "a", "1", 2, 1));
+    record_change(&world, "m2", change(2, 0, "a", "1", 2, 1));
     expect_and_close(&world, "m2 made 1 changes in revision 2, others 2");
     open_world(&world);
-    tell(&world, "m2", change(6, 0, "a", "1", 2, 1));
+    record_change(&world, "m2", change(6, 0, "a", "1", 2, 1));
     expect_and_close(&world, "m2 has revision 6; the newest of all members is 4");
 }
 
@@ -105,7 +105,7 @@ static Mvccpb__KeyValue *pair(struct world *world, const char *key, const char *
     return kv;
 }
 
-/* A range of "a" that began when `floor` was there, answered at `revision` with `kv` or nothing. */
+/* Checks a range of "a" that began at revision `floor`, and returned `kv` or nothing at `revision`. */
 static void check_get(struct world *world, int64_t floor, bool is_serializable, int64_t revision,
                       Mvccpb__KeyValue *kv)
 {
@@ -114,8 +114,8 @@ static void check_get(struct world *world, int64_t floor, bool is_serializable, 
     Etcdserverpb__RequestOp *ops[] = {&op};
     Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
     Etcdserverpb__TxnResponse reply = ETCDSERVERPB__TXN_RESPONSE__INIT;
-    Etcdserverpb__ResponseOp answer = ETCDSERVERPB__RESPONSE_OP__INIT;
-    Etcdserverpb__ResponseOp *answers[] = {&answer};
+    Etcdserverpb__ResponseOp response_op = ETCDSERVERPB__RESPONSE_OP__INIT;
+    Etcdserverpb__ResponseOp *response_ops[] = {&response_op};
     Etcdserverpb__RangeResponse pairs = ETCDSERVERPB__RANGE_RESPONSE__INIT;
     range.key = pb_binary(SLICE("a"));
     op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE;
@@ -125,12 +125,12 @@ static void check_get(struct world *world, int64_t floor, bool is_serializable, 
     pairs.n_kvs = kv != NULL;
     pairs.count = kv != NULL;
     pairs.kvs = &kv;
-    answer.response_case = ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_RANGE;
-    answer.response_range = &pairs;
+    response_op.response_case = ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_RANGE;
+    response_op.response_range = &pairs;
     reply.header = header(world, revision);
     reply.succeeded = true;
     reply.n_responses = 1;
-    reply.responses = answers;
+    reply.responses = response_ops;
     struct check_request check = {
         .who = "c", .request = &txn, .is_serializable = is_serializable, .floor = floor};
     check_reply(world->history, &world->verdict, &check, &reply);
@@ -143,8 +143,8 @@ static void check_put(struct world *world, int64_t floor, const char *value, int
     Etcdserverpb__RequestOp *ops[] = {&op};
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
     Etcdserverpb__TxnResponse reply = ETCDSERVERPB__TXN_RESPONSE__INIT;
-    Etcdserverpb__ResponseOp answer = ETCDSERVERPB__RESPONSE_OP__INIT;
-    Etcdserverpb__ResponseOp *answers[] = {&answer};
+    Etcdserverpb__ResponseOp response_op = ETCDSERVERPB__RESPONSE_OP__INIT;
+    Etcdserverpb__ResponseOp *response_ops[] = {&response_op};
     Etcdserverpb__PutResponse done = ETCDSERVERPB__PUT_RESPONSE__INIT;
     put.key = pb_binary(SLICE("a"));
     put.value = pb_binary(slice_str(value));
@@ -152,12 +152,12 @@ static void check_put(struct world *world, int64_t floor, const char *value, int
     op.request_put = &put;
     txn.n_success = 1;
     txn.success = ops;
-    answer.response_case = ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_PUT;
-    answer.response_put = &done;
+    response_op.response_case = ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_PUT;
+    response_op.response_put = &done;
     reply.header = header(world, revision);
     reply.succeeded = true;
     reply.n_responses = 1;
-    reply.responses = answers;
+    reply.responses = response_ops;
     struct check_request check = {.who = "c", .request = &txn, .floor = floor};
     check_reply(world->history, &world->verdict, &check, &reply);
 }
@@ -215,22 +215,22 @@ TEST(check_once, a_write_is_done_once_or_never)
 
 /* ---- watches --------------------------------------------------------------------------------- */
 
-/* Tells a watch on all keys from revision 2 these events: "a1" is a=1, "b" is the delete of b. */
-static void check_events(struct world *world, struct check_watch *watch, const char *const *told,
-                         size_t count, int64_t revision)
+/* Delivers events to a watch on all keys from revision 2: "a1" is a=1, "b" is the deletion of b. */
+static void check_events(struct world *world, struct check_watch *watch,
+                         const char *const *event_texts, size_t count, int64_t revision)
 {
     Etcdserverpb__WatchResponse response;
     Mvccpb__Event events[4];
     Mvccpb__Event *each[4];
     etcdserverpb__watch_response__init(&response);
     for (size_t i = 0; i < count; i++) {
-        char *key = arena_strndup(&world->arena, told[i], 1);
-        bool is_delete = told[i][1] == '\0';
-        int64_t mod = is_delete ? 4 : told[i][1] == '2' ? 3 : 2;
+        char *key = arena_strndup(&world->arena, event_texts[i], 1);
+        bool is_delete = event_texts[i][1] == '\0';
+        int64_t mod = is_delete ? 4 : event_texts[i][1] == '2' ? 3 : 2;
         mvccpb__event__init(&events[i]);
         events[i].type =
             is_delete ? MVCCPB__EVENT__EVENT_TYPE__DELETE : MVCCPB__EVENT__EVENT_TYPE__PUT;
-        events[i].kv = pair(world, key, told[i] + 1, mod, is_delete ? 0 : mod - 1);
+        events[i].kv = pair(world, key, event_texts[i] + 1, mod, is_delete ? 0 : mod - 1);
         each[i] = &events[i];
     }
     response.header = header(world, revision);
@@ -249,12 +249,12 @@ static struct check_watch watch_all(struct world *world)
                                 .revision = 2};
 }
 
-static void expect_events(const char *const *told, size_t count, const char *wrong)
+static void expect_events(const char *const *event_texts, size_t count, const char *wrong)
 {
     struct world world;
     open_world(&world);
     struct check_watch watch = watch_all(&world);
-    check_events(&world, &watch, told, count, 4);
+    check_events(&world, &watch, event_texts, count, 4);
     expect_and_close(&world, wrong);
 }
 
@@ -293,8 +293,8 @@ static void put_and_end(struct world *world, struct check_leases *leases, uint64
     struct history_change gone = change(6, 0, CHECK_LEASE_PREFIX "1", NULL, 0, 0);
     size_t count = 0;
     put.lease = 7;
-    history_tell(world->history, "m1", &put, 1, S);
-    history_tell(world->history, "m1", &gone, 1, ended);
+    history_record(world->history, "m1", &put, 1, S);
+    history_record(world->history, "m1", &gone, 1, ended);
     check_lease_change(leases, history_at(world->history, 5, &count));
     check_lease_change(leases, history_at(world->history, 6, &count));
 }
@@ -325,7 +325,7 @@ TEST(check_lease, one_that_does_not_end_is_found)
     struct history_change put = change(5, 0, CHECK_LEASE_PREFIX "1", "x", 5, 1);
     put.lease = 7;
     check_lease_add(&leases, 7, 3, S);
-    tell(&world, "m1", put);
+    record_change(&world, "m1", put);
     check_leases_overdue(&leases, 8 * S, 0, 5 * S);
     assert_false(world.verdict.is_bad);
     check_leases_overdue(&leases, 10 * S, 0, 5 * S);

@@ -33,11 +33,11 @@ static bool same_pair(const Mvccpb__KeyValue *kv, const struct history_change *c
 }
 
 static void check_previous(const struct check_watch *watch, const Mvccpb__Event *event,
-                           const struct history_change *change, int64_t compact_asked)
+                           const struct history_change *change, int64_t compact_requested)
 {
     const struct history_change *before = change->before;
     bool has_one = watch->prev_kv && before != NULL && !before->is_delete;
-    if (event->prev_kv == NULL ? has_one && compact_asked < change->revision
+    if (event->prev_kv == NULL ? has_one && compact_requested < change->revision
                                : !has_one || !same_pair(event->prev_kv, before)) {
         verdict_fail(watch->verdict, "%s: the event of %.*s at revision %lld has %s prev_kv",
                      watch->who, SHOWN(change->key), (long long)change->revision,
@@ -46,7 +46,7 @@ static void check_previous(const struct check_watch *watch, const Mvccpb__Event 
 }
 
 static void check_event(struct check_watch *watch, const Mvccpb__Event *event,
-                        int64_t compact_asked)
+                        int64_t compact_requested)
 {
     const struct history_change *change = check_watch_next(watch);
     const Mvccpb__KeyValue *kv = event->kv;
@@ -66,13 +66,13 @@ static void check_event(struct check_watch *watch, const Mvccpb__Event *event,
                      (long long)change->revision);
         return;
     }
-    check_previous(watch, event, change, compact_asked);
+    check_previous(watch, event, change, compact_requested);
     watch->sub++;
-    watch->told++;
+    watch->delivered++;
 }
 
 void check_watch_response(struct check_watch *watch, const Etcdserverpb__WatchResponse *response,
-                          int64_t compact_asked)
+                          int64_t compact_requested)
 {
     int64_t revision = response->header == NULL ? 0 : response->header->revision;
     if (response->created) {
@@ -82,7 +82,7 @@ void check_watch_response(struct check_watch *watch, const Etcdserverpb__WatchRe
         return;
     }
     for (size_t i = 0; i < response->n_events && !watch->verdict->is_bad; i++) {
-        check_event(watch, response->events[i], compact_asked);
+        check_event(watch, response->events[i], compact_requested);
     }
     const struct history_change *next = check_watch_next(watch);
     if (next == NULL) {

@@ -1,18 +1,17 @@
-/* Has a watch been told what happened? Upstream's rules, with the history as witness:
+/* Checks the events of a watch against the history. The guarantees are upstream's:
  *
- *   filter        only what was asked for
- *   ordered       by revision and place in it
- *   unique        nothing twice
- *   atomic        a revision at once
+ *   filter        only events that match the request
+ *   ordered       by revision, and by position within it
+ *   unique        no event twice
+ *   atomic        all events of a revision in one response
  *   bookmarkable  no event at or below the revision in a response's header follows that response;
  *                 upstream promises this only for progress notifications
  *   resumable     a lost connection makes no difference
- *   reliable      nothing is left out
- *   prev_kv       what was there before
- *   is_create     a pair says whether it is new
+ *   reliable      no event is left out
+ *   prev_kv       holds the previous value
+ *   is_create     a key-value pair shows whether the key is new
  *
- * Since all events are known, these are one: the next event is always the next one of the
- * history. */
+ * Since all events are known, one check covers them all: the next event is always the next one of the history. */
 #ifndef SIM_CHECK_WATCH_H
 #define SIM_CHECK_WATCH_H
 
@@ -29,17 +28,17 @@ struct check_watch {
     bool no_put;
     bool no_delete;
     bool prev_kv;
-    /* The next thing to tell is not before this change. Revision 0: it begins behind the revision
-     * at which the watch is created. */
+    /* The next event is this change or a later one. Revision 0: the watch starts after the revision at which it is
+     * created. */
     int64_t revision;
     uint32_t sub;
-    uint64_t told; /* events so far */
+    uint64_t delivered; /* events so far */
 };
 
-/* `compact_asked`: the highest revision that a client has asked to have compacted. */
+/* `compact_requested`: the highest revision in any client's compaction request. */
 void check_watch_response(struct check_watch *watch, const Etcdserverpb__WatchResponse *response,
-                          int64_t compact_asked);
-/* The next event it has to be told; NULL: it has been told all. */
+                          int64_t compact_requested);
+/* Returns the next event that the watch must receive, or NULL if it has received all. */
 const struct history_change *check_watch_next(struct check_watch *watch);
 
 #endif

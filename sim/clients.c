@@ -34,14 +34,14 @@ static bool is_excusable(uint32_t status, const char *message)
            status == GRPC_CANCELED || status == GRPC_RESOURCE_EXHAUSTED;
 }
 
-bool worker_answered(struct worker *worker, const struct client_result *result)
+bool worker_check_result(struct worker *worker, const struct client_result *result)
 {
     struct world *world = worker->clients->world;
     world_note(world, result->status);
     if (result->status == GRPC_OK) {
-        world->result->answers++;
-        worker->record->answers++;
-        worker->record->answered_at = worker_now(worker);
+        world->result->responses++;
+        worker->record->responses++;
+        worker->record->responded_at = worker_now(worker);
         return true;
     }
     world->result->errors++;

@@ -48,23 +48,23 @@ static void on_message(struct client_stream *stream, struct slice message)
     struct worker *worker = stream->ctx;
     struct lease_worker *self = worker->as.lease;
     struct world *world = world_of(worker);
-    Etcdserverpb__LeaseKeepAliveResponse *answer = NULL;
+    Etcdserverpb__LeaseKeepAliveResponse *response = NULL;
     if (pb_decode_limits(&self->arena, &etcdserverpb__lease_keep_alive_response__descriptor,
-                         message, PB_LIMITS_NONE, &answer, NULL) != ERR_OK) {
+                         message, PB_LIMITS_NONE, &response, NULL) != ERR_OK) {
         verdict_fail(world->verdict, "%s: a renewal's answer makes no sense", worker->name);
         return;
     }
     struct check_lease *lease = record_of(worker);
     SAY(world, worker->name, "lease %llx has %lld s", (unsigned long long)self->lease,
-        (long long)answer->ttl);
-    if (answer->ttl > 0 && lease->ended != 0 && lease->ended < self->sent) {
+        (long long)response->ttl);
+    if (response->ttl > 0 && lease->ended != 0 && lease->ended < self->sent) {
         verdict_fail(world->verdict, "%s: lease %llx is renewed after its end", worker->name,
                      (unsigned long long)self->lease);
     }
-    self->is_lost = answer->ttl <= 0;
-    if (answer->ttl > 0) {
+    self->is_lost = response->ttl <= 0;
+    if (response->ttl > 0) {
         lease->renewed = self->sent;
-        worker->record->answered_at = worker_now(worker);
+        worker->record->responded_at = worker_now(worker);
     }
     arena_reset(&self->arena);
     /* Some renewals come at the last moment, or just after it. */
@@ -89,7 +89,7 @@ static void on_revoked(void *ctx, const struct client_result *result, void *)
 {
     struct worker *worker = ctx;
     if (result->status != GRPC_NOT_FOUND) {
-        worker_answered(worker, result);
+        worker_check_result(worker, result);
     }
     start_again(worker);
 }
@@ -146,7 +146,7 @@ static void on_put(void *ctx, const struct client_result *result, void *)
         start_again(worker);
         return;
     }
-    worker_answered(worker, result);
+    worker_check_result(worker, result);
     if (worker_chance(worker, 50)) {
         put_key(worker);
         return;
@@ -173,7 +173,7 @@ static void on_granted(void *ctx, const struct client_result *result, void *repl
 {
     struct worker *worker = ctx;
     struct lease_worker *self = worker->as.lease;
-    if (!worker_answered(worker, result)) {
+    if (!worker_check_result(worker, result)) {
         start_again(worker);
         return;
     }

@@ -1,7 +1,7 @@
 /* Workers that take turns with a lock. Each session contends either through the client library, or through the Lock and
  * Election services, with calls on one lease that overlap, time out, are rejected, and are repeated at other members.
  *
- *   exclusion  no older key lives when a worker is told that it holds
+ *   exclusion  no older key lives when a worker is granted the lock
  *   tenure     a holder's key goes only with its release or its lease; nobody else deletes keys of locks here
  *
  * A witness key on each lease shows the end of that lease in the history. */
@@ -50,8 +50,8 @@ static void start_again(struct worker *worker)
     worker_pause(worker, 100 * NS_PER_MS, next_lock);
 }
 
-/* The one with the lowest create revision has the lock: whoever is told that it has, when an older
- * key lives, shares it. */
+/* The key with the lowest create revision holds the lock. Granting the lock while an older key exists violates mutual
+ * exclusion. */
 static void check_alone(struct worker *worker)
 {
     struct lock_worker *self = worker->as.lock;
@@ -79,8 +79,8 @@ static void begin_holding(struct worker *worker, struct slice key, int64_t creat
     SAY(world_of(worker), worker->name, "has the lock");
     self->key = slice_of(arena_dup(&worker->arena, key.data, key.len), key.len);
     self->create = create;
-    worker->record->answered_at = worker_now(worker);
-    worker->record->answers++;
+    worker->record->responded_at = worker_now(worker);
+    worker->record->responses++;
     check_alone(worker);
 }
 
@@ -108,7 +108,7 @@ static void cancel_calls(struct lock_worker *self)
     }
 }
 
-/* Without an answer the key may be there, and stand in the way of others as long as its session. */
+/* A request without a response may have created the key, which then blocks others for as long as its session lives. */
 static void leave_session(struct worker *worker)
 {
     struct lock_worker *self = worker->as.lock;
@@ -173,7 +173,7 @@ static void call_again(struct worker *worker)
         revoke_lease(worker);
         return;
     }
-    if (worker_chance(worker, 3)) { /* The library takes over from the canceled calls. */
+    if (worker_chance(worker, 3)) { /* The library continues after the canceled calls. */
         cancel_calls(self);
         contend(worker);
         return;

@@ -74,7 +74,7 @@ void worker_pause(struct worker *worker, uint64_t ns, void (*next)(struct worker
 void worker_start_rpc(struct worker *worker, enum method_id method, const void *request,
                       client_rpc_fn *done);
 /* A request has ended. False: with an error, which is one that faults explain. */
-bool worker_answered(struct worker *worker, const struct client_result *result);
+bool worker_check_result(struct worker *worker, const struct client_result *result);
 
 void operator_start(struct clients *clients);
 /* clients_users.c: makes users, and then gives and takes rights; a user who needs them. */

@@ -51,7 +51,7 @@ static int64_t choose_revision(struct worker *worker)
 {
     const struct world *world = world_of(worker);
     int64_t newest = history_revision(world->history);
-    int64_t oldest = world->compact_asked > 3 ? world->compact_asked - 2 : 1;
+    int64_t oldest = world->compact_requested > 3 ? world->compact_requested - 2 : 1;
     return newest <= oldest ? newest
                             : oldest + (int64_t)worker_below(worker, (uint64_t)(newest - oldest));
 }
@@ -110,7 +110,7 @@ static Etcdserverpb__RequestOp *make_delete(struct worker *worker, unsigned numb
     return op;
 }
 
-/* Operations of one branch change different keys, as etcd asks for. */
+/* The operations of one branch change different keys, as etcd requires. */
 static size_t make_branch(struct worker *worker, Etcdserverpb__RequestOp ***out)
 {
     unsigned keys = world_of(worker)->options.keys;
@@ -198,9 +198,9 @@ static const void *make_single(struct worker *worker, struct request_worker *sel
     return op->request_range;
 }
 
-/* ---- answers --------------------------------------------------------------------------------- */
+/* ---- responses ------------------------------------------------------------------------------- */
 
-/* The answer to a single operation, as that to a transaction. */
+/* Presents the response to a single operation as that of a transaction. */
 static const Etcdserverpb__TxnResponse *as_txn(struct worker *worker, enum method_id method,
                                                void *reply)
 {
@@ -279,11 +279,11 @@ static void on_reply(void *ctx, const struct client_result *result, void *reply)
     struct world *world = world_of(worker);
     if (result->status == GRPC_OUT_OF_RANGE) {
         /* Compacted, or with a serializable read of a member that is late, not there yet. */
-        if (!reads_before(self->txn, world->compact_asked) && !self->check.is_serializable) {
+        if (!reads_before(self->txn, world->compact_requested) && !self->check.is_serializable) {
             verdict_fail(world->verdict, "%s: %s", worker->name, result->error);
         }
         was_refused(worker, self->txn);
-    } else if (worker_answered(worker, result)) {
+    } else if (worker_check_result(worker, result)) {
         const Etcdserverpb__TxnResponse *txn = as_txn(worker, self->method, reply);
         world_note(world, (uint64_t)txn->header->revision);
         SAY(world, worker->name, "answered at revision %lld", (long long)txn->header->revision);
@@ -297,10 +297,11 @@ static void on_compacted(void *ctx, const struct client_result *result, void *)
     struct worker *worker = ctx;
     struct world *world = world_of(worker);
     if (result->status == GRPC_OUT_OF_RANGE) {
-        if (worker->as.request->compacts > world->compact_asked) {
+        if (worker->as.request->compacts > world->compact_requested) {
             verdict_fail(world->verdict, "%s: %s", worker->name, result->error);
         }
-    } else if (worker_answered(worker, result) && worker->as.request->compacts > world->compacted) {
+    } else if (worker_check_result(worker, result) &&
+               worker->as.request->compacts > world->compacted) {
         world->compacted = worker->as.request->compacts;
     }
     go_on(worker);
@@ -331,8 +332,8 @@ static void compact(struct worker *worker)
     }
     request.physical = worker_chance(worker, 30);
     worker->as.request->compacts = request.revision;
-    if (request.revision > world->compact_asked) {
-        world->compact_asked = request.revision;
+    if (request.revision > world->compact_requested) {
+        world->compact_requested = request.revision;
     }
     SAY(world, worker->name, "compact %lld", (long long)request.revision);
     worker_start_rpc(worker, METHOD_COMPACT, &request, on_compacted);

@@ -1,9 +1,9 @@
-/* Users whose rights change. An operator makes the user ann with a role, and then gives that role the
- * right to a key, or takes it, over and over. On each client host a program of ann's puts and gets the keys.
- * What had no change of its right from the request to the answer must come out as the right says: no
- * request is done without it, and none is refused with it. A serializable read may know an older state.
+/* Users whose permissions change. An operator creates the user ann with a role, and then repeatedly grants and revokes
+ * that role's permission on a key. On each client host, a worker puts and gets the keys as ann. If a permission did not
+ * change between a request and its response, the request must be permitted or denied accordingly. A serializable read
+ * may see an older state.
  *
- * All other workers are root's. */
+ * All other workers run as root. */
 #include "clients_priv.h"
 
 #include "codec/proto/pb.h"
@@ -207,7 +207,7 @@ static void next_later(struct user *self)
     }
 }
 
-static void on_answer(void *ctx, const struct client_result *result, void *)
+static void on_response(void *ctx, const struct client_result *result, void *)
 {
     struct user *self = ctx;
     struct world *world = self->clients->world;
@@ -251,12 +251,12 @@ static void next_request(struct timer *timer)
                            world->user_values[self->clients->number]++);
         put.key = pb_binary(slice_of(key, key_len));
         put.value = pb_binary(slice_of(self->value, (size_t)len));
-        client_rpc_start(self->client, METHOD_PUT, &put, deadline, on_answer, self);
+        client_rpc_start(self->client, METHOD_PUT, &put, deadline, on_response, self);
     } else {
         Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
         range.key = pb_binary(slice_of(key, key_len));
         range.serializable = self->is_serializable = sim_rng_chance(&self->rng, 20);
-        client_rpc_start(self->client, METHOD_RANGE, &range, deadline, on_answer, self);
+        client_rpc_start(self->client, METHOD_RANGE, &range, deadline, on_response, self);
     }
 }
 

@@ -11,7 +11,7 @@ static void next_watch(struct worker *worker);
 static void end_watch(struct worker *worker)
 {
     struct watch_worker *self = worker->as.watch;
-    worker->clients->world->result->events += self->check.told;
+    worker->clients->world->result->events += self->check.delivered;
     client_watch_free(&self->watch);
     next_watch(worker);
 }
@@ -37,12 +37,12 @@ static void on_update(struct client_watch *watch, const struct client_watch_upda
     struct watch_worker *self = worker->as.watch;
     struct world *world = worker->clients->world;
     if (!update->is_end) {
-        check_watch_response(&self->check, update->response, world->compact_asked);
+        check_watch_response(&self->check, update->response, world->compact_requested);
         return;
     }
     SAY(world, worker->name, "the watch ends: %s", update->error);
     if (update->status != GRPC_OUT_OF_RANGE ||
-        client_watch_next_revision(watch) >= world->compact_asked) {
+        client_watch_next_revision(watch) >= world->compact_requested) {
         verdict_fail(world->verdict, "%s: the watch from revision %lld ends: %s", worker->name,
                      (long long)client_watch_next_revision(watch), update->error);
     }
@@ -69,7 +69,7 @@ static void next_watch(struct worker *worker)
         options.range_end = SLICE_EMPTY;
     }
     if (worker_chance(worker, 60)) {
-        int64_t oldest = world->compact_asked > 0 ? world->compact_asked : 1;
+        int64_t oldest = world->compact_requested > 0 ? world->compact_requested : 1;
         options.start_revision = oldest;
         if (worker_chance(worker, 70)) {
             options.start_revision +=

@@ -67,8 +67,8 @@ void cluster_shape(struct cluster *cluster, unsigned at, uint64_t delay_ns,
                    uint64_t bytes_per_second);
 uint64_t cluster_sent_bytes(struct cluster *cluster, unsigned from, unsigned to);
 
-/* Each submits one request to member `at` and returns before it is answered. A renewal of a lease
- * that has expired counts as failed. */
+/* Each function below submits one request to member `at`, without waiting for the response. A renewal of an expired
+ * lease counts as failed. */
 void cluster_submit(struct cluster *cluster, unsigned at, enum request_kind kind,
                     const ProtobufCMessage *message, struct tally *tally);
 void cluster_put(struct cluster *cluster, unsigned at, const char *key, size_t value_len,

@@ -188,7 +188,7 @@ static uint64_t newest_leaf(struct bolt_tx *tx)
     return get_le64(cursor.level[cursor.depth - 1].page);
 }
 
-/* Returns an offset in a page in use. Most are inside of a value, where only a checksum tells. */
+/* Returns an offset in a page in use. Most are inside a value, where only a checksum detects corruption. */
 static uint64_t choose_offset(struct run *run, struct disk *disk)
 {
     const struct bolt_options options = {.read_only = true};

@@ -324,8 +324,8 @@ static void rot_log(struct world *world)
     }
 }
 
-/* Does one of the hosts that are named in its old flags know the member? */
-static bool founders_know(struct world *world, uint64_t id)
+/* Returns true if one of the initial members, which its old flags name, knows that member `id` has run before. */
+static bool is_known_to_initial_members(struct world *world, uint64_t id)
 {
     bool is_known = false;
     for (unsigned i = 0; i < world->options.members; i++) {
@@ -339,14 +339,14 @@ static bool founders_know(struct world *world, uint64_t id)
     return is_known;
 }
 
-/* An operator may start it with an empty disk and its old flags, as if nothing had happened. The others
- * know better, if they can be asked. */
+/* Wipes a member's disk. An operator may then restart it with its old flags, as if nothing had happened. The other
+ * members detect that, provided that they are reachable. */
 static void lose_disk(struct world *world)
 {
     struct world_member *member = faults__any_member(world);
     bool is_initial_member = !member->is_added;
     if (!places_lose_disk(world, member) || !is_initial_member || chance(world, 50) ||
-        !founders_know(world, member->lost)) {
+        !is_known_to_initial_members(world, member->lost)) {
         return;
     }
     faults__mend_links(world);

@@ -266,8 +266,8 @@ void faults__lonely_leaders(struct world *world)
     world_run_for(world, below(world, election_ns(world)));
 }
 
-/* As many as the founders' majority restart and are left alone. When the cluster has grown they are
- * too few, and have to know it from what they have on disk. */
+/* Restarts and isolates as many members as form a majority of the initial cluster. If the cluster has grown, they are
+ * no quorum, and must recognize that from their data on disk. */
 void faults__outgrown(struct world *world)
 {
     unsigned group = 0;

@@ -100,7 +100,7 @@ static struct key_record *key_record(struct history *history, struct slice key)
     return &history->keys[at];
 }
 
-/* ---- telling --------------------------------------------------------------------------------- */
+/* ---- recording ------------------------------------------------------------------------------- */
 
 static void describe(const struct history_change *change, char out[200])
 {
@@ -164,8 +164,8 @@ static void append(struct history *history, const struct history_change *changes
     }
 }
 
-void history_tell(struct history *history, const char *member, const struct history_change *changes,
-                  size_t count, uint64_t now)
+void history_record(struct history *history, const char *member,
+                    const struct history_change *changes, size_t count, uint64_t now)
 {
     int64_t revision = changes[0].revision;
     if (revision <= history_revision(history)) {

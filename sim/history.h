@@ -1,13 +1,13 @@
-/* What has really happened to the keys: every revision with its changes, as the members have
- * applied them. The witness of all checkers.
+/* The true history of the keys: every revision with its changes, as the members have applied them. All checkers compare
+ * with it.
  *
- * The first member that has applied a revision writes it down; every other one must have made the
- * same changes. What has been applied was committed, so all that begins later must see it.
+ * The first member that applies a revision records it; every other one must have made the same changes. An applied
+ * revision is committed, so every request that begins later must see it.
  *
- * A place in the history is a revision and how many of its changes have been made: HISTORY_WHOLE
- * for all. Times are the simulation's.
+ * A position in the history is a revision and the number of its changes that have been made, or HISTORY_WHOLE for all.
+ * Times are simulated.
  *
- * Threads: one. What it returns lives as long as the history. */
+ * Threads: one. Returned data lives as long as the history. */
 #ifndef SIM_HISTORY_H
 #define SIM_HISTORY_H
 
@@ -24,7 +24,7 @@ struct verdict {
 __attribute__((format(printf, 2, 3))) void verdict_fail(struct verdict *verdict, const char *format,
                                                         ...);
 
-/* Arguments for "%.*s": values may be long, and their beginning tells them apart. */
+/* Arguments for "%.*s". Values may be long, and their first bytes identify them. */
 #define SHOWN(slice) (int)((slice).len > 24 ? 24 : (slice).len), (const char *)(slice).data
 
 struct history_change {
@@ -44,10 +44,10 @@ struct history;
 struct history *history_new(struct verdict *verdict); /* borrowed */
 void history_free(struct history **history);
 
-/* A member has applied a whole revision. Of the changes, `at` and `before` are left out. Each
- * member tells its revisions in order, from any that is known or the next one on. */
-void history_tell(struct history *history, const char *member, const struct history_change *changes,
-                  size_t count, uint64_t now);
+/* Records that a member has applied a whole revision. The caller leaves `at` and `before` of the changes unset. Each
+ * member reports its revisions in order, starting at a recorded one or at the next. */
+void history_record(struct history *history, const char *member,
+                    const struct history_change *changes, size_t count, uint64_t now);
 
 int64_t history_revision(const struct history *history); /* the newest; at first 1 */
 const struct history_change *history_at(const struct history *history, int64_t revision,
@@ -55,15 +55,15 @@ const struct history_change *history_at(const struct history *history, int64_t r
 /* NULL: it does not live there. */
 const struct history_change *history_get(const struct history *history, struct slice key,
                                          int64_t revision, uint32_t sub);
-/* Walks the keys that live there: from history_seek() on, up to before `end` (one 0 byte: no end).
- * NULL: there are no more. Nothing may be told meanwhile. */
+/* Iterates over the keys that exist at a position in the history, from history_seek() up to but excluding `end` (a
+ * single 0 byte: no limit). history_next() returns NULL after the last key. Do not call history_record() meanwhile. */
 size_t history_seek(const struct history *history, struct slice from);
 const struct history_change *history_next(const struct history *history, size_t *at,
                                           struct slice end, int64_t revision, uint32_t sub);
 /* Whether etcd's range has the key: end "" is `key` alone, one 0 byte all from `key` on. */
 bool history_in_range(struct slice key, struct slice range, struct slice end);
 
-/* A request was told that this revision is its own. False: another one was, too. */
+/* Marks a revision as created by one request. Returns false if another request has claimed it. */
 bool history_claim(struct history *history, int64_t revision);
 
 #endif

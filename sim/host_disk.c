@@ -222,8 +222,8 @@ static void host_drop_cache(struct file *file)
     end(file->disk, ERR_OK);
 }
 
-/* There is no page cache here. The answer is only advice, so any has to be safe: a cold disk
- * reports a quarter of the file as missing, and another quarter each time. */
+/* No page cache is simulated. The result is only a hint, so any value must be safe: a cold disk reports a quarter of
+ * the file as not cached, and a different quarter each time. */
 static uint64_t host_cached(struct file *file, struct slice, uint64_t)
 {
     struct host_disk *disk = CONTAINER_OF(file->disk, struct host_disk, disk);

@@ -1,7 +1,7 @@
 /* An operator who reuses names and addresses. Three hosts, m1 to m3, have the same --join. A seed runs one of
  * these under crashes, pauses and partitions:
  *
- *   retired    A new machine has taken over a member's DNS name. The old machine returns, with or without its
+ *   retired    A new machine has inherited a member's DNS name. The old machine returns, with or without its
  *              data, and so does a host with a copy of another member's command line.
  *   stale DNS  The same, but the name leads to the old machine again while its successor keeps running.
  *   stranger   One of the three addresses belongs to another cluster when the hosts first start.
@@ -450,7 +450,7 @@ static void inject_faults(struct run *run)
 
 /* ---- a retired machine ----------------------------------------------------------------------- */
 
-/* The spare machine takes over the DNS name of member `at`, and replaces it. */
+/* The spare machine inherits the DNS name of member `at`, and replaces it. */
 static void retire(struct run *run, unsigned at)
 {
     struct machine_state *retired = &run->machines[at];
@@ -544,7 +544,7 @@ static void meet_stranger(struct run *run)
     unsigned size = draw(run, 3) == 0 ? 1 : VOTERS;
     bool has_two_addresses = size == VOTERS && draw(run, 3) == 0;
     const char *token = draw(run, 2) == 0 ? NULL : "staging";
-    /* A copied token misleads only if nothing else tells the clusters apart. */
+    /* A copied token misleads only if nothing else distinguishes the clusters. */
     const char *other_token = tokens[draw(run, size == 1 || has_two_addresses ? 3 : 4)];
     start_other(run, size, has_two_addresses, other_token);
     if (has_two_addresses) {

@@ -66,7 +66,7 @@ struct site {
     struct errbuf failure;
 };
 
-/* Starts the applications of an open cluster. They log in as root, if the cluster asks for it. */
+/* Starts the applications of an open cluster. They log in as root, if the cluster requires it. */
 void site_start(struct site *site);
 /* Runs for `ns`, or until a check has failed. */
 void site_run(struct site *site, uint64_t ns);

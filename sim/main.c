@@ -37,7 +37,7 @@ int main(int argc, char **argv)
                "answers, %llu errors, %llu events; %s\n",
                (unsigned long long)seed, result.verdict.is_bad ? "WRONG" : "ok",
                (unsigned long long)result.digest, result.seconds, (unsigned long long)result.turns,
-               result.leaders, (long long)result.revisions, (unsigned long long)result.answers,
+               result.leaders, (long long)result.revisions, (unsigned long long)result.responses,
                (unsigned long long)result.errors, (unsigned long long)result.events,
                result.options);
         fflush(stdout);

@@ -214,7 +214,7 @@ TEST(operator_scenarios, another_digest_of_equal_data_fences_nobody)
 /* ---- disk images ----------------------------------------------------------------------------- */
 
 /* Reverts M1 and M2 while their leader M3 is suspended. They continue with fewer writes than M3 has, in a term
- * with the same number and first index as M3's, so that Raft cannot tell the histories apart. */
+ * with the same number and first index as M3's, so that Raft cannot distinguish the histories. */
 static void open_forked(struct run *run)
 {
     *run = (struct run){0};

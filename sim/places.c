@@ -74,7 +74,7 @@ bool places_are_settled(const struct world *world, const char **why)
 }
 
 /* Writes the cluster as `etcdctl member add` prints it. */
-static void tell_cluster(const struct world *world, char out[256])
+static void format_initial_cluster(const struct world *world, char out[256])
 {
     size_t len = 0;
     for (unsigned i = 0; i < world->options.hosts; i++) {
@@ -93,7 +93,7 @@ static void wipe(struct world *world, struct world_member *member)
     }
     sim_host_wipe(member->member.host);
     member->raft = (struct check_raft_member){0};
-    member->told = 0;
+    member->recorded = 0;
     member->id = 0;
     member->is_absent = true;
     member->is_added = false;
@@ -103,7 +103,7 @@ static void wipe(struct world *world, struct world_member *member)
 static void start_added(struct world *world, struct world_member *member, member_id id)
 {
     char cluster[256];
-    tell_cluster(world, cluster);
+    format_initial_cluster(world, cluster);
     sim_member_join(&member->member, cluster);
     member->id = id;
     member->is_absent = false;
@@ -111,8 +111,8 @@ static void start_added(struct world *world, struct world_member *member, member
     world_boot(world, member);
 }
 
-/* Removed before it had a first entry of the log: after a restart there is no other member that it
- * could ask, and none that would call it. */
+/* Returns true if an added member was removed before it received its first log entry. After a restart it knows no other
+ * member to contact, and none contacts it. */
 static bool knows_nobody(const struct world_member *member)
 {
     const struct server *server = world_server(member);

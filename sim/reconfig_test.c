@@ -67,7 +67,7 @@ TEST(reconfig, the_survivor_of_two_members_has_a_quorum)
     }
 }
 
-/* Runs until the leader has applied its own removal, because the follower has not taken over. */
+/* Runs until the leader has applied its own removal, because the follower has not become leader. */
 static void remove_leader_without_transfer(struct cluster *c, struct tally *change)
 {
     const struct machine *leader = machine_at(c, c->leader);

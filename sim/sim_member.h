@@ -19,7 +19,7 @@ struct sim_member {
     uint64_t pending_bytes_max; /* the same */
     uint64_t wal_segment_bytes; /* the same; at first 64 KiB */
     struct config *config;      /* these two are the program's memory, and go with it */
-    struct embed *embed;        /* NULL: it still asks the others who it is */
+    struct embed *embed;        /* NULL while it queries its peers for its identity */
     struct joining *joining;
     struct join_cluster *join_cluster; /* the same with --join */
     bool has_host;                     /* and it knows where it listens */
@@ -35,13 +35,14 @@ struct sim_member {
     void *log_ctx;
 };
 
-/* `founders`: how many members the cluster has, from number 1 on; 0: this one alone. */
+/* `initial_members`: the size of the initial cluster, whose members are numbered from 1; 0 for a single-member
+ * cluster. */
 void sim_member_init(struct sim_member *member, struct sim *sim, unsigned number,
                      unsigned initial_members);
 __attribute__((format(printf, 2, 3))) void sim_member_flag(struct sim_member *member,
                                                            const char *format, ...);
-/* It joins a running cluster, `cluster` being its --initial-cluster: when it has no data, it asks the
- * others first, and `embed` comes later. */
+/* Makes the member join a running cluster, with `cluster` as its --initial-cluster. A member without data queries its
+ * peers first, so `embed` is set later. */
 void sim_member_join(struct sim_member *member, const char *cluster);
 /* It joins the cluster by itself with --join, and finds out its peer URL. Call it after sim_member_init(). */
 void sim_member_join_itself(struct sim_member *member, const char *endpoint);

@@ -3,7 +3,7 @@
  *   election  the leader that wins must stay to the end
  *   filling   every key is written once
  *   load      steady writes, bursts, reads, compactions, leases, a slow client, and one event
- *   rest      every request is answered, every lease expires, every member catches up
+ *   rest      every request completes, every lease expires, every member catches up
  *
  * It is a scale model: latencies and timeouts are real, throughputs are divided by 4 to 32, and the
  * byte limits of queues by 64 to 256. Values are about as large as a Raft message. The profiles are

@@ -67,7 +67,7 @@ bool slow_expect_ok(struct slow *slow, const char *what, const struct client_res
         verdict_fail(world->verdict, "%s has failed in a healthy cluster: %s", what, result->error);
         return false;
     }
-    world->result->answers++;
+    world->result->responses++;
     return true;
 }
 

@@ -22,11 +22,11 @@ struct holder {
 };
 
 /* Lease ids count from 1. */
-static struct slow_lease *answered(struct holder *holder, int64_t id)
+static struct slow_lease *note_response(struct holder *holder, int64_t id)
 {
     struct slow *slow = holder->slow;
     ASSERT(id >= 1 && id <= slow->plan.leases);
-    slow->leases[id - 1].answered_at = sim_now(slow->world->sim);
+    slow->leases[id - 1].responded_at = sim_now(slow->world->sim);
     return &slow->leases[id - 1];
 }
 
@@ -35,7 +35,7 @@ static void on_granted(void *ctx, const struct client_result *result, void *repl
     struct holder *holder = ctx;
     const Etcdserverpb__LeaseGrantResponse *granted = reply;
     if (slow_expect_ok(holder->slow, "a lease grant", result)) {
-        answered(holder, granted->id)->sent_at = holder->granted_at;
+        note_response(holder, granted->id)->sent_at = holder->granted_at;
     }
 }
 
@@ -51,7 +51,7 @@ static void on_renewed(struct client_stream *stream, struct slice message)
         fatal("a response to a renewal cannot be decoded");
     }
     const Etcdserverpb__LeaseKeepAliveResponse *renewed = decoded;
-    struct slow_lease *lease = answered(holder, renewed->id);
+    struct slow_lease *lease = note_response(holder, renewed->id);
     if (renewed->ttl <= 0) {
         verdict_fail(verdict, "lease %lld has expired, although it was renewed in time",
                      (long long)renewed->id);
@@ -80,7 +80,7 @@ static void on_round(struct timer *timer)
     for (unsigned i = 0; i < slow->plan.leases; i += stride) {
         struct slow_lease *lease = &slow->leases[i];
         Etcdserverpb__LeaseKeepAliveRequest renew = ETCDSERVERPB__LEASE_KEEP_ALIVE_REQUEST__INIT;
-        if (lease->answered_at != 0 && lease->renewing_at == 0) {
+        if (lease->responded_at != 0 && lease->renewing_at == 0) {
             lease->renewing_at = sim_now(slow->world->sim);
             renew.id = i + 1;
             buf_reset(&message);
@@ -126,11 +126,11 @@ bool slow_leases_check(struct slow *slow)
     bool are_gone = true;
     for (unsigned i = 0; i < slow->plan.leases; i++) {
         struct slow_lease *lease = &slow->leases[i];
-        if (lease->answered_at != 0 && !lease->is_gone) {
+        if (lease->responded_at != 0 && !lease->is_gone) {
             bool exists = lessor_has(lessor, i + 1);
             lease->was_applied = lease->was_applied || exists;
             lease->is_gone = lease->was_applied && !exists;
-            mono_ns due = lease->answered_at + TTL_NS;
+            mono_ns due = lease->responded_at + TTL_NS;
             if (lease->is_gone && now < lease->sent_at + TTL_NS) {
                 verdict_fail(slow->world->verdict, "lease %u has expired %llu ms early", i + 1,
                              slow_ms(lease->sent_at + TTL_NS - now));

@@ -61,10 +61,10 @@ struct slow_plan {
 
 /* The server counts the TTL from some moment between a request and its response. */
 struct slow_lease {
-    mono_ns sent_at;     /* of the last grant or renewal that was answered */
-    mono_ns answered_at; /* 0: not granted yet */
-    mono_ns renewing_at; /* when the renewal in flight was sent; 0: there is none */
-    bool was_applied;    /* at the leader, which a follower's response may precede */
+    mono_ns sent_at;      /* of the last acknowledged grant or renewal */
+    mono_ns responded_at; /* 0: not granted yet */
+    mono_ns renewing_at;  /* when the renewal in flight was sent; 0: there is none */
+    bool was_applied;     /* at the leader, which a follower's response may precede */
     bool is_gone;
 };
 

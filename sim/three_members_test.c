@@ -1,5 +1,5 @@
-/* Three members of one cluster, whole, on simulated hosts and sockets: they elect a leader, any
- * of them takes writes and answers reads, and what is acknowledged stays when members are killed. */
+/* Three complete members on simulated hosts and sockets: they elect a leader, each serves reads and writes, and
+ * acknowledged writes survive when members are killed. */
 #include "cluster_fixture.h"
 
 #include "base/mem.h"
@@ -319,7 +319,8 @@ TEST(three_members, a_crash_while_the_state_arrives_loses_nothing)
             sim_kill(late->host, SIM_DEATH_POWER);
         }
         cluster_boot(&cluster, at);
-        /* If the whole snapshot had arrived, only TCP keepalive tells the leader of the crash. Upstream's takes 30 s. */
+        /* If the whole snapshot had arrived, the leader detects the crash only by TCP keepalive. Upstream's takes 30
+         * s. */
         for (unsigned i = 0; i < 300 && !cluster_server(&cluster, at)->has_published; i++) {
             sim_run_for(cluster.sim, 100 * NS_PER_MS);
         }

@@ -164,8 +164,8 @@ static void query_on_done(struct server_request *request)
     CONTAINER_OF(request, struct query, request)->is_done = true;
 }
 
-static const Etcdcpb__PointsResponse *ask(struct run *run, unsigned at, int64_t ms,
-                                          struct arena *out)
+static const Etcdcpb__PointsResponse *query_points(struct run *run, unsigned at, int64_t ms,
+                                                   struct arena *out)
 {
     struct sim_host *host = run->cluster.members[at].host;
     struct server *server = cluster_server(&run->cluster, at);
@@ -204,7 +204,7 @@ static void find(struct run *run, int64_t ms, struct time_point *found)
     struct arena arena;
     arena_init(&arena);
     for (unsigned at = 0; at < count; at++) {
-        replies[at] = ask(run, at, ms, &arena);
+        replies[at] = query_points(run, at, ms, &arena);
         found[at] = time_point_find(&replies[at], 1, ms);
     }
     found[count] = time_point_find(replies, count, ms);
@@ -221,7 +221,7 @@ static bool is_right(const struct run *run, const struct time_point *found, int6
 }
 
 /* Returns false after printing the first wrong result. */
-static bool run_seed(uint64_t seed, unsigned *asked, unsigned *known)
+static bool run_seed(uint64_t seed, unsigned *queries, unsigned *known)
 {
     static const unsigned sizes[] = {3, 3, 3, 3, 5, 1};
     struct run *run = run_new(seed, sizes[seed % ARRAY_LEN(sizes)]);
@@ -248,7 +248,7 @@ static bool run_seed(uint64_t seed, unsigned *asked, unsigned *known)
                         ms - begin_ms, true_revision(run, ms));
             }
         }
-        *asked += 1;
+        *queries += 1;
         *known += found[count].result == TIME_POINT_FOUND;
     }
     run_free(&run);
@@ -260,14 +260,14 @@ TEST(times, a_member_gives_the_revision_of_a_time_or_none)
     uint64_t first = test_number("SEED", 1);
     uint64_t count = test_number("SEEDS", SEEDS);
     unsigned failures = 0;
-    unsigned asked = 0;
+    unsigned queries = 0;
     unsigned known = 0;
     for (uint64_t seed = first; seed < first + count; seed++) {
-        failures += !run_seed(seed, &asked, &known);
+        failures += !run_seed(seed, &queries, &known);
     }
     assert_int_equal(failures, 0);
     /* Only elections and the crashes of a single member leave a time unknown to all. */
-    assert_true(count < SEEDS || known > asked / 10 * 8);
+    assert_true(count < SEEDS || known > queries / 10 * 8);
 }
 
 TEST(times, healthy_distant_members_are_exact_to_a_second_and_a_round_trip)

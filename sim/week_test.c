@@ -38,7 +38,7 @@ struct week {
     struct timer next;
     uint64_t pause_ns;
     uint64_t count;
-    uint64_t answered;
+    uint64_t acknowledged;
     uint64_t refused; /* for want of space */
     mono_ns refused_at;
 };
@@ -50,7 +50,7 @@ static void on_put(void *ctx, const struct client_result *result, void *)
     struct week *week = ctx;
     struct loop *loop = sim_host_loop(week->host);
     if (result->status == GRPC_OK) {
-        week->answered++;
+        week->acknowledged++;
     } else if (strcmp(result->message, "etcdserver: mvcc: database space exceeded") == 0) {
         week->refused++;
         week->refused_at = sim_now(week->cluster.sim);
@@ -201,9 +201,9 @@ static void live_a_day(struct week *week, unsigned day)
     }
     pass(week, HOUR_NS);
     restart(week, day % MEMBERS);
-    uint64_t answered = week->answered;
+    uint64_t acknowledged = week->acknowledged;
     pass(week, 11 * HOUR_NS - RUSH_NS);
-    assert_true(week->answered - answered > 10 * HOUR_NS / USUAL_PAUSE_NS * 9 / 10);
+    assert_true(week->acknowledged - acknowledged > 10 * HOUR_NS / USUAL_PAUSE_NS * 9 / 10);
 }
 
 TEST(week, needs_no_hand)
@@ -219,7 +219,7 @@ TEST(week, needs_no_hand)
     for (unsigned day = 0; day < days; day++) {
         live_a_day(&week, day);
         printf("# day %u: %llu puts, %llu refused, files of %llu bytes\n", day + 1,
-               (unsigned long long)week.answered, (unsigned long long)week.refused,
+               (unsigned long long)week.acknowledged, (unsigned long long)week.refused,
                (unsigned long long)file_bytes(&week.cluster.members[0]));
     }
     sim_kill(week.host, SIM_DEATH_KILL);

@@ -9,9 +9,9 @@
 
 #include <stdio.h>
 
-/* After healing, every client gets an answer within this time, ... */
+/* After healing, every client gets a response within this time. */
 #define HEALING_NS (20 * NS_PER_SEC)
-/* ... and after the last request it takes at most so long until all is equal, and known to all. */
+/* After the last request, all members reach the same state, and all clients see it, within this time. */
 #define REST_NS (40 * NS_PER_SEC)
 /* How much later than its time a lease may end, once nothing is broken: an election, in which a new
  * leader gives all of them their time again. */
@@ -27,7 +27,7 @@ static uint64_t patience(const struct world *world)
     return world->options.pre_vote ? 0 : 20 * (uint64_t)world->options.election_ms * NS_PER_MS;
 }
 
-/* ---- what is told ---------------------------------------------------------------------------- */
+/* ---- trace output ---------------------------------------------------------------------------- */
 
 void world_say(struct world *world, const char *who, const char *format, ...)
 {
@@ -198,7 +198,7 @@ static const char *name_of(const struct world_member *member)
     return sim_host_name(member->member.host);
 }
 
-/* An end that no client has asked for. */
+/* Checks an exit of a member that no client has requested. */
 static void check_end(struct world *world, const struct world_member *member)
 {
     const char *fatal = sim_host_fatal(member->member.host);
@@ -224,7 +224,7 @@ static void witness_start(struct world *world, struct world_member *member)
     check_raft_boot(world->raft, name_of(member), &member->raft, node_raft(server->node));
     int64_t revision = mvcc_revision(server->machine->mvcc);
     int64_t newest = history_revision(world->history);
-    member->told = revision < newest ? revision : newest;
+    member->recorded = revision < newest ? revision : newest;
 }
 
 void world_boot(struct world *world, struct world_member *member)
@@ -304,7 +304,7 @@ static void member_init(struct world *world, unsigned at)
 
 /* ---- witnessing ------------------------------------------------------------------------------ */
 
-struct telling {
+struct recorder {
     struct world *world;
     const struct world_member *member;
     struct mvcc *store;
@@ -314,52 +314,52 @@ struct telling {
     size_t cap;
 };
 
-static void tell_revision(struct telling *telling)
+static void record_revision(struct recorder *recorder)
 {
-    if (telling->count > 0) {
-        history_tell(telling->world->history, name_of(telling->member), telling->changes,
-                     telling->count, sim_now(telling->world->sim));
-        telling->count = 0;
+    if (recorder->count > 0) {
+        history_record(recorder->world->history, name_of(recorder->member), recorder->changes,
+                       recorder->count, sim_now(recorder->world->sim));
+        recorder->count = 0;
     }
 }
 
-static struct slice keep(struct telling *telling, struct slice bytes)
+static struct slice keep(struct recorder *recorder, struct slice bytes)
 {
-    return slice_of(arena_dup(&telling->arena, bytes.data, bytes.len), bytes.len);
+    return slice_of(arena_dup(&recorder->arena, bytes.data, bytes.len), bytes.len);
 }
 
 static bool on_row(void *ctx, struct revision rev, bool is_delete, struct slice raw)
 {
-    struct telling *telling = ctx;
+    struct recorder *recorder = ctx;
     struct mvcc_row row;
     if (mvcc_row_parse(raw, &row) != ERR_OK) {
-        verdict_fail(telling->world->verdict, "%s has a damaged row", name_of(telling->member));
+        verdict_fail(recorder->world->verdict, "%s has a damaged row", name_of(recorder->member));
         return false;
     }
     struct mem_scope *scope = mem_scope_enter(NULL);
-    if (telling->count > 0 && telling->changes[0].revision != rev.main) {
-        tell_revision(telling);
+    if (recorder->count > 0 && recorder->changes[0].revision != rev.main) {
+        record_revision(recorder);
     }
-    if (telling->count == telling->cap) {
-        size_t cap = telling->cap == 0 ? 8 : telling->cap * 2;
-        struct history_change *larger = arena_alloc(&telling->arena, cap * sizeof(*larger));
-        if (telling->count > 0) {
-            memcpy(larger, telling->changes, telling->count * sizeof(*larger));
+    if (recorder->count == recorder->cap) {
+        size_t cap = recorder->cap == 0 ? 8 : recorder->cap * 2;
+        struct history_change *larger = arena_alloc(&recorder->arena, cap * sizeof(*larger));
+        if (recorder->count > 0) {
+            memcpy(larger, recorder->changes, recorder->count * sizeof(*larger));
         }
-        telling->changes = larger;
-        telling->cap = cap;
+        recorder->changes = larger;
+        recorder->cap = cap;
     }
-    telling->changes[telling->count] = (struct history_change){
+    recorder->changes[recorder->count] = (struct history_change){
         .revision = rev.main,
-        .sub = (uint32_t)telling->count,
+        .sub = (uint32_t)recorder->count,
         .is_delete = is_delete,
-        .key = keep(telling, row.key),
-        .value = keep(telling, row.value),
+        .key = keep(recorder, row.key),
+        .value = keep(recorder, row.value),
         .create = row.create,
         .version = row.version,
         .lease = row.lease,
     };
-    telling->count++;
+    recorder->count++;
     mem_scope_enter(scope);
     return true;
 }
@@ -381,36 +381,37 @@ static void check_changes(struct world *world, int64_t from)
 
 static bool read_rows(struct sim_host *, void *ctx)
 {
-    struct telling *telling = ctx;
-    int64_t told = telling->member->told;
-    int64_t compacted = mvcc_compact_revision(telling->store);
+    struct recorder *recorder = ctx;
+    int64_t recorded = recorder->member->recorded;
+    int64_t compacted = mvcc_compact_revision(recorder->store);
     /* Rows at and below the compacted revision are skipped: of those in another member's database,
      * compaction has left only some. */
-    mvcc_history(telling->store, (compacted > told ? compacted : told) + 1, on_row, telling);
+    mvcc_history(recorder->store, (compacted > recorded ? compacted : recorded) + 1, on_row,
+                 recorder);
     return true;
 }
 
 static void witness_rows(struct world *world, struct world_member *member, struct mvcc *store)
 {
-    struct telling telling = {.world = world, .member = member, .store = store};
+    struct recorder recorder = {.world = world, .member = member, .store = store};
     int64_t known = history_revision(world->history);
-    arena_init(&telling.arena);
+    arena_init(&recorder.arena);
     struct disk *disk = sim_host_disk(member->member.host);
     sim_disk_spare(disk, true);
-    bool is_up = sim_call(member->member.host, read_rows, &telling);
+    bool is_up = sim_call(member->member.host, read_rows, &recorder);
     sim_disk_spare(disk, false);
     if (is_up) {
-        tell_revision(&telling);
+        record_revision(&recorder);
     }
-    arena_fini(&telling.arena);
+    arena_fini(&recorder.arena);
     if (!is_up) { /* it met damage */
         check_end(world, member);
         return;
     }
-    member->told = mvcc_revision(store);
-    if (history_revision(world->history) < member->told) {
+    member->recorded = mvcc_revision(store);
+    if (history_revision(world->history) < member->recorded) {
         verdict_fail(world->verdict, "%s is at revision %lld without its changes", name_of(member),
-                     (long long)member->told);
+                     (long long)member->recorded);
     }
     if (world->slow == NULL) { /* its clients have checks of their own */
         check_changes(world, known + 1);
@@ -479,10 +480,10 @@ static void witness(struct world *world, struct world_member *member)
     witness_voters(world, member, server);
     witness_state(world, member, server->machine);
     int64_t revision = mvcc_revision(store);
-    if (revision < member->told) {
+    if (revision < member->recorded) {
         verdict_fail(world->verdict, "%s has gone back from revision %lld to %lld", name_of(member),
-                     (long long)member->told, (long long)revision);
-    } else if (revision > member->told) {
+                     (long long)member->recorded, (long long)revision);
+    } else if (revision > member->recorded) {
         witness_rows(world, member, store);
     }
 }
@@ -546,12 +547,12 @@ static void run_faults(struct world *world)
     }
 }
 
-/* NULL: all have had an answer since then. The first worker of a host only watches. */
-static const struct worker_record *unanswered(const struct world *world, mono_ns since)
+/* Returns a worker that has had no response since `since`, or NULL. The first worker of a host only watches. */
+static const struct worker_record *find_stalled_worker(const struct world *world, mono_ns since)
 {
     for (unsigned host = 0; host < CLIENT_HOSTS; host++) {
         for (unsigned i = 1; i < world->options.workers; i++) {
-            if (world->workers[host][i].answered_at < since) {
+            if (world->workers[host][i].responded_at < since) {
                 return &world->workers[host][i];
             }
         }
@@ -563,7 +564,7 @@ static void run_healing(struct world *world)
 {
     mono_ns since = world->healed = sim_now(world->sim);
     while (!world->verdict->is_bad) {
-        const struct worker_record *waits = unanswered(world, since);
+        const struct worker_record *waits = find_stalled_worker(world, since);
         if (waits == NULL) {
             return;
         }

@@ -1,14 +1,14 @@
-/* One seed: a cluster, its clients and all that goes wrong for them.
+/* The simulation of one seed: a cluster, its clients, and the faults injected into them. It has three phases:
  *
- *   faults   members are killed, links cut, disks slow, ...; what is answered must be right
- *   healing  all faults end; every client must get an answer soon
- *   rest     clients stop; all members must come to the same state, and know all that was written
+ *   faults   members are killed, links cut, disks slow, ...; every response must be correct
+ *   healing  all faults end; every client must get a response soon
+ *   rest     clients stop; all members must reach the same state, which includes every write
  *
- * Every tenth seed is slow but healthy instead (slow.c): nothing fails, and the cluster must serve a
- * load that fits its hardware. That needs a build with knobs (base/knob.h).
+ * Every tenth seed is slow but healthy instead (slow.c): nothing fails, and the cluster must serve a load that fits its
+ * hardware. That needs a build with knobs (base/knob.h).
  *
- * Everything is drawn from the seed: the size of the cluster, its flags, what clients do, which
- * faults there are and when. The same seed and the same program give the same digest. */
+ * Everything is drawn from the seed: the size of the cluster, its flags, what clients do, which faults occur and when.
+ * The same seed and the same program give the same digest. */
 #ifndef SIM_WORLD_H
 #define SIM_WORLD_H
 
@@ -21,15 +21,15 @@ struct world_result {
     /* Counts that show that a seed does something. */
     int64_t revisions;
     size_t leaders;
-    uint64_t answers;
+    uint64_t responses;
     uint64_t errors;
-    uint64_t events; /* told to watches */
+    uint64_t events; /* delivered to watches */
     uint64_t turns;
     double seconds; /* simulated */
 };
 
 struct world_wish {
-    bool trace;         /* tells on standard output what happens */
+    bool trace;         /* prints what happens to standard output */
     const char *faults; /* "kill,cut": these alone, to find out what matters; NULL: as drawn */
     bool is_healthy;    /* whatever the seed */
     bool

@@ -75,14 +75,14 @@ struct options {
 struct world_member {
     struct sim_member member;
     struct check_raft_member raft;
-    int64_t told;               /* revisions up to this one are in the history */
+    int64_t recorded;           /* revisions up to this one are in the history */
     bool has_io_fault;          /* One was injected since its start. */
     bool is_sick;               /* its disk fails: its end is no surprise */
     bool is_open;               /* its program has read its data */
     uint64_t id;                /* as which it was started; 0: not known yet */
     bool is_absent;             /* no member has been started on this disk */
     bool is_added;              /* to the running cluster */
-    uint64_t unwanted;          /* the id of the member whose removal was asked for last */
+    uint64_t unwanted;          /* the member ID in the last removal request */
     uint64_t lost;              /* the id of the member whose data are lost, or damaged */
     bool is_rotten;             /* its database is damaged: it may end of it at any time */
     size_t first_changing_flag; /* position in member.flags */
@@ -92,7 +92,7 @@ struct world_member {
     struct sim_rng tend_rng;    /* for places_tend() */
 };
 
-/* What `etcdctl member list` tells of a host. */
+/* What `etcdctl member list` shows for a host. */
 struct place {
     uint64_t id; /* 0: it is no member */
     bool is_learner;
@@ -105,7 +105,7 @@ enum phase { PHASE_FAULTS, PHASE_HEALING, PHASE_REST };
 #define RIGHTS_MAX 4
 struct right {
     bool is_given;
-    bool is_unclear;  /* a change had no answer: it may come true at any time */
+    bool is_unclear;  /* a change got no response, and may still be applied at any time */
     unsigned changes; /* begun or ended: one is under way while it is odd */
 };
 
@@ -115,8 +115,8 @@ struct slow;
 /* What the world knows of a worker, whose own memory goes with its program. */
 struct worker_record {
     unsigned values; /* written so far: each is another */
-    uint64_t answers;
-    uint64_t answered_at;
+    uint64_t responses;
+    uint64_t responded_at;
 };
 
 struct world {
@@ -147,8 +147,8 @@ struct world {
     struct right rights[RIGHTS_MAX];
     bool users_are_ready; /* rights are checked from here on */
     unsigned user_values[CLIENT_HOSTS];
-    int64_t compact_asked; /* the highest revision */
-    int64_t compacted;     /* the highest one acknowledged */
+    int64_t compact_requested; /* the highest revision */
+    int64_t compacted;         /* the highest one acknowledged */
 };
 
 /* world.c */
@@ -169,7 +169,7 @@ void world_run_for(struct world *world, uint64_t ns);
 /* Starts a member; a reason why it should not have failed to is the verdict. */
 void world_boot(struct world *world, struct world_member *member);
 
-/* NULL: it is down, or still asks the others who it is. */
+/* Returns NULL if the member is down, or still queries its peers for its identity. */
 static inline struct server *world_server(const struct world_member *member)
 {
     return sim_is_up(member->member.host) && member->member.embed != NULL
@@ -211,7 +211,7 @@ void faults_after_turn(struct world *world, struct world_member *member);
 void faults_end(struct world *world);
 
 /* faults_flags.c: the operator changes flags at a restart */
-/* Decides whether the seed has this fault. `names`: the faults that were asked for, or NULL. */
+/* Decides whether the seed has this fault. `names`: the requested faults, or NULL. */
 void faults_flags_draw(struct world *world, const char *names);
 void faults_flags_configure(const struct world *world, struct world_member *member);
 /* Called before each start of a member. */

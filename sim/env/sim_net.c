@@ -159,8 +159,7 @@ static mono_ns event_due(const struct sim_sock *sock, const struct event *event)
     return link->is_cut ? UINT64_MAX : event->due;
 }
 
-/* The end of a connection that its peer's system has forgotten, as an answer to whatever is sent
- * there, or to a keep-alive probe of the kernel's. */
+/* Resets a connection that the peer's kernel has forgotten, in response to data or to a TCP keepalive probe. */
 static void refuse_orphan(struct sim_sock *sock, uint64_t delay_ns)
 {
     struct event *event = mem_alloc(sizeof(*event));

@@ -68,8 +68,8 @@ void sim_net_names(struct sim_net *net, sim_names_fn *resolve, void *ctx);
 void sim_net_join(struct sim_net *net, struct env *env);
 /* Gives the host a place in the network. Call it before the host has a socket. */
 void sim_net_place(struct env *env, unsigned place);
-/* The address that the host's connections come from, without a port; at first 127.0.0.1. It listens
- * wherever it is told to. */
+/* Sets the source address of the host's connections, without a port; the default is 127.0.0.1. The host can still
+ * listen on any address. */
 void sim_net_address(struct env *env, const char *address);
 /* Its listeners, sockets and dials are gone; the other ends learn it as a reset. */
 void sim_net_leave(struct env *env);

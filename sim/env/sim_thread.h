@@ -1,4 +1,4 @@
-/* Tells which thread would run the calling code in a real process. */
+/* Reports which thread would run the calling code in a real process. */
 #ifndef ENV_SIM_THREAD_H
 #define ENV_SIM_THREAD_H
 

@@ -68,7 +68,7 @@ static void check_redirect(struct testbed *bed, const struct testbed_http *http)
 {
     struct slice to = SLICE_EMPTY;
     struct buf head = {0};
-    ASSERT(http1_reader_field(http->answer, "Location", &to));
+    ASSERT(http1_reader_field(http->reader, "Location", &to));
     ASSERT(slice_starts(to, SLICE("/")));
     ASSERT(!slice_starts(to, SLICE("//")));
     ASSERT(!slice_starts(to, SLICE("/\\")));

@@ -6,12 +6,12 @@
  *   METHOD FIELDS           MemberList, Report, Poll, MemberAdd, ReplicaAdd, MemberRemove, AuthStatus or Authenticate
  *   fail METHOD STATUS TEXT
  *   http PATH STATUS BODY   on the peer port
- *   dial FROM TO            member FROM keeps asking the host for a Raft stream of member TO; several lines add up
+ *   dial FROM TO            member FROM keeps requesting from the host a Raft stream of member TO; several lines add up
  *   mode N                  selects the host's flags: --join in several forms, or --initial-cluster-state=existing
  *
- * Properties, beyond those of testbed.h: the host asks to remove only a member that was listed with its own peer URL;
+ * Properties, beyond those of testbed.h: the host tries to remove only a member that was listed with its own peer URL;
  * it adds itself only as a learner; it starts only under an ID that is among its members, and stores a record from
- * which a restart works; a host that gives up says why, and has no WAL. */
+ * which a restart works; a host that gives up reports why, and has no WAL. */
 #include "script.h"
 #include "testbed.h"
 

@@ -79,7 +79,7 @@ void testbed_check(struct testbed *bed, enum check_state_depth depth);
 struct testbed_http {
     unsigned status; /* 0: the head has not arrived */
     struct buf body;
-    struct http1_reader *answer;
+    struct http1_reader *reader;
     bool is_complete;
     bool may_be_pipelined; /* the server may have seen more than one request */
     bool is_over;          /* complete, or the connection is closed */

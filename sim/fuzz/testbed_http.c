@@ -17,7 +17,7 @@ static void end_exchange(struct testbed_http *http)
 static bool http_on_head(void *ctx)
 {
     struct testbed_http *http = ctx;
-    http->status = http1_reader_status(http->answer);
+    http->status = http1_reader_status(http->reader);
     return true;
 }
 
@@ -46,7 +46,7 @@ static void http_on_readable(struct sock *sock, void *ctx)
         buf_append_slice(&http->body, input);
         return;
     }
-    err = http1_reader_feed(http->answer, input, &why);
+    err = http1_reader_feed(http->reader, input, &why);
     /* The response to a second request may follow. A HEAD request that cannot be parsed gets a body, as in Go. */
     bool has_more = err == ERR_INVALID && (memmem(bytes + 1, len - 1, "HTTP/1.", 7) != NULL ||
                                            (http->is_head && http->status >= 400));
@@ -130,7 +130,7 @@ struct testbed_http *testbed_http_to(struct testbed *bed, const char *host, cons
                                                  .on_head = http_on_head,
                                                  .on_body = http_on_piece,
                                                  .ctx = http};
-    http->answer = http1_reader_new(&options);
+    http->reader = http1_reader_new(&options);
     http->may_be_pipelined = !write_request(head, body, &http->output) ||
                              (head.len > 0 && memchr(head.data, '\r', head.len) != NULL);
     net_connect(sim_host_env(bed->client)->net, host, port, http_on_connected, http);
@@ -155,7 +155,7 @@ void testbed_http_check_json(const struct testbed_http *http)
 {
     struct slice type;
     struct slice rest = buf_slice(&http->body);
-    if (!http->is_complete || !http1_reader_field(http->answer, "Content-Type", &type) ||
+    if (!http->is_complete || !http1_reader_field(http->reader, "Content-Type", &type) ||
         !slice_starts(type, SLICE("application/json"))) {
         return;
     }

@@ -48,7 +48,7 @@ static struct slice begin_session(struct testbed *bed, const struct ui *ui)
     buf_printf(&head, "GET %s\nHost: " UI_HOST, strrchr(ui_address(ui), '/'));
     const struct testbed_http *http =
         testbed_http_to(bed, UI_HOST, UI_PORT, buf_slice(&head), SLICE_EMPTY);
-    ASSERT(http1_reader_field(http->answer, GUARD_SESSION_HEADER, &secret));
+    ASSERT(http1_reader_field(http->reader, GUARD_SESSION_HEADER, &secret));
     buf_fini(&head);
     return secret;
 }
@@ -67,7 +67,7 @@ static void exchange(struct testbed *bed, struct slice secret, struct slice head
         testbed_http_to(bed, UI_HOST, UI_PORT, buf_slice(&full), body);
     testbed_http_check_json(http);
     if (is_stranger && http->status != 0 && http->status < 400) {
-        ASSERT(http1_reader_field(http->answer, "ETag", &tag));
+        ASSERT(http1_reader_field(http->reader, "ETag", &tag));
     }
     buf_fini(&full);
 }

@@ -73,7 +73,7 @@ struct job {
 struct read {
     bool is_open;
     uint64_t number;
-    raft_index floor; /* highest index applied anywhere as it was asked */
+    raft_index floor; /* highest index applied on any node when the read was requested */
 };
 
 #define READS_MAX 16

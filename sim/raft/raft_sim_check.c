@@ -146,7 +146,7 @@ void check_start(struct world *w, struct node *node)
     check_node(w, node);
 }
 
-/* Without changes of membership it is easily told who makes a majority. */
+/* Without membership changes, the majority is easy to determine. */
 static void check_durable(const struct world *w, const struct node *node,
                           const struct raft_entry *entry)
 {

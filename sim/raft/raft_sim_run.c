@@ -71,7 +71,7 @@ static void change_members(struct world *w, struct node *node)
     (void)!raft_propose_conf_change(node->raft, &change);
 }
 
-static void ask_read(struct world *w, struct node *node)
+static void request_read(struct world *w, struct node *node)
 {
     uint8_t context[8];
     uint64_t number = ++w->next_read;
@@ -220,7 +220,7 @@ static const struct event {
     {write_disk, 120, 3},
     {apply, 80, 3},
     {propose, 30, 4},
-    {ask_read, 20, 4},
+    {request_read, 20, 4},
     {node_crash, 4, 4},
     {transfer, 5, 4},
     {forget, 1, 8},
@@ -523,14 +523,14 @@ static void all_go_on(struct world *w, struct node *node)
     }
 }
 
-/* What is on its way arrives, and is answered; the answers are still on their way. */
-static void others_answer(struct world *w, struct node *)
+/* Delivers the messages in flight. The responses to them stay in flight. */
+static void others_respond(struct world *w, struct node *)
 {
     settle_group(w, UINT64_MAX, 1);
 }
 
 /* The other members receive nothing meanwhile. */
-static void hears_answers(struct world *w, struct node *node)
+static void receives_responses(struct world *w, struct node *node)
 {
     enum link links[NODES_MAX][NODES_MAX];
     memcpy(links, w->links, sizeof(links));
@@ -550,10 +550,10 @@ static void hears_answers(struct world *w, struct node *node)
 static const struct mishap {
     void (*acts[ACTS_MAX])(struct world *w, struct node *node);
 } mishaps[] = {
-    {{all_is_well, disk_hangs, campaign, others_answer, hears_answers, restart_and_campaign,
-      others_answer, hears_answers}},
-    {{all_is_well, disk_hangs, leaders_propose, campaign, others_answer, restart_and_campaign,
-      hears_answers, all_go_on}},
+    {{all_is_well, disk_hangs, campaign, others_respond, receives_responses, restart_and_campaign,
+      others_respond, receives_responses}},
+    {{all_is_well, disk_hangs, leaders_propose, campaign, others_respond, restart_and_campaign,
+      receives_responses, all_go_on}},
     {{all_is_well, members_change, disk_hangs, a_member_changes, a_member_changes, is_parted,
       members_change, restart_and_apply, campaign, all_go_on}},
     {{all_is_well, applying_hangs, members_change, is_forgotten, members_change, is_remembered,

@@ -32,16 +32,16 @@ static void open_with_users(void)
     change(CALL(AUTH_ENABLE, auth_enable, "{}"));
 }
 
-static struct slice login(const char *user, bool hides_letters)
+static struct slice login(const char *user, bool hides_random_part)
 {
-    char letters[TOKEN_DIGEST_LEN + 1] = "letters";
+    char random_part[TOKEN_DIGEST_LEN + 1] = "letters";
     char json[128];
-    if (hides_letters) {
-        tokens_digest(SLICE("letters"), letters);
+    if (hides_random_part) {
+        tokens_digest(SLICE("letters"), random_part);
     }
-    snprintf(json, sizeof(json), "{'name':'%s','simple_token':'%s'}", user, letters);
+    snprintf(json, sizeof(json), "{'name':'%s','simple_token':'%s'}", user, random_part);
     struct call *call = CALL(AUTHENTICATE, internal_authenticate, json);
-    call->request.letters = hides_letters ? "letters" : NULL;
+    call->request.letters = hides_random_part ? "letters" : NULL;
     const ProtobufCMessageDescriptor *type = &etcdserverpb__authenticate_response__descriptor;
     assert_non_null(strstr(reply_as_json(stage_submit(call), type), "token"));
     return slice_str(((Etcdserverpb__AuthenticateResponse *)call_reply(call, type))->token);
@@ -325,7 +325,7 @@ TEST(auth, a_follower_discloses_no_key_of_a_lease_that_only_the_leader_knows)
         const struct call *time =
             as(is_root ? "root" : "u",
                CALL(LEASE_TIME_TO_LIVE, lease_time_to_live, "{'ID':1,'keys':true}"));
-        stage_answer(ANN, "/leases/internal", 200, SLICE("\x0a\5\x10\1\x2a\1x"));
+        stage_respond(ANN, "/leases/internal", 200, SLICE("\x0a\5\x10\1\x2a\1x"));
         assert_ends(time, is_root ? STATUS_OK : STATUS_PERMISSION_DENIED);
     }
     stage_close();

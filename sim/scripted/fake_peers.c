@@ -90,36 +90,36 @@ size_t fake_call_count(enum who to, const char *prefix)
     return count;
 }
 
-void fake_answer(struct peer_call *call, const struct peer_response *answer)
+void fake_respond(struct peer_call *call, const struct peer_response *response)
 {
     assert_non_null(call);
-    call->done(call->ctx, answer);
+    call->done(call->ctx, response);
     peer_call_cancel(&call);
 }
 
 static void on_timeout(struct timer *timer)
 {
-    fake_answer(CONTAINER_OF(timer, struct peer_call, timer),
-                &(struct peer_response){.why = "timed out"});
+    fake_respond(CONTAINER_OF(timer, struct peer_call, timer),
+                 &(struct peer_response){.why = "timed out"});
 }
 
-struct peer_call *peers_call(struct peers *peers, raft_id id, const struct peer_request *question,
+struct peer_call *peers_call(struct peers *peers, raft_id id, const struct peer_request *request,
                              peer_done_fn *done, void *ctx)
 {
     struct peer_call *call = NEW(struct peer_call);
     struct loop *loop = peers->options.loop;
     *call = (struct peer_call){.to = id, .done = done, .ctx = ctx};
-    snprintf(call->path, sizeof(call->path), "%s$", question->path);
-    buf_append_slice(&call->body, question->body);
+    snprintf(call->path, sizeof(call->path), "%s$", request->path);
+    buf_append_slice(&call->body, request->body);
     timer_init(&call->timer, on_timeout);
-    timer_start(loop, &call->timer, loop_now(loop) + question->timeout_ns);
+    timer_start(loop, &call->timer, loop_now(loop) + request->timeout_ns);
     list_add_tail(&peers->calls, &call->link);
     return call;
 }
 
-/* Nobody listens yet when a new member asks whether it has run before. */
+/* No peer is listening yet when a new member checks whether it has run before. */
 struct peer_call *peers_call_url(struct peers *peers, const char *url,
-                                 const struct peer_request *question, peer_done_fn *done, void *ctx)
+                                 const struct peer_request *request, peer_done_fn *done, void *ctx)
 {
     return peers_call(peers, RAFT_NONE, &(struct peer_request){.path = url}, done, ctx);
 }

@@ -1,5 +1,5 @@
-/* Replaces the transport of peer/peers.h at link time. It records what the member sends and asks,
- * and reports the connections that a test has set. */
+/* Replaces the transport of peer/peers.h at link time. It records the member's messages and requests, and reports the
+ * connections that a test has set. */
 #ifndef SIM_SCRIPTED_FAKE_PEERS_H
 #define SIM_SCRIPTED_FAKE_PEERS_H
 
@@ -57,6 +57,6 @@ const struct sent *fake_take(void);
 struct peer_call *fake_call(enum who to, const char *prefix);
 size_t fake_call_count(enum who to, const char *prefix);
 /* Completes and frees the request. */
-void fake_answer(struct peer_call *call, const struct peer_response *answer);
+void fake_respond(struct peer_call *call, const struct peer_response *response);
 
 #endif

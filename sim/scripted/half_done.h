@@ -86,7 +86,7 @@ struct call *as_user(const char *user, struct call *call);
 /* Root's request must succeed. */
 void run_as_root(struct call *call);
 /* The scripted leader responds to forwarded requests. */
-void answer_forwarded(void);
+void respond_to_forwarded(void);
 /* Formats into static storage, until the next call. */
 __attribute__((format(printf, 1, 2))) const char *formatted(const char *format, ...);
 

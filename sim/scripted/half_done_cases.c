@@ -268,8 +268,8 @@ static const uint64_t varying_fields[REQUEST_KIND_COUNT] = {
 uint64_t reply_digest(const struct server_request *request)
 {
     if (request->kind == REQUEST_V2 || request->kind == REQUEST_V2_READ) {
-        const struct v2_response *answer = (const void *)request->reply.data;
-        return hash64(answer->index, answer->text);
+        const struct v2_response *response = (const void *)request->reply.data;
+        return hash64(response->index, response->text);
     }
     uint64_t digest = 0;
     struct pbwire_iter fields = pbwire_iter_init(request->reply);

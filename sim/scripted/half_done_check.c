@@ -66,7 +66,7 @@ static void pass_time(void)
 {
     for (unsigned i = 0; i < FINISH_TICKS; i++) {
         stage_ticks(1);
-        answer_forwarded();
+        respond_to_forwarded();
     }
 }
 
@@ -112,7 +112,7 @@ static void submit_batch(struct read_batch *batch, const struct selection *selec
                                             .has_read_index = request->state == REQUEST_ASKING};
     }
     stage_settle();
-    answer_forwarded();
+    respond_to_forwarded();
 }
 
 static void submit_half_way(struct read_batch *batch, const struct selection *selection)

@@ -64,14 +64,14 @@ void open_with_state(enum who leader)
     stage_ticks(2);
 }
 
-void answer_forwarded(void)
+void respond_to_forwarded(void)
 {
     /* Any response shows that this member has permitted the request. */
     while (fake_call(ANN, "/leases") != NULL) {
-        fake_answer(fake_call(ANN, "/leases"), &(struct peer_response){.status = 404});
+        fake_respond(fake_call(ANN, "/leases"), &(struct peer_response){.status = 404});
     }
     if (fake_call(ANN, "/members/promote") != NULL) {
-        fake_answer(fake_call(ANN, "/members/promote"), &(struct peer_response){.status = 200});
+        fake_respond(fake_call(ANN, "/members/promote"), &(struct peer_response){.status = 200});
     }
     stage_settle();
 }

@@ -1,4 +1,4 @@
-/* server/request/lease_*.c: what a follower asks its leader about leases, and what clients are told. */
+/* server/request/lease_*.c: the lease requests that a follower forwards to its leader, and the responses to clients. */
 #include "stage.h"
 
 #include "net/server/admission.h"
@@ -17,7 +17,7 @@ static struct call *renew(void)
     return stage_submit(CALL(LEASE_RENEW, lease_keep_alive, "{'ID':7}"));
 }
 
-static struct call *ask_time(void)
+static struct call *request_ttl(void)
 {
     return stage_submit(CALL(LEASE_TIME_TO_LIVE, lease_time_to_live, "{'ID':7,'keys':true}"));
 }
@@ -27,22 +27,22 @@ TEST(leases, a_follower_asks_again_until_the_leader_responds_about_that_lease)
     const struct {
         unsigned status;
         struct slice renewal, time;
-    } answers[] = {{500, RENEWED("\7"), TIME_OF("\7")},
-                   {200, SLICE("\xff"), SLICE("\xff")},
-                   {200, SLICE_EMPTY, SLICE_EMPTY},
-                   {200, RENEWED("\6"), TIME_OF("\6")},
-                   {200, RENEWED("\7"), TIME_OF("\7")}};
+    } responses[] = {{500, RENEWED("\7"), TIME_OF("\7")},
+                     {200, SLICE("\xff"), SLICE("\xff")},
+                     {200, SLICE_EMPTY, SLICE_EMPTY},
+                     {200, RENEWED("\6"), TIME_OF("\6")},
+                     {200, RENEWED("\7"), TIME_OF("\7")}};
     stage_open_follower(3, NULL);
     struct call *renewal = renew();
-    struct call *time = ask_time();
+    struct call *time = request_ttl();
     assert_true(slice_eq_str(buf_slice(&fake_call(ANN, RENEW)->body), "\x08\7"));
     assert_true(slice_eq_str(buf_slice(&fake_call(ANN, TIME)->body), "\x0a\4\x08\7\x10\1"));
     assert_ends(stage_submit(call_put("k", "v")), STATUS_OK);
-    for (size_t i = 0; i < ARRAY_LEN(answers); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(responses); i++) {
         stage_ticks(2);
         assert_int_equal(stage_metric("etcdc_server_lease_forwards_in_flight"), 2);
-        stage_answer(ANN, RENEW, answers[i].status, answers[i].renewal);
-        stage_answer(ANN, TIME, answers[i].status, answers[i].time);
+        stage_respond(ANN, RENEW, responses[i].status, responses[i].renewal);
+        stage_respond(ANN, TIME, responses[i].status, responses[i].time);
     }
     assert_replies(renewal, lease_keep_alive, "{'ID':'7','TTL':'60'}");
     assert_replies(time, lease_time_to_live,
@@ -52,9 +52,9 @@ TEST(leases, a_follower_asks_again_until_the_leader_responds_about_that_lease)
     assert_int_equal(reply->header->revision, 1); /* from before the renewal */
 
     renewal = renew();
-    time = ask_time();
-    stage_answer(ANN, RENEW, 404, SLICE_EMPTY);
-    stage_answer(ANN, TIME, 404, SLICE_EMPTY);
+    time = request_ttl();
+    stage_respond(ANN, RENEW, 404, SLICE_EMPTY);
+    stage_respond(ANN, TIME, 404, SLICE_EMPTY);
     assert_replies(renewal, lease_keep_alive, "{'ID':'7'}");
     assert_replies(time, lease_time_to_live, "{'ID':'7','TTL':'-1'}");
     stage_close();
@@ -63,8 +63,8 @@ TEST(leases, a_follower_asks_again_until_the_leader_responds_about_that_lease)
 TEST(leases, a_list_of_keys_for_which_the_leader_lacks_memory_is_not_requested_again)
 {
     stage_open_follower(3, NULL);
-    const struct call *call = ask_time();
-    fake_answer(fake_call(ANN, TIME), &(struct peer_response){.status = 429});
+    const struct call *call = request_ttl();
+    fake_respond(fake_call(ANN, TIME), &(struct peer_response){.status = 429});
     stage_settle();
     assert_ends(call, STATUS_MEMORY_SHORT);
     stage_close();
@@ -80,8 +80,8 @@ TEST(leases, the_leaders_response_may_have_more_keys_than_a_request_has_elements
     }
     reply_put_bytes(&outer, 1, buf_slice(&time));
     stage_open_follower(3, NULL);
-    const struct call *call = ask_time();
-    stage_answer(ANN, TIME, 200, buf_slice(&outer));
+    const struct call *call = request_ttl();
+    stage_respond(ANN, TIME, 200, buf_slice(&outer));
     assert_ends(call, STATUS_OK);
     assert_true(call->request.reply.len > time.len);
     buf_fini(&time);
@@ -94,13 +94,13 @@ TEST(leases, a_question_follows_the_leadership_also_to_this_member)
     stage_open_follower(3, NULL);
     assert_ends(stage_submit(CALL(LEASE_GRANT, lease_grant, "{'ID':7,'TTL':60}")), STATUS_OK);
     assert_ends(stage_submit(CALL(PUT, put, "{'key':'keyA','lease':7}")), STATUS_OK);
-    struct call *time = ask_time();
+    struct call *time = request_ttl();
     stage_elect(BOB);
     stage_ticks(1);
     assert_null(fake_call(ANN, TIME));
-    const struct peer_call *asked = fake_call(BOB, TIME);
+    const struct peer_call *pending = fake_call(BOB, TIME);
     stage_ticks(1);
-    assert_ptr_equal(fake_call(BOB, TIME), asked);
+    assert_ptr_equal(fake_call(BOB, TIME), pending);
     stage.withholds_acks = true;
     stage_elect(SELF);
     stage_ticks(1);
@@ -124,10 +124,10 @@ static size_t burst(enum who leader, unsigned count)
     return fake_call_count(leader, RENEW);
 }
 
-static void answer_all(enum who leader)
+static void respond_to_all(enum who leader)
 {
     while (fake_call(leader, RENEW) != NULL) {
-        stage_answer(leader, RENEW, 200, RENEWED("\7"));
+        stage_respond(leader, RENEW, 200, RENEWED("\7"));
     }
     assert_true(list_empty(requests_in(stage.server, REQUEST_AWAITS_LEASE)));
 }
@@ -138,12 +138,12 @@ TEST(leases, connections_to_the_leader_grow_with_the_queues_age_and_start_over_a
     assert_int_equal(burst(ANN, 70), 32);
     stage_ticks(1); /* The member's tick comes after 50 ms. */
     assert_int_equal(burst(ANN, 0), 32 + 25);
-    answer_all(ANN);
+    respond_to_all(ANN);
     stage_ticks(290);
     assert_int_equal(burst(ANN, 50), 50);
     stage_elect(BOB);
     assert_int_equal(burst(BOB, 0), 32);
-    answer_all(BOB);
+    respond_to_all(BOB);
     stage_ticks(301);
     assert_int_equal(burst(BOB, 40), 32);
     stage_close();
@@ -191,7 +191,7 @@ TEST(leases, a_long_list_cannot_be_canceled_while_a_thread_sorts_it)
     stage_close();
 }
 
-/* Attaches 26 keys that begin with three letters of base64. */
+/* Attaches 26 keys that begin with three base64 characters. */
 static struct call *attach_keys(const char *prefix, int lease)
 {
     struct buf json = {0};

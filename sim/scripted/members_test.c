@@ -93,7 +93,7 @@ TEST(members, a_learner_is_ready_with_a_name_a_lasting_connection_and_nine_tenth
     stage_close();
 }
 
-static struct call *ask_about(enum request_kind kind, raft_id id, bool is_automatic)
+static struct call *request_member_change(enum request_kind kind, raft_id id, bool is_automatic)
 {
     Etcdserverpb__MemberRemoveRequest remove = ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
     Etcdserverpb__MemberPromoteRequest promote = ETCDSERVERPB__MEMBER_PROMOTE_REQUEST__INIT;
@@ -129,26 +129,27 @@ TEST(members, a_follower_passes_on_the_leaders_verdict)
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         bool removes = strstr(cases[i].path, "replace") != NULL;
         const struct call *call =
-            ask_about(removes ? REQUEST_MEMBER_REMOVE : REQUEST_MEMBER_PROMOTE, 7,
-                      removes || strchr(cases[i].path, '?') != NULL);
+            request_member_change(removes ? REQUEST_MEMBER_REMOVE : REQUEST_MEMBER_PROMOTE, 7,
+                                  removes || strchr(cases[i].path, '?') != NULL);
         if (!removes) {
-            stage_answer(ANN, cases[i].path, 500, SLICE("busy\n"));
+            stage_respond(ANN, cases[i].path, 500, SLICE("busy\n"));
             assert_int_equal(stage_logged("\"response\":\"busy\""), i + 1);
             stage_ticks(1);
         }
-        stage_answer(ANN, cases[i].path, cases[i].status, slice_str(cases[i].body));
+        stage_respond(ANN, cases[i].path, cases[i].status, slice_str(cases[i].body));
         assert_ends(call, cases[i].result);
         assert_string_equal(call->request.text == NULL ? "" : call->request.text,
                             cases[i].text == NULL ? "" : cases[i].text);
     }
-    assert_waits(ask_about(REQUEST_MEMBER_PROMOTE, 7, false)); /* The stop cancels its request. */
+    assert_waits(request_member_change(REQUEST_MEMBER_PROMOTE, 7,
+                                       false)); /* The stop cancels its request. */
     stage_close();
 }
 
 TEST(members, a_waiting_change_continues_under_the_next_leader)
 {
     stage_open(3, "--strict-reconfig-check=false");
-    const struct call *call = ask_about(REQUEST_MEMBER_PROMOTE, 7, false);
+    const struct call *call = request_member_change(REQUEST_MEMBER_PROMOTE, 7, false);
     stage_elect(SELF);
     stage_ticks(1);
     assert_ends(call, STATUS_MEMBER_NOT_FOUND);
@@ -160,7 +161,7 @@ TEST(members, a_waiting_change_continues_under_the_next_leader)
     assert_ends(call, STATUS_TIMEOUT_TRANSFER);
 
     stage_elect(ANN);
-    call = ask_about(REQUEST_MEMBER_REMOVE, fake.of[ANN].id, false);
+    call = request_member_change(REQUEST_MEMBER_REMOVE, fake.of[ANN].id, false);
     assert_waits(call);
     stage_elect(BOB);
     stage_ticks(1);
@@ -188,6 +189,7 @@ TEST(members, responses_list_the_members_after_the_change)
              is_first ? added : self, is_first ? self : added);
     assert_replies(call, member_add, expected);
     snprintf(expected, sizeof(expected), "{'members':[%s]}", self);
-    assert_replies(ask_about(REQUEST_MEMBER_REMOVE, id, false), member_remove, expected);
+    assert_replies(request_member_change(REQUEST_MEMBER_REMOVE, id, false), member_remove,
+                   expected);
     stage_close();
 }

@@ -90,7 +90,7 @@ TEST(progress, a_follower_that_its_leader_does_not_hear_is_cut_off_until_another
     stage_close();
 }
 
-static bool is_told_unheard(enum who who)
+static bool is_notified_unheard(enum who who)
 {
     return (stage_sent(who, RAFT_MSG_HEARTBEAT)->extensions.notice.flags & NOTICE_UNHEARD) != 0;
 }
@@ -101,17 +101,17 @@ TEST(progress, a_leader_needs_a_quorum_of_voters_and_tells_those_that_it_does_no
     stage_change(RAFTPB_ADD_LEARNER_NODE, CAT);
     fake.of[ANN].is_silent = fake.of[CAT].is_silent = true;
     stays(SERVICE_NORMAL, 2);
-    assert_false(is_told_unheard(ANN));
+    assert_false(is_notified_unheard(ANN));
     stays(SERVICE_NORMAL, 1);
-    assert_true(is_told_unheard(ANN));
-    assert_false(is_told_unheard(BOB));
+    assert_true(is_notified_unheard(ANN));
+    assert_false(is_notified_unheard(BOB));
     fake.of[ANN].family = PEER_UPSTREAM;
     stays(SERVICE_NORMAL, 10);
     assert_int_equal(stage_sent(ANN, RAFT_MSG_HEARTBEAT)->extensions.notice.flags, 0);
     fake.of[BOB].is_silent = true;
     fake.of[CAT].is_silent = false;
     assert_int_equal(ticks_until(SERVICE_DELAYED), 3);
-    assert_true(is_told_unheard(CAT));
+    assert_true(is_notified_unheard(CAT));
     assert_int_equal(ticks_until(SERVICE_CUT_OFF), 5);
     stage_close();
 }
@@ -127,7 +127,7 @@ TEST(progress, a_new_leader_forgets_its_predecessors_indexes_and_gives_followers
     fake.of[ANN].is_silent = true;
     stage_elect(SELF);
     stays(SERVICE_NORMAL, 1);
-    assert_false(is_told_unheard(ANN));
+    assert_false(is_notified_unheard(ANN));
     stays(SERVICE_NORMAL, 10);
     stage_close();
 }
@@ -287,12 +287,12 @@ TEST(electorate, clients_stay_only_while_a_quorum_of_this_cluster_reports_no_lea
                                             {500, SLICE("false"), fake.options.cluster_id, NULL},
                                             {200, SLICE("false"), 7, NULL}};
     for (size_t i = 0; i < ARRAY_LEN(useless); i++) {
-        stage_answer(BOB, CONTACT, 200, SLICE("false"));
-        fake_answer(fake_call(CAT, CONTACT), &useless[i]);
+        stage_respond(BOB, CONTACT, 200, SLICE("false"));
+        fake_respond(fake_call(CAT, CONTACT), &useless[i]);
         stays(SERVICE_CUT_OFF, 1);
     }
-    stage_answer(BOB, CONTACT, 200, SLICE("false"));
-    stage_answer(CAT, CONTACT, 200, SLICE("false"));
+    stage_respond(BOB, CONTACT, 200, SLICE("false"));
+    stage_respond(CAT, CONTACT, 200, SLICE("false"));
     assert_int_equal(ticks_until(SERVICE_CUT_OFF), 5);
     stage_close();
 }

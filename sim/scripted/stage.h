@@ -84,7 +84,7 @@ void stage_change(enum raftpb_conf_change_type type, enum who who);
 void stage_publish(enum who who);
 /* Responds to the last read index request that the peer has got. */
 void stage_grant_read(enum who from, raft_term term, raft_index index);
-void stage_answer(enum who from, const char *path_prefix, unsigned status, struct slice body);
+void stage_respond(enum who from, const char *path_prefix, unsigned status, struct slice body);
 void stage_reconnect(enum who who);
 
 /* ---- clients --------------------------------------------------------------------------------- */

@@ -199,11 +199,11 @@ bool stage__respond(void)
     return has_any;
 }
 
-void stage_answer(enum who from, const char *path_prefix, unsigned status, struct slice body)
+void stage_respond(enum who from, const char *path_prefix, unsigned status, struct slice body)
 {
-    fake_answer(fake_call(from, path_prefix),
-                &(struct peer_response){
-                    .status = status, .body = body, .cluster_id = fake.options.cluster_id});
+    fake_respond(fake_call(from, path_prefix),
+                 &(struct peer_response){
+                     .status = status, .body = body, .cluster_id = fake.options.cluster_id});
     stage_settle();
 }
 

@@ -147,7 +147,7 @@ TEST(verdict, a_follower_with_a_disk_fault_does_not_count)
     struct buf report = {0};
     buf_printf(&report, "{\"id\":%llu,\"dialed\":[],\"accepted\":[%llu],\"diskFault\":true}",
                (unsigned long long)fake.of[ANN].id, (unsigned long long)fake.of[BOB].id);
-    stage_answer(ANN, "/members/links", 200, buf_slice(&report));
+    stage_respond(ANN, "/members/links", 200, buf_slice(&report));
     buf_fini(&report);
     assert_tolerance(0, "stalled or full disk");
     assert_healthy();
