@@ -1,14 +1,14 @@
 /**
- * Requests to `etcdctl ui`, which hands those below /v3/ to the cluster: etcd's JSON gateway, where int64
- * are strings, bytes are base64, and fields that are 0 or empty are left out. Failures are a `Refusal`.
+ * Requests to `etcdctl ui`, which forwards those under /v3/ to the cluster. The format is that of etcd's JSON gateway:
+ * int64 values are strings, bytes are base64, and zero or empty fields are omitted. A failure throws an `ApiError`.
  */
 import { SESSION_HEADERS, sessionSecret, storedSecret } from './session.js';
 
 /** @typedef {{key: string, value?: string, create_revision: string, mod_revision: string, version: string, lease?: string}} KvMessage */
 /** @typedef {{cluster_id?: string, revision: string, member_id: string, raft_term: string}} Header */
-/** @typedef {{header: Header, kvs?: KvMessage[], more?: boolean, count?: string}} RangeAnswer */
+/** @typedef {{header: Header, kvs?: KvMessage[], more?: boolean, count?: string}} RangeResponse */
 /** @typedef {{type?: 'DELETE', kv: KvMessage, prev_kv?: KvMessage}} EventMessage */
-/** @typedef {{header: Header, created?: boolean, canceled?: boolean, cancel_reason?: string, compact_revision?: string, events?: EventMessage[]}} WatchAnswer */
+/** @typedef {{header: Header, created?: boolean, canceled?: boolean, cancel_reason?: string, compact_revision?: string, events?: EventMessage[]}} WatchResponse */
 /** @typedef {{write: boolean, separator: string, endpoints: string[], user: string, version: string, page: number, fixed?: Fixed}} Info */
 /** @typedef {{revision: string, at: string, backup: string}} Fixed the past state that the UI shows (src/programs/ui/undo.h) */
 /** @typedef {{version?: string, dbSize?: string, dbSizeInUse?: string, dbSizeQuota?: string, leader?: string, raftIndex?: string, raftTerm?: string, raftAppliedIndex?: string, errors?: string[], isLearner?: boolean}} Status */
@@ -29,12 +29,12 @@ export const UNAVAILABLE = 14;
 /** A request without a signal of its own is abandoned after this time, which frees a connection that has fallen silent. */
 const REQUEST_MS = 30_000;
 
-/** What to do about an error: by a part of its message, or by its gRPC code. The first that fits counts. */
+/** Advice for an error, selected by a pattern of its message or by its gRPC code. The first match wins. */
 /** @type {[RegExp | number, string][]} */
 const ADVICE = [
   [/authentication failed|invalid auth|user name is empty/i,
     'Restart etcdctl ui with --user NAME:PASSWORD. See docs/operations/authentication.md for authentication.'],
-  // These say themselves what to do.
+  // The matching messages already contain advice.
   [/etcdctl ui|--backup|no member is available/i, ''],
   [/read-?only/i, 'Restart etcdctl ui with --write to allow changes.'],
   [/permission denied/i, 'The current user lacks the required permission. See docs/operations/authentication.md to grant roles.'],
@@ -49,9 +49,9 @@ const ADVICE = [
   [4, 'The request timed out. `etcdctl endpoint health` shows which members respond. See docs/operations/troubleshooting.md for troubleshooting.'],
 ];
 
-/** A request that was not done: the message is a sentence with the cause, `advice` says what to do. */
-export class Refusal extends Error {
-  /** @param {string} message @param {number} code gRPC's @param {string} [advice] */
+/** A failed request. The message states the cause, and `advice` the next step. */
+export class ApiError extends Error {
+  /** @param {string} message @param {number} code a gRPC status code @param {string} [advice] */
   constructor(message, code, advice) {
     super(message);
     this.name = 'Refusal';
@@ -63,14 +63,14 @@ export class Refusal extends Error {
   }
 }
 
-/** @param {any} body of an answer that is no success @param {number} status of HTTP @returns {Refusal} */
-export function toRefusal(body, status) {
+/** @param {any} body of an error response @param {number} status the HTTP status @returns {ApiError} */
+export function toApiError(body, status) {
   const inner = typeof body?.error === 'object' ? body.error : body;
   const message = String(inner?.message ?? inner?.error ?? `HTTP status ${status}`).replace(/^etcdserver: /, '');
   const sentence = message.charAt(0).toUpperCase() + message.slice(1) + (/[.!?]$/.test(message) ? '' : '.');
-  const refusal = new Refusal(sentence, Number(inner?.code ?? inner?.grpc_code ?? 2));
-  refusal.findings = body?.diagnosis?.findings ?? [];
-  return refusal;
+  const apiError = new ApiError(sentence, Number(inner?.code ?? inner?.grpc_code ?? 2));
+  apiError.findings = body?.diagnosis?.findings ?? [];
+  return apiError;
 }
 
 /** The response of /ui/info that this tab was started with. */
@@ -90,7 +90,7 @@ async function adoptSession(signal) {
   const headers = { 'X-Etcdctl-Session': secret };
   const response = await fetch('/ui/info', { headers, signal });
   if (response.ok && await response.text() !== infoText) {
-    throw new Refusal('etcdctl ui was restarted with other settings.', 16, 'Reload this tab.');
+    throw new ApiError('etcdctl ui was restarted with other settings.', 16, 'Reload this tab.');
   }
   if (response.ok) {
     Object.assign(SESSION_HEADERS, headers);
@@ -111,14 +111,14 @@ async function send(path, options) {
     }
     text = await response.text();
   } catch (error) {
-    if (error instanceof Refusal || signal.reason?.name === 'AbortError') {
+    if (error instanceof ApiError || signal.reason?.name === 'AbortError') {
       throw error;
     }
-    throw new Refusal('etcdctl ui does not respond.', UNAVAILABLE,
+    throw new ApiError('etcdctl ui does not respond.', UNAVAILABLE,
       'It has exited, or its host is unreachable. Restart it and open the address that it prints.');
   }
   if (!response.ok) {
-    throw toRefusal(response.headers.get('Content-Type')?.includes('json') ? JSON.parse(text) : null, response.status);
+    throw toApiError(response.headers.get('Content-Type')?.includes('json') ? JSON.parse(text) : null, response.status);
   }
   return text;
 }
@@ -138,9 +138,9 @@ const INCONCLUSIVE = new Set([1, 2, 4, 10, 13, UNAVAILABLE]);
 /** Upstream's gRPC proxy reports these rejections with the code Unknown. */
 const REJECTED = /permission denied|authentication failed|lease not found|too large|too many/i;
 
-/** A write that has failed without a verdict of the cluster. */
-export class UnknownOutcome extends Refusal {
-  /** @param {Refusal} cause */
+/** A write that has failed, but may have been applied. */
+export class UnknownOutcome extends ApiError {
+  /** @param {ApiError} cause */
   constructor(cause) {
     super(`The change may have been applied, or may still be. ${cause.message}`, cause.code,
       `Check the result when the cluster responds again. ${cause.advice}`);
@@ -152,13 +152,13 @@ export async function write(path, request) {
   try {
     return await call(path, request);
   } catch (error) {
-    throw error instanceof Refusal && INCONCLUSIVE.has(error.code) && !REJECTED.test(error.message) ? new UnknownOutcome(error) : error;
+    throw error instanceof ApiError && INCONCLUSIVE.has(error.code) && !REJECTED.test(error.message) ? new UnknownOutcome(error) : error;
   }
 }
 
 /** @param {string} sentence what has happened before the error @param {unknown} error @returns {unknown} an error that reports both */
 export function withContext(sentence, error) {
-  return error instanceof Refusal ? new Refusal(`${sentence} ${error.message}`, error.code, error.advice) : error;
+  return error instanceof ApiError ? new ApiError(`${sentence} ${error.message}`, error.code, error.advice) : error;
 }
 
 /** @template T @param {string} path @param {AbortSignal} [signal] @returns {Promise<T>} */

@@ -1,12 +1,12 @@
 /**
- * Keys and values as the store has them: bytes.
+ * Keys and values as raw bytes, and key ranges.
  *
  * A `Bytes` is a string with one character, 0 to 255, for each byte. So `<` compares in the store's
- * order, `+` appends, and base64 is atob() and btoa(). show.js makes text for people of them.
+ * order, `+` appends, and base64 is atob() and btoa(). show.js formats them for display.
  * @typedef {string} Bytes
  */
 
-/** Where a range that goes to the last key ends, in etcd's API. */
+/** The `range_end` that means "up to the last key" in etcd's API. */
 export const END = '\0';
 
 const encoder = new TextEncoder();
@@ -24,7 +24,7 @@ export function toArray(bytes) {
 /** @param {Uint8Array} array @returns {Bytes} */
 export function fromArray(array) {
   const parts = [];
-  // In slices, since each byte becomes an argument.
+  // Convert in chunks: each byte becomes an argument, and their number is limited.
   for (let i = 0; i < array.length; i += 8192) {
     parts.push(String.fromCharCode(...array.subarray(i, i + 8192)));
   }
@@ -36,7 +36,7 @@ export function fromText(text) {
   return fromArray(encoder.encode(text));
 }
 
-/** @param {Bytes} bytes @returns {string | null} null if they are no UTF-8 */
+/** @param {Bytes} bytes @returns {string | null} null if they are not valid UTF-8 */
 export function toText(bytes) {
   try {
     return decoder.decode(toArray(bytes));
@@ -45,7 +45,7 @@ export function toText(bytes) {
   }
 }
 
-/** @param {string | undefined} base64 what the gateway sends; it leaves out what is empty @returns {Bytes} */
+/** @param {string | undefined} base64 a field from the gateway, which omits empty ones @returns {Bytes} */
 export function fromBase64(base64) {
   return base64 ? atob(base64) : '';
 }
@@ -66,7 +66,7 @@ export function prefixEnd(prefix) {
   return END;
 }
 
-/** @param {Bytes} key @returns {Bytes} the smallest key behind this one */
+/** @param {Bytes} key @returns {Bytes} the smallest key after this one */
 export function successor(key) {
   return key + '\0';
 }
@@ -95,7 +95,7 @@ export function toHex(bytes) {
   return Array.from(bytes, (byte) => byte.charCodeAt(0).toString(16).padStart(2, '0')).join('');
 }
 
-/** @param {string} hex digits, with blanks and line ends where one likes @returns {Bytes | null} null if it is no such text */
+/** @param {string} hex digits, with any white space @returns {Bytes | null} null if the text is invalid */
 export function fromHex(hex) {
   const digits = hex.replace(/\s+/g, '');
   if (digits.length % 2 !== 0 || !/^[0-9a-f]*$/i.test(digits)) {

@@ -1,5 +1,5 @@
-/** The cluster: what is wrong, its members, and plots of the last minutes. */
-import { getJson, getText, Refusal } from './api.js';
+/** The Cluster view: diagnosis, members, and plots of recent metrics. */
+import { getJson, getText, ApiError } from './api.js';
 import { errorBox, h, patch, replace, table, withDocs } from './dom.js';
 import { Follower } from './follow.js';
 import { blindSpotsOf, lagOf, leaderOf, LEVELS, nameOf, titleOf } from './members.js';
@@ -27,18 +27,20 @@ const SPAN_SECONDS = 600;
 const SPAN_SECONDS_MIN = 120;
 
 /**
- * @typedef {{title: string, names: string[], kind: 'rate' | 'value' | 'p99', least: number, format: (value: number) => string, readings?: number}} Chart
- * `least` is the top of an idle cluster's plot; `readings` are those that a point covers, 1 if absent: members measure the way to each other every 30 s */
+ * @typedef {{title: string, names: string[], kind: 'rate' | 'value' | 'p99', axisTopMin: number, format: (value: number) => string, readings?: number}} Chart
+ * `axisTopMin` is the top of the y axis for an idle cluster. `readings` is the number of scrapes that a point covers,
+ * 1 by default; peer round trips need more, because members measure them only every 30 s.
+ */
 /** @type {Chart[]} */
 const CHARTS = [
-  { title: 'Changes per second', names: ['etcd_mvcc_put_total', 'etcd_mvcc_delete_total'], kind: 'rate', least: 10, format: count },
-  { title: 'Requests per second', names: ['grpc_server_handled_total'], kind: 'rate', least: 10, format: count },
-  { title: 'WAL fsync, 99th percentile', names: ['etcd_disk_wal_fsync_duration_seconds'], kind: 'p99', least: 0.01, format: duration },
-  { title: 'Database commit, 99th percentile', names: ['etcd_disk_backend_commit_duration_seconds'], kind: 'p99', least: 0.01, format: duration },
-  { title: 'Peer round trip, 99th percentile', names: ['etcd_network_peer_round_trip_time_seconds'], kind: 'p99', least: 0.001, format: duration, readings: 8 },
-  { title: 'Bytes sent to clients per second', names: ['etcd_network_client_grpc_sent_bytes_total'], kind: 'rate', least: 1000, format: size },
-  { title: 'CPUs in use', names: ['process_cpu_seconds_total'], kind: 'rate', least: 0.1, format: (value) => value.toFixed(2) },
-  { title: 'Memory', names: ['process_resident_memory_bytes'], kind: 'value', least: 1e6, format: size },
+  { title: 'Changes per second', names: ['etcd_mvcc_put_total', 'etcd_mvcc_delete_total'], kind: 'rate', axisTopMin: 10, format: count },
+  { title: 'Requests per second', names: ['grpc_server_handled_total'], kind: 'rate', axisTopMin: 10, format: count },
+  { title: 'WAL fsync, 99th percentile', names: ['etcd_disk_wal_fsync_duration_seconds'], kind: 'p99', axisTopMin: 0.01, format: duration },
+  { title: 'Database commit, 99th percentile', names: ['etcd_disk_backend_commit_duration_seconds'], kind: 'p99', axisTopMin: 0.01, format: duration },
+  { title: 'Peer round trip, 99th percentile', names: ['etcd_network_peer_round_trip_time_seconds'], kind: 'p99', axisTopMin: 0.001, format: duration, readings: 8 },
+  { title: 'Bytes sent to clients per second', names: ['etcd_network_client_grpc_sent_bytes_total'], kind: 'rate', axisTopMin: 1000, format: size },
+  { title: 'CPUs in use', names: ['process_cpu_seconds_total'], kind: 'rate', axisTopMin: 0.1, format: (value) => value.toFixed(2) },
+  { title: 'Memory', names: ['process_resident_memory_bytes'], kind: 'value', axisTopMin: 1e6, format: size },
 ];
 const WANTED = new Set(CHARTS.flatMap(({ names }) => names));
 
@@ -48,7 +50,7 @@ function read({ kind, names }, before, after) {
     : after.values.get(names[0]) ?? null;
 }
 
-/** Readings of each member by its id. They outlive the view, so that coming back finds the last minutes. @type {Map<string, Sample[]>} */
+/** Metric samples by member ID. They outlive the view, so that its plots survive a visit to another one. @type {Map<string, Sample[]>} */
 const samples = new Map();
 
 /** Why the last scrape of a member failed, by its ID. @type {Map<string, string>} */
@@ -59,9 +61,9 @@ const STATE_NAMES = { ok: 'ok', no_leader: 'no leader', down: 'down', unreachabl
 
 /** Reads the state of the cluster and the metrics of its members every few seconds. */
 export class ClusterPoll {
-  /** @param {HTMLElement} light is marked when the state is stale @param {(cluster: Members | null, error: unknown) => void} onAnswer */
-  constructor(light, onAnswer) {
-    this.onAnswer = onAnswer;
+  /** @param {HTMLElement} light is marked when the state is stale @param {(cluster: Members | null, error: unknown) => void} onResult */
+  constructor(light, onResult) {
+    this.onResult = onResult;
     /** @type {Members | null} */
     this.cluster = null;
     new Follower({ name: 'cluster status', element: light, signal: new AbortController().signal, intervalMs: STATUS_MS, read: () => this.read() });
@@ -72,11 +74,11 @@ export class ClusterPoll {
     try {
       this.cluster = /** @type {Members} */ (await getJson('/ui/members', AbortSignal.timeout(STATUS_TIMEOUT_MS)));
     } catch (error) {
-      this.onAnswer(null, error);
+      this.onResult(null, error);
       throw error;
     }
     this.cluster.members.sort((a, b) => nameOf(a) < nameOf(b) ? -1 : 1);
-    this.onAnswer(this.cluster, null);
+    this.onResult(this.cluster, null);
     if (isFirst) {
       void this.scrape();
     }
@@ -149,7 +151,7 @@ export class ClusterView {
     this.scrapeNotes = h('div', {});
     /** @type {Members | null} */
     this.cluster = null;
-    this.plots = CHARTS.map(({ title, least, format }) => new Plot(title, least, format));
+    this.plots = CHARTS.map(({ title, axisTopMin, format }) => new Plot(title, axisTopMin, format));
     replace(element, h('div', { class: 'page cluster' }, h('h1', {}, 'Cluster'), this.signs, this.members,
       h('h2', {}, 'Recent metrics'), this.scrapeNotes, h('div', { class: 'plots' }, this.plots.map((plot) => plot.element))));
     // The plots advance on their own, so that "now" stays true while no response arrives.
@@ -159,7 +161,7 @@ export class ClusterView {
   /** @param {Members | null} cluster @param {unknown} error */
   onCluster(cluster, error) {
     if (!cluster) {
-      const found = error instanceof Refusal ? error.findings : [];
+      const found = error instanceof ApiError ? error.findings : [];
       patch(this.signs, found.length > 0 ? findingBoxes(found) : errorBox(error));
       replace(this.members);
       return;

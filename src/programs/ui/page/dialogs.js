@@ -16,12 +16,12 @@ export function openDialog(...children) {
 }
 
 /**
- * Asks before a change, and shows its error.
- * @param {import('./dom.js').Child} question @param {string} verb
+ * Prompts for confirmation before a change, and shows its error.
+ * @param {import('./dom.js').Child} prompt @param {string} verb
  * @param {() => Promise<void>} act may throw, which keeps the dialog open
  * @returns {HTMLButtonElement} the button that acts
  */
-export function confirm(question, verb, act) {
+export function confirm(prompt, verb, act) {
   const outcome = h('div', {});
   const accept = h('button', { type: 'submit', class: 'danger' }, verb);
   const submit = async (/** @type {Event} */ event) => {
@@ -39,7 +39,7 @@ export function confirm(question, verb, act) {
       }
     }
   };
-  const dialog = openDialog(h('form', { submit }, h('div', {}, question), outcome,
+  const dialog = openDialog(h('form', { submit }, h('div', {}, prompt), outcome,
     h('div', { class: 'actions' }, accept, h('button', { type: 'button', autofocus: true, click: () => dialog.close() }, 'Cancel'))));
   return accept;
 }
@@ -78,19 +78,19 @@ export async function confirmDeleteFolder(prefix, onDone) {
   let census = await countFolder(prefix);
   let deletedSoFar = 0;
   let beforeAll = 0;
-  const question = h('p', {});
+  const prompt = h('p', {});
   const skipping = h('p', {});
   const include = h('input', { type: 'checkbox', change: () => draw() });
   const option = h('label', {}, include, ' Also delete the keys with a lease, which may be held locks');
   const skipped = () => include.checked ? 0 : census.leased;
   const draw = () => {
-    replace(question, 'Delete ', h('strong', {}, counted(census.total - skipped(), 'key')), ' with the prefix ', h('code', {}, keyNodes(prefix)),
+    replace(prompt, 'Delete ', h('strong', {}, counted(census.total - skipped(), 'key')), ' with the prefix ', h('code', {}, keyNodes(prefix)),
       '? They can be undeleted until the next compaction.');
     replace(skipping, census.leased > 0 && `This ${include.checked ? 'includes' : 'skips'} ${counted(census.leased, 'key')} with a lease.`);
     option.classList.toggle('absent', census.leased === 0 && !include.checked);
   };
   draw();
-  confirm([question, skipping, option], 'Delete', async () => {
+  confirm([prompt, skipping, option], 'Delete', async () => {
     const kept = skipped();
     const { deleted, isComplete, before } = await deleteCounted(census, include.checked, beforeAll);
     deletedSoFar += deleted;

@@ -1,10 +1,10 @@
-/** Pages of the docs that help with what this page shows: their Markdown, as far as they use it. */
+/** Renders the embedded pages of the manual. Only the Markdown that they use is supported. */
 import { docHref, errorBox, h, replace, table } from './dom.js';
 import { getText } from './api.js';
 
 /** @typedef {import('./dom.js').Leaf} Leaf */
 
-/** Those in the binary; meson.build names the same. */
+/** The pages that are embedded in the binary. Keep the list in sync with meson.build. */
 const PAGES = new Set([
   'authentication.md', 'configuration.md', 'database-space-exceeded.md', 'disk-space.md',
   'errors.md', 'hardware.md', 'limits.md', 'membership.md', 'monitoring.md', 'noisy-clients.md',
@@ -16,7 +16,7 @@ const IMAGE = /!\[[^\]]*\]\([^)]+\)/g;
 const INLINE = /`([^`]+)`|\*\*([^*]+)\*\*|\[([^\]]+)\]\(([^)]+)\)/g;
 const BLOCK = /^(?:#+ |\||- |\d+\. | {4}|```)/;
 
-/** @param {string} source @returns {Leaf[]} code, bold words, and links to pages that are here */
+/** @param {string} source @returns {Leaf[]} code, bold words, and links to embedded pages */
 function inline(source) {
   /** @type {Leaf[]} */
   const nodes = [];
@@ -43,7 +43,7 @@ function blocks(markdown) {
   /** @type {HTMLElement[]} */
   const elements = [];
   let at = 0;
-  /** Lines up to the first that does not fit. @param {(line: string) => boolean} fits */
+  /** Consumes lines while `fits` accepts them. @param {(line: string) => boolean} fits */
   const take = (fits) => {
     const start = at;
     while (at < lines.length && fits(lines[at])) {

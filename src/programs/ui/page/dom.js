@@ -1,7 +1,7 @@
-/** Elements in one expression. Children that are strings become text nodes, so data is never markup. */
+/** Helpers that build and update DOM elements. String children become text nodes, so data is never parsed as markup. */
 
 /** @typedef {Node | string | number | null | undefined | false} Leaf */
-/** @typedef {Leaf | (Leaf | (Leaf | Leaf[])[])[]} Child lists as deep as the page nests them */
+/** @typedef {Leaf | (Leaf | (Leaf | Leaf[])[])[]} Child nested as deep as any caller needs */
 /** @typedef {Record<string, string | number | boolean | undefined | ((event: any) => void)>} Attributes */
 
 /** @param {Element} element @param {Attributes} attributes functions are listeners, `true` is an attribute without a value */

@@ -127,7 +127,7 @@ export class Editor {
     }
     const text = this.area.text();
     if (this.editable.isIndented && text.includes('\n') && text !== this.acceptedText && !isJson(text)) {
-      this.ask('The value is not valid JSON, so it cannot be saved on one line.', 'Correct it, or save it with its line breaks and indentation.',
+      this.prompt('The value is not valid JSON, so it cannot be saved on one line.', 'Correct it, or save it with its line breaks and indentation.',
         button('Save as shown', () => {
           this.acceptedText = text;
           void this.write(expected, lease);
@@ -159,13 +159,13 @@ export class Editor {
   }
 
   /** @param {string} title @param {import('./dom.js').Child} text @param {import('./dom.js').Child} actions @param {Node | null} [diff] */
-  ask(title, text, actions, diff) {
+  prompt(title, text, actions, diff) {
     replace(this.outcome, h('div', { class: 'conflict', role: 'alert' }, h('strong', {}, title), h('p', {}, text), diff,
       h('div', { class: 'actions' }, actions)));
   }
 
   /**
-   * Offers to write nevertheless. A lease that the key has lost is never dropped without a button that says so.
+   * Reports a conflict, and offers to write anyway. If the key has lost its lease, the buttons state whether it is reattached.
    * @param {Bytes} key @param {Entry | null} current @param {Bytes} mine @param {number} ttl of a new key, or 0
    */
   async showConflict(key, current, mine, ttl) {
@@ -181,7 +181,7 @@ export class Editor {
       : now !== before && ` The key has the lease ${idToHex(now)}, which overwriting ${ttl > 0 ? 'replaces' : 'keeps'}.`;
     const verb = current ? 'Overwrite' : 'Create';
     replace(this.review);
-    this.ask(title, [current?.value === mine ? 'Nothing was written now.' : 'Your change has not been saved.', leaseNote, current && ' Current value (−) and your value (+):'], [
+    this.prompt(title, [current?.value === mine ? 'Nothing was written now.' : 'Your change has not been saved.', leaseNote, current && ' Current value (−) and your value (+):'], [
       canReattach && button(`${verb} with the lease`, () => this.write(current, before), 'danger'),
       button(`${verb} ${isLost ? 'without a lease' : 'with my value'}`, () => this.write(current), 'danger'),
       button(current ? 'Keep the current value' : 'Discard my value', () => {

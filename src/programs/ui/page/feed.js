@@ -4,7 +4,7 @@
  * A watch delivers the changes, and is resumed at the next revision when it ends. Because a watch can
  * also fall silent, check() looks in the store for evidence of a change that has not arrived.
  */
-import { Refusal, UNAVAILABLE } from './api.js';
+import { ApiError, UNAVAILABLE } from './api.js';
 import { countKeys, get, isCompacted, isFuture, prefixRange, range, readPosition, toEntry } from './store.js';
 import { forgetTimes } from './times.js';
 import { Watch } from './watch.js';
@@ -19,8 +19,8 @@ import { Watch } from './watch.js';
  * @property {(watch: Watch) => void} onEnd the watch has ended; the next check() resumes it
  */
 
-/** A watch that owes a change is replaced after this much silence. The time doubles, so that a slow replay can finish. */
-const PATIENCE_MS = 3000;
+/** A watch that has yet to deliver a known change is replaced after this much silence. The time doubles, so that a slow replay can finish. */
+const STALL_TIMEOUT_MS = 3000;
 /** The store is searched for missed changes after this much silence, and at most this often. */
 const AUDIT_MS = 2000;
 /** Upstream etcd reads every value to filter by revision. A silent watch of a larger prefix is renewed instead. */
@@ -37,12 +37,12 @@ export class Feed {
     /** The first revision that has not been delivered. */
     this.next = from;
     /** The prefix is known to have a change at or after this revision. */
-    this.owed = 0;
+    this.awaitedRevision = 0;
     /** Changes up to this revision happened before the watch could deliver them. */
     this.replayedUntil = 0;
     /** When such a change last arrived. */
     this.replayedAt = 0;
-    this.patienceMs = PATIENCE_MS;
+    this.stallTimeoutMs = STALL_TIMEOUT_MS;
     this.position = { cluster: '', revision: 0 };
     /** @type {Entry | null} the last put that was delivered */
     this.lastPut = null;
@@ -56,28 +56,28 @@ export class Feed {
   /** Resumes the watch if necessary. Throws unless every change that is known to exist has been delivered. */
   async check() {
     const position = await readPosition(this.prefix);
-    const isBehind = this.next <= this.owed;
+    const isBehind = this.next <= this.awaitedRevision;
     // A change that the previous check saw in the store, and that arrives only now, is too late for its arrival time to count.
     this.replayedUntil = this.position.revision;
     if (await this.isRestored(position)) {
       this.watch?.close();
-      Object.assign(this, { watch: null, next: 0, owed: 0, lastPut: null, audited: null });
+      Object.assign(this, { watch: null, next: 0, awaitedRevision: 0, lastPut: null, audited: null });
       this.listener.onRestore();
     }
     this.position = position;
     this.next ||= position.revision + 1;
     if (isBehind) {
-      this.dropIfSilent(this.patienceMs);
+      this.dropIfSilent(this.stallTimeoutMs);
     }
     if (!this.watch || this.watch.error) {
       await this.resume();
     }
-    if (this.next <= this.owed || Date.now() - this.replayedAt < REPLAYING_MS) {
-      throw new Refusal('Some changes have not arrived yet.', UNAVAILABLE, '');
+    if (this.next <= this.awaitedRevision || Date.now() - this.replayedAt < REPLAYING_MS) {
+      throw new ApiError('Some changes have not arrived yet.', UNAVAILABLE, '');
     }
     if (this.prefix === '') {
       // Every revision after the first changes some key.
-      this.owed = position.revision > 1 ? position.revision : 0;
+      this.awaitedRevision = position.revision > 1 ? position.revision : 0;
     } else if (this.next <= position.revision) {
       await this.audit(position.revision);
     }
@@ -107,10 +107,10 @@ export class Feed {
 
   /** @param {number} limitMs */
   dropIfSilent(limitMs) {
-    if (this.watch && !this.watch.error && Date.now() - this.watch.heardAt > limitMs) {
+    if (this.watch && !this.watch.error && Date.now() - this.watch.lastResponseAt > limitMs) {
       this.watch.close();
       this.watch = null;
-      this.patienceMs *= 2;
+      this.stallTimeoutMs *= 2;
     }
   }
 
@@ -121,7 +121,7 @@ export class Feed {
     const first = this.watch?.compactRevision ?? 0;
     if (first > this.next) {
       this.listener.onGap(this.next, first - 1);
-      Object.assign(this, { next: first, owed: 0, audited: null });
+      Object.assign(this, { next: first, awaitedRevision: 0, audited: null });
     }
     forgetTimes();
     this.replayedUntil = this.position.revision;
@@ -147,23 +147,23 @@ export class Feed {
         this.listener.onChange(entry, type === 'DELETE', isReplayed);
       }
     }
-    this.patienceMs = PATIENCE_MS;
+    this.stallTimeoutMs = STALL_TIMEOUT_MS;
   }
 
   /** Looks for a put that has not arrived, and for a deletion, which changes the count. @param {number} revision */
   async audit(revision) {
     const { next, audited, watch } = this;
-    if (!watch || audited?.revision === revision || Date.now() - Math.max(watch.heardAt, audited?.at ?? 0) < AUDIT_MS) {
+    if (!watch || audited?.revision === revision || Date.now() - Math.max(watch.lastResponseAt, audited?.at ?? 0) < AUDIT_MS) {
       return;
     }
     const before = audited && audited.revision >= next - 1 ? audited : await this.countAt(next - 1);
     const count = await countKeys(this.prefix, revision);
     if (before && before.count !== count) {
-      this.owed = before.revision + 1;
+      this.awaitedRevision = before.revision + 1;
     } else if (count > AUDIT_KEYS_MAX) {
-      this.dropIfSilent(this.patienceMs * RENEW_FACTOR);
+      this.dropIfSilent(this.stallTimeoutMs * RENEW_FACTOR);
     } else if ((await range({ ...prefixRange(this.prefix), keys_only: true, limit: '1', min_mod_revision: String(next) })).kvs) {
-      this.owed = next;
+      this.awaitedRevision = next;
     }
     this.audited = { revision, count, at: Date.now() };
   }

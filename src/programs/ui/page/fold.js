@@ -1,4 +1,4 @@
-/** JSON as lines that fold. */
+/** Renders JSON as a collapsible tree, or as indented lines. */
 import { append, h } from './dom.js';
 import { count, textNodes } from './show.js';
 
@@ -6,18 +6,18 @@ import { count, textNodes } from './show.js';
  * @typedef {object} Item
  * @property {string} label a member's name as the format writes it; empty in arrays
  * @property {string} text of a scalar; for others the opening bracket
- * @property {string} kind 'string', 'other', or 'object' for what has children
+ * @property {string} kind 'string', 'other', or 'object' for an object or array
  * @property {Item[]} children
  * @property {string} close the closing bracket
  */
 
-/** Lines that are open at first. */
+/** The children of an item start collapsed beyond this many lines or levels. */
 const OPEN_LINES = 2000;
 const OPEN_LEVELS = 24;
-/** Children of one object or array that are drawn at once. */
+/** Children of one object or array that are drawn per step. */
 const CHILDREN_STEP = 500;
 
-/** @param {Item} item @returns {number} its children, and theirs */
+/** @param {Item} item @returns {number} the number of its descendants; counting stops beyond OPEN_LINES */
 function lines(item) {
   let sum = 0;
   for (const todo = [item]; todo.length > 0;) {
@@ -44,7 +44,7 @@ function draw(item, comma, level, isOpen) {
   }
   const inner = h('div', { class: 'fold-inner' });
   const isSmall = lines(item) <= OPEN_LINES && level < OPEN_LEVELS;
-  /** Draws some children, and a button for those behind them. @param {number} from */
+  /** Draws some children, and a button for the remaining ones. @param {number} from */
   const fill = (from) => {
     const end = Math.min(from + CHILDREN_STEP, item.children.length);
     for (let i = from; i < end; i++) {

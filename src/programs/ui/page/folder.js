@@ -1,6 +1,6 @@
 /** A folder: the number of its keys, who may use them, and the buttons that change them all. */
-import { whoMay } from './access.js';
-import { PERMISSION_DENIED, Refusal } from './api.js';
+import { accessPanel } from './access.js';
+import { PERMISSION_DENIED, ApiError } from './api.js';
 import { confirmDeleteFolder } from './dialogs.js';
 import { button, errorBox, h, patch, replace } from './dom.js';
 import { Follower } from './follow.js';
@@ -20,7 +20,7 @@ export function showFolder(element, prefix, revision, { info, signal, onCreate, 
   const notice = h('div', { role: 'status' });
   const follower = new Follower({
     name: 'folder', element: sum, signal,
-    onError: (error) => replace(sum, error instanceof Refusal && error.code === PERMISSION_DENIED
+    onError: (error) => replace(sum, error instanceof ApiError && error.code === PERMISSION_DENIED
       ? 'The keys cannot be counted, because the user may not read the whole folder.' : errorBox(error)),
     read: whenChanged(prefix, async () => {
       const keys = await countKeys(prefix, revision);
@@ -44,5 +44,5 @@ export function showFolder(element, prefix, revision, { info, signal, onCreate, 
         info.write && [revision === 0 && [button('New key here', onCreate), button('Delete folder', remove)],
           button('Undelete', () => undo('undelete')), button('Revert', () => undo('revert'))],
         !info.fixed && h('a', { class: 'button', href: link('live', prefix) }, 'Follow changes'))),
-    notice, sum, !info.fixed && [h('h3', {}, 'Access'), whoMay(prefix, signal, true)]);
+    notice, sum, !info.fixed && [h('h3', {}, 'Access'), accessPanel(prefix, signal, true)]);
 }

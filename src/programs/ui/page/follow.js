@@ -9,7 +9,7 @@
  * Invariant: a view that is not marked stale was confirmed by a read that began at most its interval
  * plus GRACE_MS ago, and no read has failed since.
  */
-import { Refusal, UNAVAILABLE } from './api.js';
+import { ApiError, UNAVAILABLE } from './api.js';
 import { byId, h, patch, withDocs } from './dom.js';
 import { clockTime } from './show.js';
 
@@ -48,7 +48,7 @@ function markAll() {
   patch(byId('stale'), stale.length > 0 && h('p', {},
     h('strong', {}, `Stale: ${stale.map(({ options }) => options.name).join(', ')}. `),
     `Last confirmed at ${clockTime(new Date(Math.min(...stale.map(({ confirmedAt }) => confirmedAt))))}; retrying. `,
-    error instanceof Error && `${error.message} `, error instanceof Refusal && withDocs(error.advice)));
+    error instanceof Error && `${error.message} `, error instanceof ApiError && withDocs(error.advice)));
 }
 
 setInterval(markAll, MARK_MS);
@@ -116,7 +116,7 @@ export class Follower {
       await this.options.read(isFull);
     } catch (error) {
       this.fail(error);
-      return error instanceof Refusal && error.code !== UNAVAILABLE ? REJECTED_MS : this.intervalMs;
+      return error instanceof ApiError && error.code !== UNAVAILABLE ? REJECTED_MS : this.intervalMs;
     }
     this.error = null;
     this.confirmedAt = began;

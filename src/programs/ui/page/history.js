@@ -3,7 +3,7 @@
  * last one found. That walk ends where the key was created; a watch for deletions finds its earlier generations.
  */
 import { toBase64 } from './bytes.js';
-import { Refusal, UNAVAILABLE } from './api.js';
+import { ApiError, UNAVAILABLE } from './api.js';
 import { diffView } from './diff.js';
 import { errorBox, h, patch, replace } from './dom.js';
 import { Follower } from './follow.js';
@@ -21,8 +21,8 @@ const STEP = 20;
 const DIFF_LINES = 24;
 /** A watch does not report the end of its replay, so the history counts as complete after this much silence. */
 const REPLAY_MS = 500;
-/** A watch that owes a deletion is replaced after this much silence. */
-const PATIENCE_MS = 3000;
+/** A watch that has yet to deliver a known deletion is replaced after this much silence. */
+const STALL_TIMEOUT_MS = 3000;
 
 /** @param {number} revision @returns {HTMLElement} empty unless its time is known */
 function timeNode(revision) {
@@ -104,11 +104,11 @@ export class History {
   checkDeletion(current) {
     const shown = this.changes[0]?.entry;
     if (shown && current?.create !== shown.create && (this.deletions.at(-1) ?? 0) < shown.mod) {
-      if (this.watch && Date.now() - Math.max(this.watch.heardAt, this.follower.confirmedAt) > PATIENCE_MS) {
+      if (this.watch && Date.now() - Math.max(this.watch.lastResponseAt, this.follower.confirmedAt) > STALL_TIMEOUT_MS) {
         this.watch.close();
         this.watch = null;
       }
-      throw new Refusal('A deletion has not arrived yet.', UNAVAILABLE, '');
+      throw new ApiError('A deletion has not arrived yet.', UNAVAILABLE, '');
     }
   }
 
@@ -150,7 +150,7 @@ export class History {
     [...this.list.children].filter((row) => !wanted.has(/** @type {HTMLElement} */ (row))).forEach((row) => row.remove());
     [...wanted].forEach((row, i) => this.list.children[i] === row || this.list.insertBefore(row, this.list.children[i] ?? null));
 
-    const isReplayed = Date.now() - (this.watch?.heardAt ?? 0) > REPLAY_MS;
+    const isReplayed = Date.now() - (this.watch?.lastResponseAt ?? 0) > REPLAY_MS;
     patch(this.foot, changes.length > limit ? h('button', { type: 'button', click: () => this.showOlder() }, 'Older')
       : h('p', { class: 'quiet' }, !isReplayed ? 'Looking for deletions …' : [changes.length === 0 && 'This key has no history. ',
         this.first > 0 ? `History before revision ${this.first} has been compacted.` : 'This is the complete history.']));

@@ -1,6 +1,6 @@
 /**
- * JSON for showing. Scalars keep the text they are stored with: JSON.parse() would round large
- * integers, and drop all but the last of equal names.
+ * Parses JSON for display. Scalars keep their stored text: JSON.parse() would round large
+ * integers, and drop all but the last of duplicate names.
  */
 
 /** @typedef {import('./fold.js').Item} Item */

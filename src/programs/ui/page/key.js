@@ -1,6 +1,6 @@
 /** One key: its value, revisions and history, who may use it, and the buttons that change it. */
 import { idToHex } from './bytes.js';
-import { whoMay } from './access.js';
+import { accessPanel } from './access.js';
 import { confirmDelete, confirmRename } from './dialogs.js';
 import { button, errorBox, h, patch, replace } from './dom.js';
 import { Editor } from './editor.js';
@@ -139,7 +139,7 @@ export class KeyPanel {
     memory.part = part;
     patch(this.tabs, /** @type {Part[]} */ (info.fixed ? ['Value', 'History'] : ['Value', 'History', 'Access']).map((name) =>
       h('button', { type: 'button', 'aria-pressed': String(name === part), click: () => this.choose(name) }, name)));
-    replace(this.body, this.tabs, part === 'Value' ? this.value : part === 'Access' ? whoMay(this.key, signal) : new History(this.key, signal, {
+    replace(this.body, this.tabs, part === 'Value' ? this.value : part === 'Access' ? accessPanel(this.key, signal) : new History(this.key, signal, {
       onOpen: (revision) => {
         this.choose('Value');
         location.hash = link('keys', this.key, revision);

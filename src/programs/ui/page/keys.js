@@ -1,6 +1,6 @@
-/** The view of keys: search, the slider over the store's revisions, the tree, and the key or folder chosen in it. */
+/** The Keys view: search, the revision slider, the tree, and the selected key or folder. */
 import { fromText, prefixEnd, rangeOfPrefix } from './bytes.js';
-import { PERMISSION_DENIED, Refusal } from './api.js';
+import { PERMISSION_DENIED, ApiError } from './api.js';
 import { rangeNodes, readableRanges } from './access.js';
 import { button, errorBox, h, patch, replace } from './dom.js';
 import { mayDiscardDraft } from './draft.js';
@@ -98,7 +98,7 @@ export class KeysView {
     return this.panelControl.signal;
   }
 
-  /** On a narrow screen the chosen key hides the tree; this leads back. */
+  /** Adds a link back to the tree, which the selected key hides on a narrow screen. */
   addBack() {
     this.element.querySelector('.back')?.remove();
     this.panelElement.before(h('a', { class: 'back', href: link('keys', '', this.revision) }, '‹ All keys'));
@@ -144,7 +144,7 @@ export class KeysView {
     this.list();
   }
 
-  /** Shows an address, even if it is the current one. @param {string} target */
+  /** Navigates to a URL fragment, even if it is the current one. @param {string} target */
   go(target) {
     if (location.hash === target) {
       this.update(parseRoute(target));
@@ -231,7 +231,7 @@ export class KeysView {
   /** A user who may not read the listed keys is offered the readable ones. @param {unknown} error why nothing is listed */
   async showError(error) {
     const { listed } = this;
-    const isDenied = error instanceof Refusal && error.code === PERMISSION_DENIED && this.info.user !== '';
+    const isDenied = error instanceof ApiError && error.code === PERMISSION_DENIED && this.info.user !== '';
     const ranges = isDenied ? await readableRanges(this.info.user).catch(() => []) : [];
     if (listed === this.listed) {
       patch(this.message, ranges.length === 0 ? errorBox(error) : [
@@ -242,7 +242,7 @@ export class KeysView {
     }
   }
 
-  /** @returns {boolean} whether there was something to leave */
+  /** @returns {boolean} whether a key or folder was selected */
   escape() {
     if (this.tree.selected.key === '') {
       return false;

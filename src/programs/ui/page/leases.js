@@ -1,7 +1,7 @@
 /**
  * Leases with their keys. Each contender for a lock or an election has the key NAME/LEASE, the lease in hexadecimal,
- * and the oldest such key holds it. Service registries name their keys in the same way, and nothing in the store tells
- * them apart. So the view lists such keys by age, and does not call any of them a holder.
+ * and the oldest such key holds it. Service registries name their keys in the same way, and the store cannot
+ * distinguish the two. So the view lists such keys by age, and does not call any of them a holder.
  */
 import { fromBase64, idToHex } from './bytes.js';
 import { call, withContext, write } from './api.js';
@@ -17,7 +17,7 @@ import { prefixRange, range, requireQuorum, toEntry } from './store.js';
 /** @typedef {{id: string, ttl: number, granted: number, keys: Bytes[]}} Lease */
 
 const SHOWN_MAX = 500;
-const AT_ONCE = 4;
+const CONCURRENT_REQUESTS = 4;
 const KEYS_SHOWN = 5;
 const OLDEST_MAX = 100;
 const INTERVAL_MS = 2000;
@@ -25,8 +25,8 @@ const INTERVAL_MS = 2000;
 /** @param {string} id @param {boolean} hasKeys @returns {Promise<Lease>} */
 async function readLease(id, hasKeys) {
   /** @type {{TTL?: string, grantedTTL?: string, keys?: string[]}} */
-  const answer = await call('lease/timetolive', { ID: id, keys: hasKeys });
-  return { id, ttl: Number(answer.TTL ?? 0), granted: Number(answer.grantedTTL ?? 0), keys: (answer.keys ?? []).map(fromBase64) };
+  const response = await call('lease/timetolive', { ID: id, keys: hasKeys });
+  return { id, ttl: Number(response.TTL ?? 0), granted: Number(response.grantedTTL ?? 0), keys: (response.keys ?? []).map(fromBase64) };
 }
 
 /** @param {string} id @returns {Promise<number>} seconds; negative if there is no such lease */
@@ -76,14 +76,14 @@ export class LeasesView {
     // Upstream etcd lists leases from the member's own state, even without quorum; this read needs a leader.
     await requireQuorum();
     /** @type {{leases?: {ID: string}[]}} */
-    const answer = await call('lease/leases', {});
+    const response = await call('lease/leases', {});
     // The order by ID keeps the rows in place while leases are renewed.
-    const ids = (answer.leases ?? []).map(({ ID }) => ID).sort((a, b) => BigInt(a) < BigInt(b) ? -1 : 1);
+    const ids = (response.leases ?? []).map(({ ID }) => ID).sort((a, b) => BigInt(a) < BigInt(b) ? -1 : 1);
     /** @type {Lease[]} */
     const leases = [];
-    for (let i = 0; i < Math.min(ids.length, SHOWN_MAX); i += AT_ONCE) {
+    for (let i = 0; i < Math.min(ids.length, SHOWN_MAX); i += CONCURRENT_REQUESTS) {
       this.control.signal.throwIfAborted();
-      leases.push(...await Promise.all(ids.slice(i, i + AT_ONCE).map((id) => readLease(id, true))));
+      leases.push(...await Promise.all(ids.slice(i, i + CONCURRENT_REQUESTS).map((id) => readLease(id, true))));
     }
     this.drawLeases(leases.filter(({ ttl }) => ttl >= 0), ids.length);
     await this.drawLocks([...findNames(leases)].sort(), ids.length > SHOWN_MAX);
@@ -123,10 +123,10 @@ export class LeasesView {
   /** A revocation cannot be conditional, so the keys are read again just before it. @param {Lease} lease */
   revoke(lease) {
     let confirmed = new Set(lease.keys);
-    const question = h('p', {});
-    const draw = () => replace(question, 'Revoke the lease ', h('code', {}, idToHex(lease.id)), `? That deletes its ${counted(confirmed.size, 'key')} immediately.`);
+    const prompt = h('p', {});
+    const draw = () => replace(prompt, 'Revoke the lease ', h('code', {}, idToHex(lease.id)), `? That deletes its ${counted(confirmed.size, 'key')} immediately.`);
     draw();
-    confirm(question, 'Revoke', async () => {
+    confirm(prompt, 'Revoke', async () => {
       const { keys } = await readLease(lease.id, true).catch((error) => {
         throw withContext('The lease was not revoked.', error);
       });

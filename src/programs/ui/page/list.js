@@ -1,12 +1,12 @@
-/** A list of any length with elements only for the rows that are in sight. All rows have one height. */
+/** A virtual list, which has DOM elements only for the visible rows. All rows have the same height. */
 
-/** Rows drawn above and below what is in sight. */
+/** Rows drawn above and below the visible ones. */
 const MARGIN = 8;
 
 export class VirtualList {
   /**
-   * @param {HTMLElement} scroller scrolls; its only child is made here
-   * @param {number} rowHeight in pixels, as the style sheet has it
+   * @param {HTMLElement} scroller the scroll container; its children are replaced
+   * @param {number} rowHeight in pixels, as in the style sheet
    * @param {(index: number) => HTMLElement} draw
    */
   constructor(scroller, rowHeight, draw) {
@@ -46,7 +46,7 @@ export class VirtualList {
     return row;
   }
 
-  /** Draws the rows that have come into sight, and removes those that have left it. */
+  /** Draws the rows that have come into view, and removes those that have left it. */
   update() {
     const top = this.scroller.scrollTop;
     const first = Math.max(0, Math.floor(top / this.rowHeight) - MARGIN);

@@ -28,7 +28,7 @@ const GAPS_MAX = 4;
 const ROW_HEIGHT = 26;
 const DRAW_MS = 150;
 
-/** It outlives close(), so that a user who opens a change and returns finds the same list. */
+/** The view keeps its state after close(), so that a user who opens a change and returns finds the same list. */
 export class LiveView {
   constructor() {
     /** @type {Feed | null} */
@@ -131,7 +131,7 @@ export class LiveView {
       onEnd: ({ error, compactRevision }) => compactRevision > 0 ? follower.refresh() : follower.fail(error),
     });
     if (previous) {
-      // The feed needs these to notice a restore that has happened in between.
+      // The feed needs the previous position and put to notice a restore that has happened in between.
       Object.assign(feed, { position: previous.position, lastPut: previous.lastPut });
     }
     this.feed = feed;

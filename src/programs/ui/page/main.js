@@ -1,4 +1,4 @@
-/** The page's frame: which view is shown, the cluster's light, and the keys that work everywhere. */
+/** The entry point of the web UI: routing between views, the cluster's status light, and global keyboard shortcuts. */
 import { getInfo } from './api.js';
 import { AccessView } from './access.js';
 import { ClientsView } from './clients.js';
@@ -37,7 +37,7 @@ const main = byId('main');
 let view = null;
 let viewName = '';
 /** @type {[Members | null, unknown] | null} */
-let lastAnswer = null;
+let lastClusterResult = null;
 
 /**
  * The other views describe the present, so a past state omits them. A backup is served by a temporary member.
@@ -80,8 +80,8 @@ function show(info) {
         tab.removeAttribute('aria-current');
       }
     }
-    if (lastAnswer) {
-      view.onCluster?.(...lastAnswer);
+    if (lastClusterResult) {
+      view.onCluster?.(...lastClusterResult);
     }
   }
   view?.update?.(route);
@@ -89,7 +89,7 @@ function show(info) {
 
 /** @param {Members | null} cluster @param {unknown} error */
 function onCluster(cluster, error) {
-  lastAnswer = [cluster, error];
+  lastClusterResult = [cluster, error];
   const problems = cluster?.diagnosis.findings.filter(({ severity }) => severity !== 'info') ?? [];
   const light = byId('light');
   light.className = `light ${cluster ? LEVELS[cluster.diagnosis.status] : 'bad'}`;

@@ -1,4 +1,4 @@
-/** Prometheus' text, and what its counters and histograms say of the time between two readings. */
+/** Parses the Prometheus text format, and computes rates and quantiles between two samples. */
 
 /** @typedef {Map<string, number>} Buckets counts up to each bound, by the label `le` */
 /** @typedef {{time: number, values: Map<string, number>, buckets: Map<string, Buckets>}} Sample `time` in seconds */
@@ -33,11 +33,11 @@ export function parseMetrics(text, wanted, time) {
   return sample;
 }
 
-/** @param {Sample} before @param {Sample} after @param {string[]} names @returns {number | null} a second; null if there is none */
+/** @param {Sample} before @param {Sample} after @param {string[]} names @returns {number | null} per second; null if the counters are absent or were reset */
 export function rate(before, after, names) {
   const known = names.filter((name) => after.values.has(name));
   const grown = known.reduce((sum, name) => sum + (after.values.get(name) ?? 0) - (before.values.get(name) ?? 0), 0);
-  // A counter that has shrunk belongs to a member that was started again.
+  // A counter decreases when its member restarts.
   return known.length === 0 || grown < 0 ? null : grown / (after.time - before.time);
 }
 

@@ -1,4 +1,4 @@
-/** A plot over time with a line for each member, and the values under the pointer or, without one, the last. */
+/** A time series plot with a line per member. The legend shows the values under the pointer, or else the latest. */
 import { h, replace, svg } from './dom.js';
 
 /** @typedef {{time: number, value: number | null}} Point `time` in seconds */
@@ -9,7 +9,7 @@ const HEIGHT = 112;
 const LEFT = 46;
 const BOTTOM = 16;
 const TOP = 6;
-/** Two readings further apart are not joined. */
+/** The line is interrupted between two samples that are further apart than this. */
 const GAP_SECONDS = 16;
 
 /** @param {number} value @returns {number} the next of 1, 2, 5, 10, ... */
@@ -19,9 +19,9 @@ function roundUp(value) {
 }
 
 export class Plot {
-  /** @param {string} title @param {number} least what the highest line stands for at least @param {(value: number) => string} format */
-  constructor(title, least, format) {
-    this.least = least;
+  /** @param {string} title @param {number} axisTopMin the lowest value for the top of the y axis @param {(value: number) => string} format */
+  constructor(title, axisTopMin, format) {
+    this.axisTopMin = axisTopMin;
     this.format = format;
     this.span = 1;
     /** @type {Series[]} */
@@ -64,7 +64,7 @@ export class Plot {
 
   draw() {
     const values = this.series.flatMap(({ points }) => points.map(({ value }) => value ?? 0));
-    const top = roundUp(Math.max(...values, this.least));
+    const top = roundUp(Math.max(...values, this.axisTopMin));
     const y = (/** @type {number} */ value) => HEIGHT - BOTTOM - value / top * (HEIGHT - BOTTOM - TOP);
     const grid = [0, top / 2, top].map((value) => [
       svg('line', { x1: LEFT, x2: WIDTH, y1: y(value), y2: y(value), class: value === 0 ? 'axis' : 'grid' }),

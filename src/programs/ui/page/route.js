@@ -1,4 +1,4 @@
-/** What is shown, as the part of the address behind `#`: `#/keys/registry%2Fpods?rev=7`. */
+/** Routes, which are encoded in the URL fragment: `#/keys/registry%2Fpods?rev=7`. */
 import { keyText, parseTyped } from './show.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
@@ -14,7 +14,7 @@ export function parseRoute(hash) {
   try {
     typed = decodeURIComponent(key ?? '');
   } catch {
-    // An address that somebody has cut: the view without the key.
+    // The URL is truncated or malformed, so show the view without the key.
   }
   return {
     view: view === 'folder' || !view ? 'keys' : view, key: parseTyped(typed) ?? '', isFolder: view === 'folder',

@@ -1,20 +1,20 @@
 /**
- * Stored bytes made visible. All of them become text nodes; what a reader could not see, or what could
- * reorder the text around it, is shown as an escape: `\n`, `\x1b`, `\u{202e}`, and `\xff` for a byte
- * that is no UTF-8. parseTyped() reads the same escapes, so that any key can be typed as it is shown.
+ * Formats keys, values, numbers and times for display. Stored bytes always become text nodes. A character that is
+ * invisible, or could reorder the text around it, is shown as an escape: `\n`, `\x1b`, `\u{202e}`, and `\xff` for a byte
+ * that is not valid UTF-8. parseTyped() reads the same escapes, so that any key can be typed as it is shown.
  */
 import { fromText, toText } from './bytes.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
 /** @typedef {{text: string, isEscape: boolean}} Piece */
 
-/** ASCII; whole sequences of UTF-8; or a byte that belongs to neither. */
+/** Matches a run of ASCII, a run of valid multibyte UTF-8 sequences, or one invalid byte. */
 const UTF8 = new RegExp(
   '[^\\x80-\\xff]+|(?:[\\xc2-\\xdf][\\x80-\\xbf]|\\xe0[\\xa0-\\xbf][\\x80-\\xbf]|\\xed[\\x80-\\x9f][\\x80-\\xbf]|' +
   '[\\xe1-\\xec\\xee\\xef][\\x80-\\xbf]{2}|\\xf0[\\x90-\\xbf][\\x80-\\xbf]{2}|[\\xf1-\\xf3][\\x80-\\xbf]{3}|' +
   '\\xf4[\\x80-\\x8f][\\x80-\\xbf]{2})+|[\\x80-\\xff]', 'g');
 
-/** Control and format characters, separators other than the blank, and characters without a shape. */
+/** Control and format characters, separators other than the space, and characters without a glyph. */
 const UNSEEN = /[\p{C}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}]|(?! )\p{Zs}/u;
 const UNSEEN_ALL = new RegExp(UNSEEN, 'gu');
 const PLAIN_KEY = /^[!-[\]-~]*$/;
@@ -28,7 +28,7 @@ function escapeOf(character) {
     (code < 0x80 ? `\\x${code.toString(16).padStart(2, '0')}` : `\\u{${code.toString(16)}}`);
 }
 
-/** @param {string} text @param {RegExp} unseen with the flag g @param {Piece[]} pieces gets what the text becomes */
+/** @param {string} text @param {RegExp} unseen with the flag g @param {Piece[]} pieces receives the result */
 function splitText(text, unseen, pieces) {
   let end = 0;
   for (const match of text.matchAll(unseen)) {
@@ -58,7 +58,7 @@ function split(bytes, unseen) {
   return pieces;
 }
 
-/** In a key a backslash is escaped, too, and so are blanks at its ends. */
+/** In a key a backslash is escaped, too, and so are leading and trailing spaces. */
 const UNSEEN_IN_KEY = new RegExp(`${UNSEEN.source}|\\\\|^ | $`, 'gu');
 
 /** @param {Piece[]} pieces @returns {DocumentFragment} */
@@ -77,7 +77,7 @@ function toNodes(pieces) {
   return fragment;
 }
 
-/** @param {Bytes} key @returns {Node} the key, visibly */
+/** @param {Bytes} key @returns {Node} the key with escapes */
 export function keyNodes(key) {
   return PLAIN_KEY.test(key) ? document.createTextNode(key) : toNodes(split(key, UNSEEN_IN_KEY));
 }
@@ -87,7 +87,7 @@ export function keyText(key) {
   return PLAIN_KEY.test(key) ? key : split(key, UNSEEN_IN_KEY).map((piece) => piece.text).join('');
 }
 
-/** Line ends and tabs stay what they are: for values in an element that keeps white space. */
+/** Like UNSEEN, except for newlines and tabs: for values in an element that preserves white space. */
 const UNSEEN_IN_LINES = new RegExp(`(?![\\n\\t])(?:${UNSEEN.source})`, 'gu');
 
 /** @param {Bytes} value @returns {DocumentFragment} */

@@ -1,5 +1,5 @@
 /** The bytes that the database holds per prefix, with old revisions and deleted keys, as `etcdctl du --history` counts them. */
-import { call, Refusal, UNIMPLEMENTED } from './api.js';
+import { call, ApiError, UNIMPLEMENTED } from './api.js';
 import { END, fromBase64, fromText, prefixEnd, toBase64 } from './bytes.js';
 import { button, errorBox, h, replace, table } from './dom.js';
 import { link } from './route.js';
@@ -8,7 +8,7 @@ import { count, keyNodes, size } from './show.js';
 /** @typedef {import('./bytes.js').Bytes} Bytes */
 /** @typedef {{prefix: Bytes, bytes: number, current: number, keys: number, revisions: number}} Row */
 /** @typedef {{prefix?: string, bytes?: string, current_bytes?: string, keys?: string, revisions?: string}} RowMessage */
-/** @typedef {{prefixes?: RowMessage[], next_key?: string, next_revision?: string, revision: string}} PrefixesAnswer */
+/** @typedef {{prefixes?: RowMessage[], next_key?: string, next_revision?: string, revision: string}} PrefixesResponse */
 
 const ROWS_MAX = 100;
 /** The server groups keys only by slashes. At this depth it returns each key, to be grouped here by another separator. */
@@ -40,14 +40,14 @@ async function measure(prefix, separator, signal) {
   const total = emptyRow(prefix);
   /** The last one may continue in the next response. @type {Row[]} */
   let rows = [];
-  /** @type {PrefixesAnswer} */
-  let answer = { next_key: toBase64(prefix || END), revision: '0' };
-  while (answer.next_key) {
-    answer = await call('space/prefixes', {
-      key: answer.next_key, range_end: toBase64(prefixEnd(prefix)), base_length: prefix.length, depth: separator === '/' ? 1 : EVERY_KEY,
-      from_revision: answer.next_revision,
+  /** @type {PrefixesResponse} */
+  let response = { next_key: toBase64(prefix || END), revision: '0' };
+  while (response.next_key) {
+    response = await call('space/prefixes', {
+      key: response.next_key, range_end: toBase64(prefixEnd(prefix)), base_length: prefix.length, depth: separator === '/' ? 1 : EVERY_KEY,
+      from_revision: response.next_revision,
     }, signal);
-    for (const message of answer.prefixes ?? []) {
+    for (const message of response.prefixes ?? []) {
       const reported = fromBase64(message.prefix ?? '');
       const name = separator === '/' ? reported : nextLevel(reported, prefix.length, separator);
       if (rows[rows.length - 1]?.prefix !== name) {
@@ -58,7 +58,7 @@ async function measure(prefix, separator, signal) {
       add(total, message);
     }
   }
-  return { rows: largest(rows), total, revision: answer.revision };
+  return { rows: largest(rows), total, revision: response.revision };
 }
 
 /** @param {Bytes} prefix @param {Bytes} separator @returns {import('./dom.js').Child} links to the levels above */
@@ -108,8 +108,8 @@ export class SpaceView {
           button('Measure again', () => this.read(prefix), 'plain')));
     } catch (error) {
       if (!signal.aborted) {
-        replace(this.result, errorBox(error instanceof Refusal && error.code === UNIMPLEMENTED
-          ? new Refusal('This endpoint does not report its space per prefix.', UNIMPLEMENTED,
+        replace(this.result, errorBox(error instanceof ApiError && error.code === UNIMPLEMENTED
+          ? new ApiError('This endpoint does not report its space per prefix.', UNIMPLEMENTED,
             'With upstream etcd or a proxy, run etcdctl du --history, which downloads the retained revisions.') : error));
       }
     }

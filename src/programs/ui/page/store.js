@@ -1,12 +1,12 @@
-/** The store: keys, guarded changes, and listings that skip what lies inside folders. */
+/** Key-value operations: reads, compare-and-swap writes, and listings that skip the contents of subfolders. */
 import { END, fromBase64, prefixEnd, rangeOfPrefix, successor, toBase64 } from './bytes.js';
-import { call, PERMISSION_DENIED, Refusal, RESOURCE_EXHAUSTED, UNAVAILABLE, withContext, write } from './api.js';
+import { call, PERMISSION_DENIED, ApiError, RESOURCE_EXHAUSTED, UNAVAILABLE, withContext, write } from './api.js';
 import { counted } from './show.js';
 import { Watch } from './watch.js';
 
 /** @typedef {import('./bytes.js').Bytes} Bytes */
 /** @typedef {import('./bytes.js').KeyRange} KeyRange */
-/** @typedef {import('./api.js').RangeAnswer} RangeAnswer */
+/** @typedef {import('./api.js').RangeResponse} RangeResponse */
 
 /**
  * @typedef {object} Entry a key as of one revision
@@ -32,11 +32,11 @@ export function toEntry(kv) {
 
 /** @typedef {{cluster: string, revision: number}} Position */
 
-/** The timeout of the small reads that views repeat. It exceeds the default --command-timeout, whose error says more. */
+/** The timeout of the small reads that views repeat. It exceeds the default --command-timeout, whose error is more specific. */
 const PROBE_MS = 8000;
 const COMPACTION_MS = 5000;
 
-/** @param {object} request @param {AbortSignal} [signal] @returns {Promise<RangeAnswer>} */
+/** @param {object} request @param {AbortSignal} [signal] @returns {Promise<RangeResponse>} */
 export function range(request, signal) {
   return call('kv/range', request, signal);
 }
@@ -53,18 +53,18 @@ export function prefixRange(prefix) {
 
 /** @param {unknown} error @returns {boolean} */
 export function isCompacted(error) {
-  return error instanceof Refusal && /compacted/.test(error.message);
+  return error instanceof ApiError && /compacted/.test(error.message);
 }
 
 /** @param {unknown} error @returns {boolean} */
 export function isFuture(error) {
-  return error instanceof Refusal && /future revision/.test(error.message);
+  return error instanceof ApiError && /future revision/.test(error.message);
 }
 
 /** @param {Bytes} key @param {number} [revision] 0 for the present @returns {Promise<Entry | null>} */
 export async function get(key, revision = 0) {
-  const answer = await range({ key: toBase64(key), revision: String(revision) });
-  return answer.kvs ? toEntry(answer.kvs[0]) : null;
+  const response = await range({ key: toBase64(key), revision: String(revision) });
+  return response.kvs ? toEntry(response.kvs[0]) : null;
 }
 
 /**
@@ -86,7 +86,7 @@ export async function requireQuorum() {
   try {
     await readPosition('');
   } catch (error) {
-    if (!(error instanceof Refusal && error.code === PERMISSION_DENIED)) {
+    if (!(error instanceof ApiError && error.code === PERMISSION_DENIED)) {
       throw error;
     }
   }
@@ -118,8 +118,8 @@ export function countKeys(prefix, revision) {
   return countRange(rangeOfPrefix(prefix), revision);
 }
 
-/** @typedef {{response_range?: RangeAnswer, response_delete_range?: {deleted?: string}}} ResponseOp */
-/** @typedef {{header: import('./api.js').Header, succeeded?: boolean, responses?: ResponseOp[]}} TxnAnswer */
+/** @typedef {{response_range?: RangeResponse, response_delete_range?: {deleted?: string}}} ResponseOp */
+/** @typedef {{header: import('./api.js').Header, succeeded?: boolean, responses?: ResponseOp[]}} TxnResponse */
 
 /** @param {Bytes} key @param {Entry | null} base @returns {object} a comparison: the key is as it was read, or still absent */
 function isUnchanged(key, base) {
@@ -132,19 +132,19 @@ function isUnchanged(key, base) {
  * @param {Bytes | null} value null deletes
  * @param {Entry | null} base what was read; null if there was no such key
  * @param {string} [lease] by default, an existing key keeps its lease
- * @returns {Promise<{isDone: boolean, revision: number, current: Entry | null}>} not done: `current` is what is there
+ * @returns {Promise<{isDone: boolean, revision: number, current: Entry | null}>} on a conflict, `current` is the stored key
  */
 export async function change(key, value, base, lease) {
   const encoded = toBase64(key);
   const leasing = lease ? { lease } : { ignore_lease: base !== null };
-  /** @type {TxnAnswer} */
-  const answer = await write('kv/txn', {
+  /** @type {TxnResponse} */
+  const response = await write('kv/txn', {
     compare: [isUnchanged(key, base)],
     success: [value === null ? { request_delete_range: { key: encoded } } : { request_put: { key: encoded, value: toBase64(value), ...leasing } }],
     failure: [{ request_range: { key: encoded } }],
   });
-  const kv = answer.responses?.[0]?.response_range?.kvs?.[0];
-  return { isDone: answer.succeeded === true, revision: Number(answer.header.revision), current: kv ? toEntry(kv) : null };
+  const kv = response.responses?.[0]?.response_range?.kvs?.[0];
+  return { isDone: response.succeeded === true, revision: Number(response.header.revision), current: kv ? toEntry(kv) : null };
 }
 
 /**
@@ -167,15 +167,15 @@ export async function changeWithTtl(key, value, base, ttl) {
 
 /** Moves a key with its value and lease in one transaction, or throws. @param {Entry} entry @param {Bytes} target */
 export async function rename(entry, target) {
-  /** @type {TxnAnswer} */
-  const answer = await write('kv/txn', {
+  /** @type {TxnResponse} */
+  const response = await write('kv/txn', {
     compare: [isUnchanged(entry.key, entry), isUnchanged(target, null)],
     success: [{ request_put: { key: toBase64(target), value: toBase64(entry.value), lease: entry.lease } },
       { request_delete_range: { key: toBase64(entry.key) } }],
     failure: [{ request_range: { key: toBase64(target), count_only: true } }],
   });
-  if (!answer.succeeded) {
-    throw new Error(Number(answer.responses?.[0]?.response_range?.count ?? 0) > 0 ? 'A key with that name exists. Nothing was changed.'
+  if (!response.succeeded) {
+    throw new Error(Number(response.responses?.[0]?.response_range?.count ?? 0) > 0 ? 'A key with that name exists. Nothing was changed.'
       : 'Another client has changed this key. Nothing was changed: review the change first.');
   }
 }
@@ -209,7 +209,7 @@ async function findLeased(folder, revision, keysOnly) {
     try {
       page = await range({ ...encodeRange({ start, end: folder.end }), keys_only: keysOnly, limit: String(limit), revision: String(revision) });
     } catch (error) {
-      if (!(error instanceof Refusal && error.code === RESOURCE_EXHAUSTED) || limit === 1) {
+      if (!(error instanceof ApiError && error.code === RESOURCE_EXHAUSTED) || limit === 1) {
         throw error;
       }
       limit = Math.ceil(limit / 8);
@@ -235,11 +235,11 @@ async function findLeased(folder, revision, keysOnly) {
 export async function countFolder(prefix) {
   const folder = rangeOfPrefix(prefix);
   const count = [{ request_range: { ...encodeRange(folder), count_only: true } }];
-  /** @type {TxnAnswer} */
-  const answer = await call('kv/txn', { compare: [hasNoLease(folder)], success: count, failure: count });
-  const revision = Number(answer.header.revision);
-  const total = Number(answer.responses?.[0]?.response_range?.count ?? 0);
-  if (answer.succeeded) {
+  /** @type {TxnResponse} */
+  const response = await call('kv/txn', { compare: [hasNoLease(folder)], success: count, failure: count });
+  const revision = Number(response.header.revision);
+  const total = Number(response.responses?.[0]?.response_range?.count ?? 0);
+  if (response.succeeded) {
     return { folder, revision, total, leased: 0, unleased: [folder] };
   }
   // Some key has a lease. A server that reads keys_only from its index omits the leases, and then has to send values.
@@ -266,24 +266,24 @@ export async function deleteCounted(census, includesLeased, before) {
   let deleted = 0;
   for (let i = 0; i < ranges.length; i += RANGES_PER_TXN) {
     const batch = ranges.slice(i, i + RANGES_PER_TXN);
-    /** @type {TxnAnswer} */
-    const answer = await write('kv/txn', {
+    /** @type {TxnResponse} */
+    const response = await write('kv/txn', {
       compare: [...batch.map((keys) => ({ ...encodeRange(keys), target: 'CREATE', result: 'LESS', create_revision: String(census.revision + 1) })),
         ...includesLeased ? [] : batch.map(hasNoLease)],
       success: batch.map((keys) => ({ request_delete_range: encodeRange(keys) })),
     }).catch((error) => {
       throw deleted > 0 ? withContext(`Deleted ${counted(deleted, 'key')}; the next transaction failed.`, error) : error;
     });
-    if (!answer.succeeded) {
+    if (!response.succeeded) {
       return { deleted, isComplete: false, before };
     }
     const earlier = deleted;
-    for (const response of answer.responses ?? []) {
-      deleted += Number(response.response_delete_range?.deleted ?? 0);
+    for (const op of response.responses ?? []) {
+      deleted += Number(op.response_delete_range?.deleted ?? 0);
     }
     if (deleted > earlier) {
-      before ||= Number(answer.header.revision) - 1;
-      deletionStarts.set(Number(answer.header.revision) - 1, before);
+      before ||= Number(response.header.revision) - 1;
+      deletionStarts.set(Number(response.header.revision) - 1, before);
     }
   }
   return { deleted, isComplete: true, before };
@@ -294,20 +294,20 @@ export async function deleteCounted(census, includesLeased, before) {
 
 const LIMIT_MIN = 8;
 const LIMIT_MAX = 5000;
-/** A page ends after so long, so that folders by the thousand appear bit by bit. */
+/** The time limit for one page, so that thousands of subfolders appear incrementally. */
 const PAGE_MS = 250;
 
 /**
- * Some of a folder's children, from `from` on. Keys inside a subfolder are not listed: the first of them
- * names it, and the next request begins behind its last. Where there are many subfolders requests ask
- * for few keys, where there are many keys for many.
+ * Lists one page of a folder's children, starting at `from`. Keys inside a subfolder are not listed: the first of them
+ * reveals the subfolder, and the next request starts after it. The limit of the requests shrinks while most keys lie in
+ * subfolders, and grows while most are direct children.
  * @param {Bytes} base the folder
  * @param {Bytes} separator
  * @param {Bytes} from
  * @param {Bytes} end
  * @param {number} revision 0 for the present
- * @param {number} wanted children, about
- * @returns {Promise<Page>} `next` is where the next page begins, `count` the keys from `from` on, folders' included
+ * @param {number} wanted the approximate number of children
+ * @returns {Promise<Page>} `next` is where the next page begins, `count` the number of keys from `from` on, including subfolders
  */
 export async function listPage(base, separator, from, end, revision, wanted) {
   /** @type {Page} */
@@ -315,11 +315,11 @@ export async function listPage(base, separator, from, end, revision, wanted) {
   const begin = performance.now();
   let limit = Math.min(wanted, LIMIT_MAX);
   while (page.next !== null && page.children.length < wanted && (page.revision === 0 || performance.now() - begin < PAGE_MS)) {
-    /** @type {RangeAnswer} */
-    const answer = await call('kv/range', {
+    /** @type {RangeResponse} */
+    const response = await call('kv/range', {
       key: toBase64(page.next || '\0'), range_end: toBase64(end), keys_only: true, limit: String(limit), revision: String(revision),
     });
-    const kvs = answer.kvs ?? [];
+    const kvs = response.kvs ?? [];
     const found = page.children.length;
     let next = page.next;
     for (const kv of kvs) {
@@ -332,9 +332,9 @@ export async function listPage(base, separator, from, end, revision, wanted) {
       page.children.push({ key: child, isFolder: cut >= 0 });
       next = cut < 0 ? successor(key) : prefixEnd(child);
     }
-    page.count = page.count < 0 ? Number(answer.count ?? 0) : page.count;
-    page.revision = Number(answer.header.revision);
-    page.next = answer.more && next !== END && (end === END || next < end) ? next : null;
+    page.count = page.count < 0 ? Number(response.count ?? 0) : page.count;
+    page.revision = Number(response.header.revision);
+    page.next = response.more && next !== END && (end === END || next < end) ? next : null;
     page.isDense = page.children.length - found > limit / 2;
     limit = page.isDense ? Math.min(limit * 4, LIMIT_MAX) : Math.max(limit >> 2, LIMIT_MIN);
   }
@@ -366,6 +366,6 @@ export async function firstRevision(key, known) {
       clearTimeout(timer);
       return compactRevision > 0 ? resolve(compactRevision) : reject(error);
     });
-    const timer = setTimeout(() => watch.end(new Refusal('The server did not report its compaction revision.', UNAVAILABLE, '')), COMPACTION_MS);
+    const timer = setTimeout(() => watch.end(new ApiError('The server did not report its compaction revision.', UNAVAILABLE, '')), COMPACTION_MS);
   });
 }

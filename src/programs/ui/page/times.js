@@ -1,8 +1,8 @@
 /** The times of revisions. etcd.c records them; upstream etcd does not, so they are unknown there. */
-import { call, Refusal, UNIMPLEMENTED } from './api.js';
+import { call, ApiError, UNIMPLEMENTED } from './api.js';
 import { UnverifiedTime } from './show.js';
 
-/** @typedef {{times?: string[], revisions?: string[], confirmed?: string[], now?: string}} PointsAnswer revisions[i] was current at times[i] */
+/** @typedef {{times?: string[], revisions?: string[], confirmed?: string[], now?: string}} PointsResponse revisions[i] was current at times[i] */
 /** @typedef {{after: number, last: number, time: Date | null}} Span the revisions in (after, last] share a time */
 
 const POINTS = 200;
@@ -22,22 +22,22 @@ const windowMax = (isVerified, age) => (isVerified ? 2000 : 5000) + age / 3600;
 
 /** @param {number} revision */
 async function readSpans(revision) {
-  /** @type {PointsAnswer} */
-  const answer = await call('timeline/points', { revision: String(Math.max(1, revision - POINTS / 4)), limit: String(POINTS) });
-  addSpans(answer);
+  /** @type {PointsResponse} */
+  const response = await call('timeline/points', { revision: String(Math.max(1, revision - POINTS / 4)), limit: String(POINTS) });
+  addSpans(response);
   if (!findSpan(revision)) {
     addSpans(await call('timeline/points', { revision: String(revision), limit: '2' }));
   }
 }
 
-/** @param {PointsAnswer} answer */
-function addSpans(answer) {
-  const times = (answer.times ?? []).map(Number);
-  const revisions = (answer.revisions ?? []).map(Number);
-  const confirmed = (answer.confirmed ?? []).map(Number);
+/** @param {PointsResponse} response */
+function addSpans(response) {
+  const times = (response.times ?? []).map(Number);
+  const revisions = (response.revisions ?? []).map(Number);
+  const confirmed = (response.confirmed ?? []).map(Number);
   spans = spans.slice(-SPANS_MAX);
   for (let i = 1; i < times.length; i++) {
-    const isExact = times[i] - (confirmed[i - 1] || times[i - 1]) <= windowMax(confirmed[i - 1] > 0, Number(answer.now) - times[i]);
+    const isExact = times[i] - (confirmed[i - 1] || times[i - 1]) <= windowMax(confirmed[i - 1] > 0, Number(response.now) - times[i]);
     if (revisions[i] > revisions[i - 1]) {
       const time = new (confirmed[i] === 0 ? UnverifiedTime : Date)(times[i]);
       spans.push({ after: revisions[i - 1], last: revisions[i], time: isExact ? time : null });
@@ -58,7 +58,7 @@ function findSpan(revision) {
 export async function timeOf(revision, isWanted = () => true) {
   if (!findSpan(revision)) {
     queue = queue.then(() => isUnsupported || findSpan(revision) || !isWanted() ? undefined : readSpans(revision)).catch((error) => {
-      isUnsupported = error instanceof Refusal && error.code === UNIMPLEMENTED;
+      isUnsupported = error instanceof ApiError && error.code === UNIMPLEMENTED;
     });
     await queue;
   }

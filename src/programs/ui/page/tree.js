@@ -1,6 +1,6 @@
 /**
- * The tree of keys, by the separator. A folder is listed when it is opened, page by page as one scrolls,
- * and only rows in sight have elements. Keyboard and roles: the ARIA pattern "tree view", with the focus
+ * The tree of keys, split at the separator. A folder is listed when it is opened, page by page as the user scrolls,
+ * and only visible rows have elements. Keyboard and roles: the ARIA pattern "tree view", with the focus
  * on the tree and `aria-activedescendant` for its row, since rows come and go.
  *
  * To stay current at a cost that does not depend on the size of the store, the tree lists the keys in
@@ -18,7 +18,7 @@ import { countRange, listPage, readPosition } from './store.js';
 
 /**
  * @typedef {object} Item
- * @property {Bytes} key of a folder the prefix of its keys
+ * @property {Bytes} key for a folder, the prefix of its keys
  * @property {boolean} isFolder
  * @property {number} level from 1
  * @property {Item | null} parent
@@ -37,7 +37,7 @@ const FIRST_PAGE = 200;
 const NEXT_PAGE = 5000;
 /** Pages of a folder that are read in search of one key. */
 const REVEAL_PAGES = 20;
-/** Rows of a folder that are listed without scrolling: its scroll bar tells its length. */
+/** Up to this many rows of a folder are listed ahead of scrolling, so that the scroll bar reflects its length. */
 const AHEAD_MAX = 200_000;
 /** A refresh includes this many rows above and below those in view. */
 const REFRESH_MARGIN = 30;
@@ -288,7 +288,7 @@ export class Tree {
     return item?.parent === parent ? item : undefined;
   }
 
-  /** Makes the rows of what is open. */
+  /** Rebuilds the rows from the open folders. */
   layOut() {
     /** @type {Row[]} */
     const rows = [];
@@ -376,7 +376,7 @@ export class Tree {
     }
   }
 
-  /** Opens the folders that a key is in, and one of that name. @param {Bytes} key */
+  /** Opens the folders that contain a key, and the folder with that name, if any. @param {Bytes} key */
   async reveal(key) {
     const { root } = this;
     // The key may be new, and outside the rows that are kept current.
@@ -403,7 +403,7 @@ export class Tree {
     return this.selected.key === key && this.selected.isFolder === isFolder;
   }
 
-  /** Shows one as selected. @param {Bytes} key @param {boolean} isFolder */
+  /** Marks a key or folder as selected. @param {Bytes} key @param {boolean} isFolder */
   select(key, isFolder) {
     this.selected = { key, isFolder };
     for (const [index, row] of this.list.drawn) {
@@ -433,7 +433,7 @@ export class Tree {
     }
   }
 
-  /** What a click and Enter do: a folder opens or closes, a key is shown. */
+  /** Handles a click or Enter: toggles a folder, or shows a key. */
   choose() {
     const row = this.rows[this.active];
     if (row?.kind === 'item') {

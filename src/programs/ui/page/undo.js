@@ -172,7 +172,7 @@ export class UndoDialog {
     this.isApplying = this.fields.disabled = true;
     replace(this.actions, h('span', { class: 'quiet' }, 'Writing …'));
     try {
-      // The signal only disables the default timeout: a large plan takes as long as it takes.
+      // The signal only disables the default timeout: a large plan may take arbitrarily long.
       /** @type {Applied} */
       const result = await post('/ui/undo/apply', { plan }, new AbortController().signal);
       const { applied } = result;

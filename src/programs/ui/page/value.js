@@ -1,4 +1,4 @@
-/** A value, shown as what it seems to be: an object of Kubernetes, JSON, YAML, text or bytes; or as one chooses. */
+/** Displays a value in its detected format (a Kubernetes object, JSON, YAML, text or bytes), or in one that the user selects. */
 import { fromText, toBase64, toText } from './bytes.js';
 import { post } from './api.js';
 import { button, errorBox, h, replace } from './dom.js';
@@ -15,11 +15,11 @@ import { counted, previewNodes, size, valueNodes } from './show.js';
 const DECODED = { kubernetes: 'Kubernetes', protobuf: 'Protobuf', encrypted: 'Encrypted' };
 const PREVIEW_BYTES = 200;
 
-/** Bytes that are drawn without being asked for. */
+/** A longer value is truncated to this many bytes until the user clicks "Show all". */
 const SHOWN_MAX = 128 * 1024;
 
-/** A value's text is looked at once for all formats. */
-class Reading {
+/** A value that is parsed once for all formats. */
+class ParsedValue {
   /** @param {Bytes} value @param {Decoded} decoded */
   constructor(value, decoded) {
     this.value = value;
@@ -29,7 +29,7 @@ class Reading {
     this.json = this.text === null ? null : parseJson(this.text);
   }
 
-  /** @returns {Format[]} what fits, best first */
+  /** @returns {Format[]} the applicable formats, best first */
   formats() {
     /** @type {Format[]} */
     const formats = this.decodedFormat ? [this.decodedFormat] : [];
@@ -103,20 +103,20 @@ function cut(value) {
   return value.slice(0, end);
 }
 
-/** @param {Reading} reading @param {Format} format @param {HTMLElement} content @param {boolean} isWhole */
-function draw(reading, format, content, isWhole) {
-  if (format === 'JSON' && reading.json) {
-    replace(content, foldable(reading.json));
+/** @param {ParsedValue} parsed @param {Format} format @param {HTMLElement} content @param {boolean} isWhole */
+function draw(parsed, format, content, isWhole) {
+  if (format === 'JSON' && parsed.json) {
+    replace(content, foldable(parsed.json));
     return;
   }
-  const isDecoded = format === reading.decodedFormat;
-  const whole = isDecoded ? fromText(reading.decoded.text) : reading.value;
+  const isDecoded = format === parsed.decodedFormat;
+  const whole = isDecoded ? fromText(parsed.decoded.text) : parsed.value;
   const shown = isWhole || whole.length <= SHOWN_MAX ? whole : cut(whole);
   replace(content,
     h('pre', { class: format === 'Bytes' ? 'bytes' : 'text' },
       format === 'Bytes' ? hexLines(shown).join('\n') : format === 'Text' ? valueNodes(shown) : foldedYamlNodes(shown)),
-    shown.length < whole.length && button(`Show all ${size(whole.length)}`, () => draw(reading, format, content, true)),
-    isDecoded && reading.decoded.truncated && h('p', { class: 'notice' }, 'The value is too large to decode in full.'));
+    shown.length < whole.length && button(`Show all ${size(whole.length)}`, () => draw(parsed, format, content, true)),
+    isDecoded && parsed.decoded.truncated && h('p', { class: 'notice' }, 'The value is too large to decode in full.'));
 }
 
 /** @param {Bytes} key @param {Bytes} value @param {Choices} choices is updated by the buttons @returns {Promise<HTMLElement>} */
@@ -124,13 +124,13 @@ export async function valueView(key, value, choices) {
   if (value === '') {
     return h('p', { class: 'quiet' }, 'The value is empty.');
   }
-  const reading = new Reading(value,
+  const parsed = new ParsedValue(value,
     await post('/ui/decode', { key: toBase64(key), value: toBase64(value), show_secrets: choices.showsSecrets }));
-  const formats = reading.formats();
+  const formats = parsed.formats();
   const content = h('div', { class: 'value scroll-x', tabindex: 0, role: 'region', 'aria-label': 'Value' });
   /** @param {Format} format */
   const show = (format) => {
-    draw(reading, format, content, false);
+    draw(parsed, format, content, false);
     for (const option of choice.children) {
       option.setAttribute('aria-pressed', String(option.textContent === format));
     }
@@ -138,7 +138,7 @@ export async function valueView(key, value, choices) {
   const choice = h('div', { class: 'choice', role: 'group', 'aria-label': 'Show the value as' },
     formats.map((format) => button(format, () => show(choices.format = format))));
   const toggleSecrets = async () => {
-    choices.showsSecrets = reading.decoded.masked;
+    choices.showsSecrets = parsed.decoded.masked;
     element.replaceWith(await valueView(key, value, choices).catch((error) => {
       element.append(errorBox(error));
       return element;
@@ -146,7 +146,7 @@ export async function valueView(key, value, choices) {
   };
   /** @type {HTMLElement} */
   const element = h('div', {}, h('div', { class: 'value-bar' }, choice,
-    (reading.decoded.masked || choices.showsSecrets) && button(choices.showsSecrets ? 'Hide secrets' : 'Reveal secrets', toggleSecrets, 'plain')),
+    (parsed.decoded.masked || choices.showsSecrets) && button(choices.showsSecrets ? 'Hide secrets' : 'Reveal secrets', toggleSecrets, 'plain')),
   content);
   show(formats.find((format) => format === choices.format) ?? formats[0]);
   return element;
