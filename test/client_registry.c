@@ -88,7 +88,7 @@ static void apply(struct registry *registry, const struct etcd_event *event)
     }
 }
 
-/* The entries as of a revision, 0: the newest; returns it, or 0 when the server did not answer. */
+/* Lists the entries at a revision (0: the newest). Returns that revision, or 0 if the server did not respond. */
 static int64_t list(struct registry *registry, int64_t revision, struct entry *entries)
 {
     struct etcd_op op = etcd_op_get(etcd_str("registry/"));

@@ -3,7 +3,7 @@
 
 #include <sys/stat.h>
 
-static struct etcd_result *ask(struct etcd_client *client, const struct etcd_op *op)
+static struct etcd_result *execute(struct etcd_client *client, const struct etcd_op *op)
 {
     struct etcd_result *result = NULL;
     struct etcd_error error;
@@ -17,15 +17,15 @@ static void leases(void)
     struct etcd_client *client = open_with(NULL);
     struct etcd_error error;
     struct etcd_op op = etcd_op_lease_grant(100);
-    struct etcd_result *result = ask(client, &op);
+    struct etcd_result *result = execute(client, &op);
     int64_t lease = result->lease;
     etcd_result_free(&result);
     op = etcd_op_lease(ETCD_LEASE_LIST, 0);
-    result = ask(client, &op);
+    result = execute(client, &op);
     CHECK(result->kv_count == 1 && result->kvs[0].lease == lease && result->count == 1);
     etcd_result_free(&result);
     op = etcd_op_lease(ETCD_LEASE_RENEW, lease);
-    result = ask(client, &op);
+    result = execute(client, &op);
     CHECK(result->lease == lease && result->ttl_s == 100);
     CHECK(result->revision > 0 && result->cluster_id != 0);
     etcd_result_free(&result);
@@ -56,13 +56,13 @@ static void users(void)
         OK(etcd_do(client, &op, NULL, &error));
     }
     op = etcd_op_role(ETCD_ROLE_GET, etcd_str("reader"));
-    struct etcd_result *result = ask(client, &op);
+    struct etcd_result *result = execute(client, &op);
     const struct etcd_permission *permission = etcd_result_permission(result, 0);
     CHECK(is(permission->key, "app/") && is(permission->range_end, "app0"));
     CHECK(permission->rights == ETCD_MAY_READ && etcd_result_permission(result, 1) == NULL);
     etcd_result_free(&result);
     op = etcd_op_user(ETCD_USER_LIST, etcd_str(""), etcd_str(""));
-    result = ask(client, &op);
+    result = execute(client, &op);
     CHECK(strcmp(etcd_result_name(result, 0), "ann") == 0 && etcd_result_name(result, 2) == NULL);
     etcd_result_free(&result);
     op = etcd_op_user(ETCD_AUTH_ENABLE, etcd_str(""), etcd_str(""));
@@ -94,12 +94,13 @@ static void members(void)
     struct etcd_client *client = open_with(NULL);
     struct etcd_error error;
     struct etcd_op op = etcd_op_member(ETCD_MEMBER_LIST, 0, etcd_str(""));
-    struct etcd_result *result = ask(client, &op);
+    struct etcd_result *result = execute(client, &op);
     const struct etcd_member *member = etcd_result_member(result, 0);
     CHECK(member != NULL);
-    while (member->client_url_count == 0) { /* it has just started, and not told its name yet */
+    while (member->client_url_count ==
+           0) { /* it has just started, and not published its name yet */
         etcd_result_free(&result);
-        result = ask(client, &op);
+        result = execute(client, &op);
         member = etcd_result_member(result, 0);
     }
     CHECK(strcmp(member->name, "default") == 0 && !member->is_learner);
@@ -110,7 +111,7 @@ static void members(void)
 
     op = etcd_op_member(ETCD_MEMBER_ADD, 0, etcd_str("http://127.0.0.1:1,http://127.0.0.1:2"));
     op.flags = ETCD_LEARNER;
-    result = ask(client, &op);
+    result = execute(client, &op);
     member = etcd_result_member(result, 0);
     CHECK(member->is_learner && member->peer_url_count == 2 && member->name[0] == 0);
     CHECK(etcd_result_member(result, 1) != NULL && etcd_result_member(result, 2) != NULL);
@@ -121,14 +122,14 @@ static void members(void)
     op = etcd_op_member(ETCD_MEMBER_PROMOTE, id, etcd_str(""));
     IS(etcd_do(client, &op, NULL, &error), ETCD_FAILED_PRECONDITION); /* it has never run */
     op = etcd_op_member(ETCD_MEMBER_UPDATE, id, etcd_str("http://127.0.0.1:3"));
-    result = ask(client, &op);
+    result = execute(client, &op);
     for (size_t i = 0; (member = etcd_result_member(result, i)) != NULL; i++) {
         CHECK(member->id != id || strcmp(member->peer_urls[0], "http://127.0.0.1:3") == 0);
     }
     etcd_result_free(&result);
     await_change(client);
     op = etcd_op_member(ETCD_MEMBER_REMOVE, id, etcd_str(""));
-    result = ask(client, &op);
+    result = execute(client, &op);
     CHECK(etcd_result_member(result, 0) != NULL && etcd_result_member(result, 1) == NULL);
     etcd_result_free(&result);
     await_change(client);
@@ -142,7 +143,7 @@ static void one_member(void)
     struct etcd_error error;
     OK(etcd_put(client, "status", "1", &error));
     struct etcd_op op = etcd_op_at(ETCD_STATUS, etcd_str(endpoints));
-    struct etcd_result *result = ask(client, &op);
+    struct etcd_result *result = execute(client, &op);
     const struct etcd_status *status = etcd_result_status(result);
     CHECK(status->version[0] == '3' && status->leader == result->member_id);
     CHECK(status->db_size >= status->db_size_in_use && status->db_size_in_use > 0);
@@ -150,13 +151,13 @@ static void one_member(void)
     uint64_t id = result->member_id;
     etcd_result_free(&result);
     op.kind = ETCD_HASH;
-    result = ask(client, &op);
+    result = execute(client, &op);
     CHECK(etcd_result_hash(result)->hash != 0);
     etcd_result_free(&result);
     op.kind = ETCD_DEFRAGMENT;
     OK(etcd_do(client, &op, NULL, &error));
     op = etcd_op_at(ETCD_ALARM_LIST, etcd_str(""));
-    result = ask(client, &op);
+    result = execute(client, &op);
     CHECK(etcd_result_alarm(result, 0) == NULL);
     etcd_result_free(&result);
     struct etcd_alarm alarm = {.member_id = id, .kind = ETCD_NOSPACE};
@@ -172,7 +173,7 @@ static void one_member(void)
 /* ---- snapshots --------------------------------------------------------------------------- */
 
 struct snapshot {
-    struct told told;
+    struct reported reported;
     size_t size;
 };
 
@@ -182,7 +183,7 @@ static void on_piece(void *ctx, const struct etcd_slice *piece, const struct etc
     if (piece != NULL) {
         snapshot->size += piece->len;
     } else {
-        tell(&snapshot->told, error->code);
+        record_result(&snapshot->reported, error->code);
     }
 }
 
@@ -204,8 +205,8 @@ static void snapshots(void)
     CHECK(info.st_size % 512 == 32); /* pages, and the digest */
     fclose(file);
     etcd_snapshot_async(client, etcd_str(""), NULL, on_piece, &snapshot);
-    await_count(&snapshot.told, 1);
-    CHECK(snapshot.told.code == ETCD_OK && snapshot.size > 12 * 1024 * 1024);
+    await_count(&snapshot.reported, 1);
+    CHECK(snapshot.reported.code == ETCD_OK && snapshot.size > 12 * 1024 * 1024);
 
     /* One that cannot be written, and one that is canceled. */
     IS(etcd_snapshot(client, etcd_str(""), -1, NULL, &error), ETCD_INTERNAL);
@@ -213,8 +214,8 @@ static void snapshots(void)
     struct etcd_limits limits = etcd_limit(0, etcd_canceler_new(client));
     etcd_cancel(limits.canceler);
     etcd_snapshot_async(client, etcd_str(""), &limits, on_piece, &snapshot);
-    await_count(&snapshot.told, 2);
-    CHECK(snapshot.told.code == ETCD_CANCELED);
+    await_count(&snapshot.reported, 2);
+    CHECK(snapshot.reported.code == ETCD_CANCELED);
     etcd_canceler_free(&limits.canceler);
     etcd_close(&client);
 }

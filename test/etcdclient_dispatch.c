@@ -18,10 +18,10 @@ static bool is_ready(struct etcd_client *client, int timeout_ms)
     return poll(&ready, 1, timeout_ms) == 1;
 }
 
-static void loop_until(struct etcd_client *client, struct told *told, int count)
+static void loop_until(struct etcd_client *client, struct reported *reported, int count)
 {
     double end = seconds() + 20;
-    while (told->count < count) {
+    while (reported->count < count) {
         CHECK(seconds() < end);
         if (is_ready(client, 1000)) {
             etcd_dispatch(client);
@@ -32,7 +32,7 @@ static void loop_until(struct etcd_client *client, struct told *told, int count)
 /* ---- requests ---------------------------------------------------------------------------- */
 
 struct chain {
-    struct told told;
+    struct reported reported;
     struct etcd_client *client;
 };
 
@@ -47,7 +47,7 @@ static void on_put(void *ctx, const struct etcd_error *error, const struct etcd_
     CHECK(etcd_get(chain->client, "dispatch", &again, &own) == ETCD_OK && again->kv_count == 1);
     CHECK(etcd_dispatch(chain->client) == 0); /* not inside of itself */
     etcd_result_free(&again);
-    tell(&chain->told, ETCD_OK);
+    record_result(&chain->reported, ETCD_OK);
 }
 
 static void callbacks_run_only_where_they_are_dispatched(void)
@@ -60,8 +60,8 @@ static void callbacks_run_only_where_they_are_dispatched(void)
     }
     CHECK(is_ready(chain.client, 10000));
     usleep(50000);
-    CHECK(chain.told.count == 0 && is_ready(chain.client, 0));
-    loop_until(chain.client, &chain.told, 20);
+    CHECK(chain.reported.count == 0 && is_ready(chain.client, 0));
+    loop_until(chain.client, &chain.reported, 20);
     CHECK(!is_ready(chain.client, 0) && etcd_dispatch(chain.client) == 0);
     /* What has not been dispatched yet runs while the handle is closed. */
     etcd_do_async(chain.client, &op, NULL, NULL);
@@ -72,7 +72,7 @@ static void callbacks_run_only_where_they_are_dispatched(void)
 static void on_closed(void *ctx, const struct etcd_error *error, const struct etcd_result *result)
 {
     CHECK(pthread_equal(pthread_self(), looping) && result == NULL);
-    tell(ctx, error->code);
+    record_result(ctx, error->code);
 }
 
 static void closing_tells_the_rest(void)
@@ -80,20 +80,20 @@ static void closing_tells_the_rest(void)
     static const char *const nowhere[] = {"callbacks",       "dispatch", "endpoints", "127.0.0.1:1",
                                           "command-timeout", "0",        NULL};
     struct etcd_op op = etcd_op_get(etcd_str("x"));
-    struct told told = {0};
+    struct reported reported = {0};
     looping = pthread_self();
     struct etcd_client *client = open_with(nowhere);
     for (int i = 0; i < 10; i++) {
-        etcd_do_async(client, &op, on_closed, &told);
+        etcd_do_async(client, &op, on_closed, &reported);
     }
     etcd_close(&client);
-    CHECK(told.count == 10 && told.code == ETCD_CLOSED);
+    CHECK(reported.count == 10 && reported.code == ETCD_CLOSED);
 }
 
 /* ---- what goes on ------------------------------------------------------------------------ */
 
 struct watched {
-    struct told told;
+    struct reported reported;
     struct etcd_watch *watch;
     int64_t last;
     int seen;
@@ -115,7 +115,7 @@ static void on_change(void *ctx, struct etcd_watch *watch,
     if (watched->closes_at != 0 && watched->seen >= watched->closes_at) {
         etcd_watch_close(&watched->watch); /* from inside */
     }
-    tell(&watched->told, error->code);
+    record_result(&watched->reported, error->code);
 }
 
 /* Many megabytes are not read from the server before etcd_dispatch(). */
@@ -128,18 +128,18 @@ static void a_watch_that_nobody_dispatches_is_held_back(void)
     struct etcd_error error;
     memset(value, 'x', sizeof(value) - 1);
     watched.watch = etcd_watch_open(client, &options, on_change, &watched);
-    loop_until(client, &watched.told, 1);
+    loop_until(client, &watched.reported, 1);
     for (int i = 0; i < 80; i++) {
         OK(etcd_put(client, "big", value, &error));
     }
     CHECK(watched.seen == 0);
     while (watched.seen < 80) {
-        loop_until(client, &watched.told, watched.told.count + 1);
+        loop_until(client, &watched.reported, watched.reported.count + 1);
     }
     CHECK(watched.seen == 80);
     etcd_watch_cancel(watched.watch);
-    loop_until(client, &watched.told, watched.told.count + 1);
-    CHECK(watched.told.code == ETCD_CANCELED);
+    loop_until(client, &watched.reported, watched.reported.count + 1);
+    CHECK(watched.reported.code == ETCD_CANCELED);
     etcd_watch_close(&watched.watch);
     OK(etcd_delete(client, "big", &error));
     etcd_close(&client);
@@ -152,17 +152,17 @@ static void a_watch_is_closed_by_its_callback(void)
     struct etcd_watch_options options = {.key = etcd_str("inside"), .flags = ETCD_WATCH_CREATED};
     struct etcd_error error;
     watched.watch = etcd_watch_open(client, &options, on_change, &watched);
-    loop_until(client, &watched.told, 1);
+    loop_until(client, &watched.reported, 1);
     for (int i = 0; i < 10; i++) {
         OK(etcd_put(client, "inside", "x", &error));
     }
     while (watched.watch != NULL) {
-        loop_until(client, &watched.told, watched.told.count + 1);
+        loop_until(client, &watched.reported, watched.reported.count + 1);
     }
-    int count = watched.told.count;
+    int count = watched.reported.count;
     usleep(20000);
     etcd_dispatch(client);
-    CHECK(watched.told.count == count);
+    CHECK(watched.reported.count == count);
     etcd_close(&client);
 }
 
@@ -170,28 +170,28 @@ static void on_renewed(void *ctx, int64_t ttl_s, const struct etcd_error *error)
 {
     CHECK(pthread_equal(pthread_self(), looping));
     CHECK((ttl_s > 0) == (error->code == ETCD_OK));
-    tell(ctx, error->code);
+    record_result(ctx, error->code);
 }
 
 static void on_leader(void *ctx, const struct etcd_kv *leader, const struct etcd_error *error)
 {
     CHECK(pthread_equal(pthread_self(), looping));
     CHECK(leader != NULL && is(leader->value, "me"));
-    tell(ctx, error->code);
+    record_result(ctx, error->code);
 }
 
 static void on_lost(void *ctx, const struct etcd_error *error)
 {
     CHECK(pthread_equal(pthread_self(), looping));
     CHECK(error->code == ETCD_SESSION_LOST);
-    tell(ctx, ETCD_OK);
+    record_result(ctx, ETCD_OK);
 }
 
 static void on_claim(void *ctx, struct etcd_claim *claim, const struct etcd_error *error)
 {
     CHECK(pthread_equal(pthread_self(), looping));
     etcd_release(&claim, NULL);
-    tell(ctx, error->code);
+    record_result(ctx, error->code);
 }
 
 static void leases_locks_and_elections_are_dispatched(void)
@@ -200,10 +200,10 @@ static void leases_locks_and_elections_are_dispatched(void)
     struct etcd_session *session = NULL;
     struct etcd_claim *leader = NULL;
     struct etcd_error error;
-    struct told renewed = {0};
-    struct told led = {0};
-    struct told locked = {0};
-    struct told lost = {0};
+    struct reported renewed = {0};
+    struct reported led = {0};
+    struct reported locked = {0};
+    struct reported lost = {0};
     OK(etcd_session_open(client, 10, on_lost, &lost, &session, &error));
     struct etcd_keep_alive *keep =
         etcd_keep_alive_open(client, etcd_session_lease(session), on_renewed, &renewed);

@@ -62,9 +62,9 @@ static void null_is_refused(void)
 }
 
 struct heard {
-    struct told lines;
-    struct told up;
-    struct told down;
+    struct reported lines;
+    struct reported up;
+    struct reported down;
     char why[256];
 };
 
@@ -72,7 +72,7 @@ static void on_log(void *ctx, enum etcd_log_level level, const char *line)
 {
     struct heard *heard = ctx;
     bool is_json = line[0] == '{' && line[strlen(line) - 1] == '}';
-    tell(&heard->lines, level == ETCD_LOG_WARN && is_json ? ETCD_OK : ETCD_INTERNAL);
+    record_result(&heard->lines, level == ETCD_LOG_WARN && is_json ? ETCD_OK : ETCD_INTERNAL);
 }
 
 static void on_connection(void *ctx, const char *endpoint, bool is_connected, const char *why)
@@ -80,7 +80,7 @@ static void on_connection(void *ctx, const char *endpoint, bool is_connected, co
     struct heard *heard = ctx;
     CHECK(is_connected == (why[0] == 0));
     snprintf(heard->why, sizeof(heard->why), "%s %s", endpoint, why);
-    tell(is_connected ? &heard->up : &heard->down, ETCD_OK);
+    record_result(is_connected ? &heard->up : &heard->down, ETCD_OK);
 }
 
 static void hooks(void)
@@ -112,7 +112,7 @@ static void hooks(void)
 static void on_done(void *ctx, const struct etcd_error *error, const struct etcd_result *result)
 {
     CHECK((result != NULL) == (error->code == ETCD_OK));
-    tell(ctx, error->code);
+    record_result(ctx, error->code);
 }
 
 static void max_requests(void)
@@ -122,15 +122,15 @@ static void max_requests(void)
     struct etcd_client *client = open_with(few);
     struct etcd_op op = etcd_op_get(etcd_str("x"));
     struct etcd_error error;
-    struct told told = {0};
-    struct told refused = {0};
-    etcd_do_async(client, &op, on_done, &told);
-    etcd_do_async(client, &op, on_done, &told);
+    struct reported reported = {0};
+    struct reported refused = {0};
+    etcd_do_async(client, &op, on_done, &reported);
+    etcd_do_async(client, &op, on_done, &reported);
     etcd_do_async(client, &op, on_done, &refused);
     IS(etcd_do(client, &op, NULL, &error), ETCD_RESOURCE_EXHAUSTED);
-    CHECK(refused.count == 1 && refused.code == ETCD_RESOURCE_EXHAUSTED && told.count == 0);
-    await_count(&told, 2);
-    CHECK(told.code == ETCD_DEADLINE_EXCEEDED);
+    CHECK(refused.count == 1 && refused.code == ETCD_RESOURCE_EXHAUSTED && reported.count == 0);
+    await_count(&reported, 2);
+    CHECK(reported.code == ETCD_DEADLINE_EXCEEDED);
     IS(etcd_do(client, &op, NULL, &error), ETCD_DEADLINE_EXCEEDED);
     etcd_close(&client);
 }
@@ -185,7 +185,7 @@ static void filters(void)
 }
 
 struct kept {
-    struct told told;
+    struct reported reported;
     struct etcd_result *result;
     const struct etcd_watch_response *response;
 };
@@ -194,7 +194,7 @@ static void keep_result(void *ctx, const struct etcd_error *error, const struct 
 {
     struct kept *kept = ctx;
     kept->result = etcd_result_keep(result);
-    tell(&kept->told, error->code);
+    record_result(&kept->reported, error->code);
 }
 
 static void keep_response(void *ctx, struct etcd_watch *watch,
@@ -206,7 +206,7 @@ static void keep_response(void *ctx, struct etcd_watch *watch,
     (void)compact_revision;
     if (response != NULL && response->event_count > 0 && kept->response == NULL) {
         kept->response = etcd_watch_response_keep(response);
-        tell(&kept->told, error->code);
+        record_result(&kept->reported, error->code);
     }
 }
 
@@ -225,7 +225,7 @@ static void results_are_kept(void)
     OK(etcd_watch_next(second, 10000, &response, NULL, &error));
     struct etcd_op op = etcd_op_get(etcd_str("kept"));
     etcd_do_async(client, &op, keep_result, &kept);
-    await_count(&kept.told, 1);
+    await_count(&kept.reported, 1);
     usleep(100000);
     etcd_watch_close(&first);
     etcd_watch_close(&second);
@@ -252,7 +252,7 @@ static void timeouts(void)
     struct etcd_session *session = NULL;
     struct etcd_result *result = NULL;
     struct etcd_error error;
-    struct told told = {0};
+    struct reported reported = {0};
     IS(etcd_do_with(client, &op, &limits, NULL, &error), ETCD_DEADLINE_EXCEEDED);
     IS(etcd_session_open_with(client, 10, NULL, NULL, &limits, &session, &error),
        ETCD_DEADLINE_EXCEEDED);
@@ -260,9 +260,9 @@ static void timeouts(void)
     IS(etcd_snapshot(client, etcd_str(""), STDOUT_FILENO, &limits, &error), ETCD_DEADLINE_EXCEEDED);
     op = etcd_op_lease(ETCD_LEASE_RENEW, 1);
     IS(etcd_do_with(client, &op, &limits, NULL, &error), ETCD_DEADLINE_EXCEEDED);
-    etcd_do_async_with(client, &op, &limits, on_done, &told);
-    await_count(&told, 1);
-    CHECK(told.code == ETCD_DEADLINE_EXCEEDED);
+    etcd_do_async_with(client, &op, &limits, on_done, &reported);
+    await_count(&reported, 1);
+    CHECK(reported.code == ETCD_DEADLINE_EXCEEDED);
     etcd_close(&client);
 }
 
@@ -276,7 +276,7 @@ struct waiter {
     int (*wait)(struct waiter *waiter, struct etcd_error *error);
 };
 
-static int wait_for_answer(struct waiter *waiter, struct etcd_error *error)
+static int wait_for_response(struct waiter *waiter, struct etcd_error *error)
 {
     struct etcd_op op = etcd_op_get(etcd_str("x"));
     return etcd_do_with(waiter->client, &op, &waiter->limits, NULL, error);
@@ -344,7 +344,7 @@ static void whoever_waits_is_canceled(void)
     static const char *const nowhere[] = {"endpoints", "127.0.0.1:1", "command-timeout", "0", NULL};
     struct waiter waiter = {.client = open_with(nowhere)};
     struct etcd_error error;
-    is_canceled(&waiter, wait_for_answer);
+    is_canceled(&waiter, wait_for_response);
     is_canceled(&waiter, wait_for_session);
     is_canceled(&waiter, wait_for_stm);
     etcd_close(&waiter.client);
@@ -378,7 +378,7 @@ static void whoever_waits_is_canceled(void)
 
 /* An election from beginning to end, each step started by the callback of the one before. */
 struct story {
-    struct told told;
+    struct reported reported;
     struct etcd_client *client;
     struct etcd_session *session;
     struct etcd_claim *claim;
@@ -389,7 +389,7 @@ static void story_unlocked(void *ctx, const struct etcd_error *error)
 {
     struct story *story = ctx;
     etcd_session_close(&story->session);
-    tell(&story->told, error->code);
+    record_result(&story->reported, error->code);
 }
 
 static void story_resigned(void *ctx, const struct etcd_error *error)
@@ -443,31 +443,31 @@ static void nobody_leads(void *ctx, const struct etcd_error *error,
                          const struct etcd_result *result)
 {
     CHECK(result == NULL);
-    tell(ctx, error->code);
+    record_result(ctx, error->code);
 }
 
 static void no_session(void *ctx, struct etcd_session *session, const struct etcd_error *error)
 {
     CHECK(session == NULL);
-    tell(ctx, error->code);
+    record_result(ctx, error->code);
 }
 
 static void everything_calls_back(void)
 {
     struct story story = {.client = open_with(NULL)};
-    struct told told = {0};
-    etcd_leader_async(story.client, etcd_str("story"), NULL, nobody_leads, &told);
-    await_count(&told, 1);
-    CHECK(told.code == ETCD_NO_LEADER);
+    struct reported reported = {0};
+    etcd_leader_async(story.client, etcd_str("story"), NULL, nobody_leads, &reported);
+    await_count(&reported, 1);
+    CHECK(reported.code == ETCD_NO_LEADER);
     etcd_session_open_async(story.client, 10, NULL, NULL, story_opened, &story);
-    await_count(&story.told, 1);
-    CHECK(story.told.code == ETCD_OK);
+    await_count(&story.reported, 1);
+    CHECK(story.reported.code == ETCD_OK);
     /* Canceled before it begins. */
     struct etcd_limits limits = etcd_limit(0, etcd_canceler_new(story.client));
     etcd_cancel(limits.canceler);
-    etcd_session_open_async(story.client, 10, NULL, &limits, no_session, &told);
-    await_count(&told, 2);
-    CHECK(told.code == ETCD_CANCELED);
+    etcd_session_open_async(story.client, 10, NULL, &limits, no_session, &reported);
+    await_count(&reported, 2);
+    CHECK(reported.code == ETCD_CANCELED);
     etcd_canceler_free(&limits.canceler);
     etcd_close(&story.client);
 }
@@ -475,7 +475,7 @@ static void everything_calls_back(void)
 /* ---- transactional memory that calls back -------------------------------------------------- */
 
 struct transfers {
-    struct told told;
+    struct reported reported;
     atomic_int runs;
 };
 
@@ -538,15 +538,15 @@ static void stm_calls_back(void)
         for (int j = 0; j < 20; j++) { /* at once, so that they get into each other's way */
             etcd_stm_async(client, checked[i], move_one, NULL, on_done, &transfers);
         }
-        await_count(&transfers.told, 20);
-        CHECK(transfers.told.code == ETCD_OK && transfers.runs >= 40);
+        await_count(&transfers.reported, 20);
+        CHECK(transfers.reported.code == ETCD_OK && transfers.runs >= 40);
         expect(client, "stm/from", "0");
         expect(client, "stm/to", "20");
     }
-    struct told told = {0};
-    etcd_stm_async(client, ETCD_READ_COMMITTED, give_up, NULL, on_done, &told);
-    await_count(&told, 1);
-    CHECK(told.code == ETCD_ABORTED);
+    struct reported reported = {0};
+    etcd_stm_async(client, ETCD_READ_COMMITTED, give_up, NULL, on_done, &reported);
+    await_count(&reported, 1);
+    CHECK(reported.code == ETCD_ABORTED);
     expect(client, "stm/none", NULL);
     etcd_close(&client);
 }

@@ -182,14 +182,14 @@ static void on_connection(void *ctx, const char *endpoint, bool is_connected, co
 {
     CHECK(!is_connected);
     if (strstr(why, "certificate is not valid") != NULL) {
-        tell(ctx, ETCD_OK);
+        record_result(ctx, ETCD_OK);
     }
 }
 
 static void a_server_name(void)
 {
     struct etcd_config *config = etcd_config_new();
-    struct told refused = {0};
+    struct reported refused = {0};
     client = open_with((const char *[]){"cacert", "ca.pem", "cert", "client.pem", "key",
                                         "client.key", "tls-server-name", "etcd.test", NULL});
     OK(etcd_get(client, "key", NULL, &error));

@@ -1,6 +1,7 @@
-/* What libetcdclient promises while servers pause, restart, drain connections or never were:
- * etcdclient_outage ENDPOINT[,ENDPOINT...] NAME. Who runs it does to the server what it asks for: it prints
- * "> pause" (or resume, kill, start) and reads a line when that is done. Prints TAP. */
+/* Tests libetcdclient's guarantees while servers pause, restart, drain connections or do not exist. Prints TAP.
+ *
+ * Usage: etcdclient_outage ENDPOINT[,ENDPOINT...] NAME. The caller controls the server: the program prints "> pause"
+ * (or resume, kill, start), and reads a line once the caller has done that. */
 #include "etcdclient.h"
 
 #include <pthread.h>
@@ -32,7 +33,7 @@ static const char *endpoint;
     } while (0)
 #define OK(call) IS(call, ETCD_OK)
 
-static void ask_for(const char *what)
+static void control_server(const char *what)
 {
     char line[64];
     printf("> %s\n", what);
@@ -64,17 +65,17 @@ static struct etcd_client *open_to(const char *where, uint32_t timeout_ms)
     return client;
 }
 
-/* Answers of callbacks. */
-struct told {
+/* The results that callbacks have reported. */
+struct reported {
     atomic_int count;
     atomic_int code;
     struct etcd_session *closes; /* the callback closes this one */
 };
 
-static void await_count(struct told *told, int count, double limit_s)
+static void await_count(struct reported *reported, int count, double limit_s)
 {
     double end = seconds() + limit_s;
-    while (told->count < count) {
+    while (reported->count < count) {
         CHECK(seconds() < end);
         usleep(1000);
     }
@@ -82,12 +83,12 @@ static void await_count(struct told *told, int count, double limit_s)
 
 static void on_claim(void *ctx, struct etcd_claim *claim, const struct etcd_error *error)
 {
-    struct told *told = ctx;
+    struct reported *reported = ctx;
     CHECK((claim != NULL) == (error->code == ETCD_OK));
     etcd_release(&claim, NULL);
-    told->code = error->code;
-    etcd_session_close(&told->closes);
-    told->count++; /* the last access: it may be freed now */
+    reported->code = error->code;
+    etcd_session_close(&reported->closes);
+    reported->count++; /* the last access: it may be freed now */
 }
 
 /* ---- locks through an outage ------------------------------------------------------------- */
@@ -135,14 +136,14 @@ static void giving_up_while_the_server_pauses(void)
     struct etcd_claim *claim = NULL;
     struct etcd_error error;
     two_open(&two);
-    ask_for("pause");
+    control_server("pause");
     double before = seconds();
     IS(etcd_lock(two.first, etcd_str("a"), 300, &claim, &error), ETCD_DEADLINE_EXCEEDED);
     IS(etcd_campaign(two.first, etcd_str("b"), etcd_str("x"), 300, &claim, &error),
        ETCD_DEADLINE_EXCEEDED);
     IS(etcd_try_lock(two.first, etcd_str("c"), &claim, &error), ETCD_DEADLINE_EXCEEDED);
     CHECK(seconds() - before < 30);
-    ask_for("resume");
+    control_server("resume");
     check_is_free(&two, "a");
     check_is_free(&two, "b");
     check_is_free(&two, "c");
@@ -158,11 +159,11 @@ static void releasing(const char *down, const char *up)
     two_open(&two);
     OK(etcd_lock(two.first, etcd_str("d"), 0, &lock, &error));
     OK(etcd_campaign(two.first, etcd_str("e"), etcd_str("x"), 0, &leadership, &error));
-    ask_for(down);
+    control_server(down);
     IS(etcd_release(&lock, &error), ETCD_DEADLINE_EXCEEDED);
     IS(etcd_release(&leadership, &error), ETCD_DEADLINE_EXCEEDED);
     CHECK(lock == NULL);
-    ask_for(up);
+    control_server(up);
     check_is_free(&two, "d");
     check_is_free(&two, "e");
     two_close(&two);
@@ -187,13 +188,13 @@ static void the_same_session_locks_again_after_an_outage(void)
     struct etcd_error error;
     two_open(&two);
     OK(etcd_lock(two.first, etcd_str("f"), 0, &claim, &error));
-    ask_for("pause");
+    control_server("pause");
     IS(etcd_release(&claim, &error), ETCD_DEADLINE_EXCEEDED);
-    struct told told = {0};
-    etcd_lock_async(two.first, etcd_str("g"), 200, on_claim, &told);
-    await_count(&told, 1, 60);
-    CHECK(told.code == ETCD_DEADLINE_EXCEEDED);
-    ask_for("resume");
+    struct reported reported = {0};
+    etcd_lock_async(two.first, etcd_str("g"), 200, on_claim, &reported);
+    await_count(&reported, 1, 60);
+    CHECK(reported.code == ETCD_DEADLINE_EXCEEDED);
+    control_server("resume");
     OK(etcd_lock(two.first, etcd_str("f"), 60000, &claim, &error));
     usleep(1500000);
     IS(etcd_try_lock(two.second, etcd_str("f"), &other, &error), ETCD_LOCKED);
@@ -209,20 +210,20 @@ static void a_waiting_claim_ends_with_its_lease(void)
     struct two two;
     struct etcd_claim *held[2] = {NULL};
     struct etcd_error error;
-    struct told told = {0};
+    struct reported reported = {0};
     two_open(&two);
     OK(etcd_lock(two.first, etcd_str(names[0]), 0, &held[0], &error));
     OK(etcd_campaign(two.first, etcd_str(names[1]), etcd_str("x"), 0, &held[1], &error));
-    etcd_lock_async(two.second, etcd_str(names[0]), 0, on_claim, &told);
-    etcd_campaign_async(two.second, etcd_str(names[1]), etcd_str("y"), 0, on_claim, &told);
+    etcd_lock_async(two.second, etcd_str(names[0]), 0, on_claim, &reported);
+    etcd_campaign_async(two.second, etcd_str(names[1]), etcd_str("y"), 0, on_claim, &reported);
     usleep(300000);
-    CHECK(told.count == 0);
+    CHECK(reported.count == 0);
     struct etcd_op op = etcd_op_get(etcd_bytes(NULL, 0));
     op.kind = ETCD_LEASE_REVOKE;
     op.lease = etcd_session_lease(two.second);
     OK(etcd_do(two.patient, &op, NULL, &error));
-    await_count(&told, 2, 60);
-    CHECK(told.code == ETCD_SESSION_LOST);
+    await_count(&reported, 2, 60);
+    CHECK(reported.code == ETCD_SESSION_LOST);
     OK(etcd_release(&held[0], &error));
     OK(etcd_release(&held[1], &error));
     two_close(&two);
@@ -237,25 +238,25 @@ static void closing_a_session_ends_its_pending_claims(void)
     struct etcd_error error;
     two_open(&two);
     OK(etcd_lock(two.first, etcd_str("j"), 0, &held, &error));
-    struct told *told = calloc(1, sizeof(*told));
-    etcd_lock_async(two.second, etcd_str("j"), 0, on_claim, told);
+    struct reported *reported = calloc(1, sizeof(*reported));
+    etcd_lock_async(two.second, etcd_str("j"), 0, on_claim, reported);
     usleep(200000);
     etcd_session_close(&two.second);
-    CHECK(told->count == 1 && told->code == ETCD_CLOSED);
-    free(told); /* a callback that still came would write here */
+    CHECK(reported->count == 1 && reported->code == ETCD_CLOSED);
+    free(reported); /* a callback that still came would write here */
 
     /* From a callback: of the two that wait, and one that has not started yet. */
     OK(etcd_session_open(two.patient, 300, NULL, NULL, &two.second, &error));
-    struct told closer = {.closes = two.second};
-    told = calloc(1, sizeof(*told));
-    etcd_lock_async(two.second, etcd_str("j"), 0, on_claim, told);
+    struct reported closer = {.closes = two.second};
+    reported = calloc(1, sizeof(*reported));
+    etcd_lock_async(two.second, etcd_str("j"), 0, on_claim, reported);
     etcd_lock_async(two.second, etcd_str("k"), 0, on_claim, &closer);
-    etcd_lock_async(two.second, etcd_str("j"), 0, on_claim, told);
+    etcd_lock_async(two.second, etcd_str("j"), 0, on_claim, reported);
     await_count(&closer, 1, 60);
-    await_count(told, 2, 60);
-    CHECK(told->code == ETCD_CLOSED);
+    await_count(reported, 2, 60);
+    CHECK(reported->code == ETCD_CLOSED);
     usleep(100000); /* the callbacks have returned */
-    free(told);
+    free(reported);
     two.second = NULL;
     OK(etcd_release(&held, &error));
     usleep(300000);
@@ -283,14 +284,14 @@ static void an_idle_watch_survives_a_compaction(void)
         etcd_result_free(&result);
         OK(etcd_do(client, &op, &result, &error));
     }
-    usleep(1000000); /* several questions, and their answers */
+    usleep(1000000); /* several requests and their responses */
     op = etcd_op_get(etcd_bytes(NULL, 0));
     op.kind = ETCD_COMPACT;
     op.revision = result->revision;
     OK(etcd_do(client, &op, NULL, &error));
     etcd_result_free(&result);
-    ask_for("kill");
-    ask_for("start");
+    control_server("kill");
+    control_server("start");
     OK(etcd_put(client, "idle", "1", &error));
     OK(etcd_watch_next(watch, 60000, &response, NULL, &error));
     CHECK(response->event_count == 1); /* and no word of the progress in between */
@@ -323,10 +324,10 @@ static void a_session_that_was_given_up_leaves_no_lease(void)
     struct etcd_session *session = NULL;
     struct etcd_error error;
     OK(etcd_put(client, "before", "1", &error)); /* it is connected */
-    ask_for("pause");
+    control_server("pause");
     IS(etcd_session_open(client, 300, NULL, NULL, &session, &error), ETCD_DEADLINE_EXCEEDED);
-    ask_for("resume");
-    ask_for("no lease");
+    control_server("resume");
+    control_server("no lease");
     etcd_close(&client);
 }
 
@@ -334,10 +335,10 @@ static void a_session_that_was_given_up_leaves_no_lease(void)
 
 static void on_done(void *ctx, const struct etcd_error *error, const struct etcd_result *result)
 {
-    struct told *told = ctx;
+    struct reported *reported = ctx;
     CHECK(result == NULL);
-    told->code = error->code;
-    told->count++;
+    reported->code = error->code;
+    reported->count++;
 }
 
 static void on_watch(void *ctx, struct etcd_watch *watch,
@@ -369,7 +370,7 @@ static void use_in_child(struct before_fork *old)
 {
     struct etcd_client *client = old->two.client;
     struct etcd_error error;
-    struct told told = {0};
+    struct reported reported = {0};
     const struct etcd_watch_response *response = NULL;
     struct etcd_watch_options options = {.key = etcd_str("l")};
     struct etcd_claim *claim = NULL;
@@ -377,13 +378,13 @@ static void use_in_child(struct before_fork *old)
     struct etcd_op op = etcd_op_get(etcd_str("l"));
     IS(etcd_put(client, "l", "child", &error), ETCD_CLOSED);
     CHECK(strstr(error.text, "fork") != NULL);
-    etcd_do_async(client, &op, on_done, &told);
+    etcd_do_async(client, &op, on_done, &reported);
     etcd_do_async(client, &op, NULL, NULL);
-    struct etcd_watch *watch = etcd_watch_open(client, &options, on_watch, &told);
+    struct etcd_watch *watch = etcd_watch_open(client, &options, on_watch, &reported);
     struct etcd_keep_alive *keep =
-        etcd_keep_alive_open(client, etcd_session_lease(old->two.first), on_keep, &told);
-    etcd_lock_async(old->two.first, etcd_str("l"), 0, on_claim, &told);
-    CHECK(told.count == 4 && told.code == ETCD_CLOSED);
+        etcd_keep_alive_open(client, etcd_session_lease(old->two.first), on_keep, &reported);
+    etcd_lock_async(old->two.first, etcd_str("l"), 0, on_claim, &reported);
+    CHECK(reported.count == 4 && reported.code == ETCD_CLOSED);
     etcd_watch_close(&watch);
     etcd_keep_alive_close(&keep);
     watch = etcd_watch_open(client, &options, NULL, NULL);
@@ -446,14 +447,15 @@ static void what_calls_back_is_closed_at_any_time(void)
     struct etcd_client *client = open_to(endpoint, 60000);
     struct etcd_watch_options options = {.key = etcd_str("q")};
     struct etcd_op op = etcd_op_put(etcd_str("q"), etcd_str("x"));
-    struct told told = {0};
+    struct reported reported = {0};
     struct etcd_error error;
     struct etcd_result *lease = NULL;
     struct etcd_op grant = etcd_op_lease_grant(60);
     OK(etcd_do(client, &grant, &lease, &error));
     for (int i = 0; i < 50; i++) {
-        struct etcd_watch *watch = etcd_watch_open(client, &options, on_watch, &told);
-        struct etcd_keep_alive *keep = etcd_keep_alive_open(client, lease->lease, on_keep, &told);
+        struct etcd_watch *watch = etcd_watch_open(client, &options, on_watch, &reported);
+        struct etcd_keep_alive *keep =
+            etcd_keep_alive_open(client, lease->lease, on_keep, &reported);
         for (int j = 0; j < 5; j++) {
             etcd_do_async(client, &op, NULL, NULL);
         }
@@ -461,7 +463,7 @@ static void what_calls_back_is_closed_at_any_time(void)
         etcd_watch_close(&watch);
         etcd_keep_alive_close(&keep);
     }
-    CHECK(told.count == 0);
+    CHECK(reported.count == 0);
     etcd_result_free(&lease);
     etcd_close(&client);
 }
@@ -522,13 +524,13 @@ static void closed_standard_descriptors_stay_free_of_sockets(void)
 
 static void on_put(void *ctx, const struct etcd_error *error, const struct etcd_result *result)
 {
-    struct told *told = ctx;
+    struct reported *reported = ctx;
     (void)result;
     if (error->code != ETCD_OK) {
         printf("# put: %d %s\n", error->code, error->text);
         exit(1);
     }
-    told->count++;
+    reported->count++;
 }
 
 /* The server, or a proxy before it, sends GOAWAY again and again. */
@@ -539,17 +541,17 @@ static void nothing_is_lost_when_connections_drain(void)
     const struct etcd_watch_response *response = NULL;
     struct etcd_session *session = NULL;
     struct etcd_error error;
-    struct told told = {0};
+    struct reported reported = {0};
     OK(etcd_session_open(client, 3, NULL, NULL, &session, &error));
     struct etcd_watch *watch = etcd_watch_open(client, &options, NULL, NULL);
     OK(etcd_watch_next(watch, 60000, &response, NULL, &error));
     double before = seconds();
     for (int i = 0; i < PUTS; i++) {
         struct etcd_op op = etcd_op_put(etcd_str("p"), etcd_str("x"));
-        await_count(&told, i - IN_FLIGHT, 60);
-        etcd_do_async(client, &op, on_put, &told);
+        await_count(&reported, i - IN_FLIGHT, 60);
+        etcd_do_async(client, &op, on_put, &reported);
     }
-    await_count(&told, PUTS, 60);
+    await_count(&reported, PUTS, 60);
     int64_t version = 0;
     while (version < PUTS) {
         OK(etcd_watch_next(watch, 60000, &response, NULL, &error));
@@ -577,10 +579,10 @@ static void pings_come_only_with_open_streams(void)
     OK(etcd_open(&options, &client, &error));
     OK(etcd_put(client, "r", "1", &error));
     usleep(5500000);
-    ask_for("no pings");
+    control_server("no pings");
     struct etcd_watch *watch = etcd_watch_open(client, &watched, NULL, NULL);
     usleep(10500000);
-    ask_for("two pings");
+    control_server("two pings");
     etcd_watch_close(&watch);
     etcd_close(&client);
 }
@@ -629,7 +631,7 @@ static void all_goes_on_while_members_come_and_go(void)
     OK(etcd_watch_next(watch, 60000, &response, NULL, &error));
     for (size_t i = 0; i < sizeof(events) / sizeof(events[0]); i++) {
         double before = seconds();
-        ask_for(events[i]);
+        control_server(events[i]);
         double after = seconds();
         read_and_write(client, &acked, &unknown);
         printf("# %s: %.1f s, then %.1f s; %d writes, %d unknown\n", events[i], after - before,
@@ -658,12 +660,12 @@ static void a_member_that_hangs_costs_one_call(void)
         OK(etcd_put(client, "u", "1", &error));
         usleep(20000);
     }
-    ask_for("hang a follower");
+    control_server("hang a follower");
     for (int i = 0; i < 10 * MEMBERS_MAX; i++) {
         failures += etcd_put(client, "u", "2", &error) != ETCD_OK;
     }
     CHECK(failures <= 1);
-    ask_for("go on");
+    control_server("go on");
     etcd_close(&client);
 }
 

@@ -514,7 +514,7 @@ static void *run_steps(void *ctx)
 
 static int read_slowly(struct etcd_stm *stm, void *ctx)
 {
-    tell(ctx, ETCD_OK);
+    record_result(ctx, ETCD_OK);
     usleep(pick(3000));
     etcd_stm_get(stm, etcd_str("a"));
     return ETCD_OK;
@@ -546,7 +546,7 @@ static void open_client(void)
 
 static void close_client(void)
 {
-    struct told started = {0};
+    struct reported started = {0};
     pthread_t blocked;
     bool has_blocked = pick(2);
     run.is_ending = true;

@@ -19,12 +19,12 @@ static void await_keys(struct etcd_client *client, const char *prefix, int64_t c
 
 static void on_claim(void *ctx, struct etcd_claim *claim, const struct etcd_error *why)
 {
-    tell(ctx, why->code);
+    record_result(ctx, why->code);
 }
 
 static void on_lost(void *ctx, const struct etcd_error *why)
 {
-    tell(ctx, why->code);
+    record_result(ctx, why->code);
 }
 
 static void block_until_lost(void *ctx, const struct etcd_error *why,
@@ -44,8 +44,8 @@ static void a_session_is_lost_during_a_slow_callback(void)
     struct etcd_client *other = open_with(NULL);
     struct etcd_session *session = NULL;
     struct etcd_claim *claim = NULL;
-    struct told lost = {0};
-    struct told waiter = {0};
+    struct reported lost = {0};
+    struct reported waiter = {0};
     struct etcd_op put = etcd_op_put(etcd_str("attached"), etcd_str(""));
     OK(etcd_put(other, "slow/holder", "", &error));
     OK(etcd_session_open(client, 5, on_lost, &lost, &session, &error));
@@ -173,7 +173,7 @@ static void a_holder_learns_that_its_key_was_deleted(void)
     struct etcd_client *client = open_with(NULL);
     struct etcd_session *session = NULL;
     struct etcd_claim *claim = NULL;
-    struct told lost = {0};
+    struct reported lost = {0};
     OK(etcd_session_open(client, 6, on_lost, &lost, &session, &error));
     OK(etcd_lock(session, etcd_str("deleted"), 0, &claim, &error));
     struct etcd_op deletion = etcd_op_delete(etcd_claim_key(claim));

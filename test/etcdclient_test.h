@@ -71,22 +71,22 @@ static inline struct etcd_client *open_with(const char *const *settings)
     return client;
 }
 
-/* What callbacks tell. */
-struct told {
+/* The results that callbacks have reported. */
+struct reported {
     atomic_int count;
     atomic_int code; /* of the last one */
 };
 
-static inline void tell(struct told *told, int code)
+static inline void record_result(struct reported *reported, int code)
 {
-    told->code = code;
-    told->count++; /* the last access */
+    reported->code = code;
+    reported->count++; /* the last access */
 }
 
-static inline void await_count(struct told *told, int count)
+static inline void await_count(struct reported *reported, int count)
 {
     double end = seconds() + 60;
-    while (told->count < count) {
+    while (reported->count < count) {
         CHECK(seconds() < end);
         usleep(1000);
     }

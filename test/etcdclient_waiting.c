@@ -67,19 +67,19 @@ static void calls_alone_do_not_wake_the_handles_thread(void)
 struct handle {
     struct etcd_client *client;
     pthread_t thread;
-    struct told told;
-    struct told renewed;
+    struct reported reported;
+    struct reported renewed;
 };
 
 static void on_done(void *ctx, const struct etcd_error *error, const struct etcd_result *result)
 {
     struct handle *handle = ctx;
     (void)result;
-    if (handle->told.count == 0) {
+    if (handle->reported.count == 0) {
         handle->thread = pthread_self();
     }
     CHECK(pthread_equal(handle->thread, pthread_self()));
-    tell(&handle->told, error->code);
+    record_result(&handle->reported, error->code);
 }
 
 static void on_renewal(void *ctx, int64_t ttl_s, const struct etcd_error *error)
@@ -91,7 +91,7 @@ static void on_renewal(void *ctx, int64_t ttl_s, const struct etcd_error *error)
     CHECK(ttl_s > 0);
     CHECK(etcd_do(handle->client, &op, NULL, &refused) == ETCD_WRONG_THREAD);
     etcd_do_async(handle->client, &op, on_done, handle);
-    tell(&handle->renewed, error->code);
+    record_result(&handle->renewed, error->code);
 }
 
 static void callbacks_stay_on_the_handles_thread(void)
@@ -102,7 +102,7 @@ static void callbacks_stay_on_the_handles_thread(void)
     struct etcd_result *lease = NULL;
     struct etcd_error error;
     etcd_do_async(handle.client, &get, on_done, &handle);
-    await_count(&handle.told, 1);
+    await_count(&handle.reported, 1);
     OK(etcd_do(handle.client, &grant, &lease, &error));
     struct etcd_keep_alive *keep =
         etcd_keep_alive_open(handle.client, lease->lease, on_renewal, &handle);
@@ -112,7 +112,7 @@ static void callbacks_stay_on_the_handles_thread(void)
         CHECK(seconds() < end);
     }
     etcd_keep_alive_close(&keep);
-    await_count(&handle.told, 1 + handle.renewed.count);
+    await_count(&handle.reported, 1 + handle.renewed.count);
     etcd_result_free(&lease);
     etcd_close(&handle.client);
 }
@@ -121,7 +121,7 @@ static void callbacks_stay_on_the_handles_thread(void)
 
 struct locker {
     struct etcd_session *session;
-    struct told told;
+    struct reported reported;
 };
 
 static void *lock(void *ctx)
@@ -133,7 +133,7 @@ static void *lock(void *ctx)
     if (code == ETCD_OK) {
         OK(etcd_release(&claim, &error));
     }
-    tell(&locker->told, code);
+    record_result(&locker->reported, code);
     return NULL;
 }
 
@@ -150,18 +150,18 @@ static void other_threads_are_served_beside_a_long_call(void)
     OK(etcd_session_open(handle.client, 10, NULL, NULL, &locker.session, &error));
     for (int round = 0; round < 5; round++) {
         pthread_t thread;
-        locker.told.count = 0;
+        locker.reported.count = 0;
         OK(etcd_lock(holder, etcd_str("waiting-lock"), 0, &claim, &error));
         put_alone(handle.client, ENOUGH_ALONE);
         CHECK(pthread_create(&thread, NULL, lock, &locker) == 0);
         usleep((useconds_t)round * 10000);
         put_alone(handle.client, ENOUGH_ALONE);
         etcd_do_async(handle.client, &op, on_done, &handle);
-        await_count(&handle.told, round + 1);
-        CHECK(locker.told.count == 0);
+        await_count(&handle.reported, round + 1);
+        CHECK(locker.reported.count == 0);
         OK(etcd_release(&claim, &error));
-        await_count(&locker.told, 1);
-        CHECK(locker.told.code == ETCD_OK);
+        await_count(&locker.reported, 1);
+        CHECK(locker.reported.code == ETCD_OK);
         pthread_join(thread, NULL);
     }
     etcd_session_close(&locker.session);
@@ -173,7 +173,7 @@ static void other_threads_are_served_beside_a_long_call(void)
 struct waiter {
     atomic_int tid;
     struct etcd_client *client;
-    struct told told;
+    struct reported reported;
 };
 
 static void *wait_long(void *ctx)
@@ -183,7 +183,7 @@ static void *wait_long(void *ctx)
     struct etcd_limits limits = {.timeout_ms = 20000};
     struct etcd_error error;
     waiter->tid = gettid();
-    tell(&waiter->told, etcd_do_with(waiter->client, &op, &limits, NULL, &error));
+    record_result(&waiter->reported, etcd_do_with(waiter->client, &op, &limits, NULL, &error));
     return NULL;
 }
 
@@ -218,10 +218,10 @@ static void closing_ends_a_long_call(void)
             usleep(1000);
         }
         usleep(5000 + (useconds_t)round * 10000);
-        CHECK(waiter.told.count == 0);
+        CHECK(waiter.reported.count == 0);
         etcd_close(&waiter.client);
         pthread_join(thread, NULL);
-        CHECK(waiter.told.code == ETCD_CLOSED);
+        CHECK(waiter.reported.code == ETCD_CLOSED);
     }
 }
 

@@ -1,8 +1,8 @@
 /* Half a member, for test/e2e/cluster/peers_test.py: it votes, leads and keeps entries in memory, over
  * src/peer, in a cluster of two whose other member is an official etcd. It stores nothing.
  *
- * Usage: peer_member ID CLUSTER PORT OTHER_ID OTHER_URL, ids in hexadecimal. Its log begins behind
- * the two entries with which the cluster was founded. It prints
+ * Usage: peer_member ID CLUSTER PORT OTHER_ID OTHER_URL, ids in hexadecimal. Its log begins after
+ * the two entries with which the cluster was bootstrapped. It prints
  *
  *   leader ID TERM          whenever that changes
  *   entry INDEX TERM TEXT   for each that is committed; unprintable bytes are dots
@@ -102,14 +102,14 @@ static struct raft *make_raft(raft_id id, raft_id other)
     struct raft *raft = NULL;
     raft_id_set_add(&conf_state.voters, id);
     raft_id_set_add(&conf_state.voters, other);
-    struct raft_snapshot *founded = raft_snapshot_new(2, 1, &conf_state, NULL);
-    config.snapshot = founded;
+    struct raft_snapshot *bootstrap_snapshot = raft_snapshot_new(2, 1, &conf_state, NULL);
+    config.snapshot = bootstrap_snapshot;
     config.hard_state = (struct raft_hard_state){.term = 1, .commit = 2};
     config.trace = on_trace;
     if (raft_new(&config, &why, &raft) != ERR_OK) {
         fatal("%s", why.text);
     }
-    raft_snapshot_unref(&founded);
+    raft_snapshot_unref(&bootstrap_snapshot);
     return raft;
 }
 

@@ -142,7 +142,7 @@ int main(int argc, char **argv)
     prctl(PR_SET_PDEATHSIG, SIGTERM); /* A killed test must not leave a hanging disk. */
     char foreground[] = "-f";
     char single_threaded[] = "-s";
-    /* Every `mount -o loop` on the host asks for the attributes, and must not wait for a hang. */
+    /* Every `mount -o loop` on the host queries the attributes, and must not wait for a hang. */
     char cached[] = "-oattr_timeout=86400";
     char *arguments[] = {argv[0], foreground, single_threaded, cached, argv[2]};
     return fuse_main(5, arguments, &operations, NULL);

@@ -46,7 +46,7 @@ struct run {
     struct alarms *alarms;
     struct apply *apply;
     struct arena arena; /* requests and replies */
-    struct buf text;    /* the last answer */
+    struct buf text;    /* the last response */
     bool shows_rows;    /* "a=1(create,mod,version)" */
     uint64_t index;
 };
@@ -377,7 +377,7 @@ static inline void show_txn(struct run *run, const Etcdserverpb__TxnResponse *tx
     show_header(run, txn->header);
 }
 
-/* The text of an answer: decodes the reply, checks the outer header, and shows it. */
+/* Decodes a reply, checks its outer header, and formats it as text. */
 #define RUN_SHOW(run, status, reply, type, show)                                                   \
     do {                                                                                           \
         struct errbuf why_ = {""};                                                                 \
@@ -430,7 +430,7 @@ static inline const char *run_do(struct run *run, const char *text)
     return buf_cstr(&run->text);
 }
 
-#define assert_do(run, request, answer) assert_string_equal(run_do(run, request), answer)
+#define assert_do(run, request, expected) assert_string_equal(run_do(run, request), expected)
 
 /* Refused with `sentence`, and nothing has changed. */
 static inline void assert_refused(struct run *run, const char *request, const char *sentence)

@@ -12,7 +12,7 @@
 #define ORDER(name) .sort_order = ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__##name
 #define TARGET(name) .sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__##name
 
-#define assert_range(run, request, answer) assert_string_equal(run_range(run, request), answer)
+#define assert_range(run, request, expected) assert_string_equal(run_range(run, request), expected)
 
 /* a = 3 (create 2, mod 2, version 1), b = 1 (3, 6, 2), c = 2 (4, 4, 1), d = 1 (5, 7, 2) */
 static void fill(struct run *run)
@@ -270,7 +270,7 @@ TEST(apply, compaction_refuses_what_is_gone_and_what_is_to_come)
 
 /* ---- alarms ---------------------------------------------------------------------------------- */
 
-/* The members of the answer, as "3e:NOSPACE ". */
+/* Returns the alarms in the response, as "3e:NOSPACE ". */
 static const char *alarm_do(struct run *run, Etcdserverpb__AlarmRequest__AlarmAction action,
                             uint64_t member, int type)
 {

@@ -17,9 +17,9 @@ static void assert_compares(struct run *run, const char *compares, bool holds)
 {
     char text[128];
     snprintf(text, sizeof(text), "{ %s : : }", compares);
-    const char *answer = run_do(run, text);
-    if (strcmp(answer, holds ? "{+}@4" : "{-}@4") != 0) {
-        fail_msg("%s: %s", compares, answer);
+    const char *response = run_do(run, text);
+    if (strcmp(response, holds ? "{+}@4" : "{-}@4") != 0) {
+        fail_msg("%s: %s", compares, response);
     }
 }
 

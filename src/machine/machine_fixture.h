@@ -20,7 +20,7 @@ struct world {
     unsigned done;                /* requests applied */
     unsigned versions;            /* versions applied */
     enum status status;           /* of the last one */
-    uint64_t events;              /* told to the watcher */
+    uint64_t events;              /* delivered to the watcher */
     int64_t last_event;           /* its revision */
     int64_t canceled_for;         /* compact revision of a canceled watcher */
     struct raft_payload *payload; /* of the newest entry, which may be half applied */

@@ -137,8 +137,7 @@ static void put_one(struct run *run, uint32_t *seed)
     static const size_t lens[] = {0, 1, 1, 7, 8, 9, 130, 500, 520, 2900};
     size_t len = lens[next_random(seed) % ARRAY_LEN(lens)];
     snprintf(key, sizeof(key), "k%03u", next_random(seed) % KEYS);
-    /* Few different values, many with the same beginning: what sorting by value has to tell
-     * apart. */
+    /* Few distinct values, many with a common prefix, which sorting by value has to distinguish. */
     memset(value, 'a' + (int)(next_random(seed) % 2), sizeof(value));
     if (len > 8) {
         value[8] = (uint8_t)next_random(seed);

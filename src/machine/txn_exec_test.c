@@ -1,7 +1,6 @@
-/* Random transactions, nested ones with large ranges among them, against a model that does them the
- * obvious way: one after the other, by recursion, on an array of keys. They are done in steps of
- * any size; what they answer is read at once, or long after, when other writes and a compaction
- * have been; and what only reads meets writes by others between its steps. */
+/* Compares random transactions, including nested ones with large ranges, with a model that executes them sequentially
+ * and recursively on an array of keys. Transactions run in steps of any size. A response is read either immediately, or
+ * after other writes and a compaction. Other writes are applied between the steps of a read-only transaction. */
 #include "machine/apply_fixture.h"
 
 #include "machine/at_once_fixture.h"
@@ -519,7 +518,7 @@ static void write_one(struct test *t, uint64_t budget_max)
     expect(t, reply, stream, want);
 }
 
-/* Writes come between its steps: it answers what was there when it began. */
+/* A read-only transaction returns the state at its start, although writes are applied between its steps. */
 static void read_one(struct test *t, uint64_t budget_max)
 {
     struct make make = {.arena = &t->arena, .seed = next_random(&t->seed), .writes = false};

@@ -15,7 +15,7 @@
 
 /* What was decoded, as text and encoded again. */
 struct taken {
-    struct buf told;
+    struct buf decoded;
     struct buf bytes;
     struct peer_encoder encoder; /* of the bytes, when they are a msgapp stream */
     bool is_bare;
@@ -27,18 +27,18 @@ static void take(void *ctx, const struct raft_message *m, size_t len)
     assert_true(len > 0);
     assert_true(m->from == LEADER);
     assert_true(m->to == OTHER);
-    buf_printf(&taken->told, "%s%s term=%llu logterm=%llu index=%llu commit=%llu",
-               taken->told.len == 0 ? "" : "\n", raft_message_type_name(m->type),
+    buf_printf(&taken->decoded, "%s%s term=%llu logterm=%llu index=%llu commit=%llu",
+               taken->decoded.len == 0 ? "" : "\n", raft_message_type_name(m->type),
                (unsigned long long)m->term, (unsigned long long)m->log_term,
                (unsigned long long)m->index, (unsigned long long)m->commit);
     if (m->reject) {
-        buf_printf(&taken->told, " reject, hint=%llu", (unsigned long long)m->reject_hint);
+        buf_printf(&taken->decoded, " reject, hint=%llu", (unsigned long long)m->reject_hint);
     }
     if (m->context.len > 0) {
-        buf_printf(&taken->told, " context of %zu", m->context.len);
+        buf_printf(&taken->decoded, " context of %zu", m->context.len);
     }
     for (size_t i = 0; i < m->entry_count; i++) {
-        buf_printf(&taken->told, " [%llu/%llu of %zu]", (unsigned long long)m->entries[i].term,
+        buf_printf(&taken->decoded, " [%llu/%llu of %zu]", (unsigned long long)m->entries[i].term,
                    (unsigned long long)m->entries[i].index,
                    raft_payload_slice(m->entries[i].payload).len);
     }
@@ -51,7 +51,7 @@ static void take(void *ctx, const struct raft_message *m, size_t len)
 
 static void taken_fini(struct taken *taken)
 {
-    buf_fini(&taken->told);
+    buf_fini(&taken->decoded);
     buf_fini(&taken->bytes);
 }
 
@@ -80,7 +80,7 @@ TEST(peer_capture, messages_of_official_members_are_understood_and_written_alike
     static const struct {
         const char *from_3_5;
         const char *from_3_6;
-        const char *told;
+        const char *decoded;
     } rows[] = {
         {"0811" IDS "20022801300240004a0a12080a0228001000180050005800",
          "0811" IDS "2002280130024000500058006800", "MsgPreVote term=2 logterm=1 index=2 commit=0"},
@@ -116,7 +116,7 @@ TEST(peer_capture, messages_of_official_members_are_understood_and_written_alike
             struct buf bytes = from_hex(sent[version]);
             struct taken taken = {.is_bare = true};
             assert_int_equal(peer_decode_bare(buf_slice(&bytes), take, &taken, NULL), ERR_OK);
-            assert_string_equal(buf_cstr(&taken.told), rows[i].told);
+            assert_string_equal(buf_cstr(&taken.decoded), rows[i].decoded);
             if (version == 0) {
                 check_hex(&taken.bytes, sent[version]);
             }
@@ -134,7 +134,7 @@ TEST(peer_capture, streams_of_official_leaders_are_understood_and_written_alike)
         const char *first;
         const char *first_written; /* by us */
         const char *rest;
-        const char *told;
+        const char *decoded;
     } rows[] = {
         {
             "020000000000000036080310a29effc8c6b1cca7621899aac6cfe0faaeec7f2005280130023a06080010"
@@ -189,7 +189,7 @@ TEST(peer_capture, streams_of_official_leaders_are_understood_and_written_alike)
         peer_decoder_init(&decoder, PEER_STREAM_MSGAPP, OTHER, LEADER);
         assert_int_equal(peer_decoder_feed(&decoder, buf_slice(&bytes), take, &taken, NULL),
                          ERR_OK);
-        assert_string_equal(buf_cstr(&taken.told), rows[i].told);
+        assert_string_equal(buf_cstr(&taken.decoded), rows[i].decoded);
         check_hex(&taken.bytes, written);
         peer_decoder_fini(&decoder);
         taken_fini(&taken);

@@ -1,38 +1,39 @@
-/* Streams between members in arbitrary bytes; the first bit of the first byte picks the kind.
- * Properties: how the bytes are cut changes nothing; what was told, encodes to a stream that tells
- * the same, and that one to the same bytes. */
+/* Arbitrary bytes as a peer stream; the first bit of the first byte selects the kind. Properties: the result does not
+ * depend on how the bytes are split; re-encoding the decoded messages gives a stream that decodes and re-encodes to the
+ * same bytes. */
 #include "peer/peer_codec.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-struct told {
+struct output {
     struct peer_encoder encoder;
     struct buf bytes;
 };
 
 static void on_message(void *ctx, const struct raft_message *message, size_t len)
 {
-    struct told *told = ctx;
+    struct output *output = ctx;
     ASSERT(len > 0);
-    if (told->encoder.kind == PEER_STREAM_MESSAGE || message->type == RAFT_MSG_APP) {
-        peer_encode(&told->encoder, message, &told->bytes);
+    if (output->encoder.kind == PEER_STREAM_MESSAGE || message->type == RAFT_MSG_APP) {
+        peer_encode(&output->encoder, message, &output->bytes);
     }
 }
 
-static struct buf tell(enum peer_stream_kind kind, struct slice in, size_t step, enum err *err_out)
+static struct buf reencode(enum peer_stream_kind kind, struct slice in, size_t step,
+                           enum err *err_out)
 {
     struct peer_decoder decoder;
-    struct told told = {.encoder.kind = kind};
+    struct output output = {.encoder.kind = kind};
     enum err err = ERR_OK;
     peer_decoder_init(&decoder, kind, 1, 2);
     while (in.len > 0 && err == ERR_OK) {
         struct slice piece = slice_of(in.data, in.len < step ? in.len : step);
-        err = peer_decoder_feed(&decoder, piece, on_message, &told, NULL);
+        err = peer_decoder_feed(&decoder, piece, on_message, &output, NULL);
         in = slice_skip(in, piece.len);
     }
     peer_decoder_fini(&decoder);
     *err_out = err;
-    return told.bytes;
+    return output.bytes;
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -43,12 +44,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     enum peer_stream_kind kind = (data[0] & 1) != 0 ? PEER_STREAM_MSGAPP : PEER_STREAM_MESSAGE;
     struct slice in = slice_of(data + 1, size - 1);
-    struct buf whole = tell(kind, in, SIZE_MAX, &errs[0]);
-    struct buf pieces = tell(kind, in, 1, &errs[1]);
+    struct buf whole = reencode(kind, in, SIZE_MAX, &errs[0]);
+    struct buf pieces = reencode(kind, in, 1, &errs[1]);
     ASSERT(errs[0] == errs[1]);
     ASSERT(slice_eq(buf_slice(&whole), buf_slice(&pieces)));
-    struct buf again = tell(kind, buf_slice(&whole), 100, &errs[2]);
-    struct buf third = tell(kind, buf_slice(&again), SIZE_MAX, &errs[3]);
+    struct buf again = reencode(kind, buf_slice(&whole), 100, &errs[2]);
+    struct buf third = reencode(kind, buf_slice(&again), SIZE_MAX, &errs[3]);
     ASSERT(errs[2] == ERR_OK && errs[3] == ERR_OK);
     ASSERT(slice_eq(buf_slice(&again), buf_slice(&third)));
     buf_fini(&whole);

@@ -32,7 +32,7 @@ static struct buf from_hex(const char *hex)
     return out;
 }
 
-/* What was told, one line a message. */
+/* Logs each decoded message as one line. */
 static void note(void *ctx, const struct raft_message *m, size_t len)
 {
     struct buf *log = ctx;

@@ -42,7 +42,7 @@ static void on_removed(void *ctx, raft_id reporter)
 {
     struct peer_host *host = ctx;
     ASSERT(reporter != RAFT_NONE);
-    host->was_told_removed = true;
+    host->was_notified_of_removal = true;
 }
 
 static bool is_removed(void *ctx, raft_id id)

@@ -17,9 +17,9 @@ struct peer_host {
     const char *name;  /* its address */
     struct http_server *server;
     struct peers *peers;
-    bool is_paused;        /* its loop does not turn */
-    bool is_upstream;      /* It answers every request with an empty stream of upstream 3.6.0. */
-    bool is_outdated;      /* The same, but as an etcd.c without a protocol number. */
+    bool is_paused;   /* its loop does not turn */
+    bool is_upstream; /* It responds to every request with an empty stream of upstream 3.6.0. */
+    bool is_outdated; /* The same, but as an etcd.c without a protocol number. */
     unsigned proxy_status; /* If not 0, a proxy responds to every request with this status. */
 
     size_t posts; /* requests of a pipeline */
@@ -29,7 +29,7 @@ struct peer_host {
     size_t unreachable;
     raft_index snapshot_index; /* of the last one received */
     raft_id removed_id;
-    bool was_told_removed;
+    bool was_notified_of_removal;
 };
 
 struct peer_world {
@@ -48,7 +48,7 @@ void peer_world_run(struct peer_world *world, uint64_t ns);
 size_t peer_world_streams(const struct peer_world *world);
 /* Every connection to its port is lost, in the middle of whatever. */
 void peer_world_cut(struct peer_world *world, unsigned host);
-/* As a member stops: its connections end, and nothing answers any more. */
+/* Stops a host's member: its connections close, and it no longer responds. */
 void peer_world_stop(struct peer_world *world, unsigned host);
 void peer_world_boot(struct peer_world *world, unsigned host);
 

@@ -1,5 +1,5 @@
-/* The peer port as other programs see it: the checks of rafthttp in their order, with its texts, as
- * etcd 3.4.23, 3.5.36 and 3.6.17 answer. */
+/* The peer port as other programs see it: the checks of rafthttp, in the order and with the messages of etcd 3.4.23,
+ * 3.5.36 and 3.6.17. */
 #include "peer/peer_fixture.h"
 
 #include "base/mem.h"
@@ -48,9 +48,9 @@ static void on_end(struct http_call *, enum err, const char *, void *ctx)
 static const struct http_call_handler handler = {.head = on_head, .body = on_body, .end = on_end};
 
 /* Fields as "Name: value" in order, ending with NULL. */
-static void ask(struct peer_world *w, struct http_client *client, const char *method,
-                const char *path, const char *const *fields, struct slice body,
-                struct exchange *out)
+static void send_request(struct peer_world *w, struct http_client *client, const char *method,
+                         const char *path, const char *const *fields, struct slice body,
+                         struct exchange *out)
 {
     struct http_field list[16];
     struct http_call_options options = {.url = "http://10.0.0.2:2380",
@@ -169,8 +169,8 @@ TEST(peer_serve, each_check_has_its_status_and_text_and_comes_in_its_order)
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct exchange got;
         bool is_post = strcmp(rows[i].method, "POST") == 0;
-        ask(w, client, rows[i].method, rows[i].path, rows[i].fields,
-            is_post ? SLICE("\xff") : SLICE_EMPTY, &got);
+        send_request(w, client, rows[i].method, rows[i].path, rows[i].fields,
+                     is_post ? SLICE("\xff") : SLICE_EMPTY, &got);
         assert_true(got.is_over);
         assert_string_equal(buf_cstr(&got.body), rows[i].body);
         assert_int_equal(got.status, rows[i].status);
@@ -194,11 +194,11 @@ TEST(peer_serve, a_newer_stream_ends_the_older)
     const struct raft_message message = {
         .type = RAFT_MSG_HEARTBEAT, .to = 0xa1, .from = 0xa2, .term = 1};
     peer_world_add(w, 1, 0);
-    ask(w, client, "GET", "/raft/stream/message/a1", fields, SLICE_EMPTY, &first);
+    send_request(w, client, "GET", "/raft/stream/message/a1", fields, SLICE_EMPTY, &first);
     assert_int_equal(first.status, 200);
     assert_string_equal(first.version, "3.6.0");
     assert_false(first.is_over);
-    ask(w, client, "GET", "/raft/stream/message/a1", fields, SLICE_EMPTY, &second);
+    send_request(w, client, "GET", "/raft/stream/message/a1", fields, SLICE_EMPTY, &second);
     assert_true(first.is_over);
     assert_false(second.is_over);
     peers_send(w->hosts[1].peers, &message, 1);
@@ -237,7 +237,7 @@ TEST(peer_serve, a_response_identifies_etcdc_until_the_peer_dials)
     }
 
     struct exchange dial;
-    ask(w, client, "GET", "/raft/stream/message/a1", fields, SLICE_EMPTY, &dial);
+    send_request(w, client, "GET", "/raft/stream/message/a1", fields, SLICE_EMPTY, &dial);
     peer_world_cut(w, 0);
     peer_world_run(w, 200 * NS_PER_MS);
     assert_true(peers_streams(peers, 0xa1).is_dialed);
@@ -288,13 +288,13 @@ TEST(peer_serve, an_old_release_exchanges_no_message_until_it_is_upgraded)
     struct buf body = {0};
     w->hosts[0].is_upstream = true;
     peer_world_add(w, 1, 0);
-    ask(w, client, "GET", "/raft/stream/message/a1", fields, SLICE_EMPTY, &got);
+    send_request(w, client, "GET", "/raft/stream/message/a1", fields, SLICE_EMPTY, &got);
     assert_int_equal(got.status, 412);
     assert_non_null(strstr(buf_cstr(&got.body), "upgrade all members to 0.6 first"));
     buf_fini(&got.body);
 
     peer_encode_bare(&from_old, &body);
-    ask(w, client, "POST", "/raft", fields, buf_slice(&body), &got);
+    send_request(w, client, "POST", "/raft", fields, buf_slice(&body), &got);
     assert_int_equal(got.status, 500);
     peers_send(peers, &to_old, 1);
     peer_world_run(w, 200 * NS_PER_MS);
@@ -351,11 +351,11 @@ TEST(peer_serve, a_peer_below_the_minimum_protocol_is_refused_until_it_is_replac
         peer_world_add(w, 1, 0);
         peer_world_run(w, 200 * NS_PER_MS);
         assert_int_equal(peers_release(peers, 0xa1).family, PEER_REFUSED);
-        ask(w, client, "GET", "/raft/stream/message/a1", old, SLICE_EMPTY, &got);
+        send_request(w, client, "GET", "/raft/stream/message/a1", old, SLICE_EMPTY, &got);
         assert_int_equal(got.status, 412);
         assert_non_null(strstr(buf_cstr(&got.body), "upgrade all members to 0.6 first"));
         buf_fini(&got.body);
-        ask(w, client, "POST", "/raft", old, buf_slice(&body), &got);
+        send_request(w, client, "POST", "/raft", old, buf_slice(&body), &got);
         assert_int_equal(got.status, 500);
         assert_int_equal(w->hosts[1].message_count, 0);
         buf_fini(&got.body);
@@ -366,8 +366,8 @@ TEST(peer_serve, a_peer_below_the_minimum_protocol_is_refused_until_it_is_replac
             peer_world_run(w, 200 * NS_PER_MS);
         } else {
             w->hosts[0].proxy_status = 502;
-            ask(w, client, "GET", "/raft/stream/message/a1", replacements[i].dial, SLICE_EMPTY,
-                &got);
+            send_request(w, client, "GET", "/raft/stream/message/a1", replacements[i].dial,
+                         SLICE_EMPTY, &got);
             assert_int_equal(got.status, 200);
             buf_fini(&got.body);
         }
@@ -394,7 +394,7 @@ TEST(peer_serve, a_forwarded_message_does_not_identify_its_origin)
     peer_world_add(w, 1, 0);
     for (size_t i = 0; i < ARRAY_LEN(forwarders); i++) {
         struct exchange got;
-        ask(w, client, "POST", "/raft", forwarders[i], buf_slice(&body), &got);
+        send_request(w, client, "POST", "/raft", forwarders[i], buf_slice(&body), &got);
         assert_int_equal(got.status, 204);
         assert_int_equal(peers_release(w->hosts[1].peers, 0xa1).family,
                          i == 0 ? PEER_UNIDENTIFIED : PEER_UPSTREAM);
@@ -424,7 +424,7 @@ TEST(peer_serve, a_posted_message_of_any_size_is_for_this_member_or_refused)
         struct buf body = {0};
         struct exchange got;
         peer_encode_bare(&message, &body);
-        ask(w, client, "POST", "/raft", fields, buf_slice(&body), &got);
+        send_request(w, client, "POST", "/raft", fields, buf_slice(&body), &got);
         assert_true(got.is_over);
         assert_int_equal(got.status, to == 0xa2 ? 204 : 500);
         assert_string_equal(buf_cstr(&got.body),
@@ -444,7 +444,7 @@ TEST(peer_serve, a_probe_is_told_the_time)
     struct peer_world *w = peer_world_new();
     struct http_client *client = http_client_new(w->hosts[0].env, w->hosts[0].loop);
     struct exchange got;
-    ask(w, client, "GET", "/raft/probing", fields, SLICE_EMPTY, &got);
+    send_request(w, client, "GET", "/raft/probing", fields, SLICE_EMPTY, &got);
     assert_int_equal(got.status, 200);
     assert_string_equal(buf_cstr(&got.body),
                         "{\"OK\":true,\"Now\":\"2020-09-13T12:26:40.0002Z\"}\n");
@@ -453,7 +453,7 @@ TEST(peer_serve, a_probe_is_told_the_time)
     peer_world_free(&w);
 }
 
-/* ---- questions ------------------------------------------------------------------------------- */
+/* ---- requests -------------------------------------------------------------------------------- */
 
 struct heard {
     unsigned count;
@@ -463,33 +463,33 @@ struct heard {
     uint64_t cluster_id;
 };
 
-static void on_answer(void *ctx, const struct peer_response *answer)
+static void on_response(void *ctx, const struct peer_response *response)
 {
     struct heard *heard = ctx;
     heard->count++;
-    heard->status = answer->status;
-    heard->cluster_id = answer->cluster_id;
-    snprintf(heard->body, sizeof(heard->body), "%.*s", (int)answer->body.len,
-             (const char *)answer->body.data);
-    snprintf(heard->why, sizeof(heard->why), "%s", answer->why == NULL ? "" : answer->why);
+    heard->status = response->status;
+    heard->cluster_id = response->cluster_id;
+    snprintf(heard->body, sizeof(heard->body), "%.*s", (int)response->body.len,
+             (const char *)response->body.data);
+    snprintf(heard->why, sizeof(heard->why), "%s", response->why == NULL ? "" : response->why);
 }
 
 TEST(peer_serve, a_question_is_answered_by_the_first_url_that_serves)
 {
     static const char *const urls[] = {"http://10.9.9.9:2380", "http://10.0.0.2:2380"};
     struct peer_world *w = peer_world_new();
-    const struct peer_request question = {
+    const struct peer_request request = {
         .method = "GET", .path = "/version", .timeout_ns = NS_PER_SEC, .response_max = 8};
-    struct peer_request narrow = question;
+    struct peer_request narrow = request;
     struct heard heard[5] = {0};
     struct peers *peers = w->hosts[0].peers;
     narrow.response_max = 7;
     peers_add(peers, 0xa2, urls, 2);
-    peers_call(peers, 0xa2, &question, on_answer, &heard[0]);
-    peers_call(peers, 0xb2, &question, on_answer, &heard[1]);
-    peers_call_url(peers, urls[1], &narrow, on_answer, &heard[2]);
-    peers_call_url(peers, urls[0], &question, on_answer, &heard[3]);
-    struct peer_call *call = peers_call(peers, 0xa2, &question, on_answer, &heard[4]);
+    peers_call(peers, 0xa2, &request, on_response, &heard[0]);
+    peers_call(peers, 0xb2, &request, on_response, &heard[1]);
+    peers_call_url(peers, urls[1], &narrow, on_response, &heard[2]);
+    peers_call_url(peers, urls[0], &request, on_response, &heard[3]);
+    struct peer_call *call = peers_call(peers, 0xa2, &request, on_response, &heard[4]);
     peer_call_cancel(&call);
     assert_int_equal(heard[0].count + heard[1].count, 0);
     peer_world_run(w, 10 * NS_PER_MS);
@@ -509,11 +509,11 @@ TEST(peer_serve, a_question_is_answered_by_the_first_url_that_serves)
 TEST(peer_serve, a_question_to_a_hung_peer_ends_in_time)
 {
     struct peer_world *w = peer_world_new();
-    const struct peer_request question = {
+    const struct peer_request request = {
         .method = "GET", .path = "/version", .timeout_ns = NS_PER_SEC, .response_max = 100};
     struct heard heard = {0};
     w->hosts[1].is_paused = true;
-    peers_call_url(w->hosts[0].peers, "http://10.0.0.2:2380", &question, on_answer, &heard);
+    peers_call_url(w->hosts[0].peers, "http://10.0.0.2:2380", &request, on_response, &heard);
     peer_world_run(w, 990 * NS_PER_MS);
     assert_int_equal(heard.count, 0);
     peer_world_run(w, 20 * NS_PER_MS);

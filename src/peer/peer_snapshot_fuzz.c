@@ -24,7 +24,7 @@ enum operation {
     OP_CUT,    /* shortens it, likewise */
     OP_BEGIN,  /* a new request */
     OP_RESUME, /* a request for the rest */
-    OP_ASK,    /* GET: how much has arrived */
+    OP_QUERY,  /* GET: how much has arrived */
     OP_SEND,
     OP_END,
     OP_BREAK,
@@ -206,8 +206,8 @@ static void operate(struct sender *sender, enum operation operation, size_t numb
         return;
     case OP_BEGIN:
     case OP_RESUME:
-    case OP_ASK:
-        begin(sender, connection, operation == OP_ASK ? "GET" : "POST", byte >> 1 & 3, number,
+    case OP_QUERY:
+        begin(sender, connection, operation == OP_QUERY ? "GET" : "POST", byte >> 1 & 3, number,
               operation == OP_RESUME);
         break;
     case OP_SEND:

@@ -340,7 +340,7 @@ TEST(peer_snapshot, a_member_that_stops_tells_both_ways)
 
 /* ---- hostile senders ------------------------------------------------------------------------- */
 
-struct answer {
+struct response {
     unsigned status;
     struct buf text;
     bool is_over;
@@ -348,21 +348,21 @@ struct answer {
 
 static void on_head(struct http_call *, unsigned status, void *ctx)
 {
-    ((struct answer *)ctx)->status = status;
+    ((struct response *)ctx)->status = status;
 }
 
 static void on_body(struct http_call *, struct slice bytes, void *ctx)
 {
-    buf_append_slice(&((struct answer *)ctx)->text, bytes);
+    buf_append_slice(&((struct response *)ctx)->text, bytes);
 }
 
 static void on_end(struct http_call *, enum err err, const char *, void *ctx)
 {
     assert_int_equal(err, ERR_OK);
-    ((struct answer *)ctx)->is_over = true;
+    ((struct response *)ctx)->is_over = true;
 }
 
-static void post(struct peer_world *w, struct slice body, struct answer *answer)
+static void post(struct peer_world *w, struct slice body, struct response *response)
 {
     static const struct http_call_handler handler = {
         .head = on_head, .body = on_body, .end = on_end};
@@ -377,11 +377,11 @@ static void post(struct peer_world *w, struct slice body, struct answer *answer)
                                         .field_count = ARRAY_LEN(fields),
                                         .body = body,
                                         .handler = &handler,
-                                        .ctx = answer};
+                                        .ctx = response};
     struct http_client *client = http_client_new(w->hosts[0].env, w->hosts[0].loop);
     http_call_start(client, &options);
     peer_world_run(w, 100 * NS_PER_MS);
-    assert_true(answer->is_over);
+    assert_true(response->is_over);
     http_client_free(&client);
 }
 
@@ -419,12 +419,12 @@ TEST(peer_snapshot, nonsense_is_refused_with_etcds_words)
     put_message(&bodies[4], &snap);
     memset(buf_extend(&bodies[4], 100000), 'x', 100000);
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        struct answer answer = {0};
-        post(sender.w, buf_slice(&bodies[i]), &answer);
-        assert_int_equal(answer.status, rows[i].status);
-        assert_memory_equal(buf_cstr(&answer.text), rows[i].text, strlen(rows[i].text));
+        struct response response = {0};
+        post(sender.w, buf_slice(&bodies[i]), &response);
+        assert_int_equal(response.status, rows[i].status);
+        assert_memory_equal(buf_cstr(&response.text), rows[i].text, strlen(rows[i].text));
         assert_int_equal(files_of(sender.w->hosts[1].disk), 0);
-        buf_fini(&answer.text);
+        buf_fini(&response.text);
         buf_fini(&bodies[i]);
     }
     assert_int_equal(sender.w->hosts[1].snapshot_index, 0);

@@ -119,7 +119,7 @@ TEST(peers, without_a_stream_messages_go_by_requests)
     assert_int_equal(w->hosts[1].message_count, 20);
     assert_int_equal(w->hosts[1].posts, 20);
     assert_true(is_active(w, 0, 1));
-    /* 0 has become a remote of 1: answers find it on its streams, wherever it says that it is. */
+    /* Host 0 has become a remote of host 1: responses reach it over its streams, whatever URL it advertises. */
     send_one(w, 1, 0, RAFT_MSG_PRE_VOTE_RESP, 1);
     peer_world_run(w, 10 * NS_PER_MS);
     assert_int_equal(w->hosts[0].message_count, 1);
@@ -144,7 +144,7 @@ TEST(peers, a_removed_sender_that_was_never_a_peer_is_told_when_that_is_known)
     peers_drop_removed(w->hosts[1].peers);
     peer_world_run(w, 200 * NS_PER_MS);
     assert_int_equal(peer_world_streams(w), 0);
-    assert_true(w->hosts[0].was_told_removed);
+    assert_true(w->hosts[0].was_notified_of_removal);
     peer_world_free(&w);
 }
 
@@ -327,8 +327,8 @@ TEST(peers, a_removed_member_is_told_and_a_removed_peer_is_left_alone)
     peers_remove(w->hosts[0].peers, peer_world_id(1));
     send_one(w, 0, 1, RAFT_MSG_HEARTBEAT, 1);
     peer_world_run(w, 500 * NS_PER_MS);
-    assert_true(w->hosts[1].was_told_removed);
-    assert_false(w->hosts[0].was_told_removed);
+    assert_true(w->hosts[1].was_notified_of_removal);
+    assert_false(w->hosts[0].was_notified_of_removal);
     assert_int_equal(w->hosts[1].message_count, 0);
     assert_false(is_active(w, 0, 1));
     /* Its messages are refused too. */

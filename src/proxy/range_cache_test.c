@@ -1,4 +1,4 @@
-/* Tests which answers are kept, and which changes remove them. */
+/* Tests which responses are cached, and which changes invalidate them. */
 #include "proxy/range_cache.h"
 
 #include "env/posix/posix.h"
@@ -28,7 +28,7 @@ static void world_fini(struct world *world)
     posix_env_free(&world->env);
 }
 
-/* The ticket of a read that has to be made; 0: another one is under way, or the answer is known. */
+/* Returns the ticket of a read that has to be made, or 0 if another one is in flight or the response is cached. */
 static uint64_t begin(struct world *world, const char *from, struct slice end)
 {
     struct slice reply;

@@ -94,7 +94,7 @@ TEST(raft_follower, an_acknowledgement_is_omitted_only_if_it_has_no_news)
     struct raft_entry entry = {.index = 13, .term = 3};
     const struct {
         struct raft_message append;
-        bool is_answered;
+        bool sends_response;
     } cases[] = {
         {MESSAGE(APP, 2, 3, .index = 12, .log_term = 3, .commit = 12), false},
         {MESSAGE(APP, 2, 3, .index = 12, .log_term = 3, .commit = 11), true},
@@ -110,7 +110,7 @@ TEST(raft_follower, an_acknowledgement_is_omitted_only_if_it_has_no_news)
         struct subject *s = subject_new("123", &config);
         subject_step(s, MESSAGE(APP, 2, 3, .index = 12, .log_term = 3));
         subject_step(s, cases[i].append);
-        assert_int_equal(s->sent_count, cases[i].is_answered);
+        assert_int_equal(s->sent_count, cases[i].sends_response);
         subject_free(&s);
     }
 }

@@ -10,7 +10,7 @@ static enum err try_start(const struct raft_config *config)
     return err;
 }
 
-static struct raft_payload *founder_new(const char *changes)
+static struct raft_payload *bootstrap_payload_new(const char *changes)
 {
     struct raft_conf_change change = conf_change_of(changes);
     struct buf bytes = {0};
@@ -101,7 +101,7 @@ TEST(raft_start, only_a_blank_member_is_bootstrapped_and_only_with_voters)
 {
     static const struct {
         raft_term term;
-        const char *members, *founder;
+        const char *members, *bootstrap_change;
         size_t count;
         enum err err;
     } cases[] = {
@@ -117,7 +117,7 @@ TEST(raft_start, only_a_blank_member_is_bootstrapped_and_only_with_voters)
         struct raft_config config = raft_config_default(1, 1);
         struct raft_conf_state conf = conf_state_of(cases[i].members);
         struct raft_payload *initial_members[RAFT_MEMBERS_MAX + 1] = {
-            founder_new(cases[i].founder)};
+            bootstrap_payload_new(cases[i].bootstrap_change)};
         for (size_t k = 1; k < cases[i].count; k++) {
             initial_members[k] = initial_members[0];
         }

@@ -1,4 +1,4 @@
-/* Tells tests whether a member leads. */
+/* Lets tests check whether a member is the leader. */
 #ifndef LEADER_FIXTURE_H
 #define LEADER_FIXTURE_H
 

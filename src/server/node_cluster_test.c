@@ -29,7 +29,7 @@ struct member {
     raft_id leader;
     bool is_cut_off;
     unsigned acks;     /* of entries, sent to others */
-    raft_index saving; /* of a snapshot whose file is asked for */
+    raft_index saving; /* of a snapshot whose file has been requested */
     raft_index installing;
     raft_index installed;
     raft_index acked; /* the highest */
@@ -506,7 +506,7 @@ TEST(node_cluster, a_snapshot_is_acknowledged_when_it_is_installed)
     assert_int_equal(node_step(follower->node, &message), ERR_OK);
     run_for(&cluster, 20 * TICK_MS * NS_PER_MS);
     assert_int_equal(follower->saving, 100);
-    assert_int_equal(follower->leader, leader->id); /* whose heartbeats it goes on answering */
+    assert_int_equal(follower->leader, leader->id); /* it still acknowledges the heartbeats */
     assert_int_equal(snapshot_records(follower), 1);
     assert_int_equal(node_step(follower->node, &message), ERR_AGAIN);
     node_snapshot_saved(follower->node);

@@ -45,11 +45,11 @@ TEST(server_backpressure, a_slow_database_slows_writes_and_reads_continue)
         }
         assert_in_range(slow_database_pending(&slow), 0, PENDING_MAX + 2 * VALUE_BYTES);
         if (i % 100 == 99) {
-            mono_ns asked = sim_env_now(w.env);
+            mono_ns started_at = sim_env_now(w.env);
             assert_string_equal(world_get(&w, "small", true), "value");
-            assert_in_range(sim_env_now(w.env) - asked, 0, NS_PER_MS);
+            assert_in_range(sim_env_now(w.env) - started_at, 0, NS_PER_MS);
             assert_string_equal(world_get(&w, "small", false), "value");
-            assert_in_range(sim_env_now(w.env) - asked, 0, NS_PER_SEC);
+            assert_in_range(sim_env_now(w.env) - started_at, 0, NS_PER_SEC);
         }
     }
     /* The disk is kept busy, and the loop sleeps while it waits. */

@@ -126,7 +126,7 @@ static void take_reply(struct world *w, struct call *call, struct buf *out)
     call_free(call);
 }
 
-static void ask_both(struct pair *p, enum request_kind kind, const ProtobufCMessage *message)
+static void submit_to_both(struct pair *p, enum request_kind kind, const ProtobufCMessage *message)
 {
     struct buf warm = {0};
     struct buf cold = {0};
@@ -157,7 +157,7 @@ static void put(struct pair *p, unsigned number, bool prev_kv)
     request.value = pb_binary(slice_of(value, len));
     request.lease = sim_rng_chance(&p->rng, 30) ? LEASE : 0;
     request.prev_kv = prev_kv;
-    ask_both(p, REQUEST_PUT, &request.base);
+    submit_to_both(p, REQUEST_PUT, &request.base);
     mem_free(value);
 }
 
@@ -189,14 +189,14 @@ static void pair_open_on(struct pair *p, uint64_t seed, struct disk *disk)
     sim_env_time_jobs(p->cold.w.env, run_job, p->cold.w.env, 4);
     grant.id = LEASE;
     grant.ttl = 1000000;
-    ask_both(p, REQUEST_LEASE_GRANT, &grant.base);
+    submit_to_both(p, REQUEST_LEASE_GRANT, &grant.base);
     for (unsigned i = 0; i < 2 * KEYS; i++) {
         put(p, i < KEYS ? i : (unsigned)sim_rng_below(&p->rng, KEYS), false);
     }
     evict(p);
     cache.loop_misses = 0;
     get.key = pb_binary(SLICE("k001"));
-    ask_both(p, REQUEST_RANGE, &get.base); /* The first miss turns looking ahead on. */
+    submit_to_both(p, REQUEST_RANGE, &get.base); /* The first miss turns looking ahead on. */
     assert_true(backend_is_cold(p->cold.w.server->machine->backend));
     assert_false(backend_is_cold(p->warm.w.server->machine->backend));
 }
@@ -256,7 +256,7 @@ static void draw_range(struct pair *p, struct drawn_range *out)
 }
 
 /* If the compare holds, keep the key's value and return the old row; otherwise read a range. */
-static void ask_txn(struct pair *p, bool writes)
+static void submit_txn(struct pair *p, bool writes)
 {
     Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
     Etcdserverpb__Compare compare = ETCDSERVERPB__COMPARE__INIT;
@@ -284,18 +284,18 @@ static void ask_txn(struct pair *p, bool writes)
     txn.compare = compare_list;
     txn.success = &op_list[0];
     txn.failure = &op_list[1];
-    ask_both(p, writes ? REQUEST_TXN : REQUEST_TXN_READ, &txn.base);
+    submit_to_both(p, writes ? REQUEST_TXN : REQUEST_TXN_READ, &txn.base);
 }
 
-static void ask_anything(struct pair *p)
+static void submit_random_request(struct pair *p)
 {
     struct drawn_range range;
     uint64_t kind = sim_rng_below(&p->rng, 6);
     if (kind < 3) {
         draw_range(p, &range);
-        ask_both(p, REQUEST_RANGE, &range.request.base);
+        submit_to_both(p, REQUEST_RANGE, &range.request.base);
     } else if (kind < 5) {
-        ask_txn(p, kind == 3);
+        submit_txn(p, kind == 3);
     } else {
         put(p, (unsigned)sim_rng_below(&p->rng, KEYS), true);
     }
@@ -313,7 +313,7 @@ TEST(server_cold, no_request_makes_the_loop_wait_for_the_disk)
     struct pair p;
     pair_open(&p, 1);
     for (unsigned i = 0; i < 300; i++) {
-        ask_anything(&p);
+        submit_random_request(&p);
         if (cache.loop_misses > 0) {
             fail_msg("request %u has read the disk on the loop", i);
         }
@@ -363,7 +363,7 @@ TEST(server_cold, a_slow_list_discards_what_was_known_of_the_page_cache)
         assert_int_equal(backend_try_row(backend, first, &row), ERR_OK);
         memset(cache.bits, 0, sizeof(cache.bits));
         p.cold.w.env->ops = is_slow ? &slow : real_env_ops;
-        ask_both(&p, REQUEST_RANGE, &request.base);
+        submit_to_both(&p, REQUEST_RANGE, &request.base);
         p.cold.w.env->ops = real_env_ops;
         assert_int_equal(backend_try_row(backend, first, &row), is_slow ? ERR_AGAIN : ERR_OK);
     }
@@ -539,7 +539,7 @@ TEST(server_cold, the_prev_kvs_of_a_large_deletion_are_prefetched_in_steps)
     watch_both(&p, "m", "n", 0);
     all.key = pb_binary(SLICE("m"));
     all.range_end = pb_binary(SLICE("n"));
-    ask_both(&p, REQUEST_DELETE_RANGE, &all.base);
+    submit_to_both(&p, REQUEST_DELETE_RANGE, &all.base);
     assert_same_events(&p, 4500);
     assert_int_equal(cache.loop_misses, 0);
     pair_close(&p);
@@ -556,7 +556,7 @@ TEST(server_cold, a_compaction_right_after_a_put_does_not_cancel_its_watcher)
         assert_int_equal(p.cold.events, i + 1);
     }
     compaction.revision = mvcc_revision(p.warm.w.server->machine->mvcc);
-    ask_both(&p, REQUEST_COMPACT, &compaction.base);
+    submit_to_both(&p, REQUEST_COMPACT, &compaction.base);
     assert_same_events(&p, 5);
     pair_close(&p);
 }
@@ -599,7 +599,7 @@ TEST(server_cold, everything_progresses_when_prefetched_rows_are_evicted_again)
     cache.keeps_nothing = true;
     watch_both(&p, "k", "l", 2 * KEYS - 50);
     for (unsigned i = 0; i < 40; i++) {
-        ask_anything(&p);
+        submit_random_request(&p);
         evict(&p);
     }
     assert_same_events(&p, 50);

@@ -18,7 +18,7 @@ static int64_t wall_ms(const struct world *w)
     return env_now_wall(w->env) / (int64_t)NS_PER_MS;
 }
 
-static struct notes ask(struct world *w, int64_t time, int64_t revision, int64_t limit)
+static struct notes query_points(struct world *w, int64_t time, int64_t revision, int64_t limit)
 {
     struct notes notes = {0};
     Etcdcpb__PointsRequest request = ETCDCPB__POINTS_REQUEST__INIT;
@@ -57,7 +57,7 @@ static void pass(struct world *w, uint64_t seconds)
 /* The revision as of a time: what the last point at or before it says. */
 static int64_t revision_at(struct world *w, int64_t ms)
 {
-    struct notes notes = ask(w, ms, 0, 2);
+    struct notes notes = query_points(w, ms, 0, 2);
     assert_true(notes.count > 0 && notes.times[0] <= ms);
     return notes.count > 1 && notes.times[1] <= ms ? notes.revisions[1] : notes.revisions[0];
 }
@@ -113,7 +113,7 @@ TEST(timekeeper, knows_the_revision_of_each_time)
     assert_int_equal(revision_at(&w, second - 1000), 2);
     assert_int_equal(revision_at(&w, second + 1100), 4);
     assert_int_equal(revision_at(&w, wall_ms(&w)), 4);
-    assert_true(ask(&w, 0, 0, 0).earliest <= begin);
+    assert_true(query_points(&w, 0, 0, 0).earliest <= begin);
     close_all(&w);
 }
 
@@ -125,8 +125,8 @@ TEST(timekeeper, points_come_in_pages_by_revision)
         pass(&w, 10);
         put(&w);
     }
-    struct notes all = ask(&w, 0, 0, 0);
-    struct notes page = ask(&w, 0, 4, 1);
+    struct notes all = query_points(&w, 0, 0, 0);
+    struct notes page = query_points(&w, 0, 4, 1);
     assert_false(all.more);
     assert_true(page.more);
     assert_int_equal(page.count, 1);
@@ -145,10 +145,10 @@ TEST(timekeeper, a_restart_keeps_what_was_known)
     pass(&w, 10);
     put(&w);
     put(&w); /* noted by the stop */
-    struct notes before = ask(&w, 0, 0, 0);
+    struct notes before = query_points(&w, 0, 0, 0);
     restart(&w);
     pass(&w, 1);
-    struct notes after = ask(&w, 0, 0, 0);
+    struct notes after = query_points(&w, 0, 0, 0);
     assert_int_equal(after.times[0], before.times[0]);
     assert_int_equal(revision_at(&w, written), 2);
     assert_int_equal(after.revisions[after.count - 1], 4);
@@ -168,7 +168,7 @@ TEST(timekeeper, compaction_takes_times_too)
     pass(&w, 2);
     put(&w);
     pass(&w, 2);
-    struct notes notes = ask(&w, 0, 0, 0);
+    struct notes notes = query_points(&w, 0, 0, 0);
     assert_int_equal(notes.revisions[0], 5);
     assert_true(notes.earliest >= last - 1000);
     assert_true(notes.earliest <= last);
@@ -194,12 +194,12 @@ TEST(timekeeper, a_damaged_file_is_forgotten_from_there_on)
     file_close(&file);
     open_later(&w, config, disk, end);
     pass(&w, 1);
-    struct notes notes = ask(&w, 0, 0, 0);
+    struct notes notes = query_points(&w, 0, 0, 0);
     assert_true(notes.times[0] > written);
     assert_int_equal(notes.revisions[0], 2);
     put(&w);
     restart(&w);
-    assert_int_equal(ask(&w, 0, 0, 0).times[0], notes.times[0]);
+    assert_int_equal(query_points(&w, 0, 0, 0).times[0], notes.times[0]);
     close_all(&w);
 }
 
@@ -217,7 +217,7 @@ TEST(timekeeper, a_clock_set_back_takes_the_later_times_away)
     put(&w); /* 4 */
     int64_t second = wall_ms(&w);
     pass(&w, 10);
-    struct notes notes = ask(&w, 0, 0, 0);
+    struct notes notes = query_points(&w, 0, 0, 0);
     for (size_t i = 1; i < notes.count; i++) {
         assert_true(notes.times[i] >= notes.times[i - 1]);
         assert_true(notes.revisions[i] >= notes.revisions[i - 1]);
@@ -234,9 +234,10 @@ TEST(timekeeper, quiet_time_is_known_up_to_a_minute_before_a_kill)
     put(&w);
     pass(&w, 600);
     int64_t end = wall_ms(&w);
-    struct notes notes = ask(&w, 0, 0, 0);
+    struct notes notes = query_points(&w, 0, 0, 0);
     assert_true(notes.count <= 5);
-    assert_true(notes.times[notes.count - 2] > end - 61000); /* the last one is the answer's */
+    assert_true(notes.times[notes.count - 2] >
+                end - 61000); /* the last is the time of the response */
     close_all(&w);
 }
 

@@ -1,5 +1,4 @@
-/* Calls to several endpoints over a simulated network: port 80 answers, 81 has no leader, 82 is
- * closed. */
+/* Calls to several endpoints over a simulated network: port 80 responds, 81 has no leader, 82 is closed. */
 #include "client/v2/client2.h"
 
 #include "base/mem.h"
@@ -20,7 +19,7 @@ struct world {
     struct http_client *http;
     struct client2 *client;
     struct http_server *server[2];
-    struct buf seen;   /* methods, paths and who asks */
+    struct buf seen;   /* methods, paths and users */
     unsigned attempts; /* requests that the client has sent, or tried to */
 };
 
@@ -127,21 +126,21 @@ static void use(struct world *w, const char *first, const char *second)
     arena_fini(&arena);
 }
 
-static void on_answer(void *ctx, const struct client2_response *answer)
+static void on_response(void *ctx, const struct client2_response *response)
 {
     struct result *result = ctx;
     assert_false(result->is_over);
     result->is_over = true;
-    result->err = answer->err;
-    result->is_connection = answer->is_connection;
-    result->status = answer->status;
-    result->index = answer->index;
-    buf_append_str(&result->why, answer->why == NULL ? "" : answer->why);
-    buf_append_str(&result->detail, answer->detail == NULL ? "" : answer->detail);
+    result->err = response->err;
+    result->is_connection = response->is_connection;
+    result->status = response->status;
+    result->index = response->index;
+    buf_append_str(&result->why, response->why == NULL ? "" : response->why);
+    buf_append_str(&result->detail, response->detail == NULL ? "" : response->detail);
     client2_cancel(&result->call); /* changes nothing */
 }
 
-static void ask(struct world *w, struct result *result, bool is_once)
+static void send_request(struct world *w, struct result *result, bool is_once)
 {
     const struct client2_request request = {.method = "GET",
                                             .path = "/v2/keys//a b",
@@ -149,7 +148,7 @@ static void ask(struct world *w, struct result *result, bool is_once)
                                             .is_once = is_once,
                                             .total_ns = 5 * NS_PER_SEC};
     *result = (struct result){.is_over = false};
-    result->call = client2_start(w->client, &request, on_answer, result);
+    result->call = client2_start(w->client, &request, on_response, result);
     assert_false(result->is_over);
     run_for(w, 20 * NS_PER_MS);
 }
@@ -167,7 +166,7 @@ TEST(client2, the_endpoint_that_has_answered_is_asked_first)
     world_init(&w);
     for (unsigned i = 0; i < 8; i++) { /* in whatever order they are */
         use(&w, CLOSED, GOOD);
-        ask(&w, &result, false);
+        send_request(&w, &result, false);
         assert_true(result.is_over);
         assert_int_equal(result.err, ERR_OK);
         assert_int_equal(result.status, 404);
@@ -175,7 +174,7 @@ TEST(client2, the_endpoint_that_has_answered_is_asked_first)
         fini(&result);
         w.attempts = 0;
         buf_reset(&w.seen);
-        ask(&w, &result, false);
+        send_request(&w, &result, false);
         assert_int_equal(w.attempts, 1);
         assert_string_equal(buf_cstr(&w.seen), "GET /base/v2/keys/a%20b Basic cm9vdDpwdw==");
         fini(&result);
@@ -191,7 +190,7 @@ TEST(client2, when_all_have_failed_there_is_a_line_for_each)
     struct result result;
     world_init(&w);
     use(&w, CLOSED, LEADERLESS);
-    ask(&w, &result, false);
+    send_request(&w, &result, false);
     assert_int_equal(result.err, ERR_IO);
     assert_false(result.is_connection);
     assert_true(slice_starts(buf_slice(&result.why),
@@ -202,7 +201,7 @@ TEST(client2, when_all_have_failed_there_is_a_line_for_each)
     assert_non_null(strstr(buf_cstr(&result.detail), no_leader));
     fini(&result);
     use(&w, CLOSED, CLOSED);
-    ask(&w, &result, false);
+    send_request(&w, &result, false);
     assert_true(result.is_connection);
     fini(&result);
     world_fini(&w);
@@ -214,7 +213,7 @@ TEST(client2, what_may_happen_once_is_tried_at_one_endpoint)
     struct result result;
     world_init(&w);
     use(&w, CLOSED, CLOSED);
-    ask(&w, &result, true);
+    send_request(&w, &result, true);
     assert_int_equal(w.attempts, 1);
     assert_string_equal(buf_cstr(&result.why), "dial tcp 10.0.0.2:82: connect: connection refused");
     assert_int_equal(result.detail.len, 0);
@@ -229,7 +228,7 @@ TEST(client2, silence_of_an_endpoint_and_the_end_of_all_time_are_told_apart)
     world_init(&w);
     sim_net_delay(w.net, 20 * NS_PER_SEC);
     use(&w, GOOD, GOOD);
-    ask(&w, &result, false);
+    send_request(&w, &result, false);
     run_for(&w, 2100 * NS_PER_MS);
     assert_int_equal(result.err, ERR_IO);
     assert_false(result.is_connection);

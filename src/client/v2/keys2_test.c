@@ -1,4 +1,4 @@
-/* Requests as etcd's client writes them, and answers as a 3.4 server does. */
+/* Requests as etcd's client writes them, and responses as a 3.4 server does. */
 #include "client/v2/keys2.h"
 
 #include "base/mem.h"
@@ -55,8 +55,9 @@ TEST(keys2, requests_are_queries_and_forms_sorted_by_name)
 static enum err read(struct arena *arena, unsigned status, const char *body,
                      struct keys2_result *out, struct errbuf *why)
 {
-    const struct client2_response answer = {.status = status, .body = slice_str(body), .index = 9};
-    return keys2_read(arena, &answer, out, why);
+    const struct client2_response response = {
+        .status = status, .body = slice_str(body), .index = 9};
+    return keys2_read(arena, &response, out, why);
 }
 
 TEST(keys2, an_event_reads_back_as_the_json_of_etcds_client)

@@ -1,5 +1,5 @@
-/* A server that answers as usual, and a client that reads it with nghttp2's inflater: whatever
- * happened to the table, the fields are the same. */
+/* A server sends its usual response, and a client reads it with nghttp2's inflater. The fields must be the same,
+ * whatever has happened to the HPACK table. */
 #include "codec/http/h2.h"
 
 #include "base/mem.h"
@@ -7,7 +7,7 @@
 #include "codec/http/outq_check_fixture.h"
 #include "unit.h"
 
-#define ANSWER ":status=200;content-type=application/grpc;|grpc-status=0;grpc-message=;"
+#define RESPONSE ":status=200;content-type=application/grpc;|grpc-status=0;grpc-message=;"
 
 /* As net/server/grpc_call.c has them. */
 #define HEAD "\210\17\20\20application/grpc"
@@ -21,9 +21,9 @@ struct side;
 struct stream {
     struct side *side;
     int32_t id;
-    struct buf told;
+    struct buf received_fields;
     struct buf data;
-    size_t left; /* of the answer's body */
+    size_t left; /* of the response body */
     bool is_late;
     bool is_done;
     uint32_t code;
@@ -52,17 +52,17 @@ static void *on_open(void *ctx, int32_t id)
 static void on_field(void *owner, struct slice name, struct slice value)
 {
     struct stream *stream = owner;
-    buf_append_slice(&stream->told, name);
-    buf_append_str(&stream->told, "=");
-    buf_append_slice(&stream->told, value);
-    buf_append_str(&stream->told, ";");
+    buf_append_slice(&stream->received_fields, name);
+    buf_append_str(&stream->received_fields, "=");
+    buf_append_slice(&stream->received_fields, value);
+    buf_append_str(&stream->received_fields, ";");
 }
 
 static void on_headers(void *owner, bool is_trailers)
 {
     struct stream *stream = owner;
     if (!is_trailers) {
-        buf_append_str(&stream->told, "|");
+        buf_append_str(&stream->received_fields, "|");
     }
 }
 
@@ -201,7 +201,7 @@ static void side_fini(struct side *side)
     h2_free(&side->h2);
     outq_fini(&side->out);
     for (size_t i = 0; i < side->count; i++) {
-        buf_fini(&side->streams[i].told);
+        buf_fini(&side->streams[i].received_fields);
         buf_fini(&side->streams[i].data);
     }
 }
@@ -230,27 +230,27 @@ static struct stream *newest(struct side *side)
     return &side->streams[side->count - 1];
 }
 
-static void answer_check(struct stream *stream)
+static void check_response(struct stream *stream)
 {
-    assert_string_equal(buf_cstr(&stream->told), ANSWER);
+    assert_string_equal(buf_cstr(&stream->received_fields), RESPONSE);
     assert_int_equal(stream->data.len, 3);
     assert_true(stream->is_done);
     assert_int_equal(stream->code, H2_NO_ERROR);
 }
 
-/* One request and its usual answer: its length on the wire. */
+/* Exchanges one request and the usual response. Returns the length of the response on the wire. */
 static size_t exchange(struct pair *pair)
 {
     request(pair);
     h2_respond_usual(pair->server.h2, newest(&pair->server)->id);
     settle(pair, SIZE_MAX);
-    answer_check(newest(&pair->client));
+    check_response(newest(&pair->client));
     assert_true(newest(&pair->server)->is_done);
     return pair->said.len;
 }
 
 /* Three frames: head, body, trailers. */
-#define ANSWER_LEN ((size_t)(9 + sizeof(HEAD) - 1 + 9 + 3 + 9 + sizeof(TRAILERS) - 1))
+#define RESPONSE_LEN ((size_t)(9 + sizeof(HEAD) - 1 + 9 + 3 + 9 + sizeof(TRAILERS) - 1))
 
 /* The peer changes the size of the server's table. */
 static void resize(struct pair *pair, uint32_t size)
@@ -274,7 +274,7 @@ TEST(h2_response, is_the_same_bytes_each_time)
     struct pair pair;
     setup(&pair);
     for (unsigned i = 0; i < 10; i++) {
-        assert_int_equal(exchange(&pair), ANSWER_LEN);
+        assert_int_equal(exchange(&pair), RESPONSE_LEN);
     }
     teardown(&pair);
 }
@@ -307,10 +307,10 @@ TEST(h2_response, an_answer_survives_what_is_sent_before_it)
     fail_one(&pair, SLICE("moves the table"));
     h2_respond_usual(pair.server.h2, pair.server.streams[pair.server.count - 2].id);
     settle(&pair, SIZE_MAX);
-    answer_check(&pair.client.streams[pair.client.count - 2]);
+    check_response(&pair.client.streams[pair.client.count - 2]);
     assert_int_not_equal(pair.said.len, 0);
     exchange(&pair);
-    assert_int_equal(exchange(&pair), ANSWER_LEN);
+    assert_int_equal(exchange(&pair), RESPONSE_LEN);
     teardown(&pair);
 }
 
@@ -326,20 +326,20 @@ TEST(h2_response, a_changed_size_of_the_table_is_obeyed)
             }
             request(&pair);
             if (at == 0) {
-                resize(&pair, sizes[i]); /* before the answer is given */
+                resize(&pair, sizes[i]); /* before the response is sent */
             }
             h2_respond_usual(pair.server.h2, newest(&pair.server)->id);
             if (at == 1) {
                 resize(&pair, sizes[i]); /* before it is sent */
             }
             settle(&pair, SIZE_MAX);
-            answer_check(newest(&pair.client));
+            check_response(newest(&pair.client));
         }
     }
     for (unsigned k = 0; k < 3; k++) {
         exchange(&pair);
     }
-    assert_int_equal(exchange(&pair), ANSWER_LEN);
+    assert_int_equal(exchange(&pair), RESPONSE_LEN);
     teardown(&pair);
 }
 
@@ -358,7 +358,7 @@ TEST(h2_response, an_output_with_little_room_changes_nothing)
         }
         settle(&pair, limit);
         for (unsigned i = 1; i <= 3; i++) {
-            answer_check(&pair.client.streams[pair.client.count - i]);
+            check_response(&pair.client.streams[pair.client.count - i]);
         }
         teardown(&pair);
     }
@@ -379,7 +379,7 @@ TEST(h2_response, an_end_that_comes_later_has_trailers_of_its_own)
     stream->is_late = false;
     h2_resume(pair.server.h2, stream->id);
     settle(&pair, SIZE_MAX);
-    answer_check(newest(&pair.client));
-    assert_int_equal(exchange(&pair), ANSWER_LEN);
+    check_response(newest(&pair.client));
+    assert_int_equal(exchange(&pair), RESPONSE_LEN);
     teardown(&pair);
 }

@@ -1,5 +1,5 @@
-/* Responses in arbitrary bytes; the first says whether they answer a HEAD. Property: the result
- * does not depend on how the bytes are cut: whole and one by one, the same head, body and end. */
+/* Arbitrary responses, whose first byte selects whether the request was a HEAD. Property: the head, body and end are
+ * the same whether the bytes arrive all together or one by one. */
 #include "codec/http/http1_reader.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -8,7 +8,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 #define FIELD_MAX 20
 
 struct result {
-    struct http1_reader *answer;
+    struct http1_reader *reader;
     struct buf text;
 };
 
@@ -16,8 +16,8 @@ static bool on_head(void *ctx)
 {
     struct result *result = ctx;
     struct slice value = SLICE_EMPTY;
-    bool has_type = http1_reader_field(result->answer, "content-type", &value);
-    buf_printf(&result->text, "%u %d ", http1_reader_status(result->answer), has_type);
+    bool has_type = http1_reader_field(result->reader, "content-type", &value);
+    buf_printf(&result->text, "%u %d ", http1_reader_status(result->reader), has_type);
     buf_append_slice(&result->text, value);
     buf_append_byte(&result->text, '\n');
     return true;
@@ -41,20 +41,20 @@ static void parse(struct slice in, bool is_head, size_t step, struct buf *out)
                                            .on_body = on_body,
                                            .ctx = &result};
     enum err err = ERR_AGAIN;
-    result.answer = http1_reader_new(&options);
+    result.reader = http1_reader_new(&options);
     while (in.len > 0 && err == ERR_AGAIN) {
         struct slice piece = slice_of(in.data, in.len < step ? in.len : step);
-        err = http1_reader_feed(result.answer, piece, NULL);
+        err = http1_reader_feed(result.reader, piece, NULL);
         in = slice_skip(in, piece.len);
     }
     if (err == ERR_AGAIN) {
-        err = http1_reader_end(result.answer, NULL);
+        err = http1_reader_end(result.reader, NULL);
         ASSERT(err == ERR_OK || err == ERR_EOF);
     } else if (err == ERR_OK && in.len > 0) {
         err = ERR_INVALID; /* as when it comes in one piece */
     }
     buf_printf(&result.text, "\n%s", err_name(err));
-    http1_reader_free(&result.answer);
+    http1_reader_free(&result.reader);
     *out = result.text;
 }
 

@@ -3,7 +3,7 @@
 #include "unit.h"
 
 struct seen {
-    struct http1_reader *answer;
+    struct http1_reader *reader;
     unsigned status;
     struct buf body;
     char type[64];
@@ -14,8 +14,8 @@ static bool on_head(void *ctx)
 {
     struct seen *seen = ctx;
     struct slice value = SLICE_EMPTY;
-    seen->status = http1_reader_status(seen->answer);
-    if (http1_reader_field(seen->answer, "CONTENT-TYPE", &value)) {
+    seen->status = http1_reader_status(seen->reader);
+    if (http1_reader_field(seen->reader, "CONTENT-TYPE", &value)) {
         snprintf(seen->type, sizeof(seen->type), "%.*s", (int)value.len, (const char *)value.data);
     }
     return true;
@@ -40,16 +40,16 @@ static enum err read_it(struct seen *seen, const char *text, size_t step, bool i
                                            .ctx = seen};
     struct slice in = slice_str(text);
     enum err err = ERR_AGAIN;
-    *seen = (struct seen){.answer = http1_reader_new(&options), .body_max = 100};
+    *seen = (struct seen){.reader = http1_reader_new(&options), .body_max = 100};
     while (in.len > 0 && err == ERR_AGAIN) {
         struct slice piece = slice_of(in.data, in.len < step ? in.len : step);
-        err = http1_reader_feed(seen->answer, piece, why);
+        err = http1_reader_feed(seen->reader, piece, why);
         in = slice_skip(in, piece.len);
     }
     if (err == ERR_AGAIN) {
-        err = http1_reader_end(seen->answer, why);
+        err = http1_reader_end(seen->reader, why);
     }
-    http1_reader_free(&seen->answer);
+    http1_reader_free(&seen->reader);
     return err;
 }
 

@@ -5,22 +5,22 @@
 
 #include <stdio.h>
 
-struct answer {
+struct response {
     bool is_done;
     uint32_t status;
     bool is_unseen;
 };
 
-static void on_answer(const struct grpc_result *result, struct slice reply, void *ctx)
+static void on_response(const struct grpc_result *result, struct slice reply, void *ctx)
 {
-    struct answer *answer = ctx;
+    struct response *response = ctx;
     (void)reply;
-    assert_false(answer->is_done);
-    *answer =
-        (struct answer){.is_done = true, .status = result->status, .is_unseen = result->unseen};
+    assert_false(response->is_done);
+    *response =
+        (struct response){.is_done = true, .status = result->status, .is_unseen = result->unseen};
 }
 
-/* What the owner of a connection is told, in this order. */
+/* The notifications that the owner of a connection receives, in this order. */
 struct owner {
     bool is_up;
     bool is_draining;
@@ -66,18 +66,18 @@ static void connect_with(struct world *world, struct owner *owner, struct grpc_c
     turn_until(world, &owner->is_up);
 }
 
-static void ask(struct world *world, const char *path, struct answer *answer)
+static void send_request(struct world *world, const char *path, struct response *response)
 {
-    grpc_unary(world->conn, path, SLICE("x"), NULL, 0, UINT64_MAX, on_answer, answer);
+    grpc_unary(world->conn, path, SLICE("x"), NULL, 0, UINT64_MAX, on_response, response);
 }
 
-/* A call that runs is answered, a further one is refused as unseen, and then it is lost. */
-static void check_draining(struct world *world, struct owner *owner, struct answer *running)
+/* A call in flight completes, a new one is refused as unseen, and then the connection is lost. */
+static void check_draining(struct world *world, struct owner *owner, struct response *running)
 {
-    struct answer refused = {0};
+    struct response refused = {0};
     turn_until(world, &owner->is_draining);
     assert_int_equal(owner->drain_why, GRPC_DRAIN_USUAL);
-    ask(world, "/test.T/Echo", &refused);
+    send_request(world, "/test.T/Echo", &refused);
     turn_until(world, &refused.is_done);
     assert_int_equal(refused.status, GRPC_UNAVAILABLE);
     assert_true(refused.is_unseen);
@@ -99,9 +99,9 @@ TEST(grpc_client, behind_a_goaway_running_calls_are_answered_and_new_ones_refuse
 {
     struct world *world = world_new(NULL);
     struct owner owner = {0};
-    struct answer running = {0};
+    struct response running = {0};
     connect_with(world, &owner, (struct grpc_conn_options){0});
-    ask(world, "/test.T/Hold", &running);
+    send_request(world, "/test.T/Hold", &running);
     while (world->held == NULL) {
         loop_turn(world->loop, false);
     }
@@ -114,16 +114,16 @@ TEST(grpc_client, without_stream_ids_a_connection_drains)
 {
     struct world *world = world_new(NULL);
     struct owner owner = {0};
-    struct answer running = {0};
-    struct answer last = {0};
-    struct answer further = {0};
+    struct response running = {0};
+    struct response last = {0};
+    struct response further = {0};
     connect_with(world, &owner, (struct grpc_conn_options){.first_stream_id = INT32_MAX - 2});
-    ask(world, "/test.T/Hold", &running);
-    ask(world, "/test.T/Echo", &last);
+    send_request(world, "/test.T/Hold", &running);
+    send_request(world, "/test.T/Echo", &last);
     turn_until(world, &last.is_done);
     assert_int_equal(last.status, GRPC_OK);
     assert_false(owner.is_draining);
-    ask(world, "/test.T/Echo", &further);
+    send_request(world, "/test.T/Echo", &further);
     turn_until(world, &further.is_done);
     assert_int_equal(further.status, GRPC_UNAVAILABLE);
     assert_true(further.is_unseen);
@@ -133,7 +133,7 @@ TEST(grpc_client, without_stream_ids_a_connection_drains)
 
 /* ---- keepalive -------------------------------------------------------------------------- */
 
-/* A peer that takes connections, sends its settings, and answers nothing. */
+/* A peer that accepts connections, sends its settings, and never responds. */
 struct mute {
     struct listener *listener;
     struct sock *sock;
@@ -177,19 +177,19 @@ TEST(grpc_client, a_silent_connection_is_pinged_only_while_calls_are_open)
 {
     struct world *world = world_new(NULL);
     struct owner owner = {0};
-    struct answer answer = {0};
+    struct response response = {0};
     struct mute mute;
     mute_open(world, &mute);
     struct grpc_conn_options options = {
         .port = mute.port, .keepalive_ns = 20 * NS_PER_MS, .keepalive_timeout_ns = 20 * NS_PER_MS};
     connect_with(world, &owner, options);
-    turn_some(world, 150); /* a ping would have gone unanswered */
+    turn_some(world, 150); /* a PING would have timed out */
     assert_false(owner.is_lost);
     mono_ns before = loop_now(world->loop); /* timers count from this clock */
-    ask(world, "/test.T/Echo", &answer);
-    turn_until(world, &answer.is_done);
+    send_request(world, "/test.T/Echo", &response);
+    turn_until(world, &response.is_done);
     assert_true(env_now_mono(world->env) - before >= 40 * NS_PER_MS);
-    assert_int_equal(answer.status, GRPC_UNAVAILABLE);
+    assert_int_equal(response.status, GRPC_UNAVAILABLE);
     turn_until(world, &owner.is_lost);
     assert_string_equal(owner.why, "keepalive ping failed to receive ACK within timeout");
     mute_close(&mute);
@@ -230,23 +230,23 @@ TEST(grpc_client, a_call_that_ends_inside_a_message_fails_despite_status_ok)
     for (size_t len = MESSAGE_LEN; len <= messages.len; len++) {
         struct world *world = world_new(NULL);
         struct owner owner = {0};
-        struct answer answer = {0};
+        struct response response = {0};
         struct mute mute;
         mute_open(world, &mute);
         connect_with(world, &owner, (struct grpc_conn_options){.port = mute.port});
-        ask(world, "/test.T/Echo", &answer);
+        send_request(world, "/test.T/Echo", &response);
         turn_some(world, 5);
         mute_send(&mute, HEADERS, END_HEADERS, SLICE("\210\0\14content-type\20application/grpc"));
         mute_send(&mute, DATA, 0, slice_of(messages.data, len));
         mute_send(&mute, HEADERS, END_HEADERS | END_STREAM, SLICE("\0\13grpc-status\0010"));
-        turn_until(world, &answer.is_done);
-        assert_int_equal(answer.status, len % MESSAGE_LEN == 0 ? GRPC_OK : GRPC_INTERNAL);
+        turn_until(world, &response.is_done);
+        assert_int_equal(response.status, len % MESSAGE_LEN == 0 ? GRPC_OK : GRPC_INTERNAL);
         mute_close(&mute);
         world_free(world);
     }
 }
 
-/* A server that asks for a longer interval than ours says so in its GOAWAY. */
+/* A server that requires a longer ping interval than ours reports that in its GOAWAY. */
 TEST(grpc_client, an_answered_ping_keeps_a_quiet_call_alive_unless_it_comes_too_often)
 {
     static const uint64_t ping_min_ns[] = {1, 5 * NS_PER_SEC};
@@ -254,21 +254,21 @@ TEST(grpc_client, an_answered_ping_keeps_a_quiet_call_alive_unless_it_comes_too_
         struct http_options server = {.ping_min_ns = ping_min_ns[i]};
         struct world *world = world_new(&server);
         struct owner owner = {0};
-        struct answer answer = {0};
+        struct response response = {0};
         struct grpc_conn_options options = {.keepalive_ns = 10 * NS_PER_MS,
                                             .keepalive_timeout_ns = 5 * NS_PER_SEC};
         connect_with(world, &owner, options);
-        ask(world, "/test.T/Hold", &answer);
-        turn_some(world, 500); /* the answer to a PING takes up to 50 ms */
+        send_request(world, "/test.T/Hold", &response);
+        turn_some(world, 500); /* a PING is acknowledged within 50 ms */
         assert_int_equal(owner.is_draining, i == 1);
-        assert_int_equal(answer.is_done, i == 1);
+        assert_int_equal(response.is_done, i == 1);
         if (i == 1) {
             assert_int_equal(owner.drain_why, GRPC_DRAIN_TOO_MANY_PINGS);
-            assert_int_equal(answer.status, GRPC_UNAVAILABLE);
+            assert_int_equal(response.status, GRPC_UNAVAILABLE);
             grpc_call_finish(world->held, GRPC_UNAVAILABLE, NULL);
         } else {
             grpc_call_reply(world->held, SLICE("x"));
-            turn_until(world, &answer.is_done);
+            turn_until(world, &response.is_done);
         }
         world_free(world);
     }

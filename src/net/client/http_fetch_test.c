@@ -1,4 +1,4 @@
-/* Fetches over a simulated network, from a server that answers by the path. */
+/* Fetches over a simulated network, from a server whose response depends on the path. */
 #include "net/client/http_fetch.h"
 
 #include "base/mem.h"
@@ -26,7 +26,7 @@ struct result {
     unsigned status;
     char why[128];
     struct buf body;
-    struct buf urls; /* those that were asked, with blanks between them */
+    struct buf urls; /* the requested URLs, separated by spaces */
 };
 
 static void on_event(struct http_request *request, bool gone, void *ctx)
@@ -108,17 +108,17 @@ static void world_fini(struct world *w)
     sim_net_free(&w->net);
 }
 
-static void on_done(struct http_fetch *fetch, const struct http_fetch_response *answer, void *ctx)
+static void on_done(struct http_fetch *fetch, const struct http_fetch_response *response, void *ctx)
 {
     struct result *result = ctx;
     struct slice sign;
     assert_false(result->is_over);
-    assert_true(answer->err != ERR_OK || http_fetch_field(fetch, "x-sign", &sign));
+    assert_true(response->err != ERR_OK || http_fetch_field(fetch, "x-sign", &sign));
     result->is_over = true;
-    result->err = answer->err;
-    result->status = answer->status;
-    snprintf(result->why, sizeof(result->why), "%s", answer->why == NULL ? "" : answer->why);
-    buf_append_slice(&result->body, answer->body);
+    result->err = response->err;
+    result->status = response->status;
+    snprintf(result->why, sizeof(result->why), "%s", response->why == NULL ? "" : response->why);
+    buf_append_slice(&result->body, response->body);
     http_fetch_cancel(&result->fetch); /* changes nothing */
 }
 

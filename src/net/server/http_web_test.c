@@ -184,7 +184,8 @@ static void say(struct browser *browser, const char *text, bool is_last)
     turn_some(browser->world, 30);
 }
 
-static void ask(struct browser *browser, const char *method, const char *path, const char *body)
+static void send_request(struct browser *browser, const char *method, const char *path,
+                         const char *body)
 {
     begin(browser, method, path, body, true);
     turn_until(browser->world, &browser->is_over);
@@ -193,15 +194,15 @@ static void ask(struct browser *browser, const char *method, const char *path, c
 TEST(http_web, requests_are_answered_as_over_http_1)
 {
     struct browser *browser = browser_new(NULL);
-    ask(browser, "POST", "/echo?a=b", "hello");
+    send_request(browser, "POST", "/echo?a=b", "hello");
     assert_string_equal(browser->status, "200");
     assert_string_equal(buf_cstr(&browser->got), "hello");
     assert_non_null(strstr(buf_cstr(&browser->fields), "content-length: 5\ndate: "));
-    ask(browser, "GET", "/nix", "");
+    send_request(browser, "GET", "/nix", "");
     assert_string_equal(browser->status, "404");
     assert_string_equal(buf_cstr(&browser->got), "404 page not found\n");
     assert_non_null(strstr(buf_cstr(&browser->fields), "x-content-type-options: nosniff\n"));
-    ask(browser, "HEAD", "/nix", "");
+    send_request(browser, "HEAD", "/nix", "");
     assert_string_equal(browser->status, "404");
     assert_string_equal(buf_cstr(&browser->got), "");
     assert_non_null(strstr(buf_cstr(&browser->fields), "content-length: 19\n"));
@@ -214,7 +215,7 @@ TEST(http_web, without_tls_they_are_refused)
 {
     struct http_options options = {.has_plain_web = false};
     struct browser *browser = browser_new(&options);
-    ask(browser, "GET", "/echo", "");
+    send_request(browser, "GET", "/echo", "");
     assert_string_equal(browser->status, "415");
     browser_free(browser);
 }
@@ -223,9 +224,9 @@ TEST(http_web, a_port_for_http_takes_http_2_and_knows_no_grpc)
 {
     struct http_options options = {.has_plain_web = true, .grpc_off = true};
     struct browser *browser = browser_new(&options);
-    ask(browser, "POST", "/echo", "x");
+    send_request(browser, "POST", "/echo", "x");
     assert_string_equal(browser->status, "200");
-    ask(browser, "POST", "/test.T/Echo", "x");
+    send_request(browser, "POST", "/test.T/Echo", "x");
     assert_string_equal(browser->status, "404");
     browser_free(browser);
 }
@@ -237,7 +238,7 @@ TEST(http_web, a_large_answer_waits_for_the_window)
     char *text = mem_alloc(1500001);
     memset(text, 'x', 1500000);
     text[1500000] = 0;
-    ask(browser, "POST", "/echo", text);
+    send_request(browser, "POST", "/echo", text);
     assert_string_equal(browser->status, "200");
     assert_int_equal(browser->got.len, 1500000);
     mem_free(text);
@@ -248,14 +249,14 @@ TEST(http_web, a_body_that_is_too_large_is_refused_and_others_go_on)
 {
     struct http_options options = {.has_plain_web = true, .http_body_max = 4};
     struct browser *browser = browser_new(&options);
-    ask(browser, "POST", "/echo", "12345");
+    send_request(browser, "POST", "/echo", "12345");
     assert_string_equal(browser->status, "413");
-    ask(browser, "POST", "/echo", "1234");
+    send_request(browser, "POST", "/echo", "1234");
     assert_string_equal(browser->status, "200");
     options.body_refusal = "{\"code\":8}";
     browser_free(browser);
     browser = browser_new(&options);
-    ask(browser, "POST", "/echo", "12345");
+    send_request(browser, "POST", "/echo", "12345");
     assert_string_equal(browser->status, "429");
     assert_string_equal(buf_cstr(&browser->got), "{\"code\":8}");
     browser_free(browser);
@@ -302,7 +303,7 @@ TEST(http_web, a_handler_hears_that_the_client_has_left)
     flush(browser);
     turn_until(world, &world->request_gone);
     http_reply_error(world->request, 500, "nobody");
-    ask(browser, "POST", "/echo", "next");
+    send_request(browser, "POST", "/echo", "next");
     assert_string_equal(buf_cstr(&browser->got), "next");
     begin(browser, "POST", "/echo", "not all", false);
     turn_some(world, 30);

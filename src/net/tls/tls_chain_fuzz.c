@@ -73,7 +73,7 @@ static bool model_extends(struct pki *pki, size_t depth)
                     is_usable(ca) && (ca->path_len < 0 || (size_t)ca->path_len >= depth - 1);
         for (size_t k = 0; k < depth; k++) {
             const struct spec *other = &pki->specs[pki->path[k]];
-            /* Alternative names may tell two certificates apart. */
+            /* Alternative names may distinguish two certificates. */
             fits &= other != ca && (other->subject != ca->subject || other->key != ca->key ||
                                     other->value.len > 0 || ca->value.len > 0);
         }

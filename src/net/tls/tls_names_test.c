@@ -1,4 +1,4 @@
-/* The answers are those of Go 1.26's x509.Certificate.VerifyHostname. */
+/* The expected results are those of Go 1.26's x509.Certificate.VerifyHostname. */
 #include "net/tls/tls_priv.h"
 
 #include "unit.h"

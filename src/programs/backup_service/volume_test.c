@@ -91,7 +91,7 @@ static void fill_volume(struct rig *rig)
     rig_run(rig, 10 * NS_PER_SEC);
 }
 
-/* Returns the number of revisions that the directory lists, and restores each of them if asked to. */
+/* Returns the number of revisions that the directory lists, and restores each of them if `restores` is set. */
 static int64_t count_points(struct rig *rig, bool restores)
 {
     struct backup_folder folder;

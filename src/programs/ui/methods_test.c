@@ -17,9 +17,9 @@ static bool reads(const char *path, const char *json)
     assert_int_equal(method->access, METHOD_ACCESS_BY_MESSAGE);
     assert_int_equal(pbjson_decode(&arena, method->spec.request, slice_str(json), &message, &why),
                      ERR_OK);
-    bool answer = ui_message_reads(method, pb_encode_arena(message, &arena));
+    bool result = ui_message_reads(method, pb_encode_arena(message, &arena));
     arena_fini(&arena);
-    return answer;
+    return result;
 }
 
 #define RANGE "{\"request_range\":{\"key\":\"YQ==\"}}"

@@ -1,4 +1,4 @@
-/* Expected texts are what etcd 3.4.23 answers to the same requests. */
+/* Expected texts are what etcd 3.4.23 returns for the same requests. */
 #include "state/v2store/v2store.h"
 
 #include "unit.h"
@@ -15,7 +15,7 @@ typedef void change_fn(struct v2store *store, const struct v2_change *change,
                        struct v2_outcome *out);
 
 /* What a client would read. Static storage until the next call. */
-static const char *told(struct v2_outcome *outcome)
+static const char *format_outcome(struct v2_outcome *outcome)
 {
     static struct buf text;
     buf_reset(&text);
@@ -37,7 +37,7 @@ static const char *do_change(struct v2store *store, change_fn *fn, struct v2_cha
     change.expires_at = change.expires_at == 0 ? V2_PERMANENT : change.expires_at;
     fn(store, &change, &outcome);
     v2store_check(store);
-    return told(&outcome);
+    return format_outcome(&outcome);
 }
 
 #define DO(store, what, path_, ...)                                                                \
@@ -55,7 +55,7 @@ static const char *get(struct v2store *store, const char *path, bool is_recursiv
     buf_reset(&text);
     v2store_get(store, &read, &outcome, &text);
     if (outcome.error != V2_OK) {
-        return told(&outcome);
+        return format_outcome(&outcome);
     }
     v2_outcome_fini(&outcome);
     return buf_cstr(&text);

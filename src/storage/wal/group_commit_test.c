@@ -245,7 +245,7 @@ TEST(group_commit, two_clients_share_a_sync)
     assert_int_equal(second.order, 0);
     assert_int_equal(stats_of(&w).gathers, 1);
     assert_false(wal_is_idle(w.wal));
-    submit(&w, &again); /* the first client has its answer, and comes back */
+    submit(&w, &again); /* the first client has its response, and sends again */
     wait_for(&w, &second);
     wait_for(&w, &again);
     assert_int_equal(stats_of(&w).syncs, 2);
@@ -301,8 +301,8 @@ TEST(group_commit, a_client_alone_never_waits)
     teardown(&w);
 }
 
-/* Two clients: whoever has its answer asks again `think_ns` later. Returns how often a sync waited
- * in the second half of the time. */
+/* Runs two clients, each of which sends its next request `think_ns` after a response. Returns how often a sync waited
+ * in the second half of the run. */
 static uint64_t two_clients(uint64_t think_ns)
 {
     struct world w;

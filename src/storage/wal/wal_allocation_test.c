@@ -17,7 +17,7 @@ static uint64_t sized_system_bytes(struct file *file)
 TEST(wal_allocation, only_a_file_system_that_is_known_to_be_small_gets_short_segments)
 {
     static const struct {
-        uint64_t capacity, asked, expected;
+        uint64_t capacity, requested, expected;
     } cases[] = {
         {0, WAL_SEGMENT_BYTES, WAL_SEGMENT_BYTES},
         {3 * WAL_SEGMENT_BYTES, WAL_SEGMENT_BYTES, WAL_SEGMENT_BYTES},
@@ -29,12 +29,12 @@ TEST(wal_allocation, only_a_file_system_that_is_known_to_be_small_gets_short_seg
             struct wal_world w = wal_sim_new(NULL);
             struct sized_ops sized = {*w.env->disk->ops, is_moved ? 0 : cases[i].capacity};
             struct wal_contents contents;
-            bool is_small = cases[i].expected < cases[i].asked;
+            bool is_small = cases[i].expected < cases[i].requested;
             sized.ops.system_bytes = sized_system_bytes;
             w.env->disk->ops = &sized.ops;
-            wal_world_create(&w, cases[i].asked);
+            wal_world_create(&w, cases[i].requested);
             sized.capacity = cases[i].capacity;
-            wal_world_open(&w, cases[i].asked, WAL_ORIGIN, &contents);
+            wal_world_open(&w, cases[i].requested, WAL_ORIGIN, &contents);
             assert_int_equal(wal_is_on_small_system(w.wal), is_small);
             assert_int_equal(wal_sim_size(&w, WAL_SIM_FIRST),
                              cases[i].expected +

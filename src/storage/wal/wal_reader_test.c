@@ -1,4 +1,4 @@
-/* Tells a torn record from a damaged one, wherever the sectors divide it (see wal_reader.c). */
+/* Distinguishes a torn record from a corrupt one, wherever the sectors divide it (see wal_reader.c). */
 #include "storage/wal/wal_sim_fixture.h"
 
 #define FILE_BYTES ((size_t)5 * WAL_SECTOR_BYTES)
