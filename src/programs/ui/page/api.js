@@ -54,7 +54,7 @@ export class ApiError extends Error {
   /** @param {string} message @param {number} code a gRPC status code @param {string} [advice] */
   constructor(message, code, advice) {
     super(message);
-    this.name = 'Refusal';
+    this.name = 'ApiError';
     this.code = code;
     /** @type {Finding[]} the diagnosis that /ui/members adds if no member responds */
     this.findings = [];
