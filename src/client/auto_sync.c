@@ -6,7 +6,7 @@
 #include "client/client_rpc.h"
 #include "rpc.pb-c.h"
 
-#define RESPONSE_NS (5 * NS_PER_SEC)
+#define REQUEST_TIMEOUT_NS (5 * NS_PER_SEC)
 
 struct client_auto_sync {
     struct client *client;
@@ -26,6 +26,7 @@ static bool is_replica(const Etcdserverpb__Member *member)
     return member->islearner && replica_id_matches(member->id);
 }
 
+/* Returns true if a read replica has sent this member list. */
 static bool is_from_replica(const Etcdserverpb__MemberListResponse *list)
 {
     for (size_t i = 0; i < list->n_members && list->header != NULL; i++) {
@@ -38,8 +39,8 @@ static bool is_from_replica(const Etcdserverpb__MemberListResponse *list)
 
 /* Sets the client's endpoints from the member list. A client of a read replica uses only replicas: switching to
  * the voters would bring back the load that the operator has moved off them. */
-static FALLIBLE take_members(struct client *client, const Etcdserverpb__MemberListResponse *list,
-                             struct errbuf *why)
+static FALLIBLE set_endpoints_from(struct client *client,
+                                   const Etcdserverpb__MemberListResponse *list, struct errbuf *why)
 {
     const char **urls = NULL;
     size_t count = 0;
@@ -47,10 +48,10 @@ static FALLIBLE take_members(struct client *client, const Etcdserverpb__MemberLi
     for (size_t i = 0; i < list->n_members; i++) {
         const Etcdserverpb__Member *member = list->members[i];
         bool is_wanted = wants_replicas ? is_replica(member) : !member->islearner;
-        bool is_started = member->name[0] != 0;
-        size_t added = is_wanted && is_started ? member->n_clienturls : 0;
-        urls = mem_realloc(urls, (count + added + 1) * sizeof(*urls));
-        for (size_t j = 0; j < added; j++) {
+        bool is_started = member->name[0] != 0; /* A member has no name until its first start. */
+        size_t url_count = is_wanted && is_started ? member->n_clienturls : 0;
+        urls = mem_realloc(urls, (count + url_count + 1) * sizeof(*urls));
+        for (size_t j = 0; j < url_count; j++) {
             struct slice url = slice_str(member->clienturls[j]);
             bool needs_tls =
                 slice_starts(url, SLICE("https:")) || slice_starts(url, SLICE("unixs:"));
@@ -76,7 +77,7 @@ static void on_members(void *ctx, const struct client_result *result, void *repl
     if (reply == NULL) {
         errf(&why, ERR_CLOSED, "%s", result->error);
     }
-    if (reply == NULL || take_members(sync->client, reply, &why) != ERR_OK) {
+    if (reply == NULL || set_endpoints_from(sync->client, reply, &why) != ERR_OK) {
         LOG_INFO(sync->client->log, "Auto sync endpoints failed.", log_error(why.text));
     }
     start_timer(sync);
@@ -87,8 +88,9 @@ static void on_timer(struct timer *timer)
     struct client_auto_sync *sync = CONTAINER_OF(timer, struct client_auto_sync, timer);
     Etcdserverpb__MemberListRequest request = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
     request.linearizable = true;
-    sync->rpc = client_rpc_start(sync->client, METHOD_MEMBER_LIST, &request,
-                                 loop_now(sync->client->loop) + RESPONSE_NS, on_members, sync);
+    sync->rpc =
+        client_rpc_start(sync->client, METHOD_MEMBER_LIST, &request,
+                         loop_now(sync->client->loop) + REQUEST_TIMEOUT_NS, on_members, sync);
 }
 
 struct client_auto_sync *client_auto_sync_new(struct client *client, uint64_t interval_ns)

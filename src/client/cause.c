@@ -1,3 +1,11 @@
+/* Keeps track of why each endpoint is unusable (cause.h). An endpoint has two records:
+ *
+ *   remote->cause           why its connections have failed; it applies while the endpoint is down
+ *   remote->response_cause  what an error response has shown; it applies while the endpoint is up, until
+ *                           remote->response_cause_until
+ *
+ * cause_of() combines them. For an observer, a timer announces an explanation once no endpoint has been usable for
+ * two seconds, and again when the explanation has changed for that long. */
 #include "client/cause.h"
 
 #include "base/mem.h"
@@ -6,9 +14,10 @@
 /* The wait is counted in ticks, because a program may not run its event loop while it reads its input. */
 #define TICK_NS (250 * NS_PER_MS)
 #define TICKS_BEFORE_NOTICE 8
-/* While attempts are overdue or fail, a member without a leader reports that twice per second. */
-#define LEADERLESS_NS (3 * NS_PER_SEC)
-/* A dial that hangs for this long says more than the failure of the previous one. */
+/* How long a "no leader" response counts. While attempts are overdue or fail, such a member repeats it twice per
+ * second. */
+#define NO_LEADER_VALID_NS (3 * NS_PER_SEC)
+/* A dial that hangs for this long is reported instead of the failure of the previous dial. */
 #define DIAL_OVERDUE_NS (5 * NS_PER_SEC)
 
 /* ---- evidence -------------------------------------------------------------------------------- */
@@ -25,6 +34,7 @@ static enum conn_error classify(const struct remote *remote, const char *error)
     return conn_error_of_client(&evidence, remote->cause);
 }
 
+/* Returns why the endpoint is unusable now, or CONN_ERROR_NONE. */
 static enum conn_error cause_of(const struct remote *remote)
 {
     mono_ns now = loop_now(remote->client->loop);
@@ -39,6 +49,7 @@ static enum conn_error cause_of(const struct remote *remote)
     if (!is_dialing || (is_known && now < remote->dialed_at + DIAL_OVERDUE_NS)) {
         return remote->cause;
     }
+    /* A dial is in progress: report the stage at which it hangs. */
     return grpc_conn_is_resolving(remote->conn)  ? CONN_ERROR_LOOKUP
            : grpc_conn_is_accepted(remote->conn) ? CONN_ERROR_SILENT
                                                  : CONN_ERROR_TIMEOUT;
@@ -47,14 +58,15 @@ static enum conn_error cause_of(const struct remote *remote)
 void client__cause_on_down(struct remote *remote, const char *why)
 {
     enum conn_error cause = classify(remote, why);
-    /* A client that tries both TLS and cleartext learns nothing from the wrong guess. */
+    /* Keep the previous cause if the client alternates between TLS and cleartext (`is_guess`), and this dial has
+     * only failed for using the wrong one. */
     bool is_wrong_guess = remote->is_guess && remote->cause != CONN_ERROR_NONE &&
                           (cause == CONN_ERROR_NOT_TLS || cause == CONN_ERROR_CLOSED_CLEARTEXT);
     remote->cause = is_wrong_guess ? remote->cause : cause;
     remote->response_cause_until = 0;
 }
 
-/* A missing login is no fault of an endpoint. */
+/* Returns true if the error response shows a fault of the endpoint. A missing login does not. */
 static bool blames_endpoint(const char *message)
 {
     enum conn_error cause = conn_error_of_response(message);
@@ -66,7 +78,7 @@ void client__cause_on_response(struct remote *remote, const char *message)
     if (blames_endpoint(message)) {
         remote->response_cause = conn_error_of_response(message);
         remote->response_cause_until = remote->response_cause == CONN_ERROR_NO_QUORUM
-                                           ? loop_now(remote->client->loop) + LEADERLESS_NS
+                                           ? loop_now(remote->client->loop) + NO_LEADER_VALID_NS
                                            : UINT64_MAX;
     }
 }
@@ -88,12 +100,13 @@ static const struct remote *find_usable(const struct client *client)
 
 /* ---- explanations ---------------------------------------------------------------------------- */
 
-/* Endpoints with the same advice share a line. A usable endpoint gets the code `otherwise`. */
+/* Appends "ENDPOINTS: advice" for each distinct advice. A usable endpoint is treated as having the code `otherwise`,
+ * and is omitted if that is CONN_ERROR_NONE. */
 static void explain(const struct client *client, enum conn_error otherwise, const char *separator,
                     struct buf *out)
 {
     struct buf *advice = mem_zalloc(client->count * sizeof(*advice));
-    const char *before = "";
+    const char *lead_in = "";
     for (size_t i = 0; i < client->count; i++) {
         const struct remote *remote = client->remotes[i];
         enum conn_error cause = cause_of(remote);
@@ -102,7 +115,7 @@ static void explain(const struct client *client, enum conn_error otherwise, cons
     }
     for (size_t i = 0; i < client->count; i++) {
         if (advice[i].len > 0) {
-            buf_printf(out, "%s%s", before, client->remotes[i]->endpoint.text);
+            buf_printf(out, "%s%s", lead_in, client->remotes[i]->endpoint.text);
             for (size_t k = i + 1; k < client->count; k++) {
                 if (slice_eq(buf_slice(&advice[i]), buf_slice(&advice[k]))) {
                     buf_printf(out, ", %s", client->remotes[k]->endpoint.text);
@@ -110,7 +123,7 @@ static void explain(const struct client *client, enum conn_error otherwise, cons
                 }
             }
             buf_printf(out, ": %s", buf_cstr(&advice[i]));
-            before = separator;
+            lead_in = separator;
         }
         buf_fini(&advice[i]);
     }
@@ -154,7 +167,7 @@ static void notify(const struct client *client, enum client_notice_kind kind, co
     client->observer->notify(client->observer, &notice);
 }
 
-/* Returns true, and ends a wait that has been announced, if an endpoint is usable. */
+/* Returns true if an endpoint is usable. If a wait was announced, also notifies the observer of its end. */
 static bool resume_if_usable(struct client *client)
 {
     const struct remote *usable = find_usable(client);
@@ -179,6 +192,7 @@ static void cause_on_tick(struct timer *timer)
         return;
     }
     client_explain(client, "\n", &text);
+    /* Count the consecutive ticks in which the explanation differs from the one last announced. */
     wait->ticks = slice_eq(buf_slice(&text), buf_slice(&wait->announced)) ? 0 : wait->ticks + 1;
     if (wait->ticks == TICKS_BEFORE_NOTICE) {
         wait->ticks = 0;

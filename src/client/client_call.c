@@ -1,14 +1,33 @@
-/* Calls and their attempts. A call's states, and what ends each:
+/* Sends unary calls to the endpoints, and retries them. One sending of a call is an attempt. A call's states, and
+ * what ends each:
  *
  *   WAITING  nothing is connected        an endpoint comes up, or the deadline
  *   RUNNING  sent to one endpoint        the response, or a stall of that member
  *   BACKOFF  to be sent again            the timer
  *   LOGIN    the token was refused       the end of a login
  *
- * Every call is on the client's list; a waiting one is found there when an endpoint comes up.
+ * A persistent call belongs to a long-lived object, such as a lock, and is retried as recovery.h says. Any other
+ * call follows clientv3 3.6's unaryClientInterceptor: at most 100 attempts, with 25 ms and 10 % jitter between
+ * rounds over a quorum of the endpoints. If call->remote is set, the call is pinned to that endpoint.
  *
- * Source: clientv3 3.6, unaryClientInterceptor: at most 100 attempts, 25 ms with 10 % jitter
- * between rounds over a quorum of the endpoints. */
+ * When stall.c finds that a member has stalled, each unpinned attempt there takes one of two paths:
+ *
+ *   1. If the call is safe to repeat, `is_moving` is set and the attempt is canceled, so it is retried elsewhere.
+ *   2. Otherwise the call is stranded: it must keep waiting at that member, and `stranded_at` is the time since when.
+ *      Without a deadline, it fails if the stall lasts STALLED_WAIT_NS more. `is_moving` then marks that cancellation.
+ *
+ * The other fields of struct client_call (client.h) that decide what happens next:
+ *
+ *   deadline             UINT64_MAX: none. 0: client_call_abort() was called, so the next event ends the call.
+ *   at                   the endpoint of the last attempt
+ *   has_stray_attempt    An attempt has failed with an unknown outcome, and may still be applied.
+ *   recovery.failures    failed attempts, except those counted by the last three rows; limits and paces the retries
+ *   recovery.rejections  those of them with a stale token, or, of a persistent call, CLIENT_FAILURE_REJECTION
+ *   timeouts             attempts that have timed out; the time limit of a persistent call's attempts grows with it
+ *   rotation.tries       consecutive attempts; after many, client__pick() also returns endpoints that seem stalled
+ *   leaderless           "no leader" responses; see needs_leader()
+ *   refusals             METHOD_REFUSAL responses, by which a member sends the call elsewhere; see allows_failover()
+ *   throttles            rejections by a rate limit; the pause grows with it */
 #include "client/client_priv.h"
 
 #include "client/namespace_probe.h"
@@ -16,14 +35,16 @@
 #include "codec/proto/pb.h"
 #include "rpc.pb-c.h"
 
-/* With the time that it takes to confirm a stall, this exceeds a server's request timeout. */
-#define STRANDED_NS (7 * NS_PER_SEC)
-#define SLOWEST_BYTES_PER_SECOND 4096
+/* How long a stranded call without a deadline waits. With the time that it takes to confirm a stall, this exceeds a
+ * server's request timeout. */
+#define STALLED_WAIT_NS (7 * NS_PER_SEC)
+#define SLOWEST_BYTES_PER_SECOND 4096 /* extends that wait by the upload time of the request */
 #define ATTEMPTS_MAX 100
 #define BACKOFF_NS (25 * NS_PER_MS)
 #define BACKOFF_JITTER 10 /* up to 1/10 more or less */
-/* With this much time, a member delays a call for as long as any other client's, so the call cannot starve. */
-#define THROTTLE_NS (45 * NS_PER_SEC)
+/* The extra time in the deadline of a rate-limited call. With it, a member delays the call for as long as any other
+ * client's, so the call cannot starve. */
+#define THROTTLED_EXTRA_NS (45 * NS_PER_SEC)
 
 /* ---- completion ------------------------------------------------------------------------------ */
 
@@ -34,19 +55,20 @@ static bool is_past_deadline(const struct client *client, const struct client_ca
 
 void client__error_text(uint32_t status, const char *message, bool is_past, struct buf *out)
 {
-    bool is_context = status == GRPC_DEADLINE_EXCEEDED || status == GRPC_CANCELED;
+    bool is_context_error = status == GRPC_DEADLINE_EXCEEDED || status == GRPC_CANCELED;
     if (status == GRPC_OK) {
         return;
     }
     if (client_error_is_etcd(message)) {
         buf_append_str(out, message);
-    } else if (is_context && is_past) {
+    } else if (is_context_error && is_past) {
         buf_append_str(out, "context deadline exceeded");
     } else {
         client_error_format(status, message, out);
     }
 }
 
+/* Removes the call from the client, notifies the observer (cause.h), and calls done(). */
 static void call_end(struct client_call *call, uint32_t status, const char *message,
                      struct slice reply)
 {
@@ -79,7 +101,8 @@ static void call_end(struct client_call *call, uint32_t status, const char *mess
     buf_fini(&error);
 }
 
-/* Callers expect upstream servers to lack our extensions. */
+/* Returns true if the error only says that the server lacks an etcd.c service or a named health check. Callers
+ * expect that of upstream servers, so it is not logged. */
 static bool lacks_extension(const struct client_call *call, uint32_t status)
 {
     return (status == GRPC_UNIMPLEMENTED &&
@@ -106,6 +129,7 @@ static void log_failure(const struct client_call *call, uint32_t status, const c
     buf_fini(&error);
 }
 
+/* Ends a call whose deadline has passed between attempts, with clientv3's message. */
 static void call_expire(struct client_call *call)
 {
     struct buf message = {0};
@@ -124,7 +148,7 @@ static void call_expire(struct client_call *call)
 /* ---- calls ----------------------------------------------------------------------------- */
 
 /* Schedules the next attempt. An ordinary call backs off only after it has tried a quorum of the endpoints. */
-static void call_again(struct client_call *call)
+static void schedule_retry(struct client_call *call)
 {
     struct client *client = call->client;
     uint64_t pause = 0;
@@ -140,15 +164,15 @@ static void call_again(struct client_call *call)
 
 /* Returns true if a member that cannot serve may refuse the call, so that it tries another. After many refusals
  * the call waits at one member instead, whose error names the cause. */
-static bool fails_over(const struct client_call *call)
+static bool allows_failover(const struct client_call *call)
 {
     enum { REFUSALS_MAX = 20 };
     return call->client->count > 1 && call->remote == NULL && call->refusals < REFUSALS_MAX;
 }
 
-/* Returns true if a member has rejected the attempt without processing it, so that even a write can be retried
- * elsewhere. */
-static bool is_unprocessed(struct client_call *call, const struct grpc_result *result)
+/* Returns true if no member has processed the attempt, so that even a write can be retried elsewhere. Updates
+ * call->leaderless and call->refusals. */
+static bool count_if_unprocessed(struct client_call *call, const struct grpc_result *result)
 {
     if (call->needs_leader && strcmp(result->message, CLIENT_LEADERLESS_ERROR) == 0) {
         call->leaderless++;
@@ -157,41 +181,45 @@ static bool is_unprocessed(struct client_call *call, const struct grpc_result *r
     if (result->status != GRPC_UNAVAILABLE) {
         return false;
     }
-    if (fails_over(call) && strcmp(result->message, METHOD_REFUSAL) == 0) {
+    if (allows_failover(call) && strcmp(result->message, METHOD_REFUSAL) == 0) {
         call->refusals++;
         return true;
     }
+    /* The transport sets `unseen` if the server cannot have seen the request. */
     return result->unseen;
 }
 
 /* Counts the failure, and returns true if the call is retried. Calls that are not persistent follow clientv3's
  * rules. */
-static bool call_continues(struct client_call *call, enum client_failure failure, uint32_t status,
-                           const char *message)
+static bool count_failure_and_may_retry(struct client_call *call, enum client_failure failure,
+                                        uint32_t status, const char *message)
 {
     /* A call for one endpoint cannot move to a voter. */
     if (call->remote != NULL && strcmp(message, CLIENT_LEARNER_ERROR) == 0) {
         return false;
     }
     /* A login is a Raft log entry, which a member with a full disk rejects. Another member may accept it. */
-    bool suits_another =
+    bool another_may_accept =
         call->client->count > 1 && (strcmp(message, CLIENT_LEARNER_ERROR) == 0 ||
                                     (call->is_login && status == GRPC_RESOURCE_EXHAUSTED));
     if (call->is_persistent) {
-        return client_recovery_continues(&call->recovery, failure,
-                                         call->is_established || suits_another);
+        return client_recovery_count_failure(&call->recovery, failure,
+                                             call->is_established || another_may_accept);
     }
-    /* A restarted member rejects the token. The attempts during its outage must not turn that into the result. */
+    /* Limit token errors by their own counter. A restarted member rejects the token, and the attempts during its
+     * outage may have nearly used up the other one. */
     if (failure == CLIENT_FAILURE_TOKEN) {
         call->recovery.failures++;
         return ++call->recovery.rejections < ATTEMPTS_MAX;
     }
-    /* clientv3 also repeats a write that the server has given up before the deadline, which may apply it twice. */
+    /* Retry only a repeatable call, or one that another member may accept. clientv3 also repeats a write that the
+     * server has timed out before the deadline, which may apply it twice. */
     return ++call->recovery.failures < ATTEMPTS_MAX &&
-           (suits_another ||
+           (another_may_accept ||
             (failure == CLIENT_FAILURE_OUTAGE && call->is_repeatable && status != GRPC_INTERNAL));
 }
 
+/* Schedules another attempt after a rejection by a rate limit, and extends the deadline. */
 static void call_throttled(struct client_call *call, const char *message)
 {
     struct client *client = call->client;
@@ -201,23 +229,25 @@ static void call_throttled(struct client_call *call, const char *message)
                  log_error(message));
     }
     if (call->deadline != UINT64_MAX) {
-        call->deadline = at + THROTTLE_NS + call->timeout_ns;
+        call->deadline = at + THROTTLED_EXTRA_NS + call->timeout_ns;
     }
     call->state = CALL_BACKOFF;
     timer_start(client->loop, &call->timer, at);
 }
 
+/* Decides what follows a failed attempt: another attempt, a login, or the end of the call. */
 static void call_failed(struct client_call *call, const struct grpc_result *result)
 {
     struct client *client = call->client;
-    bool is_past = is_past_deadline(client, call);
-    if (!is_past && is_unprocessed(call, result)) {
-        /* An election is no reason to try a stalled member. A call gets a bounded number of these refusals. */
+    bool is_expired = is_past_deadline(client, call);
+    if (!is_expired && count_if_unprocessed(call, result)) {
+        /* After a refusal, restart the rotation's count: an election is no reason to try a stalled member. A call
+         * gets a bounded number of refusals. */
         call->rotation.tries = result->unseen ? call->rotation.tries : 0;
-        call_again(call);
+        schedule_retry(call);
         return;
     }
-    if (!is_past && client->waits_for_limits && !call->reports_throttle &&
+    if (!is_expired && client->waits_for_limits && !call->reports_throttle &&
         client_error_is_throttle(result->message)) {
         call->rotation.tries = 0;
         call_throttled(call, result->message);
@@ -228,29 +258,32 @@ static void call_failed(struct client_call *call, const struct grpc_result *resu
     if (call->is_login && failure == CLIENT_FAILURE_TOKEN) {
         failure = CLIENT_FAILURE_DEFINITE;
     }
-    bool is_stray = failure == CLIENT_FAILURE_OUTAGE || result->status == GRPC_UNKNOWN;
-    call->has_stray_attempt |= is_stray && strcmp(result->message, CLIENT_LEARNER_ERROR) != 0;
+    bool is_outcome_unknown = failure == CLIENT_FAILURE_OUTAGE || result->status == GRPC_UNKNOWN;
+    call->has_stray_attempt |=
+        is_outcome_unknown && strcmp(result->message, CLIENT_LEARNER_ERROR) != 0;
     call->timeouts += result->status == GRPC_DEADLINE_EXCEEDED;
     bool is_aborted = call->deadline == 0;
     if (!call->is_moving && !is_aborted && !lacks_extension(call, result->status)) {
         log_failure(call, result->status, result->message,
-                    is_past || failure != CLIENT_FAILURE_OUTAGE ||
+                    is_expired || failure != CLIENT_FAILURE_OUTAGE ||
                         client__cause_is_known(call->at));
     }
-    if (is_past || !call_continues(call, failure, result->status, result->message)) {
-        call_end(call, is_past ? GRPC_DEADLINE_EXCEEDED : result->status, result->message,
+    if (is_expired ||
+        !count_failure_and_may_retry(call, failure, result->status, result->message)) {
+        call_end(call, is_expired ? GRPC_DEADLINE_EXCEEDED : result->status, result->message,
                  SLICE_EMPTY);
     } else if (failure == CLIENT_FAILURE_TOKEN && client__has_credentials(client) &&
                call->login_count == client->login_count) {
+        /* No login has succeeded since the attempt was sent, so wait for a new token. */
         call->state = CALL_LOGIN;
         timer_start(client->loop, &call->timer, call->deadline);
         client__login_start(client);
     } else {
-        call_again(call);
+        schedule_retry(call);
     }
 }
 
-static void call_reply(const struct grpc_result *result, struct slice reply, void *ctx)
+static void on_attempt_end(const struct grpc_result *result, struct slice reply, void *ctx)
 {
     struct client_call *call = ctx;
     ASSERT(call->state == CALL_RUNNING);
@@ -259,6 +292,7 @@ static void call_reply(const struct grpc_result *result, struct slice reply, voi
     if (result->status == GRPC_OK) {
         call_end(call, GRPC_OK, "", reply);
     } else if (call->stranded_at != 0 && call->is_moving) {
+        /* call_overdue() has canceled a stranded attempt. */
         call_end(call, GRPC_UNAVAILABLE, "the server does not respond", SLICE_EMPTY);
     } else if (call->is_final_attempt) {
         call_end(call, result->status, result->message, SLICE_EMPTY);
@@ -313,6 +347,7 @@ static bool needs_leader(const struct client_call *call)
     return client->count > 1 && call->leaderless < client->count && call->remote == NULL;
 }
 
+/* Returns the deadline of the attempt. That of a persistent call has a time limit of its own. */
 static mono_ns attempt_deadline(const struct client_call *call)
 {
     mono_ns limit = call->is_persistent ? call->sent_at + client_recovery_attempt_ns(call->timeouts)
@@ -342,7 +377,7 @@ static void call_send(struct client_call *call)
     if (call->needs_leader) {
         metadata[count++] = client__needs_leader;
     }
-    if (fails_over(call)) {
+    if (allows_failover(call)) {
         metadata[count++] = client__fails_over;
     }
     LOG_DEBUG(client->log, "sending a request", log_str("method", call->path),
@@ -358,7 +393,7 @@ static void call_send(struct client_call *call)
     call->had_token = client__has_token(client, call->metadata, call->metadata_count);
     call->login_count = client->login_count;
     call->stream = grpc_unary(remote->conn, call->path, call->request, metadata, count,
-                              attempt_deadline(call), call_reply, call);
+                              attempt_deadline(call), on_attempt_end, call);
     if (call->sink != NULL) {
         grpc_stream_set_sink(call->stream, call->sink);
     }
@@ -371,7 +406,8 @@ static void call_send(struct client_call *call)
     }
 }
 
-/* Returns true if the call cannot be retried elsewhere, and its member is still stalled. */
+/* Returns true if the call was stranded, and still is: the same stall of its member continues, or the attempt is on
+ * a connection that stall.c has given up. */
 static bool is_stranded(const struct client_call *call)
 {
     const struct stall *stall = &call->at->stall;
@@ -388,10 +424,11 @@ static mono_ns stranded_deadline(const struct client_call *call)
         return UINT64_MAX;
     }
     uint64_t upload_ns = call->request.len / SLOWEST_BYTES_PER_SECOND * NS_PER_SEC;
-    return call->stranded_at + STRANDED_NS + upload_ns;
+    return call->stranded_at + STALLED_WAIT_NS + upload_ns;
 }
 
-/* The checks of a long attempt become rarer with its age. */
+/* Handles the timer of an attempt without a response: cancels a stranded one whose time is up, and otherwise has
+ * stall.c check the member. The checks become rarer with the attempt's age. */
 static void call_overdue(struct client_call *call)
 {
     mono_ns now = loop_now(call->client->loop);
@@ -406,7 +443,7 @@ static void call_overdue(struct client_call *call)
     timer_start(call->client->loop, &call->timer, MIN(now + interval, limit));
 }
 
-/* An attempt is due, or the deadline has passed. */
+/* Sends the next attempt, or ends the call if it is too large or expired, or all endpoints are namespace proxies. */
 static void call_due(struct client_call *call)
 {
     struct client *client = call->client;
@@ -450,6 +487,7 @@ void client__calls_begin(struct task *task)
     }
 }
 
+/* Sends the WAITING calls, because an endpoint has come up. */
 void client__calls_dispatch(struct client *client)
 {
     LIST_FOR_EACH (&client->calls, node) {
@@ -460,6 +498,7 @@ void client__calls_dispatch(struct client *client)
     }
 }
 
+/* Resumes the calls in state LOGIN. A failed login counts as a failed attempt of each. */
 void client__calls_login_ended(struct client *client, const struct client_result *failure)
 {
     struct list waiting;
@@ -475,15 +514,17 @@ void client__calls_login_ended(struct client *client, const struct client_result
         list_add_tail(&client->calls, node);
         if (failure == NULL) {
             call_due(call);
-        } else if (call_continues(call, failure->failure, failure->status, failure->message)) {
-            call_again(call);
+        } else if (count_failure_and_may_retry(call, failure->failure, failure->status,
+                                               failure->message)) {
+            schedule_retry(call);
         } else {
             call_end(call, failure->status, failure->message, SLICE_EMPTY);
         }
     }
 }
 
-static bool grants_any_id(const struct client_call *call)
+/* Returns true if a LeaseGrant lets the server choose the ID. A duplicate then only leaves an unused lease. */
+static bool lets_server_choose_lease_id(const struct client_call *call)
 {
     struct arena arena;
     Etcdserverpb__LeaseGrantRequest *grant = NULL;
@@ -495,21 +536,23 @@ static bool grants_any_id(const struct client_call *call)
     return is_any;
 }
 
-/* clientv3 repeats some writes after an error. They do not move, because a stalled member is likely to apply the first
- * attempt later: a late revocation would end a new lease with the same ID. */
+/* Returns true if an attempt at a stalled member may be canceled and repeated elsewhere. That excludes some writes
+ * which clientv3 repeats after an error, because a stalled member is likely to apply the first attempt later: a late
+ * revocation would end a new lease with the same ID. */
 static bool may_move(const struct client_call *call)
 {
     if (call->is_persistent) {
         return true;
     }
     if (is_method(call, METHOD_LEASE_GRANT)) {
-        return call->is_repeatable && grants_any_id(call);
+        return call->is_repeatable && lets_server_choose_lease_id(call);
     }
     return call->is_repeatable && !call->is_final_attempt &&
            !is_method(call, METHOD_LEASE_REVOKE) && !is_method(call, METHOD_ALARM) &&
            !is_method(call, METHOD_MOVE_LEADER);
 }
 
+/* Applies path 1 or 2 of the opening comment to the attempts that were sent to `remote` earlier than `before`. */
 void client__calls_leave(struct client *client, const struct remote *remote, mono_ns before)
 {
     LIST_FOR_EACH (&client->calls, node) {

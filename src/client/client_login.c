@@ -1,4 +1,5 @@
-/* Logging in: one login at a time, for which calls and streams wait. */
+/* Gets the client's token with Authenticate. One login runs at a time. It is started by client_login(), or by a
+ * call, stream or stall check whose token was rejected. Calls and streams wait for its end. */
 #include "client/client_priv.h"
 
 #include "client/client_rpc.h"
@@ -12,6 +13,7 @@ bool client__has_credentials(const struct client *client)
     return client->username[0] != 0 && client->password[0] != 0;
 }
 
+/* Resumes the waiting calls and streams, and reports the result to the caller of client_login(), if there is one. */
 static void login_end(struct client *client, const struct client_result *result)
 {
     client->is_logging_in = false;
@@ -34,12 +36,13 @@ static void login_reply(struct client_call *call, const struct client_result *re
     struct client *client = call->client;
     static const struct client_result ok = {.status = GRPC_OK, .message = "", .error = ""};
     if (result->status != GRPC_OK) {
-        bool is_off = status_is(result->message, STATUS_AUTH_NOT_ENABLED);
-        if (is_off) {
-            /* After any other error, the old token may still be valid at another member. */
+        bool is_auth_disabled = status_is(result->message, STATUS_AUTH_NOT_ENABLED);
+        if (is_auth_disabled) {
+            /* The login counts as successful, without a token. Other errors keep the old token, which may still be
+             * valid at another member. */
             buf_reset(&client->token);
         }
-        login_end(client, is_off ? &ok : result);
+        login_end(client, is_auth_disabled ? &ok : result);
         return;
     }
     buf_reset(&client->token);
@@ -74,7 +77,8 @@ void client__login_start(struct client *client)
     pb_encode(request, &client->login_request);
     arena_fini(&arena);
     client->is_logging_in = true;
-    /* Calls and streams that wait for a new token have their own deadlines. */
+    /* A login that only replaces a rejected token is retried without a deadline, because the calls and streams that
+     * wait for it have their own. */
     bool is_renewal = client->login_done == NULL;
     client->login = (struct client_call){
         CLIENT_CALL_OF(METHOD_AUTHENTICATE),

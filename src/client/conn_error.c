@@ -5,12 +5,12 @@
 
 #include <string.h>
 
-#define REJECTED "a peer certificate is rejected"
-#define MISNAMED "a peer certificate does not name its member's address"
-#define DROPPED "a firewall or a partition drops peer traffic"
+#define SUMMARY_REJECTED "a peer certificate is rejected"
+#define SUMMARY_WRONG_NAME "a peer certificate does not name its member's address"
+#define SUMMARY_DROPPED "a firewall or a partition drops peer traffic"
 
-/* The phrases that identify each code, and its summary for peers. Each phrase contains a space, so no host name can
- * match it. */
+/* For each code, its summary for connections between members, and the phrases of an error text that identify it. The
+ * first code that matches wins. Each phrase contains a space, so no host name can match it. */
 static const struct {
     const char *summary;
     const char *phrases[5]; /* NULL follows the last. */
@@ -18,22 +18,23 @@ static const struct {
     /* clang-format off */
     [CONN_ERROR_PROXY] = {"peer traffic goes to the proxy of HTTP_PROXY or HTTPS_PROXY", {"proxyconnect tcp"}},
     [CONN_ERROR_NOT_TLS] = {"one side of a peer connection uses https, and the other http", {"does not look like a TLS"}},
-    [CONN_ERROR_EXPIRED] = {REJECTED, {"x509: certificate has expired"}},
-    [CONN_ERROR_WRONG_NAME] = {MISNAMED, {"x509: certificate is valid for", "x509: certificate is not valid for",
-                                          "x509: cannot validate certificate for"}},
-    [CONN_ERROR_UNTRUSTED] = {REJECTED, {"x509: certificate ", "failed to verify certificate", "provide a certificate",
-                                         "certificate authentication failed"}},
-    [CONN_ERROR_WRONG_ORIGIN] = {MISNAMED, {"does not match any of"}},
-    [CONN_ERROR_OWN_EXPIRED] = {REJECTED, {"tls: expired certificate"}},
-    [CONN_ERROR_OWN_REJECTED] = {REJECTED, {"bad certificate", "unsupported certificate", " certificate "}},
+    [CONN_ERROR_EXPIRED] = {SUMMARY_REJECTED, {"x509: certificate has expired"}},
+    [CONN_ERROR_WRONG_NAME] = {SUMMARY_WRONG_NAME, {"x509: certificate is valid for",
+                                                    "x509: certificate is not valid for",
+                                                    "x509: cannot validate certificate for"}},
+    [CONN_ERROR_UNTRUSTED] = {SUMMARY_REJECTED, {"x509: certificate ", "failed to verify certificate",
+                                                 "provide a certificate", "certificate authentication failed"}},
+    [CONN_ERROR_WRONG_ORIGIN] = {SUMMARY_WRONG_NAME, {"does not match any of"}},
+    [CONN_ERROR_OWN_EXPIRED] = {SUMMARY_REJECTED, {"tls: expired certificate"}},
+    [CONN_ERROR_OWN_REJECTED] = {SUMMARY_REJECTED, {"bad certificate", "unsupported certificate", " certificate "}},
     [CONN_ERROR_HANDSHAKE] = {"the TLS handshake between peers fails", {": tls: "}},
     [CONN_ERROR_OTHER_CLUSTER] = {"a peer was bootstrapped as another cluster", {"cluster ID mismatch"}},
     [CONN_ERROR_OTHER_MEMBER] = {"a peer URL leads to another member", {"to field mismatch"}},
     [CONN_ERROR_LOOKUP] = {"the host name of a peer URL does not resolve", {": lookup ", "no suitable address"}},
     [CONN_ERROR_REFUSED] = {"the peer URL refuses connections", {"connection refused", "connect: no such file"}},
     [CONN_ERROR_NO_ROUTE] = {"there is no route between peers", {"no route to", "is unreachable"}},
-    [CONN_ERROR_SILENT] = {DROPPED, {"handshake timeout", "server preface: i/o timeout"}},
-    [CONN_ERROR_TIMEOUT] = {DROPPED, {"i/o timeout", "timed out", "deadline exceeded"}},
+    [CONN_ERROR_SILENT] = {SUMMARY_DROPPED, {"handshake timeout", "server preface: i/o timeout"}},
+    [CONN_ERROR_TIMEOUT] = {SUMMARY_DROPPED, {"i/o timeout", "timed out", "deadline exceeded"}},
     [CONN_ERROR_UNKNOWN] = {"peer connections are down", {NULL}},
     /* clang-format on */
 };
@@ -78,7 +79,7 @@ static const char *const advice[CONN_ERROR_NONE + 1] = {
     /* clang-format on */
 };
 
-static bool has(const char *text, const char *phrase)
+static bool contains(const char *text, const char *phrase)
 {
     return strstr(text, phrase) != NULL;
 }
@@ -87,7 +88,8 @@ enum conn_error conn_error_of(const char *text)
 {
     for (enum conn_error code = 0; code < CONN_ERROR_UNKNOWN; code++) {
         for (const char *const *phrase = codes[code].phrases; *phrase != NULL; phrase++) {
-            if (has(text, *phrase)) {
+            if (contains(text, *phrase)) {
+                /* A timeout of a read shows that the connection was accepted. */
                 bool is_read = slice_starts(slice_str(text), SLICE("read "));
                 return code == CONN_ERROR_TIMEOUT && is_read ? CONN_ERROR_SILENT : code;
             }
@@ -96,6 +98,7 @@ enum conn_error conn_error_of(const char *text)
     return CONN_ERROR_UNKNOWN;
 }
 
+/* Refines the code of the error text by what else the client knows. Returns only codes that have advice. */
 static enum conn_error code_of_evidence(const struct conn_evidence *evidence)
 {
     const char *error = evidence->error;
@@ -106,24 +109,25 @@ static enum conn_error code_of_evidence(const struct conn_evidence *evidence)
     if (code == CONN_ERROR_OWN_REJECTED && !evidence->has_certificate) {
         return CONN_ERROR_NEEDS_CERTIFICATE;
     }
-    if (code == CONN_ERROR_UNTRUSTED && !has(error, "unknown authority")) {
+    if (code == CONN_ERROR_UNTRUSTED && !contains(error, "unknown authority")) {
         return CONN_ERROR_HANDSHAKE;
     }
-    if (code == CONN_ERROR_UNKNOWN && has(error, "server preface: ")) {
+    if (code == CONN_ERROR_UNKNOWN && contains(error, "server preface: ")) {
         return evidence->uses_tls ? CONN_ERROR_CLOSED_TLS : CONN_ERROR_CLOSED_CLEARTEXT;
     }
-    if (code == CONN_ERROR_UNKNOWN && has(error, "handshake failed: ")) {
+    if (code == CONN_ERROR_UNKNOWN && contains(error, "handshake failed: ")) {
         return CONN_ERROR_CLOSED_HANDSHAKE;
     }
     return advice[code] != NULL ? code : CONN_ERROR_UNKNOWN;
 }
 
+/* Returns true for the three CONN_ERROR_CLOSED_* codes. */
 static bool is_closed(enum conn_error code)
 {
     return code >= CONN_ERROR_CLOSED_CLEARTEXT && code <= CONN_ERROR_CLOSED_TLS;
 }
 
-/* Returns true if a server has responded, and has turned the client away. */
+/* Returns true if a server has responded, but the TLS settings, a certificate or the protocol do not match. */
 static bool is_rejection(enum conn_error code)
 {
     return (code >= CONN_ERROR_NOT_TLS && code <= CONN_ERROR_OWN_REJECTED) ||
@@ -133,22 +137,24 @@ static bool is_rejection(enum conn_error code)
 enum conn_error conn_error_of_client(const struct conn_evidence *evidence, enum conn_error previous)
 {
     enum conn_error code = code_of_evidence(evidence);
-    /* A peer port has TLS settings of its own, and to satisfy those would only lead to the next error. */
+    /* At port 2380, blame the port: it has TLS settings of its own, and to satisfy those would only lead to the next
+     * error. */
     if ((is_rejection(code) || is_closed(code)) && strcmp(evidence->port, "2380") == 0) {
         return CONN_ERROR_PEER_PORT;
     }
-    /* A server that closes with unread input resets the connection, which may discard its error response. */
+    /* Prefer the previous attempt's rejection to a bare close. A server that closes with unread input resets the
+     * connection, which may discard its error response. */
     return is_closed(code) && is_rejection(previous) ? previous : code;
 }
 
 enum conn_error conn_error_of_response(const char *text)
 {
-    if (has(text, "HTTP status code received from server: 404")) {
+    if (contains(text, "HTTP status code received from server: 404")) {
         return CONN_ERROR_NOT_GRPC; /* With TLS, the peer port of etcd.c speaks HTTP/2. */
     }
-    return has(text, status_text(STATUS_NO_LEADER))    ? CONN_ERROR_NO_QUORUM
-           : has(text, status_text(STATUS_USER_EMPTY)) ? CONN_ERROR_NEEDS_LOGIN
-                                                       : CONN_ERROR_NONE;
+    return contains(text, status_text(STATUS_NO_LEADER))    ? CONN_ERROR_NO_QUORUM
+           : contains(text, status_text(STATUS_USER_EMPTY)) ? CONN_ERROR_NEEDS_LOGIN
+                                                            : CONN_ERROR_NONE;
 }
 
 bool conn_error_is_timeout(enum conn_error code)

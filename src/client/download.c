@@ -1,3 +1,6 @@
+/* The loop appends the stream's bytes to `received`. Whenever the writer thread is idle, that buffer is swapped with
+ * `batch`, which the thread writes to the file. Every outcome goes through begin_finish(), and done() follows once
+ * no write is in flight. */
 #include "client/download.h"
 
 #include "codec/proto/methods.h"
@@ -7,9 +10,10 @@
 #include <stdio.h>
 
 #define RETRY_NS (25 * NS_PER_MS)            /* Source: clientv3's defaultBackoffWaitBetween. */
-#define RECEIVED_BYTES_MAX ((size_t)1 << 20) /* Then the stream pauses. */
+#define RECEIVED_BYTES_MAX ((size_t)1 << 20) /* The stream pauses while this much is unwritten. */
 
-static void fail(struct download *download, const char *why)
+/* Records the error, unless there is an earlier one. */
+static void record_failure(struct download *download, const char *why)
 {
     if (!download->has_failed) {
         download->has_failed = true;
@@ -25,8 +29,9 @@ static void end_progress(struct download *download)
     }
 }
 
-/* done() comes later, because the client may still be busy with the stream. */
-static void finish(struct download *download)
+/* Stops the stream, and schedules done(); during a write, on_batch_written() calls this again. done() is deferred
+ * because the client may still be using the stream. */
+static void begin_finish(struct download *download)
 {
     client_stream_cancel(&download->stream);
     timer_stop(download->loop, &download->silence);
@@ -43,7 +48,8 @@ static uint64_t silence_limit_ns(const struct download *download)
                : download->silence_ns;
 }
 
-static void await_bytes(struct download *download)
+/* Restarts the timer that fails the download if the member sends nothing. */
+static void restart_silence_timer(struct download *download)
 {
     if (download->silence_ns != 0) {
         timer_start(download->loop, &download->silence,
@@ -61,22 +67,24 @@ static void on_silence(struct timer *timer)
     errf(&why, ERR_IO, "%s has sent no snapshot data for %llu s; check that member's disk",
          client_endpoint_text(download->client, download->next_endpoint - 1),
          (unsigned long long)(silence_limit_ns(download) / NS_PER_SEC));
-    fail(download, why.text);
-    finish(download);
+    record_failure(download, why.text);
+    begin_finish(download);
 }
 
+/* Passes the received bytes to the writer thread, if it is idle. */
 static void submit_batch(struct download *download)
 {
     if (!download->is_writing && !download->has_failed && download->received.len > 0) {
-        struct buf spare = download->batch;
+        struct buf recycled = download->batch;
         download->batch = download->received;
-        download->received = spare;
+        download->received = recycled;
         buf_reset(&download->received);
         download->is_writing = true;
         executor_submit(download->writer, &download->job);
     }
 }
 
+/* Runs on the writer thread. */
 static void write_batch(struct job *job)
 {
     struct download *download = CONTAINER_OF(job, struct download, job);
@@ -93,18 +101,18 @@ static void on_batch_written(struct job *job)
         return; /* canceled */
     }
     if (download->write_err != ERR_OK) {
-        fail(download, download->write_why.text);
+        record_failure(download, download->write_why.text);
     }
     submit_batch(download);
     if (download->has_failed || download->is_ending) {
-        finish(download);
+        begin_finish(download);
     } else {
-        await_bytes(download);
+        restart_silence_timer(download);
         client_stream_pause(&download->stream, false);
     }
 }
 
-static void take_bytes(struct download *download, struct slice bytes)
+static void append_bytes(struct download *download, struct slice bytes)
 {
     if (download->digest.size == 0) {
         download->first_byte = loop_now(download->loop);
@@ -127,7 +135,7 @@ static void on_message(struct client_stream *stream, struct slice bytes)
     if (pb_decode(&arena, &etcdserverpb__snapshot_response__descriptor, bytes, &decoded, &why) ==
         ERR_OK) {
         const Etcdserverpb__SnapshotResponse *part = decoded;
-        take_bytes(download, slice_of(part->blob.data, part->blob.len));
+        append_bytes(download, slice_of(part->blob.data, part->blob.len));
         if (download->progress != NULL) {
             download->progress(download, download->digest.size,
                                download->digest.size + part->remaining_bytes);
@@ -136,8 +144,8 @@ static void on_message(struct client_stream *stream, struct slice bytes)
             snprintf(download->version, sizeof(download->version), "%s", part->version);
         }
     } else {
-        fail(download, why.text);
-        finish(download);
+        record_failure(download, why.text);
+        begin_finish(download);
     }
     arena_fini(&arena);
 }
@@ -146,12 +154,12 @@ static void on_message(struct client_stream *stream, struct slice bytes)
 static void check_digest(struct download *download)
 {
     struct errbuf why = {{0}};
-    if (!snapshot_digest_is_there(&download->digest)) {
+    if (!snapshot_digest_is_present(&download->digest)) {
         errf(&why, ERR_CORRUPT, "sha256 checksum not found [bytes: %llu]",
              (unsigned long long)download->digest.size);
-        fail(download, why.text);
+        record_failure(download, why.text);
     } else if (!snapshot_digest_matches(&download->digest)) {
-        fail(download, "the downloaded snapshot is corrupt: its sha256 does not match");
+        record_failure(download, "the downloaded snapshot is corrupt: its sha256 does not match");
     }
 }
 
@@ -167,19 +175,19 @@ static void on_end(struct client_stream *stream, const struct client_result *res
     }
     end_progress(download);
     if (result->status != GRPC_OK) {
-        fail(download, result->error);
+        record_failure(download, result->error);
     } else {
         LOG_INFO(download->log, "completed snapshot read; closing");
         check_digest(download);
     }
-    finish(download);
+    begin_finish(download);
 }
 
 static void on_opened(struct client_stream *stream)
 {
     struct download *download = CONTAINER_OF(stream, struct download, stream);
     download->next_endpoint = stream->rotation.next;
-    await_bytes(download);
+    restart_silence_timer(download);
     LOG_INFO(download->log, "opened snapshot stream; downloading");
 }
 
@@ -227,7 +235,7 @@ void download_start(struct download *download)
 
 void download_cancel(struct download *download)
 {
-    if (download->digest.sha != NULL) {
+    if (download->digest.sha != NULL) { /* started, and not released yet */
         client_stream_cancel(&download->stream);
         loop_task_remove(&download->end);
         timer_stop(download->loop, &download->retry);

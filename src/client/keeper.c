@@ -212,7 +212,7 @@ static void fail_keeps(struct client_keeper *keeper, enum client_failure failure
         struct client_keep *keep = keep_of(list_pop(&keeper->keeps));
         keep->round = keeper->round;
         list_add_tail(&keeper->keeps, &keep->link);
-        if (!client_recovery_continues(&keep->recovery, failure, keep->was_renewed)) {
+        if (!client_recovery_count_failure(&keep->recovery, failure, keep->was_renewed)) {
             end_keep(keep, error);
         }
     }

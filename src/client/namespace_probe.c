@@ -14,8 +14,9 @@ static void on_message(struct grpc_stream *, struct slice, void *)
 {
 }
 
-/* The probe has no token, so with authentication a valid key is denied. Upstream's proxy keeps the text of a
- * member's error, but not always its status. */
+/* Returns true if the empty key passed validation, which means that a proxy has prefixed it. With authentication a
+ * valid key is denied, because the probe has no token. Errors are matched by text: upstream's proxy does not always
+ * keep their status. */
 static bool was_key_valid(const struct grpc_result *result)
 {
     return result->status == GRPC_OK ||
@@ -23,6 +24,7 @@ static bool was_key_valid(const struct grpc_result *result)
            strstr(result->message, status_text(STATUS_USER_EMPTY)) != NULL;
 }
 
+/* Marks the endpoint as up if it has no namespace. Rejects it if it has one, or if the result is inconclusive. */
 static void on_end(struct grpc_stream *, const struct grpc_result *result, void *ctx)
 {
     struct remote *remote = ctx;
@@ -40,7 +42,7 @@ static void on_end(struct grpc_stream *, const struct grpc_result *result, void 
         }
         client__remote_reject(remote, CLIENT_NAMESPACE_ERROR);
     } else if (strstr(result->message, status_text(STATUS_EMPTY_KEY)) != NULL ||
-               result->status == GRPC_UNIMPLEMENTED) { /* Every gRPC proxy has Txn. */
+               result->status == GRPC_UNIMPLEMENTED) { /* no proxy: all of them have Txn */
         client__remote_up(remote);
     } else {
         errf(&why, ERR_IO, "cannot check whether %s is a gRPC proxy with --namespace: %s",
@@ -49,7 +51,8 @@ static void on_end(struct grpc_stream *, const struct grpc_result *result, void 
     }
 }
 
-/* A stream, unlike a unary call, can be freed without a callback when its connection is replaced. */
+/* Sends the probe, and keeps the endpoint down until it ends. It uses a stream, which, unlike a unary call, can be
+ * freed without a callback when its connection is replaced. */
 void client__probe_namespace(struct remote *remote)
 {
     static const struct grpc_stream_handler handler = {.message = on_message, .end = on_end};

@@ -11,6 +11,7 @@
 /* A rejected page is requested again with this fraction of its keys. */
 #define SHRINK_DIVISOR 10
 
+/* Returns the key limit for the page that follows `page`. */
 static uint64_t limit_after(const Etcdserverpb__RangeResponse *page)
 {
     size_t bytes = 1;
@@ -84,13 +85,15 @@ void range_pager_advance_by(struct range_pager *pager, const Etcdserverpb__Range
     pager->has_more = count > 0 && (count < page->n_kvs || page->more);
     if (pager->has_more) {
         range_pager_start_after(pager, pb_bytes(page->kvs[count - 1]->key));
-        /* An owner that has stopped early is likely to do so again. */
+        /* If the caller has consumed only part of the page, request twice that part: it is likely to stop early
+         * again. */
         set_limit(pager, count == page->n_kvs ? limit_after(page) : 2 * count);
     }
 }
 
 bool range_pager_shrink(struct range_pager *pager, uint32_t status, const char *error)
 {
+    /* A smaller page does not help against a rate limit or a quota (CLIENT_LIMIT_ERROR). */
     if (status != GRPC_RESOURCE_EXHAUSTED || strstr(error, CLIENT_LIMIT_ERROR) != NULL ||
         pager->limit == 1) {
         return false;

@@ -12,30 +12,33 @@
 #define QUICK_FAILURES_MAX 20
 
 #define REJECTIONS_MAX 140 /* The pauses add up to a minute. */
-/* A token can be outdated immediately if roles change, or if the member has not applied the login yet. */
-#define FIRST_LOGINS_MAX 10
+/* The token errors that a new object retries. Even a fresh token is rejected if roles change, or if the member has
+ * not applied the login yet. */
+#define NEW_OBJECT_TOKEN_ERRORS_MAX 10
 
-/* The limit exceeds a server's own request timeout of 7 s. It doubles, so that a slow cluster still makes progress. */
+/* The time limit of a persistent call's attempt. It exceeds a server's own request timeout of 7 s, and doubles after
+ * each timeout, so that a slow cluster still makes progress. */
 #define ATTEMPT_NS (10 * NS_PER_SEC)
 #define ATTEMPT_DOUBLINGS_MAX 3
 
-/* A token holds the auth revision of its login, so a new login is needed after users or roles have changed.
- * A client without a password cannot replace a token, whether it was given one or forwards another's JWT.
- * A request with a client certificate gets the current revision each time: sending it again is enough.
- * Without a token, which is the state when authentication is enabled after the login, the server checks the
- * permissions of the certificate's common name. Its refusal says nothing about the user's permissions. */
+/* Returns true if the error may be cured by a new login, or by just sending the request again. */
 static bool is_token_stale(const struct client *client, bool had_token, const char *message)
 {
-    bool is_old = status_is(message, STATUS_AUTH_OLD_REVISION);
+    bool is_old_revision = status_is(message, STATUS_AUTH_OLD_REVISION);
     if (!client__has_credentials(client)) {
-        return is_old && !had_token;
+        /* Without a password, a token cannot be replaced. But a request with only a client certificate gets the
+         * current auth revision each time, so sending it again is enough. */
+        return is_old_revision && !had_token;
     }
-    return is_old || status_is(message, STATUS_USER_EMPTY) ||
+    /* A token is outdated once users or roles have changed. There is none if authentication was enabled after the
+     * login. The server then checks the certificate's common name, so a denial says nothing about the user's
+     * permissions. */
+    return is_old_revision || status_is(message, STATUS_USER_EMPTY) ||
            status_is(message, STATUS_INVALID_AUTH_TOKEN) ||
            (!had_token && status_is(message, STATUS_PERMISSION_DENIED));
 }
 
-/* Upstream sends the errors that it has no code for as GRPC_UNKNOWN. */
+/* Classifies an error by its text. Upstream sends the errors that it has no code for as GRPC_UNKNOWN. */
 static enum client_failure failure_of_text(struct slice text)
 {
     if (slice_starts(text, SLICE("raft")) || slice_starts(text, SLICE("context ")) ||
@@ -78,8 +81,8 @@ enum client_failure client_failure_of(const struct client *client, uint32_t stat
     }
 }
 
-bool client_recovery_continues(struct client_recovery *recovery, enum client_failure failure,
-                               bool is_established)
+bool client_recovery_count_failure(struct client_recovery *recovery, enum client_failure failure,
+                                   bool is_established)
 {
     recovery->failures++;
     switch (failure) {
@@ -88,7 +91,8 @@ bool client_recovery_continues(struct client_recovery *recovery, enum client_fai
     case CLIENT_FAILURE_REJECTION:
         return ++recovery->rejections <= REJECTIONS_MAX && is_established;
     case CLIENT_FAILURE_TOKEN:
-        return ++recovery->rejections <= (is_established ? REJECTIONS_MAX : FIRST_LOGINS_MAX);
+        return ++recovery->rejections <=
+               (is_established ? REJECTIONS_MAX : NEW_OBJECT_TOKEN_ERRORS_MAX);
     case CLIENT_FAILURE_DEFINITE:
         break;
     }

@@ -1,14 +1,15 @@
 /* The recovery policy: what a failed attempt means, and whether and when another one follows.
  *
- * Calls, watches, lease renewals and locks all decide here, in the library, the tools and the proxies:
+ * Calls, watches, lease renewals and locks all decide here, in the library, the tools and the proxies. Each of them
+ * is called an object below. It is established once a server has accepted it, and new until then.
  *
- *  1. An attempt that a stalled member holds moves to another member (client/stall.c). A write with an unknown
- *     outcome is never repeated.
- *  2. An outage ends nothing but a call that reaches its deadline, or a lease that reaches its expiry.
- *  3. A rejection that may be transient is reported if the object is new, so that its user learns of a limit or a wrong
- *     endpoint. An established object outlasts about a minute of them.
- *  4. A definite refusal ends the object that it concerns, and no other.
- *  5. With client_options.waits_for_limits, a rate limit above zero ends no call, and extends its deadline.
+ *   1. An attempt at a stalled member moves to another member (client/stall.c). A write with an unknown outcome is
+ *      never repeated.
+ *   2. An outage is retried until a call reaches its deadline, or a lease its expiry.
+ *   3. A rejection, which may be transient, ends a new object, so that its user learns of a limit or a wrong
+ *      endpoint. An established object retries for about a minute.
+ *   4. A definite failure ends the object that it concerns, and no other.
+ *   5. With client_options.waits_for_limits, a rate limit above zero ends no call, and extends its deadline.
  *
  * Threads: loop thread only. */
 #ifndef CLIENT_RECOVERY_H
@@ -35,9 +36,9 @@ struct client_recovery {
     unsigned rejections; /* including those of a token */
 };
 
-/* Counts a failure, and returns whether the object continues. It is established once a server has accepted it. */
-bool client_recovery_continues(struct client_recovery *recovery, enum client_failure failure,
-                               bool is_established);
+/* Counts a failure, and returns true if the object should try again. */
+bool client_recovery_count_failure(struct client_recovery *recovery, enum client_failure failure,
+                                   bool is_established);
 
 /* Returns the randomized pause after this many consecutive failures. */
 uint64_t client_recovery_pause_ns(struct client *client, unsigned failures);

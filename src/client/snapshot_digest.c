@@ -17,13 +17,13 @@ void snapshot_digest_add(struct snapshot_digest *digest, struct slice bytes)
     digest->size += bytes.len;
     buf_append_slice(tail, bytes);
     if (tail->len > SHA256_LEN) {
-        size_t settled = tail->len - SHA256_LEN;
-        sha256_update(digest->sha, tail->data, settled);
-        buf_consume(tail, settled);
+        size_t hashable_len = tail->len - SHA256_LEN;
+        sha256_update(digest->sha, tail->data, hashable_len);
+        buf_consume(tail, hashable_len);
     }
 }
 
-bool snapshot_digest_is_there(const struct snapshot_digest *digest)
+bool snapshot_digest_is_present(const struct snapshot_digest *digest)
 {
     return digest->size % 512 == SHA256_LEN;
 }
@@ -32,6 +32,6 @@ bool snapshot_digest_matches(const struct snapshot_digest *digest)
 {
     uint8_t got[SHA256_LEN];
     sha256_final(digest->sha, got);
-    return snapshot_digest_is_there(digest) &&
+    return snapshot_digest_is_present(digest) &&
            slice_eq(slice_of(got, sizeof(got)), buf_slice(&digest->tail));
 }

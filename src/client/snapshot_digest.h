@@ -20,7 +20,7 @@ void snapshot_digest_fini(struct snapshot_digest *digest);
 void snapshot_digest_add(struct snapshot_digest *digest, struct slice bytes);
 /* Call both after the last byte. A database is a multiple of 512 bytes, so the size shows whether a digest
  * follows it. */
-bool snapshot_digest_is_there(const struct snapshot_digest *digest);
+bool snapshot_digest_is_present(const struct snapshot_digest *digest);
 bool snapshot_digest_matches(const struct snapshot_digest *digest);
 
 #endif

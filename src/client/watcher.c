@@ -311,8 +311,8 @@ static void resume_later(struct client_watcher *watcher)
 
 static bool continues(struct client_watch *watch, enum client_failure failure)
 {
-    return client_recovery_continues(&watch->recovery, failure,
-                                     watch->was_created || watch->options.is_established);
+    return client_recovery_count_failure(&watch->recovery, failure,
+                                         watch->was_created || watch->options.is_established);
 }
 
 /* Ends a watch that no server has canceled. */

@@ -238,8 +238,8 @@ static void on_end(struct client_stream *upstream, const struct client_result *r
     if (result->status == GRPC_PERMISSION_DENIED && !list_empty(&stream->renewals_sent)) {
         end_denied(stream, result);
     } else if (result->failure != CLIENT_FAILURE_TOKEN && /* Only the clients can log in. */
-               client_recovery_continues(&stream->recovery, result->failure,
-                                         stream->is_established)) {
+               client_recovery_count_failure(&stream->recovery, result->failure,
+                                             stream->is_established)) {
         pause_ns = client_recovery_pause_ns(proxy->client, stream->recovery.failures);
     } else {
         LIST_FOR_EACH (&stream->clients, node) {
