@@ -32,22 +32,24 @@ struct check {
     struct loop *loop;
     const struct config *config;
     struct log log;
-    bool is_proxy;
-    bool is_faulty;
+    bool is_proxy;   /* The process would run as a v2 proxy. */
+    bool has_failed; /* An error was logged, so the exit status is 1. */
     bool has_expiry_warning;
-    const char *missing_usage;
+    const char *missing_usage; /* an extended key usage that a certificate lacks, or NULL */
 };
 
+/* Unless `err` is ERR_OK, logs the error and the settings that it mentions, and fails the check. */
 static void report_if_error(struct check *check, const char *title, enum err err,
                             const struct errbuf *why)
 {
     if (err != ERR_OK) {
         config_log_suspects(check->config, why->text);
         LOG_ERROR(&check->log, title, log_error(why->text));
-        check->is_faulty = true;
+        check->has_failed = true;
     }
 }
 
+/* Checks the client settings and the password file of --join. */
 static FALLIBLE check_join(const struct check *check, struct arena *arena, struct errbuf *why)
 {
     const struct config *config = check->config;
@@ -87,8 +89,8 @@ FALLIBLE etcd_check_start(struct disk *disk, const struct config *config, struct
 {
     bool has_wal = false;
     TRY(config_check_data_dir(config, disk, why));
-    /* With --join, only the other hosts can show that the cluster is new. Opening the data directory reports an error
-     * of the disk with its remedy. */
+    /* Check the settings of a new cluster only if this start is sure to bootstrap one. With --join, only the other
+     * hosts can show that. A disk error is ignored here: opening the data directory reports it with its remedy. */
     bool bootstraps =
         config->join.count == 0 && strcmp(config->initial_cluster_state, "new") == 0 &&
         wal_exists(disk, config_wal_dir(config), &has_wal, NULL) == ERR_OK && !has_wal;
@@ -104,7 +106,7 @@ static FALLIBLE check_new_member(const struct check *check, struct arena *arena,
     struct initial_cluster initial_cluster;
     bool is_joining = false;
     TRY(config_check_first_start(config, why));
-    /* An interrupted restore leaves a database without a WAL. */
+    /* With --restore-from the directory need not be empty: an interrupted restore leaves a database without a WAL. */
     if (config->restore_from[0] == 0) {
         TRY(join_cluster_check_empty(config, env->disk, why));
     }
@@ -145,7 +147,8 @@ static FALLIBLE check_new_proxy(const struct check *check, struct arena *arena, 
                : url_map_parse(arena, slice_str(config->initial_cluster), &map, why);
 }
 
-/* A process that has its data ignores the settings for finding the cluster. */
+/* Checks the data directory, and the settings for finding the cluster. A member or proxy that already has its data
+ * ignores those settings. */
 static void check_first_start(struct check *check)
 {
     const struct config *config = check->config;
@@ -164,7 +167,8 @@ static void check_first_start(struct check *check)
         report_if_error(check, "the member cannot start", ERR_INVALID, &why);
     } else {
         enum err err = wal_exists(disk, config_wal_dir(config), &has_wal, &why);
-        /* The check may run as a user who cannot read the data. A member that was added then counts as started. */
+        /* The check may run as a user who cannot read the data, which is no error. The member is then assumed to
+         * have a WAL, unless --initial-cluster-state is "new". */
         report_if_error(check, "cannot access the data directory", err == ERR_PERM ? ERR_OK : err,
                         &why);
         if (!has_wal && (err == ERR_OK || strcmp(config->initial_cluster_state, "new") == 0)) {
@@ -178,7 +182,7 @@ static void check_first_start(struct check *check)
 typedef FALLIBLE tls_reader(struct env *env, struct loop *loop, const struct config *config,
                             const struct log *log, struct tls **out, struct errbuf *why);
 
-/* Returns NULL if there is nothing to check. */
+/* Loads one TLS configuration, and reports an error. Returns NULL after an error, or if it is not in use. */
 static struct tls *load_certificates(struct check *check, tls_reader *read)
 {
     struct errbuf why = {{0}};
@@ -188,7 +192,7 @@ static struct tls *load_certificates(struct check *check, tls_reader *read)
     return tls;
 }
 
-/* Returns false for a single member, which dials no peer. Its cluster may have grown since. */
+/* Returns false if the settings name only this member, which then dials no peer, unless its cluster has grown since. */
 static bool expects_peers(const struct config *config)
 {
     struct slice rest = slice_str(config->initial_cluster);
@@ -203,6 +207,7 @@ static bool expects_peers(const struct config *config)
     return expects;
 }
 
+/* Loads the certificates for accepting (tls_for_*) and dialing (tls_to_*), and checks their expiry and key usages. */
 static void check_certificates(struct check *check)
 {
     static const char *const uses[] = {"peer", "peer", "client", "client"};
@@ -218,7 +223,7 @@ static void check_certificates(struct check *check)
         if (state == TLS_EXPIRY_EXPIRED) {
             LOG_ERROR(&check->log, "TLS handshakes would fail, because a certificate has expired",
                       log_str("use", uses[i]));
-            check->is_faulty = true;
+            check->has_failed = true;
         }
         check->missing_usage = tls_expiry_missing_usage(expiry);
         if (check->missing_usage != NULL && strcmp(uses[i], "peer") == 0 && !check->is_proxy &&
@@ -227,7 +232,7 @@ static void check_certificates(struct check *check)
                       "the member could not join its cluster, because the peer certificate lacks "
                       "an extended key usage",
                       log_str("usage", check->missing_usage));
-            check->is_faulty = true;
+            check->has_failed = true;
         }
     }
     tls_expiry_free(&expiry);
@@ -246,8 +251,9 @@ static void check_tokens(struct check *check)
     signed_tokens_free(&tokens);
 }
 
-/* Returns true if a start may create the file's directory along with those for the data. */
-static bool is_parent_created(const struct config *config, const char *path)
+/* Returns true if the directory of `path` may be the snapshot or WAL directory, or an ancestor, which a start
+ * creates. */
+static bool may_create_parent(const struct config *config, const char *path)
 {
     const char *const created[] = {config_snap_dir(config), config_wal_dir(config)};
     const char *slash = strrchr(path, '/');
@@ -270,19 +276,21 @@ static void check_audit_log(struct check *check)
     struct errbuf why = {{0}};
     struct audit *audit = NULL;
     enum err err = audit_open(check->env, check->loop, check->config, 0, &audit, &why);
-    if (err != ERR_NOT_FOUND || !is_parent_created(check->config, check->config->audit_log)) {
+    if (err != ERR_NOT_FOUND || !may_create_parent(check->config, check->config->audit_log)) {
         report_if_error(check, "cannot open the audit log", err, &why);
     }
     audit_close(&audit);
 }
 
-/* Upstream etcd replays the WAL from its last snapshot. These are warnings, because the target release is unknown. */
+/* Warns if the WAL has v2 entries after its last snapshot, which some upstream releases cannot replay. These are no
+ * errors, because the target release is unknown. */
 static void check_replay(const struct check *check)
 {
     const char *dir = config_wal_dir(check->config);
     struct wal_position *snapshots = NULL;
     struct wal_contents wal = {0};
     struct errbuf why = {"it has no snapshot record"};
+    /* The index of the last entry of each form (state/entry_form.h), or 0. */
     raft_index last[ENTRY_V2_DATA + 1] = {0};
     size_t count = 0;
     if (wal_snapshots(check->env->disk, dir, &snapshots, &count, &why) != ERR_OK || count == 0 ||
@@ -315,7 +323,7 @@ static void check_replay(const struct check *check)
  * recorded. */
 static FALLIBLE print_upstream(struct env *env, struct config *config, struct errbuf *why)
 {
-    const struct url *unresolved = config->advertise_client_urls.items;
+    const struct url *urls_before_recall = config->advertise_client_urls.items;
     struct buf text = {0};
     bool has_wal = false;
     TRY(wal_exists(env->disk, config_wal_dir(config), &has_wal, why));
@@ -325,8 +333,9 @@ static FALLIBLE print_upstream(struct env *env, struct config *config, struct er
                     config_wal_dir(config));
     }
     TRY(own_host_recall(config, env, why));
+    /* own_host_recall() replaces the advertised URLs if it finds a recorded address. */
     if (config->join.count > 0 && config_needs_host(config) &&
-        config->advertise_client_urls.items == unresolved) {
+        config->advertise_client_urls.items == urls_before_recall) {
         return errf(why, ERR_NOT_FOUND, "this member's address is unknown; stop it and try again");
     }
     enum err err = config_print_upstream(config, &text, why);
@@ -348,10 +357,10 @@ int etcd_check(struct env *env, struct loop *loop, struct config *config)
     if (config_prints_upstream(config)) {
         report_if_error(&check, "cannot print the settings for upstream etcd",
                         print_upstream(env, config, &why), &why);
-        if (!check.is_faulty) {
+        if (!check.has_failed) {
             check_replay(&check);
         }
-        return check.is_faulty;
+        return check.has_failed;
     }
     enum err err = config->join.count > 0 ? config_assume_host(config, &why) : ERR_OK;
     err = err == ERR_OK ? embed_check_addresses(config, check.is_proxy, &why) : err;
@@ -362,7 +371,7 @@ int etcd_check(struct env *env, struct loop *loop, struct config *config)
         check_tokens(&check);
         check_audit_log(&check);
     }
-    if (check.is_faulty) {
+    if (check.has_failed) {
         return 1;
     }
     puts("The configuration is valid.");

@@ -1,9 +1,16 @@
-/* `etcdutl snapshot restore` runs in this process, and writes to a staging directory inside each of the data and WAL
- * directories, which may be mount points. Its files are then renamed:
+/* --restore-from runs `etcdutl snapshot restore` in this process. The data and WAL directories may be mount points,
+ * so the output is staged inside each of them:
  *
- *   1. the database. This is the commit point: an earlier crash repeats the restore, and a later one continues here.
- *   2. the small files
- *   3. the WAL. Until then the member has a database without a WAL, with which no server starts. */
+ *   <data-dir>/member/restore.lock         locks out other processes
+ *   <data-dir>/member/restore.tmp/member/  snap/db, SNAP_FILE, and side files (storage/side_file.h)
+ *   <wal-dir>/restore-wal.tmp/             the WAL's only segment
+ *
+ * The staged files are then renamed into place in three steps:
+ *
+ *   1. The database. This is the commit point: after an earlier crash the next start repeats the restore, and
+ *      after a later one it continues with step 2.
+ *   2. The .snap file and the side files.
+ *   3. The WAL. Until then the member has a database without a WAL, with which no server starts. */
 #include "etcd_restore.h"
 
 #include "backup/gzip/reader.h"
@@ -20,13 +27,14 @@
 
 #include <inttypes.h>
 
-#define STAGING "restore.tmp"
+#define STAGING_DATA "restore.tmp"
 #define STAGING_WAL "restore-wal.tmp"
 #define LOCK_FILE "restore.lock"
-#define SEGMENT "0000000000000000-0000000000000000.wal"
-#define SNAP_FILE "snap/0000000000000001-0000000000000001.snap" /* term 1, and one member's entry */
+#define WAL_SEGMENT "0000000000000000-0000000000000000.wal"
+/* The names are those of a new single-member cluster, whose snapshot is at term 1 and index 1. */
+#define SNAP_FILE "snap/0000000000000001-0000000000000001.snap"
 
-struct first_restore {
+struct restore_state {
     struct env *env;
     const struct config *config;
     struct errbuf *why;
@@ -37,19 +45,19 @@ struct first_restore {
     struct file *lock;
 };
 
-static void first_restore_init(struct first_restore *r, struct env *env,
+static void restore_state_init(struct restore_state *r, struct env *env,
                                const struct config *config, struct errbuf *why)
 {
-    *r = (struct first_restore){.env = env, .config = config, .why = why};
+    *r = (struct restore_state){.env = env, .config = config, .why = why};
     arena_init(&r->arena);
-    r->staged_data = arena_printf(&r->arena, "%s/" STAGING, config_member_dir(config));
+    r->staged_data = arena_printf(&r->arena, "%s/" STAGING_DATA, config_member_dir(config));
     r->staged_member = arena_printf(&r->arena, "%s/member", r->staged_data);
     r->staged_wal = arena_printf(&r->arena, "%s/" STAGING_WAL, config_wal_dir(config));
 }
 
 /* Locks out other processes until r->lock is closed. The lock file may be deleted once the WAL exists, because a
  * process that gets the lock after that finds the WAL and fails. */
-static FALLIBLE lock_restore(struct first_restore *r)
+static FALLIBLE lock_restore(struct restore_state *r)
 {
     struct disk *disk = r->env->disk;
     const char *dir = config_member_dir(r->config);
@@ -64,7 +72,7 @@ static FALLIBLE lock_restore(struct first_restore *r)
                : err;
 }
 
-static void remove_staging(const struct first_restore *r)
+static void remove_staging(const struct restore_state *r)
 {
     disk_remove_tree(r->env->disk, r->staged_wal);
     disk_remove_tree(r->env->disk, r->staged_data);
@@ -75,9 +83,9 @@ static void collect_output(void *ctx, enum terminal_stream, struct slice data)
     buf_append_slice(ctx, data);
 }
 
-/* Copies etcdutl's output to the server log, and its error to r->why. The command that follows an error would write to
- * the staging directory, and is dropped. */
-static FALLIBLE run_etcdutl(struct first_restore *r, int argc, const char *const *argv)
+/* Runs etcdutl, and copies its output to the server log and its "Error:" line to r->why. The lines after that are
+ * dropped: they suggest a command, which would write to the staging directory. */
+static FALLIBLE run_etcdutl(struct restore_state *r, int argc, const char *const *argv)
 {
     static const char *const no_variables[] = {NULL};
     struct log log = config_log(r->config);
@@ -100,7 +108,8 @@ static FALLIBLE run_etcdutl(struct first_restore *r, int argc, const char *const
     return code == 0 ? ERR_OK : ERR_INVALID;
 }
 
-static FALLIBLE stage(struct first_restore *r)
+/* Restores the source into the staging directories, as a cluster of only this member. */
+static FALLIBLE restore_to_staging(struct restore_state *r)
 {
     const struct config *config = r->config;
     const struct url_list *urls = &config->initial_advertise_peer_urls;
@@ -129,18 +138,20 @@ static FALLIBLE stage(struct first_restore *r)
         argv[argc++] = "--accept-older-users";
     }
     argv[argc++] = "--from";
+    /* To etcdutl, "-" would mean standard input. */
     argv[argc++] = strcmp(config->restore_from, "-") == 0 ? "./-" : config->restore_from;
     return run_etcdutl(r, argc, argv);
 }
 
-static FALLIBLE move_file(struct first_restore *r, const char *source, const char *target,
+static FALLIBLE move_file(struct restore_state *r, const char *source, const char *target,
                           const char *name)
 {
     return disk_rename(r->env->disk, arena_printf(&r->arena, "%s/%s", source, name),
                        arena_printf(&r->arena, "%s/%s", target, name), r->why);
 }
 
-static FALLIBLE complete(struct first_restore *r)
+/* Syncs step 1, performs steps 2 and 3, and cleans up. It may be repeated after a crash. */
+static FALLIBLE finish_after_commit(struct restore_state *r)
 {
     const char *const names[] = {SNAP_FILE, side_file_name(SIDE_FILE_TIMES),
                                  side_file_name(SIDE_FILE_ROOT_PASSWORD)};
@@ -150,12 +161,13 @@ static FALLIBLE complete(struct first_restore *r)
     TRY(disk_sync_dir(disk, config_snap_dir(config), r->why));
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
         enum err err = move_file(r, r->staged_member, config_member_dir(config), names[i]);
-        TRY(err == ERR_NOT_FOUND ? ERR_OK : err);
+        TRY(err == ERR_NOT_FOUND ? ERR_OK : err); /* optional, or moved before a crash */
     }
     TRY(disk_sync_dir(disk, config_snap_dir(config), r->why));
     TRY(disk_sync_dir(disk, config_member_dir(config), r->why));
+    /* The record of an earlier --join does not apply to the restored cluster. */
     TRY(join_record_remove(config, disk, r->why));
-    TRY(move_file(r, r->staged_wal, config_wal_dir(config), SEGMENT));
+    TRY(move_file(r, r->staged_wal, config_wal_dir(config), WAL_SEGMENT));
     TRY(disk_sync_dir(disk, config_wal_dir(config), r->why));
     remove_staging(r);
     disk_remove_tree(disk, r->lock->path);
@@ -163,6 +175,7 @@ static FALLIBLE complete(struct first_restore *r)
     return ERR_OK;
 }
 
+/* Makes the checks of --restore-from that precede any write, and stores its file information in *out. */
 static FALLIBLE check_source(struct disk *disk, const struct config *config, struct file_info *out,
                              struct errbuf *why)
 {
@@ -181,6 +194,7 @@ static FALLIBLE check_source(struct disk *disk, const struct config *config, str
     if (backup_is_compressed(disk, config->restore_from)) {
         return backup_snapshot_check(disk, config->restore_from, NULL, why);
     }
+    /* The size would be right only with a hash appended, so this is a bare database. */
     if (backup_snapshot_size_is_valid(out->size + SHA256_LEN)) {
         return errf(
             why, ERR_INVALID,
@@ -191,14 +205,16 @@ static FALLIBLE check_source(struct disk *disk, const struct config *config, str
     return ERR_OK;
 }
 
-static FALLIBLE restore(struct first_restore *r)
+/* Performs a whole restore: checks, staging, and steps 1 to 3. */
+static FALLIBLE restore(struct restore_state *r)
 {
     const struct config *config = r->config;
     struct disk *disk = r->env->disk;
     struct log log = config_log(config);
     struct file_info source;
     const char *hash = NULL;
-    /* A refused source leaves the data directory empty, as etcdutl needs it. */
+    /* Check the source before the lock file is created, so that the data directory stays empty for a manual restore
+     * with etcdutl. */
     TRY(check_source(disk, config, &source, r->why));
     TRY(lock_restore(r));
     if (disk_exists(disk, config_backend_path(config))) {
@@ -215,17 +231,18 @@ static FALLIBLE restore(struct first_restore *r)
     remove_staging(r);
     TRY(wal_create_dir(disk, config_snap_dir(config), r->why));
     TRY(wal_create_dir(disk, config_wal_dir(config), r->why));
-    TRY(stage(r));
+    TRY(restore_to_staging(r));
     if (hash != NULL) {
         TRY(side_file_write(disk, r->staged_member, SIDE_FILE_ROOT_PASSWORD, slice_str(hash),
                             r->why));
     }
-    TRY(move_file(r, r->staged_member, config_member_dir(config), "snap/db"));
-    return complete(r);
+    TRY(move_file(r, r->staged_member, config_member_dir(config), "snap/db")); /* step 1 */
+    return finish_after_commit(r);
 }
 
 /* Refuses to restore a multi-member cluster: hosts that restore independently cannot know whether it already exists. */
-static FALLIBLE check_is_alone(const struct config *config, struct arena *arena, struct errbuf *why)
+static FALLIBLE check_single_member(const struct config *config, struct arena *arena,
+                                    struct errbuf *why)
 {
     struct url_map map = {0};
     if (config->initial_cluster[0] != 0) {
@@ -246,7 +263,9 @@ static bool restores_without_join(const struct config *config)
            strcmp(config->initial_cluster_state, "new") == 0;
 }
 
-static FALLIBLE prepare(struct first_restore *r)
+/* Does nothing if the member has a WAL. Otherwise resumes an interrupted restore, or starts one if the member would
+ * bootstrap a cluster without --join. */
+static FALLIBLE resume_or_start(struct restore_state *r)
 {
     struct disk *disk = r->env->disk;
     bool has_wal = false;
@@ -257,10 +276,11 @@ static FALLIBLE prepare(struct first_restore *r)
         return ERR_OK;
     }
     TRY(wal_exists(disk, r->staged_wal, &has_staged_wal, r->why));
+    /* A database in place and a WAL that is still staged mean a crash between steps 1 and 3. */
     if (has_staged_wal && disk_exists(disk, r->staged_data) &&
         disk_exists(disk, config_backend_path(r->config))) {
         TRY(lock_restore(r));
-        return complete(r);
+        return finish_after_commit(r);
     }
     if (!restores_without_join(r->config)) {
         if (r->config->join.count == 0) {
@@ -268,11 +288,11 @@ static FALLIBLE prepare(struct first_restore *r)
         }
         return ERR_OK;
     }
-    TRY(check_is_alone(r->config, &r->arena, r->why));
+    TRY(check_single_member(r->config, &r->arena, r->why));
     return restore(r);
 }
 
-/* Rewrites etcdutl's flag names in an error message to the server's, which begin with --restore. */
+/* Rewrites etcdutl's flag names in an error message to the server's: --to-time becomes --restore-to-time. */
 static void rename_flags(struct errbuf *why)
 {
     static const char *const names[] = {"--timeline", "--to-", "--accept-"};
@@ -281,7 +301,7 @@ static void rename_flags(struct errbuf *why)
         for (size_t i = 0; i < ARRAY_LEN(names); i++) {
             if (strncmp(at, names[i], strlen(names[i])) == 0) {
                 buf_append_str(&text, "--restore");
-                at++;
+                at++; /* Skip the first dash; the second one joins the names. */
             }
         }
         buf_append_byte(&text, (uint8_t)*at);
@@ -290,7 +310,7 @@ static void rename_flags(struct errbuf *why)
     buf_fini(&text);
 }
 
-static FALLIBLE name_flag(enum err err, struct errbuf *why)
+static FALLIBLE wrap_restore_error(enum err err, struct errbuf *why)
 {
     if (err == ERR_OK) {
         return ERR_OK;
@@ -301,22 +321,22 @@ static FALLIBLE name_flag(enum err err, struct errbuf *why)
 
 FALLIBLE etcd_restore_prepare(struct env *env, const struct config *config, struct errbuf *why)
 {
-    struct first_restore r;
-    first_restore_init(&r, env, config, why);
-    enum err err = config->restore_from[0] == 0 ? ERR_OK : prepare(&r);
+    struct restore_state r;
+    restore_state_init(&r, env, config, why);
+    enum err err = config->restore_from[0] == 0 ? ERR_OK : resume_or_start(&r);
     file_close(&r.lock);
     arena_fini(&r.arena);
-    return name_flag(err, why);
+    return wrap_restore_error(err, why);
 }
 
 FALLIBLE etcd_restore(struct env *env, const struct config *config, struct errbuf *why)
 {
-    struct first_restore r;
-    first_restore_init(&r, env, config, why);
+    struct restore_state r;
+    restore_state_init(&r, env, config, why);
     enum err err = restore(&r);
     file_close(&r.lock);
     arena_fini(&r.arena);
-    return name_flag(err, why);
+    return wrap_restore_error(err, why);
 }
 
 void etcd_restore_warn_ignored(const struct config *config, const char *reason)
@@ -327,20 +347,21 @@ void etcd_restore_warn_ignored(const struct config *config, const char *reason)
     }
 }
 
-static FALLIBLE read_source(struct env *env, const struct config *config, struct errbuf *why)
+/* Reads and verifies the source, for --check-config. */
+static FALLIBLE verify_source(struct env *env, const struct config *config, struct errbuf *why)
 {
     const char *path = config->restore_from;
     struct file_info source;
     TRY(check_source(env->disk, config, &source, why));
     if (source.is_dir) {
-        const struct restore_point_request wish = {.use = RESTORE_POINT_RESTORE,
-                                                   .directory = path,
-                                                   .timeline = config->restore_timeline,
-                                                   .revision = (int64_t)config->restore_to_revision,
-                                                   .time = config->restore_to_time,
-                                                   .needs_users =
-                                                       !config->restore_accept_older_users};
-        return restore_point_check(env, &wish, why);
+        const struct restore_point_request request = {
+            .use = RESTORE_POINT_RESTORE,
+            .directory = path,
+            .timeline = config->restore_timeline,
+            .revision = (int64_t)config->restore_to_revision,
+            .time = config->restore_to_time,
+            .needs_users = !config->restore_accept_older_users};
+        return restore_point_check(env, &request, why);
     }
     if (posix_is_stream(path)) {
         return ERR_OK; /* Reading a pipe would consume its contents. */
@@ -352,13 +373,13 @@ FALLIBLE etcd_restore_check(struct env *env, const struct config *config, struct
                             struct errbuf *why)
 {
     if (restores_without_join(config)) {
-        TRY(name_flag(check_is_alone(config, arena, why), why));
-        return name_flag(read_source(env, config, why), why);
+        TRY(wrap_restore_error(check_single_member(config, arena, why), why));
+        return wrap_restore_error(verify_source(env, config, why), why);
     }
     if (config->join.count == 0) {
         etcd_restore_warn_ignored(config, "--initial-cluster-state is existing");
-    } else if (config->restore_from[0] != 0 && read_source(env, config, why) != ERR_OK) {
-        /* The cluster may exist, or another host may be the one that has the source. */
+    } else if (config->restore_from[0] != 0 && verify_source(env, config, why) != ERR_OK) {
+        /* With --join this is only a warning: the cluster may exist, or another host may have the source. */
         struct log log = config_log(config);
         rename_flags(why);
         LOG_WARN(&log, "this host cannot use --restore-from", log_error(why->text));

@@ -74,7 +74,8 @@ static void print_error(void *, struct slice text)
     write_to(stderr, text);
 }
 
-static int complete(const char *const *args, size_t count)
+/* Runs one of shell_commands, in a command tree that has the server's flags and the proxy commands. */
+static int run_shell_command(const char *const *args, size_t count)
 {
     struct config_flag flag;
     size_t flag_count = 0;
@@ -146,7 +147,7 @@ bool etcd_shell(int argc, char **argv, int *status)
     }
     for (size_t i = 0; i < SHELL_COMMANDS; i++) {
         if (strcmp(argv[1], shell_commands[i].name) == 0) {
-            *status = complete((const char *const *)argv + 1, (size_t)argc - 1);
+            *status = run_shell_command((const char *const *)argv + 1, (size_t)argc - 1);
             return true;
         }
     }

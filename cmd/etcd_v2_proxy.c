@@ -29,7 +29,7 @@ struct run {
     struct listener **listeners;
     size_t listener_count;
     struct v2_proxy *proxy;
-    int signum;
+    int signum; /* the signal that has stopped the proxy; 0 until then */
 };
 
 /* ---- the cluster ----------------------------------------------------------------------------- */
@@ -54,6 +54,8 @@ static void warn_ignored(const struct run *run)
     }
 }
 
+/* Gets the members and their peer URLs from v2 discovery, DNS or --initial-cluster. Discovery runs the event loop
+ * until it ends. */
 static FALLIBLE find_cluster(struct run *run, struct url_map *out, struct errbuf *why)
 {
     struct config *config = run->config;
@@ -80,6 +82,7 @@ static int by_text(const void *a, const void *b)
     return strcmp(*(const char *const *)a, *(const char *const *)b);
 }
 
+/* Returns the peer URLs of all members, sorted. */
 static const char **urls_of(struct run *run, const struct url_map *map, size_t *count_out)
 {
     size_t count = 0;
@@ -167,6 +170,7 @@ static FALLIBLE start(struct run *run, struct errbuf *why)
     TRY(listen_all(run, why));
     TRY(tls_to_clients(run->env, run->loop, config, &run->log, &run->tls_to_clients, why));
     TRY(tls_to_peers(run->env, run->loop, config, &run->log, &run->tls_to_peers, why));
+    /* The cluster file of an earlier run takes precedence over the flags. */
     if (v2_members_is_known(run->env->disk, run->dir)) {
         warn_ignored(run);
     } else {

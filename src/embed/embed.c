@@ -3,14 +3,20 @@
  *   bind every listener -> open the data directory -> API -> peers -> clients
  *
  * Compatibility: as in upstream etcd, a listener is bound once and kept, so a client that connects while the member
- * reads its data directory waits in the listen backlog instead of being refused. The client is accepted once every
- * write that may have been acknowledged before the start is applied. The WAL of a single-member cluster may hold
- * such writes after the last stored commit index. If served earlier, a client could miss its own last write, and a
- * watch would receive that old write as a new event. By then the member list also has this member's client URLs;
- * clients request the list first, to find the other members.
+ * reads its data directory waits in the listen backlog instead of being refused. Clients then see these stages:
  *
- * A member that cannot reach its cluster accepts connections too, but serves only probes, metrics and debug
- * endpoints until it has rejoined. */
+ *   1. Not accepted, until every write that may have been acknowledged before the start is applied. The WAL of a
+ *      single-member cluster may hold such writes after the last stored commit index. If served earlier, a client
+ *      could miss its own last write, and a watch would receive that old write as a new event.
+ *   2. Held (`is_accepting`): connections are accepted, but only probes, metrics and debug requests get a response.
+ *   3. Served (`serves_all`), normally once the cluster has applied this member's name and client URLs
+ *      (`is_published`), which shows that it has rejoined.
+ *
+ * While a full disk keeps the member behind its cluster, clients are held again, and disconnected repeatedly.
+ *
+ * The stop is a chain of callbacks:
+ *
+ *   client and metrics ports -> leadership transfer -> peer port -> server -> tracer -> done() */
 #include "embed/embed.h"
 
 #include "api/api.h"
@@ -61,16 +67,17 @@ struct embed {
     size_t http_open;                     /* while stopping: client-side servers still running */
     struct address *addresses;            /* in the order of binding */
     size_t address_count;
-    mono_ns next_full_log_at;
-    struct hook serve_hook; /* installed until all clients are served */
-    bool is_serving;        /* At least probes, metrics and debug endpoints are served. */
-    bool serves_all;
-    struct hook repel_hook;
-    mono_ns repelled_at; /* when client connections were last closed; 0 while clients are served */
-    struct task release_task;
-    unsigned release_turns;
-    uint64_t client_input; /* client_input() when release_task last ran */
-    bool is_published;     /* The cluster has applied this member's name and client URLs. */
+    mono_ns next_full_log_at; /* limits the rate of the warning about file descriptors */
+    struct hook serve_hook;   /* installed until all clients are served */
+    bool is_accepting;        /* stage 2 or 3 */
+    bool serves_all;          /* stage 3 */
+    struct hook disconnect_hook;
+    /* When client connections were last closed; 0 unless a full disk keeps the member behind. */
+    mono_ns disconnected_at;
+    struct task release_task; /* runs release_clients() */
+    unsigned release_turns;   /* for which that task has postponed the release */
+    uint64_t client_input;    /* client_input() when release_task last ran */
+    bool is_published;        /* The cluster has applied this member's name and client URLs. */
     bool is_stopping;
     void (*stopped)(void *ctx);
     void *stopped_ctx;
@@ -114,7 +121,7 @@ FALLIBLE embed_listen(struct net *net, const struct url *url, const struct liste
 
 /* Returns the URL in the list that differs from `url` only in whether it uses TLS, or NULL. Compatibility: upstream
  * etcd serves clients, but not peers, both with and without TLS at such an address. */
-static const struct url *twin_of(const struct url_list *urls, const struct url *url)
+static const struct url *tls_twin_of(const struct url_list *urls, const struct url *url)
 {
     for (size_t i = 0; i < urls->count; i++) {
         const struct url *other = &urls->items[i];
@@ -126,7 +133,8 @@ static const struct url *twin_of(const struct url_list *urls, const struct url *
     return NULL;
 }
 
-/* The socket path, or the IP address and port, that a listen URL occupies. */
+/* The socket path, or the IP address and port, that a listen URL would occupy. embed_check_addresses() compares
+ * these claims to predict a conflict without binding. */
 struct claim {
     const struct url *url;
     const char *path; /* NULL for TCP */
@@ -153,6 +161,7 @@ static FALLIBLE claim_of(struct arena *arena, const struct url *url, struct clai
     return ERR_OK;
 }
 
+/* Returns true for 0.0.0.0 and [::]. */
 static bool claims_every_address(const struct claim *claim)
 {
     static const uint8_t zeros[sizeof(claim->ip)] = {0};
@@ -170,14 +179,15 @@ static bool claims_overlap(const struct claim *a, const struct claim *b, bool re
            (is_same_ip || claims_every_address(a) || claims_every_address(b));
 }
 
-/* Appends to `claims`. With `mixes_tls`, a URL shares the listener of an earlier twin, as in bind_mixed(). */
+/* Appends the claims of `urls`, and fails if one overlaps an earlier claim. With `mixes_tls`, two URLs that differ
+ * only in TLS make one claim, as in bind_mixed(). */
 static FALLIBLE claim_urls(struct arena *arena, const struct config *config,
                            const struct url_list *urls, bool mixes_tls, struct claim *claims,
                            size_t *count, struct errbuf *why)
 {
     for (size_t i = 0; i < urls->count; i++) {
         const struct url *url = &urls->items[i];
-        const struct url *twin = mixes_tls ? twin_of(urls, url) : NULL;
+        const struct url *twin = mixes_tls ? tls_twin_of(urls, url) : NULL;
         if (twin != NULL && twin < url) {
             continue;
         }
@@ -231,9 +241,10 @@ static FALLIBLE bind_mixed(struct embed *member, enum api_listener kind,
                            const struct url_list *urls, size_t at,
                            const struct listen_options *options, struct errbuf *why)
 {
-    size_t twin = (size_t)(twin_of(urls, &urls->items[at]) - urls->items);
+    size_t twin = (size_t)(tls_twin_of(urls, &urls->items[at]) - urls->items);
     struct address address = {.kind = kind};
     if (twin < at) {
+        /* Each URL has added one address, so that of the twin is `at - twin` from the end. */
         address.bound = member->addresses[member->address_count - (at - twin)].bound;
     } else {
         struct listener *plain = NULL;
@@ -245,7 +256,7 @@ static FALLIBLE bind_mixed(struct embed *member, enum api_listener kind,
     return ERR_OK;
 }
 
-static void on_clients_full(void *ctx)
+static void on_descriptors_short(void *ctx)
 {
     struct embed *member = ctx;
     mono_ns now = loop_now(member->options.loop);
@@ -266,11 +277,11 @@ static FALLIBLE bind_url(struct embed *member, enum api_listener kind, const str
         .reuse_port = member->config->socket_reuse_port,
         .reuse_address = member->config->socket_reuse_address,
         .resend_max_ms = kind == API_PEER ? PEER_RESEND_MAX_MS : 0,
-        .on_full = kind == API_PEER || kind == API_METRICS ? NULL : on_clients_full,
+        .on_full = kind == API_PEER || kind == API_METRICS ? NULL : on_descriptors_short,
         .on_full_ctx = member,
     };
     struct address address = {.kind = kind};
-    if (kind != API_PEER && kind != API_METRICS && twin_of(urls, url) != NULL) {
+    if (kind != API_PEER && kind != API_METRICS && tls_twin_of(urls, url) != NULL) {
         return bind_mixed(member, kind, urls, at, &options, why);
     }
     TRY(embed_listen(member->options.env->net, url, &options,
@@ -308,6 +319,7 @@ static FALLIBLE read_certificates(struct embed *member, struct errbuf *why)
     /* Compatibility: a member starts with an expired certificate, as upstream etcd does. */
     member->expiry = tls_expiry_new(env, loop, log, member->metrics);
     const struct config_tls *peer = &config->peer_tls;
+    /* Peers do not verify the certificates of --peer-auto-tls. */
     bool is_unverified = peer->auto_tls && peer->cert_file[0] == 0;
     tls_expiry_add(member->expiry, "peer", member->tls_for_peers, is_unverified);
     tls_expiry_add(member->expiry, "peer", member->tls_to_peers,
@@ -320,13 +332,13 @@ static FALLIBLE read_certificates(struct embed *member, struct errbuf *why)
 static FALLIBLE bind_all(struct embed *member, struct errbuf *why)
 {
     const struct config *config = member->config;
-    bool is_split = config->listen_client_http_urls.count > 0;
+    bool has_separate_http_port = config->listen_client_http_urls.count > 0;
     TRY(read_certificates(member, why));
     startup_log_peer_listeners(config);
     TRY(bind_urls(member, API_PEER, &config->listen_peer_urls, why));
     startup_log_client_listeners(config);
-    TRY(bind_urls(member, is_split ? API_CLIENT_GRPC : API_CLIENT, &config->listen_client_urls,
-                  why));
+    TRY(bind_urls(member, has_separate_http_port ? API_CLIENT_GRPC : API_CLIENT,
+                  &config->listen_client_urls, why));
     TRY(bind_urls(member, API_CLIENT_HTTP, &config->listen_client_http_urls, why));
     return member->options.binds_metrics_late
                ? ERR_OK
@@ -348,6 +360,7 @@ static void serve(struct embed *member, enum api_listener kind)
     }
 }
 
+/* Creates one HTTP server for each kind of listener that is bound. */
 static void make_http_servers(struct embed *member)
 {
     for (size_t i = 0; i < member->address_count; i++) {
@@ -363,9 +376,9 @@ static void make_http_servers(struct embed *member)
 static void report_ready(struct embed *member)
 {
     const struct config *config = member->config;
-    bool is_split = config->listen_client_http_urls.count > 0;
+    bool has_separate_http_port = config->listen_client_http_urls.count > 0;
     for (size_t i = 0; i < config->listen_client_urls.count; i++) {
-        startup_log_ready(config, is_split ? STARTUP_LOG_GRPC : STARTUP_LOG_GRPC_HTTP,
+        startup_log_ready(config, has_separate_http_port ? STARTUP_LOG_GRPC : STARTUP_LOG_GRPC_HTTP,
                           &config->listen_client_urls.items[i]);
     }
     for (size_t i = 0; i < config->listen_client_http_urls.count; i++) {
@@ -385,14 +398,15 @@ static void on_published(void *ctx)
     }
 }
 
-/* The interval at which client connections are closed. A probe or metrics request has at least this long to arrive
- * in full. */
-#define REPEL_NS (100 * NS_PER_MS)
-/* Clients that keep arriving delay the first responses by at most this many iterations, which accept a backlog of 65,535
- * connections. A time limit would pass unused while the member gets no CPU. */
-#define BACKLOG_TURNS 1100
+/* The interval at which disconnect_clients_while_behind() closes connections. A probe or metrics request has at
+ * least this long to arrive in full. */
+#define DISCONNECT_INTERVAL_NS (100 * NS_PER_MS)
+/* The most iterations for which release_clients() waits, enough to accept a backlog of 65,535 connections. It is no
+ * time limit, because that would pass unused while the member gets no CPU. */
+#define RELEASE_TURNS_MAX 1100
 
-/* /version is held, because load balancers use it as their check. */
+/* Returns true for the paths that are served while clients are held. /version is not among them, because load
+ * balancers use it as their check. */
 static bool is_for_operators(struct slice target)
 {
     static const char *const prefixes[] = {"/metrics", "/health", "/livez", "/readyz", "/debug/"};
@@ -404,16 +418,17 @@ static bool is_for_operators(struct slice target)
     return false;
 }
 
-static bool has_clients(const struct embed *member, enum api_listener kind)
+static bool is_client_port(const struct embed *member, enum api_listener kind)
 {
     return member->http[kind] != NULL && kind != API_PEER && kind != API_METRICS;
 }
 
+/* Enters stage 2. */
 static void accept_clients(struct embed *member)
 {
-    member->is_serving = true;
+    member->is_accepting = true;
     for (enum api_listener kind = 0; kind < KIND_COUNT; kind++) {
-        if (has_clients(member, kind)) {
+        if (is_client_port(member, kind)) {
             http_server_hold(member->http[kind], is_for_operators);
             serve(member, kind);
         }
@@ -423,8 +438,9 @@ static void accept_clients(struct embed *member)
     }
 }
 
-/* Runs at the end of each turn, when the committed entries have been applied. A fenced member may never publish, so
- * it serves regardless: it exposes no data, and its errors give the reason. */
+/* Advances to stage 2 and 3. Runs at the end of each turn, when the committed entries have been applied. A fenced
+ * member, whose data is inconsistent, may never publish, so it enters stage 3 regardless: it exposes no data, and
+ * its errors give the reason. */
 static void serve_clients_when_current(struct hook *hook)
 {
     struct embed *member = CONTAINER_OF(hook, struct embed, serve_hook);
@@ -433,7 +449,7 @@ static void serve_clients_when_current(struct hook *hook)
     }
     member->serves_all = member->is_published || member->config->serve_before_rejoin ||
                          server_is_fenced(member->server) || PLANTED(serves_before_rejoin);
-    if (!member->is_serving) {
+    if (!member->is_accepting) {
         if (!member->serves_all && server_leader(member->server) == 0) {
             LOG_WARN(&member->log, "clients wait until this member has rejoined its cluster",
                      log_str("remedy", "restore the quorum; to read old data meanwhile, restart "
@@ -453,20 +469,20 @@ static void serve_clients_when_current(struct hook *hook)
 
 /* Closes client connections while this member is behind for lack of disk space. Upstream etcd exits on a full disk,
  * which makes every kind of client fail over. This member stays up, and has to achieve the same. */
-static void repel_clients_while_behind(struct hook *hook)
+static void disconnect_clients_while_behind(struct hook *hook)
 {
-    struct embed *member = CONTAINER_OF(hook, struct embed, repel_hook);
+    struct embed *member = CONTAINER_OF(hook, struct embed, disconnect_hook);
     mono_ns now = loop_now(member->options.loop);
     if (!server_is_left_behind(member->server) || member->config->serve_before_rejoin) {
-        if (member->repelled_at != 0 && member->serves_all) {
+        if (member->disconnected_at != 0 && member->serves_all) {
             loop_task_add(member->options.loop, LOOP_INPUT, &member->release_task);
         }
-        member->repelled_at = 0;
-    } else if (member->is_serving && now - member->repelled_at >= REPEL_NS) {
-        member->repelled_at = now;
+        member->disconnected_at = 0;
+    } else if (member->is_accepting && now - member->disconnected_at >= DISCONNECT_INTERVAL_NS) {
+        member->disconnected_at = now;
         loop_task_remove(&member->release_task);
         for (enum api_listener kind = 0; kind < KIND_COUNT; kind++) {
-            if (has_clients(member, kind)) {
+            if (is_client_port(member, kind)) {
                 http_server_repel(member->http[kind], is_for_operators);
             }
         }
@@ -478,7 +494,7 @@ static uint64_t client_input(const struct embed *member)
 {
     uint64_t sum = 0;
     for (enum api_listener kind = 0; kind < KIND_COUNT; kind++) {
-        if (has_clients(member, kind)) {
+        if (is_client_port(member, kind)) {
             struct http_stats stats;
             http_server_stats(member->http[kind], &stats);
             sum += stats.connections_total + stats.bytes_in;
@@ -494,7 +510,7 @@ static void release_clients(struct task *task)
 {
     struct embed *member = CONTAINER_OF(task, struct embed, release_task);
     uint64_t input = client_input(member);
-    if (input != member->client_input && ++member->release_turns < BACKLOG_TURNS) {
+    if (input != member->client_input && ++member->release_turns < RELEASE_TURNS_MAX) {
         member->client_input = input;
         loop_task_add(member->options.loop, LOOP_INPUT, task);
         return;
@@ -556,7 +572,7 @@ static void on_removed(void *ctx)
     }
 }
 
-static struct admission *admission_of(struct embed *member)
+static struct admission *create_admission(struct embed *member)
 {
     struct admission_options options = {
         .loop = member->options.loop,
@@ -571,7 +587,7 @@ static struct admission *admission_of(struct embed *member)
     return admission_new(&options);
 }
 
-static struct tracer *tracer_of(struct embed *member)
+static struct tracer *create_tracer(struct embed *member)
 {
     const struct config *config = member->config;
     const struct exporter_options options = {
@@ -591,6 +607,7 @@ static struct tracer *tracer_of(struct embed *member)
     return tracer_new(&options, (uint32_t)config->distributed_tracing_sampling_rate);
 }
 
+/* Implements api_options.check_rejoin, for `etcdctl diagnose`. The check is created on first use. */
 static void check_rejoin(void *ctx, struct Etcdcpb__RejoinCheck *out)
 {
     struct embed *member = ctx;
@@ -641,7 +658,7 @@ static FALLIBLE open_member(struct embed *member, struct errbuf *why)
         member->audit_changes =
             audit_changes_new(member->audit, member->server, member->options.loop);
     }
-    member->tracer = tracer_of(member);
+    member->tracer = create_tracer(member);
     struct api_options api = {
         .env = member->options.env,
         .loop = member->options.loop,
@@ -669,7 +686,8 @@ static void start_member(struct embed *member)
     server_start(member->server);
     serve(member, API_PEER);
     serve(member, API_METRICS); /* Probes must work before there is a leader. */
-    loop_hook_add(member->options.loop, LOOP_STEP, &member->repel_hook, repel_clients_while_behind);
+    loop_hook_add(member->options.loop, LOOP_STEP, &member->disconnect_hook,
+                  disconnect_clients_while_behind);
     loop_hook_add(member->options.loop, LOOP_CLOSE, &member->serve_hook,
                   serve_clients_when_current);
     for (size_t i = 0; i < config->listen_peer_urls.count; i++) {
@@ -692,7 +710,7 @@ FALLIBLE embed_start(const struct embed_options *options, struct embed **out, st
     if (options->env_metrics != NULL) {
         options->env_metrics(options->ctx, member->metrics);
     }
-    member->admission = admission_of(member);
+    member->admission = create_admission(member);
     enum err err = open_member(member, why);
     if (err != ERR_OK) {
         embed_free(&member);
@@ -738,7 +756,7 @@ static void on_peer_port_stopped(void *ctx)
     server_stop(member->server, on_server_stopped, member);
 }
 
-static void on_handed_over(void *ctx)
+static void on_leadership_transferred(void *ctx)
 {
     struct embed *member = ctx;
     peers_stop(server_peers(member->server));
@@ -751,7 +769,7 @@ static void on_client_port_stopped(void *ctx)
 {
     struct embed *member = ctx;
     if (--member->http_open == 0) {
-        server_hand_over(member->server, on_handed_over, member);
+        server_hand_over(member->server, on_leadership_transferred, member);
     }
 }
 
@@ -771,7 +789,7 @@ void embed_stop(struct embed *member, void (*done)(void *ctx), void *ctx)
     member->stopped_ctx = ctx;
     startup_log_closing(member->config);
     loop_task_remove(&member->release_task);
-    loop_hook_remove(&member->repel_hook);
+    loop_hook_remove(&member->disconnect_hook);
     if (!member->serves_all) {
         loop_hook_remove(&member->serve_hook);
         close_addresses(member);
