@@ -2,10 +2,12 @@
 
 #include "server/server_priv.h"
 
+/* One allocation to free with the server: a task's state, or an arena. They form a stack, which is freed newest
+ * first. */
 struct background_memory {
     struct background_memory *older;
     void *state;
-    struct arena *arena; /* The arena is embedded in an older state, so it is freed first. */
+    struct arena *arena; /* embedded in an older node's state, which is still allocated */
 };
 
 void *background_adopt(struct server *server, void *state)

@@ -1,14 +1,23 @@
+/* The tree and its virtual times are described in fair_queue.h. Further terms:
+ *
+ *   share   a node of the tree: the root, a member, a client, or a connection (a leaf)
+ *   debt    how far a share's `start` is ahead of its parent's virtual time
+ *   grace   the cost that may follow a large item without waiting for that item's debt
+ *   period  the time between two calls of fair_queue_sweep()
+ *   epoch   EPOCH_SWEEPS periods. A debt expires at the end of the epoch after the one in which it arose.
+ *
+ * Each parent keeps its children that have items in a heap, ordered by finish_of(). To save heap operations,
+ * consecutive pushes to a leaf, or serves from it, form a run, and end_run() updates the heaps once. */
 #include "server/fair_queue.h"
 
 #include "base/budget.h"
 #include "base/err.h"
 #include "base/mem.h"
 
-#define PERIODS 3
-/* An epoch has this many sweeps. A debt expires at the end of the epoch after the one in which it arose. */
+#define PERIODS 3 /* for which arrivals are remembered */
 #define EPOCH_SWEEPS 5
-/* A share is light if its siblings average this many percent of its arrivals, by level. The members and the
- * connections of a single client often differ by chance. */
+/* A share is light if its siblings average at least this percentage of its arrivals. The index is the level of the
+ * parent. Members and connections need a larger margin, because those of a single client often differ by chance. */
 static const uint64_t light_percent[FAIR_LEVELS] = {400, 150, 400};
 
 struct fair_share {
@@ -20,12 +29,12 @@ struct fair_share {
 
     /* Its place among its siblings, in the virtual time of the parent. */
     struct heap_node in_parent; /* while it has items */
-    uint64_t start;
-    uint64_t charged; /* in this epoch */
-    uint64_t next_cost;
-    uint64_t large_cost; /* of the last item above FAIR_RUN_COST */
-    uint64_t grace;      /* what may still be served as if that item had not been charged */
-    uint64_t serial;     /* of its last move in the heap; equal shares take turns by it */
+    uint64_t start;             /* advances by each cost that is charged */
+    uint64_t charged;           /* in this epoch */
+    uint64_t next_cost;         /* of the run that it would be served next */
+    uint64_t large_cost;        /* of the last item above FAIR_RUN_COST */
+    uint64_t grace;             /* what may still be served as if that item had not been charged */
+    uint64_t serial;            /* of its last move in the heap; equal shares take turns by it */
 
     /* The cost that has arrived in the last periods between sweeps; the current one is first. */
     uint64_t arrived[PERIODS];
@@ -34,7 +43,7 @@ struct fair_share {
     /* A leaf has items, and any other share has children. */
     struct list items;
     uint64_t items_cost;
-    struct heap waiting;
+    struct heap waiting;    /* the children that have items */
     size_t child_count;     /* idle ones included */
     uint64_t now;           /* the virtual time of the children */
     uint64_t next_cost_max; /* among the waiting children, at the last sweep */
@@ -46,10 +55,10 @@ struct fair_queue {
     struct list shares; /* children precede their parents */
     uint64_t next_serial;
     uint64_t sweeps;
-    struct fair_share *last_leaf; /* a cache of find_leaf() */
+    struct fair_share *last_leaf; /* a cache of find_or_create_leaf() */
     /* The leaf that was last served or pushed to. The heaps are out of date until end_run(). */
     struct fair_share *run;
-    uint64_t run_cost; /* served in this run */
+    uint64_t run_cost; /* served in this run; 0 for a run of pushes */
 };
 
 static struct fair_share *share_at(const struct heap_node *node)
@@ -57,6 +66,8 @@ static struct fair_share *share_at(const struct heap_node *node)
     return CONTAINER_OF((struct heap_node *)(uintptr_t)node, struct fair_share, in_parent);
 }
 
+/* Returns the virtual time at which the share's next run would end. Within its grace, the last large item is not
+ * counted. */
 static uint64_t finish_of(const struct fair_share *share)
 {
     uint64_t finish = share->start + share->next_cost;
@@ -118,6 +129,7 @@ static struct fair_share *find(const struct fair_queue *queue, const struct shar
     return node == NULL ? NULL : CONTAINER_OF(node, struct fair_share, by_id);
 }
 
+/* Creates the leaf and its missing ancestors. */
 static struct fair_share *create_leaf(struct fair_queue *queue, const struct fair_path *path)
 {
     struct fair_share *parent = &queue->root;
@@ -141,7 +153,8 @@ static struct fair_share *create_leaf(struct fair_queue *queue, const struct fai
     return parent;
 }
 
-static struct fair_share *find_leaf(struct fair_queue *queue, const struct fair_path *path)
+static struct fair_share *find_or_create_leaf(struct fair_queue *queue,
+                                              const struct fair_path *path)
 {
     if (queue->last_leaf == NULL || !same_path(&queue->last_leaf->path, path)) {
         struct fair_share *leaf = find(queue, &(struct share_key){*path, FAIR_LEVELS});
@@ -157,14 +170,15 @@ static uint64_t next_run_cost(const struct fair_share *leaf)
     return first >= FAIR_RUN_COST ? first : MIN(leaf->items_cost, FAIR_RUN_COST);
 }
 
-/* Charges `cost` to a leaf and its ancestors, and moves them to their places for the next item. */
-static void update(struct fair_queue *queue, struct fair_share *leaf, uint64_t cost,
-                   bool is_large_item)
+/* Charges `cost` to a leaf and its ancestors, and reinserts each that still has items into its parent's heap. */
+static void charge_and_requeue(struct fair_queue *queue, struct fair_share *leaf, uint64_t cost,
+                               bool is_large_item)
 {
     for (struct fair_share *share = leaf; share->parent != NULL; share = share->parent) {
         struct fair_share *parent = share->parent;
         const struct fair_item *item = first_item(share);
         const struct heap_node *child = heap_min(&share->waiting);
+        /* A share that was idle resumes at its parent's time. */
         if (!heap_has(&share->in_parent) && share->start < parent->now) {
             share->start = parent->now;
         }
@@ -185,10 +199,11 @@ static void update(struct fair_queue *queue, struct fair_share *leaf, uint64_t c
     }
 }
 
+/* Charges the current run. Only a single large item can have made it exceed FAIR_RUN_COST. */
 static void end_run(struct fair_queue *queue)
 {
     if (queue->run != NULL) {
-        update(queue, queue->run, queue->run_cost, queue->run_cost > FAIR_RUN_COST);
+        charge_and_requeue(queue, queue->run, queue->run_cost, queue->run_cost > FAIR_RUN_COST);
         queue->run = NULL;
         queue->run_cost = 0;
     }
@@ -222,7 +237,7 @@ void fair_queue_push(struct fair_queue *queue, const struct fair_path *path, str
 {
     ASSERT(item->leaf == NULL);
     ASSERT(item->cost > 0);
-    item->leaf = find_leaf(queue, path);
+    item->leaf = find_or_create_leaf(queue, path);
     if (queue->run != item->leaf || queue->run_cost > 0) {
         end_run(queue);
     }
@@ -267,20 +282,20 @@ void fair_queue_remove(struct fair_queue *queue, struct fair_item *item)
     list_del(&item->link);
     item->leaf = NULL;
     if (was_first) {
-        update(queue, leaf, 0, false);
+        charge_and_requeue(queue, leaf, 0, false);
     }
 }
 
 void fair_queue_charge(struct fair_queue *queue, const struct fair_path *path, uint64_t cost)
 {
-    struct fair_share *leaf = find_leaf(queue, path);
+    struct fair_share *leaf = find_or_create_leaf(queue, path);
     end_run(queue);
-    update(queue, leaf, cost, false);
+    charge_and_requeue(queue, leaf, cost, false);
 }
 
 void fair_queue_note(struct fair_queue *queue, const struct fair_path *path, uint64_t cost)
 {
-    find_leaf(queue, path)->arrived[0] += cost;
+    find_or_create_leaf(queue, path)->arrived[0] += cost;
 }
 
 bool fair_item_is_light(const struct fair_item *item)
@@ -288,8 +303,9 @@ bool fair_item_is_light(const struct fair_item *item)
     return item->leaf->items_cost <= FAIR_LIGHT_COST;
 }
 
-/* Idle children slow the virtual time, so it is raised to the earliest start of those that wait. */
-static void catch_up(struct fair_share *share)
+/* Raises the share's virtual time to the earliest start among its waiting children, because idle children slow it
+ * down. Also updates `next_cost_max`. */
+static void advance_virtual_time(struct fair_share *share)
 {
     uint64_t earliest = UINT64_MAX;
     share->next_cost_max = 0;
@@ -310,9 +326,10 @@ static uint64_t arrivals_of(const struct fair_share *share)
     return share->arrived[0] + share->arrived[1] + share->arrived[2];
 }
 
-/* A flow is judged one period after its arrivals, because a heavy one looks light in the period in which it
- * starts or ends. */
-static bool find_light_share(struct fair_queue *queue)
+/* Adds this period's arrivals of each share to its parent, and returns true if any share is light. Only shares with
+ * arrivals in the middle period are judged, because a heavy one looks light in the period in which it starts or
+ * ends. */
+static bool sum_arrivals_and_find_light(struct fair_queue *queue)
 {
     static_assert(PERIODS == 3, "the period that is judged lies between two others");
     bool is_found = false;
@@ -337,10 +354,11 @@ static void begin_period(struct fair_share *share)
     memmove(share->arrived + 1, share->arrived, (PERIODS - 1) * sizeof(share->arrived[0]));
     share->arrived[0] = 0;
     share->active_count = 0;
-    catch_up(share);
+    advance_virtual_time(share);
 }
 
-/* A large item gets its turn when its siblings are ahead by its cost, so that much of their debt stays. */
+/* Ends an epoch: forgives the debt beyond what was charged in it. The cost of the largest waiting run stays too,
+ * because that run is served only when its siblings are ahead by so much. */
 static void expire_debt(struct fair_share *share)
 {
     struct fair_share *parent = share->parent;
@@ -360,7 +378,7 @@ static void expire_debt(struct fair_share *share)
 bool fair_queue_sweep(struct fair_queue *queue)
 {
     end_run(queue);
-    bool has_light_share = find_light_share(queue);
+    bool has_light_share = sum_arrivals_and_find_light(queue);
     queue->last_leaf = NULL;
     begin_period(&queue->root);
     LIST_FOR_EACH (&queue->shares, link) {
@@ -369,6 +387,7 @@ bool fair_queue_sweep(struct fair_queue *queue)
         if (heap_has(&share->in_parent) || arrivals_of(share) > 0) {
             continue;
         }
+        /* Free the idle share. Its children were idle too, and precede it in the list. */
         ASSERT(share->child_count == 0);
         share->parent->child_count--;
         list_del(&share->link);

@@ -1,8 +1,8 @@
 #include "server/forwarding.h"
 
-/* Returns the origin's entry, which it moves to the end. If more origins have come and gone in one term than a
- * cluster can have members, the one that has been silent the longest is forgotten. */
-static struct forward_stamp *last_of(struct forward_order *order, raft_id origin)
+/* Returns the record of the last stamp admitted from `origin`, and creates it if necessary. The array is in
+ * least-recently-used order, so the record moves to the end. When it is full, the first record is evicted. */
+static struct forward_stamp *touch_origin(struct forward_order *order, raft_id origin)
 {
     size_t at = 0;
     while (at < order->count && order->last[at].origin != origin) {
@@ -33,7 +33,7 @@ bool forward_order_admit(struct forward_order *order, raft_term leading_term,
         order->term = leading_term;
         order->count = 0;
     }
-    struct forward_stamp *last = last_of(order, stamp->origin);
+    struct forward_stamp *last = touch_origin(order, stamp->origin);
     if (stamp->sequence <= last->sequence) {
         stamp->kind = FORWARD_OVERTAKEN;
         stamp->sequence = last->sequence;

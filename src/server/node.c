@@ -542,14 +542,14 @@ void node_free(struct node **node)
 
 void node_propose(struct node *node, struct raft_payload *payload, bool is_wanted)
 {
-    proposer_add(node->proposer, (struct proposal){.payload = payload, .is_wanted = is_wanted});
+    proposer_add(node->proposer, (struct proposal){.payload = payload, .has_request = is_wanted});
 }
 
 void node_propose_request(struct node *node, struct raft_payload *payload, struct flow flow)
 {
-    proposer_add(
-        node->proposer,
-        (struct proposal){.payload = payload, .is_wanted = true, .member = node->id, .flow = flow});
+    proposer_add(node->proposer,
+                 (struct proposal){
+                     .payload = payload, .has_request = true, .member = node->id, .flow = flow});
 }
 
 void node_propose_again(struct node *node, struct raft_payload *payload, struct flow flow,
@@ -557,7 +557,7 @@ void node_propose_again(struct node *node, struct raft_payload *payload, struct 
 {
     mono_ns now = loop_now(node->options.loop);
     proposer_add(node->proposer, (struct proposal){.payload = payload,
-                                                   .is_wanted = true,
+                                                   .has_request = true,
                                                    .is_returned = true,
                                                    .member = node->id,
                                                    .flow = flow,

@@ -14,6 +14,7 @@ void server_history_from(struct server *server, struct revision from, mvcc_histo
     mvcc_history_from(server->machine->mvcc, from, each, ctx);
 }
 
+/* Returns true if this member has proposed the entry that is being applied. */
 static bool is_own_entry(const struct server *server)
 {
     return id_generator_made(&server->ids, server->machine->entry.request_id);
@@ -25,8 +26,8 @@ void server__report_deletion(struct server *server, const struct machine_done *d
     if ((summary->deleted == 0 && !summary->is_expiry) || !is_own_entry(server)) {
         return;
     }
-    /* A leader proposes an expiry in root's name. After a restart or a leader change, that entry
-     * is indistinguishable from a revocation by root, so neither is attributed. */
+    /* Report no user if the entry may be a lease expiry. A leader proposes those in root's name, and after a restart
+     * or a leader change they are indistinguishable from a revocation by root. */
     bool may_be_expiry = done->kind == REQUEST_LEASE_REVOKE &&
                          (summary->is_expiry || slice_eq_str(done->user, AUTH_ROOT));
     const struct server_deletion deletion = {

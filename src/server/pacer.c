@@ -1,9 +1,12 @@
+/* Times are counted in samples, numbered from 1. The leader's commit index, and the last index that each follower
+ * has received, are kept in rings indexed by that number. "Condition N" refers to the list in pacer.h. */
 #include "server/pacer.h"
 
-#define LAG_MIN (PACER_SAMPLES_PER_TIMEOUT / 2)
-#define LAG_MAX (PACER_SAMPLES - 1)
-#define RATE_SAMPLES PACER_SAMPLES_PER_TIMEOUT
-/* Clients in a closed loop forward nothing while they wait, which is up to the request timeout. */
+#define LAG_MIN (PACER_SAMPLES_PER_TIMEOUT / 2) /* half an election timeout */
+#define LAG_MAX (PACER_SAMPLES - 1)             /* three election timeouts (condition 4) */
+#define RATE_SAMPLES PACER_SAMPLES_PER_TIMEOUT  /* over which rates are compared (condition 3) */
+/* How long a follower counts as having writers (condition 2). Clients that wait for a response send nothing
+ * meanwhile, which may last for the request timeout. */
 #define FORWARDED_SAMPLES (7 * PACER_SAMPLES_PER_TIMEOUT)
 
 void pacer_forwarded(struct pacer *pacer, raft_id from)
@@ -22,25 +25,27 @@ void pacer_forwarded(struct pacer *pacer, raft_id from)
     pacer->followers[i].forwarded_at = pacer->samples;
 }
 
-/* The value `age` samples ago, or the oldest one since `first`. */
-static raft_index earlier(const struct pacer *pacer, const raft_index *ring, uint64_t first,
-                          uint64_t age)
+/* Returns the ring's value of `age` samples ago, or that of sample number `first` if the ring is younger. */
+static raft_index value_ago(const struct pacer *pacer, const raft_index *ring, uint64_t first,
+                            uint64_t age)
 {
     return ring[(pacer->samples - first < age ? first : pacer->samples - age) % PACER_SAMPLES];
 }
 
+/* Returns true if the follower is more than LAG_MIN behind the commit index, and meets conditions 3 and 4. */
 static bool is_starving(const struct pacer *pacer, const struct pacer_follower *follower)
 {
     if (pacer->samples - follower->first_sample < RATE_SAMPLES) {
         return false;
     }
-    raft_index received = earlier(pacer, follower->received, follower->first_sample, 0);
-    raft_index before = earlier(pacer, follower->received, follower->first_sample, RATE_SAMPLES);
-    raft_index committed =
-        earlier(pacer, pacer->commit, 1, 0) - earlier(pacer, pacer->commit, 1, RATE_SAMPLES);
-    return received < earlier(pacer, pacer->commit, 1, LAG_MIN) &&
-           received >= earlier(pacer, pacer->commit, 1, LAG_MAX) && received > before &&
-           3 * (received - before) >= committed;
+    raft_index received = value_ago(pacer, follower->received, follower->first_sample, 0);
+    raft_index received_before =
+        value_ago(pacer, follower->received, follower->first_sample, RATE_SAMPLES);
+    raft_index newly_committed =
+        value_ago(pacer, pacer->commit, 1, 0) - value_ago(pacer, pacer->commit, 1, RATE_SAMPLES);
+    return received < value_ago(pacer, pacer->commit, 1, LAG_MIN) &&
+           received >= value_ago(pacer, pacer->commit, 1, LAG_MAX) && received > received_before &&
+           3 * (received - received_before) >= newly_committed;
 }
 
 static const struct raft_peer_status *find(const struct raft_peer_status *voters, size_t count,
@@ -71,7 +76,8 @@ bool pacer_sample(struct pacer *pacer, raft_index commit, const struct raft_peer
         follower->received[pacer->samples % PACER_SAMPLES] = voter->received;
         is_any_starving = is_any_starving || is_starving(pacer, follower);
     }
-    bool is_committing = commit > earlier(pacer, pacer->commit, 1, LAG_MIN);
+    /* Conditions 5 and 1. */
+    bool is_committing = commit > value_ago(pacer, pacer->commit, 1, LAG_MIN);
     return is_any_starving && is_committing &&
            pacer->saturated_samples >= PACER_SAMPLES_PER_TIMEOUT;
 }

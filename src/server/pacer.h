@@ -42,6 +42,7 @@ struct pacer {
     size_t follower_count;
 };
 
+/* Records that this follower has forwarded a proposal. */
 void pacer_forwarded(struct pacer *pacer, raft_id from);
 /* Call it at each of raft's ticks. It takes a sample if one is due, and updates `waits`. */
 void pacer_tick(struct pacer *pacer, const struct raft *raft, uint64_t tick_ns,

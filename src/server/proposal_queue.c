@@ -1,3 +1,14 @@
+/* Every proposal is on the list `by_age`. While proposals compete, they are also in the fair queue. Besides being
+ * served, a proposal can leave in these ways:
+ *
+ *   ended     Its request on this member has ended. It is dropped.
+ *   expired   It was forwarded by another member, and has waited too long. It is dropped.
+ *   returned  It is bound to a term in which this member no longer leads. It goes back to its origin, if any.
+ *   shed      The queue is overloaded, the proposal is stale, and its client is impatient. It is dropped.
+ *
+ * A proposal is stale after PROPOSAL_STALE_NS in the queue, and abandoned if its client seems to have timed out.
+ * That client then counts as impatient for a while. The queue is overloaded when the abandoned bytes exceed half of
+ * the served ones. */
 #include "server/proposal_queue.h"
 
 #include "base/mem.h"
@@ -7,12 +18,12 @@
 #include <stdlib.h>
 
 /* The sums of served and abandoned bytes lose one part in this many per election timeout. */
-#define DECAY_PARTS 8
+#define DECAY_DIVISOR 8
 /* The client of a dropped proposal is expected to retry within this time, which is the default request
  * timeout. Until then, an empty queue does not show that the overload has ended. */
 #define RETRY_NS (7 * NS_PER_SEC)
 /* One part in this many of the cost goes to the oldest proposal, if it has waited for OLD_NS. */
-#define OLDEST_PARTS 16
+#define OLDEST_SHARE_DIVISOR 16
 #define OLD_NS (100 * NS_PER_MS)
 /* Released nodes that are kept for reuse, because a batch overflows the allocator's own cache. With ASan
  * there are none, so that its quarantine shows a use after release. */
@@ -39,10 +50,11 @@ static bool is_forwarded(const struct proposal *proposal)
     return proposal->expires_at != 0;
 }
 
-/* The member's own background tasks have no client that times out, so theirs never become stale. */
+/* Returns true if a client's proposal has waited for PROPOSAL_STALE_NS. Those of background tasks never become
+ * stale, because no client times out. */
 static bool is_stale(const struct proposal *proposal, mono_ns now)
 {
-    return (proposal->is_wanted || is_forwarded(proposal)) &&
+    return (proposal->has_request || is_forwarded(proposal)) &&
            now - proposal->queued_at >= PROPOSAL_STALE_NS;
 }
 
@@ -83,6 +95,7 @@ static struct queued *acquire(struct proposal_queue *queue)
     return queued_at(list_pop(&queue->spare));
 }
 
+/* Releases a proposal that was not served, and counts it if it was forwarded. */
 static void drop(struct proposal_queue *queue, struct queued *queued)
 {
     queue->forwarded_dropped += is_forwarded(&queued->proposal);
@@ -169,7 +182,8 @@ static void restore_order(struct proposal_queue *queue)
     queue->is_unsorted = false;
 }
 
-/* Proposals enter the fair queue only when they compete, so an idle member pays nothing for it. */
+/* Pushes the proposals that are not in the fair queue yet, which are the newest. That is deferred until they
+ * compete, so an idle member pays nothing for it. */
 static void fill_fair_queue(struct proposal_queue *queue)
 {
     struct list *link = &queue->by_age;
@@ -186,32 +200,35 @@ static void fill_fair_queue(struct proposal_queue *queue)
 
 /* ---- proposals that must not be served ------------------------------------------------------- */
 
-static mono_ns *quits_until(struct proposal_queue *queue, const struct proposal *proposal)
+static mono_ns *impatient_until(struct proposal_queue *queue, const struct proposal *proposal)
 {
-    return &queue->quits_until[(proposal->member ^ proposal->flow.client) % PROPOSAL_QUITTER_SLOTS];
+    return &queue->impatient_until[(proposal->member ^ proposal->flow.client) %
+                                   PROPOSAL_IMPATIENT_SLOTS];
 }
 
-/* The leader is not notified when the client of another member gives up. Most do before the server's
- * request timeout, which also has to cover the replication. */
+/* Returns true if the proposal's client has probably timed out. For a forwarded one, that is assumed after two
+ * thirds of its lifetime: the leader is not notified, and most clients give up before the server's request timeout. */
 static bool seems_abandoned(const struct proposal *proposal, mono_ns now)
 {
     if (!is_forwarded(proposal)) {
-        return proposal_is_unwanted(proposal) && is_stale(proposal, now);
+        return proposal_request_has_ended(proposal) && is_stale(proposal, now);
     }
     return now - proposal->queued_at >= (proposal->expires_at - proposal->queued_at) / 3 * 2;
 }
 
+/* Counts the proposal as abandoned, once, and marks its client as impatient. */
 static void count_abandoned(struct proposal_queue *queue, struct proposal *proposal, mono_ns now)
 {
     if (!proposal->is_abandoned) {
         proposal->is_abandoned = true;
         queue->abandoned_bytes += proposal->payload->len;
-        *quits_until(queue, proposal) = now + 2 * RETRY_NS;
+        *impatient_until(queue, proposal) = now + 2 * RETRY_NS;
     }
 }
 
-/* A member that does not lead can only relay a forwarded proposal, and newer ones of the same client
- * reach the leader directly. So it relays none that is stale. */
+/* Returns true if a forwarded proposal has outlived `expires_at`, or is stale and could only be relayed, because
+ * this member does not lead and cannot return it. Newer proposals of the same client reach the leader directly, so a
+ * relayed one could be applied after them. */
 static bool is_expired(const struct proposal *proposal, mono_ns now, raft_term leading_term)
 {
     return is_forwarded(proposal) &&
@@ -219,7 +236,7 @@ static bool is_expired(const struct proposal *proposal, mono_ns now, raft_term l
             (leading_term == 0 && proposal->origin == RAFT_NONE && is_stale(proposal, now)));
 }
 
-/* Returns true if the proposal has been removed. */
+/* Removes the proposal if it has ended, has expired or must be returned, and returns true then. */
 static bool prune_one(struct proposal_queue *queue, struct queued *queued, mono_ns now,
                       raft_term leading_term)
 {
@@ -227,7 +244,7 @@ static bool prune_one(struct proposal_queue *queue, struct queued *queued, mono_
     if (seems_abandoned(proposal, now)) {
         count_abandoned(queue, proposal, now);
     }
-    if (is_expired(proposal, now, leading_term) || proposal_is_unwanted(proposal)) {
+    if (is_expired(proposal, now, leading_term) || proposal_request_has_ended(proposal)) {
         drop(queue, queued);
         return true;
     }
@@ -256,8 +273,8 @@ bool proposal_queue_sweep(struct proposal_queue *queue)
 
 void proposal_queue_shed(struct proposal_queue *queue, mono_ns now, uint64_t batch_bytes)
 {
-    /* A few impatient clients are no overload: shedding for them would fail the patient ones. That
-     * holds also just after a burst, when little has been served yet. */
+    /* Shed only if the abandoned bytes exceed half of those served, and reach 1/64 of the queue. A few impatient
+     * clients are no overload, not even just after a burst, when little has been served yet. */
     if (2 * queue->abandoned_bytes <= queue->served_bytes ||
         queue->abandoned_bytes < queue->payload_bytes / 64) {
         return;
@@ -270,7 +287,7 @@ void proposal_queue_shed(struct proposal_queue *queue, mono_ns now, uint64_t bat
         if (newer_bytes < batch_bytes || now - proposal->queued_at < PROPOSAL_STALE_NS) {
             break;
         }
-        if (!is_stale(proposal, now) || now >= *quits_until(queue, proposal)) {
+        if (!is_stale(proposal, now) || now >= *impatient_until(queue, proposal)) {
             continue;
         }
         if (PLANTED(stale_served_late)) {
@@ -286,20 +303,22 @@ void proposal_queue_shed(struct proposal_queue *queue, mono_ns now, uint64_t bat
 
 void proposal_queue_decay(struct proposal_queue *queue)
 {
-    queue->served_bytes -= queue->served_bytes / DECAY_PARTS;
-    queue->abandoned_bytes -= queue->abandoned_bytes / DECAY_PARTS;
+    queue->served_bytes -= queue->served_bytes / DECAY_DIVISOR;
+    queue->abandoned_bytes -= queue->abandoned_bytes / DECAY_DIVISOR;
 }
 
 /* ---- serving --------------------------------------------------------------------------------- */
 
+/* Returns true if the proposal is within the batch's size limit, and of a light flow if the batch requires that. */
 static bool fits(const struct queued *queued, const struct proposal_batch *batch)
 {
-    if (queued->proposal.is_wanted && queued->proposal.payload->len > batch->request_bytes_max) {
+    if (queued->proposal.has_request && queued->proposal.payload->len > batch->request_bytes_max) {
         return false;
     }
     return !batch->is_for_light || (queued->item.leaf != NULL && fair_item_is_light(&queued->item));
 }
 
+/* Returns the oldest proposal if nothing competes or it is owed its turn, and otherwise the fair queue's choice. */
 static struct queued *choose(struct proposal_queue *queue, const struct proposal_batch *batch)
 {
     struct queued *oldest = queued_at(queue->by_age.next);
@@ -333,12 +352,14 @@ void proposal_queue_served(struct proposal_queue *queue, const struct proposal *
     struct queued *queued =
         CONTAINER_OF((struct proposal *)(uintptr_t)proposal, struct queued, proposal);
     if (queued->item.leaf != NULL) {
+        /* Serving the oldest proposal spends the credit. While there is none, every proposal earns a part of its
+         * cost. */
         int64_t cost = (int64_t)queued->item.cost;
         if (queue->oldest_credit > 0 && queue->by_age.next == &queued->link) {
             queue->oldest_credit -= cost;
         }
         if (queue->oldest_credit <= 0) {
-            queue->oldest_credit += cost / OLDEST_PARTS;
+            queue->oldest_credit += cost / OLDEST_SHARE_DIVISOR;
         }
         fair_queue_serve(queue->fair, &queued->item);
         queue->fair_count--;

@@ -32,7 +32,7 @@
 
 struct proposal {
     struct raft_payload *payload;
-    bool is_wanted;    /* A request of this member waits for it while `payload->attached` is set. */
+    bool has_request;  /* A request of this member has made it, and may have ended since. */
     bool is_abandoned; /* The queue has counted it as abandoned. */
     bool is_returned;  /* Another member has returned it, so it precedes others of the same time. */
     raft_term term;    /* Only the leader of this term may append it; 0: any leader. */
@@ -47,7 +47,7 @@ struct proposal {
  * the proposal. */
 typedef void proposal_return_fn(void *ctx, const struct proposal *proposal);
 
-#define PROPOSAL_QUITTER_SLOTS 256
+#define PROPOSAL_IMPATIENT_SLOTS 256
 
 struct proposal_queue {
     size_t count;
@@ -56,9 +56,9 @@ struct proposal_queue {
 
     /* Private. */
     struct list by_age;
-    struct list spare;
+    struct list spare; /* released nodes, for reuse */
     size_t spare_count;
-    bool is_unsorted;
+    bool is_unsorted; /* A returned proposal is out of place in `by_age`. */
     uint64_t next_serial;
     struct fair_queue *fair; /* holds the oldest `fair_count` proposals */
     size_t fair_count;
@@ -70,8 +70,8 @@ struct proposal_queue {
     uint64_t served_bytes;
     uint64_t abandoned_bytes;
     mono_ns retries_until; /* the sums are not reset before this time */
-    /* By the hash of a client: until when it counts as one that abandons proposals. */
-    mono_ns quits_until[PROPOSAL_QUITTER_SLOTS];
+    /* By the hash of a client: until when its stale proposals may be shed, because it has abandoned one. */
+    mono_ns impatient_until[PROPOSAL_IMPATIENT_SLOTS];
 };
 
 /* The conditions of one batch. */
@@ -123,10 +123,10 @@ static inline uint64_t proposal_cost(uint64_t count, uint64_t payload_bytes)
     return count * PROPOSAL_ENTRY_COST + payload_bytes;
 }
 
-/* Returns true if the proposal's request has ended. */
-static inline bool proposal_is_unwanted(const struct proposal *proposal)
+/* Returns true if the proposal belongs to a request that has ended, which clears `payload->attached`. */
+static inline bool proposal_request_has_ended(const struct proposal *proposal)
 {
-    return proposal->is_wanted && proposal->payload->attached == NULL;
+    return proposal->has_request && proposal->payload->attached == NULL;
 }
 
 #endif

@@ -1,3 +1,19 @@
+/* Decides when proposals are appended to the Raft log (on the leader) or forwarded (on a follower).
+ *
+ * Proposals wait in a queue (proposal_queue.h), and leave it in batches while the write window (write_window.h) has
+ * room. A position is the total cost that has entered the window up to some proposal. A follower stamps the batches
+ * that it forwards with its ID, the term and a sequence number. A receiver that cannot append them in that term and
+ * order returns them to the follower, their origin, which proposes them again (forwarding.h).
+ *
+ * Nothing leaves the queue (can_serve()):
+ *
+ *   1. without a leader, or while hooks->holds() says so;
+ *   2. after a leader change, while the former leader may still return proposals;
+ *   3. on the leader, while too much is unapplied, or the pacer (pacer.h) waits for a follower;
+ *   4. on a follower, while the connection to the leader is down or full, or until the next tick after the leader
+ *      has returned proposals.
+ *
+ * Membership changes bypass the queue, and pass to Raft one at a time. Forwarded ones wait in `changes`. */
 #include "server/proposer.h"
 
 #include "base/budget.h"
@@ -17,7 +33,7 @@
  * the limit with every commit. */
 #define LOG_BYTES_MIN (2 * BATCH_BYTES)
 /* After a leader change, a follower waits this long for its forwarded proposals to be applied or returned. */
-#define SETTLE_NS (300 * NS_PER_MS)
+#define AWAIT_RETURNS_NS (300 * NS_PER_MS)
 
 /* Membership changes of other members that may wait. Each etcd.c member forwards one at a time; a
  * further change is dropped, and its client times out. */
@@ -42,11 +58,11 @@ struct proposer {
     uint64_t forward_sequence; /* of the last message that this member has stamped */
     raft_term served_term;     /* in which a client's proposal last left the queue */
     raft_term refused_term;    /* whose leader has returned proposals since the last tick, or 0 */
-    /* Window positions of what this member has forwarded, and of what has been applied or returned since. */
+    /* The window position up to which this member has forwarded, and up to which that has been applied or returned. */
     uint64_t forwarded_position;
-    uint64_t settled_position;
-    raft_term forwarded_term;
-    mono_ns settles_until;
+    uint64_t resolved_position;
+    raft_term forwarded_term;     /* of the last forwarded batch */
+    mono_ns awaits_returns_until; /* the end of the wait for returned proposals */
     struct throughput throughput;
     struct pacer pacer;
     struct proposal changes[FORWARDED_CHANGES_MAX]; /* forwarded, and not passed to Raft yet */
@@ -56,6 +72,7 @@ struct proposer {
     size_t batch_cap;
 };
 
+/* Starts a new period of measurement once per election timeout (options->stall_ns). */
 static void advance_throughput(struct proposer *proposer)
 {
     struct throughput *throughput = &proposer->throughput;
@@ -66,6 +83,7 @@ static void advance_throughput(struct proposer *proposer)
     }
 }
 
+/* Returns the current term if this member leads, and otherwise 0. */
 static raft_term leading_term(const struct proposer *proposer)
 {
     return raft_get_state(proposer->raft) == RAFT_LEADER ? raft_current_term(proposer->raft) : 0;
@@ -94,12 +112,13 @@ static void return_to_origin(void *ctx, const struct proposal *proposal)
     send_stamped(ctx, stamp.origin, &stamp, &(struct raft_entry){.payload = proposal->payload}, 1);
 }
 
-/* `position` is the window's, including this proposal; 0 if the window does not count it. */
+/* Notifies the proposal's request, if it has one, that Raft takes its entry. `position` includes this proposal; it
+ * is 0 if the window does not count it. */
 static void report_taken(const struct proposer *proposer, const struct proposal *proposal,
                          uint64_t position)
 {
     const struct node_hooks *hooks = &proposer->options->hooks;
-    if (hooks->taken != NULL && proposal->is_wanted && proposal->payload->attached != NULL) {
+    if (hooks->taken != NULL && proposal->has_request && proposal->payload->attached != NULL) {
         hooks->taken(hooks->ctx, proposal->payload->attached, position);
     }
 }
@@ -109,8 +128,9 @@ static bool can_append_change(const struct proposer *proposer)
     return raft_takes_proposals(proposer->raft) && raft_takes_conf_change(proposer->raft);
 }
 
-/* The origin may have checked the change against an older membership, so the leader checks it again.
- * A member that no longer leads relays it in the origin's name, which is where a rejection must go. */
+/* Passes a forwarded membership change to Raft, or returns it to its origin if the leader rejects it. The leader
+ * checks it again because the origin may have seen an older membership. A member that no longer leads relays it in
+ * the origin's name, which is where a rejection must go. */
 static void serve_forwarded_change(struct proposer *proposer, const struct proposal *change)
 {
     const struct node_hooks *hooks = &proposer->options->hooks;
@@ -133,7 +153,8 @@ static void serve_forwarded_change(struct proposer *proposer, const struct propo
     }
 }
 
-/* Raft would replace a change with an empty entry while the previous one is not applied. */
+/* Serves the waiting changes while Raft can take one. It would replace a change with an empty entry while the
+ * previous one is not applied. */
 static void serve_forwarded_changes(struct proposer *proposer)
 {
     while (proposer->change_count > 0 && can_append_change(proposer)) {
@@ -164,17 +185,18 @@ static bool is_log_full(const struct proposer *proposer)
            !PLANTED(unbounded_log);
 }
 
-/* A leader that hands over returns the proposals that it has not appended. Newer ones wait for them, so that
- * a connection's writes keep their order. After a crash, the time is up before there is a new leader. */
+/* Returns true while proposals that were forwarded in an earlier term may still come back. A leader that hands over
+ * returns those that it has not appended, and newer ones wait, so that a connection's writes keep their order. After
+ * a leader's crash, the wait is over before there is a new leader. */
 static bool awaits_returns(const struct proposer *proposer)
 {
-    return proposer->settled_position < proposer->forwarded_position &&
+    return proposer->resolved_position < proposer->forwarded_position &&
            proposer->forwarded_term != raft_current_term(proposer->raft) &&
-           loop_now(proposer->options->loop) < proposer->settles_until;
+           loop_now(proposer->options->loop) < proposer->awaits_returns_until;
 }
 
-/* True if there is a leader, and it or the connection to it can take another batch. */
-static bool has_room(const struct proposer *proposer)
+/* Returns true if none of conditions 1 to 4 of the opening comment holds. */
+static bool can_serve(const struct proposer *proposer)
 {
     const struct node_hooks *hooks = &proposer->options->hooks;
     raft_id leader = raft_leader(proposer->raft);
@@ -204,8 +226,9 @@ static void forward_stamped(struct proposer *proposer, size_t count)
     mem_free(entries);
 }
 
-/* The largest request whose entry the database would take without pausing. A large one leaves room for
- * smaller ones, which could otherwise only wait for the next commit behind it. */
+/* Returns the largest payload of a request that may join a batch of `batch_bytes`: half of what can still be applied
+ * before applying pauses for the database. The other half is for smaller requests, which would otherwise wait behind
+ * it for the next commit. */
 static uint64_t request_bytes_max(const struct proposer *proposer, uint64_t batch_bytes)
 {
     const struct node_hooks *hooks = &proposer->options->hooks;
@@ -228,6 +251,7 @@ static FALLIBLE reserve_space(const struct proposer *proposer, struct raft_paylo
                : hooks->reserve(hooks->ctx, &(struct raft_entry){.payload = payload});
 }
 
+/* Returns false if hooks->permits() rejects a proposal of this member. Forwarded ones are not checked. */
 static bool is_permitted(const struct proposer *proposer, const struct proposal *proposal)
 {
     const struct node_hooks *hooks = &proposer->options->hooks;
@@ -248,22 +272,25 @@ static bool propose_batch(struct proposer *proposer)
     batch.takes_all = queue->payload_bytes <= MIN(BATCH_BYTES, request_bytes_max(proposer, 0)) &&
                       proposal_cost(queue->count, queue->payload_bytes) <= room;
     bool is_leader = batch.leading_term != 0;
-    bool is_wanted = false;
+    bool has_request = false;
     size_t count = 0;
     uint64_t bytes = 0;
     uint64_t largest = 0;
-    /* The leader stores a message whole before it replicates any of it, so a short window takes several. */
+    /* A follower with a short window sends a quarter of it per message, because the leader stores a whole message
+     * before it replicates any of it. */
     uint64_t bytes_max = is_leader || proposer->window.limit == 0
                              ? BATCH_BYTES
                              : MIN(BATCH_BYTES, proposer->window.limit / 4);
     while (bytes < bytes_max && proposal_cost(count, bytes) < light_room) {
+        /* Beyond the window's normal room, only light flows may add to the batch. */
         batch.is_for_light = proposal_cost(count, bytes) >= room;
         batch.request_bytes_max = batch.takes_all ? UINT64_MAX : request_bytes_max(proposer, bytes);
         const struct proposal *next = proposal_queue_next(queue, &batch);
-        if (next == NULL || (!is_leader && count > 0 && next->is_wanted != is_wanted)) {
+        /* A follower's batch is stamped as a whole, so it cannot mix proposals with and without a request. */
+        if (next == NULL || (!is_leader && count > 0 && next->has_request != has_request)) {
             break;
         }
-        if (!is_permitted(proposer, next)) {
+        if (!is_permitted(proposer, next)) { /* dropped */
             proposal_queue_served(queue, next, batch.now);
             continue;
         }
@@ -271,12 +298,12 @@ static bool propose_batch(struct proposer *proposer)
         if (space == ERR_AGAIN) {
             break;
         }
-        if (space == ERR_NOSPACE) {
-            queue->forwarded_dropped += !next->is_wanted;
+        if (space == ERR_NOSPACE) { /* dropped */
+            queue->forwarded_dropped += !next->has_request;
             proposal_queue_served(queue, next, batch.now);
             continue;
         }
-        is_wanted = next->is_wanted;
+        has_request = next->has_request;
         batch_add(proposer, count++, next->payload);
         bytes += next->payload->len;
         largest = MAX(next->payload->len, largest);
@@ -286,16 +313,17 @@ static bool propose_batch(struct proposer *proposer)
     if (count == 0) {
         return false;
     }
-    if (!is_leader && is_wanted && !PLANTED(forward_unstamped)) {
+    if (!is_leader && has_request && !PLANTED(forward_unstamped)) {
         forward_stamped(proposer, count);
         proposer->forwarded_position = proposer->window.sent + proposal_cost(count, bytes);
         proposer->forwarded_term = raft_current_term(proposer->raft);
-        proposer->settles_until = batch.now + SETTLE_NS;
+        proposer->awaits_returns_until = batch.now + AWAIT_RETURNS_NS;
     } else {
         enum err err = raft_propose(proposer->raft, proposer->batch, count);
         ASSERT(err == ERR_OK); /* raft_takes_proposals() */
     }
-    if (is_leader || is_wanted) { /* a follower does not learn when any other is applied */
+    /* A follower counts only proposals with a request, because it does not learn when others are applied. */
+    if (is_leader || has_request) {
         write_window_sent(&proposer->window, proposal_cost(count, bytes), proposal_cost(1, largest),
                           batch.now);
     }
@@ -306,12 +334,12 @@ static bool propose_batch(struct proposer *proposer)
     return true;
 }
 
-/* A follower forwards one batch: the connection's room is known again only when that has been sent. */
+/* A follower forwards only one batch per call, because the connection's room is unknown until that has been sent. */
 bool proposer_serve(struct proposer *proposer)
 {
     size_t changes = proposer->change_count;
     bool has_served = false;
-    if (proposer->queue.count + changes == 0 || !has_room(proposer)) {
+    if (proposer->queue.count + changes == 0 || !can_serve(proposer)) {
         return false;
     }
     serve_forwarded_changes(proposer);
@@ -353,7 +381,8 @@ void proposer_tick(struct proposer *proposer)
     prune(proposer); /* also while there is no leader or no room */
 }
 
-/* Entries that did not pass the window are credited too, which opens it early at worst. */
+/* On the leader, also frees the window by the cost of the applied entries. That includes entries which did not pass
+ * through it, and so opens it early at worst. */
 void proposer_applied(struct proposer *proposer, raft_index index)
 {
     struct write_window *window = &proposer->window;
@@ -380,12 +409,13 @@ void proposer_replicated(struct proposer *proposer, const struct raft_message *m
     }
 }
 
-/* The leader appends a follower's proposals in order, so the earlier ones are applied or lost. */
+/* Records that this member's proposals up to `position` are no longer in flight. The leader appends a follower's
+ * proposals in order, so when one is applied or returned, the earlier ones are applied or lost. */
 void proposer_settled(struct proposer *proposer, uint64_t position)
 {
-    if (position > proposer->settled_position && position <= proposer->forwarded_position) {
-        proposer->settled_position = position;
-        proposer->settles_until = loop_now(proposer->options->loop) + SETTLE_NS;
+    if (position > proposer->resolved_position && position <= proposer->forwarded_position) {
+        proposer->resolved_position = position;
+        proposer->awaits_returns_until = loop_now(proposer->options->loop) + AWAIT_RETURNS_NS;
     }
     if (leading_term(proposer) == 0) {
         write_window_done(&proposer->window, position, loop_now(proposer->options->loop));
@@ -418,7 +448,7 @@ bool proposer_takes_change(const struct proposer *proposer)
 {
     bool is_in_flight = proposer->own_change != NULL && proposer->own_change->attached != NULL;
     return !proposer->is_stopping && !is_in_flight && proposer->change_count == 0 &&
-           has_room(proposer) && can_append_change(proposer);
+           can_serve(proposer) && can_append_change(proposer);
 }
 
 void proposer_propose_change(struct proposer *proposer, struct raft_payload *payload)
@@ -428,7 +458,7 @@ void proposer_propose_change(struct proposer *proposer, struct raft_payload *pay
     ASSERT(err == ERR_OK);
     raft_payload_unref(&proposer->own_change);
     proposer->own_change = raft_payload_ref(payload);
-    report_taken(proposer, &(struct proposal){.payload = payload, .is_wanted = true}, 0);
+    report_taken(proposer, &(struct proposal){.payload = payload, .has_request = true}, 0);
 }
 
 /* Returns the member whose clients have made the proposals of a message. */
@@ -437,10 +467,11 @@ static raft_id member_of(const struct raft_message *message, const struct forwar
     return stamp->origin != RAFT_NONE ? stamp->origin : message->from;
 }
 
-/* Compatibility: etcd's leader drops what is forwarded to it during a transfer, and a change of the
- * members that comes too early, and the client learns nothing until it gives up. */
-static void keep_forwarded(struct proposer *proposer, const struct raft_message *message,
-                           const struct forward_stamp *stamp)
+/* Queues the proposals of a forwarded message that Raft cannot take now. Compatibility: upstream's leader drops
+ * those that arrive during a leadership transfer, and a membership change that comes too early, so their clients
+ * time out. */
+static void queue_forwarded(struct proposer *proposer, const struct raft_message *message,
+                            const struct forward_stamp *stamp)
 {
     uint64_t lifetime_ns = proposer->options->forwarded_ns;
     struct proposal proposal = {
@@ -502,17 +533,18 @@ static FALLIBLE step_immediately(struct proposer *proposer, const struct raft_me
 }
 
 /* Handles proposals of this member that another one has not appended and never will. */
-static void take_back(struct proposer *proposer, const struct raft_message *message,
-                      const struct forward_stamp *stamp)
+static void handle_returned(struct proposer *proposer, const struct raft_message *message,
+                            const struct forward_stamp *stamp)
 {
     const struct node_hooks *hooks = &proposer->options->hooks;
+    /* Newer proposals of this member may have been appended in the meantime. */
     bool is_overtaken = stamp->kind == FORWARD_OVERTAKEN || proposer->served_term > stamp->term;
     if (stamp->sequence > proposer->forward_sequence) {
         proposer->forward_sequence = stamp->sequence; /* the clock went back during a restart */
     }
+    /* Forward nothing until the next tick, or the proposals would bounce until the next leader is known. */
     if (stamp->term == raft_current_term(proposer->raft)) {
-        proposer->refused_term =
-            stamp->term; /* Otherwise they would bounce until the next leader is known. */
+        proposer->refused_term = stamp->term;
     }
     for (size_t i = 0; i < message->entry_count && hooks->returned != NULL; i++) {
         hooks->returned(hooks->ctx, &message->entries[i], stamp->term, is_overtaken);
@@ -523,16 +555,17 @@ FALLIBLE proposer_step(struct proposer *proposer, const struct raft_message *mes
 {
     struct forward_stamp stamp = {0};
     bool is_stamped = forward_stamp_decode(message->context, &stamp);
+    /* The message returns proposals to their origin. */
     if (is_stamped && stamp.kind != FORWARD_PROPOSED) {
         if (stamp.origin == proposer->id) {
-            take_back(proposer, message, &stamp);
+            handle_returned(proposer, message, &stamp);
         }
         return ERR_AGAIN;
     }
     if (is_stamped &&
         !forward_order_admit(&proposer->forward_order, leading_term(proposer), &stamp)) {
         if (stamp.origin == proposer->id) { /* an upstream member has relayed it */
-            take_back(proposer, message, &stamp);
+            handle_returned(proposer, message, &stamp);
         } else {
             send_stamped(proposer, stamp.origin, &stamp, message->entries, message->entry_count);
         }
@@ -541,7 +574,7 @@ FALLIBLE proposer_step(struct proposer *proposer, const struct raft_message *mes
     pacer_forwarded(&proposer->pacer, message->from);
     enum err err = step_immediately(proposer, message, member_of(message, &stamp));
     if (err == ERR_AGAIN) {
-        keep_forwarded(proposer, message, &stamp);
+        queue_forwarded(proposer, message, &stamp);
     }
     return err;
 }

@@ -1,7 +1,8 @@
 #include "server/recent.h"
 
 #define MINUTE_NS (60 * NS_PER_SEC)
-/* A failover is shorter, even after a split vote. */
+/* A time without a leader counts as an event from this many election timeouts. A failover is shorter, even after a
+ * split vote. */
 #define OUTAGE_ELECTION_TIMEOUTS 3
 
 void recent_init(struct recent *recent, struct metrics *metrics, uint64_t election_ns)

@@ -84,6 +84,7 @@ const struct log *server_log(const struct server *server)
     return &server->log;
 }
 
+/* Returns true if the connection to this peer is active. */
 bool server__reaches(void *ctx, raft_id leader)
 {
     const struct server *server = ctx;
@@ -91,7 +92,7 @@ bool server__reaches(void *ctx, raft_id leader)
     return peers_active_since(server->peers, leader, &since);
 }
 
-bool server__has_company(const struct server *server)
+bool server__has_active_peer(const struct server *server)
 {
     mono_ns since = 0;
     for (size_t i = 0; i < server->connected.count; i++) {
@@ -103,6 +104,7 @@ bool server__has_company(const struct server *server)
     return false;
 }
 
+/* The ID of a read replica has a recognizable form, which decides while the member is not in the applied membership. */
 bool server__is_replica(const struct server *server, member_id id)
 {
     if (!replica_id_matches(id)) {

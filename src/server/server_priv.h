@@ -195,7 +195,7 @@ static inline bool server__has_time(const struct server *server)
 
 /* server_observe.c */
 /* Is any other member there that is no read replica? */
-bool server__has_company(const struct server *server);
+bool server__has_active_peer(const struct server *server);
 bool server__reaches(void *ctx, raft_id leader);
 /* Does the membership have this member with the name and client URLs of the configuration? */
 bool server__is_published(const struct server *server);

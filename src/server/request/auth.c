@@ -45,8 +45,8 @@ enum status server_identify(struct server *server, struct slice token, struct ar
     return STATUS_OK;
 }
 
-/* A simple token is "<random part>.<index>", where the index is that of the entry before the login's
- * (machine_token()). A JWT has no index. */
+/* Returns true if this member has not reached the token's login entry yet. A simple token is "<random
+ * part>.<index>", where the index is that of the entry before the login's (machine_token()). A JWT has no index. */
 bool server_token_is_early(const struct server *server, struct slice token)
 {
     uint64_t index = 0;
@@ -70,14 +70,17 @@ struct identity server_own_identity(const struct server *server)
     return self;
 }
 
+/* Returns true if a login's entry may hold a digest instead of the token (tokens.h), which upstream members cannot
+ * use. */
 bool server_hides_tokens(const struct server *server)
 {
     struct cluster_releases all = cluster_releases_of(server);
     return !all.has_upstream && !all.has_unidentified;
 }
 
-/* The state machine's reply has no usable token if tokens are JWTs, or if the entry holds only a digest. */
-bool server__login_has_token(const struct server *server, const struct server_request *request)
+/* The state machine's reply has no usable token if tokens are JWTs, or if the entry holds only a digest. In that
+ * case request->letters has the token's random part. */
+bool server__login_needs_token(const struct server *server, const struct server_request *request)
 {
     return server->requests->signed_tokens != NULL || request->letters != NULL;
 }
@@ -97,6 +100,7 @@ enum status server__complete_login(struct server *server, struct server_request 
         status = STATUS_TOKEN_NOT_SIGNED;
     }
     if (status == STATUS_OK) {
+        /* An AuthenticateResponse: 1 is the header, and 2 the token. */
         reply_put_header(&reply, 1, &header);
         reply_put_bytes(&reply, 2, buf_slice(&token));
         request->reply = slice_of(arena_dup(request->arena, reply.data, reply.len), reply.len);
@@ -112,21 +116,22 @@ void server_on_auth_change(struct server *server, server_auth_change_fn *changed
     server->requests->auth_changed_ctx = ctx;
 }
 
-static void report_auth_change(const struct server *server, bool has_gap)
+static void report_auth_change(const struct server *server, bool has_skipped_changes)
 {
     if (server->requests->auth_changed != NULL) {
-        server->requests->auth_changed(server->requests->auth_changed_ctx, has_gap);
+        server->requests->auth_changed(server->requests->auth_changed_ctx, has_skipped_changes);
     }
 }
 
-/* The entries that a snapshot skips may have deleted any user or changed any password. */
+/* Drops all simple tokens if the auth revision has changed, because the entries that the snapshot skips may have
+ * deleted any user or changed any password. */
 void server__auth_installed(struct server *server, uint64_t old_revision)
 {
-    bool has_gap = server_auth_revision(server) != old_revision;
-    if (has_gap) {
+    bool has_skipped_changes = server_auth_revision(server) != old_revision;
+    if (has_skipped_changes) {
         tokens_drop_all(server->requests->tokens);
     }
-    report_auth_change(server, has_gap);
+    report_auth_change(server, has_skipped_changes);
 }
 
 void server__auth_applied(struct server *server, enum request_kind kind, const void *message)
@@ -206,7 +211,7 @@ struct name_list {
     size_t cap;
 };
 
-static void name_add(void *ctx, struct slice name)
+static void append_name(void *ctx, struct slice name)
 {
     struct name_list *name_list = ctx;
     if (name_list->count == name_list->cap) {
@@ -245,7 +250,7 @@ static struct slice list_users(struct server *server, struct arena *arena)
 {
     Etcdserverpb__AuthUserListResponse out = ETCDSERVERPB__AUTH_USER_LIST_RESPONSE__INIT;
     struct name_list name_list = {.arena = arena};
-    auth_users(server->machine->auth, name_add, &name_list);
+    auth_users(server->machine->auth, append_name, &name_list);
     out.header = header_new(server, arena);
     out.users = name_list.names;
     out.n_users = name_list.count;
@@ -256,7 +261,7 @@ static struct slice list_roles(struct server *server, struct arena *arena)
 {
     Etcdserverpb__AuthRoleListResponse out = ETCDSERVERPB__AUTH_ROLE_LIST_RESPONSE__INIT;
     struct name_list name_list = {.arena = arena};
-    auth_roles(server->machine->auth, name_add, &name_list);
+    auth_roles(server->machine->auth, append_name, &name_list);
     out.header = header_new(server, arena);
     out.roles = name_list.names;
     out.n_roles = name_list.count;
@@ -318,10 +323,11 @@ static enum status read_auth(struct server *server, const struct server_request 
     return STATUS_OK;
 }
 
+/* Serves AuthStatus and the Get and List requests for users and roles. The reply is built in a scratch arena, and
+ * copied only if memory allows: the request's arena lasts until the client reads, even after an error. */
 enum status server__run_auth_read(struct server *server, struct server_request *request)
 {
-    struct arena
-        scratch; /* The request's arena lasts until the client reads, even after an error. */
+    struct arena scratch;
     struct slice reply = SLICE_EMPTY;
     struct errbuf why;
     arena_init(&scratch);

@@ -2,12 +2,14 @@
  * time of a lease. As in upstream etcd, they go to its peer port: POST /leases and POST /leases/internal (served by
  * api/etcdhttp/peer_lease.c).
  *
- * Upstream's protocol takes one lease per HTTP/1.1 request, so throughput is the number of connections per round
- * trip. That window grows while requests queue, and so adapts to any round trip without a storm of TLS handshakes at
- * the leader.
+ * Upstream's protocol takes one lease per HTTP/1.1 request, so each call in flight needs a connection. The window is
+ * the number of calls that may be in flight: WINDOW_MIN plus lease_window.extra. It grows gradually while requests
+ * queue, and so adapts to any round trip without a storm of TLS handshakes at the leader.
  *
- * Meanwhile the request stays in AWAITS_LEASE. A call that fails, or went to a former leader, is retried at a later
- * tick until the request times out. Repeating a renewal is harmless. */
+ * Meanwhile the request stays in AWAITS_LEASE, and request->question points to its struct lease_forward. That is
+ * queued (`link`), in flight (`call`), or neither after a failure. A call that has failed, got an invalid response
+ * or went to a former leader is retried at a later tick, until the request times out. Repeating a renewal is
+ * harmless. */
 #include "server/request/requests_priv.h"
 
 #include "base/budget.h"
@@ -39,7 +41,8 @@ struct lease_forward {
 
 static void send_forward(struct lease_forward *forward);
 
-/* Call it while requests are queued. */
+/* Resets the window for a new leader or after low use, and grows it by the time for which requests have queued. Call
+ * it only while some are queued. */
 static void resize_window(struct server *server)
 {
     struct lease_window *window = &server->requests->lease_window;
@@ -105,11 +108,13 @@ static void on_time_to_live(struct lease_forward *forward, struct slice body)
     if (response == NULL || response->id != message->id) {
         return;
     }
+    /* The fields of a LeaseTimeToLiveResponse: 3 is TTL, 4 grantedTTL, and 5 keys. */
     struct buf fields = {0};
     reply_put_uint(&fields, 3, (uint64_t)response->ttl);
     reply_put_uint(&fields, 4, (uint64_t)response->grantedttl);
     for (size_t i = 0; i < response->n_keys; i++) {
-        /* The request was authorized by this member's keys of the lease, which may be fewer. */
+        /* Check each key again: the request was authorized against this member's keys of the lease, which may be
+         * fewer than the leader's. */
         struct slice key = pb_bytes(response->keys[i]);
         enum status status =
             permit_keys_still(forward->server->machine, &request->who, AUTH_READ, key, SLICE_EMPTY);
@@ -190,7 +195,7 @@ void server__forward_lease(struct server *server, struct server_request *request
     ASSERT(request->state == REQUEST_AWAITS_LEASE);
     bool is_pending = forward != NULL && (forward->call != NULL || !list_empty(&forward->link));
     if (is_pending && forward->leader == server->leader) {
-        send_queued(server); /* Use the slots of dropped calls. */
+        send_queued(server); /* Canceled calls may have left room in the window. */
         return;
     }
     server__cancel_lease_forward(request);

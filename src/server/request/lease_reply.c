@@ -1,4 +1,5 @@
-/* Builds the responses to lease renewals and TimeToLive, on the leader and on a member that has forwarded to it. */
+/* Builds the responses to lease renewals and TimeToLive, on the leader and on a member that has forwarded to it.
+ * They are encoded by hand. In both messages, field 1 is the header, 2 the lease ID, and 3 the TTL. */
 #include "server/request/requests_priv.h"
 
 #include "base/text/log_recent.h"
@@ -21,7 +22,7 @@ void server__reply_renewed(struct server *server, struct server_request *request
 {
     const Etcdserverpb__LeaseKeepAliveRequest *message = request->message;
     uint8_t bytes[96];
-    /* enough for six numbers; never grows */
+    /* The stack buffer holds the four numbers of the header, the ID and the TTL, so it never grows. */
     struct buf out = {.data = bytes, .cap = sizeof(bytes)};
     struct reply_header header = apply_header(server->machine->apply);
     header.revision = request->lease.revision;

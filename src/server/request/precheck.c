@@ -10,9 +10,9 @@
 /* The properties of a Txn that the check needs, over all of its branches. */
 struct txn_traits {
     bool is_nested;
-    bool deletes_tail; /* from a key to the last one */
-    bool keeps_old;    /* a Put with ignore_value or ignore_lease */
-    /* The bounds of the revisions that Ranges name. */
+    bool has_open_ended_delete; /* from a key to the last one */
+    bool keeps_value_or_lease;  /* a Put with ignore_value or ignore_lease */
+    /* The bounds of the revisions that Ranges name. If none does, revision_min is INT64_MAX. */
     int64_t revision_min;
     int64_t revision_max;
 };
@@ -26,9 +26,10 @@ static void add_traits(const Etcdserverpb__TxnRequest *txn, struct txn_traits *t
             traits->is_nested = true;
             add_traits(op->request_txn, traits);
         } else if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT) {
-            traits->keeps_old |= op->request_put->ignore_value || op->request_put->ignore_lease;
+            traits->keeps_value_or_lease |=
+                op->request_put->ignore_value || op->request_put->ignore_lease;
         } else if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE) {
-            traits->deletes_tail |=
+            traits->has_open_ended_delete |=
                 slice_eq(pb_bytes(op->request_delete_range->range_end), slice_of("", 1));
         } else if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE &&
                    op->request_range->revision != 0) {
@@ -46,21 +47,28 @@ static struct txn_traits traits_of(const Etcdserverpb__TxnRequest *txn)
     return traits;
 }
 
+/* Returns true if the Txn needs no dry run (held.c), because nothing in it could be refused here and yet be applied
+ * by upstream etcd. */
 static bool txn_passes(const struct machine *machine, const Etcdserverpb__TxnRequest *txn)
 {
     struct txn_traits traits = traits_of(txn);
-    /* Where the entry would be applied in any case, a member that lags must not miss a compaction or an alarm. */
+    /* Under these dialects, applying the entry does not check the revisions of Ranges, or the NOSPACE alarm for
+     * nested Puts. Always require the dry run then, because a member that lags may not know of a compaction or an
+     * alarm. */
     dialect_flags dialect = machine->dialects.own;
     if ((traits.revision_min != INT64_MAX && (dialect & DIALECT_UNCHECKED_READS) != 0) ||
         (traits.is_nested && (dialect & DIALECT_FREE_NESTING) != 0)) {
         return false;
     }
+    /* The Txn passes if all its revisions exist, no open-ended delete can remove a key whose value or lease a Put
+     * keeps, and no alarm could refuse a nested operation. */
     return traits.revision_min >= mvcc_compact_revision(machine->mvcc) &&
            traits.revision_max <= mvcc_revision(machine->mvcc) &&
-           !(traits.deletes_tail && traits.keeps_old) &&
+           !(traits.has_open_ended_delete && traits.keeps_value_or_lease) &&
            !(traits.is_nested && alarms_count(machine->alarms) > 0);
 }
 
+/* Returns the error for an invalid permission, or for a user or role name that is too long to be stored. */
 static enum status validate_auth_change(enum request_kind kind, const void *message)
 {
     const char *name = "";
@@ -89,7 +97,8 @@ bool precheck_is_utf8(const struct identity *who, const void *message)
     return utf8_valid(who->user) && pb_text_is_utf8(message, NULL, NULL);
 }
 
-/* Releases before etcd 3.7 accepted any bytes in names. Their users and roles stay usable, but no more are created. */
+/* Returns true if each string is UTF-8 or names an existing user or role. Releases before etcd 3.7 accepted any
+ * bytes in names. Those users and roles stay usable, but no more are created. */
 static bool has_valid_strings(struct auth *auth, const struct identity *who, enum request_kind kind,
                               const void *message)
 {
@@ -121,10 +130,12 @@ bool precheck_needs_dialect(dialect_flags dialect, const struct identity *who,
                             enum request_kind kind, const void *message)
 {
     const struct request_type *type = request_type(kind);
-    /* DIALECT_UNCHECKED_READS is never assumed, so a flat Txn without a user is native unless it says otherwise. */
+    /* A Txn without a user or nesting could differ only by DIALECT_UNCHECKED_READS, which no member assumes for an
+     * entry that states no dialect. So it need not state the native one. */
     if (kind == REQUEST_TXN && who->user.len == 0) {
         return dialect != DIALECT_NATIVE || traits_of(message).is_nested;
     }
+    /* Dialects also differ in the permission checks on keys, in changes of users and roles, and in logins. */
     return (type->needs != NULL && who->user.len > 0) || type->right == RIGHT_ADMIN_TWICE ||
            kind == REQUEST_AUTHENTICATE;
 }

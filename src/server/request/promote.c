@@ -1,9 +1,12 @@
-/* Forwards learner promotions to the leader, which alone knows whether the learner is ready. As in upstream etcd,
- * the request is POST /members/promote/<id> at the peer port. The client gets its response once this member has
- * applied the change too. The query ?automatic marks a request that no operator has made; upstream ignores it.
+/* Forwards two kinds of membership change, which wait in AWAITS_LEADER, to the leader's peer port:
  *
- * The removal of a member that a joining host replaces is forwarded likewise (POST /members/replace/<id>), because
- * only the leader knows whether that member still responds. */
+ *   POST /members/promote/<id>  promotes a learner, as in upstream etcd. Only the leader knows whether it is ready.
+ *                               ?automatic marks a request that no operator has made; upstream ignores that.
+ *   POST /members/replace/<id>  removes a member that a joining host replaces. Only the leader knows whether that
+ *                               member still responds.
+ *
+ * After status 200 the request moves to ASKING, where it waits for a read index. So its client gets the response
+ * once this member has applied the change too. */
 #include "server/request/requests_priv.h"
 
 #include <inttypes.h>
@@ -11,13 +14,13 @@
 
 #define RESPONSE_MAX ((size_t)1 << 20)
 
-struct promotion {
+struct forwarded_change {
     struct server *server;
     struct server_request *request;
 };
 
 /* Compatibility: upstream etcd uses status 412 for two refusals, which differ only in their text. */
-static enum status refusal_of(const struct peer_response *response)
+static enum status promotion_error_of(const struct peer_response *response)
 {
     static const char not_learner[] = "membership: can only promote a learner member";
     if (response->status == 404) {
@@ -27,12 +30,12 @@ static enum status refusal_of(const struct peer_response *response)
                                                                 : STATUS_LEARNER_NOT_READY;
 }
 
-/* The joining host retries after any refusal. */
+/* Handles the response to /members/replace. A failure ends the request, because the joining host retries. */
 static void on_removal_response(struct server *server, struct server_request *request,
                                 const struct peer_response *response)
 {
     struct slice reason;
-    if (response->status == 404) { /* Upstream lacks the route. */
+    if (response->status == 404) { /* Upstream lacks the route, so this member decides itself. */
         request->has_old_leader = true;
         server->requests->hooks.change_members(server, request);
     } else if (response->status == 410) {
@@ -52,22 +55,24 @@ static void on_removal_response(struct server *server, struct server_request *re
 
 static void on_leader_response(void *ctx, const struct peer_response *response)
 {
-    struct promotion *promotion = ctx;
-    struct server *server = promotion->server;
-    promotion->request->call = NULL;
-    if (promotion->request->kind == REQUEST_MEMBER_REMOVE) {
-        on_removal_response(server, promotion->request, response);
+    struct forwarded_change *forwarded_change = ctx;
+    struct server *server = forwarded_change->server;
+    forwarded_change->request->call = NULL;
+    if (forwarded_change->request->kind == REQUEST_MEMBER_REMOVE) {
+        on_removal_response(server, forwarded_change->request, response);
     } else if (response->status == 200) {
-        server__move(server, promotion->request, REQUEST_ASKING);
+        server__move(server, forwarded_change->request, REQUEST_ASKING);
     } else if (response->status == 404 || response->status == 412) {
         struct slice reason;
         slice_split(response->body, '\n', &reason);
-        if (promotion->request->is_automatic) {
-            promotion->request->text = arena_printf(promotion->request->arena, "%.*s",
-                                                    (int)reason.len, (const char *)reason.data);
+        if (forwarded_change->request->is_automatic) {
+            forwarded_change->request->text =
+                arena_printf(forwarded_change->request->arena, "%.*s", (int)reason.len,
+                             (const char *)reason.data);
         }
-        server__finish(server, promotion->request, refusal_of(response));
+        server__finish(server, forwarded_change->request, promotion_error_of(response));
     } else {
+        /* The request stays in AWAITS_LEADER, and the next tick sends it again. */
         struct errbuf first_line;
         struct slice line;
         slice_split(response->body, '\n', &line);
@@ -87,7 +92,7 @@ static void forward_to_leader(struct server *server, struct server_request *requ
 {
     ASSERT(request->call == NULL);
     char path[64];
-    struct promotion *promotion = ARENA_NEW(request->arena, struct promotion);
+    struct forwarded_change *forwarded_change = ARENA_NEW(request->arena, struct forwarded_change);
     if (request->kind == REQUEST_MEMBER_REMOVE) {
         const Etcdserverpb__MemberRemoveRequest *remove = request->message;
         ASSERT(request->is_automatic);
@@ -105,8 +110,9 @@ static void forward_to_leader(struct server *server, struct server_request *requ
         .timeout_ns = (uint64_t)config_request_timeout_ns(server->config),
         .response_max = RESPONSE_MAX,
     };
-    *promotion = (struct promotion){.server = server, .request = request};
-    request->call = peers_call(server->peers, server->leader, &call, on_leader_response, promotion);
+    *forwarded_change = (struct forwarded_change){.server = server, .request = request};
+    request->call =
+        peers_call(server->peers, server->leader, &call, on_leader_response, forwarded_change);
 }
 
 void server__promote_tick(struct server *server)
@@ -116,6 +122,8 @@ void server__promote_tick(struct server *server)
         if (request->call != NULL || !request_changes_members(request->kind)) {
             continue;
         }
+        /* Check the change here again if this member has become the leader, or if it is an operator's removal, which
+         * only waits for a leadership transfer. */
         if (server->is_leader ||
             (request->kind == REQUEST_MEMBER_REMOVE && !request->is_automatic)) {
             server->requests->hooks.change_members(server, request);

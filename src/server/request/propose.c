@@ -14,6 +14,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+/* Protobuf field numbers: `header` in an InternalRaftRequest, the fields of that RequestHeader, and the ID in a v2
+ * request. HEADER_DIALECT is an extension of etcd.c, and holds the entry's dialect plus one. */
 enum {
     HEADER = 100,
     HEADER_ID = 1,
@@ -26,8 +28,9 @@ enum {
 /* Encodes an InternalRaftRequest as etcd 3.7 does. The client's own bytes never enter the log, because releases read
  * other encodings differently: up to 3.6, a range_end that is present but empty means all later keys. Keys and values
  * are still copied only once, since the decoded message borrows them. */
-static struct raft_payload *envelope(uint64_t id, const struct identity *who, dialect_flags dialect,
-                                     enum request_kind kind, const void *message)
+static struct raft_payload *encode_v3_entry(uint64_t id, const struct identity *who,
+                                            dialect_flags dialect, enum request_kind kind,
+                                            const void *message)
 {
     uint32_t field = request_type(kind)->field;
     bool has_dialect = precheck_needs_dialect(dialect, who, kind, message);
@@ -43,6 +46,7 @@ static struct raft_payload *envelope(uint64_t id, const struct identity *who, di
     size_t len = pbwire_bytes_size(field, body_len) + pbwire_bytes_size(HEADER, head_len);
     struct raft_payload *payload = raft_payload_new(len);
     uint8_t *at = payload->bytes;
+    /* Fields are written in the order of their numbers, so the request precedes or follows the header. */
     if (field < HEADER) {
         at = pb_put(pbwire_put_head(at, field, body_len), body_len, message);
     }
@@ -66,7 +70,7 @@ static struct raft_payload *envelope(uint64_t id, const struct identity *who, di
 }
 
 /* Compatibility: a v2 request is stored in the Raft log without an envelope, and begins with its ID. */
-static struct raft_payload *bare(uint64_t id, struct slice encoded)
+static struct raft_payload *encode_v2_entry(uint64_t id, struct slice encoded)
 {
     ASSERT(id != 0);
     ASSERT(encoded.len > 0);
@@ -82,9 +86,10 @@ struct raft_payload *server__encode(struct server *server, struct server_request
     request->id = id_generator_next(&server->ids);
     request->dialect = server->machine->dialects.own;
     if (request->kind == REQUEST_V2) {
-        return bare(request->id, request->encoded);
+        return encode_v2_entry(request->id, request->encoded);
     }
-    return envelope(request->id, &request->who, request->dialect, request->kind, request->message);
+    return encode_v3_entry(request->id, &request->who, request->dialect, request->kind,
+                           request->message);
 }
 
 /* Compatibility: the limit applies to the entry as upstream would write it, without a dialect. */
@@ -126,8 +131,8 @@ struct raft_payload *server__encode_own(struct server *server, enum request_kind
                                         const void *message)
 {
     struct identity self = server_own_identity(server);
-    return envelope(id_generator_next(&server->ids), &self, server->machine->dialects.own, kind,
-                    message);
+    return encode_v3_entry(id_generator_next(&server->ids), &self, server->machine->dialects.own,
+                           kind, message);
 }
 
 struct raft_payload *server__encode_nospace(struct server *server)
@@ -160,7 +165,8 @@ struct raft_payload *server__encode_v2(struct server *server, char *method, stru
     return payload;
 }
 
-static struct raft_payload *v2_put(struct server *server, struct slice path, struct slice value)
+static struct raft_payload *encode_v2_put(struct server *server, struct slice path,
+                                          struct slice value)
 {
     static char put[] = "PUT";
     return server__encode_v2(server, put, path, value, 0);
@@ -180,7 +186,9 @@ static char *as_utf8(struct arena *arena, const char *text)
     return copy;
 }
 
-static struct raft_payload *v3_publish(struct server *server)
+/* Encodes this member's name and client URLs, which it publishes at each start. encode_v2_publish() has the same in v2
+ * form. */
+static struct raft_payload *encode_v3_publish(struct server *server)
 {
     const struct url_list *urls = &server->config->advertise_client_urls;
     struct arena arena;
@@ -200,7 +208,7 @@ static struct raft_payload *v3_publish(struct server *server)
     return payload;
 }
 
-static struct raft_payload *v2_publish(struct server *server)
+static struct raft_payload *encode_v2_publish(struct server *server)
 {
     char path[64];
     struct buf value = {0};
@@ -212,15 +220,16 @@ static struct raft_payload *v2_publish(struct server *server)
     }
     member_encode_attributes(&self, &value);
     snprintf(path, sizeof(path), "/0/members/%" PRIx64 "/attributes", server->machine->member_id);
-    struct raft_payload *payload = v2_put(server, slice_str(path), buf_slice(&value));
+    struct raft_payload *payload = encode_v2_put(server, slice_str(path), buf_slice(&value));
     buf_fini(&value);
     member_fini(&self);
     return payload;
 }
 
-/* Takes ownership of two equivalent payloads, and returns the entry in `form`. */
-static struct raft_payload *metadata_in(enum entry_form form, struct raft_payload *v2,
-                                        struct raft_payload *v3)
+/* Takes ownership of the same change in v2 and in v3 form, and returns the entry in `form` (state/entry_form.h). A
+ * portable entry is one InternalRaftRequest with both, so that every release finds a form that it applies. */
+static struct raft_payload *metadata_entry(enum entry_form form, struct raft_payload *v2,
+                                           struct raft_payload *v3)
 {
     ASSERT(form != ENTRY_V2_DATA);
     struct raft_payload *payload = NULL;
@@ -241,8 +250,8 @@ static struct raft_payload *metadata_in(enum entry_form form, struct raft_payloa
 
 struct raft_payload *server__encode_publish(struct server *server, enum entry_form form)
 {
-    struct raft_payload *v2 = v2_publish(server);
-    return metadata_in(form, v2, v3_publish(server));
+    struct raft_payload *v2 = encode_v2_publish(server);
+    return metadata_entry(form, v2, encode_v3_publish(server));
 }
 
 struct raft_payload *server__encode_version(struct server *server, char *version,
@@ -251,8 +260,8 @@ struct raft_payload *server__encode_version(struct server *server, char *version
     Membershippb__ClusterVersionSetRequest set;
     membershippb__cluster_version_set_request__init(&set);
     set.ver = version;
-    struct raft_payload *v2 = v2_put(server, SLICE("/0/version"), slice_str(version));
-    return metadata_in(form, v2, server__encode_own(server, REQUEST_VERSION_SET, &set));
+    struct raft_payload *v2 = encode_v2_put(server, SLICE("/0/version"), slice_str(version));
+    return metadata_entry(form, v2, server__encode_own(server, REQUEST_VERSION_SET, &set));
 }
 
 uint64_t server__change_id(struct slice entry)

@@ -11,6 +11,7 @@ void server__move(struct server *server, struct server_request *request, enum re
 {
     ASSERT(request_may_move(request->state, state));
     list_del(&request->link);
+    /* A RANGING request, a read that runs in steps, is also on the list of its lane (read_queue.c). */
     if (request->state == REQUEST_RANGING) {
         list_del(&request->lane_link);
     }
@@ -53,13 +54,14 @@ void server__detach(struct server *server, struct server_request *request)
         raft_payload_unref(&payload);
         request->attachment = NULL;
     }
-    if (request->by_id.hash != 0) {
+    if (request->by_id.hash != 0) { /* The hash is the ID, or 0 if the request is not in the map. */
         map_remove(&server->requests->proposed, &request->by_id);
         request->by_id.hash = 0;
     }
 }
 
-struct server_request *server__proposer(struct server *server, const struct raft_entry *entry)
+struct server_request *server__request_of_entry(struct server *server,
+                                                const struct raft_entry *entry)
 {
     if (entry->payload == NULL) {
         return NULL;
@@ -83,6 +85,7 @@ struct server_request *server__proposer(struct server *server, const struct raft
 
 /* ---- finishing requests ----------------------------------------------------------------------- */
 
+/* Sets the request's status, releases what it holds, records metrics, and queues it for done(). */
 void server__finish(struct server *server, struct server_request *request, enum status status)
 {
     ASSERT(request_may_end_with(request, status));
@@ -105,6 +108,8 @@ void server__finish(struct server *server, struct server_request *request, enum 
     server__move(server, request, REQUEST_DONE);
 }
 
+/* Ends a request with `status`. One that is WORKING can only end when its job returns. With --client-failover off,
+ * clients get STATUS_STOPPED instead of STATUS_NOT_SERVING. */
 static void interrupt(struct server *server, struct server_request *request, enum status status)
 {
     if (request->state == REQUEST_WORKING) {
@@ -116,7 +121,8 @@ static void interrupt(struct server *server, struct server_request *request, enu
     }
 }
 
-void server__interrupt(struct server *server, enum request_event event, request_filter_fn *spares)
+void server__interrupt(struct server *server, enum request_event event,
+                       request_filter_fn *is_exempt)
 {
     for (enum request_state state = 0; state < REQUEST_STATE_COUNT; state++) {
         if (!request_state_reacts(state, event)) {
@@ -125,13 +131,14 @@ void server__interrupt(struct server *server, enum request_event event, request_
         LIST_FOR_EACH (requests_in(server, state), link) {
             struct server_request *request = CONTAINER_OF(link, struct server_request, link);
             enum status status = request_outcome(request, event);
-            if (status != STATUS_OK && (spares == NULL || !spares(server, request))) {
+            if (status != STATUS_OK && (is_exempt == NULL || !is_exempt(server, request))) {
                 interrupt(server, request, status);
             }
         }
     }
 }
 
+/* Calls done() of each finished request, and charges the time to its client. */
 void server__call_done(struct server *server)
 {
     struct list *done = &server->requests->in_state[REQUEST_DONE];

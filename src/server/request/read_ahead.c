@@ -10,16 +10,17 @@
 #define WINDOW_FIRST ((size_t)128 << 10)
 #define WINDOW_MAX ((size_t)1 << 20)
 #define BATCH_MAX (WINDOW_MAX / 2)
-/* The allocator would return buffers of BATCH_MAX to the system, and fault them in again. */
+/* How many unused buffers of BATCH_MAX are kept. The allocator would return them to the system, and fault them in
+ * again. */
 #define SPARES_MAX 4
 
 struct read_ahead_pool {
-    size_t refs; /* one for the owner, and one per batch */
-    uint64_t bytes;
-    struct list spares;
+    size_t refs;        /* one for the owner, and one per batch */
+    uint64_t bytes;     /* the total capacity of the batches in use */
+    struct list spares; /* unused batches of BATCH_MAX, for reuse */
     size_t spare_count;
-    bool is_used; /* since the last tick */
-    bool is_closed;
+    bool is_used;   /* since the last tick */
+    bool is_closed; /* The owner has freed the pool; batches still refer to it. */
 };
 
 struct batch {
@@ -80,7 +81,8 @@ void read_ahead_pool_tick(struct read_ahead_pool *pool)
     pool->is_used = false;
 }
 
-static bool is_in_demand(const struct read_ahead_pool *pool)
+/* Returns true if a quarter of the pool is in use. */
+static bool is_memory_in_demand(const struct read_ahead_pool *pool)
 {
     return pool->bytes >= READ_AHEAD_BYTES_MAX / 4;
 }
@@ -153,8 +155,8 @@ void read_ahead_fini(struct read_ahead *ahead)
 
 uint8_t *read_ahead_begin(struct read_ahead *ahead, uint64_t left, size_t *room_out)
 {
-    bool is_short = ahead->pool->bytes >= READ_AHEAD_BYTES_MAX / 2;
-    size_t window = is_short ? WINDOW_MIN : ahead->window;
+    bool is_pool_half_full = ahead->pool->bytes >= READ_AHEAD_BYTES_MAX / 2;
+    size_t window = is_pool_half_full ? WINDOW_MIN : ahead->window;
     size_t cap = (size_t)MIN(window / 2, left);
     if (cap == 0 || ahead->bytes + cap > window ||
         ahead->pool->bytes + cap > READ_AHEAD_BYTES_MAX) {
@@ -177,12 +179,13 @@ void read_ahead_wake(struct read_ahead *ahead)
     }
 }
 
-/* The window grows only after a wait has ended, because by then the backend knows whether the disk is involved. Until then
- * it reads a batch on one thread. Only the buffers of the largest window are reused, so the steps between are skipped. */
+/* Grows the window if the receiver has waited for the batch that was just read. That happens only after the wait,
+ * because until the backend knows that the disk is involved, it reads a batch on one thread. With memory to spare
+ * the window jumps to the maximum, because only buffers of that size are reused. */
 static void grow_if_awaited(struct read_ahead *ahead)
 {
     if (ahead->wake != NULL && ahead->window < WINDOW_MAX) {
-        ahead->window = is_in_demand(ahead->pool) ? 2 * ahead->window : WINDOW_MAX;
+        ahead->window = is_memory_in_demand(ahead->pool) ? 2 * ahead->window : WINDOW_MAX;
     }
 }
 
@@ -230,9 +233,10 @@ bool read_ahead_take(struct read_ahead *ahead, size_t want, struct reply_piece *
     if (ahead->taken == batch->len) {
         ahead->taken = 0;
         release_batch(ahead, batch);
+        /* If even the newest batch has been read, the readers are waiting for the receiver. */
         bool is_receiver_slow = !list_empty(&ahead->batches) &&
                                 CONTAINER_OF(ahead->batches.prev, struct batch, link)->read == NULL;
-        if (is_receiver_slow && ahead->window > WINDOW_FIRST && is_in_demand(ahead->pool)) {
+        if (is_receiver_slow && ahead->window > WINDOW_FIRST && is_memory_in_demand(ahead->pool)) {
             ahead->window /= 2;
         }
     }

@@ -1,5 +1,9 @@
-/* ReadIndex for linearizable reads. Reads that arrive together share one read index, which the Raft leader confirms.
- * states.c has their states, and read_queue.c runs them. */
+/* ReadIndex for linearizable reads. Reads that arrive together share one read index, which the Raft leader confirms:
+ *
+ *   ASKING             The read waits for the next ReadIndex request. Only one is in flight at a time.
+ *   AWAITS_READ_INDEX  The request is in flight. It is repeated after SERVER_READ_RETRY_NS or a leader change.
+ *                      Each attempt has its own context (an ID), and the first response to any of them counts.
+ *   CONFIRMED          The index is known. read_queue.c runs the read once that index is applied. */
 #include "server/request/requests_priv.h"
 
 #include "base/planted.h"
@@ -60,7 +64,7 @@ void server__resend_read_index(struct server *server)
     }
 }
 
-/* One read index is in flight at a time; reads that arrive meanwhile share the next. */
+/* Sends one request for all ASKING reads, unless one is in flight. */
 void server__begin_reads(struct server *server)
 {
     if (!list_empty(&server->requests->in_state[REQUEST_ASKING]) &&
@@ -70,7 +74,8 @@ void server__begin_reads(struct server *server)
             request->handed_at = loop_now(server->loop);
             server__move(server, request, REQUEST_AWAITS_READ_INDEX);
         }
-        server->requests->read_attempts.count = 0; /* earlier attempts precede these reads */
+        /* Earlier attempts predate these reads, so their responses must not count. */
+        server->requests->read_attempts.count = 0;
         server__request_read_index(server, &server->requests->read_attempts);
     }
 }
@@ -78,7 +83,7 @@ void server__begin_reads(struct server *server)
 void server__on_read_index(void *ctx, raft_index index, struct slice context)
 {
     struct server *server = ctx;
-    if (server->requests->hooks.takes_read_index(server, index, context)) {
+    if (server->requests->hooks.consume_read_index(server, index, context)) {
         return;
     }
     if (!read_attempts_match(&server->requests->read_attempts, context)) {
@@ -90,6 +95,7 @@ void server__on_read_index(void *ctx, raft_index index, struct slice context)
                  log_u64("received-request-id", context.len == 8 ? get_be64(context.data) : 0));
         return;
     }
+    /* An index below this member's commit index at the time of the request is not used, and the reads keep waiting. */
     if (server->requests->hooks.rejects_read_index(server, raft_leader(node_raft(server->node)),
                                                    index, server->requests->read_attempts.commit)) {
         return;

@@ -1,11 +1,13 @@
-/* Shares the read budget of an iteration among the reads that may run.
+/* Shares the read budget of an iteration among the reads that may run: serializable ones (state LOCAL), and
+ * linearizable ones (CONFIRMED) whose read index is applied.
  *
- * A read of bounded cost, such as that of one key or most lease renewals, runs in the order of arrival.
- * Any other read becomes RANGING and waits in the lane of its connection. Lanes take turns, and so do
- * the reads of a lane, one step each. So a backlog of costly reads delays another connection's read by
- * one step for each busy lane, unless the two connections hash to the same lane.
+ * A read of bounded cost, such as that of one key or most lease renewals, runs in the order of arrival. Any other
+ * read runs in steps, and so does the check of a held write (held.c). It moves to state RANGING, and waits in a
+ * lane: one of 64 queues, chosen by the hash of its connection. Lanes take turns, and so do the reads of a lane, one
+ * step each. So a backlog of costly reads delays a read in another lane by only one step for each busy lane.
  *
- * Linearizable reads, local reads and the lanes each have a share of the budget, so none starves. */
+ * CONFIRMED reads first get half of the budget, LOCAL reads all but the last quarter, and the lanes the rest, so
+ * none starves. What the lanes leave goes to the first two again. */
 #include "server/request/requests_priv.h"
 
 #include "base/uninitialized.h"
@@ -17,7 +19,8 @@
 
 /* The budget of one step. The clock is checked between steps. */
 #define READ_STEP_UNITS ((uint64_t)1000)
-/* The response with a row of this size is not much larger than its stream, and the number of streams is limited. */
+/* A read of a row up to this size may be a probe. Its response takes little more memory than its stream, and the
+ * number of streams is limited. */
 #define SMALL_ROW_BYTES 2048
 
 static_assert(READ_LANES == 64, "busy_lanes has a bit for each");
@@ -33,7 +36,8 @@ static bool reads_only_rules(const Etcdserverpb__RangeRequest *range)
            (end.len == 0 || rule_is_key(end) || slice_eq(end, SLICE(RULE_PREFIX_END)));
 }
 
-/* Liveness probes read one key: `endpoint health` reads "health", and others a small or absent key of their choice. */
+/* Returns true if the Range looks like a liveness probe, which reads one key: "health" for `endpoint health`, or
+ * else a small or absent one. */
 static bool may_be_probe(const struct server *server, const Etcdserverpb__RangeRequest *range)
 {
     struct slice key = pb_bytes(range->key);
@@ -44,7 +48,10 @@ static bool may_be_probe(const struct server *server, const Etcdserverpb__RangeR
             version.row_len <= SMALL_ROW_BYTES);
 }
 
-static bool is_vital_read(const struct server *server, const struct server_request *request)
+/* Returns true if the read is served even while memory is short. Probes are, unless --max-memory-bytes sets the
+ * limit. */
+static bool is_exempt_from_memory_limit(const struct server *server,
+                                        const struct server_request *request)
 {
     return request->kind == REQUEST_RANGE &&
            (reads_only_rules(request->message) ||
@@ -57,7 +64,7 @@ bool server__lacks_memory(struct server *server, struct server_request *request,
         reply_len >= ADMISSION_REPLY_BULK ? ADMISSION_BULK : ADMISSION_READ;
     if (request->who.is_member || reply_len < request->assured_len ||
         (class == ADMISSION_READ && !admission_is_short(server->options.admission)) ||
-        is_vital_read(server, request)) {
+        is_exempt_from_memory_limit(server, request)) {
         return false;
     }
     EMPTY_ERRBUF(why);
@@ -83,6 +90,7 @@ void server__queue_read(struct server *server, struct server_request *request,
     server__move(server, request, REQUEST_RANGING);
 }
 
+/* Runs one step of request->read. Then responds, or moves the request to the end of its lane. */
 static void take_step(struct server *server, struct server_request *request)
 {
     struct server_read *read = request->read;
@@ -96,7 +104,7 @@ static void take_step(struct server *server, struct server_request *request)
         request->read = NULL;
         read->respond(server, request, read);
     } else if (!request_is_write(request->kind) && server__lacks_memory(server, request, 0)) {
-        /* Reads take turns, so all of them grow before the first one ends. */
+        /* Memory is checked after each step: reads take turns, so all of them grow before the first one ends. */
         server__finish(server, request, STATUS_MEMORY_SHORT);
     } else {
         server__move(server, request, REQUEST_RANGING);
@@ -116,6 +124,7 @@ static struct server_request *next_in_lanes(struct requests *requests)
 {
     for (;;) {
         ASSERT(requests->busy_lanes != 0);
+        /* Take the first busy lane from `next_lane` on, or wrap around. The bit of an empty lane is cleared here. */
         uint64_t later = requests->busy_lanes & (UINT64_MAX << requests->next_lane);
         unsigned lane = (unsigned)__builtin_ctzll(later != 0 ? later : requests->busy_lanes);
         requests->next_lane = (lane + 1) % READ_LANES;
@@ -128,7 +137,7 @@ static struct server_request *next_in_lanes(struct requests *requests)
 
 /* Postpones a request whose permission check must wait for the entry being applied. In a lane that counts as a step,
  * so that the lane does not spin. */
-static void await_entry(struct server *server, struct server_request *request)
+static void postpone_for_entry(struct server *server, struct server_request *request)
 {
     if (request->state == REQUEST_RANGING) {
         budget_spend(&server->left.reads, READ_STEP_UNITS);
@@ -136,7 +145,8 @@ static void await_entry(struct server *server, struct server_request *request)
     }
 }
 
-/* Any number of reads can be admitted before the first one runs, so each is admitted again. */
+/* Starts a read, unless memory is short now. Any number of reads can be admitted before the first one runs, so
+ * memory is checked again here. */
 static void admit_and_run(struct server *server, struct server_request *request)
 {
     enum method_id method = request_type(request->kind)->method;
@@ -148,13 +158,15 @@ static void admit_and_run(struct server *server, struct server_request *request)
     server->requests->hooks.run_read(server, request);
 }
 
+/* Starts the request, or takes its next step if it has begun (request->read). Charges the work to the read budget
+ * and to the client. */
 static void run_metered(struct server *server, struct server_request *request)
 {
     struct server_meter meter = server__meter_begin(&server->left.reads);
     server__charge(server, request);
     if (request->read == NULL && !request->is_forwarded &&
         permit_must_wait(server->machine, &request->who, request->kind, request->message)) {
-        await_entry(server, request);
+        postpone_for_entry(server, request);
     } else if (request->read == NULL && request_is_write(request->kind)) {
         server__check_held(server, request);
     } else if (request->read == NULL) {
@@ -165,7 +177,8 @@ static void run_metered(struct server *server, struct server_request *request)
     server__meter_end(&meter);
 }
 
-/* Takes at least one step, however long the iteration has been. */
+/* Steps through the lanes while there is budget and time. Takes at least one step, however long the iteration has
+ * been. */
 static void run_lanes(struct server *server)
 {
     const struct list *ranging = &server->requests->in_state[REQUEST_RANGING];
@@ -227,9 +240,9 @@ static bool run_ready(struct server *server, enum request_state state, uint64_t 
 
 void server__run_reads(struct server *server)
 {
-    uint64_t share = server->per_turn.reads / 4;
-    bool has_run_confirmed = run_ready(server, REQUEST_CONFIRMED, 2 * share);
-    bool has_run_local = run_ready(server, REQUEST_LOCAL, share);
+    uint64_t quarter = server->per_turn.reads / 4;
+    bool has_run_confirmed = run_ready(server, REQUEST_CONFIRMED, 2 * quarter);
+    bool has_run_local = run_ready(server, REQUEST_LOCAL, quarter);
     run_lanes(server);
     server__release_held(server);
     server__resume_changes(server);

@@ -25,7 +25,7 @@ static bool is_started(const struct member *member)
 
 struct voters {
     size_t count;
-    size_t started;
+    size_t started;   /* that have ever run, and so have a name */
     size_t connected; /* for long enough, this member included */
 };
 
@@ -61,7 +61,8 @@ static struct voters voters_of(const struct server *server, member_id excluded, 
 static enum status check_addition(const struct server *server, bool is_learner, mono_ns min_age_ns)
 {
     struct voters voters = voters_of(server, 0, min_age_ns);
-    bool is_first = voters.started == 1 && voters.count == 1;
+    /* A single member may always add a second, although two cannot have a quorum before that one starts. */
+    bool is_single_member = voters.started == 1 && voters.count == 1;
     if (!server->config->strict_reconfig_check) {
         return STATUS_OK;
     }
@@ -70,7 +71,7 @@ static enum status check_addition(const struct server *server, bool is_learner, 
          * one is how a dead voter is replaced. */
         return voters.connected >= quorum_size(voters.count) ? STATUS_OK : STATUS_UNHEALTHY;
     }
-    if (!is_first && voters.started < quorum_size(voters.count + 1)) {
+    if (!is_single_member && voters.started < quorum_size(voters.count + 1)) {
         return STATUS_MEMBER_NOT_ENOUGH_STARTED;
     }
     return voters.count == 1 || voters.connected >= quorum_size(voters.count + 1)
@@ -82,16 +83,17 @@ static enum status check_removal(const struct server *server, member_id id, mono
 {
     const struct member *member = member_set_find(server->machine->members, id);
     struct voters all = voters_of(server, 0, min_age_ns);
-    struct voters rest = voters_of(server, id, min_age_ns);
+    struct voters others = voters_of(server, id, min_age_ns);
     if (!server->config->strict_reconfig_check || (member != NULL && member->is_learner)) {
         return STATUS_OK;
     }
-    if (rest.started < quorum_size(rest.count)) {
+    if (others.started < quorum_size(others.count)) {
         return STATUS_MEMBER_NOT_ENOUGH_STARTED;
     }
     if (!is_connected(server, id, 0) || server->requests->hooks.is_out_of_space(server, id)) {
         return STATUS_OK; /* The current quorum already works without this member. */
     }
+    /* The member is connected, so the others must have a quorum of the smaller cluster without it. */
     return all.connected >= 1 + quorum_size(all.count - 1) ? STATUS_OK : STATUS_UNHEALTHY;
 }
 
@@ -136,14 +138,15 @@ enum status server__may_promote(struct server *server, member_id id)
     if (voters.started + 1 < quorum_size(voters.count + 1)) {
         return STATUS_MEMBER_NOT_ENOUGH_STARTED;
     }
-    /* A learner that is down still has most of the log. Upstream promotes it, and may lose the quorum. */
+    /* Count the learner toward the new quorum only if it has responded recently. One that is down still has most of
+     * the log; upstream promotes it, and may lose the quorum. */
     bool responds = learner.freshness > 0 && is_connected(server, id, 0);
     return voters.connected + responds >= quorum_size(voters.count + 1) ? STATUS_OK
                                                                         : STATUS_LEARNER_NOT_READY;
 }
 
-/* The origin has required connections of CONNECTED_NS already. Requiring them here too would fail
- * changes that only depend on which of the two members counts. */
+/* Repeats the checks on the leader, but counts connections of any age. The forwarding member has required
+ * CONNECTED_NS already, and the leader's connections may be younger than its. */
 bool server__admits_forwarded_change(void *ctx, struct slice bytes)
 {
     struct server *server = ctx;
@@ -190,9 +193,9 @@ bool server__is_ready_to_vote(struct server *server, const struct member *learne
 
 bool server__has_quorum_without(const struct server *server, member_id id)
 {
-    struct voters rest = voters_of(server, id, CONNECTED_NS);
+    struct voters others = voters_of(server, id, CONNECTED_NS);
     /* The others must form a quorum of the current membership. Otherwise the change would wait in the Raft log, and
      * remove the member after it has returned. */
-    return rest.connected >= quorum_size(voters_of(server, 0, 0).count) &&
+    return others.connected >= quorum_size(voters_of(server, 0, 0).count) &&
            server__may_remove(server, id) == STATUS_OK;
 }

@@ -25,7 +25,7 @@ void requests_open(struct server *server, const struct request_hooks *hooks)
     server->requests = requests;
 }
 
-static void collect(void *ctx)
+static void collect_gauges(void *ctx)
 {
     const struct server *server = ctx;
     const struct requests *requests = server->requests;
@@ -52,7 +52,7 @@ FALLIBLE requests_load(struct server *server, struct errbuf *why)
                           server->config->auth_token, &requests->signed_tokens, why));
     requests->tokens = tokens_new(server->config->auth_token_ttl_s * NS_PER_SEC,
                                   env_random_u64(server->options.env));
-    metrics_on_collect(server->options.metrics, collect, server);
+    metrics_on_collect(server->options.metrics, collect_gauges, server);
     return ERR_OK;
 }
 

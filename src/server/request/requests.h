@@ -31,14 +31,15 @@ struct request_hooks {
     /* Returns why a write may not be proposed, or STATUS_OK. It may complete the request's message. */
     enum status (*admit_write)(struct server *server, struct server_request *request);
     /* Returns true if admit_write() depends on the keys, and must be repeated once this member has caught up. */
-    bool (*admits_by_keys)(const struct server *server, const struct server_request *request);
+    bool (*admission_depends_on_keys)(const struct server *server,
+                                      const struct server_request *request);
     /* Returns true while no write may be proposed. */
     bool (*holds_writes)(const struct server *server);
     /* Checks a membership change, and proposes it, finishes it, or moves it to REQUEST_AWAITS_LEADER or
      * REQUEST_AWAITS_CHANGE. */
     void (*change_members)(struct server *server, struct server_request *request);
-    /* Returns true if a read index with this context was requested by somebody else. */
-    bool (*takes_read_index)(struct server *server, raft_index index, struct slice context);
+    /* Offers a read index to the background tasks. Returns true if one of them had requested it. */
+    bool (*consume_read_index)(struct server *server, raft_index index, struct slice context);
     /* Returns true if no read may use `index`. `commit` was the commit index at the request. */
     bool (*rejects_read_index)(struct server *server, raft_id leader, raft_index index,
                                raft_index commit);
@@ -94,18 +95,21 @@ void server__attach(struct server *server, struct server_request *request,
 /* Unlinks the request from its entry. If the entry is applied later, it is decoded from its bytes. */
 void server__detach(struct server *server, struct server_request *request);
 /* Returns the request that waits for this entry, or NULL. */
-struct server_request *server__proposer(struct server *server, const struct raft_entry *entry);
+struct server_request *server__request_of_entry(struct server *server,
+                                                const struct raft_entry *entry);
 void server__finish(struct server *server, struct server_request *request, enum status status);
 typedef bool request_filter_fn(const struct server *server, const struct server_request *request);
-/* Ends the requests that the event ends (states.h), except those for which `spares` returns true. It may be NULL. */
-void server__interrupt(struct server *server, enum request_event event, request_filter_fn *spares);
+/* Ends the requests that the event ends (states.h), except those for which `is_exempt`, which may be NULL, returns
+ * true. */
+void server__interrupt(struct server *server, enum request_event event,
+                       request_filter_fn *is_exempt);
 void server__call_done(struct server *server);
 
 /* resubmit.c. The first three are node_hooks.taken, .returned and .holds. */
 void server__on_proposal_taken(void *ctx, void *attached, uint64_t position);
 void server__on_proposal_returned(void *ctx, const struct raft_entry *entry, raft_term term,
                                   bool is_overtaken);
-bool server__awaits_lost(void *ctx);
+bool server__holds_new_proposals(void *ctx);
 /* Call it before proposals are forwarded to `leader`. */
 void server__note_recipient(struct server *server, raft_id leader);
 /* Call it before each entry is applied. */
@@ -113,7 +117,7 @@ void server__note_entry(struct server *server, const struct raft_entry *entry);
 
 /* auth.c */
 /* Returns true if the reply to a successful Authenticate needs server__complete_login(). */
-bool server__login_has_token(const struct server *server, const struct server_request *request);
+bool server__login_needs_token(const struct server *server, const struct server_request *request);
 /* Builds the reply, with the token, for a client that has logged in at this member. Fails with
  * STATUS_TOKEN_NOT_SIGNED. */
 enum status server__complete_login(struct server *server, struct server_request *request);

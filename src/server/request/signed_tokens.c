@@ -1,3 +1,8 @@
+/* A reload of the key has three steps, of which only one is in progress at a time:
+ *
+ *   1. A thread reads the key files (`file_read`).
+ *   2. A job parses them into `next`, unless their digest is that of the current key (`is_parsing`).
+ *   3. The loop installs the new key, or logs the error, and starts the timer for the next reload. */
 #include "server/request/signed_tokens.h"
 
 #include "base/digest.h"
@@ -22,7 +27,7 @@ enum option {
 };
 
 /* The result of loading the key files. */
-struct loaded {
+struct loaded_key {
     struct jwt_key *key; /* NULL if the files are unchanged, or `why` has an error */
     uint8_t digest[SHA256_LEN];
     struct errbuf why;
@@ -41,13 +46,13 @@ struct signed_tokens {
     struct blocking_call *file_read; /* NULL: none is in flight */
     struct buf files;                /* the contents that `file_read` has read; the job's input */
     struct job job;
-    struct loaded next;         /* owned by the job while it runs */
+    struct loaded_key next;     /* owned by the job while it runs */
     struct errbuf logged_error; /* the last error, so that it is logged only once */
-    bool is_reading;
+    bool is_parsing;
     bool is_stopped;
 };
 
-static const char *const names[OPTION_COUNT] = {
+static const char *const option_names[OPTION_COUNT] = {
     [SIGN_METHOD] = "sign-method",
     [PRIVATE_KEY] = "priv-key",
     [PUBLIC_KEY] = "pub-key",
@@ -55,8 +60,8 @@ static const char *const names[OPTION_COUNT] = {
 };
 
 /* Compatibility: other names are ignored. */
-static FALLIBLE read_options(struct slice rest, struct arena *arena,
-                             const char *values[OPTION_COUNT], struct errbuf *why)
+static FALLIBLE parse_options(struct slice rest, struct arena *arena,
+                              const char *values[OPTION_COUNT], struct errbuf *why)
 {
     while (rest.data != NULL) {
         struct slice part;
@@ -64,13 +69,13 @@ static FALLIBLE read_options(struct slice rest, struct arena *arena,
         rest = slice_split(rest, ',', &part);
         struct slice value = slice_split(part, '=', &name);
         for (size_t i = 0; i < OPTION_COUNT; i++) {
-            if (!slice_eq_str(name, names[i])) {
+            if (!slice_eq_str(name, option_names[i])) {
                 continue;
             }
             if (values[i] != NULL) {
                 return errf(why, ERR_INVALID,
                             "--auth-token: auth: invalid auth options: %s is specified twice",
-                            names[i]);
+                            option_names[i]);
             }
             values[i] = arena_strndup(arena, (const char *)value.data, value.len);
         }
@@ -81,6 +86,7 @@ static FALLIBLE read_options(struct slice rest, struct arena *arena,
     return ERR_OK;
 }
 
+/* Appends both key paths, each with its NUL, as posix_files_read() takes them. */
 static void encode_paths(const struct signed_tokens *tokens, struct buf *out)
 {
     buf_append(out, tokens->values[PRIVATE_KEY], strlen(tokens->values[PRIVATE_KEY]) + 1);
@@ -90,7 +96,7 @@ static void encode_paths(const struct signed_tokens *tokens, struct buf *out)
 /* Builds tokens->next.key from tokens->files, unless they match tokens->digest, and frees them. Runs on any thread. */
 static FALLIBLE load_key(struct signed_tokens *tokens)
 {
-    struct loaded *out = &tokens->next;
+    struct loaded_key *out = &tokens->next;
     struct slice files = buf_slice(&tokens->files);
     enum err err = ERR_OK;
     sha256(files, out->digest);
@@ -104,13 +110,14 @@ static FALLIBLE load_key(struct signed_tokens *tokens)
     return err;
 }
 
-static void use_key(struct signed_tokens *tokens, const struct loaded *loaded)
+static void use_key(struct signed_tokens *tokens, const struct loaded_key *loaded_key)
 {
     jwt_key_free(&tokens->key);
-    tokens->key = loaded->key;
-    memcpy(tokens->digest, loaded->digest, SHA256_LEN);
+    tokens->key = loaded_key->key;
+    memcpy(tokens->digest, loaded_key->digest, SHA256_LEN);
 }
 
+/* Parses the TTL, and loads the key for the first time, on this thread. */
 static FALLIBLE apply_options(struct signed_tokens *tokens, struct errbuf *why)
 {
     const char *ttl = tokens->values[TTL];
@@ -133,7 +140,7 @@ static FALLIBLE apply_options(struct signed_tokens *tokens, struct errbuf *why)
 
 /* ---- reloading the key files ------------------------------------------------------------------ */
 
-static void on_read(struct job *job)
+static void run_parse_job(struct job *job)
 {
     struct signed_tokens *tokens = CONTAINER_OF(job, struct signed_tokens, job);
     if (load_key(tokens) == ERR_OK) {
@@ -141,11 +148,11 @@ static void on_read(struct job *job)
     }
 }
 
-static void on_read_done(struct job *job)
+static void finish_reload(struct job *job)
 {
     struct signed_tokens *tokens = CONTAINER_OF(job, struct signed_tokens, job);
     const char *why = tokens->next.why.text;
-    tokens->is_reading = false;
+    tokens->is_parsing = false;
     if (tokens->next.key != NULL) {
         use_key(tokens, &tokens->next);
         LOG_INFO(&tokens->log, "reloaded the JWT key");
@@ -167,18 +174,18 @@ static void on_key_files(enum err err, struct slice contents, const char *why, v
     tokens->next.key = NULL;
     errf(&tokens->next.why, err, "%s", err == ERR_OK ? "" : why);
     if (err != ERR_OK) {
-        on_read_done(&tokens->job);
+        finish_reload(&tokens->job);
         return;
     }
     buf_append_slice(&tokens->files, contents);
-    tokens->is_reading = true;
-    tokens->job = (struct job){.run = on_read, .done = on_read_done};
+    tokens->is_parsing = true;
+    tokens->job = (struct job){.run = run_parse_job, .done = finish_reload};
     executor_submit(env_pool(tokens->env, POOL_AUTH), &tokens->job);
 }
 
 void signed_tokens_refresh(struct signed_tokens *tokens)
 {
-    if (tokens != NULL && tokens->file_read == NULL && !tokens->is_reading && !tokens->is_stopped) {
+    if (tokens != NULL && tokens->file_read == NULL && !tokens->is_parsing && !tokens->is_stopped) {
         struct buf paths = {0};
         encode_paths(tokens, &paths);
         posix_files_read_start(tokens->env, buf_slice(&paths), on_key_files, tokens,
@@ -203,7 +210,7 @@ void signed_tokens_stop(struct signed_tokens *tokens)
 
 bool signed_tokens_is_idle(const struct signed_tokens *tokens)
 {
-    return tokens == NULL || !tokens->is_reading;
+    return tokens == NULL || !tokens->is_parsing;
 }
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
@@ -223,7 +230,7 @@ FALLIBLE signed_tokens_new(struct env *env, struct loop *loop, const struct log 
     tokens->log = *log;
     arena_init(&tokens->arena);
     timer_init(&tokens->timer, on_timer);
-    enum err err = read_options(options, &tokens->arena, tokens->values, why);
+    enum err err = parse_options(options, &tokens->arena, tokens->values, why);
     if (err == ERR_OK) {
         err = apply_options(tokens, why);
     }
@@ -238,7 +245,7 @@ FALLIBLE signed_tokens_new(struct env *env, struct loop *loop, const struct log 
 void signed_tokens_free(struct signed_tokens **tokens)
 {
     if (*tokens != NULL) {
-        ASSERT(!(*tokens)->is_reading);
+        ASSERT(!(*tokens)->is_parsing);
         timer_stop((*tokens)->loop, &(*tokens)->timer);
         posix_blocking_cancel(&(*tokens)->file_read);
         buf_fini(&(*tokens)->files);

@@ -22,7 +22,7 @@
 #define WHOLE_MAX_WHEN_SHORT ((uint64_t)1024)
 /* The minimum budget of a turn for sources, however long the turn has been: about 0.1 ms, or 20 KB in rows of 256
  * bytes. With less, each socket write would cost client and server more than the rows that it carries. */
-#define FIRST_UNITS ((uint64_t)512)
+#define MIN_TURN_UNITS ((uint64_t)512)
 /* The budget between two checks of the clock: about 10 rows, which may be on 10 different pages. */
 #define STEP_UNITS ((uint64_t)256)
 /* The limit on the time without any progress. A source is polled when its connection's 256 KiB of output have
@@ -39,10 +39,10 @@ struct server_source {
     struct list link; /* server->requests->sources */
     bool is_aborted;  /* The source was aborted, and `stream` is closed. */
     /* The fields below are valid while a compaction waits for this source. */
-    bool is_waited_for;
-    mono_ns waited_since;
-    mono_ns moved_at; /* the last tick that saw progress, or `waited_since` */
-    bool has_moved;   /* since the last tick */
+    bool blocks_compaction;
+    mono_ns blocks_since;
+    mono_ns progressed_at; /* the last tick that saw progress, or `blocks_since` */
+    bool has_progressed;   /* since the last tick */
 };
 
 /* Returns true while this turn has time for sources. The time starts when the first source is polled. */
@@ -51,8 +51,10 @@ static bool has_time(struct server *server)
     mono_ns now = env_now_mono(server->options.env);
     if (server->requests->sources_until == 0) {
         uint64_t turn_ns = loop_turn_ns(server->loop);
-        bool is_shared = loop_now(server->loop) - server->requests->submitted_at < SERVER_SHARED_NS;
-        uint64_t slice_ns = is_shared ? SERVER_SOURCE_SHARED_NS : SERVER_SOURCE_NS;
+        /* Other clients count as active if a request was submitted recently. */
+        bool has_other_requests =
+            loop_now(server->loop) - server->requests->submitted_at < SERVER_SHARED_NS;
+        uint64_t slice_ns = has_other_requests ? SERVER_SOURCE_SHARED_NS : SERVER_SOURCE_NS;
         uint64_t rest_ns = turn_ns < SERVER_TURN_NS ? SERVER_TURN_NS - turn_ns : 0;
         server->requests->sources_until = now + MIN(slice_ns, rest_ns);
     }
@@ -63,20 +65,21 @@ static bool has_time(struct server *server)
 static uint64_t step_units(struct server *server)
 {
     uint64_t spent = server->per_turn.sources - server->left.sources;
-    bool may_continue = has_time(server) || spent < FIRST_UNITS;
+    bool may_continue = has_time(server) || spent < MIN_TURN_UNITS;
     return may_continue ? MIN(server->left.sources, STEP_UNITS) : 0;
 }
 
-/* Encodes as much as fits into `room` and into the turn's budget. Returns the number of bytes. */
-static size_t encode_rows(struct server_source *job, uint8_t *at, size_t room,
+/* Encodes as much as fits into `room` and into the turn's budget, and returns the number of bytes. Unless `deferred`
+ * is NULL, some rows are only listed there, for the reader threads to copy. */
+static size_t encode_rows(struct server_source *source, uint8_t *at, size_t room,
                           struct range_deferred *deferred)
 {
-    struct server *server = job->server;
+    struct server *server = source->server;
     size_t len = 0;
     for (uint64_t units = step_units(server); units > 0 && len < room; units = step_units(server)) {
         uint64_t left = units;
         size_t got =
-            reply_stream_fill_deferring(job->stream, at + len, room - len, &left, deferred);
+            reply_stream_fill_deferring(source->stream, at + len, room - len, &left, deferred);
         ASSERT(left <= units);
         ASSERT(got <= room - len);
         server->left.sources -= units - left;
@@ -85,22 +88,24 @@ static size_t encode_rows(struct server_source *job, uint8_t *at, size_t room,
             break; /* The response is complete. */
         }
     }
-    reply_stream_pause(job->stream);
-    job->left -= len;
+    reply_stream_pause(source->stream);
+    source->left -= len;
     return len;
 }
 
-static void read_ahead(struct server_source *job)
+/* Lays out further batches of the response and passes their rows to the reader threads, while window and budget
+ * allow. */
+static void read_ahead(struct server_source *source)
 {
-    while (job->left > 0 && step_units(job->server) > 0) {
+    while (source->left > 0 && step_units(source->server) > 0) {
         struct range_deferred deferred = {.takes_large = true};
         size_t room = 0;
-        uint8_t *at = read_ahead_begin(&job->ahead, job->left, &room);
+        uint8_t *at = read_ahead_begin(&source->ahead, source->left, &room);
         if (at == NULL) {
             return;
         }
-        size_t len = encode_rows(job, at, room, &deferred);
-        read_ahead_end(&job->ahead, len, &deferred.list);
+        size_t len = encode_rows(source, at, room, &deferred);
+        read_ahead_end(&source->ahead, len, &deferred.list);
         if (len < room) {
             return;
         }
@@ -108,10 +113,10 @@ static void read_ahead(struct server_source *job)
 }
 
 /* Reads rows on the loop thread. Used when memory is short, or stalled clients hold all the read-ahead memory. */
-static bool read_on_loop(struct server_source *job, size_t want, struct reply_piece *out)
+static bool read_on_loop(struct server_source *source, size_t want, struct reply_piece *out)
 {
     uint8_t *bytes = mem_alloc(want);
-    size_t len = encode_rows(job, bytes, want, NULL);
+    size_t len = encode_rows(source, bytes, want, NULL);
     if (len == 0) {
         mem_free(bytes);
         return false;
@@ -122,16 +127,17 @@ static bool read_on_loop(struct server_source *job, size_t want, struct reply_pi
 
 static enum err source_next(void *ctx, size_t want, struct reply_piece *out)
 {
-    struct server_source *job = ctx;
-    if (job->is_aborted) {
+    struct server_source *source = ctx;
+    if (source->is_aborted) {
         return ERR_CANCELED;
     }
-    if (!admission_is_short(job->server->options.admission)) {
-        read_ahead(job);
+    if (!admission_is_short(source->server->options.admission)) {
+        read_ahead(source);
     }
-    bool has_piece = read_ahead_is_empty(&job->ahead) ? read_on_loop(job, want, out)
-                                                      : read_ahead_take(&job->ahead, want, out);
-    job->has_moved = job->has_moved || has_piece;
+    bool has_piece = read_ahead_is_empty(&source->ahead)
+                         ? read_on_loop(source, want, out)
+                         : read_ahead_take(&source->ahead, want, out);
+    source->has_progressed = source->has_progressed || has_piece;
     return has_piece ? ERR_OK : ERR_AGAIN;
 }
 
@@ -148,37 +154,37 @@ static enum err source_fill(void *ctx, uint8_t *at, size_t room, size_t *len_out
 
 static bool source_wait(void *ctx, void (*wake)(void *arg), void *arg)
 {
-    struct server_source *job = ctx;
-    return read_ahead_wait(&job->ahead, wake, arg);
+    struct server_source *source = ctx;
+    return read_ahead_wait(&source->ahead, wake, arg);
 }
 
 static void source_close(void *ctx)
 {
-    struct server_source *job = ctx;
-    if (!job->is_aborted) {
-        reply_stream_close(job->stream);
+    struct server_source *source = ctx;
+    if (!source->is_aborted) {
+        reply_stream_close(source->stream);
     }
-    read_ahead_fini(&job->ahead);
-    list_del(&job->link);
+    read_ahead_fini(&source->ahead);
+    list_del(&source->link);
 }
 
-static void abort_source(struct server_source *job)
+static void abort_source(struct server_source *source)
 {
-    ASSERT(!job->is_aborted);
-    reply_stream_close(job->stream);
-    list_del(&job->link);
-    job->is_aborted = true;
-    read_ahead_wake(&job->ahead); /* A waiting receiver has to see the error. */
-    read_ahead_fini(&job->ahead);
+    ASSERT(!source->is_aborted);
+    reply_stream_close(source->stream);
+    list_del(&source->link);
+    source->is_aborted = true;
+    read_ahead_wake(&source->ahead); /* A waiting receiver has to see the error. */
+    read_ahead_fini(&source->ahead);
 }
 
-static void abort_slow_source(struct server_source *job, const char *why)
+static void abort_slow_source(struct server_source *source, const char *why)
 {
-    LOG_WARN(&job->server->log,
+    LOG_WARN(&source->server->log,
              "aborted a range response to a slow client, so that compaction can continue",
-             log_str("why", why), log_u64("size", reply_stream_len(job->stream)),
-             log_i64("revision", reply_stream_revision(job->stream)));
-    abort_source(job);
+             log_str("why", why), log_u64("size", reply_stream_len(source->stream)),
+             log_i64("revision", reply_stream_revision(source->stream)));
+    abort_source(source);
 }
 
 void server__abort_slow_sources(struct server *server)
@@ -186,23 +192,23 @@ void server__abort_slow_sources(struct server *server)
     mono_ns now = loop_now(server->loop);
     read_ahead_pool_tick(server->requests->read_ahead);
     LIST_FOR_EACH (&server->requests->sources, link) {
-        struct server_source *job = CONTAINER_OF(link, struct server_source, link);
-        if (!reply_stream_are_waited_for(job->stream)) {
-            job->is_waited_for = false;
+        struct server_source *source = CONTAINER_OF(link, struct server_source, link);
+        if (!reply_stream_are_waited_for(source->stream)) {
+            source->blocks_compaction = false;
             continue;
         }
-        if (!job->is_waited_for) {
-            job->waited_since = now;
+        if (!source->blocks_compaction) {
+            source->blocks_since = now;
         }
-        if (!job->is_waited_for || job->has_moved) {
-            job->moved_at = now;
+        if (!source->blocks_compaction || source->has_progressed) {
+            source->progressed_at = now;
         }
-        job->is_waited_for = true;
-        job->has_moved = false;
-        if (now - job->waited_since >= SOURCE_HOLD_NS) {
-            abort_slow_source(job, "it exceeded the time limit");
-        } else if (now - job->moved_at >= SOURCE_STALL_NS) {
-            abort_slow_source(job, "the client stopped reading");
+        source->blocks_compaction = true;
+        source->has_progressed = false;
+        if (now - source->blocks_since >= SOURCE_HOLD_NS) {
+            abort_slow_source(source, "it exceeded the time limit");
+        } else if (now - source->progressed_at >= SOURCE_STALL_NS) {
+            abort_slow_source(source, "the client stopped reading");
         }
     }
 }
@@ -214,13 +220,15 @@ void server__stop_sources(struct server *server)
     }
 }
 
+/* A request, not a source, that waits for the reader threads: see server__await_rows(). */
 struct awaited_rows {
     struct server *server;
     struct server_request *request;
     bool is_reply;
 };
 
-/* A read that runs later than it could have is still linearizable. */
+/* Finishes the request, or queues it to run again now that its rows are cached. It needs no new read index: a read
+ * that runs later than it could have is still linearizable. */
 static void on_rows_read(void *ctx)
 {
     const struct awaited_rows *awaited = ctx;
@@ -259,6 +267,7 @@ void server__abandon_rows(struct server_request *request, enum status status)
     }
 }
 
+/* Encodes the response in one piece. The request finishes when the reader threads have copied any uncached rows. */
 static void respond_whole(struct server *server, struct server_request *request,
                           struct reply_stream *stream)
 {
@@ -281,23 +290,23 @@ void server__complete_stream(struct server *server, struct server_request *reque
     if (request->takes_source &&
         (len > WHOLE_MAX ||
          (len > WHOLE_MAX_WHEN_SHORT && admission_is_short(server->options.admission)))) {
-        struct server_source *job = ARENA_NEW(request->arena, struct server_source);
-        job->server = server;
-        job->stream = stream;
-        job->left = len;
-        read_ahead_init(&job->ahead, server->requests->read_ahead);
-        list_init(&job->link);
+        struct server_source *source = ARENA_NEW(request->arena, struct server_source);
+        source->server = server;
+        source->stream = stream;
+        source->left = len;
+        read_ahead_init(&source->ahead, server->requests->read_ahead);
+        list_init(&source->link);
         request->source = (struct reply_source){
             .len = len,
             .fill = source_fill,
             .next = source_next,
             .wait = source_wait,
             .close = source_close,
-            .ctx = job,
+            .ctx = source,
         };
-        list_add_tail(&server->requests->sources, &job->link);
+        list_add_tail(&server->requests->sources, &source->link);
         if (!PLANTED(reader_holds_history)) {
-            reply_stream_detach(stream);
+            reply_stream_detach(stream); /* Compaction need not wait for this response. */
         }
         reply_stream_pause(stream);
         request->ended_at = env_now_mono(server->options.env);

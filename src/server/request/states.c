@@ -30,6 +30,9 @@ enum effect {
 #define FENCED STATUS_FENCED
 #define STOPPED STATUS_STOPPED
 
+/* For each state: whether the request may have had an effect, the status with which each enum request_event ends it
+ * (WAITS: the event does not), and the states that may follow. The column "leaderless" is a timeout without a
+ * leader. */
 static const struct {
     enum effect effect;
     enum status on[REQUEST_EVENT_COUNT];
@@ -102,10 +105,11 @@ bool request_state_reacts(enum request_state state, enum request_event event)
 enum status request_outcome(const struct server_request *request, enum request_event event)
 {
     enum status status = states[request->state].on[event];
-    /* Other clients would report these two as errors, and do better to wait. */
-    bool is_unwanted = (event == REQUEST_ON_NO_LEADER && !request->needs_leader) ||
-                       (event == REQUEST_ON_REFUSAL && request->may_refuse == NULL);
-    return is_unwanted || !request_may_end_with(request, status) ? WAITS : status;
+    /* Only clients that have opted in get the errors of these two events. Others would report them, and do better to
+     * wait. */
+    bool has_not_opted_in = (event == REQUEST_ON_NO_LEADER && !request->needs_leader) ||
+                            (event == REQUEST_ON_REFUSAL && request->may_refuse == NULL);
+    return has_not_opted_in || !request_may_end_with(request, status) ? WAITS : status;
 }
 
 bool request_may_end_with(const struct server_request *request, enum status status)

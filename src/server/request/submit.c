@@ -4,6 +4,7 @@
 #include "base/planted.h"
 #include "codec/proto/pb.h"
 
+/* Admits and encodes a write, and passes it on to be proposed (held.c). Finishes it if it is refused. */
 static void propose(struct server *server, struct server_request *request)
 {
     enum status status = server->requests->hooks.admit_write(server, request);
@@ -31,9 +32,10 @@ void server__give_up(struct server *server, struct server_request *request, enum
     server__finish(server, request, status);
 }
 
-/* This member may not have applied a grant that another one has acknowledged. So a user is refused only after a
- * read index, where permissions are checked again; for writes, see held.c. A client without a user is refused here. */
-static bool is_refused_later(const struct server_request *request, enum status status)
+/* Returns true if a failed permission check is ignored for now, because it is repeated after a read index (for
+ * writes, see held.c). This member may not have applied a grant that another one has acknowledged. A client without
+ * a user is refused immediately. */
+static bool defers_denial(const struct server_request *request, enum status status)
 {
     if (status == STATUS_USER_EMPTY || request_changes_members(request->kind) ||
         PLANTED(refuse_early)) {
@@ -43,9 +45,9 @@ static bool is_refused_later(const struct server_request *request, enum status s
                                            : !request->is_serializable;
 }
 
-/* The permissions that depend on the message may be costly to check, and input has no budget. They are
- * checked anyway when the request runs. */
-static bool is_checked_later(struct server *server, const struct server_request *request)
+/* Returns true if the permission check is skipped here, because it depends on the keys in the message. That may be
+ * costly, and the input phase has no budget. The check is made anyway when the request runs. */
+static bool defers_permission_check(struct server *server, const struct server_request *request)
 {
     return request->who.user.len > 0 && request->who.auth_revision != 0 &&
            request_type(request->kind)->needs != NULL && !PLANTED(refuse_early) &&
@@ -53,17 +55,17 @@ static bool is_checked_later(struct server *server, const struct server_request 
 }
 
 /* Returns the error that applies to a request of any kind, or STATUS_OK. */
-static enum status refusal(struct server *server, const struct server_request *request)
+static enum status check_request(struct server *server, const struct server_request *request)
 {
     if (server->is_stopping) {
         return STATUS_STOPPED;
     }
-    enum status allowed =
-        request->is_forwarded || is_checked_later(server, request)
+    enum status permission =
+        request->is_forwarded || defers_permission_check(server, request)
             ? STATUS_OK
             : permit_request(server->machine, &request->who, request->kind, request->message);
-    if (allowed != STATUS_OK && !is_refused_later(request, allowed)) {
-        return allowed;
+    if (permission != STATUS_OK && !defers_denial(request, permission)) {
+        return permission;
     }
     return server->requests->hooks.is_fenced(server) && !request_type(request->kind)->is_for_fenced
                ? STATUS_FENCED
@@ -71,7 +73,7 @@ static enum status refusal(struct server *server, const struct server_request *r
 }
 
 /* Dispatches the request according to the `way` of its type. */
-static void begin(struct server *server, struct server_request *request)
+static void dispatch(struct server *server, struct server_request *request)
 {
     switch (request_type(request->kind)->way) {
     case REQUEST_BY_LOG:
@@ -84,9 +86,10 @@ static void begin(struct server *server, struct server_request *request)
     case REQUEST_AT_ONCE:
         break;
     }
-    /* A lease could expire while its renewal waits. leases.c waits only for entries that decide the response. */
+    /* A forwarded read waits until this member, the leader, has applied everything that is committed, as the
+     * forwarding member may have. A renewal does not, because its lease could expire meanwhile; leases.c waits only
+     * for the entries that decide its response. */
     if (request->is_forwarded && request->kind != REQUEST_LEASE_RENEW) {
-        /* Wait until this member has applied everything that is committed, as the forwarding member may have. */
         request->read_index = server_commit_index(server);
         server__move(server, request, REQUEST_CONFIRMED);
     } else {
@@ -97,6 +100,7 @@ static void begin(struct server *server, struct server_request *request)
     }
 }
 
+/* Initializes the server's fields of a request, which may have been submitted before. */
 static void reset(struct server_request *request)
 {
     ASSERT(request->done != NULL);
@@ -139,9 +143,9 @@ void server_submit(struct server *server, struct server_request *request)
 {
     reset(request);
     server->requests->submitted_at = loop_now(server->loop);
-    enum status status = refusal(server, request);
+    enum status status = check_request(server, request);
     if (status == STATUS_OK) {
-        begin(server, request);
+        dispatch(server, request);
     } else {
         server__finish(server, request, status);
     }

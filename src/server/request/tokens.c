@@ -53,19 +53,19 @@ static void drop(struct tokens *tokens, struct token *token)
     mem_free(token);
 }
 
-static struct token *first(struct tokens *tokens)
+static struct token *oldest(struct tokens *tokens)
 {
     return list_empty(&tokens->all) ? NULL : CONTAINER_OF(tokens->all.next, struct token, link);
 }
 
 static void drop_expired(struct tokens *tokens, mono_ns now)
 {
-    struct token *token = first(tokens);
+    struct token *token = oldest(tokens);
     for (unsigned i = 0; i < DROPS_MAX && token != NULL &&
                          (token->expires_at <= now || tokens->by_text.count > TOKENS_MAX);
          i++) {
         drop(tokens, token);
-        token = first(tokens);
+        token = oldest(tokens);
     }
 }
 
@@ -119,7 +119,7 @@ void tokens_digest(struct slice random_part, char out[TOKEN_DIGEST_LEN + 1])
 static struct token *find_client_token(struct tokens *tokens, struct slice text)
 {
     char digest[TOKEN_DIGEST_LEN + 1];
-    struct buf hidden = {0};
+    struct buf digest_form = {0};
     size_t len = 0;
     while (len < text.len && text.data[len] != '.') {
         len++;
@@ -128,10 +128,10 @@ static struct token *find_client_token(struct tokens *tokens, struct slice text)
         return NULL;
     }
     tokens_digest(slice_of(text.data, len), digest);
-    buf_append_str(&hidden, digest);
-    buf_append_slice(&hidden, slice_skip(text, len));
-    struct token *token = find(tokens, buf_slice(&hidden));
-    buf_fini(&hidden);
+    buf_append_str(&digest_form, digest);
+    buf_append_slice(&digest_form, slice_skip(text, len));
+    struct token *token = find(tokens, buf_slice(&digest_form));
+    buf_fini(&digest_form);
     return token != NULL ? token : find(tokens, text);
 }
 
@@ -160,7 +160,7 @@ void tokens_drop_user(struct tokens *tokens, struct slice user)
 
 void tokens_drop_all(struct tokens *tokens)
 {
-    for (struct token *token = first(tokens); token != NULL; token = first(tokens)) {
+    for (struct token *token = oldest(tokens); token != NULL; token = oldest(tokens)) {
         drop(tokens, token);
     }
 }

@@ -1,5 +1,10 @@
-/* Admission control: the hooks through which background tasks hold or refuse requests, and the conditions under
- * which a starting member may serve clients. */
+/* Admission control: decides whether a write may be proposed, and whether a starting member may serve clients.
+ *
+ * check_write() refuses a write if another member's release could not apply it, if applying lags too far, or if
+ * memory, the quota or the disk is exhausted. The memory limit is either --max-memory-bytes, which also bounds the
+ * key index and the leases, or derived from the cgroup (`is_derived`), which does not (net/server/memory_bounds.h).
+ *
+ * server__request_hooks connects the request path to these checks and to the background tasks. */
 #include "server/runtime/runtime.h"
 
 #include "codec/proto/pb.h"
@@ -26,7 +31,7 @@ static bool sets_rule(const struct server_request *request)
 }
 
 /* Returns true for the Txn that puts compact_rev_key, without which Kubernetes does not compact. */
-static bool precedes_compaction(const struct server_request *request)
+static bool is_kubernetes_compaction_txn(const struct server_request *request)
 {
     const Etcdserverpb__TxnRequest *txn = request->message;
     return request->kind == REQUEST_TXN && request->encoded.len <= COMPACTION_TXN_BYTES_MAX &&
@@ -38,46 +43,50 @@ static bool precedes_compaction(const struct server_request *request)
 
 /* The old values that a Txn's puts with ignore_value copy, in both branches. They stay in memory until the Txn is
  * applied. */
-struct copies {
+struct copied_values {
     uint64_t count;
     uint64_t bytes;
 };
 
-static void add_copies(const struct mvcc *store, const Etcdserverpb__TxnRequest *txn,
-                       struct copies *copies)
+static void add_copied_values(const struct mvcc *store, const Etcdserverpb__TxnRequest *txn,
+                              struct copied_values *copied_values)
 {
     for (size_t i = 0; i < txn->n_success + txn->n_failure; i++) {
         const Etcdserverpb__RequestOp *op =
             i < txn->n_success ? txn->success[i] : txn->failure[i - txn->n_success];
         struct key_version version;
         if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN) {
-            add_copies(store, op->request_txn, copies);
+            add_copied_values(store, op->request_txn, copied_values);
         } else if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT &&
                    op->request_put->ignore_value) {
-            copies->count++;
-            copies->bytes += mvcc_peek_version(store, pb_bytes(op->request_put->key), &version)
-                                 ? version.row_len
-                                 : 0;
+            copied_values->count++;
+            copied_values->bytes +=
+                mvcc_peek_version(store, pb_bytes(op->request_put->key), &version) ? version.row_len
+                                                                                   : 0;
         }
     }
 }
 
-static struct copies copies_of(const struct server *server, const struct server_request *request)
+static struct copied_values copied_values_of(const struct server *server,
+                                             const struct server_request *request)
 {
-    struct copies copies = {0};
+    struct copied_values copied_values = {0};
     if (server->memory.has_limit && request->kind == REQUEST_TXN) {
-        add_copies(server->machine->mvcc, request->message, &copies);
+        add_copied_values(server->machine->mvcc, request->message, &copied_values);
     }
-    return copies;
+    return copied_values;
 }
 
-/* A member that lags knows only old values, and each may since have grown to the largest request. */
-static bool admits_by_keys(const struct server *server, const struct server_request *request)
+/* Returns true if the Txn's copies could be large enough to matter, so that it must be admitted again after a read
+ * index. A member that lags knows only old values, and each may since have grown to the largest request. */
+static bool admission_depends_on_keys(const struct server *server,
+                                      const struct server_request *request)
 {
-    return copies_of(server, request).count * server->config->max_request_bytes >
+    return copied_values_of(server, request).count * server->config->max_request_bytes >
            server->memory.share;
 }
 
+/* Returns the memory of the key index and the leases. */
 static uint64_t stored_bytes(const struct server *server)
 {
     struct mvcc_stats stats;
@@ -92,14 +101,15 @@ void server__report_stored(struct server *server)
     }
 }
 
-/* Deleting the keys or installing them from a snapshot takes as much memory again, and cannot be refused. Derived bounds
- * do not limit the keys, but the copies still have to fit. */
+/* Returns true if memory allows a write that adds data; otherwise sets request->text. An explicit limit bounds the
+ * stored bytes, because deleting the keys or installing them from a snapshot takes as much memory again, and cannot
+ * be refused. Under a derived limit only the Txn's copies have to fit. */
 static bool may_store_more(struct server *server, struct server_request *request)
 {
     struct admission *admission = server->options.admission;
     struct errbuf why;
-    uint64_t copied = copies_of(server, request).bytes;
-    if (precedes_compaction(request) || sets_rule(request) ||
+    uint64_t copied = copied_values_of(server, request).bytes;
+    if (is_kubernetes_compaction_txn(request) || sets_rule(request) ||
         (server->memory.is_derived
              ? admission_may_take(admission, copied, &why)
              : admission_may_store(admission, stored_bytes(server) + copied, &why))) {
@@ -115,6 +125,7 @@ static enum status check_write(struct server *server, struct server_request *req
     if (request->kind == REQUEST_V2 && !releases_accept(server, ENTRY_V2_DATA)) {
         return STATUS_NOT_CAPABLE;
     }
+    /* Upstream 3.7 exits on an entry with a string that is not UTF-8. */
     if (server->machine->dialects.own != DIALECT_NATIVE &&
         !precheck_is_utf8(&request->who, request->message) && dialects_may_have_3_7(server)) {
         return STATUS_INVALID_UTF8;
@@ -131,7 +142,8 @@ static enum status check_write(struct server *server, struct server_request *req
     if (fits_quota && server_space_allows(server, request->kind, cost)) {
         return STATUS_OK;
     }
-    /* A write that would be denied anyway must not raise the alarm, which stops the writes of all users. */
+    /* The write does not fit. Raise the NOSPACE alarm if the disk is low or the quota is exceeded, but for the quota
+     * only if the write is permitted: the alarm stops the writes of all users. */
     if (server_space_is_low(server) ||
         (!fits_quota && permit_request(server->machine, &request->who, request->kind,
                                        request->message) == STATUS_OK)) {
@@ -150,7 +162,7 @@ static enum status admit_write(struct server *server, struct server_request *req
     return status;
 }
 
-static bool takes_read_index(struct server *server, raft_index index, struct slice context)
+static bool consume_read_index(struct server *server, raft_index index, struct slice context)
 {
     return timekeeper_read_index(server, index, context) || lease_desk_read_index(server, context);
 }
@@ -169,10 +181,10 @@ const struct request_hooks server__request_hooks = {
     .is_out_of_space = is_out_of_space,
     .is_fenced = server_is_fenced,
     .admit_write = admit_write,
-    .admits_by_keys = admits_by_keys,
+    .admission_depends_on_keys = admission_depends_on_keys,
     .holds_writes = holds_writes,
     .change_members = server__change_members,
-    .takes_read_index = takes_read_index,
+    .consume_read_index = consume_read_index,
     .rejects_read_index = divergence_rejects_read_index,
     .holds_reads = comparison_holds_reads,
     .run_read = server__run_read,
@@ -189,6 +201,9 @@ bool server_is_current(const struct server *server)
     struct raft_status raft;
     raft_status(node_raft(server->node), &raft);
     const struct machine *machine = server->machine;
+    /* Otherwise an earlier run must have published the same name and URLs, and all that is known to be committed
+     * must be applied. A single member always waits for its publish entry. One that is catching up waits for that
+     * too, unless a full disk keeps it behind. */
     return server__is_published(server) && !machine_is_alone(machine) &&
            machine->applied >= raft.hard_state.commit &&
            (!progress_is_catching_up(server) || server_is_left_behind(server));
@@ -199,7 +214,8 @@ const char *server_startup_obstacle(struct server *server)
     if (root_user_holds_clients(server)) {
         return "the user root is being set up";
     }
-    /* If the only voter lost its disk, it would restore again, without the writes since. */
+    /* A restored cluster is not ready until it has enough voters. If its only voter lost its disk, that host would
+     * restore again, without the writes made since. */
     const struct config *config = server->config;
     if (config->restore_from[0] != 0 && !config->force_new_cluster &&
         server->machine->conf_state.voters.count < quorum_size(config->cluster_size)) {

@@ -13,12 +13,12 @@ struct boot {
     const struct config *config;
     struct disk *disk;
     struct errbuf *why;
-    bool has_log;
-    bool has_snap;
+    bool has_log;         /* A WAL existed before this start. */
+    bool has_snap;        /* `snap` is set. */
     bool lacks_snap_file; /* `snap` is rebuilt from a WAL record and the database. */
     struct snap snap;
     bool is_received; /* The database is as another member sent it, and may be ahead of the WAL. */
-    raft_index lost_index; /* from a valid member/rolled-back, or 0 */
+    raft_index lost_index; /* the lost entry that member/rolled-back names, or 0 */
     struct wal_summary summary;
     raft_index newest_snapshot; /* of the WAL's committed records, with or without a file */
     struct wal *wal;

@@ -27,6 +27,8 @@ FALLIBLE boot__identity_from_flags(struct boot *boot)
     const struct joined *joined = boot->server->options.joined;
     if (joined != NULL) {
         machine_identify(boot->server->machine, joined->member_id, joined->cluster_id);
+        /* Only a member that bootstraps the cluster writes the initial members to its WAL. Any other gets them from
+         * the leader. */
         boot->initial_cluster.members =
             joined->is_initial_member ? member_set_new(joined->cluster_id) : NULL;
         for (size_t i = 0; joined->is_initial_member && i < member_set_count(joined->members);
@@ -48,16 +50,16 @@ FALLIBLE boot__identity_from_flags(struct boot *boot)
 FALLIBLE boot__resume_bootstrap(struct boot *boot)
 {
     struct server *server = boot->server;
-    uint64_t own_id = server->machine->member_id;
+    uint64_t wal_member_id = server->machine->member_id;
     uint64_t cluster_id = server->machine->cluster_id;
     TRY(boot__identity_from_flags(boot));
-    if (server->machine->member_id != own_id || server->machine->cluster_id != cluster_id) {
+    if (server->machine->member_id != wal_member_id || server->machine->cluster_id != cluster_id) {
         return errf(boot->why, ERR_INVALID,
                     "the WAL in %s is left over from an interrupted first start with different "
                     "--initial-* flags (member %" PRIx64 ", cluster %" PRIx64
                     "); it contains no data, so remove the data directory, or start with the "
                     "original flags",
-                    config_wal_dir(boot->config), own_id, cluster_id);
+                    config_wal_dir(boot->config), wal_member_id, cluster_id);
     }
     return ERR_OK;
 }
@@ -66,6 +68,7 @@ FALLIBLE boot__retire_join_record(struct boot *boot)
 {
     struct server *server = boot->server;
     const struct joined *joined = server->options.joined;
+    /* Keep the record while it is this member's, and the WAL has no committed entry yet. */
     if (joined == NULL || !boot->has_log ||
         (joined->member_id == server->machine->member_id && !boot->has_snap &&
          boot->contents.hard_state.commit == 0)) {
@@ -75,6 +78,7 @@ FALLIBLE boot__retire_join_record(struct boot *boot)
     return join_record_remove(boot->config, boot->disk, boot->why);
 }
 
+/* Returns true if this member bootstraps a new cluster, as opposed to joining a running one. */
 bool boot__is_initial_member(const struct boot *boot)
 {
     const struct joined *joined = boot->server->options.joined;

@@ -6,7 +6,7 @@
 
 #include <inttypes.h>
 
-static void trace(void *priv, enum raft_trace_level level, const char *line)
+static void log_raft_message(void *priv, enum raft_trace_level level, const char *line)
 {
     static const enum log_level levels[] = {
         [RAFT_DEBUG] = LOG_LEVEL_DEBUG,
@@ -22,9 +22,9 @@ static void trace(void *priv, enum raft_trace_level level, const char *line)
 raft_index boot__known_commit(const struct boot *boot)
 {
     raft_index last = boot->snap.index + boot->contents.entry_count;
-    raft_index in_database = boot__logged_index(boot);
-    raft_index in_log = boot->contents.hard_state.commit;
-    return in_database > in_log && in_database <= last ? in_database : in_log;
+    raft_index database_index = boot__logged_index(boot);
+    raft_index wal_commit = boot->contents.hard_state.commit;
+    return database_index > wal_commit && database_index <= last ? database_index : wal_commit;
 }
 
 FALLIBLE boot__make_raft(struct boot *boot, struct raft **out)
@@ -43,7 +43,7 @@ FALLIBLE boot__make_raft(struct boot *boot, struct raft **out)
     config.persists_max = (uint32_t)KNOB(wal_writes, 256);
     config.saves_messages = true;
     config.syncs_conf_commits = true;
-    config.trace = trace;
+    config.trace = log_raft_message;
     config.trace_priv = server;
     if (boot->has_snap) {
         struct raft_payload *data = raft_payload_copy(boot->snap.data);
@@ -63,8 +63,9 @@ FALLIBLE boot__make_raft(struct boot *boot, struct raft **out)
     }
     config.entries = boot->contents.entries;
     config.entry_count = boot->contents.entry_count;
-    /* A power loss has torn the initial entries. They are written again, because the other hosts may be waiting
-     * for this one's member list. Without a hard state, this member has neither voted nor acknowledged. */
+    /* Discard the entries of an initial member of --join whose WAL has no hard state: a power loss has torn its
+     * first write. They are written again, because the other hosts may be waiting for this one's member list. That
+     * is safe, since this member has neither voted nor acknowledged. */
     if (server->options.joined != NULL && boot__is_initial_member(boot) &&
         !boot->contents.has_hard_state) {
         config.entry_count = 0;
@@ -98,8 +99,8 @@ FALLIBLE boot__bootstrap_raft(struct boot *boot, struct raft *raft)
 
 FALLIBLE boot__load_members(struct boot *boot)
 {
-    struct slice document = boot->has_snap ? boot->snap.data : SLICE_EMPTY;
-    enum err err = machine_load_document(boot->server->machine, document, boot->why);
+    struct slice v2_store_json = boot->has_snap ? boot->snap.data : SLICE_EMPTY;
+    enum err err = machine_load_document(boot->server->machine, v2_store_json, boot->why);
     return err == ERR_OK ? ERR_OK
                          : err_wrap(boot->why, err, "snapshot at %" PRIu64, boot->snap.index);
 }
@@ -109,6 +110,7 @@ struct member_status_origin boot__origin_of(const struct boot *boot, const struc
     struct member_status_origin origin = {
         .membership_at = boot__logged_index(boot),
         .is_restored = raft->last_index != 0 && raft->last_index == boot->summary.restored_at,
+        /* Forced now, or earlier with no election since. */
         .is_forced = boot->config->force_new_cluster ||
                      (boot->summary.recovered_in > INITIAL_TERM &&
                       boot->summary.recovered_in == raft->hard_state.term),
@@ -116,6 +118,7 @@ struct member_status_origin boot__origin_of(const struct boot *boot, const struc
             (boot->config->force_new_cluster && boot->has_log) || boot->summary.recovered_in != 0,
         .lost_index = boot->lost_index,
     };
+    /* Raise membership_at to the last committed membership change in the WAL. */
     for (size_t i = 0; i < boot->contents.entry_count; i++) {
         const struct raft_entry *entry = &boot->contents.entries[i];
         if (entry->type != RAFT_ENTRY_NORMAL && entry->index > origin.membership_at &&

@@ -1,4 +1,16 @@
-/* Opens the snapshot, the database and the WAL of a starting member, and checks that they belong together. */
+/* Opens the snapshot, the database and the WAL of a starting member, and checks that they belong together. The steps
+ * of boot__open_storage() are:
+ *
+ *   1. Check the marker files that forbid a start after data loss (datadir/rollback.h).
+ *   2. Load the newest .snap file that the WAL records. Without a usable one, replay the WAL from its start if it
+ *      is complete; otherwise set `lacks_snap_file`, and rebuild the snapshot from the database after step 3.
+ *   3. Open the database. If a crash has interrupted the installation of a snapshot, complete it first.
+ *   4. Check that the WAL and the database belong together (datadir/pairing.h), or create a new member's WAL.
+ *   5. Apply --force-new-cluster, and open the WAL.
+ *
+ * A start requires: snapshot index <= the database's consistent index <= the WAL's last index. The exception is a
+ * database received from another member (`is_received`), which may be ahead of the WAL until the entries after its
+ * snapshot have arrived (datadir/received_index.h). */
 #include "server/runtime/boot.h"
 
 #include "datadir/new_cluster.h"
@@ -12,9 +24,11 @@
 
 #include <inttypes.h>
 
-/* A complete WAL is replayed from its first entry, which also restores the keys of the v2 API. */
-static FALLIBLE start_without_file(struct boot *boot, const struct wal_position *positions,
-                                   size_t count)
+/* Chooses the starting point when no .snap file is usable. `positions` are the WAL's snapshot records. A complete
+ * WAL is replayed from its first entry, which also restores the keys of the v2 API. Otherwise the start is at the
+ * newest record. */
+static FALLIBLE start_without_snap_file(struct boot *boot, const struct wal_position *positions,
+                                        size_t count)
 {
     const char *dir = config_snap_dir(boot->config);
     bool is_complete = false;
@@ -64,15 +78,16 @@ static FALLIBLE rebuild_snapshot(struct boot *boot)
     return ERR_OK;
 }
 
-/* Discards the loaded file, with ERR_NOT_FOUND, if the member cannot start from it. Upstream 3.8 leaves old files behind
- * when it installs a snapshot, and 3.7 saves a snapshot of 3.8 without a v2 store. */
+/* Discards the loaded .snap file, with ERR_NOT_FOUND, if it has no v2 store, or if the WAL lacks entries between it
+ * and the `newest` record. Upstream 3.7 saves a snapshot of 3.8 without a v2 store, and 3.8 leaves old files behind
+ * when it installs a snapshot. */
 static FALLIBLE check_snap_file(struct boot *boot, struct wal_position newest)
 {
-    const struct wal_position own = {.index = boot->snap.index, .term = boot->snap.term};
+    const struct wal_position file_position = {.index = boot->snap.index, .term = boot->snap.term};
     bool is_usable = boot->snap.data.len > 0;
-    if (is_usable && own.index < newest.index) {
-        TRY(recover_wal_connects(boot->disk, config_wal_dir(boot->config), own, newest, &is_usable,
-                                 boot->why));
+    if (is_usable && file_position.index < newest.index) {
+        TRY(recover_wal_connects(boot->disk, config_wal_dir(boot->config), file_position, newest,
+                                 &is_usable, boot->why));
     }
     if (!is_usable) {
         snap_fini(&boot->snap);
@@ -87,6 +102,7 @@ static FALLIBLE load_snapshot(struct boot *boot)
     size_t broken = 0;
     const char *dir = config_snap_dir(boot->config);
     if (!boot->config->unsafe_no_fsync) {
+        /* Sync the WAL first, so that nothing which is read from it can be lost later. */
         TRY(wal_settle(boot->disk, config_wal_dir(boot->config), boot->why));
     }
     TRY(wal_scan(boot->disk, config_wal_dir(boot->config), wal_summary_add, &boot->summary,
@@ -107,7 +123,7 @@ static FALLIBLE load_snapshot(struct boot *boot)
     }
     bool has_file = err != ERR_NOT_FOUND;
     if (!has_file) {
-        err = start_without_file(boot, positions, count);
+        err = start_without_snap_file(boot, positions, count);
     }
     mem_free(positions);
     if (err != ERR_OK || !has_file) {
@@ -171,7 +187,8 @@ static void warn_of_unlocked(const struct server *server)
     }
 }
 
-static bool has_received(const struct boot *boot)
+/* Returns true if a database that was received with the loaded snapshot still awaits its installation. */
+static bool has_pending_database(const struct boot *boot)
 {
     struct arena arena;
     arena_init(&arena);
@@ -183,7 +200,7 @@ static bool has_received(const struct boot *boot)
 
 /* Moves a received snapshot's database into place, after a crash has interrupted its installation. Source: etcd's
  * recoverSnapshotBackend. */
-static FALLIBLE place_received(struct boot *boot, const char *path)
+static FALLIBLE install_pending_database(struct boot *boot, const char *path)
 {
     struct arena arena;
     arena_init(&arena);
@@ -196,15 +213,16 @@ static FALLIBLE place_received(struct boot *boot, const char *path)
     return disk_sync_dir(boot->disk, config_snap_dir(boot->config), boot->why);
 }
 
+/* Opens the database, or the received one instead if the current one is older than the snapshot. */
 static FALLIBLE open_database(struct boot *boot, const struct backend_options *options)
 {
     struct machine *machine = boot->server->machine;
     TRY(machine_open(machine, options, boot->why));
     if (boot->has_snap && backend_consistent_index(machine->backend) < boot->snap.index &&
-        has_received(boot)) {
-        /* It was opened first because its lock keeps other processes out. */
+        has_pending_database(boot)) {
+        /* The old database was opened first, because its lock keeps other processes out. */
         machine_close(machine);
-        TRY(place_received(boot, options->path));
+        TRY(install_pending_database(boot, options->path));
         TRY(machine_open(machine, options, boot->why));
     }
     return ERR_OK;
@@ -222,8 +240,8 @@ static FALLIBLE open_backend(struct boot *boot)
     struct server *server = boot->server;
     const char *path = config_backend_path(boot->config);
     mono_ns began = env_now_mono(server->options.env);
-    if (boot->has_snap && !disk_exists(boot->disk, path) && has_received(boot)) {
-        TRY(place_received(boot, path));
+    if (boot->has_snap && !disk_exists(boot->disk, path) && has_pending_database(boot)) {
+        TRY(install_pending_database(boot, path));
     }
     if (boot->has_snap && !disk_exists(boot->disk, path)) {
         return errf(boot->why, ERR_NOT_FOUND,
@@ -286,7 +304,8 @@ static FALLIBLE open_backend(struct boot *boot)
     return ERR_OK;
 }
 
-static FALLIBLE find_received(struct boot *boot)
+/* Sets boot->is_received if the database has not advanced since another member sent it. */
+static FALLIBLE detect_received_database(struct boot *boot)
 {
     raft_index received = 0;
     enum err err =
@@ -359,8 +378,8 @@ static FALLIBLE open_log(struct boot *boot)
     return ERR_OK;
 }
 
-/* The WAL must reach the database's index, even that of a received database: no leader will send the
- * missing entries, and the membership changes appended in their place would count as applied. */
+/* Applies --force-new-cluster. The WAL must reach the database's index, even that of a received database: no leader
+ * will send the missing entries, and the membership changes appended in their place would count as applied. */
 static FALLIBLE force_new_cluster(struct boot *boot)
 {
     const struct new_cluster_options options = {
@@ -403,7 +422,7 @@ FALLIBLE boot__open_storage(struct boot *boot)
     }
     TRY(open_backend(boot));
     if (boot->has_log) {
-        TRY(find_received(boot));
+        TRY(detect_received_database(boot));
     }
     if (boot->lacks_snap_file) {
         TRY(rebuild_snapshot(boot));
@@ -420,6 +439,6 @@ FALLIBLE boot__open_storage(struct boot *boot)
         TRY(force_new_cluster(boot));
     }
     TRY(open_log(boot));
-    /* A refused start must keep the marks. */
+    /* Remove the marker files of step 1 last, so that a refused start keeps them. One that names a lost entry stays. */
     return boot->lost_index != 0 ? ERR_OK : rollback_clear(boot->config, boot->disk, boot->why);
 }

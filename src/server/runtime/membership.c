@@ -1,7 +1,14 @@
-/* Membership changes are checked (server/request/reconfig_check.c), proposed as a raftpb.ConfChange, and
- * acknowledged when they are applied. machine/membership.c has what every member checks at the entry.
+/* Turns a membership request into a raftpb.ConfChange, checks it (server/request/reconfig_check.c), and proposes it.
+ * It is acknowledged when it is applied. machine/membership.c has the checks that every member makes on the entry.
  *
- * A change that must wait keeps no result: it is built and checked again in the call that proposes it. */
+ * server__change_members() has four outcomes:
+ *
+ *   AWAITS_LEADER  Only the leader can decide (promote.c), or the leader is being removed and must hand over.
+ *   AWAITS_CHANGE  Raft takes one change at a time, and cannot take this one yet.
+ *   PROPOSED       The change has passed.
+ *   finished       The change is refused.
+ *
+ * A change that waits keeps no result: it is built and checked again in the call that proposes it. */
 #include "server/runtime/runtime.h"
 
 #include "codec/proto/pb.h"
@@ -18,8 +25,8 @@ static void add_urls(struct member *member, char *const *urls, size_t count)
     }
 }
 
-/* The ID depends on the current second, so a URL that was added and removed within it would get the
- * removed member's ID, which the cluster refuses. */
+/* Returns the ID for a new member. IDs are derived from the peer URLs and the current second, so later seconds are
+ * tried while the result is the ID of a removed member, which the cluster would refuse. */
 static member_id unused_id(struct server *server, const Etcdserverpb__MemberAddRequest *add,
                            bool is_replica)
 {
@@ -33,8 +40,8 @@ static member_id unused_id(struct server *server, const Etcdserverpb__MemberAddR
     }
 }
 
-static enum status change_add(struct server *server, struct server_request *request,
-                              struct raftpb_conf_change *change, struct buf *context)
+static enum status build_addition(struct server *server, struct server_request *request,
+                                  struct raftpb_conf_change *change, struct buf *context)
 {
     const Etcdserverpb__MemberAddRequest *add = request->message;
     bool is_replica = request->kind == REQUEST_REPLICA_ADD;
@@ -44,7 +51,8 @@ static enum status change_add(struct server *server, struct server_request *requ
     add_urls(&member, add->peerurls, add->n_peerurls);
     replicas_encode_addition(server, &member, context);
     if (is_learner) {
-        /* Not checked here, because this member may not have applied the latest promotion yet. */
+        /* The entry carries --max-learners, which is checked when it is applied. This member may not have applied
+         * the latest promotion yet. */
         member_append_learner_limit(server->config->max_learners, context);
     }
     change->type = is_learner ? RAFTPB_ADD_LEARNER_NODE : RAFTPB_ADD_NODE;
@@ -54,8 +62,8 @@ static enum status change_add(struct server *server, struct server_request *requ
     return status == STATUS_OK ? server__may_add(server, is_learner) : status;
 }
 
-static enum status change_update(struct server *, struct server_request *request,
-                                 struct raftpb_conf_change *change, struct buf *context)
+static enum status build_update(struct server *, struct server_request *request,
+                                struct raftpb_conf_change *change, struct buf *context)
 {
     const Etcdserverpb__MemberUpdateRequest *update = request->message;
     struct member member = {.id = update->id, .name = mem_strdup("")};
@@ -67,8 +75,9 @@ static enum status change_update(struct server *, struct server_request *request
     return update->id == RAFT_NONE ? STATUS_MEMBER_NOT_FOUND : STATUS_OK;
 }
 
-static enum status make_change(struct server *server, struct server_request *request,
-                               struct raftpb_conf_change *change, struct buf *context)
+/* Fills in `change` and its context, and returns STATUS_OK if it may be proposed. */
+static enum status build_and_check_change(struct server *server, struct server_request *request,
+                                          struct raftpb_conf_change *change, struct buf *context)
 {
     enum status permission =
         request->is_forwarded
@@ -81,10 +90,10 @@ static enum status make_change(struct server *server, struct server_request *req
         return STATUS_INVALID_UTF8;
     }
     if (request->kind == REQUEST_MEMBER_ADD || request->kind == REQUEST_REPLICA_ADD) {
-        return change_add(server, request, change, context);
+        return build_addition(server, request, change, context);
     }
     if (request->kind == REQUEST_MEMBER_UPDATE) {
-        return change_update(server, request, change, context);
+        return build_update(server, request, change, context);
     }
     if (request->kind == REQUEST_MEMBER_REMOVE) {
         const Etcdserverpb__MemberRemoveRequest *removal = request->message;
@@ -105,6 +114,7 @@ static enum status make_change(struct server *server, struct server_request *req
     change->node_id = promote->id;
     const struct member *learner = member_set_find(server->machine->members, promote->id);
     struct errbuf why;
+    /* A promotion that no operator has requested must also meet the rules of roster.c. */
     if (request->is_automatic && server->is_leader && learner != NULL && learner->is_learner &&
         !member_is_replica(learner) && !roster_allows_promotion(server, learner, &why)) {
         request->text = arena_printf(request->arena, "%s", why.text);
@@ -116,11 +126,12 @@ static enum status make_change(struct server *server, struct server_request *req
 /* Transfers leadership before the leader is removed, and returns true while the removal waits for that. Removing an
  * active leader would lose its uncommitted writes, and leave the cluster leaderless for an election timeout. Returns
  * false if there is no successor after that long. */
-static bool yields_first(struct server *server, struct server_request *request, member_id removed)
+static bool transfer_before_removal(struct server *server, struct server_request *request,
+                                    member_id removed)
 {
-    mono_ns waits = loop_now(server->loop) - request->started;
-    if (removed != server->leader || !server__has_company(server) ||
-        waits >= server__election_ns(server)) {
+    mono_ns waited_ns = loop_now(server->loop) - request->started;
+    if (removed != server->leader || !server__has_active_peer(server) ||
+        waited_ns >= server__election_ns(server)) {
         return false;
     }
     if (request->state != REQUEST_AWAITS_LEADER) {
@@ -165,6 +176,7 @@ void server__count_refused_promotion(struct server *server, const struct server_
     buf_fini(&labels);
 }
 
+/* Returns true if Raft cannot take a change now, or an earlier request is waiting. */
 static bool must_wait(struct server *server, const struct server_request *request)
 {
     const struct list *waiting = requests_in(server, REQUEST_AWAITS_CHANGE);
@@ -176,7 +188,7 @@ void server__change_members(struct server *server, struct server_request *reques
 {
     struct buf context = {0};
     struct raftpb_conf_change change = {.id = id_generator_next(&server->ids)};
-    enum status status = make_change(server, request, &change, &context);
+    enum status status = build_and_check_change(server, request, &change, &context);
     change.context = buf_slice(&context);
     server__count_refused_promotion(server, request, status);
     if (status == STATUS_NOT_LEADER && !request->is_forwarded) {
@@ -184,7 +196,7 @@ void server__change_members(struct server *server, struct server_request *reques
             server__move(server, request, REQUEST_AWAITS_LEADER);
         }
     } else if (status == STATUS_OK && change.type == RAFTPB_REMOVE_NODE &&
-               yields_first(server, request, change.node_id)) {
+               transfer_before_removal(server, request, change.node_id)) {
         /* The request is checked again once another member leads. */
     } else if (status == STATUS_OK && must_wait(server, request)) {
         server__move(server, request, REQUEST_AWAITS_CHANGE);

@@ -24,7 +24,7 @@ struct prefix_page {
     Etcdcpb__PrefixesResponse *response;
     struct arena *arena;
     size_t name_bytes;
-    size_t divisor;
+    size_t divisor; /* of both limits: 1 or SHORT_PAGE_DIVISOR */
 };
 
 static ProtobufCBinaryData copy_bytes(struct arena *arena, struct slice bytes)
@@ -32,6 +32,8 @@ static ProtobufCBinaryData copy_bytes(struct arena *arena, struct slice bytes)
     return (ProtobufCBinaryData){.data = arena_dup(arena, bytes.data, bytes.len), .len = bytes.len};
 }
 
+/* Adds a key's usage to the row of its prefix, which is the last row or a new one. Returns false if the page is
+ * full. */
 static bool count_key(void *ctx, struct slice key, const struct key_space *space)
 {
     struct prefix_page *page = ctx;

@@ -39,7 +39,7 @@ void server__peers_open(struct server *server);
 bool server__may_forward(void *ctx, raft_id leader);                             /* node_hooks */
 void server__send(void *ctx, const struct raft_message *messages, size_t count); /* node_hooks */
 /* Logs a leader change with upstream's message, which scripts wait for. */
-void server__notify_leader(const struct server *server, raft_id leader);
+void server__log_leader_change(const struct server *server, raft_id leader);
 
 /* server_boot.c */
 FALLIBLE server__boot(struct server *server, struct errbuf *why);

@@ -81,7 +81,7 @@ static void on_tick(struct timer *timer)
 static void on_changed(void *ctx, const struct raft_soft_state *state)
 {
     struct server *server = ctx;
-    server__notify_leader(server, state->lead);
+    server__log_leader_change(server, state->lead);
     if (state->lead != server->leader && state->lead != RAFT_NONE) {
         server->leader_since = loop_now(server->loop);
         server_metrics_leader_elected(server->metrics);
@@ -189,7 +189,7 @@ struct node_hooks server__node_hooks(struct server *server)
         .written = is_traced ? server__time_written : NULL,
         .read_index = server__on_read_index,
         .taken = server__on_proposal_taken,
-        .holds = server__awaits_lost,
+        .holds = server__holds_new_proposals,
         .permits = releases_permit,
         .admits_change = server__admits_forwarded_change,
         .reserve = space_reserve,

@@ -10,9 +10,15 @@
 
 #include <inttypes.h>
 
-/* Does what this member has to do after a write of any member. */
-static void follow_up(struct server *server, enum request_kind kind, const void *message,
-                      enum status status)
+/* Performs this member's side effects of an applied entry, whichever member has proposed it:
+ *
+ *   - raises the NOSPACE alarm if the write has exceeded the quota;
+ *   - after a compaction, starts to remove its rows;
+ *   - after a login or a change of users, updates the tokens;
+ *   - after a refusal, may schedule a comparison of hashes with upstream members, which may have applied the entry;
+ *   - informs the disk space task when this member's NOSPACE alarm is raised or cleared. */
+static void run_side_effects(struct server *server, enum request_kind kind, const void *message,
+                             enum status status)
 {
     if (!server_space_fits_quota(server, apply_take_cost(server->machine->apply)) &&
         !alarms_any(server->machine->alarms, ALARM_NOSPACE)) {
@@ -21,6 +27,7 @@ static void follow_up(struct server *server, enum request_kind kind, const void 
     if (kind == REQUEST_COMPACT && status == STATUS_OK) {
         server__compact_soon(server);
     }
+    /* STATUS_PERMISSION_KEPT is an error for the client, but the grant was applied. */
     if (status == STATUS_OK || status == STATUS_PERMISSION_KEPT) {
         server__auth_applied(server, kind, message);
     } else {
@@ -59,6 +66,8 @@ static void warn_slow(struct server *server, const struct machine_done *done, ui
     buf_fini(&response);
 }
 
+/* Finishes this member's request with the result of its entry. Some kinds need a reply that the state machine cannot
+ * build, and two are finished later: this member's own removal, and a physical compaction. */
 static void respond(struct server *server, struct server_request *request,
                     const struct machine_done *done)
 {
@@ -74,7 +83,7 @@ static void respond(struct server *server, struct server_request *request,
         request->reply = server__members_reply(server, request);
     }
     if (request->kind == REQUEST_AUTHENTICATE && done->status == STATUS_OK &&
-        server__login_has_token(server, request)) {
+        server__login_needs_token(server, request)) {
         server__finish(server, request, server__complete_login(server, request));
         return;
     }
@@ -101,17 +110,18 @@ static void respond(struct server *server, struct server_request *request,
 void server__applied(void *ctx, const struct machine_done *done)
 {
     struct server *server = ctx;
+    /* The request is NULL if another member has proposed the entry, or no client waits for it any more. */
     struct server_request *request = done->owner;
     mono_ns ended = env_now_mono(server->options.env);
     uint64_t took = ended - done->began;
     if (request != NULL) {
-        node_settled(server->node, request->position);
+        node_settled(server->node, request->position); /* frees its room in the write window */
         request->began_at = done->began;
         request->ended_at = ended;
         request->revision = done->revision;
         request->summary = done->summary;
     } else if (done->summary != NULL) {
-        server__report_deletion(server, done);
+        server__report_deletion(server, done); /* for the audit log */
     }
     server->succeeded_kinds |= (uint64_t)(done->status == STATUS_OK) << done->kind;
     server_metrics_applied(server->metrics, done->kind, done->status == STATUS_OK, took);
@@ -119,9 +129,9 @@ void server__applied(void *ctx, const struct machine_done *done)
         warn_slow(server, done, took);
     }
     if (done->kind == REQUEST_VERSION_SET) {
-        dialects_on_peer_identified(server);
+        dialects_on_peer_identified(server); /* The cluster version affects the dialect. */
     }
-    follow_up(server, done->kind, done->message, done->status);
+    run_side_effects(server, done->kind, done->message, done->status);
     if (request != NULL) {
         respond(server, request, done);
     }

@@ -87,7 +87,7 @@ static bool continue_entry(struct server *server, bool is_first)
 /* False: it is begun and goes on in the next turn. */
 static bool apply_entry(struct server *server, const struct raft_entry *entry)
 {
-    struct server_request *request = server__proposer(server, entry);
+    struct server_request *request = server__request_of_entry(server, entry);
     struct machine_request own = {0};
     if (entry->index <= server->machine->applied) {
         return true; /* another member's state has it */

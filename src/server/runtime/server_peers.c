@@ -1,5 +1,8 @@
-/* Connects the peer transport to Raft: passes incoming messages to Raft, and sends its outgoing ones. Background
- * tasks may extend, withhold or drop them on the way. */
+/* Connects the peer transport to Raft: passes incoming messages to Raft, and sends its outgoing ones.
+ *
+ * Some messages carry extensions: data of etcd.c that upstream members ignore (peer/extensions.h), such as a
+ * member's health and the history of its terms. Background tasks add them to outgoing messages and read them from
+ * incoming ones. They may also withhold or drop a message. */
 #include "server/runtime/runtime.h"
 
 #include "server/background/integrity/integrity.h"
@@ -13,8 +16,9 @@
 
 /* ---- messages -------------------------------------------------------------------------------- */
 
-/* Takes the extensions out of the message. Returns true if the rest is for Raft. */
-static bool receive(struct server *server, struct raft_message *message)
+/* Removes the extensions from the message, and passes them to the background tasks. Returns false if a task drops
+ * the message; otherwise it is for Raft. */
+static bool process_extensions(struct server *server, struct raft_message *message)
 {
     struct peer_extensions extensions;
     struct term_history history;
@@ -39,21 +43,22 @@ static void on_message(void *ctx, const struct raft_message *received)
     struct raft_message message = *received;
     server_stats_received(server, received);
     roster_note_message(server, received);
-    /* A snapshot without its database is useless. After any other error, the sender repeats what matters. */
-    if (message.type != RAFT_MSG_SNAP && receive(server, &message) &&
+    /* Ignore a MsgSnap here: it is useless without its database, with which it arrives in on_snapshot(). Errors
+     * other than an invalid message need no handling, because the sender repeats what matters. */
+    if (message.type != RAFT_MSG_SNAP && process_extensions(server, &message) &&
         node_step(server->node, &message) == ERR_INVALID) {
         guard_on_invalid_message(server, &message);
     }
 }
 
-/* Takes a snapshot that a peer has sent. If it is not wanted, its database is removed with other
- * old files. */
+/* Handles a MsgSnap whose database has been received. It goes to the resynchronization if that has requested it, and
+ * otherwise to Raft. The database of an unwanted snapshot is removed later, with other old files. */
 static void on_snapshot(void *ctx, const struct raft_message *received)
 {
     struct server *server = ctx;
     struct raft_message copy = *received;
     const struct raft_message *message = &copy;
-    if (!receive(server, &copy)) {
+    if (!process_extensions(server, &copy)) {
         return;
     }
     if (resync_take_snapshot(server, message)) {
@@ -80,7 +85,7 @@ static void on_unreachable(void *ctx, raft_id id)
     raft_report_unreachable(node_raft(server->node), id);
 }
 
-/* The node looks at its waiting proposals in every iteration of the loop. */
+/* Wakes the loop when a full connection has room again, so that waiting proposals are forwarded. */
 static void on_peer_room(void *ctx)
 {
     struct server *server = ctx;
@@ -99,7 +104,8 @@ bool server__may_forward(void *ctx, raft_id leader)
 {
     const struct server *server = ctx;
     server__note_recipient(ctx, leader);
-    /* Each failed dial makes the leader inactive, but proposals leave on the stream that the leader has opened. */
+    /* Also forward if this member cannot dial the leader but is in contact with it. Each failed dial marks the
+     * leader as inactive, but proposals leave on the stream that the leader has opened. */
     struct peer_streams streams = peers_streams(server->peers, leader);
     bool has_stream = streams.cannot_dial && streams.is_accepted && server_has_contact(server);
     return (server__reaches(ctx, leader) || has_stream) && peers_has_room(server->peers, leader);
@@ -132,7 +138,7 @@ static void warn_of_late_heartbeats(struct server *server, const struct raft_mes
     }
 }
 
-static void send_extended(struct server *server, struct raft_message *message)
+static void send_with_extensions(struct server *server, struct raft_message *message)
 {
     struct raft_entry entries[PEER_EXTENSION_ENTRIES];
     struct peer_extensions extensions = member_status_extensions(server, message);
@@ -145,6 +151,8 @@ static void send_extended(struct server *server, struct raft_message *message)
     peer_extensions_release(message);
 }
 
+/* Sends Raft's messages in order. Runs of ordinary messages go out together, and `sent` is the start of the current
+ * run. A run ends at each message that is withheld, gets extensions, or is a snapshot. */
 void server__send(void *ctx, const struct raft_message *messages, size_t count)
 {
     struct server *server = ctx;
@@ -155,6 +163,8 @@ void server__send(void *ctx, const struct raft_message *messages, size_t count)
     warn_of_late_heartbeats(server, messages, count);
     server_stats_sent(server, messages, count);
     for (size_t i = 0; i < count; i++) {
+        /* Withhold an acknowledgement under backpressure, a snapshot that the receiver cannot store, and an entry on
+         * which the receiver's release would exit. */
         if (backpressure_withholds(server, &messages[i]) || space_withholds(server, &messages[i]) ||
             releases_withhold(server, &messages[i])) {
             peers_send(server->peers, messages + sent, i - sent);
@@ -162,19 +172,21 @@ void server__send(void *ctx, const struct raft_message *messages, size_t count)
             continue;
         }
         bool is_snapshot = messages[i].type == RAFT_MSG_SNAP;
-        if (!peer_extensions_fit(messages[i].type)) {
+        if (!peer_extensions_fit(messages[i].type)) { /* It joins the run. */
             continue;
         }
-        struct raft_message own = messages[i];
+        struct raft_message copy = messages[i];
         peers_send(server->peers, messages + sent, i - sent);
         sent = i + 1;
-        if (replicas_withholds_message(server, &own)) {
+        if (replicas_withholds_message(server, &copy)) {
             continue;
         }
         if (!is_snapshot) {
-            send_extended(server, &own);
-        } else if (!server_is_fenced(server)) { /* Otherwise the next leader sends its own. */
-            server__deliver(server, &own);
+            send_with_extensions(server, &copy);
+        } else if (
+            !server_is_fenced(
+                server)) { /* Inconsistent data is not sent; the next leader sends its own. */
+            server__deliver(server, &copy);
         }
     }
     peers_send(server->peers, messages + sent, count - sent);
@@ -182,7 +194,7 @@ void server__send(void *ctx, const struct raft_message *messages, size_t count)
 
 /* ---- leader changes -------------------------------------------------------------------------- */
 
-void server__notify_leader(const struct server *server, raft_id leader)
+void server__log_leader_change(const struct server *server, raft_id leader)
 {
     const struct log log = {.core = server->log.core, .name = "raft"};
     struct errbuf text;

@@ -19,11 +19,12 @@ bool server__prefetch_entries(struct server *server, const struct raft_entry *en
 {
     struct prefetch prefetch = {.keys_left = SERVER_PREFETCH_KEYS_MAX};
     ASSERT(!server->is_prefetching);
+    /* Skip entries that an earlier call has searched. */
     if (entries[0].index <= server->runtime->prefetched || !mvcc_is_cold(server->machine->mvcc)) {
         return false;
     }
     for (size_t i = 0; i < count && i < ENTRIES_MAX && prefetch.keys_left > 0; i++) {
-        const struct server_request *request = server__proposer(server, &entries[i]);
+        const struct server_request *request = server__request_of_entry(server, &entries[i]);
         if (request != NULL) {
             prefetch_request(server->machine, request->kind, request->message, &prefetch);
         } else {
@@ -36,7 +37,7 @@ bool server__prefetch_entries(struct server *server, const struct raft_entry *en
     }
     prefetch.cold.is_urgent = true;
     server->is_prefetching = true;
-    server->working++;
+    server->working++; /* counts jobs in flight */
     (void)backend_read_start(&prefetch.cold, on_entries_prefetched, server);
     return true;
 }

@@ -6,7 +6,7 @@ void server__time_written(void *ctx, const struct raft_entry *entries, size_t co
 {
     struct server *server = ctx;
     for (size_t i = 0; i < count; i++) {
-        struct server_request *request = server__proposer(server, &entries[i]);
+        struct server_request *request = server__request_of_entry(server, &entries[i]);
         if (request != NULL) {
             request->wal_queued_at = began;
             request->wal_synced_at = loop_now(server->loop);
@@ -18,7 +18,7 @@ raft_index server__time_and_apply(void *ctx, const struct raft_entry *entries, s
 {
     struct server *server = ctx;
     for (size_t i = 0; i < count; i++) {
-        struct server_request *request = server__proposer(server, &entries[i]);
+        struct server_request *request = server__request_of_entry(server, &entries[i]);
         if (request != NULL) {
             request->committed_at = loop_now(server->loop);
         }

@@ -210,8 +210,8 @@ static void on_hand_over(struct timer *timer)
     ASSERT(transfers->done != NULL);
     mono_ns now = loop_now(server->loop);
     mono_ns timeout_ns = (mono_ns)config_request_timeout_ns(server->config);
-    bool is_over =
-        !transfers->has_led || !server__has_company(server) || now - transfers->began >= timeout_ns;
+    bool is_over = !transfers->has_led || !server__has_active_peer(server) ||
+                   now - transfers->began >= timeout_ns;
     is_over = is_over || has_handed_over(server);
     struct raft_status raft;
     raft_status(node_raft(server->node), &raft);
