@@ -43,7 +43,7 @@ static void install_snapshot(struct growth *g)
     lessor_stats(machine->lessor, &leases);
     assert_int_equal(g->cluster.snapshots, 1);
     assert_int_equal(machine->applied, cluster_server(&g->cluster, g->member)->machine->applied);
-    assert_false(machine_is_replaced(machine));
+    assert_false(machine_has_replaced_state(machine));
     assert_int_equal(leases.leases, g->n);
     assert_int_equal(leases.keys, 3 * g->n);
     assert_non_null(auth_user(machine->auth, SLICE("u000499")));

@@ -546,7 +546,7 @@ static void hold_replaced_state(void)
 
 static bool has_replaced_state(void)
 {
-    return machine_is_replaced(machine());
+    return machine_has_replaced_state(machine());
 }
 OPERATION(a_read_of_a_replaced_state, .visibility = IS_APPLIED, .roles = AS_FOLLOWER,
           .prepare = make_snapshot, .begin = hold_replaced_state,

@@ -1,3 +1,4 @@
+/* Keeps the alarms in a small sorted array, and writes each change through to bucket `alarm`. */
 #include "machine/alarm.h"
 
 #include "base/mem.h"
@@ -48,7 +49,7 @@ FALLIBLE alarm_decode(struct slice in, struct alarm *out)
     return ERR_OK;
 }
 
-static int order(struct alarm a, struct alarm b)
+static int compare_alarms(struct alarm a, struct alarm b)
 {
     if (a.type != b.type) {
         return a.type < b.type ? -1 : 1;
@@ -56,11 +57,11 @@ static int order(struct alarm a, struct alarm b)
     return THREE_WAY(a.member_id, b.member_id);
 }
 
-/* The position of an alarm, or the one that it would get. */
+/* Returns the index of the alarm in `items`, or the index at which it would be inserted. */
 static size_t position(const struct alarms *alarms, struct alarm alarm)
 {
     size_t at = 0;
-    while (at < alarms->count && order(alarms->items[at], alarm) < 0) {
+    while (at < alarms->count && compare_alarms(alarms->items[at], alarm) < 0) {
         at++;
     }
     return at;
@@ -68,7 +69,7 @@ static size_t position(const struct alarms *alarms, struct alarm alarm)
 
 static bool is_at(const struct alarms *alarms, size_t at, struct alarm alarm)
 {
-    return at < alarms->count && order(alarms->items[at], alarm) == 0;
+    return at < alarms->count && compare_alarms(alarms->items[at], alarm) == 0;
 }
 
 static void insert(struct alarms *alarms, size_t at, struct alarm alarm)
@@ -85,7 +86,8 @@ struct loading {
     enum err err;
 };
 
-static bool load(void *ctx, struct slice key, struct slice)
+/* backend_scan() callback: adds the alarm that the row's key encodes. Stops the scan at an invalid row. */
+static bool load_row(void *ctx, struct slice key, struct slice)
 {
     struct loading *loading = ctx;
     struct alarm alarm;
@@ -108,7 +110,7 @@ FALLIBLE alarms_open(struct backend *backend, struct alarms **out, struct errbuf
     struct alarms *alarms = NEW(struct alarms);
     struct loading loading = {.alarms = alarms};
     alarms->backend = backend;
-    backend_scan(backend, BUCKET_ALARM, SLICE_EMPTY, SLICE_EMPTY, load, &loading);
+    backend_scan(backend, BUCKET_ALARM, SLICE_EMPTY, SLICE_EMPTY, load_row, &loading);
     if (loading.err != ERR_OK) {
         alarms_close(&alarms);
         return errf(why, ERR_CORRUPT,

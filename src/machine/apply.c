@@ -50,7 +50,7 @@ struct reply_header apply_header(const struct apply *apply)
 }
 
 /* A scratch buffer that has grown beyond this size is freed after use. */
-#define SCRATCH_KEEP ((size_t)64 * 1024)
+#define SCRATCH_BYTES_MAX ((size_t)64 * 1024)
 
 struct slice apply__reply(struct apply *apply, int64_t revision, struct slice body,
                           struct arena *arena)
@@ -67,7 +67,7 @@ struct slice apply__reply(struct apply *apply, int64_t revision, struct slice bo
     if (body.len > 0) {
         memcpy(reply + out.len, body.data, body.len);
     }
-    if (apply->scratch.cap > SCRATCH_KEEP) {
+    if (apply->scratch.cap > SCRATCH_BYTES_MAX) {
         buf_fini(&apply->scratch); /* may invalidate `body` */
     }
     return slice_of(reply, out.len + body.len);
@@ -95,7 +95,8 @@ static uint64_t cost_branch(Etcdserverpb__RequestOp **ops, size_t count, size_t 
     return cost;
 }
 
-/* Transactions nested deeper than TXN_DEPTH_MAX are never applied, and cost nothing. */
+/* Returns the cost of the more expensive branch. Transactions nested deeper than TXN_DEPTH_MAX are never applied,
+ * and cost nothing. */
 static uint64_t cost_txn(const Etcdserverpb__TxnRequest *request, size_t depth)
 {
     if (depth > TXN_DEPTH_MAX) {
@@ -113,10 +114,11 @@ uint64_t apply_cost_txn(const Etcdserverpb__TxnRequest *request)
 
 uint64_t apply__cost_entry(const struct apply *apply, const Etcdserverpb__TxnRequest *request)
 {
+    /* Starting at the maximum depth makes nested transactions cost nothing. */
     return cost_txn(request, (apply->dialect & DIALECT_FREE_NESTING) != 0 ? TXN_DEPTH_MAX : 1);
 }
 
-void apply__charge(struct apply *apply, uint64_t cost)
+void apply__record_cost(struct apply *apply, uint64_t cost)
 {
     apply->cost_max = MAX(cost, apply->cost_max);
 }
@@ -128,7 +130,7 @@ uint64_t apply_take_cost(struct apply *apply)
     return cost;
 }
 
-enum status apply__alarm_refuses(const struct apply *apply, uint64_t cost)
+enum status apply__check_alarms(const struct apply *apply, uint64_t cost)
 {
     if (alarms_count(apply->options.alarms) == 0) {
         return STATUS_OK;
@@ -164,34 +166,34 @@ enum status apply__put_body(struct apply *apply, const Etcdserverpb__PutRequest 
     struct mvcc *mvcc = apply->options.mvcc;
     struct slice value = pb_bytes(request->value);
     int64_t lease = request->lease;
-    struct buf kept = {0};
-    bool shows_previous = request->prev_kv && out != NULL;
-    if (shows_previous || request->ignore_value || request->ignore_lease) {
+    struct buf old_value = {0}; /* a copy of the old value, for ignore_value */
+    bool returns_prev_kv = request->prev_kv && out != NULL;
+    if (returns_prev_kv || request->ignore_value || request->ignore_lease) {
         struct mvcc_row row;
-        bool is_there = mvcc_get(mvcc, pb_bytes(request->key), &row);
-        if (!is_there && (request->ignore_value || request->ignore_lease)) {
+        bool exists = mvcc_get(mvcc, pb_bytes(request->key), &row);
+        if (!exists && (request->ignore_value || request->ignore_lease)) {
             return STATUS_KEY_NOT_FOUND;
         }
-        if (is_there && shows_previous) {
+        if (exists && returns_prev_kv) {
             reply_put_bytes(out, 2, row.raw);
         }
         if (request->ignore_value) {
-            buf_append_slice(&kept, row.value); /* mvcc_put() may invalidate the row */
-            value = buf_slice(&kept);
+            buf_append_slice(&old_value, row.value); /* mvcc_put() may invalidate the row */
+            value = buf_slice(&old_value);
         }
         if (request->ignore_lease) {
             lease = row.lease;
         }
     }
     *revision_out = mvcc_put(mvcc, pb_bytes(request->key), value, lease);
-    buf_fini(&kept);
+    buf_fini(&old_value);
     return STATUS_OK;
 }
 
 enum status apply__admit_put(struct apply *apply, const Etcdserverpb__PutRequest *request)
 {
     uint64_t cost = apply_cost_put(request);
-    enum status status = apply__alarm_refuses(apply, cost);
+    enum status status = apply__check_alarms(apply, cost);
     if (status == STATUS_OK) {
         /* Compatibility: a plain Put checks its lease first, while a Put in a Txn checks its key first. */
         status = request->lease != 0 && !lessor_has(apply->options.lessor, request->lease)
@@ -199,7 +201,7 @@ enum status apply__admit_put(struct apply *apply, const Etcdserverpb__PutRequest
                      : apply__put_check(apply, request);
     }
     if (status == STATUS_OK) {
-        apply__charge(apply, cost);
+        apply__record_cost(apply, cost);
     }
     return status;
 }
@@ -226,7 +228,7 @@ enum status apply_put(struct apply *apply, const Etcdserverpb__PutRequest *reque
 enum status apply_compact(struct apply *apply, const Etcdserverpb__CompactionRequest *request,
                           struct arena *arena, struct slice *reply_out)
 {
-    enum status status = apply__alarm_refuses(apply, 0);
+    enum status status = apply__check_alarms(apply, 0);
     if (status != STATUS_OK) {
         return status;
     }
@@ -238,6 +240,7 @@ enum status apply_compact(struct apply *apply, const Etcdserverpb__CompactionReq
     return STATUS_OK;
 }
 
+/* Appends an element of AlarmResponse.alarms. */
 static void alarm_append(struct buf *out, struct alarm alarm)
 {
     size_t start = out->len;

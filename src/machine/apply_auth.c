@@ -34,7 +34,8 @@ static enum status reply_header_only(const struct machine *machine, struct arena
     return STATUS_OK;
 }
 
-static enum status commit_change(struct machine *machine, struct arena *arena,
+/* Ends a request that has changed something: increments the auth revision, and builds the response. */
+static enum status finish_change(struct machine *machine, struct arena *arena,
                                  struct slice *reply_out)
 {
     auth_count_change(machine->auth);
@@ -72,7 +73,7 @@ enum status machine__apply_auth_disable(struct machine *machine, const void *, s
         return reply_header_only(machine, arena, reply_out);
     }
     auth_enable(machine->auth, false);
-    return commit_change(machine, arena, reply_out);
+    return finish_change(machine, arena, reply_out);
 }
 
 /* ---- users ----------------------------------------------------------------------------------- */
@@ -93,7 +94,7 @@ static FALLIBLE decode_base64_lines(const char *text, struct buf *out)
 
 /* Decodes the base64 bcrypt hash of a request. Upstream 3.4 logs the plaintext password instead, and each of its
  * members picks its own salt. Here the salt is derived from the cluster ID and the entry's index, so it is unique and
- * the same on all members. Returns false if the hash is invalid. */
+ * the same on all members. Returns false if the hash is invalid, except in the dialect of 3.4, which accepts any. */
 static bool decode_hash(const struct machine *machine, const char *hashed, const char *password,
                         struct arena *arena, ProtobufCBinaryData *out)
 {
@@ -102,13 +103,13 @@ static bool decode_hash(const struct machine *machine, const char *hashed, const
     sha256(slice_str(arena_printf(arena, "%" PRIx64 "/%" PRIu64, machine->cluster_id,
                                   machine->entry.index)),
            salt);
-    bool is_good = hashed[0] == 0 && password[0] != 0
-                       ? password_hash(password, PLAINTEXT_BCRYPT_COST, salt, &bytes) == ERR_OK
-                       : decode_base64_lines(hashed, &bytes) == ERR_OK;
+    bool is_valid = hashed[0] == 0 && password[0] != 0
+                        ? password_hash(password, PLAINTEXT_BCRYPT_COST, salt, &bytes) == ERR_OK
+                        : decode_base64_lines(hashed, &bytes) == ERR_OK;
     out->data = arena_dup(arena, bytes.data, bytes.len);
     out->len = bytes.len;
     buf_fini(&bytes);
-    return is_good || (machine->entry.dialect & DIALECT_3_4) != 0;
+    return is_valid || (machine->entry.dialect & DIALECT_3_4) != 0;
 }
 
 enum status machine__apply_user_add(struct machine *machine, const void *message,
@@ -133,7 +134,7 @@ enum status machine__apply_user_add(struct machine *machine, const void *message
         return STATUS_NO_PASSWORD_USER;
     }
     auth_put_user(machine->auth, &user);
-    return commit_change(machine, arena, reply_out);
+    return finish_change(machine, arena, reply_out);
 }
 
 enum status machine__apply_user_delete(struct machine *machine, const void *message,
@@ -147,7 +148,7 @@ enum status machine__apply_user_delete(struct machine *machine, const void *mess
         return STATUS_USER_NOT_FOUND;
     }
     auth_delete_user(machine->auth, slice_str(deletion->name));
-    return commit_change(machine, arena, reply_out);
+    return finish_change(machine, arena, reply_out);
 }
 
 enum status machine__apply_user_password(struct machine *machine, const void *message,
@@ -164,7 +165,7 @@ enum status machine__apply_user_password(struct machine *machine, const void *me
         return STATUS_NO_PASSWORD_USER;
     }
     auth_put_user(machine->auth, &user);
-    return commit_change(machine, arena, reply_out);
+    return finish_change(machine, arena, reply_out);
 }
 
 static int compare_names(const void *a, const void *b)
@@ -196,7 +197,7 @@ enum status machine__apply_grant_role(struct machine *machine, const void *messa
     user.roles[user.n_roles++] = grant->role;
     qsort(user.roles, user.n_roles, sizeof(char *), compare_names);
     auth_put_user(machine->auth, &user);
-    return commit_change(machine, arena, reply_out);
+    return finish_change(machine, arena, reply_out);
 }
 
 /* Removes `role` from the user. Returns false if the user did not have it. */
@@ -230,7 +231,7 @@ enum status machine__apply_revoke_role(struct machine *machine, const void *mess
         return STATUS_USER_NOT_FOUND;
     }
     return remove_role(machine, found, revoke->role, arena)
-               ? commit_change(machine, arena, reply_out)
+               ? finish_change(machine, arena, reply_out)
                : STATUS_ROLE_NOT_GRANTED;
 }
 
@@ -252,10 +253,11 @@ enum status machine__apply_role_add(struct machine *machine, const void *message
     }
     role.name = pb_binary(pb_text_bytes(arena, slice_str(add->name)));
     auth_put_role(machine->auth, &role);
-    return commit_change(machine, arena, reply_out);
+    return finish_change(machine, arena, reply_out);
 }
 
-/* The role's permissions end immediately. machine__continue_role_delete() then removes its name from the users. */
+/* Deletes the role, whose permissions end immediately. The entry stays in progress, and
+ * machine__continue_role_delete() then removes the role from its users in steps. */
 enum status machine__apply_role_delete(struct machine *machine, const void *message,
                                        struct arena *arena, struct slice *reply_out)
 {
@@ -293,7 +295,7 @@ bool machine__continue_role_delete(struct machine *machine, uint64_t *budget, st
         return false;
     }
     entry->deleted_role = NULL;
-    return commit_change(machine, arena, reply_out) == STATUS_OK;
+    return finish_change(machine, arena, reply_out) == STATUS_OK;
 }
 
 static struct slice bytes_of(ProtobufCBinaryData data)
@@ -301,7 +303,7 @@ static struct slice bytes_of(ProtobufCBinaryData data)
     return slice_of(data.data, data.len);
 }
 
-static bool are_same(const Authpb__Permission *a, ProtobufCBinaryData key, ProtobufCBinaryData end)
+static bool has_range(const Authpb__Permission *a, ProtobufCBinaryData key, ProtobufCBinaryData end)
 {
     return slice_eq(bytes_of(a->key), bytes_of(key)) &&
            slice_eq(bytes_of(a->range_end), bytes_of(end));
@@ -315,6 +317,7 @@ static int compare_permissions(const void *a, const void *b)
     return order != 0 ? order : slice_cmp(bytes_of(first->range_end), bytes_of(second->range_end));
 }
 
+/* Returns the role after a grant by etcd.c's rule: `granted` replaces every permission for the same range. */
 static Authpb__Role grant_replacing(const Authpb__Role *old, Authpb__Permission *granted,
                                     struct arena *arena)
 {
@@ -322,7 +325,7 @@ static Authpb__Role grant_replacing(const Authpb__Role *old, Authpb__Permission 
     role.keypermission = arena_alloc(arena, (old->n_keypermission + 1) * sizeof(void *));
     role.n_keypermission = 0;
     for (size_t i = 0; i < old->n_keypermission; i++) {
-        if (!are_same(old->keypermission[i], granted->key, granted->range_end)) {
+        if (!has_range(old->keypermission[i], granted->key, granted->range_end)) {
             role.keypermission[role.n_keypermission++] = old->keypermission[i];
         }
     }
@@ -337,8 +340,9 @@ static bool has_lower_key(const void *a, const void *b)
                      bytes_of(((const Authpb__Permission *)b)->key)) < 0;
 }
 
-/* Upstream replaces a permission only if it is the first with its key. Otherwise it adds another one, and sorts by the
- * key alone. The resulting order decides what the next grant does. */
+/* Returns the role after a grant by upstream's rule: `granted` replaces a permission for the same range only if that
+ * is the first with its key. Otherwise it is appended, and the list is sorted by the key alone. The order of equal
+ * keys decides what the next grant does, so the sort must be Go's. */
 static Authpb__Role grant_as_upstream(const Authpb__Role *old, Authpb__Permission *granted,
                                       dialect_flags dialect, struct arena *arena)
 {
@@ -349,7 +353,7 @@ static Authpb__Role grant_as_upstream(const Authpb__Role *old, Authpb__Permissio
         list[i] = old->keypermission[i];
         first += has_lower_key(list[i], granted);
     }
-    if (first < count && are_same(list[first], granted->key, granted->range_end)) {
+    if (first < count && has_range(list[first], granted->key, granted->range_end)) {
         list[first] = granted;
     } else {
         list[count++] = granted;
@@ -371,7 +375,7 @@ static bool allows_more(const Authpb__Role *role, const Authpb__Permission *gran
     for (size_t i = 0; i < role->n_keypermission; i++) {
         const Authpb__Permission *other = role->keypermission[i];
         if (other->permtype != granted->permtype &&
-            are_same(other, granted->key, granted->range_end)) {
+            has_range(other, granted->key, granted->range_end)) {
             return true;
         }
     }
@@ -393,16 +397,18 @@ enum status machine__apply_grant_permission(struct machine *machine, const void 
     if (found == NULL) {
         return STATUS_ROLE_NOT_FOUND;
     }
+    /* The entry's dialect chooses the rule. If etcd.c's rule gives another result than upstream's, request a
+     * snapshot, so that no upstream member ever replays this entry. */
     Authpb__Role role = grant_as_upstream(found, grant->perm, machine->entry.dialect, arena);
     if ((machine->entry.dialect & DIALECT_UPSTREAM) == 0) {
         Authpb__Role upstream = role;
         role = grant_replacing(found, grant->perm, arena);
         if (!slice_eq(pb_encode_arena(&role, arena), pb_encode_arena(&upstream, arena))) {
-            machine->exempt_index = machine->entry.index;
+            machine->no_replay_index = machine->entry.index;
         }
     }
-    bool is_kept = allows_more(&role, grant->perm);
-    if (is_kept) { /* The client of an upstream member gets no error. */
+    bool keeps_old_permission = allows_more(&role, grant->perm);
+    if (keeps_old_permission) { /* The client of an upstream member gets no error. */
         LOG_WARN(
             &machine->options.log,
             "the role keeps an earlier permission for the same range, as it does on the upstream "
@@ -410,8 +416,8 @@ enum status machine__apply_grant_permission(struct machine *machine, const void 
             log_str("role-name", grant->name));
     }
     auth_put_role(machine->auth, &role);
-    enum status status = commit_change(machine, arena, reply_out);
-    return is_kept ? STATUS_PERMISSION_KEPT : status;
+    enum status status = finish_change(machine, arena, reply_out);
+    return keeps_old_permission ? STATUS_PERMISSION_KEPT : status;
 }
 
 enum status machine__apply_revoke_permission(struct machine *machine, const void *message,
@@ -426,7 +432,7 @@ enum status machine__apply_revoke_permission(struct machine *machine, const void
     role.keypermission = arena_alloc(arena, (found->n_keypermission + 1) * sizeof(void *));
     role.n_keypermission = 0;
     for (size_t i = 0; i < found->n_keypermission; i++) {
-        if (!are_same(found->keypermission[i], revoke->key, revoke->range_end)) {
+        if (!has_range(found->keypermission[i], revoke->key, revoke->range_end)) {
             role.keypermission[role.n_keypermission++] = found->keypermission[i];
         }
     }
@@ -434,19 +440,21 @@ enum status machine__apply_revoke_permission(struct machine *machine, const void
         return STATUS_PERMISSION_NOT_GRANTED;
     }
     auth_put_role(machine->auth, &role);
-    return commit_change(machine, arena, reply_out);
+    return finish_change(machine, arena, reply_out);
 }
 
 /* ---- tokens ---------------------------------------------------------------------------------- */
 
-/* The member that received the request has verified the password. A simple token is the same on all members: the random
- * part from the entry, and an index. Compatibility: since etcd 3.5 it is the index of the previous entry. */
+/* A simple token is "<random part>.<index>", and the same on all members. Compatibility: etcd 3.4 uses the index of
+ * the Authenticate entry, and later releases that of the previous entry. */
 char *machine_token(const struct machine *machine, struct arena *arena, const char *random_part)
 {
     bool is_own_index = (machine->entry.dialect & DIALECT_3_4) != 0;
+    /* Subtracts 1 unless the dialect is that of 3.4. */
     return arena_printf(arena, "%s.%" PRIu64, random_part, machine->entry.index - !is_own_index);
 }
 
+/* Responds with a simple token. The member that received the request has already verified the password. */
 enum status machine__apply_authenticate(struct machine *machine, const void *message,
                                         struct arena *arena, struct slice *reply_out)
 {

@@ -7,11 +7,11 @@ enum status apply_lease_grant(struct apply *apply, const Etcdserverpb__LeaseGran
                               struct arena *arena, struct slice *reply_out)
 {
     int64_t ttl = 0;
-    enum status status = apply__alarm_refuses(apply, APPLY_COST_LEASE);
+    enum status status = apply__check_alarms(apply, APPLY_COST_LEASE);
     if (status != STATUS_OK) {
         return status;
     }
-    apply__charge(apply, APPLY_COST_LEASE);
+    apply__record_cost(apply, APPLY_COST_LEASE);
     enum err err = lessor_grant(apply->options.lessor, request->id, request->ttl, &ttl);
     if (err != ERR_OK) {
         return err == ERR_EXISTS      ? STATUS_LEASE_EXISTS

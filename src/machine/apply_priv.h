@@ -27,8 +27,8 @@ struct apply {
  * of the RangeResponse after its header. */
 bool apply__range_one(struct apply *apply, const Etcdserverpb__RangeRequest *request,
                       struct slice *raw_out);
-size_t apply__one_len(struct slice raw);
-uint8_t *apply__one_put(struct slice raw, uint8_t *at);
+size_t apply__range_one_len(struct slice raw);
+uint8_t *apply__range_one_write(struct slice raw, uint8_t *at);
 /* Performs the put inside a write transaction of the store. Appends the response's fields after the header to `out`,
  * unless it is NULL. */
 enum status apply__put_body(struct apply *apply, const Etcdserverpb__PutRequest *request,
@@ -36,17 +36,17 @@ enum status apply__put_body(struct apply *apply, const Etcdserverpb__PutRequest 
 /* Checks that the key is not empty, that the lease exists, and that the key exists if ignore_value or ignore_lease is
  * set. */
 enum status apply__put_check(struct apply *apply, const Etcdserverpb__PutRequest *request);
-/* Checks a put that is in no Txn, and charges its cost if it passes. */
+/* Checks a put that is in no Txn, and records its cost if it passes. */
 enum status apply__admit_put(struct apply *apply, const Etcdserverpb__PutRequest *request);
 
 /* The cost of a Txn in the dialect of the entry being applied. */
 uint64_t apply__cost_entry(const struct apply *apply, const Etcdserverpb__TxnRequest *request);
 /* Records the cost of a write for apply_take_cost(). */
-void apply__charge(struct apply *apply, uint64_t cost);
+void apply__record_cost(struct apply *apply, uint64_t cost);
 
 /* Returns the error with which an active alarm rejects an entry, or STATUS_OK. CORRUPT rejects every change of keys or
  * leases, and NOSPACE every entry with a cost. */
-enum status apply__alarm_refuses(const struct apply *apply, uint64_t cost);
+enum status apply__check_alarms(const struct apply *apply, uint64_t cost);
 
 /* Returns a response in the arena: a header with `revision`, then `body`. If `body` is in apply->scratch, it is invalid
  * afterwards. */

@@ -1,4 +1,5 @@
-/* Adds the response header to a Range, and has the fast path for a single key. The general case is in range.c. */
+/* Opens a Range with the current response header, and serves a Range of a single key by a fast path, which copies
+ * the stored row into the response. The general case is in range.c. */
 #include "machine/apply_priv.h"
 
 #include "codec/proto/pbwire.h"
@@ -11,9 +12,10 @@ static enum status open_range(struct apply *apply, const Etcdserverpb__RangeRequ
 }
 
 /* The longest row that the fast path copies into a response. */
-#define ONE_MAX ((size_t)32 * 1024)
+#define SINGLE_ROW_BYTES_MAX ((size_t)32 * 1024)
 
-static bool is_one(const Etcdserverpb__RangeRequest *request)
+/* Returns true if the request reads one whole key-value pair at the current revision, without filters. */
+static bool is_single_key(const Etcdserverpb__RangeRequest *request)
 {
     /* Limit and sort orders change nothing about one row. */
     return request->range_end.len == 0 && request->revision <= 0 && !request->keys_only &&
@@ -28,16 +30,16 @@ enum { KVS = 2, COUNT = 4 };
 bool apply__range_one(struct apply *apply, const Etcdserverpb__RangeRequest *request,
                       struct slice *raw_out)
 {
-    return is_one(request) &&
-           mvcc_read_one(apply->options.mvcc, pb_bytes(request->key), ONE_MAX, raw_out);
+    return is_single_key(request) && mvcc_read_one(apply->options.mvcc, pb_bytes(request->key),
+                                                   SINGLE_ROW_BYTES_MAX, raw_out);
 }
 
-size_t apply__one_len(struct slice raw)
+size_t apply__range_one_len(struct slice raw)
 {
     return raw.len == 0 ? 0 : pbwire_bytes_size(KVS, raw.len) + pbwire_uint_size(COUNT, 1);
 }
 
-uint8_t *apply__one_put(struct slice raw, uint8_t *at)
+uint8_t *apply__range_one_write(struct slice raw, uint8_t *at)
 {
     if (raw.len > 0) {
         at = pbwire_put_bytes(at, KVS, raw);
@@ -55,9 +57,9 @@ bool apply_range_one(struct apply *apply, const Etcdserverpb__RangeRequest *requ
     }
     struct reply_header header = apply_header(apply);
     size_t header_len = reply_header_len(&header);
-    size_t len = pbwire_bytes_size(1, header_len) + apply__one_len(raw);
+    size_t len = pbwire_bytes_size(1, header_len) + apply__range_one_len(raw);
     uint8_t *reply = arena_alloc(arena, len);
-    uint8_t *end = apply__one_put(raw, reply_write_header(reply, 1, &header, header_len));
+    uint8_t *end = apply__range_one_write(raw, reply_write_header(reply, 1, &header, header_len));
     ASSERT(end == reply + len);
     *reply_out = slice_of(reply, len);
     return true;

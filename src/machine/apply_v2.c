@@ -1,9 +1,13 @@
+/* Translates a v2 request into an operation of the v2 store, and its outcome into a struct v2_response.
+ *
+ * A read yields an image: a point-in-time copy of the nodes (state/v2store/v2store.h). A small image is written as
+ * JSON here. A large one is passed to the caller, which writes it in pieces. */
 #include "machine/apply_v2.h"
 
 #include "codec/proto/pb.h"
 #include "machine/machine_priv.h"
 
-/* Compatibility: the same choice of operations as etcd's applierV2. */
+/* Chooses the operation for a PUT from prevExist, prevIndex and prevValue, as etcd's applierV2 does. */
 static void put(struct v2store *store, const Etcdserverpb__Request *request,
                 const struct v2_change *change, struct v2_outcome *out)
 {
@@ -67,17 +71,20 @@ static struct v2_image *read_store(struct v2store *store, const struct v2_read *
 }
 
 /* The machine reuses its text buffer unless it has grown beyond this size. */
-#define TEXT_KEPT ((size_t)1 << 20)
+#define TEXT_BUFFER_BYTES_MAX ((size_t)1 << 20)
 
-static struct buf *new_text(struct machine *machine)
+/* Returns the machine's buffer for response text, emptied. */
+static struct buf *reset_text_buffer(struct machine *machine)
 {
-    if (machine->v2_text.cap > TEXT_KEPT) {
+    if (machine->v2_text.cap > TEXT_BUFFER_BYTES_MAX) {
         buf_fini(&machine->v2_text);
     }
     buf_reset(&machine->v2_text);
     return &machine->v2_text;
 }
 
+/* Builds a struct v2_response in the arena, and returns its bytes. `text` already has the JSON of a small read; that
+ * of an error or an event is written here. */
 static struct slice response_of(const struct v2_outcome *outcome, struct buf *text,
                                 struct v2_image *image, struct arena *arena)
 {
@@ -107,7 +114,7 @@ enum status machine__apply_v2_request(struct machine *machine, const void *messa
     struct v2_change change = change_of(request, now);
     struct v2_outcome outcome = {0};
     struct v2_image *image = NULL;
-    struct buf *text = new_text(machine);
+    struct buf *text = reset_text_buffer(machine);
     if (strcmp(method, "PUT") == 0) {
         put(machine->v2, request, &change, &outcome);
     } else if (strcmp(method, "POST") == 0) {
@@ -118,6 +125,7 @@ enum status machine__apply_v2_request(struct machine *machine, const void *messa
     } else if (strcmp(method, "QGET") == 0) {
         struct v2_read read = read_of(request, now);
         if (reply_out == NULL) {
+            /* Only count the read in the store's statistics, as every member does. */
             v2store_get(machine->v2, &read, &outcome, NULL);
         } else {
             image = read_store(machine->v2, &read, &outcome, text);
@@ -138,9 +146,10 @@ bool machine_read_v2(struct machine *machine, const Etcdserverpb__Request *reque
 {
     struct v2_outcome outcome = {0};
     struct v2_read read = read_of(request, env_now_wall(machine->options.env));
-    struct buf *text = new_text(machine);
+    struct buf *text = reset_text_buffer(machine);
     read.is_opportunistic = is_opportunistic;
     struct v2_image *image = read_store(machine->v2, &read, &outcome, text);
+    /* There is no response if an opportunistic read has given up on a large directory. */
     bool has_response = image != NULL || text->len > 0 || outcome.error != V2_OK;
     if (has_response) {
         *reply_out = response_of(&outcome, text, image, arena);

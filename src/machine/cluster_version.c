@@ -6,21 +6,21 @@
 
 #include <stdio.h>
 
-#define TARGET "target-version"
+#define TARGET_FIELD "target-version"
 
-/* Compatibility: etcd 3.6 and later record in `storageVersion` the oldest release that can read the database. Older
- * releases do not know the row, so a downgrade to them deletes it. */
+/* Lowers the row `storageVersion` to `version` if it is higher. Compatibility: etcd 3.6 and later record there the
+ * oldest release that can read the database. Older releases do not know the row, so a downgrade to them deletes it. */
 static void lower_storage_version(struct machine *machine, struct version version)
 {
-    static const struct version first = {3, 6};
+    static const struct version first_with_row = {3, 6};
     struct slice row;
-    struct version marked;
+    struct version stored;
     char text[VERSION_TEXT];
     if (!backend_get(machine->backend, BUCKET_META, SLICE("storageVersion"), &row) ||
-        version_read(row, &marked) != ERR_OK || version_cmp(version, marked) >= 0) {
+        version_read(row, &stored) != ERR_OK || version_cmp(version, stored) >= 0) {
         return;
     }
-    if (version_cmp(version, first) < 0) {
+    if (version_cmp(version, first_with_row) < 0) {
         backend_delete(machine->backend, BUCKET_META, SLICE("storageVersion"));
     } else {
         version_write(version, text);
@@ -28,7 +28,9 @@ static void lower_storage_version(struct machine *machine, struct version versio
     }
 }
 
-void machine__apply_version(struct machine *machine, struct slice text, bool writes)
+/* Sets the cluster version in the member set and the v2 store. `is_new` is false while replaying an entry that the
+ * database already has. A new entry also stores the version there, and is fatal if this member is older than it. */
+void machine__apply_version(struct machine *machine, struct slice text, bool is_new)
 {
     struct version version;
     struct version own;
@@ -39,7 +41,7 @@ void machine__apply_version(struct machine *machine, struct slice text, bool wri
               "this member from a snapshot or replace it",
               (int)MIN(text.len, 32), (const char *)text.data);
     }
-    if (writes && version_cmp(version, own) > 0) {
+    if (is_new && version_cmp(version, own) > 0) {
         fatal("invalid downgrade; server version is lower than determined cluster version: the "
               "cluster has version %u.%u, and this member supports %u.%u"
               "; start that version here, or downgrade the cluster first",
@@ -47,11 +49,11 @@ void machine__apply_version(struct machine *machine, struct slice text, bool wri
     }
     member_set_version(machine->members, text);
     member_v2_version(machine->v2, text);
-    if (writes) {
+    if (is_new) {
         backend_put(machine->backend, BUCKET_CLUSTER, SLICE("clusterVersion"), text);
         lower_storage_version(machine, version);
     }
-    machine->options.hooks.versions(machine->options.hooks.ctx, writes);
+    machine->options.hooks.versions(machine->options.hooks.ctx, is_new);
 }
 
 enum status machine__apply_version_set(struct machine *machine, const void *message, struct arena *,
@@ -78,7 +80,7 @@ enum status machine__apply_downgrade_set(struct machine *machine, const void *me
         }
         version_write(machine->downgrade, text);
     }
-    snprintf(row, sizeof(row), "{\"" TARGET "\":\"%s\",\"enabled\":%s}", text,
+    snprintf(row, sizeof(row), "{\"" TARGET_FIELD "\":\"%s\",\"enabled\":%s}", text,
              set->enabled ? "true" : "false");
     backend_put(machine->backend, BUCKET_CLUSTER, SLICE("downgrade"), slice_str(row));
     machine->options.hooks.versions(machine->options.hooks.ctx, true);
@@ -98,8 +100,8 @@ FALLIBLE machine__load_downgrade(struct machine *machine, struct errbuf *why)
     enum err err = json_parse(&arena, row, &json, NULL);
     const struct json *enabled = err == ERR_OK ? json_get(json, "enabled") : NULL;
     if (enabled != NULL && enabled->kind == JSON_BOOL && enabled->boolean) {
-        err =
-            version_read(json_string_or(json_get(json, TARGET), SLICE_EMPTY), &machine->downgrade);
+        err = version_read(json_string_or(json_get(json, TARGET_FIELD), SLICE_EMPTY),
+                           &machine->downgrade);
     }
     arena_fini(&arena);
     return err == ERR_OK ? ERR_OK

@@ -1,3 +1,7 @@
+/* Produces the "document" of a Raft snapshot: the v2 store, which includes the members, as JSON (machine.h).
+ *
+ * The document wraps an image, a point-in-time copy of the v2 store. The image is copied in steps on the loop, and
+ * can then be encoded on any thread. */
 #include "machine/machine_priv.h"
 
 struct machine_document {
@@ -14,7 +18,7 @@ struct machine_document *machine_document_new(struct machine *machine)
 void machine_document_wait(struct machine *machine, struct machine_document *document,
                            void (*copied)(void *ctx), void *ctx)
 {
-    v2store_when_whole(machine->v2, document->image, copied, ctx);
+    v2store_when_complete(machine->v2, document->image, copied, ctx);
 }
 
 struct raft_payload *machine_document_end(struct machine_document **document)

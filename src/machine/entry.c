@@ -6,7 +6,17 @@
  *   InternalRaftRequest   a request on keys, leases, users or alarms
  *   Request (bare)        a v2 request (apply_v2.h), or a member's attributes (membership.c)
  *
- * state/entry_form.h distinguishes them. */
+ * state/entry_form.h distinguishes them.
+ *
+ * `is_new` is true if the database does not have the entry yet. After a restart, the entries up to the consistent
+ * index are replayed with `is_new` false, which rebuilds only the state that is kept in memory.
+ *
+ * Most entries are applied within machine_apply(). Three kinds set entry.is_in_progress and continue in
+ * machine_step():
+ *
+ *   entry.is_expiry      a v2 SYNC, which expires keys
+ *   entry.deleted_role   a RoleDelete, which removes the role from its users
+ *   neither              a Txn, DeleteRange or LeaseRevoke, or a Put while memory is short (entry.exec) */
 #include "machine/machine_priv.h"
 
 #include "base/budget.h"
@@ -59,15 +69,17 @@ enum status machine__apply_lease_checkpoint(struct machine *machine, const void 
 
 /* ---- requests ------------------------------------------------------------------------------- */
 
-/* etcd 3.7 exits on an entry with a name that is not UTF-8. A snapshot after the name's deletion, and after the refused
- * writes that were in flight then, hides all of them from it. */
+/* Requests a snapshot (machine.no_replay_index) if the request or its user has a name that is not UTF-8. etcd 3.7
+ * exits on such an entry, but never replays it once a snapshot covers the deletion of the name and the rejected
+ * writes that were in flight then. */
 static void note_invalid_names(struct machine *machine, const void *message, struct slice user)
 {
     if (!pb_text_is_utf8(message, NULL, NULL) || !utf8_valid(user)) {
-        machine->exempt_index = machine->entry.index;
+        machine->no_replay_index = machine->entry.index;
     }
 }
 
+/* Passes the result of a request to hooks.done. */
 static void report_done(struct machine *machine, const struct machine_request *request,
                         mono_ns began, enum status status, struct slice reply,
                         struct reply_stream *stream, const struct txn_summary *summary)
@@ -85,6 +97,8 @@ static void report_done(struct machine *machine, const struct machine_request *r
         .user = request->who.user,
         .summary = summary,
     };
+    /* Check the names in a change of users or roles, in a failed login, and in a request by a user who no longer
+     * exists. */
     if (request_type(request->kind)->right == RIGHT_ADMIN_TWICE ||
         (status != STATUS_OK && request->kind == REQUEST_AUTHENTICATE) ||
         (!utf8_valid(request->who.user) && auth_user(machine->auth, request->who.user) == NULL)) {
@@ -104,8 +118,9 @@ static enum txn_exec_kind exec_kind(enum request_kind kind)
                                           : TXN_EXEC_REVOKE;
 }
 
-/* A dialect may apply a Txn whose user has lost a permission since the proposal. Its reads stay hidden. */
-static bool gets_reply(struct machine *machine, const struct machine_request *request)
+/* Returns true if a response must be built: the request was proposed here, and its user may see the result. Some
+ * dialects apply a Txn without all permission checks; the full check is then made for the response alone. */
+static bool should_build_reply(struct machine *machine, const struct machine_request *request)
 {
     dialect_flags strict = request->dialect & ~(dialect_flags)DIALECT_UNCHECKED;
     return request->owner != NULL && (strict == request->dialect ||
@@ -113,6 +128,7 @@ static bool gets_reply(struct machine *machine, const struct machine_request *re
                                                    request->message) == STATUS_OK);
 }
 
+/* Checks the permissions, and then applies the request or begins its steps. Reports the result unless steps remain. */
 static void apply_request(struct machine *machine, const struct machine_request *request,
                           uint64_t *budget)
 {
@@ -131,12 +147,15 @@ static void apply_request(struct machine *machine, const struct machine_request 
         return;
     }
     budget_spend(budget, type->work == NULL ? 0 : type->work(request->message));
+    /* Requests without an `apply` function run in txn_exec. So does a Put while memory is short, because txn_exec
+     * need not copy its prev_kv. */
     bool is_direct =
         type->apply != NULL && !(request->kind == REQUEST_PUT && request->is_memory_short);
     enum status status =
-        is_direct ? type->apply(machine, request->message, request->arena, &reply)
-                  : txn_exec_open(&machine->entry.exec, machine->apply, exec_kind(request->kind),
-                                  request->message, request->arena, gets_reply(machine, request));
+        is_direct
+            ? type->apply(machine, request->message, request->arena, &reply)
+            : txn_exec_open(&machine->entry.exec, machine->apply, exec_kind(request->kind),
+                            request->message, request->arena, should_build_reply(machine, request));
     bool has_steps = !is_direct || machine->entry.deleted_role != NULL;
     if (status != STATUS_OK || !has_steps) {
         report_done(machine, request, began, status, reply, NULL, NULL);
@@ -161,6 +180,7 @@ static bool changes_nothing(const Etcdserverpb__InternalRaftRequest *request)
            request->downgrade_version_test != NULL;
 }
 
+/* Sets has_unstated_auth for an AuthEnable or a permission grant whose header states no dialect (state/dialect.h). */
 static void note_unstated_auth(struct machine *machine,
                                const Etcdserverpb__InternalRaftRequest *request)
 {
@@ -169,7 +189,7 @@ static void note_unstated_auth(struct machine *machine,
         (request->header == NULL || request->header->dialect == 0);
 }
 
-/* Returns NULL if the entry is of another kind. */
+/* Returns the request's field for this kind, or NULL if the entry is of another kind. */
 static const void *message_of(const Etcdserverpb__InternalRaftRequest *request,
                               enum request_kind kind)
 {
@@ -181,13 +201,14 @@ static const void *message_of(const Etcdserverpb__InternalRaftRequest *request,
 static_assert(REQUEST_V2 > REQUEST_VERSION_SET && REQUEST_V2 > REQUEST_ATTRIBUTES_SET,
               "of metadata in both forms, the v3 form is found first");
 
+/* Finds the kind, the user and the dialect of an entry that was decoded from the log, and applies it. */
 static void apply_decoded(struct machine *machine, const Etcdserverpb__InternalRaftRequest *request,
                           uint64_t *budget)
 {
     for (unsigned kind = 0; kind < REQUEST_KIND_COUNT; kind++) {
         const void *message = message_of(request, (enum request_kind)kind);
         if (message != NULL) {
-            struct machine_request own = {
+            struct machine_request decoded = {
                 .kind = (enum request_kind)kind,
                 .message = message,
                 .arena = &machine->scratch,
@@ -197,12 +218,13 @@ static void apply_decoded(struct machine *machine, const Etcdserverpb__InternalR
             };
             if (request->header != NULL) {
                 machine->entry.request_id = request->header->id;
-                own.who.user = slice_str(request->header->username);
-                own.who.auth_revision = request->header->auth_revision;
-                own.dialect =
-                    request->header->dialect == 0 ? own.dialect : request->header->dialect - 1;
+                decoded.who.user = slice_str(request->header->username);
+                decoded.who.auth_revision = request->header->auth_revision;
+                /* The header holds the dialect plus 1, or 0 if it states none. */
+                decoded.dialect =
+                    request->header->dialect == 0 ? decoded.dialect : request->header->dialect - 1;
             }
-            apply_request(machine, &own, budget);
+            apply_request(machine, &decoded, budget);
             return;
         }
     }
@@ -213,6 +235,7 @@ static void apply_decoded(struct machine *machine, const Etcdserverpb__InternalR
     }
 }
 
+/* Expires v2 keys up to entry.cutoff. Returns true when done, or false if the budget is used up. */
 static bool continue_expiry(struct machine *machine, uint64_t *budget)
 {
     const struct machine_hooks *hooks = &machine->options.hooks;
@@ -221,35 +244,37 @@ static bool continue_expiry(struct machine *machine, uint64_t *budget)
                                hooks->ctx);
 }
 
-/* The v2 store is only in memory, so the entry is applied to it even if the database has it (`writes` is false). */
-static void apply_v2(struct machine *machine, const Etcdserverpb__Request *request, bool writes,
+/* Applies a bare v2 request: member attributes or the cluster version, a SYNC, or an operation on v2 keys. The v2
+ * store is only in memory, so it is changed even if `is_new` is false. */
+static void apply_v2(struct machine *machine, const Etcdserverpb__Request *request, bool is_new,
                      uint64_t *budget)
 {
     mono_ns began = env_now_mono(machine->options.env);
     struct machine_request done = {.kind = REQUEST_V2, .message = request};
     if (request->method != NULL && strcmp(request->method, "PUT") == 0) {
-        done.kind = machine__apply_v2_membership(machine, request, writes);
+        done.kind = machine__apply_v2_membership(machine, request, is_new);
     }
+    /* Not every upstream release can replay attributes or a version in v2 form, so request a snapshot. */
     if (done.kind != REQUEST_V2) {
-        machine->exempt_index = machine->entry.index;
+        machine->no_replay_index = machine->entry.index;
     }
     if (request->method != NULL && strcmp(request->method, "SYNC") == 0) {
         machine->entry.request = (struct machine_request){.kind = REQUEST_V2};
-        machine->entry.request_id = writes ? request->id : 0;
+        machine->entry.request_id = is_new ? request->id : 0;
         machine->entry.cutoff = request->time;
         machine->entry.is_expiry = machine->entry.is_in_progress =
             !continue_expiry(machine, budget);
     } else if (done.kind == REQUEST_V2) {
         (void)machine__apply_v2_request(machine, request, NULL, NULL);
     }
-    if (writes) {
+    if (is_new) {
         report_done(machine, &done, began, STATUS_OK, SLICE_EMPTY, NULL, NULL);
     }
 }
 
 /* Returns true if an entry that the database already has must be replayed for state that is only in memory: the v2
  * store, the cluster version and member attributes in the form of etcd 3.5 and later, has_unstated_auth and
- * exempt_index. Other entries need not be decoded. */
+ * no_replay_index. Other entries need not be decoded. */
 static bool affects_memory(struct slice bytes)
 {
     struct pbwire_iter it = pbwire_iter_init(bytes);
@@ -267,7 +292,8 @@ static bool affects_memory(struct slice bytes)
     return false;
 }
 
-static FALLIBLE repeat_in_memory(struct machine *machine, struct slice bytes, struct errbuf *why)
+/* Replays an entry for which affects_memory() is true, without changing the database. */
+static FALLIBLE replay_in_memory(struct machine *machine, struct slice bytes, struct errbuf *why)
 {
     Etcdserverpb__InternalRaftRequest *request = NULL;
     TRY(pb_decode_limits(&machine->scratch, &etcdserverpb__internal_raft_request__descriptor, bytes,
@@ -289,7 +315,8 @@ static FALLIBLE repeat_in_memory(struct machine *machine, struct slice bytes, st
     return ERR_OK;
 }
 
-static void apply_bytes(struct machine *machine, const struct raft_entry *entry, bool writes,
+/* Decodes the payload of a normal entry, and applies or replays it. */
+static void apply_bytes(struct machine *machine, const struct raft_entry *entry, bool is_new,
                         uint64_t *budget)
 {
     struct slice bytes = raft_payload_slice(entry->payload);
@@ -301,10 +328,10 @@ static void apply_bytes(struct machine *machine, const struct raft_entry *entry,
         err = pb_decode_limits(&machine->scratch, &etcdserverpb__request__descriptor, bytes,
                                PB_LIMITS_STORED, &v2, &why);
         if (err == ERR_OK) {
-            apply_v2(machine, v2, writes, budget);
+            apply_v2(machine, v2, is_new, budget);
         }
-    } else if (!writes) {
-        err = affects_memory(bytes) ? repeat_in_memory(machine, bytes, &why) : ERR_OK;
+    } else if (!is_new) {
+        err = affects_memory(bytes) ? replay_in_memory(machine, bytes, &why) : ERR_OK;
     } else {
         Etcdserverpb__InternalRaftRequest *request = NULL;
         err = pb_decode_limits(&machine->scratch, &etcdserverpb__internal_raft_request__descriptor,
@@ -323,6 +350,7 @@ static void apply_bytes(struct machine *machine, const struct raft_entry *entry,
 
 /* ---- entries -------------------------------------------------------------------------------- */
 
+/* Closes the entry's database transaction, if it has one, and advances the applied index. */
 static void entry_end(struct machine *machine)
 {
     const struct machine_entry *entry = &machine->entry;
@@ -347,7 +375,7 @@ static uint64_t entry_units(const struct raft_entry *entry)
 bool machine_apply(struct machine *machine, const struct raft_entry *entry,
                    const struct machine_request *request, uint64_t *budget)
 {
-    bool writes = entry->index > backend_consistent_index(machine->backend) -
+    bool is_new = entry->index > backend_consistent_index(machine->backend) -
                                      (PLANTED(replay_twice) && machine->applied > 1);
     ASSERT(!machine->entry.is_in_progress);
     ASSERT(entry->index == machine->applied + 1);
@@ -358,24 +386,25 @@ bool machine_apply(struct machine *machine, const struct raft_entry *entry,
         machine->entry.revision = mvcc_revision(machine->mvcc);
     }
     budget_spend(budget, entry_units(entry));
-    if (writes) {
+    if (is_new) {
         backend_begin(machine->backend);
     }
-    if (writes && !machine->has_repaired_members && entry->index > machine->replay_end &&
+    /* Repair the database's member list once, with the first new entry after those that the WAL had at startup. */
+    if (is_new && !machine->has_repaired_members && entry->index > machine->replay_end &&
         member_set_count(machine->members) > 0) {
         machine->has_repaired_members = true;
         machine__repair_member_rows(machine);
     }
     if (entry->type != RAFT_ENTRY_NORMAL) {
         mono_ns began = env_now_mono(machine->options.env);
-        enum status status = machine__apply_conf_change(machine, entry, writes);
+        enum status status = machine__apply_conf_change(machine, entry, is_new);
         if (request != NULL) {
             report_done(machine, request, began, status, SLICE_EMPTY, NULL, NULL);
         }
-    } else if (request != NULL && writes) {
+    } else if (request != NULL && is_new) {
         apply_request(machine, request, budget);
     } else if (entry->payload != NULL && entry->payload->len > 0) {
-        apply_bytes(machine, entry, writes, budget);
+        apply_bytes(machine, entry, is_new, budget);
     }
     if (machine->entry.is_in_progress) {
         return false;
@@ -410,6 +439,7 @@ bool machine_step(struct machine *machine, uint64_t *budget)
         }
         summary = machine->summarizes ? txn_exec_summarize(&entry->exec) : NULL;
         status = txn_exec_end(&entry->exec, &reply, &stream);
+        /* The writes are applied, but the waiting client gets no response body: report why. */
         if (status == STATUS_OK && entry->request.owner != NULL && reply.len == 0 &&
             stream == NULL) {
             status = txn_exec_is_reply_dropped(&entry->exec) ? STATUS_REPLY_DROPPED

@@ -177,10 +177,10 @@ TEST(entry, a_write_under_a_name_that_is_not_utf8_forces_a_snapshot_only_if_the_
     Entry *add = entry_of(&w, "'auth_user_add':{}");
     put->header->username = add->auth_user_add->name = name;
     assert_int_equal(status_of(&w, put), STATUS_OK);
-    assert_int_equal(w.machine->exempt_index, 1);
+    assert_int_equal(w.machine->no_replay_index, 1);
     assert_int_equal(status_of(&w, add), STATUS_OK);
     assert_int_equal(status_of(&w, put), STATUS_OK);
-    assert_int_equal(w.machine->exempt_index, 2);
+    assert_int_equal(w.machine->no_replay_index, 2);
     teardown(&w);
 }
 

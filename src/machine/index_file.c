@@ -7,14 +7,15 @@
  * any program, or copying the database, invalidates it. Startup removes the file. All rows are read if it is
  * missing, as after a crash, or corrupt.
  *
- *   block*   length of the content (4 bytes), CRC-32C of the content (4), content: its kind (1), ...
+ * The file is a sequence of blocks (sizes in bytes):
  *
- *   kind     ...
- *   state    the fingerprint, the newest revision (8): first in the file
+ *   content length (4) | CRC-32C of the content (4) | content = kind (1), payload
+ *
+ *   kind     payload
+ *   state    first block: the fingerprint, the newest revision (8)
  *   keys     a part of the index (state/mvcc/keyindex_image.c)
- *   leases   of each key that has one, the lease (8; 0: one that does not exist), length of the key
- *            (4), key
- *   end      nothing: last in the file
+ *   leases   for each key with a lease: lease ID (8; 0 if that lease does not exist), key length (4), key
+ *   end      last block: none
  *
  * Numbers are little-endian. */
 #include "machine/machine_priv.h"
@@ -23,17 +24,19 @@
 #include "storage/side_file.h"
 
 #define BLOCK_BYTES ((size_t)1 << 20)
-#define BLOCK_HEAD 8
+#define BLOCK_HEADER_LEN 8
 #define STATE_LEN (BACKEND_FINGERPRINT_LEN + 8)
 
 enum block_kind {
     BLOCK_KEYS = 2,
     BLOCK_LEASES,
     BLOCK_END,
-    /* Its value is the format version. Files with value 1 lack the keys of leases that do not exist. */
+    /* This value is also the format version. Older files used 1 and are ignored, because they lack the keys of
+     * leases that do not exist. */
     BLOCK_STATE,
 };
 
+/* Builds the content of the state block for the open database. */
 static void state_of(const struct machine *machine, int64_t revision, uint8_t out[STATE_LEN])
 {
     backend_fingerprint(machine->backend, out);
@@ -45,7 +48,7 @@ static void state_of(const struct machine *machine, int64_t revision, uint8_t ou
 struct index_writer {
     struct machine *machine;
     struct file *file;
-    uint64_t at;
+    uint64_t offset;
     struct buf block; /* starts with space for the length and checksum */
     lease_id lease;   /* whose keys are being written */
     enum err err;
@@ -55,13 +58,14 @@ struct index_writer {
 static void block_begin(struct index_writer *writer, enum block_kind kind)
 {
     buf_reset(&writer->block);
-    memset(buf_extend(&writer->block, BLOCK_HEAD), 0, BLOCK_HEAD);
+    memset(buf_extend(&writer->block, BLOCK_HEADER_LEN), 0, BLOCK_HEADER_LEN);
     buf_append_byte(&writer->block, (uint8_t)kind);
 }
 
+/* Fills in the block's length and checksum, and appends it to the file. Does nothing after an earlier error. */
 static void block_write(struct index_writer *writer)
 {
-    struct slice content = slice_skip(buf_slice(&writer->block), BLOCK_HEAD);
+    struct slice content = slice_skip(buf_slice(&writer->block), BLOCK_HEADER_LEN);
     if (writer->err != ERR_OK) {
         return;
     }
@@ -72,9 +76,9 @@ static void block_write(struct index_writer *writer)
     }
     put_le32(writer->block.data, (uint32_t)content.len);
     put_le32(writer->block.data + 4, crc32c(0, content.data, content.len));
-    writer->err =
-        file_pwrite(writer->file, writer->block.data, writer->block.len, writer->at, writer->why);
-    writer->at += writer->block.len;
+    writer->err = file_pwrite(writer->file, writer->block.data, writer->block.len, writer->offset,
+                              writer->why);
+    writer->offset += writer->block.len;
 }
 
 static void write_keys(struct index_writer *writer)
@@ -89,6 +93,7 @@ static void write_keys(struct index_writer *writer)
     buf_fini(&last);
 }
 
+/* Adds a key of writer->lease to the block, and starts a new block when that is full. */
 static bool write_lease_key(void *ctx, struct slice key)
 {
     struct index_writer *writer = ctx;
@@ -117,6 +122,7 @@ static void write_leases(struct index_writer *writer)
     for (size_t part = 0; part < LEASE_PARTS && writer->err == ERR_OK; part++) {
         lessor_each(writer->machine->lessor, part, write_lease, writer);
     }
+    /* "Strays" are the keys whose row names a lease that does not exist. */
     writer->lease = 0;
     lessor_strays(writer->machine->lessor, write_lease_key, writer);
     block_write(writer);
@@ -142,6 +148,7 @@ static FALLIBLE write_file(void *ctx, struct file *file, struct errbuf *why)
 void machine_save_index(struct machine *machine)
 {
     struct errbuf why;
+    /* Save the index only if the file has all changes, and no compaction is still removing rows. */
     if (machine->backend == NULL || machine->mvcc == NULL || !backend_finish(machine->backend) ||
         !mvcc_has_image(machine->mvcc)) {
         return;
@@ -161,26 +168,26 @@ void machine_save_index(struct machine *machine)
 struct index_reader {
     struct machine *machine;
     struct file *file;
-    uint64_t at;
+    uint64_t offset;
     uint64_t size;
     struct buf block;
     int64_t revision;
-    bool has_ended;
+    bool has_ended; /* BLOCK_END was read */
 };
 
-/* *out is valid until the next block. */
+/* Reads the next block and verifies its checksum. *out is its content, valid until the next call. */
 static FALLIBLE block_read(struct index_reader *reader, struct slice *out, struct errbuf *why)
 {
-    uint8_t head[BLOCK_HEAD];
-    TRY(file_pread_all(reader->file, head, sizeof(head), reader->at, why));
+    uint8_t head[BLOCK_HEADER_LEN];
+    TRY(file_pread_all(reader->file, head, sizeof(head), reader->offset, why));
     uint32_t len = get_le32(head);
-    reader->at += sizeof(head);
-    if (len == 0 || len > reader->size - reader->at) {
+    reader->offset += sizeof(head);
+    if (len == 0 || len > reader->size - reader->offset) {
         return errf(why, ERR_CORRUPT, "the index cache file (member/index) is truncated");
     }
     buf_reset(&reader->block);
-    TRY(file_pread_all(reader->file, buf_extend(&reader->block, len), len, reader->at, why));
-    reader->at += len;
+    TRY(file_pread_all(reader->file, buf_extend(&reader->block, len), len, reader->offset, why));
+    reader->offset += len;
     *out = buf_slice(&reader->block);
     return crc32c(0, out->data, out->len) == get_le32(head + 4)
                ? ERR_OK
@@ -205,7 +212,8 @@ static FALLIBLE read_leases(struct machine *machine, struct slice content)
     return ERR_OK;
 }
 
-static FALLIBLE block_take(struct index_reader *reader, struct slice block)
+/* Loads the content of a block into the key index or the lessor. */
+static FALLIBLE block_load(struct index_reader *reader, struct slice block)
 {
     struct slice content = slice_skip(block, 1);
     switch (block.data[0]) {
@@ -239,6 +247,7 @@ static FALLIBLE state_read(struct index_reader *reader, bool *matches_out, struc
     return ERR_OK;
 }
 
+/* Loads all blocks. A file for another state of the database is ignored, which is no error. */
 static FALLIBLE read_file(struct index_reader *reader, struct errbuf *why)
 {
     bool matches;
@@ -246,7 +255,7 @@ static FALLIBLE read_file(struct index_reader *reader, struct errbuf *why)
     TRY(state_read(reader, &matches, why));
     while (matches && !reader->has_ended) {
         TRY(block_read(reader, &block, why));
-        enum err err = block_take(reader, block);
+        enum err err = block_load(reader, block);
         if (err != ERR_OK) {
             return errf(why, err, "the index cache file (member/index) has a malformed block");
         }

@@ -19,6 +19,7 @@
 /* About 1 ms of work. */
 #define ROWS_PER_TURN 1000
 
+/* The state before an installation, in machine.replaced. `mvcc` is NULL once only the backend remains to be closed. */
 struct replaced_state {
     struct list link;
     struct backend *backend;
@@ -56,6 +57,7 @@ bool machine__tidy(struct machine *machine, bool may_block)
         if (old->mvcc != NULL && !free_stores(old)) {
             return true;
         }
+        /* backend_retire() is true once closing no longer blocks the loop. */
         if (may_block || backend_retire(old->backend)) {
             list_del(link);
             backend_close(&old->backend);
@@ -71,7 +73,7 @@ bool machine_tidy(struct machine *machine)
 }
 
 /* Moves the current state to machine.replaced. Its file is already unlinked, and is freed when it is closed. */
-static void set_aside(struct machine *machine)
+static void retire_current_state(struct machine *machine)
 {
     struct replaced_state *old = NEW(struct replaced_state);
     *old = (struct replaced_state){
@@ -83,6 +85,7 @@ static void set_aside(struct machine *machine)
         .auth = machine->auth,
         .v2 = machine->v2,
     };
+    /* A backend must have no limit on its commits when it is closed. */
     backend_limit_commits(old->backend, UINT64_MAX);
     machine->alarms = NULL;
     machine->apply = NULL;
@@ -96,8 +99,9 @@ FALLIBLE machine_open_received(const struct machine *machine, const char *path, 
     return backend_open_received(&machine->database, path, out, why);
 }
 
-static FALLIBLE begin(struct machine *machine, struct machine_snapshot *snapshot,
-                      struct errbuf *why)
+/* Opens the snapshot's database, and creates the empty stores of machine.incoming over it. */
+static FALLIBLE open_incoming(struct machine *machine, struct machine_snapshot *snapshot,
+                              struct errbuf *why)
 {
     struct machine_incoming *incoming = &machine->incoming;
     struct backend_options database = machine->database;
@@ -110,10 +114,11 @@ static FALLIBLE begin(struct machine *machine, struct machine_snapshot *snapshot
     return ERR_OK;
 }
 
-static FALLIBLE finish(struct machine *machine, struct machine_snapshot *snapshot,
-                       struct errbuf *why)
+/* Makes the loaded machine.incoming the current state, together with the snapshot's members and v2 store. */
+static FALLIBLE switch_to_incoming(struct machine *machine, struct machine_snapshot *snapshot,
+                                   struct errbuf *why)
 {
-    set_aside(machine);
+    retire_current_state(machine);
     machine->backend = machine->incoming.backend;
     machine->lessor = machine->incoming.lessor;
     machine->mvcc = machine->incoming.mvcc;
@@ -131,7 +136,7 @@ static FALLIBLE finish(struct machine *machine, struct machine_snapshot *snapsho
         PLANTED(install_keeps_members) ? machine->conf_state : snapshot->conf_state;
     machine->applied = snapshot->index;
     machine->has_repaired_members = false;
-    TRY(machine__serve(machine, why));
+    TRY(machine__finish_load(machine, why));
     machine__set_applied_term(machine, snapshot->term);
     (void)machine_tidy(machine);
     return ERR_OK;
@@ -152,10 +157,11 @@ FALLIBLE machine_install(struct machine *machine, struct machine_snapshot *snaps
     while (machine->entry.is_in_progress && !machine_step(machine, &budget)) {
     }
     if (machine->incoming.backend == NULL) {
-        TRY(begin(machine, snapshot, why));
+        TRY(open_incoming(machine, snapshot, why));
     }
+    /* Each load returns ERR_AGAIN until it is complete, and the caller then calls again in the next turn. */
     TRY(lessor_load(machine->incoming.lessor, ROWS_PER_TURN, why)); /* before keys are attached */
     TRY(auth_load(machine->incoming.auth, ROWS_PER_TURN, why));
     TRY(mvcc_load(machine->incoming.mvcc, ROWS_PER_TURN, why));
-    return finish(machine, snapshot, why);
+    return switch_to_incoming(machine, snapshot, why);
 }

@@ -1,3 +1,6 @@
+/* Creates, loads and frees the machine, and connects its parts: the hooks of the key-value store lead to the lessor
+ * and the watchers, and those of the watchers to the permission checks. Entries are applied in entry.c, and
+ * snapshots are installed in install.c. */
 #include "machine/machine_priv.h"
 
 #include "state/rule.h"
@@ -59,7 +62,7 @@ void machine_free(struct machine **machine)
     }
     while (machine__tidy(m, true)) {
     }
-    ASSERT(!machine_is_replaced(m));
+    ASSERT(!machine_has_replaced_state(m));
     auth_close(&m->incoming.auth);
     mvcc_close(&m->incoming.mvcc);
     lessor_close(&m->incoming.lessor);
@@ -132,6 +135,7 @@ void machine_on_compaction(struct machine *machine, void (*applied)(void *ctx), 
     machine->compaction_ctx = ctx;
 }
 
+/* Notifies the listener that the stored limits and quotas (state/rule.h) may have changed. */
 static void report_rule_change(struct machine *machine)
 {
     machine->has_changed_rule = false;
@@ -140,7 +144,8 @@ static void report_rule_change(struct machine *machine)
     }
 }
 
-/* No entry is applied while a snapshot is being loaded, so the key then belongs to the incoming state. */
+/* The store's hook for a key that is written or loaded: attaches the key to its lease, and notes if it holds a rule.
+ * No entry is applied while a snapshot is being loaded, so the key then belongs to the incoming state. */
 static void on_attach(void *ctx, struct slice key, lease_id lease)
 {
     struct machine *machine = ctx;
@@ -149,6 +154,7 @@ static void on_attach(void *ctx, struct slice key, lease_id lease)
     lessor_attach(incoming != NULL ? incoming : machine->lessor, key, lease);
 }
 
+/* The store's hook for a completed revision: passes its changes to the watchers. */
 static void on_changed(void *ctx, int64_t revision, const struct mvcc_change *changes, size_t count)
 {
     struct machine *machine = ctx;
@@ -164,7 +170,7 @@ static void on_compacted(void *ctx, int64_t revision)
     machine->options.hooks.compacted(machine->options.hooks.ctx, revision);
 }
 
-/* The reason for a canceled watch, as in etcd's cancel_reason. */
+/* Returns etcd's cancel_reason for a watch that fails its permission check, or NULL for STATUS_OK. */
 static const char *reason_of(enum status status)
 {
     if (status == STATUS_AUTH_OLD_REVISION) {
@@ -176,6 +182,7 @@ static const char *reason_of(enum status status)
                : "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
 }
 
+/* Converts a range back to the range_end of a request. */
 static struct slice range_end_of(const struct key_range *range)
 {
     return range->kind == KEY_SPAN   ? range->end
@@ -183,19 +190,21 @@ static struct slice range_end_of(const struct key_range *range)
                                      : SLICE_EMPTY;
 }
 
-/* `owner` is a struct identity, or NULL for a watch of the member itself. */
-static const char *refuse_watch(void *ctx, void *owner, const struct key_range *range)
+/* Authorizes a new watch. Returns NULL if it is permitted, and otherwise the reason. `owner` is a struct identity,
+ * or NULL for a watch of the member itself. */
+static const char *check_new_watch(void *ctx, void *owner, const struct key_range *range)
 {
     return owner == NULL
                ? NULL
                : reason_of(permit_keys(ctx, owner, AUTH_READ, range->from, range_end_of(range)));
 }
 
-static const char *revoke_watch(void *ctx, void *owner, const struct key_range *range)
+/* Authorizes an existing watch again, before each batch of events. Returns like check_new_watch(). */
+static const char *recheck_watch(void *ctx, void *owner, const struct key_range *range)
 {
     return owner == NULL ? NULL
-                         : reason_of(permit_keys_still(ctx, owner, AUTH_READ, range->from,
-                                                       range_end_of(range)));
+                         : reason_of(permit_keys_recheck(ctx, owner, AUTH_READ, range->from,
+                                                         range_end_of(range)));
 }
 
 static void on_watch_wake(void *ctx)
@@ -230,7 +239,8 @@ struct lessor *machine__new_lessor(struct machine *machine, struct backend *back
     return lessor_new(&leases);
 }
 
-FALLIBLE machine__serve(struct machine *machine, struct errbuf *why)
+/* Sets up everything that depends on a loaded store. After a snapshot, the existing watchers move to the new store. */
+FALLIBLE machine__finish_load(struct machine *machine, struct errbuf *why)
 {
     LOG_INFO(&machine->options.log, "kvstore restored",
              log_i64("current-rev", mvcc_revision(machine->mvcc)));
@@ -239,8 +249,8 @@ FALLIBLE machine__serve(struct machine *machine, struct errbuf *why)
             .store = machine->mvcc,
             .ctx = machine,
             .wake = on_watch_wake,
-            .refuses = refuse_watch,
-            .revokes = revoke_watch,
+            .refuses = check_new_watch,
+            .revokes = recheck_watch,
             .hash_seed = env_random_u64(machine->options.env),
         };
         machine->watch = watch_hub_new(&watch);
@@ -263,7 +273,8 @@ FALLIBLE machine__serve(struct machine *machine, struct errbuf *why)
     return ERR_OK;
 }
 
-static FALLIBLE open_state(struct machine *machine, struct errbuf *why)
+/* Loads the leases, and creates a store whose keys are not loaded yet. */
+static FALLIBLE open_lessor_and_store(struct machine *machine, struct errbuf *why)
 {
     machine->lessor = machine__new_lessor(machine, machine->backend);
     TRY(lessor_load(machine->lessor, SIZE_MAX, why));
@@ -273,18 +284,19 @@ static FALLIBLE open_state(struct machine *machine, struct errbuf *why)
 
 FALLIBLE machine_load(struct machine *machine, struct errbuf *why)
 {
-    TRY(open_state(machine, why));
+    TRY(open_lessor_and_store(machine, why));
     enum err err = machine__read_index(machine, why);
     if (err != ERR_OK) {
         LOG_WARN(&machine->options.log,
                  "the saved key index is unusable; rebuilding it from the database",
                  log_error(why->text));
+        /* Discard what the index file has partly filled in. */
         mvcc_close(&machine->mvcc);
         lessor_close(&machine->lessor);
-        TRY(open_state(machine, why));
+        TRY(open_lessor_and_store(machine, why));
     }
     TRY(mvcc_load(machine->mvcc, SIZE_MAX, why));
     auth_close(&machine->auth);
     TRY(auth_open(machine->backend, &machine->auth, why));
-    return machine__serve(machine, why);
+    return machine__finish_load(machine, why);
 }

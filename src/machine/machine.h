@@ -105,7 +105,7 @@ struct machine {
     uint64_t cluster_id;
     bool summarizes;          /* machine_done.summary is wanted */
     struct dialects dialects; /* set by the member */
-    bool has_unstated_auth;   /* The log has a grant or an AuthEnable of another release. */
+    bool has_unstated_auth;   /* The log has a grant or AuthEnable that states no dialect. */
 
     struct backend *backend;
     struct member_set *members;
@@ -127,7 +127,7 @@ struct machine {
      * is none. A snapshot is forced to prevent that (server/background/snapshots/snapshots.c). Such an entry depends on its
      * dialect, has a name that is not UTF-8, is ENTRY_V2_METADATA, or adds a learner which upstream etcd may reject,
      * because it counts read replicas against --max-learners. */
-    raft_index exempt_index;
+    raft_index no_replay_index;
     struct list rejected; /* struct rejected_addition, oldest first */
     size_t rejected_count;
     /* The WAL ended here at startup. Until then the database's member rows may be ahead of the applied entries,
@@ -192,12 +192,12 @@ void machine_start_at(struct machine *machine, raft_index index,
 /* Builds the store over the database. ERR_CORRUPT. */
 FALLIBLE machine_load(struct machine *machine, struct errbuf *why);
 /* changed() is called after each revision that writes a key of state/rule.h, and after a snapshot has replaced the
- * store. It may only count keys and take a note. There is one listener, and `ctx` must stay valid while entries
+ * store. It may only count keys and schedule work. There is one listener, and `ctx` must stay valid while entries
  * are applied. */
 void machine_on_rule_change(struct machine *machine, void (*changed)(void *ctx), void *ctx);
 /* Likewise, has `applied` called after each compaction's entry, before the store forgets any of its revisions. */
 void machine_on_compaction(struct machine *machine, void (*applied)(void *ctx), void *ctx);
-/* Commits all, and leaves the key index in a file for the next machine_load() (index_file.c). Nothing
+/* Commits everything, and saves the key index in a file for the next machine_load() (index_file.c). Nothing
  * can be applied afterwards. To be called before machine_free() at a clean stop; optional. */
 void machine_save_index(struct machine *machine);
 /* No read, hash job or watch stream may be open, not even on a replaced state. Safe on NULL. */
@@ -267,7 +267,7 @@ FALLIBLE machine_install(struct machine *machine, struct machine_snapshot *snaps
  * turn. */
 bool machine_tidy(struct machine *machine);
 /* Returns true while a state that a snapshot replaced is still being read or freed. */
-static inline bool machine_is_replaced(const struct machine *machine)
+static inline bool machine_has_replaced_state(const struct machine *machine)
 {
     return !list_empty(&machine->replaced);
 }

@@ -7,11 +7,11 @@
 #include "etcdserver.pb-c.h"
 #include "raft_internal.pb-c.h"
 
-/* machine.c: the parts of machine_load(), also used to load a snapshot in steps. machine__serve() requires backend,
- * lessor and mvcc to be loaded. */
+/* machine.c: the parts of machine_load(), also used to load a snapshot in steps. machine__finish_load() requires
+ * backend, lessor and mvcc to be loaded, and sets up the rest: watchers, alarms, the downgrade and struct apply. */
 struct mvcc *machine__new_store(struct machine *machine, struct backend *backend);
 struct lessor *machine__new_lessor(struct machine *machine, struct backend *backend);
-FALLIBLE machine__serve(struct machine *machine, struct errbuf *why);
+FALLIBLE machine__finish_load(struct machine *machine, struct errbuf *why);
 /* Compatibility: responses carry the term of the last applied entry, not Raft's current term. A member that lags thus
  * never shows a new term with older data, and Patroni recognizes a stale member by that. */
 void machine__set_applied_term(struct machine *machine, raft_term term);
@@ -20,25 +20,25 @@ void machine__set_applied_term(struct machine *machine, raft_term term);
  * if the database has not changed since. Removes the file. After an error, store and lessor can only be closed. */
 FALLIBLE machine__read_index(struct machine *machine, struct errbuf *why);
 
-/* membership.c: applies a membership change. `writes` is true if the database does not have the entry yet. An error
+/* membership.c: applies a membership change. `is_new` is true if the database does not have the entry yet. An error
  * means that all members reject the change. */
 enum status machine__apply_conf_change(struct machine *machine, const struct raft_entry *entry,
-                                       bool writes);
+                                       bool is_new);
 /* Frees all but the newest `keep` items of machine.rejected. */
 void machine__forget_rejected(struct machine *machine, size_t keep);
 /* Applies member attributes or the cluster version in their v2 form, a PUT under /0/. etcd 3.4 knows no other form, and
  * 3.5 and 3.6 read it. Returns the kind of the equivalent v3 request, or REQUEST_V2, having done nothing, for any other
  * PUT. */
 enum request_kind machine__apply_v2_membership(struct machine *machine,
-                                               const Etcdserverpb__Request *request, bool writes);
+                                               const Etcdserverpb__Request *request, bool is_new);
 /* Applies member attributes in the form of etcd 3.5 and later. */
 void machine__apply_attributes(struct machine *machine,
-                               const Membershippb__ClusterMemberAttrSetRequest *set, bool writes);
+                               const Membershippb__ClusterMemberAttrSetRequest *set, bool is_new);
 enum status machine__apply_attributes_set(struct machine *machine, const void *message,
                                           struct arena *arena, struct slice *reply_out);
 
 /* cluster_version.c */
-void machine__apply_version(struct machine *machine, struct slice text, bool writes);
+void machine__apply_version(struct machine *machine, struct slice text, bool is_new);
 enum status machine__apply_version_set(struct machine *machine, const void *message,
                                        struct arena *arena, struct slice *reply_out);
 enum status machine__apply_downgrade_set(struct machine *machine, const void *message,

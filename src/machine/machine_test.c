@@ -202,7 +202,7 @@ TEST(machine, a_snapshot_takes_its_place_under_readers_watchers_and_a_defragment
     settle_watch(&follower);
     assert_int_equal(follower.events, 250);
     assert_false(machine_tidy(follower.machine));
-    assert_true(machine_is_replaced(follower.machine)); /* the old state is still read */
+    assert_true(machine_has_replaced_state(follower.machine)); /* the old state is still read */
     reads_go_on(&follower, &range, range_len(&range));
     range_close(&range);
     mvcc_hash_run(old_hash);
@@ -214,7 +214,7 @@ TEST(machine, a_snapshot_takes_its_place_under_readers_watchers_and_a_defragment
         assert_int_equal(sim_disk_op_count(disk), operations);
         manual_settle(&follower.manual);
     }
-    assert_false(machine_is_replaced(follower.machine));
+    assert_false(machine_has_replaced_state(follower.machine));
 
     put(&leader, "key last", 1);
     put(&follower, "key last", 1);

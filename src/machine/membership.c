@@ -1,10 +1,10 @@
 /* Applies membership changes, and the attributes (name and client URLs) that members publish.
  *
- * The membership is kept in memory, as a member set and in the v2 store, and in the database's buckets. Entries
- * that the database has already are applied to memory alone.
+ * The membership is kept in memory, as a member set and in the v2 store, and in the database's buckets. `is_new` is
+ * false for an entry that the database already has, which is applied to memory alone.
  *
- * The learner limit. Upstream judges the addition of a learner by each member's --max-learners at the
- * time of applying, so a changed flag changes who votes. Here the first of these decides:
+ * The learner limit. Upstream judges the addition of a learner by each member's --max-learners at the time of
+ * applying, so a changed flag changes who votes. Here the first of these decides:
  *
  *   1. The limit in the entry. etcd.c states the proposer's limit, so the log decides.
  *   2. The member list that this member got when it joined: the cluster has accepted whoever is on it.
@@ -13,8 +13,9 @@
  *      an older release proposed. Those members decide by their flag and record the outcome nowhere in
  *      the log, so only the same flag can match them.
  *
- * If the flags differed, the log shows it later: only a member that the cluster accepted can publish
- * its attributes or be promoted. Such an entry overrules the rejection (admit_proven()). */
+ * If the flags differed, the log shows it later: only a member that the cluster accepted can publish its attributes
+ * or be promoted. This member therefore remembers the additions that it has rejected, and applies one after all when
+ * such an entry names its member (overrule_rejection()). */
 #include "machine/machine_priv.h"
 
 #include "base/failpoint.h"
@@ -53,6 +54,7 @@ void conf_state_json(const struct raft_conf_state *state, struct buf *out)
     buf_printf(out, "\"auto_leave\":%s}", state->auto_leave ? "true" : "false");
 }
 
+/* Formats the row key of a member, its ID in hex, into `key`. */
 static struct slice member_key(member_id id, char key[24])
 {
     snprintf(key, 24, "%" PRIx64, id);
@@ -76,7 +78,7 @@ static void member_rows_remove(struct machine *machine, member_id id)
 }
 
 /* Returns true if the database lists the member as current or removed. */
-static bool database_knows(const struct machine *machine, member_id id)
+static bool database_lists(const struct machine *machine, member_id id)
 {
     char key[24];
     struct slice row;
@@ -84,13 +86,13 @@ static bool database_knows(const struct machine *machine, member_id id)
            backend_get(machine->backend, BUCKET_MEMBERS_REMOVED, member_key(id, key), &row);
 }
 
-/* A missing member proves a rejection only in a database that has recorded the other members. That of
- * a v2 backup or a migration has not. */
-static bool database_records_members(const struct machine *machine)
+/* Returns true if the database lists every current voter. Only then does a missing member prove that its addition
+ * was rejected: the database of a v2 backup or a migration lists no members. */
+static bool database_lists_all_voters(const struct machine *machine)
 {
     for (size_t i = 0; i < member_set_count(machine->members); i++) {
         const struct member *member = member_set_at(machine->members, i);
-        if (!member->is_learner && !database_knows(machine, member->id)) {
+        if (!member->is_learner && !database_lists(machine, member->id)) {
             return false;
         }
     }
@@ -119,7 +121,8 @@ static bool has_url(const struct member_urls *urls, const char *url)
     return false;
 }
 
-static bool takes_url_of(const struct member *other, const struct member *member)
+/* Returns true if they are different members and have a peer URL in common. */
+static bool shares_peer_url(const struct member *other, const struct member *member)
 {
     for (size_t k = 0; k < member->peer_urls.count && other->id != member->id; k++) {
         if (has_url(&other->peer_urls, member->peer_urls.urls[k])) {
@@ -134,7 +137,7 @@ static const struct member *find_url_owner(const struct member_set *set,
                                            const struct member *member)
 {
     for (size_t i = 0; i < member_set_count(set); i++) {
-        if (takes_url_of(member_set_at(set, i), member)) {
+        if (shares_peer_url(member_set_at(set, i), member)) {
             return member_set_at(set, i);
         }
     }
@@ -148,11 +151,12 @@ static bool has_taken_url(const struct member_set *set, const struct member *mem
 
 /* Returns true if a voter, or a learner that has started, has one of the URLs of `member`. Any other
  * owner may be a learner that the rest of the cluster rejected. */
-static bool has_proven_url_owner(const struct member_set *set, const struct member *member)
+static bool is_url_used_by_accepted_member(const struct member_set *set,
+                                           const struct member *member)
 {
     for (size_t i = 0; i < member_set_count(set); i++) {
         const struct member *other = member_set_at(set, i);
-        if (takes_url_of(other, member) && (!other->is_learner || other->name[0] != '\0')) {
+        if (shares_peer_url(other, member) && (!other->is_learner || other->name[0] != '\0')) {
             return true;
         }
     }
@@ -168,15 +172,15 @@ static size_t learner_count(const struct member_set *set)
     return count;
 }
 
-/* A change of one member, with what its context says. */
+/* A ConfChange of one member, with the fields of its context (the member as JSON). */
 struct change {
     enum raft_conf_change_type type;
     struct member member; /* only the ID if the entry has no context */
     bool has_context;
     bool promotes;
     bool exempts_replicas; /* read replicas do not count against --max-learners */
-    bool states_limit;
-    uint64_t learner_limit; /* valid if states_limit */
+    bool has_learner_limit;
+    uint64_t learner_limit; /* valid if has_learner_limit */
 };
 
 /* An addition that members with another --max-learners may have accepted. */
@@ -185,32 +189,34 @@ struct rejected_addition {
     struct change change;
 };
 
+/* Returns the member from the list that this member received when it joined, or NULL. */
 static const struct member *listed_at_join(const struct machine *machine, member_id id)
 {
     const struct member_set *joined = machine->options.joined_members;
     return joined == NULL ? NULL : member_set_find(joined, id);
 }
 
-/* The entry determines whether replicas count, because upstream members and older releases always
- * count them, and every member must accept the same changes. */
+/* Decides whether a learner may be added, by rules 1 to 4 at the top of this file. The entry determines whether read
+ * replicas count, because upstream members and older releases always count them, and every member must accept the
+ * same changes. */
 static enum status validate_learner(const struct machine *machine, const struct change *change,
-                                    bool writes)
+                                    bool is_new)
 {
     size_t replicas = member_set_replica_count(machine->members);
     if (change->exempts_replicas && member_is_replica(&change->member)) {
         return replicas < MEMBER_REPLICAS_MAX ? STATUS_OK : STATUS_TOO_MANY_REPLICAS;
     }
     size_t count = learner_count(machine->members) - (change->exempts_replicas ? replicas : 0);
-    bool is_accepted = (int64_t)count < machine->options.unstated_learner_limit;
+    bool is_accepted = (int64_t)count < machine->options.unstated_learner_limit; /* rule 4 */
     if (PLANTED(learner_limit_local)) {
         return is_accepted ? STATUS_OK : STATUS_TOO_MANY_LEARNERS;
     }
-    if (change->states_limit) {
-        is_accepted = count < change->learner_limit;
+    if (change->has_learner_limit) {
+        is_accepted = count < change->learner_limit; /* rule 1 */
     } else if (listed_at_join(machine, change->member.id) != NULL) {
-        is_accepted = true;
-    } else if (!writes && database_records_members(machine) && !PLANTED(replay_ignores_database)) {
-        is_accepted = database_knows(machine, change->member.id);
+        is_accepted = true; /* rule 2 */
+    } else if (!is_new && database_lists_all_voters(machine) && !PLANTED(replay_ignores_database)) {
+        is_accepted = database_lists(machine, change->member.id); /* rule 3 */
     }
     return is_accepted ? STATUS_OK : STATUS_TOO_MANY_LEARNERS;
 }
@@ -218,7 +224,7 @@ static enum status validate_learner(const struct machine *machine, const struct 
 /* Validates a change when its entry is applied. Every member must reach the same result. Source: etcd's
  * ValidateConfigurationChange. */
 static enum status validate_change(const struct machine *machine, const struct change *change,
-                                   bool writes)
+                                   bool is_new)
 {
     const struct member_set *set = machine->members;
     const struct member *old = member_set_find(set, change->member.id);
@@ -241,7 +247,7 @@ static enum status validate_change(const struct machine *machine, const struct c
     if (has_taken_url(set, &change->member)) {
         return STATUS_PEER_URL_EXISTS;
     }
-    return change->type == RAFT_CONF_ADD_LEARNER_NODE ? validate_learner(machine, change, writes)
+    return change->type == RAFT_CONF_ADD_LEARNER_NODE ? validate_learner(machine, change, is_new)
                                                       : STATUS_OK;
 }
 
@@ -258,7 +264,8 @@ static void add_member(struct machine *machine, const struct member *member)
     }
 }
 
-static void change_members(struct machine *machine, const struct change *change, bool writes)
+/* Applies a validated change to the member set, the v2 store and, if `is_new`, the database. */
+static void change_members(struct machine *machine, const struct change *change, bool is_new)
 {
     member_id id = change->member.id;
     enum err err = ERR_OK;
@@ -267,7 +274,7 @@ static void change_members(struct machine *machine, const struct change *change,
         if (err == ERR_OK) {
             member_v2_remove(machine->v2, id);
         }
-        if (writes && err == ERR_OK) {
+        if (is_new && err == ERR_OK) {
             member_rows_remove(machine, id);
         }
         return;
@@ -288,12 +295,12 @@ static void change_members(struct machine *machine, const struct change *change,
     } else {
         member_v2_add(machine->v2, member);
     }
-    if (writes) {
+    if (is_new) {
         member_rows_put(machine, member);
     }
 }
 
-/* Returns false if the change does not concern exactly one member. */
+/* Decodes the change and its context into *out. Returns false if it does not concern exactly one member. */
 static bool read_change(const struct raft_conf_change *conf, struct change *out)
 {
     struct errbuf why;
@@ -307,7 +314,7 @@ static bool read_change(const struct raft_conf_change *conf, struct change *out)
                        out->member.id == single->node_id;
     out->promotes = out->has_context && member_decode_promotes(conf->context);
     out->exempts_replicas = out->has_context && member_decode_exempts_replicas(conf->context);
-    out->states_limit =
+    out->has_learner_limit =
         out->has_context && member_decode_learner_limit(conf->context, &out->learner_limit);
     out->member.id = single->node_id;
     return true;
@@ -315,20 +322,21 @@ static bool read_change(const struct raft_conf_change *conf, struct change *out)
 
 /* Applies `conf` to Raft, and then `change` to the membership unless it is NULL. */
 static void apply_change(struct machine *machine, const struct raft_conf_change *conf,
-                         const struct change *change, bool writes)
+                         const struct change *change, bool is_new)
 {
     struct raft_conf_state state = machine->conf_state;
     struct buf json = {0};
     enum err err = machine->options.hooks.conf_change(machine->options.hooks.ctx, conf, &state);
     if (err == ERR_OK && change != NULL) {
+        /* Upstream counts replicas as learners and might reject this entry in a replay, so request a snapshot. */
         if (change->exempts_replicas && learner_count(machine->members) > 0) {
-            machine->exempt_index = machine->entry.index;
+            machine->no_replay_index = machine->entry.index;
         }
-        change_members(machine, change, writes);
+        change_members(machine, change, is_new);
     }
     machine->conf_state = state;
     conf_state_json(&state, &json);
-    if (writes) {
+    if (is_new) {
         backend_set_conf_state(machine->backend, buf_slice(&json));
     }
     buf_fini(&json);
@@ -352,7 +360,7 @@ void machine__forget_rejected(struct machine *machine, size_t keep)
     }
 }
 
-/* Takes ownership of change->member. */
+/* Appends the change to machine.rejected, and takes ownership of change->member. */
 static void remember_rejected(struct machine *machine, struct change *change)
 {
     struct rejected_addition *rejected = NEW(struct rejected_addition);
@@ -364,20 +372,20 @@ static void remember_rejected(struct machine *machine, struct change *change)
     machine__forget_rejected(machine, REJECTED_MAX);
 }
 
-static void apply_single_change(struct machine *machine, const struct change *change, bool writes)
+static void apply_single_change(struct machine *machine, const struct change *change, bool is_new)
 {
     const struct raft_conf_change conf = {
         .is_v1 = true,
         .change_count = 1,
         .changes = {{.type = change->type, .node_id = change->member.id}},
     };
-    apply_change(machine, &conf, change, writes);
+    apply_change(machine, &conf, change, is_new);
 }
 
-/* The entry that is being applied proves that the cluster has member `id`. If this member rejected
- * it, it is added now. An unstarted learner with the same URL cannot have been a member as well, so
- * it is removed. Under equal limits no entry ever names a rejected member. */
-static void admit_proven(struct machine *machine, member_id id, bool writes)
+/* Adds member `id` now if this member has rejected its addition earlier: the entry that is being applied proves that
+ * the cluster accepted it. An unstarted learner with the same URL cannot have been a member as well, so it is
+ * removed. If all members have the same limit, no entry ever names a rejected member. */
+static void overrule_rejection(struct machine *machine, member_id id, bool is_new)
 {
     const struct member_set *set = machine->members;
     struct rejected_addition *found = NULL;
@@ -386,39 +394,42 @@ static void admit_proven(struct machine *machine, member_id id, bool writes)
         found = rejected->change.member.id == id ? rejected : found;
     }
     if (found == NULL || member_set_find(set, id) != NULL || member_set_is_removed(set, id) ||
-        has_proven_url_owner(set, &found->change.member) || PLANTED(learner_limit_local)) {
+        is_url_used_by_accepted_member(set, &found->change.member) ||
+        PLANTED(learner_limit_local)) {
         return;
     }
-    if (writes) {
+    if (is_new) {
         LOG_WARN(&machine->options.log,
                  "adding a member that this member had rejected, because the rest of the cluster "
                  "accepted it with another --max-learners",
                  log_hex("member-id", id));
     }
-    /* Each round removes one owner, unless Raft refuses. */
+    /* Remove the learners that hold its URLs. The loop is bounded, because Raft may refuse a removal. */
     for (size_t rounds = member_set_count(set); rounds > 0; rounds--) {
         const struct member *owner = find_url_owner(set, &found->change.member);
         if (owner != NULL) {
             const struct change removal = {.type = RAFT_CONF_REMOVE_NODE, .member.id = owner->id};
-            apply_single_change(machine, &removal, writes);
+            apply_single_change(machine, &removal, is_new);
         }
     }
-    apply_single_change(machine, &found->change, writes);
+    apply_single_change(machine, &found->change, is_new);
     free_rejected(machine, found);
 }
 
-/* Returns true if `change` adds as a voter a learner that the cluster had rejected but this member accepted. An ID
- * derives from the URLs and the second of the request, so both additions can have the same ID. The database or the join
- * list then contains the voter, which made this member accept the learner. */
+/* Returns true if the addition of a voter must be treated as a promotion. That happens in this sequence:
+ *   1. A learner is proposed, and the cluster rejects it.
+ *   2. The same URLs are added as a voter within the same second, which gives the same member ID.
+ *   3. This member applies both entries later. It finds the ID in its database or join list, and so wrongly accepts
+ *      the learner of step 1. */
 static bool repeats_rejected_learner(const struct machine *machine, const struct change *change,
-                                     bool writes)
+                                     bool is_new)
 {
     const struct member *old = member_set_find(machine->members, change->member.id);
     const struct member *listed = listed_at_join(machine, change->member.id);
     return change->type == RAFT_CONF_ADD_NODE && old != NULL && old->is_learner &&
            old->id == machine->unstated_learner &&
            ((listed != NULL && !listed->is_learner) ||
-            (!writes && database_has_voter(machine, old->id)));
+            (!is_new && database_has_voter(machine, old->id)));
 }
 
 /* ---- repair of the database's member list ------------------------------------------------------ */
@@ -429,6 +440,7 @@ struct stale_rows {
     struct buf ids;
 };
 
+/* backend_scan() callback: collects the IDs of rows that are neither in the member set nor in Raft's configuration. */
 static bool note_stale_row(void *ctx, struct slice key, struct slice row)
 {
     struct stale_rows *stale = ctx;
@@ -461,13 +473,14 @@ void machine__repair_member_rows(struct machine *machine)
     buf_fini(&stale.ids);
     for (size_t i = 0; i < member_set_count(machine->members); i++) {
         const struct member *member = member_set_at(machine->members, i);
-        /* A restore with the old token gives a member the ID that it had before its removal. */
+        /* Delete a current member from the removed ones: a restore with the old token reuses its ID. */
         if (backend_get(machine->backend, BUCKET_MEMBERS_REMOVED, member_key(member->id, key),
                         &row)) {
             backend_delete(machine->backend, BUCKET_MEMBERS_REMOVED, member_key(member->id, key));
         }
-        /* Upstream 3.5 before 3.5.20 did not store promotions. */
-        if (member->is_learner ? !database_knows(machine, member->id)
+        /* Write the row if it is missing, or shows a voter as a learner: upstream 3.5 before 3.5.20 did not store
+         * promotions. */
+        if (member->is_learner ? !database_lists(machine, member->id)
                                : !database_has_voter(machine, member->id)) {
             member_rows_put(machine, member);
         }
@@ -477,7 +490,7 @@ void machine__repair_member_rows(struct machine *machine)
 /* ---- entries --------------------------------------------------------------------------------- */
 
 enum status machine__apply_conf_change(struct machine *machine, const struct raft_entry *entry,
-                                       bool writes)
+                                       bool is_new)
 {
     struct raft_conf_change conf;
     struct change change;
@@ -489,16 +502,16 @@ enum status machine__apply_conf_change(struct machine *machine, const struct raf
               entry->index);
     }
     /* Changes that raft proposes itself name no member, or have no context: the membership ignores them. */
-    bool is_ours =
+    bool affects_members =
         read_change(&conf, &change) && (change.has_context || change.type == RAFT_CONF_REMOVE_NODE);
-    if (is_ours && change.promotes) {
-        admit_proven(machine, change.member.id, writes);
+    if (affects_members && change.promotes) {
+        overrule_rejection(machine, change.member.id, is_new);
     }
-    if (is_ours) {
-        change.promotes |= repeats_rejected_learner(machine, &change, writes);
-        status = validate_change(machine, &change, writes);
+    if (affects_members) {
+        change.promotes |= repeats_rejected_learner(machine, &change, is_new);
+        status = validate_change(machine, &change, is_new);
     }
-    if (status == STATUS_TOO_MANY_LEARNERS && writes && !change.states_limit) {
+    if (status == STATUS_TOO_MANY_LEARNERS && is_new && !change.has_learner_limit) {
         LOG_ERROR(&machine->options.log,
                   "this member rejected a new learner because of its --max-learners limit; members "
                   "with a higher limit accept it, which leaves the member lists inconsistent",
@@ -511,41 +524,44 @@ enum status machine__apply_conf_change(struct machine *machine, const struct raf
     if (status != STATUS_OK) {
         conf.changes[0].node_id = RAFT_NONE; /* Raft still gets the change, as a no-op */
     }
-    if (status == STATUS_OK && change.type == RAFT_CONF_ADD_LEARNER_NODE && !change.states_limit) {
+    if (status == STATUS_OK && change.type == RAFT_CONF_ADD_LEARNER_NODE &&
+        !change.has_learner_limit) {
         machine->unstated_learner = change.member.id;
     }
-    apply_change(machine, &conf, status == STATUS_OK && is_ours ? &change : NULL, writes);
+    apply_change(machine, &conf, status == STATUS_OK && affects_members ? &change : NULL, is_new);
+    /* Remember an addition that other members may have accepted: one over the learner limit, or one whose URL is
+     * held only by an unstarted learner, which they may have rejected. */
     if (status == STATUS_TOO_MANY_LEARNERS ||
         (status == STATUS_PEER_URL_EXISTS && change.type != RAFT_CONF_UPDATE_NODE &&
-         !change.promotes && !has_proven_url_owner(machine->members, &change.member))) {
+         !change.promotes && !is_url_used_by_accepted_member(machine->members, &change.member))) {
         remember_rejected(machine, &change);
     }
     member_fini(&change.member);
     return status;
 }
 
-/* ---- v2 requests ---------------------------------------------------------------------------- */
+/* ---- attributes, and requests in v2 form ---------------------------------------------------- */
 
-/* A member publishes its name and client URLs. */
+/* Stores the name and client URLs that a member has published. */
 static void apply_attributes(struct machine *machine, member_id id, struct slice name,
-                             const struct member_urls *client_urls, bool writes)
+                             const struct member_urls *client_urls, bool is_new)
 {
-    admit_proven(machine, id, writes);
+    overrule_rejection(machine, id, is_new);
     enum err err = member_set_attributes(machine->members, id, name, client_urls);
     const struct member *member = member_set_find(machine->members, id);
     if (err == ERR_OK) {
         member_v2_publish(machine->v2, member);
     }
-    if (err == ERR_OK && writes) {
+    if (err == ERR_OK && is_new) {
         member_rows_put(machine, member);
     }
-    if (writes) {
+    if (is_new) {
         machine->options.hooks.published(machine->options.hooks.ctx, id);
     }
 }
 
 static void apply_v2_attributes(struct machine *machine, member_id id, struct slice json,
-                                bool writes)
+                                bool is_new)
 {
     struct member attributes = {0};
     struct errbuf why;
@@ -554,12 +570,12 @@ static void apply_v2_attributes(struct machine *machine, member_id id, struct sl
               "snapshot or replace it",
               why.text);
     }
-    apply_attributes(machine, id, slice_str(attributes.name), &attributes.client_urls, writes);
+    apply_attributes(machine, id, slice_str(attributes.name), &attributes.client_urls, is_new);
     member_fini(&attributes);
 }
 
 void machine__apply_attributes(struct machine *machine,
-                               const Membershippb__ClusterMemberAttrSetRequest *set, bool writes)
+                               const Membershippb__ClusterMemberAttrSetRequest *set, bool is_new)
 {
     const Membershippb__Attributes *attributes = set->member_attributes;
     struct member_urls urls = {0};
@@ -569,7 +585,7 @@ void machine__apply_attributes(struct machine *machine,
     for (size_t i = 0; i < attributes->n_client_urls; i++) {
         member_urls_add(&urls, slice_str(attributes->client_urls[i]));
     }
-    apply_attributes(machine, set->member_id, slice_str(attributes->name), &urls, writes);
+    apply_attributes(machine, set->member_id, slice_str(attributes->name), &urls, is_new);
     member_urls_fini(&urls);
 }
 
@@ -580,8 +596,8 @@ enum status machine__apply_attributes_set(struct machine *machine, const void *m
     return STATUS_OK;
 }
 
-/* "/0/members/<hex id>/attributes" */
-static bool attributes_path(struct slice path, member_id *out)
+/* Parses the member ID from "/0/members/<hex id>/attributes". Returns false for any other path. */
+static bool parse_attributes_path(struct slice path, member_id *out)
 {
     static const char prefix[] = "/0/members/";
     struct slice id;
@@ -593,19 +609,19 @@ static bool attributes_path(struct slice path, member_id *out)
 }
 
 enum request_kind machine__apply_v2_membership(struct machine *machine,
-                                               const Etcdserverpb__Request *request, bool writes)
+                                               const Etcdserverpb__Request *request, bool is_new)
 {
     member_id id;
     struct slice path = pb_bytes(request->path);
     if (request->has_prevexist || request->previndex > 0 || request->prevvalue.len > 0) {
         return REQUEST_V2;
     }
-    if (attributes_path(path, &id)) {
-        apply_v2_attributes(machine, id, pb_bytes(request->val), writes);
+    if (parse_attributes_path(path, &id)) {
+        apply_v2_attributes(machine, id, pb_bytes(request->val), is_new);
         return REQUEST_ATTRIBUTES_SET;
     }
     if (slice_eq_str(path, "/0/version")) {
-        machine__apply_version(machine, pb_bytes(request->val), writes);
+        machine__apply_version(machine, pb_bytes(request->val), is_new);
         return REQUEST_VERSION_SET;
     }
     return REQUEST_V2;

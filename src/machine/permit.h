@@ -30,11 +30,12 @@ enum status permit_request(struct machine *machine, const struct identity *who,
                            enum request_kind kind, const void *message);
 /* Returns true if a write's entry would be permitted, and this member is not known to lack changes of users and roles.
  * False may also mean that the check is costly: the cost of this call is linear in the size of the request. */
-bool permit_is_evident(struct machine *machine, const struct identity *who, enum request_kind kind,
-                       const void *message);
+bool permit_passes_quick_check(struct machine *machine, const struct identity *who,
+                               enum request_kind kind, const void *message);
 /* Returns true if permit_request() would decide by the keys of a lease that the entry in progress has half changed. */
 bool permit_must_wait(struct machine *machine, const struct identity *who, enum request_kind kind,
                       const void *message);
+/* Checks a request when its entry is applied, by the rules of the entry's dialect. */
 enum status permit_entry(struct machine *machine, dialect_flags dialect, const struct identity *who,
                          enum request_kind kind, const void *message);
 /* Whether permit_entry() refuses a write of this kind whenever permit_request() does, given the same
@@ -43,10 +44,10 @@ bool permit_entry_is_enough(enum request_kind kind);
 /* Checks that `who` may begin to use these keys outside of a request, as for a new watch. */
 enum status permit_keys(struct machine *machine, const struct identity *who, enum auth_right right,
                         struct slice key, struct slice range_end);
-/* May `who` continue to use them? The token's revision is ignored: otherwise every change of any user or
- * role would end all streams that were opened with a JWT. */
-enum status permit_keys_still(struct machine *machine, const struct identity *who,
-                              enum auth_right right, struct slice key, struct slice range_end);
+/* Checks that `who` may continue to use these keys. The token's revision is ignored: otherwise every change of any
+ * user or role would end all streams that were opened with a JWT. */
+enum status permit_keys_recheck(struct machine *machine, const struct identity *who,
+                                enum auth_right right, struct slice key, struct slice range_end);
 /* May `who` read all keys of the lease? Call it only while authentication is enabled. */
 enum status permit_lease_keys(struct machine *machine, const struct identity *who, int64_t id);
 /* Would authorizing `who` to renew the lease visit more than a few of its permissions? The cost of

@@ -1,3 +1,5 @@
+/* Walks a request as its execution would, and adds each row that the loop would read to prefetch->cold, unless the
+ * row is in memory. Every add_...() function handles one kind of operation. */
 #include "machine/prefetch.h"
 
 #include "codec/proto/pb.h"
@@ -10,7 +12,7 @@ struct search {
     struct mvcc *mvcc;
     const struct watch_hub *watch;
     struct prefetch *prefetch;
-    bool wants_reply;
+    bool wants_reply;  /* false for another member's entry */
     bool is_read_only; /* such a transaction reads the row of every compare */
 };
 
@@ -19,47 +21,57 @@ static void add_rows(const struct search *search, const struct mvcc_prefetch *ro
     mvcc_prefetch(search->mvcc, rows, &search->prefetch->keys_left, &search->prefetch->cold);
 }
 
+/* Adds the current rows of the first `limit` keys of a range. */
 static void add_newest(const struct search *search, struct slice key, struct slice end,
                        uint64_t limit)
 {
     add_rows(search, &(struct mvcc_prefetch){.range = key_range_of(key, end), .limit = limit});
 }
 
-/* `copied`: the number of the response's rows that the loop may copy itself. */
-static void add_range(const struct search *search, const RangeRequest *range, uint64_t copied)
+/* Adds the rows that the loop reads to filter, sort and encode a Range. `copied_rows_max` is the number of response
+ * rows that the loop may copy itself: 0 for a plain Range, whose rows the reader threads copy. */
+static void add_range(const struct search *search, const RangeRequest *range,
+                      uint64_t copied_rows_max)
 {
     bool is_by_key = range->sort_target == ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__KEY;
     bool is_by_value = range->sort_target == ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__VALUE;
     bool is_filtered = range->min_mod_revision != 0 || range->max_mod_revision != 0 ||
                        range->min_create_revision != 0 || range->max_create_revision != 0;
-    bool is_in_order = is_by_key && !is_filtered;
+    bool is_plain_key_order = is_by_key && !is_filtered;
     struct mvcc_prefetch rows = {
         .range = key_range_of(pb_bytes(range->key), pb_bytes(range->range_end)),
         .revision = range->revision,
-        .limit = is_in_order && range->limit > 0 ? (uint64_t)range->limit : UINT64_MAX,
+        .limit = is_plain_key_order && range->limit > 0 ? (uint64_t)range->limit : UINT64_MAX,
         .is_reverse =
             is_by_key && range->sort_order == ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__DESCEND,
     };
     if (range->count_only) {
         return;
     }
+    /* If the index can find the first few rows by create or mod revision, only those are needed. */
     struct key_selection selection;
     if (range->revision <= 0 && range_is_selection(range, &selection) &&
         mvcc_prefetch_selection(search->mvcc, &selection, &search->prefetch->keys_left,
                                 &search->prefetch->cold)) {
         return;
     }
-    if (is_by_value || (range->keys_only && !is_by_key) || (copied > 0 && !is_in_order)) {
+    /* Choose which rows to fetch:
+     *   1. all, if they are sorted by value, or the returned ones must be read but are not known yet;
+     *   2. only those whose metadata the index lacks (is_bare), for keys_only, a filter or another sort;
+     *   3. otherwise the first ones, which the loop copies. */
+    if (is_by_value || (range->keys_only && !is_by_key) ||
+        (copied_rows_max > 0 && !is_plain_key_order)) {
         add_rows(search, &rows);
-    } else if (range->keys_only || !is_in_order) {
+    } else if (range->keys_only || !is_plain_key_order) {
         rows.is_bare = true;
         add_rows(search, &rows);
-    } else if (copied > 0) {
-        rows.limit = MIN(rows.limit, copied);
+    } else if (copied_rows_max > 0) {
+        rows.limit = MIN(rows.limit, copied_rows_max);
         add_rows(search, &rows);
     }
 }
 
+/* Adds the key's current row if the response, the put itself or a watcher needs it. */
 static void add_put(const struct search *search, const Etcdserverpb__PutRequest *put)
 {
     if ((put->prev_kv && search->wants_reply) || put->ignore_value || put->ignore_lease ||
@@ -68,6 +80,7 @@ static void add_put(const struct search *search, const Etcdserverpb__PutRequest 
     }
 }
 
+/* Adds the rows to be deleted if the response or a watcher needs them as prev_kvs. */
 static void add_delete(const struct search *search, const Etcdserverpb__DeleteRangeRequest *delete)
 {
     if ((delete->prev_kv && search->wants_reply) ||
@@ -98,8 +111,8 @@ static void add_branch(const struct search *search, Etcdserverpb__RequestOp *con
     }
 }
 
-/* Skips the branch that will not be taken, if the key index decides the compares. Kubernetes' updates, for example,
- * read a row only when they conflict. */
+/* Adds the rows of the compares and of both branches. Skips the branch that will not be taken, if the key index
+ * decides the compares. Kubernetes' updates, for example, read a row only when they conflict. */
 static void add_txn(const struct search *search, const TxnRequest *txn, unsigned depth)
 {
     enum { DEPTH_MAX = 8 }; /* bounds the recursion */

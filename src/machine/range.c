@@ -1,19 +1,27 @@
-/* A Range has these steps:
+/* Executes a Range, whose result is defined by these steps:
  *
- *   1. filter by mod and create revision
- *   2. sort   by the target, ascending if there is no order. In that case upstream etcd sorts only the
- *             first limit + 1 keys, and so returns wrong ones
- *   3. cut    to the limit; `more` when something was cut
+ *   1. filter  by mod and create revision
+ *   2. sort    by the target, ascending if the request gives no order. (In that case upstream etcd sorts only the
+ *              first limit + 1 keys, and so returns the wrong ones.)
+ *   3. cut     to the limit, and set `more` if rows were cut
  *
- * `count` is of the whole range, before filters and limit.
+ * `count` is that of the whole range, before filters and limit. Ties keep key order, also when descending, as Go's
+ * sort does for the few rows where it is stable.
  *
- * Sorted by key, in either direction, is the order of the index: such a Range walks it, once to
- * measure (unless the index knows the sum) and once to encode the rows. Both walks see the same
- * rows, because both are as of one revision. The others sort references to their rows
- * (machine/sort/range_sort.h). The first few by create or mod revision, which locks and elections request, come
- * from the index without a walk.
+ * A Range in key order, in either direction, walks the key index once to measure the response (unless the index
+ * knows the length), and once to encode it. Both walks read the same revision. Other orders sort references to the
+ * rows (machine/sort/range_sort.h), except that the index itself finds the first few by create or mod revision,
+ * which locks and elections request.
  *
- * Ties keep key order, descending too, as Go's sort does for the few rows where it is stable. */
+ * range_measure() takes one of these paths through enum range_stage:
+ *
+ *   COUNT                                      count_only, or the index knows the rows' total length
+ *   COUNT -> WALK                              key order with a filter, keys_only, or a limit at a past revision
+ *   COUNT -> SELECT                            the first few rows by revision, if the index finds them
+ *   COUNT -> SELECT -> GATHER -> SORT -> SUM   any other sort
+ *
+ * The function of each stage returns false if the budget ran out, and otherwise has set the next stage. range_fill()
+ * then writes HEAD (the response header), ROWS and TAIL (`more` and `count`). */
 #include "machine/range.h"
 
 #include "base/budget.h"
@@ -25,9 +33,9 @@
 #define PREV_KV_FIELD 2
 #define PREV_KVS_FIELD 3
 /* Number of sorted rows whose lengths are summed per work unit. */
-#define UNIT_REFS 16
+#define REFS_PER_UNIT 16
 /* Slots that keyindex_select() visits for one unit. */
-#define UNIT_VISITS 8
+#define VISITS_PER_UNIT 8
 /* Copying a shorter row that is in memory costs the loop less than passing it to a reader thread. */
 #define DEFER_BYTES_MIN 1024
 
@@ -41,6 +49,7 @@ static bool has_filter(const RangeRequest *request)
            request->min_create_revision != 0 || request->max_create_revision != 0;
 }
 
+/* Converts a request's bounds, in which 0 means none. */
 static struct revision_span span_of(int64_t min, int64_t max)
 {
     return (struct revision_span){min == 0 ? INT64_MIN : min, max == 0 ? INT64_MAX : max};
@@ -97,7 +106,8 @@ static bool is_between(int64_t value, int64_t min, int64_t max)
     return !(max != 0 && value > max) && !(min != 0 && value < min);
 }
 
-static bool passes(struct range *range, const struct key_version *version, uint64_t *budget)
+/* Returns true if the key passes the request's revision filters. */
+static bool passes_filters(struct range *range, const struct key_version *version, uint64_t *budget)
 {
     const RangeRequest *request = range->request;
     struct mvcc_row row;
@@ -114,6 +124,7 @@ static bool passes(struct range *range, const struct key_version *version, uint6
     return is_between(row.create, request->min_create_revision, request->max_create_revision);
 }
 
+/* Returns the "bare" row, that is without its value, as keys_only responds with it. */
 static struct kv_row bare_of(const struct mvcc_row *row)
 {
     return (struct kv_row){
@@ -148,7 +159,9 @@ static bool sorts_by_value(const struct range *range)
     return range->request->sort_target == ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__VALUE;
 }
 
-static uint64_t order_of(struct range *range, const struct key_version *version, uint64_t *budget)
+/* Returns the 64-bit sort key of a row for the request's sort target. */
+static uint64_t sort_key_of(struct range *range, const struct key_version *version,
+                            uint64_t *budget)
 {
     struct mvcc_row row;
     if (sorts_by_value(range)) {
@@ -171,6 +184,7 @@ static uint64_t order_of(struct range *range, const struct key_version *version,
     UNREACHABLE();
 }
 
+/* The range_value_fn of the sort. */
 static struct slice value_of(void *ctx, const struct range_ref *ref, uint64_t *budget)
 {
     struct mvcc_row row;
@@ -183,7 +197,7 @@ static void ref_add(struct range *range, const struct key_version *version, uint
 {
     ASSERT(range->found < INT32_MAX); /* More keys do not fit in memory. */
     struct range_ref ref = {
-        .order = order_of(range, version, budget),
+        .order = sort_key_of(range, version, budget),
         .mod_main = version->mod.main,
         .mod_sub = version->mod.sub,
         .row_len = version->row_len,
@@ -197,7 +211,8 @@ static void ref_add(struct range *range, const struct key_version *version, uint
 
 /* ---- measuring ------------------------------------------------------------------------------- */
 
-static void measured(struct range *range)
+/* Ends the measuring: encodes the tail of the response (`more` is field 3, `count` field 4), and enters RANGE_HEAD. */
+static void end_measuring(struct range *range)
 {
     uint64_t found = range->is_filtered ? range->found : range->total;
     struct buf tail = {.data = range->tail, .cap = sizeof(range->tail)};
@@ -226,11 +241,11 @@ static void rewind_keys(struct range *range)
 }
 
 /* Chooses the next stage once the keys of the range are counted. */
-static void counted(struct range *range, struct key_count total)
+static void choose_stage_after_count(struct range *range, struct key_count total)
 {
     range->total = total.keys;
     if (range->request->count_only) {
-        measured(range);
+        end_measuring(range);
         return;
     }
     rewind_keys(range);
@@ -245,6 +260,7 @@ static void counted(struct range *range, struct key_count total)
     }
     range->row_count = MIN(total.keys, range->limit);
     range->bytes = total.wire_bytes;
+    /* The index can sum the first `limit` rows only at the current revision. */
     if (range->row_count < total.keys && !range->read.is_current) {
         range->bytes = 0;
         range->stage = RANGE_WALK;
@@ -253,16 +269,16 @@ static void counted(struct range *range, struct key_count total)
     if (range->row_count < total.keys) {
         range->bytes = mvcc_read_count(&range->read, range->limit, range->is_reverse).wire_bytes;
     }
-    measured(range);
+    end_measuring(range);
 }
 
-static bool count(struct range *range, uint64_t *budget)
+static bool count_keys(struct range *range, uint64_t *budget)
 {
     struct key_count total;
     if (!mvcc_read_measure(&range->read, budget, &total)) {
         return false;
     }
-    counted(range, total);
+    choose_stage_after_count(range, total);
     return true;
 }
 
@@ -270,14 +286,15 @@ static bool count(struct range *range, uint64_t *budget)
 static bool next_key(struct range *range, struct key_version *version, uint64_t *budget)
 {
     while (*budget > 0 && mvcc_read_key(&range->read, version, budget)) {
-        if (passes(range, version, budget)) {
+        if (passes_filters(range, version, budget)) {
             return true;
         }
     }
     return false;
 }
 
-static bool walk(struct range *range, uint64_t *budget)
+/* RANGE_WALK: counts the rows of the response and sums their lengths, and then rewinds for the encoding. */
+static bool walk_and_measure(struct range *range, uint64_t *budget)
 {
     struct key_version version;
     /* With a filter, one row beyond the limit is needed to set `more`. */
@@ -296,16 +313,17 @@ static bool walk(struct range *range, uint64_t *budget)
         }
     }
     rewind_keys(range);
-    measured(range);
+    end_measuring(range);
     return true;
 }
 
+/* RANGE_SELECT: takes the first rows by revision from the index, or falls back to RANGE_GATHER. */
 static bool select_first(struct range *range, uint64_t *budget)
 {
     struct key_selection selection;
     bool is_selected = range_is_selection(range->request, &selection) &&
                        mvcc_read_select(&range->read, &selection);
-    budget_spend(budget, selection.visits / UNIT_VISITS);
+    budget_spend(budget, selection.visits / VISITS_PER_UNIT);
     if (!is_selected) {
         mvcc_read_expect(&range->read, visited_max(range));
         range->stage = RANGE_GATHER;
@@ -316,10 +334,11 @@ static bool select_first(struct range *range, uint64_t *budget)
         range->bytes += keyindex_wire_len(range->sort.refs[range->row_count].body_len);
     }
     range->found = selection.count;
-    measured(range);
+    end_measuring(range);
     return true;
 }
 
+/* RANGE_GATHER: adds every matching row to the sort, which drops those beyond the limit whenever it is full. */
 static bool gather(struct range *range, uint64_t *budget)
 {
     struct key_version version;
@@ -356,18 +375,18 @@ static bool sum_sorted(struct range *range, uint64_t *budget)
             return false;
         }
         range->bytes += keyindex_wire_len(range->sort.refs[range->row_count].body_len);
-        budget_spend(budget, range->row_count % UNIT_REFS == 0);
+        budget_spend(budget, range->row_count % REFS_PER_UNIT == 0);
         work_count(1);
     }
-    measured(range);
+    end_measuring(range);
     return true;
 }
 
 bool range_measure(struct range *range, uint64_t *budget)
 {
     static bool (*const steps[])(struct range *range, uint64_t *budget) = {
-        [RANGE_COUNT] = count,   [RANGE_WALK] = walk,          [RANGE_SELECT] = select_first,
-        [RANGE_GATHER] = gather, [RANGE_SORT] = sort_gathered, [RANGE_SUM] = sum_sorted,
+        [RANGE_COUNT] = count_keys, [RANGE_WALK] = walk_and_measure, [RANGE_SELECT] = select_first,
+        [RANGE_GATHER] = gather,    [RANGE_SORT] = sort_gathered,    [RANGE_SUM] = sum_sorted,
     };
     while (range->stage < RANGE_HEAD) {
         if (!steps[range->stage](range, budget)) {
@@ -391,13 +410,14 @@ uint64_t range_rows(const struct range *range)
 
 /* ---- encoding -------------------------------------------------------------------------------- */
 
+/* Encodes the row without its value into range->bare. */
 static void bare_set(struct range *range, const struct mvcc_row *row)
 {
     struct kv_row bare = bare_of(row);
     kv_row_encode(&bare, &range->bare);
 }
 
-/* Finds the next row of the reply. False: the budget is used up. */
+/* Makes the next row of the response the current one. Returns false if the budget is used up. */
 static bool row_find(struct range *range, uint64_t *budget)
 {
     struct key_version version;
@@ -449,7 +469,7 @@ static struct slice row_body(struct range *range, struct range_deferred *deferre
     return body;
 }
 
-/* Copies what fits of bytes[skip...]. */
+/* Copies `bytes` from offset `skip` to `at`, up to `room` bytes. Returns the number copied. */
 static size_t copy_from(struct slice bytes, size_t skip, uint8_t *at, size_t room)
 {
     size_t len = MIN(bytes.len - skip, room);
@@ -483,7 +503,8 @@ static size_t defer_from(struct range *range, size_t skip, uint8_t *at, size_t r
     return row.len;
 }
 
-/* Writes as much of the current or next row as fits. Returns its length, or 0 if the budget is used up. */
+/* Writes as much of the current or next row as fits: first its tag and length, then its body. Returns the number of
+ * bytes written, or 0 if the budget is used up. */
 static size_t row_fill(struct range *range, uint8_t *at, size_t room, uint64_t *budget,
                        struct range_deferred *deferred)
 {
@@ -493,16 +514,16 @@ static size_t row_fill(struct range *range, uint8_t *at, size_t room, uint64_t *
         if (!row_find(range, budget)) {
             return 0;
         }
-        range->item_at = 0;
+        range->item_written = 0;
     }
     struct slice body = row_body(range, deferred, budget);
     size_t head_len = (size_t)(pbwire_put_head(head, range->row_field, body.len) - head);
     range->item_len = head_len + body.len;
-    if (range->item_at < head_len) {
-        done = copy_from(slice_of(head, head_len), range->item_at, at, room);
+    if (range->item_written < head_len) {
+        done = copy_from(slice_of(head, head_len), range->item_written, at, room);
     }
-    if (range->item_at + done >= head_len) {
-        size_t skip = range->item_at + done - head_len;
+    if (range->item_written + done >= head_len) {
+        size_t skip = range->item_written + done - head_len;
         if (deferred != NULL && body.data == NULL) {
             done += defer_from(range, skip, at + done, room - done, &deferred->list, budget);
         } else {
@@ -510,20 +531,21 @@ static size_t row_fill(struct range *range, uint8_t *at, size_t room, uint64_t *
             budget_spend(budget, done / RANGE_UNIT_BYTES);
         }
     }
-    range->item_at += done;
-    if (range->item_at == range->item_len) {
+    range->item_written += done;
+    if (range->item_written == range->item_len) {
         range->item_len = 0;
         range->rows_written++;
     }
     return done;
 }
 
-static size_t edge_fill(struct range *range, struct slice edge, uint8_t *at, size_t room)
+/* Writes as much of the response's head or tail as fits, and enters the next stage once all of it is written. */
+static size_t head_or_tail_fill(struct range *range, struct slice bytes, uint8_t *at, size_t room)
 {
-    size_t len = copy_from(edge, range->edge_at, at, room);
-    range->edge_at += len;
-    if (range->edge_at == edge.len) {
-        range->edge_at = 0;
+    size_t len = copy_from(bytes, range->head_or_tail_written, at, room);
+    range->head_or_tail_written += len;
+    if (range->head_or_tail_written == bytes.len) {
+        range->head_or_tail_written = 0;
         range->stage++;
     }
     return len;
@@ -541,11 +563,12 @@ size_t range_fill_deferring(struct range *range, uint8_t *at, size_t room, uint6
     ASSERT(range->stage >= RANGE_HEAD);
     while (*budget > 0 && done < room && range->stage != RANGE_END) {
         if (range->stage == RANGE_HEAD) {
-            done += edge_fill(range, slice_of(range->head, range->head_len), at, room);
+            done += head_or_tail_fill(range, slice_of(range->head, range->head_len), at, room);
         } else if (range->stage == RANGE_TAIL) {
-            done +=
-                edge_fill(range, slice_of(range->tail, range->tail_len), at + done, room - done);
+            done += head_or_tail_fill(range, slice_of(range->tail, range->tail_len), at + done,
+                                      room - done);
         } else if (range->rows_written == range->row_count) {
+            /* All rows are written, so compaction need not keep any for this read. */
             mvcc_read_detach(&range->read, MVCC_NEED_NOTHING);
             range->stage = RANGE_TAIL;
         } else {
@@ -563,6 +586,7 @@ bool range_is_written(const struct range *range)
 void range_detach(struct range *range)
 {
     ASSERT(range->stage == RANGE_HEAD);
+    /* A sorted Range may still need any row of its range, and another one only those after its position. */
     enum mvcc_read_need need = range->is_sorted ? MVCC_NEED_ROWS : MVCC_NEED_REST;
     mvcc_read_detach(&range->read, range->row_count == 0 ? MVCC_NEED_NOTHING : need);
 }
@@ -626,7 +650,7 @@ static void range_init(struct range *range, const RangeRequest *request, int64_t
                     (uint64_t)revision);
 }
 
-/* Prepares a Range whose read is open. */
+/* Encodes the header, if any. At the current revision it also counts the keys, which needs no budget. */
 static void range_begin(struct range *range, const struct reply_header *header)
 {
     if (header != NULL) {
@@ -639,7 +663,7 @@ static void range_begin(struct range *range, const struct reply_header *header)
     }
     if (range->read.is_current) {
         uint64_t none = 0;
-        bool is_counted = count(range, &none);
+        bool is_counted = count_keys(range, &none);
         ASSERT(is_counted);
     }
 }
@@ -669,7 +693,7 @@ void range_open_beside(const struct mvcc_read *other, const RangeRequest *reques
 void range_encode_as_prev_kvs(struct range *range, bool is_put)
 {
     ASSERT(range->stage == RANGE_HEAD);
-    ASSERT(range->edge_at == 0);
+    ASSERT(range->head_or_tail_written == 0);
     ASSERT(range->head_len == 0);
     range->row_field = is_put ? PREV_KV_FIELD : PREV_KVS_FIELD;
     range->tail_len = 0;

@@ -77,16 +77,16 @@ struct range {
 
     uint32_t row_field;    /* the field number of rows in the reply */
     uint64_t rows_written; /* rows that are already encoded */
-    struct revision row;
+    struct revision row;   /* the current row, which is being encoded */
     uint32_t row_len;
-    size_t item_len; /* of the current row, with tag and length; 0 if there is none */
-    size_t item_at;
-    struct buf bare; /* the current row without its value; empty if not read yet */
+    size_t item_len;     /* of the current row, with tag and length; 0 if there is none */
+    size_t item_written; /* bytes of item_len that are already written */
+    struct buf bare;     /* the current row without its value; empty if not read yet */
     uint8_t head[96];
     size_t head_len;
     uint8_t tail[24];
     size_t tail_len;
-    size_t edge_at; /* bytes of `head` or `tail` that are already written */
+    size_t head_or_tail_written; /* bytes of `head` or `tail` that are already written */
 };
 
 /* Opens a Range. `header` is NULL for a response inside a Txn; otherwise its revision is replaced by the current one.
@@ -120,7 +120,7 @@ bool range_is_written(const struct range *range);
 /* From now on compaction does not wait for the Range: mvcc_read_detach(). Call it when the Range is
  * measured, before its first byte. */
 void range_detach(struct range *range);
-/* Pauses the Range. Call it before anything is written and before the loop turns. */
+/* Pauses the Range. Call it before any write to the store, and before returning to the event loop. */
 void range_pause(struct range *range);
 
 #endif

@@ -1,4 +1,5 @@
-/* A Range that is fully written stays open until the stream is closed, because it holds little memory. */
+/* Writes the pieces in order. A Range that is fully written stays open until the stream is closed, because it holds
+ * little memory. */
 #include "machine/reply_stream.h"
 
 void reply_stream_init(struct reply_stream *stream, struct reply_part *items, size_t cap)
@@ -108,7 +109,7 @@ void reply_stream_pause(struct reply_stream *stream)
     }
 }
 
-bool reply_stream_are_waited_for(const struct reply_stream *stream)
+bool reply_stream_delays_compaction(const struct reply_stream *stream)
 {
     for (size_t i = 0; i < stream->count; i++) {
         const struct range *range = stream->items[i].range;

@@ -46,9 +46,9 @@ uint64_t reply_stream_rows(const struct reply_stream *stream);
 int64_t reply_stream_revision(const struct reply_stream *stream);
 /* Calls range_detach() on each Range, for a reply that is sent at a client's pace. Call it before the first byte. */
 void reply_stream_detach(struct reply_stream *stream);
-/* Pauses the Ranges. Call it before anything is written to the store and before the loop turns. */
+/* Pauses the Ranges. Call it before anything is written to the store and before returning to the event loop. */
 void reply_stream_pause(struct reply_stream *stream);
-/* Does a compaction wait for rows that the reply still needs? */
-bool reply_stream_are_waited_for(const struct reply_stream *stream);
+/* Returns true if a compaction waits for rows that the reply still needs. */
+bool reply_stream_delays_compaction(const struct reply_stream *stream);
 
 #endif

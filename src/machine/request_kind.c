@@ -1,10 +1,12 @@
+/* Builds the table of request types from requests.def, and defines the macro and the cost functions that its rows
+ * use. `cost` is in bytes of quota, and `work` in units of the event loop's budget. */
 #include "machine/apply_v2.h"
 #include "machine/machine_priv.h"
 #include "machine/request_text.h"
 
 #include "rpc.pb-c.h"
 
-/* The field of InternalRaftRequest that carries the request. */
+/* For a row of requests.def: the request goes through the Raft log, in this field of InternalRaftRequest. */
 #define BY_LOG(number, member)                                                                     \
     .way = REQUEST_BY_LOG, .field = (number),                                                      \
     .offset = offsetof(Etcdserverpb__InternalRaftRequest, member)

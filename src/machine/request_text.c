@@ -1,3 +1,5 @@
+/* Writes requests in protobuf's compact text format. The append_...() helpers write `name:value `, and omit a zero
+ * or empty field. */
 #include "machine/request_text.h"
 
 #include "base/text/gotext.h"
@@ -5,7 +7,7 @@
 
 #include "rpc.pb-c.h"
 
-static void put_bytes(struct buf *out, const char *name, ProtobufCBinaryData bytes)
+static void append_bytes(struct buf *out, const char *name, ProtobufCBinaryData bytes)
 {
     if (bytes.len > 0) {
         struct slice text = pb_bytes(bytes);
@@ -16,7 +18,7 @@ static void put_bytes(struct buf *out, const char *name, ProtobufCBinaryData byt
     }
 }
 
-static void put_int(struct buf *out, const char *name, int64_t number)
+static void append_int(struct buf *out, const char *name, int64_t number)
 {
     if (number != 0) {
         buf_append_str(out, name);
@@ -26,58 +28,58 @@ static void put_int(struct buf *out, const char *name, int64_t number)
     }
 }
 
-static void put_bool(struct buf *out, const char *name, bool fact)
+static void append_bool(struct buf *out, const char *name, bool value)
 {
-    if (fact) {
+    if (value) {
         buf_printf(out, "%s:true ", name);
     }
 }
 
-static void put_enum(struct buf *out, const char *name, const ProtobufCEnumDescriptor *type,
-                     int number)
+static void append_enum(struct buf *out, const char *name, const ProtobufCEnumDescriptor *type,
+                        int number)
 {
     const ProtobufCEnumValue *value = protobuf_c_enum_descriptor_get_value(type, number);
     if (number != 0 && value != NULL) {
         buf_printf(out, "%s:%s ", name, value->name);
     } else {
-        put_int(out, name, number);
+        append_int(out, name, number);
     }
 }
 
 static void range_text(const Etcdserverpb__RangeRequest *range, struct buf *out)
 {
-    put_bytes(out, "key", range->key);
-    put_bytes(out, "range_end", range->range_end);
-    put_int(out, "limit", range->limit);
-    put_int(out, "revision", range->revision);
-    put_enum(out, "sort_order", &etcdserverpb__range_request__sort_order__descriptor,
-             (int)range->sort_order);
-    put_enum(out, "sort_target", &etcdserverpb__range_request__sort_target__descriptor,
-             (int)range->sort_target);
-    put_bool(out, "serializable", range->serializable);
-    put_bool(out, "keys_only", range->keys_only);
-    put_bool(out, "count_only", range->count_only);
-    put_int(out, "min_mod_revision", range->min_mod_revision);
-    put_int(out, "max_mod_revision", range->max_mod_revision);
-    put_int(out, "min_create_revision", range->min_create_revision);
-    put_int(out, "max_create_revision", range->max_create_revision);
+    append_bytes(out, "key", range->key);
+    append_bytes(out, "range_end", range->range_end);
+    append_int(out, "limit", range->limit);
+    append_int(out, "revision", range->revision);
+    append_enum(out, "sort_order", &etcdserverpb__range_request__sort_order__descriptor,
+                (int)range->sort_order);
+    append_enum(out, "sort_target", &etcdserverpb__range_request__sort_target__descriptor,
+                (int)range->sort_target);
+    append_bool(out, "serializable", range->serializable);
+    append_bool(out, "keys_only", range->keys_only);
+    append_bool(out, "count_only", range->count_only);
+    append_int(out, "min_mod_revision", range->min_mod_revision);
+    append_int(out, "max_mod_revision", range->max_mod_revision);
+    append_int(out, "min_create_revision", range->min_create_revision);
+    append_int(out, "max_create_revision", range->max_create_revision);
 }
 
 static void put_text(const Etcdserverpb__PutRequest *put, struct buf *out)
 {
-    put_bytes(out, "key", put->key);
-    put_int(out, "value_size", (int64_t)put->value.len);
-    put_int(out, "lease", put->lease);
-    put_bool(out, "prev_kv", put->prev_kv);
-    put_bool(out, "ignore_value", put->ignore_value);
-    put_bool(out, "ignore_lease", put->ignore_lease);
+    append_bytes(out, "key", put->key);
+    append_int(out, "value_size", (int64_t)put->value.len);
+    append_int(out, "lease", put->lease);
+    append_bool(out, "prev_kv", put->prev_kv);
+    append_bool(out, "ignore_value", put->ignore_value);
+    append_bool(out, "ignore_lease", put->ignore_lease);
 }
 
 static void delete_text(const Etcdserverpb__DeleteRangeRequest *delete, struct buf *out)
 {
-    put_bytes(out, "key", delete->key);
-    put_bytes(out, "range_end", delete->range_end);
-    put_bool(out, "prev_kv", delete->prev_kv);
+    append_bytes(out, "key", delete->key);
+    append_bytes(out, "range_end", delete->range_end);
+    append_bool(out, "prev_kv", delete->prev_kv);
 }
 
 /* Nested transactions are named, but their contents are omitted. */
@@ -115,12 +117,12 @@ static void txn_text(const Etcdserverpb__TxnRequest *txn, struct buf *out)
     for (size_t i = 0; i < txn->n_compare && out->len < REQUEST_TEXT_MAX; i++) {
         const Etcdserverpb__Compare *compare = txn->compare[i];
         buf_append_str(out, "compare:<");
-        put_enum(out, "result", &etcdserverpb__compare__compare_result__descriptor,
-                 (int)compare->result);
-        put_enum(out, "target", &etcdserverpb__compare__compare_target__descriptor,
-                 (int)compare->target);
-        put_bytes(out, "key", compare->key);
-        put_bytes(out, "range_end", compare->range_end);
+        append_enum(out, "result", &etcdserverpb__compare__compare_result__descriptor,
+                    (int)compare->result);
+        append_enum(out, "target", &etcdserverpb__compare__compare_target__descriptor,
+                    (int)compare->target);
+        append_bytes(out, "key", compare->key);
+        append_bytes(out, "range_end", compare->range_end);
         buf_append_str(out, "> ");
     }
     ops_text("success", txn->success, txn->n_success, out);
@@ -162,8 +164,8 @@ void request_text__compact(const void *message, struct buf *out)
 {
     const Etcdserverpb__CompactionRequest *compact = message;
     buf_append_str(out, "compaction:<");
-    put_int(out, "revision", compact->revision);
-    put_bool(out, "physical", compact->physical);
+    append_int(out, "revision", compact->revision);
+    append_bool(out, "physical", compact->physical);
     buf_append_byte(out, '>');
 }
 
@@ -171,8 +173,8 @@ void request_text__lease_grant(const void *message, struct buf *out)
 {
     const Etcdserverpb__LeaseGrantRequest *grant = message;
     buf_append_str(out, "lease_grant:<");
-    put_int(out, "ttl", grant->ttl);
-    put_int(out, "id", grant->id);
+    append_int(out, "ttl", grant->ttl);
+    append_int(out, "id", grant->id);
     buf_append_byte(out, '>');
 }
 
@@ -180,7 +182,7 @@ void request_text__lease_revoke(const void *message, struct buf *out)
 {
     const Etcdserverpb__LeaseRevokeRequest *revoke = message;
     buf_append_str(out, "lease_revoke:<");
-    put_int(out, "id", revoke->id);
+    append_int(out, "id", revoke->id);
     buf_append_byte(out, '>');
 }
 

@@ -15,7 +15,12 @@
  * 1. ops[0] has all others in it; an operation comes after the transaction that contains it, and
  *    before that transaction's next operation.
  * 2. Between two steps nothing is in progress that another write would disturb: iterators
- *    are paused, a transaction is suspended, and a read-only one is pinned to its revision by `anchor`. */
+ *    are paused, a transaction is suspended, and a read-only one is pinned to its revision by `pinned_read`.
+ *
+ * A read-only Txn reads the current state until its first pause, and then sets `is_pinned`. A dry run (`is_dry_run`)
+ * is a writing Txn that is opened as a read, and ends after the checks. The function of a stage or an operation
+ * returns false if the budget ran out, and is then called again. It reports an error in exec->status, and returns
+ * true. */
 #include "machine/txn_exec_priv.h"
 
 #include "base/planted.h"
@@ -42,7 +47,7 @@ typedef Etcdserverpb__DeleteRangeRequest DeleteRangeRequest;
  * buffer is a long copy. */
 #define OUT_MAX ((size_t)64 * 1024)
 /* Lists of up to this many operations use memory that is kept for the next request. */
-#define OPS_LENT ((size_t)32)
+#define REUSED_OPS_COUNT ((size_t)32)
 
 /* ---- the list -------------------------------------------------------------------------------- */
 
@@ -76,7 +81,8 @@ static struct txn_exec_op *op_add(struct txn_exec *exec, enum txn_exec_op_kind k
     return op;
 }
 
-static void op_list(struct txn_exec *exec, const RequestOp *op)
+/* Appends an operation of the current transaction's branch to the list. */
+static void op_add_from_request(struct txn_exec *exec, const RequestOp *op)
 {
     switch (op->request_case) {
     case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE:
@@ -100,7 +106,7 @@ static void op_list(struct txn_exec *exec, const RequestOp *op)
 }
 
 /* Evaluates the compares of the current transaction. Returns false if the budget is used up. */
-static bool decide(struct txn_exec *exec, uint64_t *budget)
+static bool evaluate_compares(struct txn_exec *exec, uint64_t *budget)
 {
     struct txn_exec_op *txn = &exec->ops[exec->at];
     size_t count;
@@ -115,7 +121,7 @@ static bool decide(struct txn_exec *exec, uint64_t *budget)
 
 /* Lists the operations of the current transaction's branch, up to the next nested transaction. Returns false if the
  * budget is used up. */
-static bool list(struct txn_exec *exec, uint64_t *budget)
+static bool list_branch(struct txn_exec *exec, uint64_t *budget)
 {
     const struct txn_exec_op *txn = &exec->ops[exec->at];
     size_t count;
@@ -125,7 +131,7 @@ static bool list(struct txn_exec *exec, uint64_t *budget)
             return false;
         }
         budget_spend(budget, CHOOSE_UNITS);
-        op_list(exec, ops[exec->ops[exec->at].next++]);
+        op_add_from_request(exec, ops[exec->ops[exec->at].next++]);
         struct txn_exec_op *added = &exec->ops[exec->count - 1]; /* the list may have moved */
         if (added->kind == TXN_EXEC_OP_TXN) {
             added->depth = exec->ops[exec->at].depth + 1;
@@ -137,14 +143,16 @@ static bool list(struct txn_exec *exec, uint64_t *budget)
     return true;
 }
 
-static bool choose(struct txn_exec *exec, uint64_t *budget)
+/* TXN_EXEC_CHOOSE: walks the tree of transactions depth first. exec->at is the current transaction: listing descends
+ * into a nested one, and this loop returns to the parent when a branch is fully listed. */
+static bool choose_ops(struct txn_exec *exec, uint64_t *budget)
 {
     for (;;) {
         if (exec->ops[exec->at].depth > TXN_DEPTH_MAX) {
             exec->status = STATUS_TOO_MANY_OPS;
             return true;
         }
-        if ((!exec->is_decided && !decide(exec, budget)) || !list(exec, budget)) {
+        if ((!exec->is_decided && !evaluate_compares(exec, budget)) || !list_branch(exec, budget)) {
             return false;
         }
         if (exec->is_decided && exec->at == 0) {
@@ -165,22 +173,22 @@ static void note_delete(struct txn_exec *exec, const DeleteRangeRequest *request
 {
     struct key_range keys = key_range_of(pb_bytes(request->key), pb_bytes(request->range_end));
     if (keys.kind == KEY_FROM &&
-        (!exec->deletes_tail || slice_cmp(keys.from, exec->deleted_from) < 0)) {
-        exec->deletes_tail = true;
+        (!exec->has_open_ended_delete || slice_cmp(keys.from, exec->deleted_from) < 0)) {
+        exec->has_open_ended_delete = true;
         exec->deleted_from = keys.from;
     }
 }
 
-/* Compatibility: upstream panics on a put with ignore_value or ignore_lease whose key the same transaction has deleted.
- * Here it is rejected as if the key had never existed. */
-static enum status check_put_in(struct txn_exec *exec, const PutRequest *put)
+/* Checks a put of a Txn. Compatibility: upstream panics on a put with ignore_value or ignore_lease whose key the
+ * same transaction has deleted. Here it is rejected as if the key had never existed. */
+static enum status check_txn_put(struct txn_exec *exec, const PutRequest *put)
 {
-    if ((put->ignore_value || put->ignore_lease) && exec->deletes_tail &&
+    if ((put->ignore_value || put->ignore_lease) && exec->has_open_ended_delete &&
         slice_cmp(pb_bytes(put->key), exec->deleted_from) >= 0) {
         return STATUS_KEY_NOT_FOUND;
     }
-    /* After a pause, a trial would check a newer state than it has compared. */
-    return exec->is_anchored ? STATUS_OK : apply__put_check(exec->apply, put);
+    /* A dry run that has paused skips the check, which would see a newer state than its compares did. */
+    return exec->is_pinned ? STATUS_OK : apply__put_check(exec->apply, put);
 }
 
 static bool check_puts(struct txn_exec *exec, uint64_t *budget)
@@ -192,7 +200,7 @@ static bool check_puts(struct txn_exec *exec, uint64_t *budget)
         }
         budget_spend(budget, CHECK_UNITS);
         if (op->kind == TXN_EXEC_OP_PUT) {
-            exec->status = check_put_in(exec, op->request);
+            exec->status = check_txn_put(exec, op->request);
             if (exec->status != STATUS_OK) {
                 return true;
             }
@@ -203,9 +211,10 @@ static bool check_puts(struct txn_exec *exec, uint64_t *budget)
     return true;
 }
 
-static int64_t revision_before(const struct txn_exec *exec)
+/* Returns the revision that the request reads: the pinned one, or else the store's. */
+static int64_t read_revision(const struct txn_exec *exec)
 {
-    return exec->is_anchored ? exec->anchor->at : mvcc_revision(exec->apply->options.mvcc);
+    return exec->is_pinned ? exec->pinned_read->at : mvcc_revision(exec->apply->options.mvcc);
 }
 
 static enum status check_range(const struct txn_exec *exec, const RangeRequest *range)
@@ -213,7 +222,7 @@ static enum status check_range(const struct txn_exec *exec, const RangeRequest *
     if (range->revision == 0 || (PLANTED(followers_check_less) && !exec->wants_reply)) {
         return STATUS_OK;
     }
-    if (range->revision > revision_before(exec)) {
+    if (range->revision > read_revision(exec)) {
         return STATUS_FUTURE_REVISION;
     }
     if (range->revision < mvcc_compact_revision(exec->apply->options.mvcc)) {
@@ -232,6 +241,8 @@ static bool check_ranges(struct txn_exec *exec, uint64_t *budget)
         budget_spend(budget, CHECK_UNITS);
         if (op->kind == TXN_EXEC_OP_RANGE) {
             exec->status = check_range(exec, op->request);
+            /* In this dialect, an outermost Range at an unavailable revision does not fail a writing Txn. The writes
+             * are applied, and no reply is built. */
             if (exec->status != STATUS_OK && exec->kind == TXN_EXEC_TXN && op->parent == 0 &&
                 (exec->apply->dialect & DIALECT_UNCHECKED_READS) != 0) {
                 exec->status = STATUS_OK;
@@ -247,8 +258,8 @@ static bool check_ranges(struct txn_exec *exec, uint64_t *budget)
 
 /* ---- ranges ---------------------------------------------------------------------------------- */
 
-/* Allocates `len` bytes for the operation's body. */
-static uint8_t *body_place(struct txn_exec *exec, struct txn_exec_op *op, size_t len)
+/* Allocates `len` bytes for the body of the operation's response: in exec->out, or in the arena once that is full. */
+static uint8_t *body_alloc(struct txn_exec *exec, struct txn_exec_op *op, size_t len)
 {
     op->body_len = len;
     exec->copied += len;
@@ -264,16 +275,16 @@ static uint8_t *body_place(struct txn_exec *exec, struct txn_exec_op *op, size_t
 static bool range_one(struct txn_exec *exec, struct txn_exec_op *op)
 {
     struct slice raw;
-    if (exec->is_anchored || exec->copied >= COPY_TOTAL_MAX ||
+    if (exec->is_pinned || exec->copied >= COPY_TOTAL_MAX ||
         !apply__range_one(exec->apply, op->request, &raw)) {
         return false;
     }
-    apply__one_put(raw, body_place(exec, op, apply__one_len(raw)));
+    apply__range_one_write(raw, body_alloc(exec, op, apply__range_one_len(raw)));
     op->revision = mvcc_revision(exec->apply->options.mvcc);
     return true;
 }
 
-static struct range *rows_place(struct txn_exec *exec)
+static struct range *rows_get_or_alloc(struct txn_exec *exec)
 {
     if (exec->rows == NULL) {
         exec->rows = arena_alloc(exec->arena, sizeof(*exec->rows));
@@ -281,19 +292,21 @@ static struct range *rows_place(struct txn_exec *exec)
     return exec->rows;
 }
 
+/* Opens exec->rows for the request, on the pinned revision if there is one and the request names none. */
 static enum status rows_open(struct txn_exec *exec, const RangeRequest *request)
 {
-    struct range *rows = rows_place(exec);
+    struct range *rows = rows_get_or_alloc(exec);
     enum status status = STATUS_OK;
-    if (exec->is_anchored && request->revision <= 0) {
-        range_open_beside(exec->anchor, request, NULL, rows);
+    if (exec->is_pinned && request->revision <= 0) {
+        range_open_beside(exec->pinned_read, request, NULL, rows);
     } else {
         status = range_open(exec->apply->options.mvcc, request, NULL, rows);
     }
-    exec->is_ranging = status == STATUS_OK;
+    exec->is_range_open = status == STATUS_OK;
     return status;
 }
 
+/* Returns the length up to which a result is copied. Beyond COPY_TOTAL_MAX, that is the size of an open Range. */
 static uint64_t copy_len_max(const struct txn_exec *exec)
 {
     return exec->copied < COPY_TOTAL_MAX ? COPY_BYTES_MAX : sizeof(struct range);
@@ -301,6 +314,7 @@ static uint64_t copy_len_max(const struct txn_exec *exec)
 
 void txn_exec_avoid_copies(struct txn_exec *exec)
 {
+    /* Makes the allowance for copies look used up. */
     exec->copied += COPY_TOTAL_MAX;
 }
 
@@ -309,10 +323,10 @@ static void rows_end(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *bu
 {
     struct range *rows = exec->rows;
     uint64_t len = range_len(rows);
-    exec->is_ranging = false;
+    exec->is_range_open = false;
     if (range_rows(rows) <= TXN_EXEC_COPY_ROWS_MAX && len <= copy_len_max(exec)) {
         uint64_t all = UINT64_MAX;
-        size_t filled = range_fill(rows, body_place(exec, op, (size_t)len), (size_t)len, &all);
+        size_t filled = range_fill(rows, body_alloc(exec, op, (size_t)len), (size_t)len, &all);
         ASSERT(filled == len);
         budget_spend(budget, UINT64_MAX - all);
         range_close(rows);
@@ -321,8 +335,8 @@ static void rows_end(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *bu
     range_pause(rows);
     op->rows = rows;
     exec->rows = NULL;
-    exec->kept++;
-    exec->kept_bytes += sizeof(*rows) + rows->sort.cap * sizeof(*rows->sort.refs);
+    exec->open_range_count++;
+    exec->open_range_bytes += sizeof(*rows) + rows->sort.cap * sizeof(*rows->sort.refs);
 }
 
 static bool do_range(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *budget)
@@ -330,7 +344,7 @@ static bool do_range(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *bu
     if (!exec->wants_reply) {
         return true;
     }
-    if (!exec->is_ranging) {
+    if (!exec->is_range_open) {
         budget_spend(budget, RANGE_ROW_UNITS);
         if (range_one(exec, op)) {
             return true;
@@ -341,7 +355,7 @@ static bool do_range(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *bu
             exec->status = status;
             return true;
         }
-        op->revision = exec->is_anchored ? exec->anchor->at : exec->rows->revision;
+        op->revision = exec->is_pinned ? exec->pinned_read->at : exec->rows->revision;
     }
     if (!range_measure(exec->rows, budget)) {
         return false;
@@ -373,6 +387,7 @@ static bool do_put(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *budg
     struct buf *out = &exec->out;
     size_t start = out->len;
     struct key_version previous;
+    /* A previous row that is too large to copy is returned as an open Range. */
     if (put->prev_kv && exec->wants_reply &&
         mvcc_get_version(exec->apply->options.mvcc, pb_bytes(put->key), &previous) &&
         previous.row_len > copy_len_max(exec)) {
@@ -380,14 +395,15 @@ static bool do_put(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *budg
         ASSERT(op->rows != NULL);
     }
     bool copies = exec->wants_reply && op->rows == NULL;
-    /* Fails only in an entry that no proposer has checked, where an earlier operation deletes the
-     * very key that this one refers to: the response is empty, and every member does the same. */
+    /* The status is ignored. The put fails only in an entry that no proposer has checked, where an earlier operation
+     * has deleted the key of ignore_value or ignore_lease. Every member then skips it, with an empty response. */
     enum status status = apply__put_body(exec->apply, put, copies ? out : NULL, &op->revision);
     (void)status;
     op->body_at = start;
     op->body_len = out->len - start;
     exec->copied += op->body_len;
     budget_spend(budget, PUT_UNITS + (put->value.len + op->body_len) / RANGE_UNIT_BYTES);
+    /* Move the body to the arena if the shared buffer has become too large. */
     if (out->len > OUT_MAX && op->body_len > 0) {
         op->body = arena_dup(exec->arena, out->data + start, op->body_len);
         out->len = start;
@@ -408,9 +424,9 @@ static bool do_delete(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *b
         exec->is_deleting = true;
     }
     uint64_t keys = *budget / APPLY_DELETE_UNITS + 1;
-    uint64_t left = keys;
-    bool is_done = mvcc_delete_step(mvcc, &exec->keys, &left);
-    budget_spend(budget, (keys - left) * APPLY_DELETE_UNITS);
+    uint64_t keys_left = keys;
+    bool is_done = mvcc_delete_step(mvcc, &exec->keys, &keys_left);
+    budget_spend(budget, (keys - keys_left) * APPLY_DELETE_UNITS);
     if (is_done) {
         exec->is_deleting = false;
         op->deleted = exec->keys.count;
@@ -419,7 +435,8 @@ static bool do_delete(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *b
     return is_done;
 }
 
-/* Deletes all keys of a lease in one revision, in their order, which every member must share. */
+/* Deletes all keys of a lease in one revision. It does so in key order, so that all members assign the same sub
+ * revisions. */
 static bool do_revoke(struct txn_exec *exec, struct txn_exec_op *op, uint64_t *budget)
 {
     struct lessor *lessor = exec->apply->options.lessor;
@@ -445,13 +462,14 @@ static bool do_nothing(struct txn_exec *, struct txn_exec_op *, uint64_t *)
     return true;
 }
 
-static bool begin(struct txn_exec *exec, uint64_t *)
+/* TXN_EXEC_BEGIN: records the quota cost, and opens the store's write transaction unless the request only reads. */
+static bool begin_write(struct txn_exec *exec, uint64_t *)
 {
     if (exec->kind == TXN_EXEC_TXN) {
-        apply__charge(exec->apply, exec->cost);
+        apply__record_cost(exec->apply, exec->cost);
     }
     if (exec->kind != TXN_EXEC_TXN_READ) {
-        /* Compatibility: etcd compares in a transaction of its own, and counts that, too. */
+        /* Compatibility: etcd evaluates the compares in a separate transaction, which its metrics count. */
         mvcc_count_txn(exec->apply->options.mvcc, exec->operations_before);
         mvcc_begin(exec->apply->options.mvcc);
         exec->is_begun = true;
@@ -478,45 +496,48 @@ static bool do_all(struct txn_exec *exec, uint64_t *budget)
 
 /* ---- steps ----------------------------------------------------------------------------------- */
 
-/* Advances to the next stage. TXN_EXEC_MEASURE starts at the last operation, all others at the first. */
+/* Advances to the next stage, skipping those that the request does not need. TXN_EXEC_MEASURE starts at the last
+ * operation, all others at the first. */
 static void stage_end(struct txn_exec *exec)
 {
     exec->stage++;
     exec->at = 0;
     if (exec->status != STATUS_OK || (exec->stage == TXN_EXEC_MEASURE && !exec->wants_reply) ||
-        (exec->stage == TXN_EXEC_BEGIN && exec->is_trial)) {
+        (exec->stage == TXN_EXEC_BEGIN && exec->is_dry_run)) {
         exec->stage = TXN_EXEC_END;
         return;
     }
-    if (exec->stage == TXN_EXEC_CHECK_PUTS && exec->kind == TXN_EXEC_TXN_READ && !exec->is_trial) {
+    if (exec->stage == TXN_EXEC_CHECK_PUTS && exec->kind == TXN_EXEC_TXN_READ &&
+        !exec->is_dry_run) {
         exec->stage = TXN_EXEC_CHECK_RANGES;
     }
     if (exec->stage == TXN_EXEC_MEASURE) {
         if (exec->ops[0].kind == TXN_EXEC_OP_TXN) {
-            exec->ops[0].revision = revision_before(exec); /* includes its own writes, if any */
+            exec->ops[0].revision = read_revision(exec); /* includes its own writes, if any */
         }
         exec->at = exec->count;
     }
 }
 
-static void pause(struct txn_exec *exec)
+/* Establishes invariant 2 before returning to the event loop. */
+static void suspend(struct txn_exec *exec)
 {
     struct mvcc *mvcc = exec->apply->options.mvcc;
     if (exec->is_comparing) {
         mvcc_read_pause(exec->compared);
     }
-    if (exec->is_ranging) {
+    if (exec->is_range_open) {
         range_pause(exec->rows);
     }
     if (exec->is_begun) {
         mvcc_suspend(mvcc, exec->is_deleting ? &exec->keys : NULL);
     }
-    if (exec->kind == TXN_EXEC_TXN_READ && !exec->is_anchored) {
+    if (exec->kind == TXN_EXEC_TXN_READ && !exec->is_pinned) {
         struct key_range none = {.kind = KEY_ONE};
-        exec->anchor = arena_alloc(exec->arena, sizeof(*exec->anchor));
-        enum err err = mvcc_read_open(mvcc, &none, 0, exec->anchor);
+        exec->pinned_read = arena_alloc(exec->arena, sizeof(*exec->pinned_read));
+        enum err err = mvcc_read_open(mvcc, &none, 0, exec->pinned_read);
         ASSERT(err == ERR_OK); /* the current revision is never compacted */
-        exec->is_anchored = true;
+        exec->is_pinned = true;
     }
     exec->is_suspended = true;
 }
@@ -524,10 +545,10 @@ static void pause(struct txn_exec *exec)
 bool txn_exec_step(struct txn_exec *exec, uint64_t *budget)
 {
     static bool (*const stages[])(struct txn_exec *exec, uint64_t *budget) = {
-        [TXN_EXEC_CHOOSE] = choose,
+        [TXN_EXEC_CHOOSE] = choose_ops,
         [TXN_EXEC_CHECK_PUTS] = check_puts,
         [TXN_EXEC_CHECK_RANGES] = check_ranges,
-        [TXN_EXEC_BEGIN] = begin,
+        [TXN_EXEC_BEGIN] = begin_write,
         [TXN_EXEC_DO] = do_all,
         [TXN_EXEC_MEASURE] = txn_exec__measure,
         [TXN_EXEC_LAY_OUT] = txn_exec__lay_out,
@@ -538,7 +559,7 @@ bool txn_exec_step(struct txn_exec *exec, uint64_t *budget)
     exec->is_suspended = false;
     while (exec->stage != TXN_EXEC_END) {
         if (!stages[exec->stage](exec, budget)) {
-            pause(exec);
+            suspend(exec);
             return false;
         }
         stage_end(exec);
@@ -615,18 +636,18 @@ static enum status admit(struct txn_exec *exec)
     switch (exec->kind) {
     case TXN_EXEC_TXN:
         exec->cost = apply__cost_entry(apply, exec->request);
-        return apply__alarm_refuses(apply, exec->cost);
+        return apply__check_alarms(apply, exec->cost);
     case TXN_EXEC_TXN_READ:
         return STATUS_OK;
     case TXN_EXEC_PUT:
         return apply__admit_put(apply, exec->request);
     case TXN_EXEC_DELETE: {
-        enum status status = apply__alarm_refuses(apply, 0);
+        enum status status = apply__check_alarms(apply, 0);
         const DeleteRangeRequest *request = exec->request;
         return status == STATUS_OK && request->key.len == 0 ? STATUS_EMPTY_KEY : status;
     }
     case TXN_EXEC_REVOKE: {
-        enum status status = apply__alarm_refuses(apply, 0);
+        enum status status = apply__check_alarms(apply, 0);
         const Etcdserverpb__LeaseRevokeRequest *request = exec->request;
         exec->lease = request->id;
         return status == STATUS_OK && !lessor_has(apply->options.lessor, exec->lease)
@@ -660,10 +681,12 @@ static void borrow_buffers(struct txn_exec *exec)
     exec->out = apply->scratch;
     apply->scratch = (struct buf){0};
     buf_reset(&exec->out);
-    exec->lent = apply->ops != NULL ? apply->ops : mem_array(OPS_LENT, sizeof(exec->lent[0]));
+    exec->borrowed_ops = apply->ops != NULL
+                             ? apply->ops
+                             : mem_array(REUSED_OPS_COUNT, sizeof(exec->borrowed_ops[0]));
     apply->ops = NULL;
-    exec->ops = exec->lent;
-    exec->cap = OPS_LENT;
+    exec->ops = exec->borrowed_ops;
+    exec->cap = REUSED_OPS_COUNT;
 }
 
 enum status txn_exec_open(struct txn_exec *exec, struct apply *apply, enum txn_exec_kind kind,
@@ -682,13 +705,13 @@ enum status txn_exec_open(struct txn_exec *exec, struct apply *apply, enum txn_e
     return STATUS_OK;
 }
 
-enum status txn_exec_open_trial(struct txn_exec *exec, struct apply *apply,
-                                const TxnRequest *request, struct arena *arena)
+enum status txn_exec_open_dry_run(struct txn_exec *exec, struct apply *apply,
+                                  const TxnRequest *request, struct arena *arena)
 {
-    enum status status = apply__alarm_refuses(apply, apply_cost_txn(request));
+    enum status status = apply__check_alarms(apply, apply_cost_txn(request));
     if (status == STATUS_OK) {
         status = txn_exec_open(exec, apply, TXN_EXEC_TXN_READ, request, arena, false);
-        exec->is_trial = true;
+        exec->is_dry_run = true;
     }
     return status;
 }
@@ -698,11 +721,11 @@ static void return_buffers(struct txn_exec *exec)
 {
     struct buf *scratch = &exec->apply->scratch;
     if (exec->apply->ops != NULL) {
-        mem_free(exec->lent);
+        mem_free(exec->borrowed_ops);
     } else {
-        exec->apply->ops = exec->lent;
+        exec->apply->ops = exec->borrowed_ops;
     }
-    exec->lent = NULL;
+    exec->borrowed_ops = NULL;
     if (scratch->data != NULL || exec->out.cap > 2 * OUT_MAX) {
         buf_fini(&exec->out);
     } else {
@@ -711,19 +734,20 @@ static void return_buffers(struct txn_exec *exec)
     exec->out = (struct buf){0};
 }
 
-static void rows_close(struct txn_exec *exec)
+/* Closes the Ranges that were left open for the reply. */
+static void close_open_ranges(struct txn_exec *exec)
 {
-    for (size_t i = 0; exec->kept > 0; i++) {
+    for (size_t i = 0; exec->open_range_count > 0; i++) {
         if (exec->ops[i].rows != NULL) {
             range_close(exec->ops[i].rows);
-            exec->kept--;
+            exec->open_range_count--;
         }
     }
 }
 
 uint64_t txn_exec_kept_bytes(const struct txn_exec *exec)
 {
-    return exec->kept_bytes;
+    return exec->open_range_bytes;
 }
 
 void txn_exec_drop_reply(struct txn_exec *exec)
@@ -732,11 +756,11 @@ void txn_exec_drop_reply(struct txn_exec *exec)
     if (exec->stage != TXN_EXEC_DO) {
         return;
     }
-    if (exec->is_ranging) {
+    if (exec->is_range_open) {
         range_close(exec->rows);
-        exec->is_ranging = false;
+        exec->is_range_open = false;
     }
-    rows_close(exec);
+    close_open_ranges(exec);
     exec->wants_reply = false;
     exec->is_reply_dropped = true;
 }
@@ -752,7 +776,7 @@ enum status txn_exec_end(struct txn_exec *exec, struct slice *reply_out,
     enum status status = exec->status;
     ASSERT(exec->stage == TXN_EXEC_END);
     ASSERT(!exec->is_comparing);
-    ASSERT(!exec->is_ranging);
+    ASSERT(!exec->is_range_open);
     if (exec->is_begun) {
         mvcc_end(exec->apply->options.mvcc);
         exec->is_begun = false;
@@ -767,7 +791,7 @@ enum status txn_exec_end(struct txn_exec *exec, struct slice *reply_out,
     *pieces_out = NULL;
     if (status == STATUS_OK) {
         *pieces_out = exec->stream;
-        exec->kept = 0; /* the stream now owns the Ranges */
+        exec->open_range_count = 0; /* the stream now owns the Ranges */
     }
     if (exec->status == STATUS_OK && exec->wants_reply && exec->stream == NULL) {
         *reply_out = slice_of(exec->text, (size_t)(exec->text_end - exec->text));
@@ -783,14 +807,14 @@ void txn_exec_close(struct txn_exec *exec)
         mvcc_read_close(exec->compared);
         exec->is_comparing = false;
     }
-    if (exec->is_ranging) {
+    if (exec->is_range_open) {
         range_close(exec->rows);
-        exec->is_ranging = false;
+        exec->is_range_open = false;
     }
-    rows_close(exec);
-    if (exec->is_anchored) {
-        mvcc_read_close(exec->anchor);
-        exec->is_anchored = false;
+    close_open_ranges(exec);
+    if (exec->is_pinned) {
+        mvcc_read_close(exec->pinned_read);
+        exec->is_pinned = false;
     }
     return_buffers(exec);
 }

@@ -90,17 +90,18 @@ struct txn_exec {
     enum txn_exec_stage stage;
     enum status status;
     bool wants_reply;
-    bool is_trial;
+    bool is_dry_run; /* opened by txn_exec_open_dry_run() */
     bool is_reply_dropped;
-    bool is_begun;     /* the store's write transaction is open */
-    bool is_suspended; /* between two steps */
-    bool is_decided;   /* the compares of the current Txn are evaluated */
-    bool is_anchored;
-    bool is_comparing; /* `compared` is open */
-    bool has_compared; /* `compared` has returned a key */
-    bool is_ranging;   /* `rows` is open */
-    bool is_deleting;  /* the deletion `keys` is in progress */
-    bool deletes_tail; /* an operation listed so far deletes every key from `deleted_from` on */
+    bool is_begun;      /* the store's write transaction is open */
+    bool is_suspended;  /* between two steps */
+    bool is_decided;    /* the compares of the current Txn are evaluated */
+    bool is_pinned;     /* `pinned_read` is open */
+    bool is_comparing;  /* `compared` is open */
+    bool has_compared;  /* `compared` has returned a key */
+    bool is_range_open; /* `rows` is open */
+    bool is_deleting;   /* the deletion `keys` is in progress */
+    bool
+        has_open_ended_delete; /* an operation listed so far deletes every key from `deleted_from` on */
     struct slice deleted_from;
     struct arena *arena;
     const void *request;
@@ -109,15 +110,15 @@ struct txn_exec {
     uint64_t operations_before; /* mvcc_operations() when it was opened */
     uint64_t term;              /* of the response: a read can outlast the term of its revision */
 
-    struct txn_exec_op *ops;  /* in preorder */
-    struct txn_exec_op *lent; /* a small array for `ops`, borrowed from struct apply */
+    struct txn_exec_op *ops;          /* in preorder */
+    struct txn_exec_op *borrowed_ops; /* a small array for `ops`, borrowed from struct apply */
     size_t count;
     size_t cap;
-    size_t at;           /* index of the current operation */
-    size_t compare;      /* index of its current compare */
-    size_t kept;         /* operations whose Range is left open */
-    uint64_t kept_bytes; /* the memory of those Ranges */
-    size_t copied;       /* bytes of rows copied for the other operations */
+    size_t at;                 /* index of the current operation */
+    size_t compare;            /* index of its current compare */
+    size_t open_range_count;   /* operations whose Range is left open */
+    uint64_t open_range_bytes; /* the memory of those Ranges */
+    size_t copied;             /* bytes of rows copied for the other operations */
 
     struct buf out;     /* the bodies of small responses */
     struct range *rows; /* the current operation's Range, or a spare one */
@@ -126,17 +127,17 @@ struct txn_exec {
     uint8_t *text_from;
     uint8_t *text_end;
 
-    struct mvcc_read *compared; /* reads the keys of a range compare */
-    struct mvcc_read *anchor;   /* pins the revision of a read-only Txn if is_anchored */
-    struct mvcc_delete keys;    /* set when it is used */
+    struct mvcc_read *compared;    /* reads the keys of a range compare */
+    struct mvcc_read *pinned_read; /* pins the revision of a read-only Txn if is_pinned */
+    struct mvcc_delete keys;       /* set when it is used */
 };
 
 /* On an error nothing has begun, and txn_exec_close() must not be called. Without `wants_reply` no reply is built. */
 enum status txn_exec_open(struct txn_exec *exec, struct apply *apply, enum txn_exec_kind kind,
                           const void *request, struct arena *arena, bool wants_reply);
 /* Opens a read that only finds the status with which a writing Txn would be refused now. */
-enum status txn_exec_open_trial(struct txn_exec *exec, struct apply *apply,
-                                const Etcdserverpb__TxnRequest *request, struct arena *arena);
+enum status txn_exec_open_dry_run(struct txn_exec *exec, struct apply *apply,
+                                  const Etcdserverpb__TxnRequest *request, struct arena *arena);
 /* For when memory is short: from now on, rows are left open whenever that takes less memory than a copy. */
 void txn_exec_avoid_copies(struct txn_exec *exec);
 /* Returns the memory that the Ranges hold which were left open. */

@@ -1,5 +1,8 @@
 /* Evaluates the compares of a Txn. A compare of a range visits its keys until one fails, which may take several
- * turns. */
+ * turns.
+ *
+ * The functions that return enum compare_guess only predict the result from the current state, before the Txn runs:
+ * txn_exec__guess() from the key index alone, and txn_exec_predict() also from small rows that are in memory. */
 #include "machine/txn_exec_priv.h"
 
 #include "codec/proto/pb.h"
@@ -16,7 +19,8 @@ static int compare_int(int64_t a, int64_t b)
     return THREE_WAY(a, b);
 }
 
-/* A union member of another target than the compare's counts as zero, as in etcd. */
+/* Returns the sign of the row's target field minus the compare's operand. An operand that is set for another target
+ * counts as zero, as in etcd. */
 static int compare_kv(const Compare *compare, const struct mvcc_row *row)
 {
     Etcdserverpb__Compare__TargetUnionCase set = compare->target_union_case;
@@ -66,19 +70,21 @@ static bool holds_for(const Compare *compare, const struct mvcc_row *row)
 
 /* The result of a compare when its key does not exist: a value compare fails, the others see
  * zeros. */
-static bool holds_for_none(const Compare *compare)
+static bool holds_for_missing_key(const Compare *compare)
 {
     struct mvcc_row none = {0};
     return compare->target != ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE &&
            holds_for(compare, &none);
 }
 
+/* Returns true if the compared field is not in the key index. */
 bool txn_exec__needs_row(const Compare *compare)
 {
     return compare->target == ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE ||
            compare->target == ETCDSERVERPB__COMPARE__COMPARE_TARGET__LEASE;
 }
 
+/* Returns a row with only the fields that the key index has. */
 static struct mvcc_row row_of_version(const struct key_version *version)
 {
     return (struct mvcc_row){
@@ -92,7 +98,7 @@ enum compare_guess txn_exec__guess(struct mvcc *mvcc, const Compare *compare)
         return COMPARE_NOT_KNOWN;
     }
     if (!mvcc_peek_version(mvcc, pb_bytes(compare->key), &version)) {
-        return holds_for_none(compare) ? COMPARE_HOLDS : COMPARE_FAILS;
+        return holds_for_missing_key(compare) ? COMPARE_HOLDS : COMPARE_FAILS;
     }
     struct mvcc_row row = row_of_version(&version);
     return holds_for(compare, &row) ? COMPARE_HOLDS : COMPARE_FAILS;
@@ -109,7 +115,7 @@ static enum compare_guess predict_compare(struct mvcc *mvcc, const Compare *comp
         (raw.len > 0 && mvcc_row_parse(raw, &row) != ERR_OK)) {
         return COMPARE_NOT_KNOWN;
     }
-    bool holds = raw.len == 0 ? holds_for_none(compare) : holds_for(compare, &row);
+    bool holds = raw.len == 0 ? holds_for_missing_key(compare) : holds_for(compare, &row);
     return holds ? COMPARE_HOLDS : COMPARE_FAILS;
 }
 
@@ -124,34 +130,35 @@ enum compare_guess txn_exec_predict(struct mvcc *mvcc, const Etcdserverpb__TxnRe
 }
 
 /* Evaluates a compare of one key. A writing Txn reads the row only if the key index lacks the compared field. */
-static bool holds_for_one(struct txn_exec *exec, const Compare *compare)
+static bool holds_for_single_key(struct txn_exec *exec, const Compare *compare)
 {
     struct mvcc *mvcc = exec->apply->options.mvcc;
     struct slice key = pb_bytes(compare->key);
     struct mvcc_row row;
     struct key_version version;
-    bool is_there;
-    if (exec->is_anchored) {
-        is_there = mvcc_read_get(exec->anchor, key, &row);
+    bool exists;
+    if (exec->is_pinned) {
+        exists = mvcc_read_get(exec->pinned_read, key, &row);
     } else if (exec->kind == TXN_EXEC_TXN && !txn_exec__needs_row(compare)) {
-        is_there = mvcc_get_version(mvcc, key, &version);
-        row = is_there ? row_of_version(&version) : (struct mvcc_row){0};
+        exists = mvcc_get_version(mvcc, key, &version);
+        row = exists ? row_of_version(&version) : (struct mvcc_row){0};
     } else {
-        is_there = mvcc_get(mvcc, key, &row);
+        exists = mvcc_get(mvcc, key, &row);
     }
-    return is_there ? holds_for(compare, &row) : holds_for_none(compare);
+    return exists ? holds_for(compare, &row) : holds_for_missing_key(compare);
 }
 
 /* ---- of ranges ------------------------------------------------------------------------------- */
 
+/* Opens exec->compared, the read of the compare's range, at the revision that the Txn sees. */
 static void compared_open(struct txn_exec *exec, const Compare *compare)
 {
     struct key_range range = key_range_of(pb_bytes(compare->key), pb_bytes(compare->range_end));
     if (exec->compared == NULL) {
         exec->compared = arena_alloc(exec->arena, sizeof(*exec->compared));
     }
-    if (exec->is_anchored) {
-        mvcc_read_open_beside(exec->anchor, &range, exec->compared);
+    if (exec->is_pinned) {
+        mvcc_read_open_beside(exec->pinned_read, &range, exec->compared);
     } else {
         enum err err = mvcc_read_open(exec->apply->options.mvcc, &range, 0, exec->compared);
         ASSERT(err == ERR_OK); /* the current revision is never compacted */
@@ -160,6 +167,7 @@ static void compared_open(struct txn_exec *exec, const Compare *compare)
     exec->has_compared = false;
 }
 
+/* Evaluates the compare for one key of its range. The index has metadata only for a key's newest version. */
 static bool holds_for_version(struct txn_exec *exec, const Compare *compare,
                               const struct key_version *version, uint64_t *budget)
 {
@@ -177,7 +185,8 @@ static bool holds_for_version(struct txn_exec *exec, const Compare *compare,
     return holds_for(compare, &row);
 }
 
-/* False: the budget is used up. */
+/* Sets *holds_out if the compare holds for every key of its range; an empty range counts as one missing key. Returns
+ * false if the budget is used up, and continues in the next call. */
 static bool compare_range(struct txn_exec *exec, const Compare *compare, uint64_t *budget,
                           bool *holds_out)
 {
@@ -195,7 +204,7 @@ static bool compare_range(struct txn_exec *exec, const Compare *compare, uint64_
     }
     mvcc_read_close(exec->compared);
     exec->is_comparing = false;
-    *holds_out = exec->has_compared ? holds : holds_for_none(compare);
+    *holds_out = exec->has_compared ? holds : holds_for_missing_key(compare);
     return true;
 }
 
@@ -209,7 +218,7 @@ bool txn_exec__compare(struct txn_exec *exec, const Etcdserverpb__TxnRequest *tx
             return false;
         }
         if (compare->range_end.len == 0) {
-            holds = holds_for_one(exec, compare);
+            holds = holds_for_single_key(exec, compare);
             budget_spend(budget, COMPARE_UNITS);
         } else if (!compare_range(exec, compare, budget, &holds)) {
             return false;

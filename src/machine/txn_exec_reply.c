@@ -1,5 +1,13 @@
 /* Builds the reply from the list of operations in two passes. The first measures them backwards, so that a transaction
- * is measured after its contents. The second writes the bytes forwards, each once. */
+ * is measured after its contents. The second writes the bytes forwards, each once.
+ *
+ * Each operation is encoded as follows. ops[0], the request itself, has no wrappers:
+ *
+ *   TxnResponse.responses { ResponseOp.<kind> { header, `succeeded` or `deleted`, body } }
+ *
+ * A Txn's body is the operations that follow it in the list. Another body is either copied bytes or an open Range
+ * (op->rows). Without open Ranges, the reply is the one buffer exec->text. With them it is a reply_stream, in which
+ * parts of that buffer alternate with the Ranges. */
 #include "machine/txn_exec_priv.h"
 
 #include "codec/proto/pbwire.h"
@@ -41,7 +49,8 @@ static uint64_t body_len(const struct txn_exec_op *op)
     return op->rows != NULL ? range_len(op->rows) : op->body_len;
 }
 
-static size_t fields_len(const struct txn_exec_op *op)
+/* Returns the length of the scalar field after the header: `succeeded` of a Txn, or `deleted` of a DeleteRange. */
+static size_t scalar_field_len(const struct txn_exec_op *op)
 {
     if (op->kind == TXN_EXEC_OP_TXN) {
         return op->succeeded ? pbwire_uint_size(TXN_SUCCEEDED, 1) : 0;
@@ -65,7 +74,7 @@ bool txn_exec__measure(struct txn_exec *exec, uint64_t *budget)
             return false;
         }
         if (op->kind != TXN_EXEC_OP_NONE) {
-            op->len += header_len(exec, at) + fields_len(op) + body_len(op);
+            op->len += header_len(exec, at) + scalar_field_len(op) + body_len(op);
         }
         if (at > 0) {
             exec->ops[op->parent].len += pbwire_bytes_size(TXN_RESPONSES, inner_len(op));
@@ -78,27 +87,29 @@ bool txn_exec__measure(struct txn_exec *exec, uint64_t *budget)
 
 /* ---- bytes ----------------------------------------------------------------------------------- */
 
-static uint64_t rows_len(const struct txn_exec *exec)
+/* Returns the total encoded length of the open Ranges. */
+static uint64_t open_ranges_len(const struct txn_exec *exec)
 {
     uint64_t len = 0;
-    for (size_t i = 0, left = exec->kept; left > 0; i++) {
+    for (size_t i = 0, remaining = exec->open_range_count; remaining > 0; i++) {
         if (exec->ops[i].rows != NULL) {
             len += range_len(exec->ops[i].rows);
-            left--;
+            remaining--;
         }
     }
     return len;
 }
 
-static void lay_begin(struct txn_exec *exec)
+/* Allocates exec->text for everything but the open Ranges, and the stream if there are any. */
+static void allocate_reply(struct txn_exec *exec)
 {
     uint64_t len = exec->ops[0].len;
-    if (exec->kept > 0) {
-        size_t cap = 2 * exec->kept + 1;
+    if (exec->open_range_count > 0) {
+        size_t cap = 2 * exec->open_range_count + 1;
         exec->stream = ARENA_NEW(exec->arena, struct reply_stream);
         reply_stream_init(exec->stream, arena_alloc(exec->arena, cap * sizeof(struct reply_part)),
                           cap);
-        len -= rows_len(exec);
+        len -= open_ranges_len(exec);
     }
     exec->text = arena_alloc(exec->arena, (size_t)len);
     exec->text_from = exec->text_end = exec->text;
@@ -114,7 +125,7 @@ static void text_flush(struct txn_exec *exec)
     }
 }
 
-static uint8_t *put_fields(const struct txn_exec_op *op, uint8_t *at)
+static uint8_t *put_scalar_field(const struct txn_exec_op *op, uint8_t *at)
 {
     if (op->kind == TXN_EXEC_OP_TXN) {
         return op->succeeded ? pbwire_put_uint(at, TXN_SUCCEEDED, 1) : at;
@@ -122,7 +133,8 @@ static uint8_t *put_fields(const struct txn_exec_op *op, uint8_t *at)
     return op->deleted > 0 ? pbwire_put_uint(at, DELETED, op->deleted) : at;
 }
 
-static void lay_op(struct txn_exec *exec, size_t i)
+/* Appends ops[i] to the reply. */
+static void write_op(struct txn_exec *exec, size_t i)
 {
     const struct txn_exec_op *op = &exec->ops[i];
     uint8_t *at = exec->text_end;
@@ -135,7 +147,7 @@ static void lay_op(struct txn_exec *exec, size_t i)
     if (op->kind != TXN_EXEC_OP_NONE) {
         struct reply_header header = header_of(exec, i);
         at = reply_write_header(at, HEADER, &header, reply_header_len(&header));
-        at = put_fields(op, at);
+        at = put_scalar_field(op, at);
     }
     if (op->rows == NULL && op->body_len > 0) {
         memcpy(at, op->body != NULL ? op->body : exec->out.data + op->body_at, op->body_len);
@@ -151,13 +163,13 @@ static void lay_op(struct txn_exec *exec, size_t i)
 bool txn_exec__lay_out(struct txn_exec *exec, uint64_t *budget)
 {
     if (exec->at == 0) {
-        lay_begin(exec);
+        allocate_reply(exec);
     }
     for (; exec->at < exec->count; exec->at++) {
         if (*budget == 0) {
             return false;
         }
-        lay_op(exec, exec->at);
+        write_op(exec, exec->at);
         budget_spend(budget, OP_UNITS + exec->ops[exec->at].body_len / RANGE_UNIT_BYTES);
     }
     if (exec->stream != NULL) {

@@ -56,9 +56,9 @@ static FALLIBLE config_normalise(struct raft_config *config, struct errbuf *errb
     return ERR_OK;
 }
 
-/* A member's first write includes its term. Entries without a term are the remains of a torn first write. No message
- * depends on them, so they are dropped. This matters at bootstrap: two members that had kept only the first two of five
- * initial membership entries would consider themselves a majority. */
+/* Drops the stored entries if no term and no snapshot was stored. A member's first write includes its term, so they
+ * are the remains of a torn first write, and no message depends on them. This matters at bootstrap: two members that
+ * had kept only the first two of five initial membership entries would consider themselves a majority. */
 static void drop_torn_first_write(struct raft_config *config)
 {
     if (config->hard_state.term == 0 && config->snapshot == NULL) {
@@ -68,7 +68,7 @@ static void drop_torn_first_write(struct raft_config *config)
 }
 
 /* Validates the stored snapshot, entries and hard state against each other. */
-static FALLIBLE restored_check(const struct raft_config *config, struct errbuf *errbuf)
+static FALLIBLE check_stored_state(const struct raft_config *config, struct errbuf *errbuf)
 {
     raft_index base = config->snapshot == NULL ? 0 : config->snapshot->index;
     raft_term term = config->snapshot == NULL ? 0 : config->snapshot->term;
@@ -108,8 +108,8 @@ static FALLIBLE restored_check(const struct raft_config *config, struct errbuf *
 }
 
 /* The configuration to start in: the caller's, the snapshot's, or none. */
-static FALLIBLE restored_conf_state(const struct raft_config *config, struct errbuf *errbuf,
-                                    struct raft_conf_state *out)
+static FALLIBLE initial_conf_state(const struct raft_config *config, struct errbuf *errbuf,
+                                   struct raft_conf_state *out)
 {
     struct raft_conf_state conf_state = {0};
     if (config->conf_state != NULL) {
@@ -136,10 +136,12 @@ static void restore_log(struct raft *raft, const struct raft_config *config)
         const struct raft_entry *entry = &config->entries[i];
         raftlog_push(log, entry->term, entry->type, entry->payload);
     }
+    /* All restored entries are already durable. */
     log->offset = log->last + 1;
     log->in_progress = log->last + 1;
 }
 
+/* Logs upstream's "newRaft" line. */
 static void trace_new(const struct raft *raft)
 {
     if (raft->trace.fn == NULL) {
@@ -160,41 +162,45 @@ static void trace_new(const struct raft *raft)
 
 FALLIBLE raft_new(const struct raft_config *config, struct errbuf *errbuf, struct raft **out)
 {
-    struct raft_config normal = *config;
+    struct raft_config normalised = *config;
     struct raft_conf_state conf_state;
-    TRY(config_normalise(&normal, errbuf));
-    drop_torn_first_write(&normal);
-    TRY(restored_check(&normal, errbuf));
-    TRY(restored_conf_state(&normal, errbuf, &conf_state));
+    TRY(config_normalise(&normalised, errbuf));
+    drop_torn_first_write(&normalised);
+    TRY(check_stored_state(&normalised, errbuf));
+    TRY(initial_conf_state(&normalised, errbuf, &conf_state));
 
     struct raft *raft = NEW(struct raft);
-    raft->config = normal;
+    raft->config = normalised;
     raft->trace = (struct raft_trace){.fn = config->trace, .priv = config->trace_priv};
     raft->rng = config->seed;
-    restore_log(raft, &normal);
-    tracker_init(&raft->tracker, normal.inflight_max, normal.inflight_bytes_max);
+    restore_log(raft, &normalised);
+    tracker_init(&raft->tracker, normalised.inflight_max, normalised.inflight_bytes_max);
     struct tracker_config members = tracker_config_from(&conf_state);
     raft__conf_switch(raft, &members);
-    raft->term = normal.hard_state.term;
-    raft->vote = normal.hard_state.vote;
+    raft->term = normalised.hard_state.term;
+    raft->vote = normalised.hard_state.vote;
     if (raft->term > 0 && raft->term < raftlog_last_term(&raft->log)) {
-        /* The write that brought these entries, or the snapshot, was torn before its hard state. A
-         * vote in their term would have been durable before them, so there was none. */
+        /* Adopt the term of the last entry: the write of the entries or the snapshot was torn before its hard state.
+         * Clear the vote, because a vote in that term would have been durable before the entries. */
         raft->term = raftlog_last_term(&raft->log);
         raft->vote = RAFT_NONE;
     }
-    raftlog_commit_to(&raft->log, normal.hard_state.commit);
-    raft__commit_proven(raft); /* A torn write may have lost the commit index of its entries. */
-    /* The commit index above is already on disk. */
-    raft->log.syncs_conf_commits = normal.syncs_conf_commits;
-    if (normal.applied > 0) {
-        (void)raftlog_applied_to(&raft->log, normal.applied);
+    raftlog_commit_to(&raft->log, normalised.hard_state.commit);
+    /* Commit the membership changes that are followed by another one, which proves that they were committed. A torn
+     * write may have lost that commit index. */
+    raft__commit_proven(raft);
+    /* Set this only now, so that the commits above, which follow from what is on disk, request no sync. */
+    raft->log.syncs_conf_commits = normalised.syncs_conf_commits;
+    if (normalised.applied > 0) {
+        (void)raftlog_applied_to(&raft->log, normalised.applied);
     }
     raft__become_follower(raft, raft->term, RAFT_NONE);
+    /* Mark the current state as handed to the caller, so that the first Ready reports only changes. */
     raft->soft_handed = raft__soft_state(raft);
-    raft->hard_handed = normal.hard_state;
+    raft->hard_handed = normalised.hard_state;
     raft->hard_handed.commit = raft->log.committed;
     trace_new(raft);
+    /* The stored state was only borrowed for this call. */
     raft->config.snapshot = NULL;
     raft->config.conf_state = NULL;
     raft->config.entries = NULL;

@@ -1,3 +1,4 @@
+/* Maps a release of upstream etcd to its dialect flags. */
 #include "state/dialect.h"
 
 #define NEVER UINT32_MAX
@@ -5,7 +6,7 @@
 enum { MINOR_FIRST = 4, MINOR_LAST = 7 };
 
 /* The first patch release of 3.4, 3.5, 3.6 and 3.7 that lacks each behavior, according to upstream's source at its
- * release tags. */
+ * release tags. NEVER: all patch releases have it. 0: none has. */
 static const struct {
     dialect_flags flag;
     uint32_t ended_in[MINOR_LAST - MINOR_FIRST + 1];
@@ -26,6 +27,7 @@ dialect_flags dialect_of_upstream(struct version version, uint32_t patch)
     if (version_cmp(version, (struct version){3, MINOR_LAST}) > 0) {
         return dialect;
     }
+    /* Releases before 3.4 have every behavior. */
     bool is_older = version_cmp(version, (struct version){3, MINOR_FIRST}) < 0;
     for (size_t i = 0; i < ARRAY_LEN(behaviors); i++) {
         if (is_older || patch < behaviors[i].ended_in[version.minor - MINOR_FIRST]) {

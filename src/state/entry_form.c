@@ -1,8 +1,9 @@
+/* Classifies an entry by scanning its outermost protobuf fields, without decoding it. */
 #include "state/entry_form.h"
 
 #include "codec/proto/pbwire.h"
 
-/* Field numbers of InternalRaftRequest, and of the v2 Request. */
+/* Field numbers of InternalRaftRequest (its `v2`, and the first of its metadata requests), and of the v2 Request. */
 enum { WRAPPED_V2 = 2, FIRST_METADATA = 1300 };
 enum { V2_METHOD = 2, V2_PATH = 3 };
 
@@ -18,7 +19,8 @@ struct slice entry_field(struct slice entry, uint32_t number)
     return (struct slice){0};
 }
 
-/* In an InternalRaftRequest, the field with the method's number is a message, and no method is a valid one. */
+/* Field 2 is the method of a bare v2 Request, and the wrapped v2 message of an InternalRaftRequest. No method name
+ * is a valid message, so the content tells them apart. */
 bool entry_is_bare_v2(struct slice entry)
 {
     static const char *const methods[] = {"PUT", "SYNC", "DELETE", "POST", "GET", "QGET"};
@@ -38,9 +40,11 @@ enum entry_form entry_form_of(struct slice entry)
     bool has_v2 = false;
     bool has_v3_metadata = false;
     while (pbwire_next(&it, &field)) {
+        /* Field 2 marks both a wrapped and a bare v2 request. */
         has_v2 |= field.number == WRAPPED_V2;
         has_v3_metadata |= field.number >= FIRST_METADATA;
     }
+    /* With neither field it is a v3 request, and with both it is metadata in both forms. */
     if (has_v2 == has_v3_metadata) {
         return ENTRY_PORTABLE;
     }
@@ -54,17 +58,17 @@ enum entry_form entry_form_of(struct slice entry)
 
 bool entry_form_suits(enum entry_form form, struct version version, uint32_t patch)
 {
-    int from_3_5 = version_cmp(version, (struct version){3, 5});
-    int from_3_7 = version_cmp(version, (struct version){3, 7});
+    int cmp_3_5 = version_cmp(version, (struct version){3, 5});
+    int cmp_3_7 = version_cmp(version, (struct version){3, 7});
     switch (form) {
     case ENTRY_PORTABLE:
         return true;
     case ENTRY_V3_METADATA:
-        return from_3_5 >= 0;
+        return cmp_3_5 >= 0;
     case ENTRY_V2_METADATA:
-        return from_3_7 < 0 || (from_3_7 == 0 && patch >= 4);
+        return cmp_3_7 < 0 || (cmp_3_7 == 0 && patch >= 4);
     case ENTRY_V2_DATA:
-        return from_3_5 <= 0;
+        return cmp_3_5 <= 0;
     }
     UNREACHABLE();
 }

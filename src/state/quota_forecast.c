@@ -1,3 +1,4 @@
+/* Sums the growth of the writes under the rule's prefix (rule.subject), and compares the result with its bounds. */
 #include "state/quota_forecast.h"
 
 #include <inttypes.h>
@@ -13,6 +14,7 @@ void quota_forecast_add(struct quota_forecast *forecast, struct slice key,
     }
 }
 
+/* Fails if the rule sets this bound and `needed` exceeds it. */
 static FALLIBLE check_bound(const struct rule *rule, enum rule_bound bound, int64_t needed,
                             struct errbuf *why)
 {
@@ -35,6 +37,8 @@ FALLIBLE quota_forecast_check(const struct quota_forecast *forecast, bool is_ato
     const struct quota_usage *used = &forecast->used;
     const struct quota_usage *growth = &forecast->growth;
     enum err err = ERR_OK;
+    /* Check a bound only if the writes add to it, as a member does: by their sum if they are one transaction, and
+     * otherwise if any single write adds. */
     if (is_atomic ? growth->keys > 0 : forecast->adds_keys) {
         err = check_bound(&forecast->rule, RULE_MAX_KEYS, used->keys + growth->keys, why);
     }

@@ -1,11 +1,15 @@
+/* Writes and parses the keys and JSON values of rules (examples in rule.h), and the address ranges in their keys. A
+ * "bound" is one limit of a rule, and the "subject" is the user, address range or key prefix that it applies to. */
 #include "state/rule.h"
 
 #include "base/text/url.h"
 #include "codec/json/json.h"
 
+/* rule_write_name() truncates the subject to this many bytes. */
 #define NAME_SUBJECT_MAX 100
 #define REPORT_ONLY_FIELD "report_only"
 #define QUOTA_BOUNDS (RULE_BIT(RULE_MAX_BYTES) | RULE_BIT(RULE_MAX_KEYS))
+/* The prefix of an IPv4-mapped IPv6 address, ::ffff:0:0/96. */
 #define MAPPED_BITS 96
 
 static const uint8_t mapped_prefix[MAPPED_BITS / 8] = {[10] = 0xff, [11] = 0xff};
@@ -106,6 +110,7 @@ static bool parse_canonical_range(struct slice text, struct address_range *out)
     return is_canonical;
 }
 
+/* Parses RULE_PREFIX "<scope>/<subject>". */
 static FALLIBLE parse_key(struct slice key, struct rule *rule, struct errbuf *why)
 {
     struct slice scope;
@@ -115,6 +120,7 @@ static FALLIBLE parse_key(struct slice key, struct rule *rule, struct errbuf *wh
     while (rule->scope < RULE_SCOPE_COUNT && !slice_eq_str(scope, scope_names[rule->scope])) {
         rule->scope++;
     }
+    /* The default rule must have no subject, and every other rule needs one. A user's name must not be empty. */
     bool has_subject = scope.len < rest.len;
     if (rule->scope == RULE_SCOPE_COUNT || has_subject == (rule->scope == RULE_DEFAULT) ||
         (rule->scope == RULE_USER && rule->subject.len == 0)) {
@@ -140,6 +146,7 @@ static FALLIBLE parse_field(const struct json *field, struct rule *rule, struct 
     while (bound < RULE_BOUND_COUNT && !slice_eq_str(field->key, bound_names[bound].field)) {
         bound++;
     }
+    /* A quota accepts only the bounds of quotas, and other rules only the others. */
     if (bound == RULE_BOUND_COUNT ||
         ((RULE_BIT(bound) & QUOTA_BOUNDS) != 0) != (rule->scope == RULE_QUOTA)) {
         return errf(why, ERR_INVALID, "the value has an unknown field");
@@ -275,5 +282,6 @@ bool address_range_has(const struct address_range *range, const struct address_r
             return false;
         }
     }
+    /* An IPv6 range contains no IPv4 address. */
     return is_ipv4(range) == is_ipv4(address);
 }

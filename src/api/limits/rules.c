@@ -481,8 +481,8 @@ static bool is_visible(const struct loaded_rule *rule, const struct identity *vi
     struct slice from = keys->from.len > 0 ? keys->from : zero;
     struct slice end = keys->kind == KEY_SPAN ? keys->end : zero;
     struct machine *machine = rule->state->machine;
-    return permit_keys_still(machine, viewer, AUTH_READ, from, end) == STATUS_OK ||
-           permit_keys_still(machine, viewer, AUTH_WRITE, from, end) == STATUS_OK;
+    return permit_keys_recheck(machine, viewer, AUTH_READ, from, end) == STATUS_OK ||
+           permit_keys_recheck(machine, viewer, AUTH_WRITE, from, end) == STATUS_OK;
 }
 
 static void write_quota_status(const struct loaded_rule *rule, struct arena *arena,

@@ -190,7 +190,7 @@ static void survey_op(void *ctx, const struct key_op *op)
 bool shape__may_write(struct machine *machine, const struct server_request *request,
                       struct slice key)
 {
-    return permit_keys_still(machine, &request->who, AUTH_WRITE, key, SLICE_EMPTY) == STATUS_OK;
+    return permit_keys_recheck(machine, &request->who, AUTH_WRITE, key, SLICE_EMPTY) == STATUS_OK;
 }
 
 /* A write that will be denied still goes through the Raft log, and could be repeated forever. So it is never exempt. */

@@ -93,5 +93,5 @@ void v2__reply_listing(const struct v2_access *access, const struct http_field *
     listing->job = (struct job){.run = piece_run, .done = piece_done};
     listing->is_working = true;
     web__reply_begin(web, request, 200, fields, count, on_http, listing);
-    v2store_when_whole(server_v2store(web->api->server), image, on_copied, listing);
+    v2store_when_complete(server_v2store(web->api->server), image, on_copied, listing);
 }

@@ -166,7 +166,7 @@ bool server_has_user(const struct server *server, struct slice name)
 enum status server_still_permits(const struct server *server, const struct identity *who,
                                  enum auth_right right, struct slice key, struct slice range_end)
 {
-    return permit_keys_still(server->machine, who, right, key, range_end);
+    return permit_keys_recheck(server->machine, who, right, key, range_end);
 }
 
 enum status server_permits_admin(const struct server *server, const struct identity *who)

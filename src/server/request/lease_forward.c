@@ -116,8 +116,8 @@ static void on_time_to_live(struct lease_forward *forward, struct slice body)
         /* Check each key again: the request was authorized against this member's keys of the lease, which may be
          * fewer than the leader's. */
         struct slice key = pb_bytes(response->keys[i]);
-        enum status status =
-            permit_keys_still(forward->server->machine, &request->who, AUTH_READ, key, SLICE_EMPTY);
+        enum status status = permit_keys_recheck(forward->server->machine, &request->who, AUTH_READ,
+                                                 key, SLICE_EMPTY);
         if (status != STATUS_OK && !request->who.is_member) {
             buf_fini(&fields);
             server__finish(forward->server, request, status);

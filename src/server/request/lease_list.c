@@ -214,7 +214,7 @@ static bool add_key(void *ctx, struct slice key)
 {
     struct lease_keys *keys = ctx;
     if (keys->who != NULL) { /* The key may have been attached since the request was authorized. */
-        keys->status = permit_keys_still(keys->machine, keys->who, AUTH_READ, key, SLICE_EMPTY);
+        keys->status = permit_keys_recheck(keys->machine, keys->who, AUTH_READ, key, SLICE_EMPTY);
     }
     if (keys->status != STATUS_OK) {
         return false;

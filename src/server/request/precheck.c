@@ -110,7 +110,7 @@ static bool has_valid_strings(struct auth *auth, const struct identity *who, enu
 bool precheck_passes(struct machine *machine, const struct identity *who, enum request_kind kind,
                      const void *message)
 {
-    return (PLANTED(rights_once) || permit_is_evident(machine, who, kind, message)) &&
+    return (PLANTED(rights_once) || permit_passes_quick_check(machine, who, kind, message)) &&
            has_valid_strings(machine->auth, who, kind, message) &&
            (kind == REQUEST_TXN ? txn_passes(machine, message)
                                 : validate_auth_change(kind, message) == STATUS_OK);

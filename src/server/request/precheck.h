@@ -16,7 +16,7 @@ bool precheck_is_utf8(const struct identity *who, const void *message);
  * which has the limited depth of a client's request. */
 bool precheck_passes(struct machine *machine, const struct identity *who, enum request_kind kind,
                      const void *message);
-/* Returns the refusal in the current state, or STATUS_OK. A Txn also needs txn_exec_open_trial(). */
+/* Returns the refusal in the current state, or STATUS_OK. A Txn also needs txn_exec_open_dry_run(). */
 enum status precheck_refusal(struct machine *machine, const struct identity *who,
                              enum request_kind kind, const void *message);
 /* Returns true if the entry must state that it has this dialect, because a member that assumes another one for unstated

@@ -193,7 +193,7 @@ void server__abort_slow_sources(struct server *server)
     read_ahead_pool_tick(server->requests->read_ahead);
     LIST_FOR_EACH (&server->requests->sources, link) {
         struct server_source *source = CONTAINER_OF(link, struct server_source, link);
-        if (!reply_stream_are_waited_for(source->stream)) {
+        if (!reply_stream_delays_compaction(source->stream)) {
             source->blocks_compaction = false;
             continue;
         }

@@ -1,3 +1,8 @@
+/* Every user and role is a struct entry in a hash map, and each change is written through to the database.
+ *
+ * A permission check searches the user's spans: the key ranges of all the user's roles, sorted and merged. They are
+ * computed on first use, and again after any role has changed. An "odd" range ends at or before its first key. In
+ * upstream's dialects, a request for one is decided by a permission tree instead (enum auth_odd_ranges). */
 #include "state/auth/auth.h"
 
 #include "base/budget.h"
@@ -28,10 +33,10 @@ struct entry {
     struct arena span_arena;
     struct span *spans[AUTH_RIGHT_COUNT];
     size_t span_count[AUTH_RIGHT_COUNT];
-    enum auth_odd_ranges odd;
+    enum auth_odd_ranges odd; /* the rule with which spans and trees were computed */
     struct permission_tree trees[AUTH_RIGHT_COUNT]; /* empty with AUTH_ODD_FIRST_KEY */
     bool is_root;
-    uint64_t spans_as_of; /* auth->role_changes; 0: never */
+    uint64_t spans_as_of; /* auth->role_changes when they were computed; 0: never */
 };
 
 enum kind {
@@ -44,10 +49,11 @@ struct auth {
     struct backend *backend;
     struct map all[KIND_COUNT];
     uint64_t revision;
-    uint64_t role_changes; /* counts from 1; a changed user gets a new entry instead */
+    /* Counts from 1. An increment invalidates the spans of all users; a changed user gets a new entry instead. */
+    uint64_t role_changes;
     bool is_enabled;
-    unsigned loaded_kinds;
-    struct buf load_from; /* the name with which auth_load() continues */
+    unsigned loaded_kinds; /* the enum kind that auth_load() is reading */
+    struct buf load_from;  /* the name with which auth_load() continues */
 };
 
 static const enum backend_bucket buckets[KIND_COUNT] = {BUCKET_AUTH_USERS, BUCKET_AUTH_ROLES};
@@ -71,7 +77,7 @@ static bool has_name(const struct map_node *node, const void *key)
 }
 
 /* `name` may come from a string field, with its zero bytes escaped. */
-static struct entry *find(const struct auth *auth, enum kind kind, struct slice name)
+static struct entry *find_entry(const struct auth *auth, enum kind kind, struct slice name)
 {
     struct arena arena;
     arena_init(&arena);
@@ -81,7 +87,7 @@ static struct entry *find(const struct auth *auth, enum kind kind, struct slice 
     return node == NULL ? NULL : CONTAINER_OF(node, struct entry, node);
 }
 
-static void drop(struct auth *auth, enum kind kind, struct entry *entry)
+static void free_entry(struct auth *auth, enum kind kind, struct entry *entry)
 {
     if (entry != NULL) {
         map_remove(&auth->all[kind], &entry->node);
@@ -98,8 +104,9 @@ static struct slice name_in_row(enum kind kind, const void *row)
                                   : ((const Authpb__Role *)row)->name);
 }
 
-static FALLIBLE keep(struct auth *auth, enum kind kind, struct slice name, struct slice bytes,
-                     struct errbuf *why)
+/* Decodes a row and stores it in memory, replacing any entry of that name. */
+static FALLIBLE cache_row(struct auth *auth, enum kind kind, struct slice name, struct slice bytes,
+                          struct errbuf *why)
 {
     struct entry *entry = NEW(struct entry);
     arena_init(&entry->arena);
@@ -116,7 +123,7 @@ static FALLIBLE keep(struct auth *auth, enum kind kind, struct slice name, struc
         mem_free(entry);
         return err;
     }
-    drop(auth, kind, find(auth, kind, entry->name));
+    free_entry(auth, kind, find_entry(auth, kind, entry->name));
     map_insert(&auth->all[kind], &entry->node, hash_of(entry->name));
     auth->role_changes += kind == ROLES;
     return ERR_OK;
@@ -131,6 +138,7 @@ struct loading {
     struct errbuf *why;
 };
 
+/* backend_scan() callback: loads one row, or saves the position and stops when the step's rows are used up. */
 static bool load_row(void *ctx, struct slice key, struct slice value)
 {
     struct loading *loading = ctx;
@@ -141,7 +149,7 @@ static bool load_row(void *ctx, struct slice key, struct slice value)
         return false;
     }
     loading->rows_left--;
-    loading->err = keep(auth, (enum kind)auth->loaded_kinds, key, value, loading->why);
+    loading->err = cache_row(auth, (enum kind)auth->loaded_kinds, key, value, loading->why);
     return loading->err == ERR_OK;
 }
 
@@ -202,7 +210,7 @@ bool auth_drain(struct auth *auth, size_t rows_max)
                 return false;
             }
             struct map_node *node = map_any(&auth->all[kind]);
-            drop(auth, (enum kind)kind, CONTAINER_OF(node, struct entry, node));
+            free_entry(auth, (enum kind)kind, CONTAINER_OF(node, struct entry, node));
         }
     }
     return true;
@@ -237,13 +245,13 @@ uint64_t auth_revision(const struct auth *auth)
 
 const Authpb__User *auth_user(const struct auth *auth, struct slice name)
 {
-    struct entry *entry = find(auth, USERS, name);
+    struct entry *entry = find_entry(auth, USERS, name);
     return entry == NULL ? NULL : entry->row;
 }
 
 const Authpb__Role *auth_role(const struct auth *auth, struct slice name)
 {
-    struct entry *entry = find(auth, ROLES, name);
+    struct entry *entry = find_entry(auth, ROLES, name);
     return entry == NULL ? NULL : entry->row;
 }
 
@@ -273,34 +281,34 @@ void auth_roles(const struct auth *auth, auth_name_fn *each, void *ctx)
 
 /* ---- changes ---------------------------------------------------------------------------------- */
 
-static void put(struct auth *auth, enum kind kind, ProtobufCBinaryData name, const void *row)
+static void put_row(struct auth *auth, enum kind kind, ProtobufCBinaryData name, const void *row)
 {
     struct buf bytes = {0};
     struct errbuf why;
     struct slice key = slice_of(name.data, name.len);
     pb_encode(row, &bytes);
     backend_put(auth->backend, buckets[kind], key, buf_slice(&bytes));
-    enum err err = keep(auth, kind, key, buf_slice(&bytes), &why);
+    enum err err = cache_row(auth, kind, key, buf_slice(&bytes), &why);
     ASSERT(err == ERR_OK); /* it was encoded here */
     buf_fini(&bytes);
 }
 
 void auth_put_user(struct auth *auth, const Authpb__User *user)
 {
-    put(auth, USERS, user->name, user);
+    put_row(auth, USERS, user->name, user);
 }
 
 void auth_put_role(struct auth *auth, const Authpb__Role *role)
 {
-    put(auth, ROLES, role->name, role);
+    put_row(auth, ROLES, role->name, role);
 }
 
 static void delete_row(struct auth *auth, enum kind kind, struct slice name)
 {
-    struct entry *entry = find(auth, kind, name);
+    struct entry *entry = find_entry(auth, kind, name);
     if (entry != NULL) {
         backend_delete(auth->backend, buckets[kind], entry->name);
-        drop(auth, kind, entry);
+        free_entry(auth, kind, entry);
     }
 }
 
@@ -337,7 +345,7 @@ static bool is_open_end(struct slice range_end)
     return slice_eq(range_end, slice_of("", 1));
 }
 
-static bool is_odd(struct slice key, struct slice range_end)
+static bool is_odd_range(struct slice key, struct slice range_end)
 {
     return range_end.len > 0 && !is_open_end(range_end) && slice_cmp(range_end, key) <= 0;
 }
@@ -345,7 +353,7 @@ static bool is_odd(struct slice key, struct slice range_end)
 bool auth_permission_is_valid(const Authpb__Permission *permission)
 {
     return permission->key.len > 0 &&
-           !is_odd(pb_bytes(permission->key), pb_bytes(permission->range_end));
+           !is_odd_range(pb_bytes(permission->key), pb_bytes(permission->range_end));
 }
 
 bool auth_is_passwordless(const Authpb__User *user)
@@ -412,7 +420,7 @@ static bool ends_before(const struct span *span, const struct span *other)
 }
 
 /* Merges the spans that overlap or touch, and returns how many remain. */
-static size_t join(struct span *spans, size_t count)
+static size_t merge_spans(struct span *spans, size_t count)
 {
     size_t last = 0;
     if (count > 0) {
@@ -436,6 +444,8 @@ static bool allows(const Authpb__Permission *permission, enum auth_right right)
                                                        : AUTHPB__PERMISSION__TYPE__WRITE);
 }
 
+/* Adds a permission to the user's spans, and in upstream's dialects also to the tree. There, an invalid permission
+ * gives no span. */
 static void add_permission(struct entry *entry, enum auth_right right,
                            const Authpb__Permission *permission)
 {
@@ -444,14 +454,15 @@ static void add_permission(struct entry *entry, enum auth_right right,
     struct span span = span_of(&entry->span_arena, key, end);
     if (entry->odd != AUTH_ODD_FIRST_KEY) {
         permission_tree_add(&entry->trees[right], &entry->span_arena, key,
-                            is_odd(key, end) ? end : span.to);
+                            is_odd_range(key, end) ? end : span.to);
     }
     if (entry->odd == AUTH_ODD_FIRST_KEY || auth_permission_is_valid(permission)) {
         entry->spans[right][entry->span_count[right]++] = span;
     }
 }
 
-static void find_spans(const struct auth *auth, struct entry *entry)
+/* Rebuilds the user's spans and trees from the user's roles. */
+static void rebuild_spans(const struct auth *auth, struct entry *entry)
 {
     const Authpb__User *user = entry->row;
     size_t cap = 0;
@@ -474,7 +485,7 @@ static void find_spans(const struct auth *auth, struct entry *entry)
                 }
             }
         }
-        entry->span_count[right] = join(entry->spans[right], entry->span_count[right]);
+        entry->span_count[right] = merge_spans(entry->spans[right], entry->span_count[right]);
     }
     entry->is_root = auth_has_role(user, AUTH_ROOT);
     entry->spans_as_of = auth->role_changes;
@@ -484,11 +495,11 @@ static void find_spans(const struct auth *auth, struct entry *entry)
 static const struct entry *permissions_of(struct auth *auth, const Authpb__User *user,
                                           enum auth_odd_ranges odd)
 {
-    struct entry *entry = find(auth, USERS, slice_of(user->name.data, user->name.len));
+    struct entry *entry = find_entry(auth, USERS, slice_of(user->name.data, user->name.len));
     ASSERT(entry != NULL);
     if (entry->spans_as_of != auth->role_changes || entry->odd != odd) {
         entry->odd = odd;
-        find_spans(auth, entry);
+        rebuild_spans(auth, entry);
     }
     return entry;
 }
@@ -518,9 +529,10 @@ bool auth_may(struct auth *auth, const Authpb__User *user, enum auth_odd_ranges 
               enum auth_right right, struct slice key, struct slice range_end)
 {
     const struct entry *entry = permissions_of(auth, user, odd);
-    if (odd != AUTH_ODD_FIRST_KEY && !entry->is_root && is_odd(key, range_end)) {
+    if (odd != AUTH_ODD_FIRST_KEY && !entry->is_root && is_odd_range(key, range_end)) {
         return permission_tree_allows(&entry->trees[right], key, range_end);
     }
+    /* Spans are merged, so one span must cover the whole range. */
     const struct span *span = span_at(entry, right, key);
     if (span == NULL || span->is_open) {
         return span != NULL;

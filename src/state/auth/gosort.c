@@ -1,13 +1,19 @@
-/* Every threshold and every swap here decides where equal items end up, so none can be tuned. */
+/* Pattern-defeating quicksort, with the same steps as Go's. Every threshold and every swap decides where equal items
+ * end up, so none can be tuned. For each range, sort_range():
+ *
+ *   1. uses insertion sort if it is short, or heapsort after too many unbalanced partitions;
+ *   2. swaps a few items if the last partition was unbalanced;
+ *   3. picks a pivot, and tries to finish directly if the range looks sorted;
+ *   4. partitions around the pivot, and sorts both parts. */
 #include "state/auth/gosort.h"
 
 #include <stdint.h>
 
 enum {
-    SHORT_MAX = 12,  /* ranges up to this length get an insertion sort */
-    LONG_MIN = 50,   /* from this length on, the pivot is a median of nine */
-    REPAIRS_MAX = 5, /* misplaced pairs in a range that counts as nearly sorted */
-    INVERSIONS_MAX = 12,
+    SHORT_MAX = 12,      /* ranges up to this length get an insertion sort */
+    LONG_MIN = 50,       /* from this length on, the pivot is a median of nine */
+    REPAIRS_MAX = 5,     /* misplaced pairs in a range that counts as nearly sorted */
+    INVERSIONS_MAX = 12, /* all 4 * 3 comparisons of a median of nine were out of order */
 };
 
 struct sorter {
@@ -34,6 +40,7 @@ static unsigned bit_length(size_t number)
     return 64 - (unsigned)__builtin_clzll(number | 1);
 }
 
+/* Moves the item at `at` left to its sorted position, but not before `from`. */
 static void move_left(const struct sorter *s, size_t from, size_t at)
 {
     for (; at > from && precedes(s, at, at - 1); at--) {
@@ -63,6 +70,7 @@ static void sort_as_heap(const struct sorter *s, size_t base, size_t len)
     }
 }
 
+/* Go's breakPatterns: swaps the three middle items with pseudo-random ones, chosen by an xorshift generator. */
 static void shuffle_middle(const struct sorter *s, size_t base, size_t len)
 {
     uint64_t state = len;
@@ -75,6 +83,7 @@ static void shuffle_middle(const struct sorter *s, size_t base, size_t len)
     }
 }
 
+/* Returns the position of the median of three items, and counts the pairs that were out of order. */
 static size_t median_of(struct sorter *s, size_t first, size_t second, size_t third)
 {
     size_t at[] = {first, second, third};
@@ -90,7 +99,8 @@ static size_t median_of(struct sorter *s, size_t first, size_t second, size_t th
     return at[1];
 }
 
-/* Reverses a range whose samples all descend. Afterwards s->inversions is 0 if they all ascend. */
+/* Returns the position of the pivot: the median of three or nine samples. If all nine descend, it first reverses the
+ * range. Afterwards s->inversions is 0 if the samples ascend. */
 static size_t pick_pivot(struct sorter *s, size_t from, size_t to)
 {
     size_t len = to - from;
@@ -111,7 +121,8 @@ static size_t pick_pivot(struct sorter *s, size_t from, size_t to)
     return from + to - 1 - pivot;
 }
 
-/* Returns true if the range is sorted, perhaps after a few repairs. */
+/* Go's partialInsertionSort: moves a few misplaced items of a long range. Returns true if the range is then known
+ * to be sorted. */
 static bool finish_nearly_sorted(const struct sorter *s, size_t from, size_t to)
 {
     unsigned repairs = 0;
@@ -140,8 +151,8 @@ static bool belongs_left(const struct sorter *s, size_t at, size_t pivot, bool t
 }
 
 /* Partitions the items after `pivot`, and returns where the right part begins. */
-static size_t split(const struct sorter *s, size_t pivot, size_t to, bool takes_equals,
-                    bool *has_moved_out)
+static size_t partition(const struct sorter *s, size_t pivot, size_t to, bool takes_equals,
+                        bool *has_moved_out)
 {
     size_t at = pivot + 1;
     *has_moved_out = false;
@@ -156,7 +167,7 @@ static size_t split(const struct sorter *s, size_t pivot, size_t to, bool takes_
     return at;
 }
 
-/* It recurses into the shorter part only. */
+/* Sorts [from, to). It recurses into the shorter part, and loops on the longer one. */
 static void sort_range(struct sorter *s, size_t from, size_t to, unsigned shuffles_left)
 {
     bool was_unbalanced = false;
@@ -177,12 +188,13 @@ static void sort_range(struct sorter *s, size_t from, size_t to, unsigned shuffl
             return;
         }
         exchange(s, from, pivot);
-        if (from > 0 && !precedes(s, from - 1, from)) { /* the pivot is the least item */
+        /* If the pivot equals the item before the range, it is the range's least item: skip all that equal it. */
+        if (from > 0 && !precedes(s, from - 1, from)) {
             bool ignored;
-            from = split(s, from, to, true, &ignored);
+            from = partition(s, from, to, true, &ignored);
             continue;
         }
-        pivot = split(s, from, to, false, &has_moved) - 1;
+        pivot = partition(s, from, to, false, &has_moved) - 1;
         exchange(s, from, pivot);
         was_unbalanced = pivot - from < len / 8 || to - pivot < len / 8;
         if (pivot - from < to - pivot) {

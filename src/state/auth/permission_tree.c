@@ -1,4 +1,5 @@
-/* Insertion follows "Introduction to Algorithms" (Cormen et al.), section 13.3, which fixes the shape. */
+/* An interval tree: a red-black tree ordered by `from`, whose nodes also hold the greatest end in their subtree.
+ * Insertion follows "Introduction to Algorithms" (Cormen et al.), section 13.3, which gives upstream's shape. */
 #include "state/auth/permission_tree.h"
 
 #include "base/mem.h"
@@ -8,11 +9,12 @@ enum { LEFT, RIGHT };
 struct permission_node {
     struct slice from;
     struct slice to;
-    struct slice reach; /* the greatest `to` in this subtree */
+    struct slice max_end; /* the greatest `to` in this subtree */
     struct permission_node *child[2];
     bool is_red;
 };
 
+/* Compares two keys, of which an empty one is greater than all others. */
 static int compare_bounds(struct slice a, struct slice b)
 {
     return a.len == 0 || b.len == 0 ? (a.len == 0) - (b.len == 0) : slice_cmp(a, b);
@@ -23,18 +25,19 @@ static bool is_red(const struct permission_node *node)
     return node != NULL && node->is_red;
 }
 
-static bool reaches_past(const struct permission_node *node, struct slice bound)
+static bool subtree_ends_after(const struct permission_node *node, struct slice bound)
 {
-    return node != NULL && compare_bounds(node->reach, bound) > 0;
+    return node != NULL && compare_bounds(node->max_end, bound) > 0;
 }
 
+/* Sets a child, and recomputes the node's max_end. */
 static void set_child(struct permission_node *node, int side, struct permission_node *child)
 {
     node->child[side] = child;
-    node->reach = node->to;
+    node->max_end = node->to;
     for (int each = LEFT; each <= RIGHT; each++) {
-        if (reaches_past(node->child[each], node->reach)) {
-            node->reach = node->child[each]->reach;
+        if (subtree_ends_after(node->child[each], node->max_end)) {
+            node->max_end = node->child[each]->max_end;
         }
     }
 }
@@ -48,7 +51,7 @@ static struct permission_node *lift_child(struct permission_node *node, int side
     return child;
 }
 
-/* Returns the new root of the subtree. */
+/* Inserts `added` into the subtree and rebalances it. Returns its new root. */
 static struct permission_node *insert_below(const struct permission_tree *tree,
                                             struct permission_node *node,
                                             struct permission_node *added)
@@ -66,6 +69,8 @@ static struct permission_node *insert_below(const struct permission_tree *tree,
     if (!child->is_red || (!is_red(child->child[LEFT]) && !is_red(child->child[RIGHT]))) {
         return node;
     }
+    /* The child and one of its children are both red. Recolor if the child's sibling is red; otherwise rotate, twice
+     * for an inner grandchild. */
     node->is_red = true;
     if (is_red(node->child[!side])) {
         child->is_red = node->child[!side]->is_red = false;
@@ -83,11 +88,12 @@ void permission_tree_add(struct permission_tree *tree, struct arena *arena, stru
                          struct slice to)
 {
     struct permission_node *added = ARENA_NEW(arena, struct permission_node);
-    *added = (struct permission_node){.from = from, .to = to, .reach = to, .is_red = true};
+    *added = (struct permission_node){.from = from, .to = to, .max_end = to, .is_red = true};
     tree->root = insert_below(tree, tree->root, added);
     tree->root->is_red = false;
 }
 
+/* Returns true if upstream's search would find a permission that contains `key`. */
 bool permission_tree_allows(const struct permission_tree *tree, struct slice key,
                             struct slice range_end)
 {
@@ -104,7 +110,7 @@ bool permission_tree_allows(const struct permission_tree *tree, struct slice key
         if (compare_bounds(node->from, range_end) >= 0) {
             return false; /* upstream takes the whole subtree to lie after the range */
         }
-        if (reaches_past(node->child[LEFT], key)) {
+        if (subtree_ends_after(node->child[LEFT], key)) {
             return true;
         }
         node = node->child[RIGHT];

@@ -1,10 +1,12 @@
+/* Computes the footprint of a key's record in the key index, and maintains the sums per child in the inner nodes of
+ * its B+tree (keyindex_priv.h). A "place" is a path from the root to a key: a node and a slot for each level. */
 #include "state/mvcc/footprint.h"
 
 #include "state/mvcc/keyindex_priv.h"
 #include "state/mvcc/mvcc_priv.h"
 #include "storage/backend/backend_footprint.h"
 
-/* A key's record and its part of the nodes, without the key itself. */
+/* Bytes of index memory per key: its record and its share of the nodes, without the key itself. */
 #define RECORD_MEMORY 50
 
 /* A tombstone's row has only the key. */
@@ -19,6 +21,8 @@ struct footprint footprint_of_put(size_t key_len, uint64_t row_len)
                               RECORD_MEMORY + key_len};
 }
 
+/* Returns the footprint of one older revision in multiples of FOOTPRINT_UNIT, as history->units sums it. A `row_len`
+ * of 0 is a tombstone. */
 uint32_t keyindex__revision_units(const struct keyindex_record *record, uint32_t row_len)
 {
     uint64_t bytes =
@@ -26,6 +30,8 @@ uint32_t keyindex__revision_units(const struct keyindex_record *record, uint32_t
     return (uint32_t)(bytes / FOOTPRINT_UNIT);
 }
 
+/* Sums the older revisions and the newest put. The tombstone counts as a row if the key is deleted, and otherwise as
+ * what a deletion would add. */
 struct footprint keyindex__record_footprint(const struct keyindex_record *record)
 {
     const struct keyindex_history *history = record_history(record);
@@ -38,6 +44,7 @@ struct footprint keyindex__record_footprint(const struct keyindex_record *record
                                   : (struct footprint){rows + tombstone, 0, memory};
 }
 
+/* Returns the sum of the slots before `end`. */
 struct footprint keyindex__node_footprint(const struct keyindex_node *node, unsigned end)
 {
     struct footprint sum = {0};
@@ -48,6 +55,7 @@ struct footprint keyindex__node_footprint(const struct keyindex_node *node, unsi
     return sum;
 }
 
+/* Updates the sums on the path to a record whose footprint has changed from `before` to `after`. */
 void keyindex__place_resize(struct keyindex *index, struct keyindex_place *place,
                             struct footprint before, struct footprint after)
 {
@@ -58,10 +66,12 @@ void keyindex__place_resize(struct keyindex *index, struct keyindex_place *place
         *sum = footprint_add(*sum, change);
     }
     index->footprint = footprint_add(index->footprint, change);
+    /* For mvcc_footprint_turnover(), add the absolute change of `rows` and any growth of `tombstones`. */
     index->turnover += (after.rows > before.rows ? change.rows : -change.rows) +
                        (after.tombstones > before.tombstones ? change.tombstones : 0);
 }
 
+/* Returns the footprint of all keys below `key`. */
 static struct footprint footprint_before(const struct keyindex *index, struct slice key)
 {
     struct keyindex_place place;

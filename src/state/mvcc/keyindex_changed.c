@@ -1,13 +1,15 @@
-/* Finds out whether and when the keys of a range have changed since a revision, without reading rows.
+/* Searches the key index for changes of a range since a revision, without reading rows. keyindex_may_have_changed()
+ * gives a quick yes or no, and keyindex_search_step() lists the changes in steps.
  *
- * An inner node has an upper bound for the revisions below each child, so the search descends only
- * into children that overlap the range and may hold a later revision. */
+ * An inner node has an upper bound for the revisions below each child (`newest`, and `deleted` for tombstones), so a
+ * search descends only into children that overlap the range and may hold a later revision. */
 #include "state/mvcc/keyindex_priv.h"
 
 #include "base/budget.h"
 
-/* The number of slots that one search visits: some microseconds of work. Both edges of a range in the
- * deepest tree take less. The rest is for children whose bound a split or a merge has left too high. */
+/* keyindex_may_have_changed() gives up and returns true after this many slots, some microseconds of work. Both edges
+ * of a range in the deepest tree take less. The rest is for children whose bound a split or a merge has left too
+ * high. */
 #define VISITS_MAX (32 * NODE_CAP)
 
 static bool is_after_range(const struct key_range *range, struct slice key)
@@ -15,7 +17,8 @@ static bool is_after_range(const struct key_range *range, struct slice key)
     return slice_cmp(key, range->from) > 0 && !key_range_has(range, key);
 }
 
-/* Recursion is bounded by KEYINDEX_DEPTH_MAX. */
+/* Returns true if a key of the range below `node` has a revision after `since`, or the visits are used up. Recursion
+ * is bounded by KEYINDEX_DEPTH_MAX. */
 static bool node_may_have_changed(const struct keyindex_node *node, const struct key_range *range,
                                   int64_t since, unsigned *visits)
 {
@@ -56,17 +59,18 @@ struct search_step {
     uint64_t budget;
     keyindex_change_fn *each;
     void *ctx;
-    bool has_progressed;
-    struct slice stop_key; /* where the budget ended */
-    int64_t stop_first;
+    bool has_progressed;   /* a step takes at least one visit, even without a budget */
+    struct slice stop_key; /* the key at which the budget ran out */
+    int64_t stop_revision; /* and its first revision that is not reported yet */
 };
 
-/* Returns false, and notes the position, if the step must end before revision `first` of `key`. */
-static bool step_may_continue(struct search_step *step, struct slice key, int64_t first)
+/* Spends one unit on visiting revision `first` of `key`. If the budget is used up, saves that position and returns
+ * false. */
+static bool spend_or_save_position(struct search_step *step, struct slice key, int64_t first)
 {
     if (step->budget == 0 && step->has_progressed) {
         step->stop_key = key;
-        step->stop_first = first;
+        step->stop_revision = first;
         return false;
     }
     step->has_progressed = true;
@@ -74,16 +78,19 @@ static bool step_may_continue(struct search_step *step, struct slice key, int64_
     return true;
 }
 
+/* Reports the key's revisions from search->first to search->last. Returns false if the budget ran out, which happens
+ * only between two main revisions. */
 static bool search_record(struct search_step *step, const struct keyindex_record *record)
 {
     const struct keyindex_search *search = step->search;
     struct slice key = record_key(record);
     if (record->mod < search->first) {
-        return step_may_continue(step, key, search->first);
+        return spend_or_save_position(step, key, search->first);
     }
+    /* The previous step may have stopped inside this key's history. */
     bool is_resumed = search->key_first != 0 && slice_eq(key, step->range.from);
     int64_t first = is_resumed ? search->key_first : search->first;
-    if (!step_may_continue(step, key, first)) {
+    if (!spend_or_save_position(step, key, first)) {
         return false;
     }
     uint32_t count = keyindex__record_revs(record);
@@ -93,7 +100,7 @@ static bool search_record(struct search_step *step, const struct keyindex_record
         if (rev.main > search->last) {
             break;
         }
-        if (previous != 0 && rev.main != previous && !step_may_continue(step, key, rev.main)) {
+        if (previous != 0 && rev.main != previous && !spend_or_save_position(step, key, rev.main)) {
             return false;
         }
         previous = rev.main;
@@ -138,6 +145,7 @@ bool keyindex_search_step(const struct keyindex *index, const struct key_range *
     ASSERT(search->first > 0);
     struct search_step step = {
         .search = search, .range = *range, .budget = *budget, .each = each, .ctx = ctx};
+    /* Resume where the previous step stopped. */
     if (search->key_first != 0) {
         step.range.from = buf_slice(&search->key);
     }
@@ -146,7 +154,7 @@ bool keyindex_search_step(const struct keyindex *index, const struct key_range *
     if (!is_complete) {
         buf_reset(&search->key);
         buf_append_slice(&search->key, step.stop_key);
-        search->key_first = step.stop_first;
+        search->key_first = step.stop_revision;
     }
     return is_complete;
 }

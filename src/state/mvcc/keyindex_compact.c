@@ -1,4 +1,13 @@
-/* The pass of a compaction over the key index. It finds the revisions to remove in memory, without reading any row. */
+/* The pass of a compaction over the key index. It finds the revisions to remove in memory, without reading any row.
+ *
+ * keyindex_compact() walks the keys in steps, and drops each key's oldest revision for as long as the compaction
+ * covers it. It reports them to gone(), and the caller removes their rows. keyindex_repack() later frees the sparse
+ * slabs.
+ *
+ * A tombstone exactly at the compaction revision keeps its row, as upstream. If it belongs to a large ("bulk")
+ * deletion, it is still dropped from the index to save memory, and reported to walk->unindexed().
+ *
+ * A "place" is a path from the root to a key: a node and a slot for each level. */
 #include "state/mvcc/keyindex_priv.h"
 
 #include "base/planted.h"
@@ -13,6 +22,7 @@
 #endif
 #define RECORD_OVERHEAD 64
 
+/* Estimates the index memory of the revision's changes up to this one from its sub revision. */
 bool keyindex_is_bulk(struct revision rev, size_t key_len)
 {
     return ((uint64_t)rev.sub + 1) * (key_len + RECORD_OVERHEAD) > BULK_BYTES;
@@ -23,7 +33,9 @@ void keyindex_compaction_fini(struct keyindex_compaction *walk)
     buf_fini(&walk->next);
 }
 
-static bool loses_oldest(const struct keyindex_record *record, int64_t compact)
+/* Returns true if the compaction removes the key's oldest revision: another one at or before `compact` has replaced
+ * it, or it is a tombstone before `compact`. */
+static bool is_oldest_compacted(const struct keyindex_record *record, int64_t compact)
 {
     struct keyindex_old oldest = keyindex__record_rev(record, 0);
     if (oldest.main > compact) {
@@ -35,8 +47,9 @@ static bool loses_oldest(const struct keyindex_record *record, int64_t compact)
     return oldest.row_len == 0 && (oldest.main < compact || PLANTED(compact_tombstone));
 }
 
-static bool unindexes_oldest(const struct keyindex_compaction *walk,
-                             const struct keyindex_record *record)
+/* Returns true if the oldest revision is a bulk tombstone at the compaction revision. */
+static bool is_oldest_bulk_tombstone(const struct keyindex_compaction *walk,
+                                     const struct keyindex_record *record)
 {
     struct keyindex_old oldest = keyindex__record_rev(record, 0);
     return walk->unindexed != NULL && oldest.row_len == 0 && oldest.main == walk->compact &&
@@ -44,9 +57,10 @@ static bool unindexes_oldest(const struct keyindex_compaction *walk,
 }
 
 /* With the place at the first key of a leaf, moves it past the largest subtree that begins there and has not changed
- * since before `clean`. Each key in such a subtree has one revision, a put. A subtree that changed exactly at `clean`
- * may have a tombstone that was kept then, and must be removed now. */
-static bool skip_clean(struct keyindex_place *place, int64_t clean)
+ * since before `clean`. `clean` is the revision of the last completed compaction, so each key there has one
+ * revision, a put. Returns false if there is no such subtree. A subtree that changed exactly at `clean` may have a
+ * tombstone that was kept then, and must be removed now. */
+static bool skip_compacted_subtree(struct keyindex_place *place, int64_t clean)
 {
     unsigned leaf = place->depth - 1u;
     unsigned top = leaf;
@@ -84,10 +98,10 @@ static void forget_key(struct keyindex *index, struct keyindex_place *place)
     keyindex__record_free(index, record);
 }
 
-/* Returns true if walk->may_forget permits dropping the record's oldest revision. If that is a put, the revision that
- * replaced it exists. */
-static bool may_forget_oldest(const struct keyindex_compaction *walk,
-                              const struct keyindex_record *record, void *ctx)
+/* Calls walk->may_forget before an oldest revision that is a put is dropped, so that open reads can copy its row.
+ * Returns false if the walk must pause. Such a put always has a successor. */
+static bool prepare_to_forget_oldest(const struct keyindex_compaction *walk,
+                                     const struct keyindex_record *record, void *ctx)
 {
     struct keyindex_old oldest = keyindex__record_rev(record, 0);
     if (walk->may_forget == NULL || oldest.row_len == 0) {
@@ -109,7 +123,7 @@ void keyindex_compact(struct keyindex *index, struct keyindex_compaction *walk, 
                       keyindex_gone_fn *gone, void *ctx)
 {
     struct keyindex_place place;
-    int64_t left = budget;
+    int64_t budget_left = budget;
     ASSERT(!walk->is_done);
     keyindex__creations_drop(index, walk->compact);
     keyindex__place_seek(index, buf_slice(&walk->next), &place);
@@ -117,22 +131,22 @@ void keyindex_compact(struct keyindex *index, struct keyindex_compaction *walk, 
         uint16_t *slot = &place.slot[place.depth - 1];
         struct keyindex_record *record = keyindex__place_record(&place);
         work_count(WORK_NODE_STEPS);
-        if (left <= 0) {
+        if (budget_left <= 0) {
             pause_at(walk, record);
             return;
         }
-        if (*slot == 0 && skip_clean(&place, walk->clean)) {
-            left--;
+        if (*slot == 0 && skip_compacted_subtree(&place, walk->clean)) {
+            budget_left--;
             continue;
         }
         prefetch_ahead(&place);
-        left -= 1 + record->key_len / LONG_KEY;
-        bool is_removed = loses_oldest(record, walk->compact);
-        if (!is_removed && !unindexes_oldest(walk, record)) {
+        budget_left -= 1 + record->key_len / LONG_KEY;
+        bool is_removed = is_oldest_compacted(record, walk->compact);
+        if (!is_removed && !is_oldest_bulk_tombstone(walk, record)) {
             (*slot)++;
             continue;
         }
-        if (!may_forget_oldest(walk, record, ctx)) {
+        if (!prepare_to_forget_oldest(walk, record, ctx)) {
             pause_at(walk, record);
             return;
         }
@@ -157,7 +171,7 @@ void keyindex_compact(struct keyindex *index, struct keyindex_compaction *walk, 
 
 /* ---- repacking ------------------------------------------------------------------------------- */
 
-/* Moves the leaf of the place and its records. Returns the budget that this has taken. */
+/* Moves the leaf of the place and its records out of sparse slabs. Returns the budget that this has taken. */
 static size_t repack_leaf(struct keyindex *index, struct keyindex_place *place)
 {
     unsigned level = place->depth - 1u;
@@ -174,6 +188,7 @@ static size_t repack_leaf(struct keyindex *index, struct keyindex_place *place)
         cost += 1 + record_key(leaf->record[slot]).len / LONG_KEY;
         work_count(WORK_NODE_STEPS);
     }
+    /* Ancestors point to the first record below each child, which may have moved. */
     while (level-- > 0) {
         place->node[level]->record[place->slot[level]] = leaf->record[0];
         if (place->slot[level] != 0) {
@@ -190,7 +205,8 @@ bool keyindex_repack(struct keyindex *index, size_t budget)
         return false;
     }
     index->epoch++;
-    index->creations.first = index->creations.end; /* They point to records that will move. */
+    /* Empty the ring of recent creations, which points to records that will move. */
+    index->creations.first = index->creations.end;
     keyindex__place_seek(index, buf_slice(&index->repack_from), &place);
     buf_reset(&index->repack_from);
     for (size_t cost = 0; (index->is_repacking = keyindex__place_settle(&place));) {
@@ -199,7 +215,7 @@ bool keyindex_repack(struct keyindex *index, size_t budget)
             return true;
         }
         cost += repack_leaf(index, &place);
-        place.slot[place.depth - 1] = NODE_CAP;
+        place.slot[place.depth - 1] = NODE_CAP; /* continue with the next leaf */
     }
     slab_end_moves(&index->slabs);
     return false;

@@ -3,7 +3,8 @@
  *   length of the key, key, create, version, count of revisions, and of each, oldest first:
  *   main minus the previous main, sub, length of the row
  *
- * All numbers are protobuf's varints; create and version are the newest revision's. */
+ * All numbers are protobuf's varints; create and version are the newest revision's. A row length of 0 is a
+ * tombstone. The image is written and read in parts, each of which ends after a whole key. */
 #include "state/mvcc/keyindex_priv.h"
 
 #include "codec/proto/pbwire.h"
@@ -13,7 +14,7 @@
 static void write_record(const struct keyindex_record *record, struct buf *out)
 {
     uint32_t count = keyindex__record_revs(record);
-    int64_t before = 0;
+    int64_t previous_main = 0;
     size_t len_max = record->key_len + (NUMBERS_MAX + 3 * (size_t)count) * PBWIRE_VARINT_MAX;
     uint8_t *at = buf_reserve(out, len_max);
     at = pbwire_put_varint(at, record->key_len);
@@ -23,14 +24,15 @@ static void write_record(const struct keyindex_record *record, struct buf *out)
     at = pbwire_put_varint(at, count);
     for (uint32_t i = 0; i < count; i++) {
         struct keyindex_old rev = keyindex__record_rev(record, i);
-        at = pbwire_put_varint(at, (uint64_t)(rev.main - before));
+        at = pbwire_put_varint(at, (uint64_t)(rev.main - previous_main));
         at = pbwire_put_varint(at, rev.sub);
         at = pbwire_put_varint(at, rev.row_len);
-        before = rev.main;
+        previous_main = rev.main;
     }
     out->len = (size_t)(at - out->data);
 }
 
+/* Appends the keys after *last until `out` has `enough` bytes. Then sets *last and returns true; false at the end. */
 bool keyindex_write_image(const struct keyindex *index, struct buf *last, size_t enough,
                           struct buf *out)
 {
@@ -78,21 +80,24 @@ static FALLIBLE read_record(struct keyindex *index, struct reader *reader, int64
         uint64_t sub = reader_varint(reader);
         uint64_t row_len = reader_varint(reader);
         bool is_newest = count == 1;
+        /* Revisions must ascend strictly, must not pass `newest`, and must fit their fields. */
         if (reader->err != ERR_OK || delta > (uint64_t)(newest - rev.main) || sub >= UINT32_MAX ||
             row_len > UINT32_MAX || (delta == 0 && sub <= rev.sub)) {
             return ERR_CORRUPT;
         }
         rev = (struct revision){.main = rev.main + (int64_t)delta, .sub = (uint32_t)sub};
+        /* A put has a create revision up to its own and a positive version. A tombstone has neither. */
         bool is_live = row_len > 0;
-        bool is_possible = is_live ? create > 0 && create <= (uint64_t)rev.main && version > 0 &&
-                                         version <= INT64_MAX
-                                   : create == 0 && version == 0;
-        if (is_newest && !is_possible) {
+        bool is_consistent = is_live ? create > 0 && create <= (uint64_t)rev.main && version > 0 &&
+                                           version <= INT64_MAX
+                                     : create == 0 && version == 0;
+        if (is_newest && !is_consistent) {
             return ERR_CORRUPT;
         }
-        int64_t created = is_newest ? (int64_t)create : (is_live ? rev.main : 0);
-        int64_t versions = is_newest ? (int64_t)version : is_live;
-        if (!keyindex_restore(index, key, rev, created, versions, (uint32_t)row_len)) {
+        /* The index keeps create and version only for the newest revision, so older puts get placeholders. */
+        int64_t rev_create = is_newest ? (int64_t)create : (is_live ? rev.main : 0);
+        int64_t rev_version = is_newest ? (int64_t)version : is_live;
+        if (!keyindex_restore(index, key, rev, rev_create, rev_version, (uint32_t)row_len)) {
             return ERR_CORRUPT;
         }
     }

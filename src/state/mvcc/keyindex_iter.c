@@ -1,7 +1,16 @@
 /* Iterates over the keys of a range at a revision.
  *
  * For a subtree that has not changed since that revision, the summary in its parent (keyindex_priv.h) is accurate, so
- * the iterator can count or skip it in one step. */
+ * the iterator can count or skip it in one step.
+ *
+ * The iterator's position is a "place": a path from the root to a key, with a node and a slot for each level. Level
+ * 0 is the root. A change of the tree's shape increments its `epoch` and invalidates all places. So the iterator is
+ * in one of these states:
+ *
+ *   not started   the first move seeks to an end of the range
+ *   started       `place` is at the key visited last
+ *   paused        `place` is invalid; the next move seeks to the key after `last`
+ *   done */
 #include "state/mvcc/keyindex_priv.h"
 
 /* Moves to the key before the place, which may be past the end of its leaf. Returns false at the first key. */
@@ -83,6 +92,7 @@ static bool iter_forward(struct keyindex_iter *iter)
     return keyindex__place_settle(place);
 }
 
+/* Like iter_forward(), in descending order. */
 static bool iter_backward(struct keyindex_iter *iter)
 {
     struct keyindex_place *place = &iter->place;
@@ -112,7 +122,7 @@ static bool iter_move(struct keyindex_iter *iter)
 
 /* Returns true if the key is in the range. A forward iteration starts inside it, so one without an end needs no
  * check. */
-static bool iter_has(const struct keyindex_iter *iter, struct slice key)
+static bool is_in_range(const struct keyindex_iter *iter, struct slice key)
 {
     if (iter->is_reverse || iter->range.kind != KEY_FROM) {
         return key_range_has(&iter->range, key);
@@ -168,8 +178,9 @@ static void iter_prefetch(const struct keyindex_iter *iter)
     }
 }
 
-/* Returns the newest main revision of which the iterator sees everything. */
-static int64_t iter_settled(const struct keyindex_iter *iter)
+/* Returns the newest main revision that the iterator sees completely. An iterator inside a transaction sees only a
+ * part of its own. */
+static int64_t last_whole_revision(const struct keyindex_iter *iter)
 {
     return iter->at.sub == UINT32_MAX ? iter->at.main : iter->at.main - 1;
 }
@@ -179,9 +190,9 @@ static unsigned first_slot(const struct keyindex_node *node, bool is_reverse)
     return is_reverse ? node->count - 1u : 0;
 }
 
-/* Returns the level that holds the largest subtree which the place has just entered; the leaf's level
- * if there is none. */
-static unsigned iter_entered(const struct keyindex_iter *iter)
+/* Returns the topmost level whose current child begins at the place, in the iterator's direction. Returns the leaf's
+ * level if the place is not at the start of its leaf. */
+static unsigned subtree_start_level(const struct keyindex_iter *iter)
 {
     const struct keyindex_place *place = &iter->place;
     unsigned top = place->depth - 1u;
@@ -192,7 +203,7 @@ static unsigned iter_entered(const struct keyindex_iter *iter)
 }
 
 /* Moves to the last key, in the iterator's direction, below the place's slot at `top`. */
-static void iter_pass(struct keyindex_iter *iter, unsigned top)
+static void move_to_subtree_end(struct keyindex_iter *iter, unsigned top)
 {
     struct keyindex_place *place = &iter->place;
     for (unsigned level = top; level + 1 < place->depth; level++) {
@@ -202,17 +213,18 @@ static void iter_pass(struct keyindex_iter *iter, unsigned top)
     }
 }
 
-/* Skips the largest subtree that begins at the place and has no key to return. Returns false if there is none. */
+/* Skips the largest subtree that begins at the place, has not changed since iter->at, and has no live key within the
+ * filter. Returns false if there is none. */
 static bool iter_skip_empty(struct keyindex_iter *iter)
 {
     const struct keyindex_place *place = &iter->place;
-    for (unsigned top = iter_entered(iter); top + 1 < place->depth; top++) {
+    for (unsigned top = subtree_start_level(iter); top + 1 < place->depth; top++) {
         const struct keyindex_inner *inner = inner_of_const(place->node[top]);
         unsigned slot = place->slot[top];
-        if (inner->newest[slot] <= iter_settled(iter) &&
+        if (inner->newest[slot] <= last_whole_revision(iter) &&
             (inner->sum[slot].keys == 0 ||
              (iter->filter != NULL && !bounds_overlap(&inner->bounds[slot], iter->filter)))) {
-            iter_pass(iter, top);
+            move_to_subtree_end(iter, top);
             return true;
         }
     }
@@ -230,7 +242,7 @@ bool keyindex_iter_next(struct keyindex_iter *iter, struct key_version *out, uin
         }
         const struct keyindex_record *record = keyindex__place_record(&iter->place);
         iter_prefetch(iter);
-        if (!iter_has(iter, record_key(record))) {
+        if (!is_in_range(iter, record_key(record))) {
             break;
         }
         if (budget != NULL) {
@@ -262,6 +274,7 @@ bool keyindex_iter_next_until(struct keyindex_iter *iter, struct slice stop,
             !iter->is_done && iter_move(iter) ? keyindex__place_record(&iter->place) : NULL;
         if (record == NULL || !iter_is_before(iter, record_key(record), stop)) {
             buf_reset(&iter->last);
+            /* Pause at `stop`, so that the next call continues after it. */
             buf_append_slice(&iter->last, stop);
             iter->is_paused = true;
             *is_at_stop_out = true;
@@ -296,16 +309,16 @@ static bool is_all_inside(const struct keyindex_node *node, unsigned slot,
 
 /* With the place at the first key of a leaf, moves it to the last key of the largest subtree that begins there, is
  * inside the range, and has not changed since iter->at. *out counts its live keys. Returns false if there is none. */
-static bool iter_skip(struct keyindex_iter *iter, struct key_count *out)
+static bool count_and_skip_subtree(struct keyindex_iter *iter, struct key_count *out)
 {
     const struct keyindex_place *place = &iter->place;
-    for (unsigned top = iter_entered(iter); top + 1 < place->depth; top++) {
+    for (unsigned top = subtree_start_level(iter); top + 1 < place->depth; top++) {
         const struct keyindex_inner *inner = inner_of_const(place->node[top]);
         unsigned slot = place->slot[top];
-        if (inner->newest[slot] <= iter_settled(iter) &&
+        if (inner->newest[slot] <= last_whole_revision(iter) &&
             is_all_inside(place->node[top], slot, &iter->range)) {
             *out = inner->sum[slot];
-            iter_pass(iter, top);
+            move_to_subtree_end(iter, top);
             return true;
         }
     }
@@ -319,9 +332,11 @@ bool keyindex_iter_count(struct keyindex_iter *iter, uint64_t *budget, struct ke
     while (!iter->is_done && *budget > 0) {
         struct key_count below;
         --*budget;
-        if (!iter_move(iter) || !iter_has(iter, record_key(keyindex__place_record(&iter->place)))) {
+        if (!iter_move(iter) ||
+            !is_in_range(iter, record_key(keyindex__place_record(&iter->place)))) {
             iter->is_done = true;
-        } else if (iter->place.slot[iter->place.depth - 1] == 0 && iter_skip(iter, &below)) {
+        } else if (iter->place.slot[iter->place.depth - 1] == 0 &&
+                   count_and_skip_subtree(iter, &below)) {
             *total = count_add(*total, below);
         } else if (keyindex__record_get(keyindex__place_record(&iter->place), iter->at, &version)) {
             total->keys++;

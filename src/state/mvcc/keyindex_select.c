@@ -1,16 +1,21 @@
 /* Finds the first few keys of a range by create or mod revision, without walking the range.
  *
- * Branch and bound: the search visits the children of a node in the order of their bounds
- * (keyindex_priv.h), and stops at the first that cannot improve the result.
+ * Branch and bound: an inner node has the minimum and maximum revisions below each child, its bounds. The search
+ * visits the children in the order of their bounds, and stops at the first that cannot improve the result.
  *
- * Bounds do not help with "the last key created before revision R" if later creations are scattered
- * over the range. Every waiter of a lock sends that query when many arrive together. The result is then
- * just before R in the ring of the latest creations. */
+ * Bounds do not help with "the last key created before revision R" if later creations are scattered over the range.
+ * Every waiter of a lock sends that query when many arrive together. The result is then just before R in the ring of
+ * the latest creations.
+ *
+ * keyindex_select() makes three attempts, which share their best candidates:
+ *
+ *   1. the tree, for up to QUICK_VISITS slots;
+ *   2. the ring, for up to RING_VISITS entries, if the order is by descending create revision;
+ *   3. the tree again, up to VISITS_MAX in total. After that the caller must walk the range. */
 #include "base/mem.h"
 #include "state/mvcc/keyindex_priv.h"
 
-/* Limits of the three attempts: tree slots visited at first, ring entries, and tree slots in total. A search that fails
- * has still narrowed the bounds for the next one. */
+/* Limits of the three attempts. A tree search that fails has still narrowed the bounds for the next one. */
 #define QUICK_VISITS (8 * NODE_CAP)
 #define RING_VISITS 1024
 #define VISITS_MAX (128 * NODE_CAP)
@@ -28,6 +33,7 @@ void keyindex__creation_add(struct keyindex *index, const struct keyindex_record
     if (creations->ring == NULL) {
         creations->ring = mem_alloc(CREATIONS_MAX * sizeof(creations->ring[0]));
     }
+    /* A full ring drops its oldest entry. */
     creations->first += creations->end - creations->first == CREATIONS_MAX;
     *creation_at(creations, creations->end++) = (struct creation){record, record->mod};
 }
@@ -55,7 +61,8 @@ void keyindex__creations_drop(struct keyindex *index, int64_t until)
 
 /* ---- the result ------------------------------------------------------------------------------ */
 
-/* A key's place in the result: a lower rank comes first, and of equal ranks the smaller key. */
+/* A key that may be in the result. Its rank is its create or mod revision, inverted (~) for a descending order. A
+ * lower rank comes first, and of equal ranks the smaller key. */
 struct candidate {
     int64_t rank;
     const struct keyindex_record *record;
@@ -92,7 +99,7 @@ static bool would_improve(const struct search *search, struct candidate candidat
            precedes(candidate, search->best[search->count - 1]);
 }
 
-/* The record is live and in the range. It may have been offered before. */
+/* Inserts a live record of the range into `best`, if it passes the filter, ranks high enough and is not there yet. */
 static void offer(struct search *search, const struct keyindex_record *record)
 {
     struct key_bounds own = record_bounds(record);
@@ -118,7 +125,7 @@ static void offer(struct search *search, const struct keyindex_record *record)
 
 /* ---- searching ------------------------------------------------------------------------------- */
 
-/* Returns the slots whose keys, or whose children, may be in the range. */
+/* Returns a bit mask of the slots whose keys, or whose children, may be in the range. */
 static uint64_t slots_in_range(const struct keyindex_node *node, const struct key_range *range)
 {
     bool is_found = false;
@@ -133,7 +140,8 @@ static uint64_t slots_in_range(const struct keyindex_node *node, const struct ke
     return bits_below(to) & ~bits_below(from);
 }
 
-/* Returns the most promising of `slots`, or NODE_CAP. Removes it and the hopeless ones. */
+/* Returns the slot in the mask *slots whose child has the lowest possible rank, or NODE_CAP if none can improve the
+ * result. Clears its bit, and those of all children that cannot improve the result. */
 static unsigned take_best_slot(struct search *search, const struct keyindex_inner *inner,
                                uint64_t *slots)
 {
@@ -176,12 +184,14 @@ static bool search_tree(struct search *search, struct keyindex_node *node)
             !search_tree(search, inner->child[slot])) {
             return false;
         }
+        /* Writes only widen the bounds, so narrow them here. */
         inner->bounds[slot] = keyindex__node_bounds(inner->child[slot]);
     }
     return true;
 }
 
-/* Walks back from the filter's last create revision. Returns true if the result is complete. */
+/* Offers the keys of the ring, newest first, from the filter's greatest create revision. Returns true once the
+ * result is full and older creations cannot improve it. */
 static bool search_creations(struct search *search, const struct creations *creations)
 {
     struct key_selection *selection = search->selection;

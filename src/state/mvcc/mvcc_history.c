@@ -1,9 +1,15 @@
-/* Rows in the order of revisions, of all keys, of one or of a range, for watchers that catch up. */
+/* Reads rows in the order of revisions, for watchers that catch up: those of all keys, of one key, or of a list of
+ * changes that the key index has found for a range.
+ *
+ * The mvcc_try_...() functions do not wait for the disk. At a row that is not in memory they stop, and add it and
+ * some following rows to the list `cold`. The caller has the reader threads fetch that list, and calls again. Where
+ * `cold` may be NULL, that means to wait. */
 #include "state/mvcc/mvcc_priv.h"
 
 /* Rows of one key or of one range that are prefetched together. */
 #define KEY_PREFETCH_REVISIONS 64
 
+/* The state of one call for all keys or for one key. */
 struct history {
     struct mvcc *store;
     mvcc_history_fn *each;
@@ -17,6 +23,7 @@ struct history {
 
 /* ---- all keys -------------------------------------------------------------------------------- */
 
+/* Scan callback: passes one row to `each`. */
 static bool history_row(void *ctx, struct slice key, struct slice value)
 {
     struct history *history = ctx;
@@ -56,6 +63,7 @@ bool mvcc_may_have_changed(const struct mvcc *store, const struct key_range *ran
 
 /* ---- one key --------------------------------------------------------------------------------- */
 
+/* Adds the key's row at `rev` to `cold`, unless it is in memory or a tombstone. */
 static void prefetch_revision(struct history *history, struct revision rev)
 {
     struct key_version version;
@@ -65,6 +73,8 @@ static void prefetch_revision(struct history *history, struct revision rev)
     }
 }
 
+/* Called for each revision of the key. Passes its row to `each`, until the first row that is not in memory. From
+ * then on (`prefetched` > 0) it only collects rows in `cold`. */
 static bool key_history_rev(void *ctx, struct revision rev, bool is_tombstone)
 {
     struct history *history = ctx;
@@ -97,6 +107,8 @@ void mvcc_try_key_history(struct mvcc *store, struct slice key, int64_t from, mv
     keyindex_revisions(store->index, key, from, key_history_rev, &history);
 }
 
+/* Adds the key's row as of revision `at` to `cold`, unless it is in memory. Returns its length, or 0 if there is
+ * none. */
 size_t mvcc_prefetch_as_of(struct mvcc *store, struct slice key, int64_t at, struct read_list *cold)
 {
     struct key_version version;
@@ -117,6 +129,7 @@ bool mvcc_search_step(const struct mvcc *store, const struct key_range *range,
     return keyindex_search_step(store->index, range, search, budget, each, ctx);
 }
 
+/* The changes [next, end) whose rows are still to be read. */
 struct changes {
     const struct key_change *next;
     const struct key_change *end;
@@ -125,7 +138,8 @@ struct changes {
     bool is_stopped; /* by `each` */
 };
 
-/* Continues the scan as long as the wanted rows are adjacent, as those of one DeleteRange are. */
+/* Passes the row to `each` if it is the next wanted one. A scan thus continues as long as the wanted rows are
+ * adjacent, as those of one DeleteRange are. */
 static bool changes_row(void *ctx, struct revision rev, bool is_delete, struct slice row)
 {
     struct changes *changes = ctx;
@@ -137,13 +151,14 @@ static bool changes_row(void *ctx, struct revision rev, bool is_delete, struct s
     return !changes->is_stopped && changes->next < changes->end;
 }
 
+/* Adds the next rows that are not in memory to `cold`. */
 static void changes_prefetch(struct mvcc *store, const struct changes *changes,
                              struct read_list *cold)
 {
     const struct key_change *next = changes->next;
-    size_t left = (size_t)(changes->end - next);
-    size_t warm_bytes = 0; /* looking at a row that is in memory verifies it */
-    for (size_t i = 0; i < left && i < KEY_PREFETCH_REVISIONS && warm_bytes < CHUNK_LEN; i++) {
+    size_t remaining = (size_t)(changes->end - next);
+    size_t warm_bytes = 0; /* bounded, because probing a row in memory verifies its checksum */
+    for (size_t i = 0; i < remaining && i < KEY_PREFETCH_REVISIONS && warm_bytes < CHUNK_LEN; i++) {
         size_t before = cold->count;
         if (next[i].row_len > 0) {
             read_list_prefetch(cold, store->backend, next[i].rev, next[i].row_len);
@@ -152,7 +167,8 @@ static void changes_prefetch(struct mvcc *store, const struct changes *changes,
     }
 }
 
-/* Reads the next row, and perhaps more. The backend finds a tombstone only by a scan. */
+/* Reads the next row, or adds rows to `cold` if it is not in memory. A tombstone (row_len 0) can only be found by a
+ * scan, which may deliver further rows. */
 static void changes_read(struct mvcc *store, struct changes *changes, struct read_list *cold)
 {
     struct revision rev = changes->next->rev;
@@ -180,19 +196,20 @@ static void changes_read(struct mvcc *store, struct changes *changes, struct rea
 void mvcc_try_changes(struct mvcc *store, const struct key_change *changes, size_t count,
                       mvcc_history_fn *each, void *ctx, struct read_list *cold)
 {
-    struct changes left = {.next = changes, .end = changes + count, .each = each, .ctx = ctx};
-    while (left.next < left.end && !left.is_stopped) {
-        const struct key_change *change = left.next;
-        changes_read(store, &left, cold);
+    struct changes remaining = {.next = changes, .end = changes + count, .each = each, .ctx = ctx};
+    while (remaining.next < remaining.end && !remaining.is_stopped) {
+        const struct key_change *change = remaining.next;
+        changes_read(store, &remaining, cold);
         if (cold != NULL && !read_list_is_empty(cold)) {
             return;
         }
-        if (left.next == change) {
-            /* Compaction removes a row of its own revision only if that revision replaced it. */
+        if (remaining.next == change) {
+            /* The row was not found. That is legal only at the compaction revision, whose rows are removed if the
+             * same revision has replaced them. Anywhere else the database is corrupt. */
             if (change->rev.main != store->floor) {
                 mvcc__damaged(store, change->rev, "is missing");
             }
-            left.next++;
+            remaining.next++;
         }
     }
 }

@@ -1,13 +1,19 @@
-/* Rows that compaction has removed and slow readers still need.
+/* Keeps copies of the rows that compaction has removed and slow readers still need.
  *
- * A large response is produced as its client reads it, which may last minutes. Compaction does not
- * wait for that. Before its walk forgets a put that such a detached read has yet to send, the row is
- * copied into memory, once for all reads, and each read gets a claim on it. The index then shows the
- * key as absent at the read's revision, so the read merges it with its claims, in key order.
+ * A large response is produced as its client reads it, which may last minutes. Its read is "detached": compaction
+ * does not wait for it. Instead:
  *
- * Index and file are thus exactly as without readers: hashes, snapshots and restarts see no
- * difference. Memory is taken only for keys that changed after the read began, where upstream etcd
- * holds every response as a whole. At retained_bytes_max the walk waits for the readers. */
+ *   1. Compaction walks the key index. Before it drops a put that a detached read has yet to send, the row is copied
+ *      into memory (struct retained_row), once for all reads.
+ *   2. Each such read gets a claim: a reference to the copy, in the heap read->retained, which is ordered by key.
+ *   3. The index now lacks the key at the read's revision, so the read merges the index's keys with its claims.
+ *
+ * read->given is the revision of the key that the read returned last. Its row may be half sent, so it is retained
+ * too, in read->given_row instead of the heap.
+ *
+ * Index and file are exactly as without readers: hashes, snapshots and restarts see no difference. Memory is taken
+ * only for keys that changed after the read began, where upstream etcd holds every response as a whole. At
+ * retained_bytes_max the walk waits for the readers. */
 #include "state/mvcc/mvcc_priv.h"
 
 #include "base/digest.h"
@@ -36,6 +42,7 @@ struct claim {
 };
 #define CLAIM_BYTES (sizeof(struct claim) + MALLOC_OVERHEAD + 2 * sizeof(void *))
 
+/* Claims that a read no longer needs, and that are freed in steps. */
 struct released_claims {
     struct list link;
     struct heap claims;
@@ -70,6 +77,7 @@ static bool has_revision(const struct linmap_node *node, const void *rev)
     return revision_cmp(row_of_node(node)->rev, *(const struct revision *)rev) == 0;
 }
 
+/* Copies the put's row from the database into retention.rows, with no references yet. */
 static struct retained_row *row_copy(struct mvcc *store, const struct key_version *put)
 {
     struct slice raw;
@@ -133,7 +141,7 @@ static struct retained_row *claim_take(struct mvcc *store, struct heap *claims,
     return row;
 }
 
-/* Returns true if none is left. */
+/* Frees up to `budget` claims. Returns true if none is left. */
 static bool claims_free(struct mvcc *store, struct heap *claims, size_t budget)
 {
     for (; claims->count > 0 && budget > 0; budget--) {
@@ -149,11 +157,13 @@ static bool claims_free(struct mvcc *store, struct heap *claims, size_t budget)
 
 /* ---- compaction's side ----------------------------------------------------------------------- */
 
-static bool is_given_last(const struct mvcc_read *read, struct revision rev)
+static bool was_returned_last(const struct mvcc_read *read, struct revision rev)
 {
     return revision_cmp(read->given, rev) == 0;
 }
 
+/* Returns true if the put, which revision `replaced` has superseded, is the version that the read sees, and the read
+ * may still send it. */
 static bool needs_put(const struct mvcc_read *read, const struct key_version *put,
                       struct revision replaced)
 {
@@ -163,13 +173,13 @@ static bool needs_put(const struct mvcc_read *read, const struct key_version *pu
     if (read->need == MVCC_NEED_ROWS) {
         return key_range_has(&read->iter.range, put->key);
     }
-    return is_given_last(read, put->mod) || keyindex_iter_has_ahead(&read->iter, put->key);
+    return was_returned_last(read, put->mod) || keyindex_iter_has_ahead(&read->iter, put->key);
 }
 
 static void claim_row(struct mvcc_read *read, struct retained_row *row)
 {
     row->refs++;
-    if (is_given_last(read, row->rev)) {
+    if (was_returned_last(read, row->rev)) {
         ASSERT(read->given_row == NULL);
         read->given_row = row;
         return;
@@ -180,7 +190,8 @@ static void claim_row(struct mvcc_read *read, struct retained_row *row)
     read->store->retention.bytes += CLAIM_BYTES;
 }
 
-/* keyindex_compaction.may_forget */
+/* The walk's may_forget hook: copies the put's row for the reads that need it. Returns false to pause the walk
+ * before this put, because the step's work or the memory is used up. */
 static bool retain_put(void *ctx, const struct key_version *put, struct revision replaced)
 {
     struct mvcc *store = ctx;
@@ -211,6 +222,8 @@ static bool retain_put(void *ctx, const struct key_version *put, struct revision
     return true;
 }
 
+/* Runs one step of compaction's walk, after collecting the detached reads that it affects. Returns false if the walk
+ * must wait until reads release memory. */
 bool mvcc__walk_retaining(struct mvcc *store, uint32_t budget)
 {
     struct retention *retention = &store->retention;
@@ -260,6 +273,8 @@ bool mvcc__retained_row(const struct mvcc *store, struct revision rev, struct sl
     return node != NULL;
 }
 
+/* Returns the read's next key: from the index up to the first claim's key, and then that claim. Returns false at the
+ * end, or if the budget is used up. */
 bool mvcc__retained_key(struct mvcc_read *read, struct key_version *out, uint64_t *budget)
 {
     struct heap_node *first = heap_min(&read->retained);
@@ -280,6 +295,7 @@ bool mvcc__retained_key(struct mvcc_read *read, struct key_version *out, uint64_
     return true;
 }
 
+/* Drops all references of the read. Claims beyond RELEASE_CLAIMS are left to mvcc__retention_tidy(). */
 void mvcc__retained_release(struct mvcc_read *read)
 {
     row_unref(read->store, &read->given_row);

@@ -1,15 +1,18 @@
+/* Walks the key index, and sums the row lengths of each key's revisions. */
 #include "state/mvcc/mvcc_space.h"
 
 #include "base/budget.h"
 #include "state/mvcc/keyindex_priv.h"
 #include "state/mvcc/mvcc_priv.h"
 
+/* What one unit of the budget covers. */
 #define REVISIONS_PER_UNIT 16
 #define KEY_BYTES_PER_UNIT 64
 
-/* Counts at least one main revision from `from` on. Returns the next one, or 0 after the last. */
-static int64_t measure(const struct keyindex_record *record, int64_t from, uint64_t revisions_max,
-                       struct key_space *out)
+/* Sums the key's revisions from main revision `from` on into *out. Stops at the first new main revision after
+ * `revisions_max` rows and returns it, or returns 0 after the last row. */
+static int64_t sum_revisions(const struct keyindex_record *record, int64_t from,
+                             uint64_t revisions_max, struct key_space *out)
 {
     uint32_t count = keyindex__record_revs(record);
     int64_t previous = 0;
@@ -49,13 +52,14 @@ bool mvcc_space_step(const struct mvcc *store, struct mvcc_space_walk *walk, uin
         if (*budget == 0) {
             return false;
         }
-        int64_t next = measure(record, walk->revision, *budget * REVISIONS_PER_UNIT, &space);
+        int64_t next = sum_revisions(record, walk->revision, *budget * REVISIONS_PER_UNIT, &space);
         budget_spend(budget, 1 + space.revisions / REVISIONS_PER_UNIT +
                                  record->key_len / KEY_BYTES_PER_UNIT);
         if (!each(ctx, record_key(record), &space)) {
             return false;
         }
         walk->revision = next;
+        /* The key has more revisions, with which the next call continues. */
         if (next != 0) {
             return false;
         }

@@ -1,7 +1,11 @@
 /* The tree of the v2 store, and the operations that change it. Events and watchers are in v2store_history.c, JSON
  * output in v2store_text.c, and snapshot parsing in v2store_read.c.
  *
- * Compatibility: a comment that begins with "As etcd" marks an oddity of etcd 3.4 that is reproduced. */
+ * Compatibility: a comment that begins with "As etcd" marks an oddity of etcd 3.4 that is reproduced.
+ *
+ * Nodes are found in one hash table, by parent and name. Those with a TTL are also in the heap store->due. Every
+ * change first completes the images that are still being copied (v2store__complete_images()), so that they show the
+ * old state. */
 #include "state/v2store/v2store_priv.h"
 
 #include "base/budget.h"
@@ -143,8 +147,8 @@ static bool has_children(const struct v2_node *node)
     return node->is_dir && node->child_count > 0;
 }
 
-/* Frees removed nodes, and returns true if some remain. Children go first: their hash uses the parent's address, which
- * must not be reused while they exist. */
+/* Frees the nodes of removed subtrees while the budget lasts, and returns true if some remain. Children go first:
+ * their hash uses the parent's address, which must not be reused while they exist. */
 static bool free_removed(struct v2store *store, uint64_t *budget)
 {
     while (!list_empty(&store->removed)) {
@@ -168,7 +172,7 @@ static bool free_removed(struct v2store *store, uint64_t *budget)
 /* The subtree becomes unreachable immediately, but nodes that are not freed yet stay in the expiry heap. */
 void v2_node__remove(struct v2store *store, struct v2_node *node)
 {
-    uint64_t budget = 100;
+    uint64_t budget = 100; /* nodes freed now; v2store_step() frees the rest */
     if (!has_children(node)) {
         free_node(store, node);
         return;
@@ -183,6 +187,7 @@ void v2_node__remove(struct v2store *store, struct v2_node *node)
     (void)free_removed(store, &budget);
 }
 
+/* Returns true if the node is in a removed subtree that is not freed yet. */
 static bool is_removed(const struct v2store *store, const struct v2_node *node)
 {
     while (node->parent != NULL) {
@@ -237,7 +242,7 @@ static struct v2_view view_of(const struct v2_node *node, int64_t now)
 /* ---- paths ----------------------------------------------------------------------------------- */
 
 /* Go's path.Clean() for an absolute path. Returns `path` if it is already clean, and otherwise the text in *out. */
-static struct slice clean(struct slice path, struct buf *out)
+static struct slice clean_path(struct slice path, struct buf *out)
 {
     struct slice rest = path;
     bool is_clean =
@@ -338,9 +343,10 @@ static struct v2_node *make_parents(struct v2store *store, struct slice path, st
 
 /* ---- changes --------------------------------------------------------------------------------- */
 
-static void count(struct v2store *store, enum v2_stat stat, bool is_good)
+/* Counts an operation in the statistics, as a success or a failure. */
+static void count_stat(struct v2store *store, enum v2_stat stat, bool succeeded)
 {
-    store->stats[stat][is_good ? 0 : 1]++;
+    store->stats[stat][succeeded ? 0 : 1]++;
 }
 
 /* Adds the event to the history and queues it for its watchers. The reference passes to *out. */
@@ -366,18 +372,18 @@ static struct v2_event *event_of(enum v2_action action, struct slice path,
 }
 
 /* Implements create and set. On failure, returns false and sets the error in *out. */
-static bool put(struct v2store *store, const struct v2_change *change, struct slice path,
-                enum v2_action action, struct v2_outcome *out)
+static bool create_or_replace(struct v2store *store, const struct v2_change *change,
+                              struct slice path, enum v2_action action, struct v2_outcome *out)
 {
     struct slice name = SLICE_EMPTY;
-    v2store__end_copies(store);
+    v2store__complete_images(store);
     if (is_read_only(path)) {
         set_error(store, out, V2_ROOT_READ_ONLY, SLICE("/"));
         return false;
     }
     struct v2_node *parent = make_parents(store, path, &name, out);
     if (parent == NULL) {
-        count(store, V2_STAT_SET, false); /* As etcd: in addition to the caller's count. */
+        count_stat(store, V2_STAT_SET, false); /* As etcd: in addition to the caller's count. */
         return false;
     }
     struct v2_node *old = v2_node__child(store, parent, name);
@@ -390,8 +396,8 @@ static bool put(struct v2store *store, const struct v2_change *change, struct sl
     if (change->is_dir) {
         v2_node__make_dir(node);
     } else {
-        bool keeps = change->is_refresh && old != NULL;
-        node->value = keeps ? v2_value__ref(old->value) : v2_value__new(change->value);
+        bool keeps_value = change->is_refresh && old != NULL;
+        node->value = keeps_value ? v2_value__ref(old->value) : v2_value__new(change->value);
     }
     v2_node__set_expiry(store, node,
                         change->expires_at < EXPIRY_MIN ? V2_PERMANENT : change->expires_at);
@@ -414,8 +420,9 @@ void v2store_create(struct v2store *store, const struct v2_change *change, struc
     if (change->is_in_order) {
         buf_printf(&path, "/%020" PRIu64, store->index + 1);
     }
-    count(store, V2_STAT_CREATE,
-          put(store, change, clean(buf_slice(&path), &cleaned), V2_CREATE, out));
+    count_stat(
+        store, V2_STAT_CREATE,
+        create_or_replace(store, change, clean_path(buf_slice(&path), &cleaned), V2_CREATE, out));
     buf_fini(&cleaned);
     buf_fini(&path);
 }
@@ -423,14 +430,15 @@ void v2store_create(struct v2store *store, const struct v2_change *change, struc
 void v2store_set(struct v2store *store, const struct v2_change *change, struct v2_outcome *out)
 {
     struct buf cleaned = {0};
-    struct slice path = clean(change->path, &cleaned);
+    struct slice path = clean_path(change->path, &cleaned);
     const struct v2_node *old = find(store, path, out);
-    bool is_good = old != NULL || (out->error == V2_KEY_NOT_FOUND && !change->is_refresh);
-    if (is_good) {
+    /* A missing key is an error only for a refresh. */
+    bool succeeded = old != NULL || (out->error == V2_KEY_NOT_FOUND && !change->is_refresh);
+    if (succeeded) {
         out->error = V2_OK;
-        is_good = put(store, change, path, V2_SET, out);
+        succeeded = create_or_replace(store, change, path, V2_SET, out);
     }
-    count(store, V2_STAT_SET, is_good);
+    count_stat(store, V2_STAT_SET, succeeded);
     buf_fini(&cleaned);
 }
 
@@ -439,21 +447,22 @@ void v2store_set(struct v2store *store, const struct v2_change *change, struct v
 static struct v2_node *find_to_change(struct v2store *store, struct slice path, enum v2_stat stat,
                                       struct v2_outcome *out)
 {
-    v2store__end_copies(store);
+    v2store__complete_images(store);
     if (is_read_only(path)) {
         set_error(store, out, V2_ROOT_READ_ONLY, SLICE("/"));
-        count(store, stat, true);
+        count_stat(store, stat, true);
         return NULL;
     }
     struct v2_node *node = find(store, path, out);
     if (node == NULL) {
-        count(store, stat, false);
+        count_stat(store, stat, false);
     }
     return node;
 }
 
-static void update(struct v2store *store, const struct v2_change *change, struct slice path,
-                   struct v2_node *node, struct v2_outcome *out)
+/* Sets the value, unless this is a refresh, and the expiry of an existing node, and publishes the event. */
+static void update_node(struct v2store *store, const struct v2_change *change, struct slice path,
+                        struct v2_node *node, struct v2_outcome *out)
 {
     struct v2_view prev = view_of(node, change->now);
     struct v2_view view;
@@ -476,45 +485,46 @@ static void update(struct v2store *store, const struct v2_change *change, struct
 void v2store_update(struct v2store *store, const struct v2_change *change, struct v2_outcome *out)
 {
     struct buf cleaned = {0};
-    struct slice path = clean(change->path, &cleaned);
+    struct slice path = clean_path(change->path, &cleaned);
     struct v2_node *node = find_to_change(store, path, V2_STAT_UPDATE, out);
     if (node != NULL) {
-        count(store, V2_STAT_UPDATE, true); /* As etcd: even if it fails below. */
+        count_stat(store, V2_STAT_UPDATE, true); /* As etcd: even if it fails below. */
         if (node->is_dir && change->value.len > 0) {
             set_error(store, out, V2_NOT_A_FILE, path);
         } else {
-            update(store, change, path, node, out);
+            update_node(store, change, path, node, out);
         }
     }
     buf_fini(&cleaned);
 }
 
 /* Checks prevValue and prevIndex. On a mismatch, returns false and describes it in *out. */
-static bool matches(const struct v2store *store, const struct v2_change *change,
-                    const struct v2_node *node, struct v2_outcome *out)
+static bool check_preconditions(const struct v2store *store, const struct v2_change *change,
+                                const struct v2_node *node, struct v2_outcome *out)
 {
     struct slice value = v2_value__slice(node->value);
-    bool has_index = change->prev_index == 0 || change->prev_index == node->modified;
-    bool has_value = change->prev_value.len == 0 || slice_eq(change->prev_value, value);
-    if (has_index && has_value) {
+    bool index_matches = change->prev_index == 0 || change->prev_index == node->modified;
+    bool value_matches = change->prev_value.len == 0 || slice_eq(change->prev_value, value);
+    if (index_matches && value_matches) {
         return true;
     }
     set_error(store, out, V2_COMPARE_FAILED, SLICE_EMPTY);
-    if (!has_value) {
+    if (!value_matches) {
         buf_append_byte(&out->cause, '[');
         buf_append_slice(&out->cause, change->prev_value);
         buf_append_str(&out->cause, " != ");
         buf_append_slice(&out->cause, value);
-        buf_append_str(&out->cause, has_index ? "]" : "] ");
+        buf_append_str(&out->cause, index_matches ? "]" : "] ");
     }
-    if (!has_index) {
+    if (!index_matches) {
         buf_printf(&out->cause, "[%" PRIu64 " != %" PRIu64 "]", change->prev_index, node->modified);
     }
     return false;
 }
 
-static void swap(struct v2store *store, const struct v2_change *change, struct slice path,
-                 struct v2_node *node, struct v2_outcome *out)
+/* Like update_node(), for a compare-and-swap whose comparison has succeeded. */
+static void swap_value(struct v2store *store, const struct v2_change *change, struct slice path,
+                       struct v2_node *node, struct v2_outcome *out)
 {
     struct v2_view prev = view_of(node, change->now);
     struct v2_value *old_value = v2_value__ref(node->value); /* for `prev` */
@@ -532,15 +542,15 @@ void v2store_compare_and_swap(struct v2store *store, const struct v2_change *cha
                               struct v2_outcome *out)
 {
     struct buf cleaned = {0};
-    struct slice path = clean(change->path, &cleaned);
+    struct slice path = clean_path(change->path, &cleaned);
     struct v2_node *node = find_to_change(store, path, V2_STAT_SWAP, out);
     if (node != NULL && node->is_dir) {
         set_error(store, out, V2_NOT_A_FILE, path);
-    } else if (node != NULL && matches(store, change, node, out)) {
-        swap(store, change, path, node, out);
+    } else if (node != NULL && check_preconditions(store, change, node, out)) {
+        swap_value(store, change, path, node, out);
     }
     if (node != NULL) {
-        count(store, V2_STAT_SWAP, out->error == V2_OK);
+        count_stat(store, V2_STAT_SWAP, out->error == V2_OK);
     }
     buf_fini(&cleaned);
 }
@@ -565,7 +575,7 @@ static void delete_node(struct v2store *store, struct v2_node *node, enum v2_act
 void v2store_delete(struct v2store *store, const struct v2_change *change, struct v2_outcome *out)
 {
     struct buf cleaned = {0};
-    struct slice path = clean(change->path, &cleaned);
+    struct slice path = clean_path(change->path, &cleaned);
     struct v2_node *node = find_to_change(store, path, V2_STAT_DELETE, out);
     if (node != NULL && node->is_dir && !change->is_dir && !change->is_recursive) {
         set_error(store, out, V2_NOT_A_FILE, path);
@@ -575,7 +585,7 @@ void v2store_delete(struct v2store *store, const struct v2_change *change, struc
         delete_node(store, node, V2_DELETE, path, change->now, out);
     }
     if (node != NULL) {
-        count(store, V2_STAT_DELETE, out->error == V2_OK);
+        count_stat(store, V2_STAT_DELETE, out->error == V2_OK);
     }
     buf_fini(&cleaned);
 }
@@ -584,13 +594,13 @@ void v2store_compare_and_delete(struct v2store *store, const struct v2_change *c
                                 struct v2_outcome *out)
 {
     struct buf cleaned = {0};
-    struct slice path = clean(change->path, &cleaned);
-    v2store__end_copies(store);
+    struct slice path = clean_path(change->path, &cleaned);
+    v2store__complete_images(store);
     struct v2_node *node = find(store, path, out);
-    count(store, V2_STAT_COMPARE_DELETE, node != NULL); /* As etcd: whatever the result. */
+    count_stat(store, V2_STAT_COMPARE_DELETE, node != NULL); /* As etcd: whatever the result. */
     if (node != NULL && node->is_dir) {
         set_error(store, out, V2_NOT_A_FILE, path);
-    } else if (node != NULL && matches(store, change, node, out)) {
+    } else if (node != NULL && check_preconditions(store, change, node, out)) {
         delete_node(store, node, V2_COMPARE_AND_DELETE, path, change->now, out);
     }
     buf_fini(&cleaned);
@@ -613,7 +623,7 @@ bool v2store_expire_each(struct v2store *store, int64_t cutoff, int64_t now, uin
                          v2_expiry_fn *each, void *ctx)
 {
     struct buf path = {0};
-    v2store__end_copies(store);
+    v2store__complete_images(store);
     while (*budget > 0 && has_due(store, cutoff)) {
         struct v2_node *node = CONTAINER_OF(heap_min(&store->due), struct v2_node, due);
         struct v2_outcome out = {0};
@@ -641,8 +651,8 @@ struct v2_node *v2store__find_to_read(struct v2store *store, struct slice path,
                                       struct v2_outcome *out)
 {
     struct buf cleaned = {0};
-    struct v2_node *node = find(store, clean(path, &cleaned), out);
-    count(store, V2_STAT_GET, node != NULL);
+    struct v2_node *node = find(store, clean_path(path, &cleaned), out);
+    count_stat(store, V2_STAT_GET, node != NULL);
     out->index = store->index;
     buf_fini(&cleaned);
     return node;
@@ -651,7 +661,7 @@ struct v2_node *v2store__find_to_read(struct v2store *store, struct slice path,
 bool v2store_value(const struct v2store *store, struct slice path, struct slice *value_out)
 {
     struct buf cleaned = {0};
-    const struct v2_node *node = find(store, clean(path, &cleaned), NULL);
+    const struct v2_node *node = find(store, clean_path(path, &cleaned), NULL);
     buf_fini(&cleaned);
     if (node == NULL || node->is_dir) {
         return false;
@@ -672,7 +682,7 @@ struct slice *v2store_names(const struct v2store *store, struct slice path, size
 {
     struct buf cleaned = {0};
     struct v2_walk walk = {.is_sorted = true};
-    const struct v2_node *dir = find(store, clean(path, &cleaned), NULL);
+    const struct v2_node *dir = find(store, clean_path(path, &cleaned), NULL);
     buf_fini(&cleaned);
     *count_out = 0;
     if (dir == NULL || !v2_walk__enter(&walk, dir)) {

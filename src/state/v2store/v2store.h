@@ -217,7 +217,7 @@ void v2store_move_watchers(struct v2store *from, struct v2store *to);
 /* ---- images ---------------------------------------------------------------------------------- */
 
 /* A point-in-time copy of the store or of a subtree. It shares the values, and can outlive the store. A small image is
- * complete ("whole") immediately. A large one is copied by v2store_step(). The store should not change meanwhile,
+ * complete immediately. A large one is copied by v2store_step(). The store should not change meanwhile,
  * because a change first copies the rest, at 0.1 us per node.
  *
  * Threads: created and waited for on the loop; once complete, written and freed on any thread. */
@@ -231,10 +231,10 @@ struct v2_image *v2store_list(struct v2store *store, const struct v2_read *read,
 /* Returns true if the image is complete and its text takes less than a millisecond to write, as that of a file always
  * does. */
 bool v2_image_is_small(const struct v2_image *image);
-/* v2store_step() calls `whole` once when the image is complete, unless it is freed first. */
+/* v2store_step() calls `on_complete` once when the image is complete, unless it is freed first. */
 typedef void v2_image_fn(void *ctx);
-void v2store_when_whole(struct v2store *store, struct v2_image *image, v2_image_fn *whole,
-                        void *ctx);
+void v2store_when_complete(struct v2store *store, struct v2_image *image, v2_image_fn *on_complete,
+                           void *ctx);
 /* Appends the next `len` bytes of the text, or slightly more. Returns true at the end. */
 bool v2_image_write(struct v2_image *image, size_t len, struct buf *out);
 void v2_image_free(struct v2_image **image); /* safe on NULL */

@@ -4,7 +4,10 @@
  * to the watchers of the nodes removed with it. A hidden key (a path component begins with '_') is not reported to
  * watchers of a directory above that component.
  *
- * Events are queued until v2store_deliver(), so that no callback runs inside a change. */
+ * Events are queued until v2store_deliver(), so that no callback runs inside a change.
+ *
+ * The history is a ring of the last V2_HISTORY events. store->hub maps each watched path to its watchers (struct
+ * v2_watched), and lists the watchers that have queued events. */
 #include "state/v2store/v2store_priv.h"
 
 #include "base/digest.h"
@@ -13,7 +16,8 @@
 
 /* ---- events ---------------------------------------------------------------------------------- */
 
-static uint8_t *keep(uint8_t *at, struct slice *bytes)
+/* Copies the bytes to `at`, and points the slice at the copy. Returns the end of the copy. */
+static uint8_t *copy_into(uint8_t *at, struct slice *bytes)
 {
     if (bytes->len > 0) {
         memcpy(at, bytes->data, bytes->len);
@@ -30,12 +34,12 @@ struct v2_event *v2_event__new(enum v2_action action, struct slice key, const st
     struct v2_event *event = mem_alloc(sizeof(*event) + bytes);
     *event = (struct v2_event){.refs = 1, .action = action, .key = key, .node = *node};
     uint8_t *at = (uint8_t *)(event + 1);
-    at = keep(at, &event->key);
-    at = keep(at, &event->node.value);
+    at = copy_into(at, &event->key);
+    at = copy_into(at, &event->node.value);
     if (prev != NULL) {
         event->has_prev = true;
         event->prev = *prev;
-        keep(at, &event->prev.value);
+        copy_into(at, &event->prev.value);
     }
     return event;
 }
@@ -93,14 +97,15 @@ void v2_history__fini(struct v2_history *history)
     *history = (struct v2_history){0};
 }
 
-/* Is `path` in the directory `dir`? */
+/* Returns true if `path` is below the directory `dir`. */
 static bool is_inside(struct slice path, struct slice dir)
 {
     return slice_starts(path, dir) &&
            (slice_eq_str(dir, "/") || (path.len > dir.len && path.data[dir.len] == '/'));
 }
 
-static bool concerns(const struct v2_event *event, struct slice path, bool is_recursive)
+/* Returns true if a past event matches a watch of `path`. */
+static bool matches_watch(const struct v2_event *event, struct slice path, bool is_recursive)
 {
     bool removes = event->action == V2_DELETE || event->action == V2_EXPIRE;
     return slice_eq(event->key, path) || (is_recursive && is_inside(event->key, path)) ||
@@ -113,14 +118,14 @@ static struct v2_event *find_in_history(const struct v2_history *history, struct
                                         bool is_recursive, uint64_t index)
 {
     uint64_t at = index - history->start_index;
-    /* Events have consecutive indexes, unless a loaded document had gaps. */
+    /* Start directly at the event of that index. If a loaded document had gaps, search from the oldest. */
     if (at >= history->count || event_at(history, (size_t)at)->node.modified != index) {
         at = 0;
     }
     for (; at < history->count; at++) {
         struct v2_event *event = event_at(history, (size_t)at);
         if (!event->is_refresh && event->node.modified >= index &&
-            concerns(event, path, is_recursive)) {
+            matches_watch(event, path, is_recursive)) {
             return event;
         }
     }
@@ -183,7 +188,7 @@ static void watched_remove(struct v2store *store, struct v2_watcher *watcher)
     }
 }
 
-static void queue(struct v2store *store, struct v2_watcher *watcher, struct v2_event *event)
+static void queue_event(struct v2store *store, struct v2_watcher *watcher, struct v2_event *event)
 {
     *ARRAY_PUSH(watcher->events, watcher->count, watcher->cap) = v2_event_ref(event);
     if (list_empty(&watcher->pending)) {
@@ -202,24 +207,27 @@ static bool is_hidden(struct slice path, struct slice key)
     return false;
 }
 
-static void notify(struct v2store *store, struct v2_event *event, struct slice path,
-                   bool is_removed)
+/* Queues the event for the matching watchers of `path`, and removes those that want only one event. `is_removed`
+ * means that the event removes the node at `path`, which non-recursive watchers see too. */
+static void notify_path(struct v2store *store, struct v2_event *event, struct slice path,
+                        bool is_removed)
 {
     struct v2_watched *watched = find_watched(store, path);
-    bool is_own = slice_eq(event->key, path);
-    if (watched == NULL || (!is_own && is_hidden(path, event->key))) {
+    bool is_exact_key = slice_eq(event->key, path);
+    if (watched == NULL || (!is_exact_key && is_hidden(path, event->key))) {
         return;
     }
-    size_t left = 0;
+    /* Count first, because the list head is freed with its last watcher. */
+    size_t remaining = 0;
     LIST_FOR_EACH (&watched->watchers, link) {
-        left++;
+        remaining++;
     }
-    for (struct list *link = watched->watchers.next; left > 0; left--) {
+    for (struct list *link = watched->watchers.next; remaining > 0; remaining--) {
         struct v2_watcher *watcher = CONTAINER_OF(link, struct v2_watcher, link);
         link = link->next;
-        if ((watcher->is_recursive || is_own || is_removed) &&
+        if ((watcher->is_recursive || is_exact_key || is_removed) &&
             event->node.modified >= watcher->since) {
-            queue(store, watcher, event);
+            queue_event(store, watcher, event);
             if (!watcher->is_stream) {
                 watched_remove(store, watcher); /* frees `watched` with its last watcher */
             }
@@ -233,10 +241,11 @@ void v2_hub__notify(struct v2store *store, struct v2_event *event)
     if (store->hub.count == 0) {
         return;
     }
-    notify(store, event, SLICE("/"), false);
+    /* Notify the root, each directory on the way, and the key itself. */
+    notify_path(store, event, SLICE("/"), false);
     for (size_t i = 1; i < key.len && store->hub.count > 0; i++) {
         if (i + 1 == key.len || key.data[i + 1] == '/') {
-            notify(store, event, slice_of(key.data, i + 1), false);
+            notify_path(store, event, slice_of(key.data, i + 1), false);
         }
     }
 }
@@ -253,6 +262,7 @@ static const struct v2_node *next_below(const struct v2_node *top, const struct 
     return node == top ? NULL : CONTAINER_OF_CONST(node->siblings.next, struct v2_node, siblings);
 }
 
+/* Returns true if the subtree has more than `count` nodes. */
 static bool has_more_nodes(const struct v2_node *top, size_t count)
 {
     const struct v2_node *node = top;
@@ -293,10 +303,10 @@ void v2_hub__notify_removed(struct v2store *store, struct v2_event *event,
                                 .found = mem_array(watched, sizeof(search.found[0]))};
         linmap_each(&store->hub.paths, add_if_inside, &search);
         for (size_t i = 0; i < search.count; i++) {
-            buf_reset(&path); /* copied, because notify() may free the original */
+            buf_reset(&path); /* copied, because notify_path() may free the original */
             buf_append_slice(&path, path_of(search.found[i]));
             if (v2store__find(store, buf_slice(&path)) != NULL) {
-                notify(store, event, buf_slice(&path), true);
+                notify_path(store, event, buf_slice(&path), true);
             }
         }
         mem_free(search.found);
@@ -304,7 +314,7 @@ void v2_hub__notify_removed(struct v2store *store, struct v2_event *event,
         for (const struct v2_node *node = top; node != NULL; node = next_below(top, node)) {
             buf_reset(&path);
             v2_node__path(node, &path);
-            notify(store, event, buf_slice(&path), true);
+            notify_path(store, event, buf_slice(&path), true);
         }
     }
     buf_fini(&path);
@@ -332,7 +342,7 @@ void v2store_watch(struct v2store *store, struct slice path, uint64_t since,
                                  ? NULL
                                  : find_in_history(history, path, watcher->is_recursive, from);
     if (event != NULL) {
-        queue(store, watcher, event);
+        queue_event(store, watcher, event);
     } else {
         watched_add(store, path, watcher);
     }
@@ -355,7 +365,8 @@ void v2store_unwatch(struct v2store *store, struct v2_watcher *watcher)
     drop_events(watcher);
 }
 
-/* The callback may remove and free the watcher, so the watcher is updated before the call. */
+/* Delivers one event per watcher in turn, until none is queued. The callback may remove and free the watcher, so the
+ * watcher is updated before the call. */
 void v2store_deliver(struct v2store *store)
 {
     for (struct list *link = list_pop(&store->hub.pending); link != NULL;
@@ -378,12 +389,12 @@ void v2store_deliver(struct v2store *store)
 
 void v2store_move_watchers(struct v2store *from, struct v2store *to)
 {
-    size_t below = SIZE_MAX;
+    size_t cursor = SIZE_MAX;
     ASSERT(to->hub.count == 0);
-    v2store__end_copies(from);
+    v2store__complete_images(from);
     list_splice(&to->images, &from->images);
-    for (struct linmap_node *link = linmap_any(&from->hub.paths, &below); link != NULL;
-         link = linmap_any(&from->hub.paths, &below)) {
+    for (struct linmap_node *link = linmap_any(&from->hub.paths, &cursor); link != NULL;
+         link = linmap_any(&from->hub.paths, &cursor)) {
         linmap_remove(&from->hub.paths, link);
         linmap_insert(&to->hub.paths, link);
     }

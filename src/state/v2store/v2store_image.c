@@ -1,10 +1,11 @@
 /* Copies an image: a point-in-time view of the store or of a directory. v2store_image_text.c writes it as JSON.
  *
- * An image has a row for each node, in breadth-first order. Copying a row takes a fifth of the time of writing its
- * text, and the text can be written on another thread.
+ * An image has a row for each node, in breadth-first order: `rows` is also the queue of the walk, and `copied` its
+ * front. An image of the whole store is a "document", as saved in a .snap file. Copying a row takes a fifth of the
+ * time of writing its text, and the text can be written on another thread.
  *
- * Rows are copied in steps, and the store must not change before the last one. A change therefore first copies the rest
- * (v2store__end_copies()), so an image is correct even if the caller does not delay changes. */
+ * Rows are copied in steps, and the store must not change before the last one. A change therefore first copies the
+ * rest (v2store__complete_images()), so an image is correct even if the caller does not delay changes. */
 #include "state/v2store/v2store_priv.h"
 
 /* Rows that are copied when the image is created. Most images are no larger. */
@@ -34,7 +35,9 @@ static void add_row(struct v2_image *image, const struct v2_node *node)
     buf_append(&image->names, node->name, node->name_len);
 }
 
-static bool is_entered(const struct v2_image *image, size_t at)
+/* Returns true if the image includes the children of this row: always for the top, and for others if it is
+ * recursive. */
+static bool includes_children(const struct v2_image *image, size_t at)
 {
     return image->rows[at].is_dir && (at == 0 || image->is_recursive);
 }
@@ -56,6 +59,7 @@ static bool copy_children(struct v2_image *image, uint64_t *budget)
         }
         --*budget;
         image->next_child = image->next_child->next;
+        /* A response omits hidden nodes. */
         if (image->is_document || node->name[0] != '_') {
             add_row(image, node);
             image->rows[parent].child_count++;
@@ -66,22 +70,23 @@ static bool copy_children(struct v2_image *image, uint64_t *budget)
 }
 
 /* Returns true when the image is complete. */
-static bool copy(struct v2_image *image, uint64_t *budget)
+static bool copy_rows(struct v2_image *image, uint64_t *budget)
 {
     while (image->copied < image->count) {
-        if (is_entered(image, image->copied) && !copy_children(image, budget)) {
+        if (includes_children(image, image->copied) && !copy_children(image, budget)) {
             return false;
         }
         image->copied++;
     }
-    if (!image->is_whole) {
-        image->is_whole = true;
+    if (!image->is_complete) {
+        image->is_complete = true;
         image->store->copies--;
     }
     return true;
 }
 
-static struct v2_image *begin(struct v2store *store, const struct v2_node *top)
+/* Creates an incomplete image that has only the row of `top`. */
+static struct v2_image *image_new(struct v2store *store, const struct v2_node *top)
 {
     struct v2_image *image = NEW(struct v2_image);
     image->store = store;
@@ -95,14 +100,14 @@ static struct v2_image *begin(struct v2store *store, const struct v2_node *top)
 static void copy_first(struct v2_image *image)
 {
     uint64_t budget = FIRST_ROWS;
-    if (!copy(image, &budget)) {
+    if (!copy_rows(image, &budget)) {
         list_add_tail(&image->store->images, &image->link);
     }
 }
 
 struct v2_image *v2store_image(struct v2store *store)
 {
-    struct v2_image *image = begin(store, store->root);
+    struct v2_image *image = image_new(store, store->root);
     image->is_document = image->is_recursive = image->is_sorted = true;
     image->history = NEW(struct v2_history);
     *image->history = store->history;
@@ -124,7 +129,7 @@ struct v2_image *v2store_list(struct v2store *store, const struct v2_read *read,
     if (top == NULL) {
         return NULL;
     }
-    struct v2_image *image = begin(store, top);
+    struct v2_image *image = image_new(store, top);
     image->is_recursive = read->is_recursive;
     image->is_sorted = read->is_sorted;
     image->prefix = read->prefix;
@@ -133,17 +138,18 @@ struct v2_image *v2store_list(struct v2store *store, const struct v2_read *read,
         v2_node__path(top, &image->path);
     }
     copy_first(image);
-    if (read->is_opportunistic && !image->is_whole) {
+    if (read->is_opportunistic && !image->is_complete) {
         store->stats[V2_STAT_GET][0]--; /* the retry will be counted */
         v2_image_free(&image);
     }
     return image;
 }
 
-void v2store_when_whole(struct v2store *store, struct v2_image *image, v2_image_fn *whole,
-                        void *ctx)
+/* Queues even an image that is already complete, so that the callback always comes from v2store_step(). */
+void v2store_when_complete(struct v2store *store, struct v2_image *image, v2_image_fn *on_complete,
+                           void *ctx)
 {
-    image->whole = whole;
+    image->on_complete = on_complete;
     image->ctx = ctx;
     if (list_empty(&image->link)) {
         list_add_tail(&store->images, &image->link);
@@ -152,7 +158,7 @@ void v2store_when_whole(struct v2store *store, struct v2_image *image, v2_image_
 
 bool v2_image_is_small(const struct v2_image *image)
 {
-    return image->is_whole &&
+    return image->is_complete &&
            (image->count == 1 ||
             (image->count <= FIRST_ROWS && image->value_bytes + image->names.len <= SMALL_BYTES));
 }
@@ -162,26 +168,27 @@ bool v2store_is_copying(const struct v2store *store)
     return store->copies > 0;
 }
 
-void v2store__end_copies(struct v2store *store)
+void v2store__complete_images(struct v2store *store)
 {
     uint64_t budget = UINT64_MAX;
     if (store->copies > 0) {
         LIST_FOR_EACH (&store->images, link) {
-            (void)copy(CONTAINER_OF(link, struct v2_image, link), &budget);
+            (void)copy_rows(CONTAINER_OF(link, struct v2_image, link), &budget);
         }
     }
 }
 
+/* Copies the queued images, and calls the callback of each that is complete. Returns true if work remains. */
 bool v2store__continue_copies(struct v2store *store, uint64_t *budget)
 {
     while (!list_empty(&store->images)) {
         struct v2_image *image = CONTAINER_OF(store->images.next, struct v2_image, link);
-        if (!copy(image, budget)) {
+        if (!copy_rows(image, budget)) {
             return true;
         }
         list_del(&image->link);
-        if (image->whole != NULL) {
-            image->whole(image->ctx); /* may free it */
+        if (image->on_complete != NULL) {
+            image->on_complete(image->ctx); /* may free it */
         }
     }
     return false;
@@ -195,7 +202,7 @@ void v2_image_free(struct v2_image **image)
     if (i == NULL) {
         return;
     }
-    if (!i->is_whole) {
+    if (!i->is_complete) {
         i->store->copies--;
     }
     list_del(&i->link);
@@ -208,7 +215,7 @@ void v2_image_free(struct v2_image **image)
         v2_history__fini(i->history);
         mem_free(i->history);
     }
-    v2_image__end_text(i);
+    v2_image__free_text_state(i);
     mem_free(i->rows);
     buf_fini(&i->names);
     buf_fini(&i->path);

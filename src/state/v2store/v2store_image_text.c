@@ -5,7 +5,10 @@
  *    "CurrentVersion": 2}
  *   node: {"Path", "CreatedIndex", "ModifiedIndex", "ExpireTime", "Value", "Children"}
  *
- * "Children" is null for a file, and an object sorted by name for a directory. */
+ * "Children" is null for a file, and an object sorted by name for a directory.
+ *
+ * The tree is written depth first. image->levels is the stack of open directories, so writing can stop after any
+ * node. */
 #include "state/v2store/v2store_priv.h"
 
 #include "base/text/gotime.h"
@@ -19,7 +22,8 @@ struct child {
     const struct v2_row *row;
 };
 
-struct v2_written {
+/* A directory whose children are being written. */
+struct v2_open_dir {
     const struct v2_row *dir;
     struct child *children;
     size_t count;
@@ -79,9 +83,10 @@ static int by_name(const void *a, const void *b)
     return slice_cmp(((const struct child *)a)->name, ((const struct child *)b)->name);
 }
 
-static void enter(struct v2_image *image, const struct v2_row *dir)
+/* Pushes a directory on the stack, with its children in output order. */
+static void push_dir(struct v2_image *image, const struct v2_row *dir)
 {
-    struct v2_written level = {.dir = dir, .count = dir->child_count, .path_len = image->path.len};
+    struct v2_open_dir level = {.dir = dir, .count = dir->child_count, .path_len = image->path.len};
     ARRAY_GROW(image->levels, image->depth, image->level_cap);
     level.children = mem_array(level.count + 1, sizeof(level.children[0]));
     for (size_t i = 0; i < level.count; i++) {
@@ -101,22 +106,23 @@ static void write_row(struct v2_image *image, const struct v2_row *row, struct b
     if (image->is_document) {
         write_document_node(image, row, out);
         if (row->is_dir) {
-            enter(image, row);
+            push_dir(image, row);
         }
         return;
     }
     write_response_head(image, row, out);
     if (row->child_count > 0) {
         buf_append_str(out, ",\"nodes\":[");
-        enter(image, row);
+        push_dir(image, row);
     } else {
         write_response_tail(row, out);
     }
 }
 
-static void leave(struct v2_image *image, struct buf *out)
+/* Closes the JSON of the innermost directory, and pops it. */
+static void pop_dir(struct v2_image *image, struct buf *out)
 {
-    struct v2_written *level = &image->levels[--image->depth];
+    struct v2_open_dir *level = &image->levels[--image->depth];
     if (image->is_document) {
         buf_append_str(out, "}}");
     } else {
@@ -126,12 +132,13 @@ static void leave(struct v2_image *image, struct buf *out)
     mem_free(level->children);
 }
 
+/* Writes the next child of the innermost directory, or closes the directory after its last. */
 static void write_next(struct v2_image *image, struct buf *out)
 {
-    struct v2_written *level = &image->levels[image->depth - 1];
+    struct v2_open_dir *level = &image->levels[image->depth - 1];
     image->path.len = level->path_len;
     if (level->next == level->count) {
-        leave(image, out);
+        pop_dir(image, out);
         return;
     }
     const struct child *child = &level->children[level->next++];
@@ -164,7 +171,8 @@ static void write_history(const struct v2_history *history, struct buf *out)
                history->last_index);
 }
 
-static void write_rest(const struct v2_image *image, struct buf *out)
+/* Writes the fields of a document that follow "Root". */
+static void write_document_tail(const struct v2_image *image, struct buf *out)
 {
     buf_append_str(out, ",\"WatcherHub\":{\"EventHistory\":");
     write_history(image->history, out);
@@ -178,7 +186,7 @@ static void write_rest(const struct v2_image *image, struct buf *out)
 bool v2_image_write(struct v2_image *image, size_t len, struct buf *out)
 {
     size_t before = out->len;
-    ASSERT(image->is_whole);
+    ASSERT(image->is_complete);
     if (!image->has_begun) {
         image->has_begun = true;
         buf_append_str(out, image->is_document ? "{\"Root\":" : "{\"action\":\"get\",\"node\":");
@@ -191,14 +199,15 @@ bool v2_image_write(struct v2_image *image, size_t len, struct buf *out)
         write_next(image, out);
     }
     if (image->is_document) {
-        write_rest(image, out);
+        write_document_tail(image, out);
     } else {
         buf_append_byte(out, '}');
     }
     return true;
 }
 
-void v2_image__end_text(struct v2_image *image)
+/* Frees the stack of an image that may be partly written. */
+void v2_image__free_text_state(struct v2_image *image)
 {
     while (image->depth > 0) {
         mem_free(image->levels[--image->depth].children);
@@ -209,7 +218,7 @@ void v2_image__end_text(struct v2_image *image)
 void v2store_save(struct v2store *store, struct buf *out)
 {
     struct v2_image *image = v2store_image(store);
-    v2store__end_copies(store);
+    v2store__complete_images(store);
     (void)v2_image_write(image, SIZE_MAX, out);
     v2_image_free(&image);
 }
@@ -223,7 +232,7 @@ void v2store_get(struct v2store *store, const struct v2_read *read, struct v2_ou
     }
     struct v2_image *image = v2store_list(store, read, out);
     if (image != NULL) {
-        v2store__end_copies(store);
+        v2store__complete_images(store);
         (void)v2_image_write(image, SIZE_MAX, text);
         v2_image_free(&image);
     }

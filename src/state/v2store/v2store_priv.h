@@ -128,7 +128,7 @@ struct v2_row {
 };
 
 /* A directory whose children are being written. */
-struct v2_written;
+struct v2_open_dir;
 
 struct v2_image {
     struct v2_row *rows;
@@ -142,11 +142,11 @@ struct v2_image {
 
     /* State of the copying. */
     struct list link;      /* store->images */
-    struct v2store *store; /* not to be used once it is whole */
+    struct v2store *store; /* not to be used once it is complete */
     size_t copied;         /* rows whose children are copied */
     const struct list *next_child;
-    bool is_whole;
-    v2_image_fn *whole; /* NULL: nothing waits */
+    bool is_complete;
+    v2_image_fn *on_complete; /* NULL: nothing waits */
     void *ctx;
 
     /* Only for a response. */
@@ -159,19 +159,19 @@ struct v2_image {
 
     /* State of the writing. */
     struct buf path; /* of the current node; "" for the root */
-    struct v2_written *levels;
+    struct v2_open_dir *levels;
     size_t depth;
     size_t level_cap;
     bool has_begun;
 };
 
 /* Completes all images immediately. Call it before each change of the store. */
-void v2store__end_copies(struct v2store *store);
+void v2store__complete_images(struct v2store *store);
 /* True: there is more to do. */
 bool v2store__continue_copies(struct v2store *store, uint64_t *budget);
 
 /* v2store_image_text.c */
-void v2_image__end_text(struct v2_image *image);
+void v2_image__free_text_state(struct v2_image *image);
 
 /* v2store_walk.c: iterates over a tree without recursion. A level holds the children of one directory. */
 struct v2_level {

@@ -1,5 +1,8 @@
 /* Loads the store from the JSON document of a .snap file; v2store_image_text.c describes the format. The document may
- * come from any etcd release, have its fields in any order, and be of any size. */
+ * come from any etcd release, have its fields in any order, and be of any size.
+ *
+ * The JSON is streamed. The reader remembers its first syntax error in json->what, which json_reader_finish()
+ * reports. */
 #include "state/v2store/v2store_priv.h"
 
 #include "base/text/gotime.h"
@@ -7,7 +10,8 @@
 
 #define ZERO_TIME "0001-01-01T00:00:00Z"
 
-/* Times beyond the range of 64-bit nanoseconds are clamped. */
+/* Parses an expiry time. Go's zero time means permanent, and times beyond the range of 64-bit nanoseconds are
+ * clamped. */
 static FALLIBLE read_time(struct slice text, int64_t *out)
 {
     if (text.len == 0 || slice_eq_str(text, ZERO_TIME)) {
@@ -16,6 +20,7 @@ static FALLIBLE read_time(struct slice text, int64_t *out)
     }
     enum err err = go_parse_time(text, out);
     if (err == ERR_TOO_LARGE) {
+        /* A year before 2000 is too far in the past, and any other too far in the future. */
         *out = slice_cmp(text, SLICE("2")) < 0 ? V2_PERMANENT + 1 : INT64_MAX;
         err = ERR_OK;
     }
@@ -30,6 +35,7 @@ struct tree_reader {
     struct errbuf *why;
 };
 
+/* Reads one field of a node, other than an object of children. */
 static FALLIBLE read_field(struct tree_reader *reader, struct v2_node *node, struct slice name)
 {
     struct json_reader *json = reader->json;
@@ -75,45 +81,48 @@ static bool is_permanent(const struct v2_node *node)
                                     (strcmp(node->name, "0") == 0 || strcmp(node->name, "1") == 0));
 }
 
+/* Checks that /0 (the members) and /1 (the keys) are directories. */
 static FALLIBLE check_tree(const struct v2store *store, struct errbuf *why)
 {
     const struct v2_node *cluster = v2_node__child(store, store->root, SLICE("0"));
     const struct v2_node *keys = v2_node__child(store, store->root, SLICE("1"));
-    bool is_good = cluster != NULL && cluster->is_dir && keys != NULL && keys->is_dir;
-    return is_good ? ERR_OK
-                   : errf(why, ERR_CORRUPT,
-                          "v2 store: corrupt snapshot: the member list or the root of the key "
-                          "space is missing");
+    bool is_valid = cluster != NULL && cluster->is_dir && keys != NULL && keys->is_dir;
+    return is_valid ? ERR_OK
+                    : errf(why, ERR_CORRUPT,
+                           "v2 store: corrupt snapshot: the member list or the root of the key "
+                           "space is missing");
 }
 
-/* Reads the tree without recursion. The fields of `node` are being read, or its children while `is_inside` is set. */
+/* Reads the tree without recursion. The reader is in the object of `node`, or in its "Children" object while
+ * `is_in_children` is set. */
 static FALLIBLE read_tree(struct tree_reader *reader)
 {
     struct json_reader *json = reader->json;
     struct v2_node *node = reader->store->root;
     struct slice name;
-    bool is_inside = false;
+    bool is_in_children = false;
     json_reader_open(json, '{');
     while (node != NULL) {
         bool has_more = json_reader_member(json, &name);
         if (json->what != NULL) {
             return ERR_OK; /* the caller's json_reader_finish() reports the error */
         }
-        if (is_inside && has_more) {
-            TRY(add_child(reader, node, name, &node));
+        if (is_in_children && has_more) {
+            TRY(add_child(reader, node, name, &node)); /* descend into the next child */
             json_reader_open(json, '{');
-            is_inside = false;
-        } else if (is_inside) {
-            is_inside = false;
+            is_in_children = false;
+        } else if (is_in_children) {
+            is_in_children = false;
         } else if (!has_more) {
+            /* The node is complete: return to its parent's children. */
             v2_node__set_expiry(reader->store, node,
                                 is_permanent(node) ? V2_PERMANENT : node->expires_at);
             node = node->parent;
-            is_inside = true;
+            is_in_children = true;
         } else if (slice_eq_str(name, "Children") && json_reader_peek(json) == '{') {
             v2_node__make_dir(node);
             json_reader_open(json, '{');
-            is_inside = true;
+            is_in_children = true;
         } else {
             TRY(read_field(reader, node, name));
         }
@@ -124,19 +133,19 @@ static FALLIBLE read_tree(struct tree_reader *reader)
 /* ---- the history ----------------------------------------------------------------------------- */
 
 /* A view with copies of its key and value, because the JSON reader reuses its buffer. */
-struct kept_view {
+struct owned_view {
     struct v2_view view;
     struct buf key;
     struct buf value;
 };
 
-static void kept_fini(struct kept_view *kept)
+static void owned_view_fini(struct owned_view *owned)
 {
-    buf_fini(&kept->key);
-    buf_fini(&kept->value);
+    buf_fini(&owned->key);
+    buf_fini(&owned->value);
 }
 
-static FALLIBLE read_view(struct json_reader *json, struct kept_view *out, struct errbuf *why)
+static FALLIBLE read_view(struct json_reader *json, struct owned_view *out, struct errbuf *why)
 {
     struct slice name;
     out->view = (struct v2_view){.expires_at = V2_PERMANENT};
@@ -169,6 +178,7 @@ static FALLIBLE read_view(struct json_reader *json, struct kept_view *out, struc
     return ERR_OK;
 }
 
+/* Returns V2_ACTION_COUNT for an unknown action. */
 static enum v2_action read_action(struct json_reader *json)
 {
     struct slice text = json_reader_string(json);
@@ -182,8 +192,8 @@ static enum v2_action read_action(struct json_reader *json)
 /* *out is NULL when there is no event in this place of the ring. */
 static FALLIBLE read_event(struct json_reader *json, struct v2_event **out, struct errbuf *why)
 {
-    struct kept_view node = {0};
-    struct kept_view prev = {0};
+    struct owned_view node = {0};
+    struct owned_view prev = {0};
     enum v2_action action = V2_ACTION_COUNT;
     bool is_refresh = false;
     bool has_prev = false;
@@ -219,8 +229,8 @@ static FALLIBLE read_event(struct json_reader *json, struct v2_event **out, stru
             v2_event__new(action, buf_slice(&node.key), &node.view, has_prev ? &prev.view : NULL);
         (*out)->is_refresh = is_refresh;
     }
-    kept_fini(&node);
-    kept_fini(&prev);
+    owned_view_fini(&node);
+    owned_view_fini(&prev);
     return err;
 }
 
@@ -297,6 +307,7 @@ static FALLIBLE read_history(struct json_reader *json, struct v2_history *histor
     }
     if (err == ERR_OK && json->what == NULL) {
         err = load_ring(history, &ring, why);
+        /* Otherwise the events have set both indexes. */
         if (ring.size == 0) {
             history->start_index = start_index;
             history->last_index = last_index;
@@ -321,6 +332,7 @@ static void read_stats(struct v2store *store, struct json_reader *json)
             at++;
         }
         if (at < 2 * (size_t)V2_STAT_COUNT) {
+            /* names alternate between success and failure */
             store->stats[at / 2][at % 2] = json_reader_u64(json);
         } else if (slice_eq_str(name, "expireCount")) {
             store->expired = json_reader_u64(json);

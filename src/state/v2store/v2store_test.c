@@ -428,7 +428,7 @@ TEST(v2store, a_listing_is_of_one_moment_whatever_changes)
     uint64_t budget = 100;
     v2store_get(store, &read, &outcome, &wanted);
     struct v2_image *image = v2store_list(store, &read, &outcome);
-    v2store_when_whole(store, image, count_call, &calls);
+    v2store_when_complete(store, image, count_call, &calls);
     assert_true(v2store_step(store, &budget));
     assert_true(v2store_is_copying(store));
     DO(store, delete, "/1/big/k4000");

@@ -6,7 +6,8 @@
 
 #include <inttypes.h>
 
-static void number(struct buf *out, const char *name, uint64_t value)
+/* Appends "name":value. */
+static void write_number(struct buf *out, const char *name, uint64_t value)
 {
     buf_append_byte(out, '"');
     buf_append_str(out, name);
@@ -76,7 +77,7 @@ void v2_outcome_write_error(const struct v2_outcome *outcome, struct slice prefi
         json_append_string(out, cause);
     }
     buf_append_byte(out, ',');
-    number(out, "index", outcome->index);
+    write_number(out, "index", outcome->index);
     buf_append_byte(out, '}');
 }
 
@@ -98,7 +99,7 @@ const char *v2_action_name(enum v2_action action)
 }
 
 /* The comma before all but the first field of an object. */
-static void comma(struct buf *out)
+static void write_comma(struct buf *out)
 {
     if (out->data[out->len - 1] != '{') {
         buf_append_byte(out, ',');
@@ -114,22 +115,22 @@ void v2_view__write_head(struct buf *out, struct slice key, const struct v2_view
         json_append_string(out, key);
     }
     if (view->has_value) {
-        comma(out);
+        write_comma(out);
         buf_append_str(out, "\"value\":");
         json_append_string(out, view->value);
     }
     if (view->is_dir) {
-        comma(out);
+        write_comma(out);
         buf_append_str(out, "\"dir\":true");
     }
     if (view->expires_at != V2_PERMANENT) {
-        comma(out);
+        write_comma(out);
         buf_append_str(out, "\"expiration\":\"");
         go_format_time(view->expires_at, out);
         buf_append_byte(out, '"');
     }
     if (view->ttl != 0) {
-        comma(out);
+        write_comma(out);
         buf_printf(out, "\"ttl\":%" PRId64, view->ttl);
     }
 }
@@ -137,16 +138,17 @@ void v2_view__write_head(struct buf *out, struct slice key, const struct v2_view
 void v2_view__write_tail(struct buf *out, const struct v2_view *view)
 {
     if (view->modified != 0) {
-        comma(out);
-        number(out, "modifiedIndex", view->modified);
+        write_comma(out);
+        write_number(out, "modifiedIndex", view->modified);
     }
     if (view->created != 0) {
-        comma(out);
-        number(out, "createdIndex", view->created);
+        write_comma(out);
+        write_number(out, "createdIndex", view->created);
     }
     buf_append_byte(out, '}');
 }
 
+/* Writes an event without its closing brace. */
 static void write_event(const struct v2_event *event, struct slice prefix, struct buf *out)
 {
     struct slice key = v2_trim_prefix(event->key, prefix);
@@ -208,13 +210,13 @@ void v2store_write_stats(const struct v2store *store, struct buf *out)
     for (size_t i = 0; i < V2_STAT_COUNT; i++) {
         for (size_t fails = 0; fails < 2; fails++) {
             enum v2_stat stat = v2_stat__order[i];
-            comma(out);
-            number(out, v2_stat__name(2 * stat + fails), store->stats[stat][fails]);
+            write_comma(out);
+            write_number(out, v2_stat__name(2 * stat + fails), store->stats[stat][fails]);
         }
     }
     buf_append_byte(out, ',');
-    number(out, "expireCount", store->expired);
+    write_number(out, "expireCount", store->expired);
     buf_append_byte(out, ',');
-    number(out, "watchers", store->hub.count);
+    write_number(out, "watchers", store->hub.count);
     buf_append_byte(out, '}');
 }

@@ -1,4 +1,6 @@
-/* All nodes below a directory, in order and without recursion. */
+/* Iterates over the children of directories, without recursion. The caller descends with v2_walk__enter(), which
+ * pushes a list of the children on a stack, and takes them one by one with v2_walk__next(). Names that begin with
+ * '_' are hidden, and skipped unless walk->has_hidden is set. */
 #include "state/v2store/v2store_priv.h"
 
 #include <stdlib.h>

@@ -1,25 +1,36 @@
 /* Finds the events of a lagging range watcher without reading the history of other keys.
  *
- * The database orders rows by revision, so a scan costs the whole history, however few of its rows
- * the watcher wants. The key index lists the changes of a range, but in the order of keys. A backlog
- * is that list, sorted by revision. Each window is read in the cheapest of three ways:
+ * The database orders rows by revision, so a scan costs the whole history, however few of its rows the watcher
+ * wants. The key index lists the changes of a range, but in the order of keys. A backlog is that list, sorted by
+ * revision. A lagging watcher reads history in windows, runs of whole revisions. Each is read in the cheapest of
+ * three ways:
  *
  *   1. A short search of the index finds all changes: the window uses them, and nothing is kept.
  *   2. Otherwise the window scans, which is the fastest way for a range with many of the rows.
  *   3. If the scan finds too few events, the watcher gets a backlog up to the current revision. It is
  *      searched and sorted in slices, and serves all the watcher's windows up to that revision.
- *      Watchers of one group share a backlog that covers their revisions, and the work of building it.
+ *      Watchers of one group (same range and filters) share a backlog that covers their revisions, and the
+ *      work of building it.
  *
- * So a watcher costs O(events * log events), whenever and at whatever pace it reads. Sharing scans
- * instead would help only watchers that lag at the same time and read at the same pace.
+ * So a watcher costs O(events * log events), whenever and at whatever pace it reads. Sharing scans instead would
+ * help only watchers that lag at the same time and read at the same pace.
  *
- * All backlogs together hold options.backlog_changes_max changes and one slice's worth. At that limit
- * the backlogs of stalled streams are evicted. If there are none, the watcher scans until it is
- * synced, which is slower but needs no memory. */
+ * All backlogs together hold options.backlog_changes_max changes and one slice's worth. At that limit the backlogs
+ * of stalled streams are evicted. If there are none, the watcher scans until it is synced, which is slower but needs
+ * no memory.
+ *
+ * A slice is the hub's work in one turn, with the budget hub->cost_left. A backlog passes through three states:
+ *
+ *   !is_searched               the index is being searched, and the changes are pushed on a max-heap
+ *   is_searched, unsorted > 0  the heap is being popped into ascending order
+ *   is_searched, unsorted = 0  ready
+ *
+ * watcher->backlog is its position in hub->backlogs plus 1, or 0 if it has none. A backlog's `users` are its
+ * watchers; `refs` also counts the window that reads it. */
 #include "state/watch/watch_priv.h"
 
-/* The short search takes at most this share of a slice: several hundred keys. */
-#define PROBE_SHARE 16
+/* The short search takes at most a slice's budget divided by this: several hundred keys. */
+#define SHORT_SEARCH_DIVISOR 16
 #define PUSH_COST 2 /* a change that is added to the heap */
 #define POP_COST 4  /* a change that is moved to its final place */
 #define EVICTION_TRIES 16
@@ -94,6 +105,7 @@ static struct watch_backlog *backlog_new(const struct watch_hub *hub, const stru
     return backlog;
 }
 
+/* Returns true if the backlog includes `revision`, and no snapshot has replaced the store since it was begun. */
 static bool backlog_covers(const struct watch_hub *hub, const struct watch_backlog *backlog,
                            int64_t revision)
 {
@@ -112,6 +124,7 @@ void watch__backlog_unref(struct watch_hub *hub, struct watch_backlog *backlog)
     mem_free(backlog);
 }
 
+/* Gives the watcher its group's latest backlog if that covers its next revision, and otherwise a new, empty one. */
 void watch__backlog_begin(struct watch_hub *hub, struct watcher *watcher)
 {
     ASSERT(watcher->backlog == 0);
@@ -135,6 +148,7 @@ void watch__backlog_drop(struct watch_hub *hub, struct watcher *watcher)
         return;
     }
     struct watch_backlog *backlog = hub->backlogs[watcher->backlog - 1].backlog;
+    /* Fill the watcher's position with the last element. */
     struct backlog_use last = hub->backlogs[--hub->backlog_count];
     hub->backlogs[watcher->backlog - 1] = last;
     last.watcher->backlog = watcher->backlog;
@@ -145,15 +159,15 @@ void watch__backlog_drop(struct watch_hub *hub, struct watcher *watcher)
     watch__backlog_unref(hub, backlog);
 }
 
-/* Returns true if the backlogs are below their limit, after evicting some whose stream is not
- * reading. */
-static bool backlogs_make_room(struct watch_hub *hub, const struct watcher *keeper)
+/* While the backlogs are at their limit, evicts those of stalled streams (not in hub->queue), round robin, except
+ * that of `requester`. Returns true if they are then below the limit. */
+static bool backlogs_make_room(struct watch_hub *hub, const struct watcher *requester)
 {
     size_t limit = hub->options.backlog_changes_max;
     for (unsigned i = 0; i < EVICTION_TRIES && hub->backlog_changes >= limit; i++) {
         hub->backlog_hand = (hub->backlog_hand + 1) % hub->backlog_count;
         struct watcher *owner = hub->backlogs[hub->backlog_hand].watcher;
-        if (owner != keeper && list_empty(&owner->stream->queue_link)) {
+        if (owner != requester && list_empty(&owner->stream->queue_link)) {
             watch__backlog_drop(hub, owner);
         }
     }
@@ -184,17 +198,17 @@ static void backlog_search(struct watch_hub *hub, struct watch_backlog *backlog,
 {
     struct backlog_search search = {.hub = hub, .backlog = backlog, .group = group};
     struct key_range range = watch__group_range(group);
-    uint64_t left = visits;
-    backlog->is_searched =
-        mvcc_search_step(hub->store, &range, &backlog->search, &left, backlog_on_change, &search);
-    hub->cost_left -= ROW_COST + (int)(visits - left);
+    uint64_t visits_left = visits;
+    backlog->is_searched = mvcc_search_step(hub->store, &range, &backlog->search, &visits_left,
+                                            backlog_on_change, &search);
+    hub->cost_left -= ROW_COST + (int)(visits - visits_left);
 }
 
 /* Returns the watcher's whole backlog if a short search finds it, and otherwise NULL. */
-static struct watch_backlog *backlog_probe(struct watch_hub *hub, const struct watcher *watcher)
+static struct watch_backlog *try_short_search(struct watch_hub *hub, const struct watcher *watcher)
 {
     struct watch_backlog *backlog = backlog_new(hub, watcher);
-    backlog_search(hub, backlog, watcher->group, hub->options.step_cost / PROBE_SHARE);
+    backlog_search(hub, backlog, watcher->group, hub->options.step_cost / SHORT_SEARCH_DIVISOR);
     if (!backlog->is_searched) {
         watch__backlog_unref(hub, backlog);
         return NULL;
@@ -206,8 +220,9 @@ static struct watch_backlog *backlog_probe(struct watch_hub *hub, const struct w
     return backlog;
 }
 
-/* Returns the watcher's backlog, or NULL if it has no usable one. */
-static struct watch_backlog *backlog_of(struct watch_hub *hub, struct watcher *watcher)
+/* Returns the watcher's backlog. Drops it and returns NULL if it is outdated, or if it is unfinished and there is no
+ * memory for the rest; in that case the watcher must scan from now on. */
+static struct watch_backlog *keep_or_drop_backlog(struct watch_hub *hub, struct watcher *watcher)
 {
     if (watcher->backlog == 0) {
         return NULL;
@@ -224,12 +239,14 @@ static struct watch_backlog *backlog_of(struct watch_hub *hub, struct watcher *w
     return NULL;
 }
 
+/* Sets *out to a ready backlog with a reference, or to NULL for a scan. Returns false if the watcher's backlog needs
+ * another slice. */
 bool watch__backlog_choose(struct watch_hub *hub, struct watcher *watcher,
                            struct watch_backlog **out)
 {
-    struct watch_backlog *backlog = backlog_of(hub, watcher);
+    struct watch_backlog *backlog = keep_or_drop_backlog(hub, watcher);
     if (backlog == NULL) {
-        *out = backlog_probe(hub, watcher);
+        *out = try_short_search(hub, watcher);
         return true;
     }
     if (!backlog->is_searched) {

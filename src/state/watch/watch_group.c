@@ -1,8 +1,11 @@
-/* Groups of watchers, and which of them want a change.
+/* Maintains the groups of watchers, and finds those that want a change. A group is the watchers with the same range
+ * and the same filters (NOPUT, NODELETE). It is "exact" if the range is one key, and otherwise a "span".
  *
- * The group of one key is found by the hash of that key. A span is found in the interval tree for
- * its filters, so a change never visits a group that would drop it. A span without synced watchers
- * may leave its tree, so lagging watchers add no cost to writes. */
+ *   hub->ranges   hash table of all groups, by range; a change finds the exact groups of its key here
+ *   hub->groups   array of all groups, for walks in steps; group->place is the position
+ *   hub->spans    an interval tree for each combination of filters, so a change never visits a span that would drop it
+ *
+ * A span without synced watchers may leave its tree, so lagging watchers add no cost to writes. */
 #include "state/watch/watch_priv.h"
 
 #include "base/digest.h"
@@ -14,6 +17,8 @@ struct group_id {
     unsigned filters;
 };
 
+/* Returns the size of the struct, which the bytes of the range follow. An exact group omits the fields from `span`
+ * on. */
 static size_t group_size(bool is_exact)
 {
     return is_exact ? offsetof(struct watch_group, span) : sizeof(struct watch_group);
@@ -36,7 +41,7 @@ struct key_range watch__group_range(const struct watch_group *group)
     };
 }
 
-/* Omits the filters, so that a change hashes its key once. */
+/* Hashes a range. The filters are omitted, so that a change hashes its key only once. */
 static uint64_t range_hash(const struct watch_hub *hub, const struct key_range *range)
 {
     uint64_t hash = hash64(hub->options.hash_seed, range->from);
@@ -114,6 +119,7 @@ static void group_free(struct watch_hub *hub, struct watch_group *group)
     hub->exact_count[group->filters] -= group->is_exact;
     linmap_remove(&hub->ranges, &group->by_range);
     size_t count = hub->ranges.count;
+    /* Move the last group into the gap. stale_groups counts a prefix of the array, and must stay within it. */
     hub->groups[group->place] = hub->groups[count];
     hub->groups[group->place]->place = group->place;
     hub->stale_groups = MIN(hub->stale_groups, count);
@@ -138,6 +144,7 @@ void watch__groups_fini(struct watch_hub *hub)
     mem_free((void *)hub->groups);
 }
 
+/* Returns the group with a new reference, and creates it if necessary. */
 struct watch_group *watch__group_get(struct watch_hub *hub, const struct key_range *range,
                                      unsigned filters)
 {
@@ -159,6 +166,7 @@ void watch__group_unref(struct watch_hub *hub, struct watch_group *group)
     }
 }
 
+/* Inserts a span into its interval tree, and charges that to the hub's budget if any is left. */
 void watch__group_index(struct watch_hub *hub, struct watch_group *group)
 {
     if (!group->is_exact && !group->is_in_tree) {
@@ -191,9 +199,11 @@ static bool visit_span(void *ctx, struct itree_node *node)
     return visit->wants_more;
 }
 
+/* Calls `each` for the groups that want this change, until it returns false. */
 void watch__groups_of(const struct watch_hub *hub, struct slice key, bool is_delete,
                       watch_group_fn *each, void *ctx)
 {
+    /* Two combinations let the change pass: no filter, and the filter against the other kind of change. */
     const unsigned filters[] = {0, is_delete ? WATCH_NO_PUT : WATCH_NO_DELETE};
     struct group_visit visit = {.each = each, .ctx = ctx, .wants_more = true};
     struct group_id id = {.range = {.kind = KEY_ONE, .from = key}};

@@ -1,10 +1,13 @@
-/* A cache of the latest large bodies (encoded events), for watchers of the same group that lag slightly.
+/* A cache of the latest large bodies, for watchers that lag slightly. A body is the encoded events of one group (the
+ * watchers with the same range and filters) in the revisions from `first` to `last`. `first_event` is the revision
+ * of its first event.
  *
- * A burst of large values fills a stream's sink, or uses up the flush, so the watchers of one range fall behind at
- * different revisions. Each would then read and encode the same events, and their prev_kvs, again. Instead, those that
- * come later take the bodies of the first. A window of history ends where such a body begins, so that they meet.
+ * A burst of large values fills a stream's output or uses up the turn's budget, so the watchers of one group fall
+ * behind at different revisions. Each would then read and encode the same events, and their prev_kvs, again.
+ * Instead, later watchers reuse the bodies of the first. A watcher that is behind a cached body reads history only
+ * up to its start.
  *
- * A watcher that finds nothing here reads history. It is emptied when no watcher lags. */
+ * The cache drops its oldest body when it is full, and is emptied when no watcher lags. */
 #include "state/watch/watch_priv.h"
 
 /* A smaller body is cheap to encode again. */
@@ -19,6 +22,7 @@ static void recent_remove(struct recent_bodies *recent, size_t at)
     memmove(recent->all + at, recent->all + at + 1, (recent->count - at) * sizeof(recent->all[0]));
 }
 
+/* Drops the bodies of a group, or all if it is NULL. */
 void watch__recent_drop(struct watch_hub *hub, const struct watch_group *group)
 {
     for (size_t at = hub->recent.count; at-- > 0;) {
@@ -28,13 +32,15 @@ void watch__recent_drop(struct watch_hub *hub, const struct watch_group *group)
     }
 }
 
+/* Caches a body that was just encoded, if it is large and the group has other watchers. */
 void watch__recent_add(struct watch_hub *hub, const struct recent_body *added)
 {
     struct recent_bodies *recent = &hub->recent;
     size_t len = added->body->len;
-    bool has_others = added->group->refs > 2; /* one is the watcher's, and one the window's */
+    /* this watcher and its window hold two of the references */
+    bool has_other_watchers = added->group->refs > 2;
     ASSERT(added->first <= added->first_event && added->first_event <= added->last);
-    if (!has_others || len < BODY_BYTES_MIN || len > TOTAL_BYTES_MAX / 2) {
+    if (!has_other_watchers || len < BODY_BYTES_MIN || len > TOTAL_BYTES_MAX / 2) {
         return;
     }
     while (recent->count == ARRAY_LEN(recent->all) || recent->bytes + len > TOTAL_BYTES_MAX) {
@@ -44,19 +50,22 @@ void watch__recent_add(struct watch_hub *hub, const struct recent_body *added)
     recent->bytes += watch_body_ref(added->body)->len;
 }
 
+/* Returns the earliest body of the watcher's group that has no event which the watcher has already received, or
+ * NULL. */
 const struct recent_body *watch__recent_find(const struct watch_hub *hub,
                                              const struct watcher *watcher)
 {
     const struct recent_body *earliest = NULL;
     bool wants_prev = (watcher->flags & WATCH_PREV_KV) != 0;
-    /* Compaction changes what history holds: a prev_kv needs the revision before its event. */
+    /* Skip bodies with an event at or before the compaction revision: history no longer has its prev_kv, so the body
+     * could differ from what the watcher would read. */
     int64_t from = mvcc_compact_revision(hub->store) + 1;
     from = MAX(from, watcher->next);
     for (size_t at = 0; at < hub->recent.count; at++) {
-        const struct recent_body *one = &hub->recent.all[at];
-        if (one->group == watcher->group && one->wants_prev == wants_prev &&
-            one->first_event >= from && (earliest == NULL || one->first < earliest->first)) {
-            earliest = one;
+        const struct recent_body *cached = &hub->recent.all[at];
+        if (cached->group == watcher->group && cached->wants_prev == wants_prev &&
+            cached->first_event >= from && (earliest == NULL || cached->first < earliest->first)) {
+            earliest = cached;
         }
     }
     return earliest;

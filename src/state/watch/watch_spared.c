@@ -1,11 +1,15 @@
-/* Shares the history that paused streams queue in their reserves before a compaction, so that they miss no events.
+/* A cache that lets paused watch streams share the history that they queue before a compaction.
  *
- * Watchers that paused at different revisions, or that watch different ranges, read the same history separately. Their
- * streams hold it for as long as they pause, so each copy would count against the reserves' bound. Instead, a
- * watcher takes the bodies that were made for its group, and a window takes the large rows that another has read.
+ * A stream is paused while its client does not read. If a compaction is about to remove events that its watchers
+ * still need, they are queued beyond the usual limit, in the stream's "reserve". This history is "spared" from the
+ * compaction. Each stream holds it for as long as it pauses, so separate copies would soon exhaust the reserves. The
+ * cache has two kinds of entries:
  *
- * It is a cache, which is emptied when the reserves have been filled. Meanwhile a clock hand drops the entries that no
- * stream holds, so the cache adds about an eighth to the memory of the reserves. */
+ *   body   the encoded events of some revisions, for the watchers of one group (same range and filters)
+ *   row    a large row, by revision, for watchers of any group
+ *
+ * The cache is emptied when the reserves have been filled. Meanwhile a clock hand passes over the entries, and drops
+ * those that no stream references, so the cache adds about an eighth to the memory of the reserves. */
 #include "state/watch/watch_priv.h"
 
 #include "base/digest.h"
@@ -14,8 +18,10 @@
 #define BODY_BYTES_MIN KNOB(watch_recent_bytes_min, (size_t)4096)
 /* The clock hand scans this many bytes for each byte that is added. */
 #define HAND_SPEED 8
+/* Bodies that a lookup examines for one unit of hub->cost_left. */
 #define BODIES_PER_COST 4
 
+/* The common part of struct spared_row and struct spared_body. */
 struct spared_entry {
     struct list link; /* spared->entries */
     size_t len;
@@ -30,6 +36,7 @@ struct spared_row {
     struct chunk *chunk; /* with a reference */
 };
 
+/* The cached bodies of one group. */
 struct spared_group {
     struct linmap_node node;   /* spared->groups */
     struct watch_group *group; /* with a reference */
@@ -94,7 +101,8 @@ static struct spared_entry *oldest_entry(const struct watch_hub *hub)
     return CONTAINER_OF(hub->spared.entries.next, struct spared_entry, link);
 }
 
-static bool entry_is_held(const struct spared_entry *entry)
+/* Returns true if something besides the cache references the entry's bytes. */
+static bool is_referenced_elsewhere(const struct spared_entry *entry)
 {
     return entry->is_row
                ? CONTAINER_OF_CONST(entry, struct spared_row, entry)->chunk->refs > 1
@@ -124,6 +132,8 @@ static void entry_free(struct watch_hub *hub, struct spared_entry *entry)
     mem_free(body);
 }
 
+/* Appends an entry, and advances the clock hand over the front of the list: a referenced entry moves to the back,
+ * and any other is freed. hand_bytes is how far the hand may still advance. */
 static void entry_add(struct watch_hub *hub, struct spared_entry *added)
 {
     struct spared_history *spared = &hub->spared;
@@ -135,7 +145,7 @@ static void entry_add(struct watch_hub *hub, struct spared_entry *added)
         struct spared_entry *entry = oldest_entry(hub);
         spared->hand_bytes -= entry->len;
         hub->cost_left--;
-        if (entry_is_held(entry)) {
+        if (is_referenced_elsewhere(entry)) {
             list_add_tail(&spared->entries, list_pop(&spared->entries));
         } else {
             entry_free(hub, entry);
@@ -152,6 +162,7 @@ void watch__spared_init(struct watch_hub *hub)
     linmap_init(&hub->spared.groups, spared_group_hash, hub);
 }
 
+/* Frees entries while the hub's budget lasts. Returns true when the cache is empty. */
 bool watch__spared_trim(struct watch_hub *hub)
 {
     while (!list_empty(&hub->spared.entries) && hub->cost_left > 0) {
@@ -173,6 +184,8 @@ void watch__spared_clear(struct watch_hub *hub)
     } while (!watch__spared_trim(hub));
 }
 
+/* Points the event's `kv` and `chunk` at the cached row of event->rev, with a new reference. Returns false if there
+ * is none. */
 bool watch__spared_find_row(const struct watch_hub *hub, struct window_event *event)
 {
     struct linmap_node *node = linmap_find(&hub->spared.rows, revision_hash(event->rev),
@@ -198,6 +211,8 @@ void watch__spared_add_row(struct watch_hub *hub, const struct window_event *eve
     entry_add(hub, &row->entry);
 }
 
+/* Returns the earliest body of the watcher's group that has no event which the watcher has already received, or
+ * NULL. Bodies from before the latest compaction are skipped. */
 const struct recent_body *watch__spared_find_body(struct watch_hub *hub,
                                                   const struct watcher *watcher)
 {
@@ -211,11 +226,11 @@ const struct recent_body *watch__spared_find_body(struct watch_hub *hub,
     unsigned count = 0;
     LIST_FOR_EACH (&group->bodies, link) {
         const struct spared_body *body = CONTAINER_OF(link, struct spared_body, group_link);
-        const struct recent_body *one = &body->recent;
-        if (body->compact_revision == compact_revision && one->wants_prev == wants_prev &&
-            one->first_event >= watcher->next &&
-            (earliest == NULL || one->first < earliest->first)) {
-            earliest = one;
+        const struct recent_body *cached = &body->recent;
+        if (body->compact_revision == compact_revision && cached->wants_prev == wants_prev &&
+            cached->first_event >= watcher->next &&
+            (earliest == NULL || cached->first < earliest->first)) {
+            earliest = cached;
         }
         count++;
     }

@@ -138,9 +138,9 @@ bool dialects_pause_apply(const struct server *server)
 static void prevent_replay(struct server *server)
 {
     raft_term term;
-    if (server->machine->exempt_index == 0 &&
+    if (server->machine->no_replay_index == 0 &&
         raft_entry_term(node_raft(server->node), 1, &term) == ERR_OK) {
-        server->machine->exempt_index = server->machine->applied;
+        server->machine->no_replay_index = server->machine->applied;
         snapshotter_applied(server);
     }
 }

@@ -357,7 +357,7 @@ bool server__is_installing(const struct server *server)
 bool server__is_replacing(const struct server *server)
 {
     return server__is_installing(server) || resync_is_placing(server) ||
-           machine_is_replaced(server->machine);
+           machine_has_replaced_state(server->machine);
 }
 
 /* ---- life cycle ------------------------------------------------------------------------------- */

@@ -198,7 +198,7 @@ static void compact_log(struct snapshotter *s)
         to = kept_max > 0 && held_bytes <= kept_max && held < to ? held : to;
         to = s->kept_bytes <= delivered_bytes_max(server) && delivered < to ? delivered : to;
     }
-    if (to == 0 && server->machine->exempt_index != 0) {
+    if (to == 0 && server->machine->no_replay_index != 0) {
         to = 1; /* without the first entry, a new member gets a snapshot and replays nothing */
     }
     s->compact_to = to;
@@ -319,7 +319,7 @@ static void recorded(void *ctx)
         s->is_purge_due = true;
     }
     if (s->is_forced ||
-        server->machine->exempt_index >
+        server->machine->no_replay_index >
             s->last_index) { /* since this one was begun; perhaps no further entry comes */
         snapshotter_applied(s->server);
     }
@@ -422,8 +422,8 @@ void snapshotter_applied(struct server *server)
     const struct machine *machine = server->machine;
     ASSERT(machine->applied >= s->last_index);
     uint64_t count = machine->applied - s->last_index;
-    bool is_forced =
-        is_heavy(s) || crowds_disk(server) || s->is_forced || machine->exempt_index > s->last_index;
+    bool is_forced = is_heavy(s) || crowds_disk(server) || s->is_forced ||
+                     machine->no_replay_index > s->last_index;
     if (!s->is_busy && !s->is_short && !server->is_stopping &&
         (count > server->config->snapshot_count || (is_forced && count > 0))) {
         prepare(s, machine->applied, machine->applied_term, is_forced);
