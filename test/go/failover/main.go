@@ -7,7 +7,7 @@ package main
 import (
 	"context"
 	"fmt"
-	"io/ioutil"
+	"io"
 	"os"
 	"strconv"
 	"strings"
@@ -100,7 +100,7 @@ func main() {
 	written := make(chan outcome)
 	go func() { written <- write(client, over) }()
 	go func() {
-		_, _ = ioutil.ReadAll(os.Stdin)
+		_, _ = io.ReadAll(os.Stdin)
 		close(over)
 	}()
 	fmt.Println("ready")
