@@ -13,10 +13,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 from harness import ETCD, LONG_ONLY, ROOT, Server, Skip, equal, run, scratch, test, which
 
-STORAGE, KUBERNETES = "v0.37.3", "v1.37.3"  # the same release
+STORAGE, KUBERNETES = "v0.38.0", "v1.38.0"  # the release of test/go/kubernetes/go.mod
 CACHE = os.path.join(os.environ.get("XDG_CACHE_HOME", os.path.expanduser("~/.cache")), "etcdc-kubernetes")
 GO = dict(os.environ, GO111MODULE="on", GOFLAGS="-mod=mod -buildvcs=false")
 OBJECTS = 3000
+SOURCE = f"{ROOT}/test/go/kubernetes"
 MANIFESTS = f"{ROOT}/examples/kubernetes"
 
 
@@ -41,21 +42,18 @@ def module(name: str, version: str) -> str:
 @test
 def kubernetes_types_have_every_field_of_the_manifests():
     need_time()
-    folder = scratch("types")
-    shutil.copy(f"{ROOT}/test/go/manifests/main.go", folder)
-    for command in (["go", "mod", "init", "manifests"], ["go", "get", f"k8s.io/client-go@{STORAGE}"], ["go", "mod", "tidy"]):
-        done = subprocess.run(command, cwd=folder, env=GO, capture_output=True, text=True, check=False)
-        if done.returncode != 0:
-            raise Skip(f"{' '.join(command)}: {done.stderr[-300:]}")
-    done = subprocess.run(["go", "run", ".", *(f"{MANIFESTS}/{name}" for name in sorted(os.listdir(MANIFESTS)))], cwd=folder, env=GO,
-                          capture_output=True, text=True, check=False)
+    done = subprocess.run([which("go"), "mod", "download"], cwd=SOURCE, env=GO, capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        raise Skip(f"the modules of Kubernetes are unavailable: {done.stderr[-300:]}")
+    done = subprocess.run(["go", "run", "-mod=readonly", "./manifests", *(f"{MANIFESTS}/{name}" for name in sorted(os.listdir(MANIFESTS)))],
+                          cwd=SOURCE, env=GO, capture_output=True, text=True, check=False)
     equal((done.returncode, done.stdout), (0, "5 objects\n"), done.stderr)
 
 
 @test
 def the_storage_tests_of_kubernetes_pass():
     source = module("k8s.io/apiserver", STORAGE)
-    shutil.copy(f"{ROOT}/test/go/kubernetes/testserver.go", f"{source}/pkg/storage/etcd3/testserver/test_server.go")
+    shutil.copy(f"{SOURCE}/testserver.go", f"{source}/pkg/storage/etcd3/testserver/test_server.go")
     packages = [f"./pkg/storage/{name}" for name in ("etcd3", "cacher", "storagebackend/factory")]
     done = subprocess.run(["go", "test", "-vet=off", "-p", "1", "-v", *packages], cwd=source, env=GO | {"ETCD_BINARY": ETCD},
                           capture_output=True, text=True, errors="replace", check=False)

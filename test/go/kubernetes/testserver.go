@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"sync"
-	"testing"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -18,10 +17,18 @@ import (
 	storagetesting "k8s.io/apiserver/pkg/storage/testing"
 )
 
+// T is the part of testing.TB that this package uses. Kubernetes' test helpers refer to it by this name.
+type T interface {
+	Cleanup(func())
+	Fatal(...any)
+	Helper()
+	TempDir() string
+}
+
 // Tests run side by side: each has its port before the next one looks for a free one.
 var starting sync.Mutex
 
-func freeURL(t testing.TB) url.URL {
+func freeURL(t T) url.URL {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -30,8 +37,7 @@ func freeURL(t testing.TB) url.URL {
 	return url.URL{Scheme: "http", Host: listener.Addr().String()}
 }
 
-// NewTestConfig gives a configuration that a test may change before RunEtcd.
-func NewTestConfig(t testing.TB) *embed.Config {
+func newConfig(t T) *embed.Config {
 	config := embed.NewConfig()
 	client, peer := freeURL(t), freeURL(t)
 	config.Dir = t.TempDir()
@@ -56,7 +62,7 @@ func arguments(config *embed.Config) []string {
 	return arguments
 }
 
-func waitFor(t testing.TB, address string) {
+func waitFor(t T, address string) {
 	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 		if connection, err := net.Dial("tcp", address); err == nil {
 			connection.Close()
@@ -67,12 +73,13 @@ func waitFor(t testing.TB, address string) {
 }
 
 // RunEtcd starts a server for one test, and gives a client that counts its requests, as some tests ask for.
-func RunEtcd(t testing.TB, config *embed.Config) *kubernetes.Client {
+func RunEtcd(t T, adjustments ...func(*embed.Config)) *kubernetes.Client {
 	t.Helper()
 	starting.Lock()
 	defer starting.Unlock()
-	if config == nil {
-		config = NewTestConfig(t)
+	config := newConfig(t)
+	for _, adjust := range adjustments {
+		adjust(config)
 	}
 	server := exec.Command(os.Getenv("ETCD_BINARY"), arguments(config)...)
 	server.Stderr = os.Stderr
