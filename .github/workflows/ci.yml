@@ -95,6 +95,10 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - name: Install Python 3.15 beside Debian's
+        run: |
+          micromamba create -y -p /opt/python --override-channels -c conda-forge "python=$(cat .python-version)"
+          ln -s "/opt/python/bin/python$(cat .python-version)" /usr/local/bin
       - if: matrix.job == 'parity'
         uses: actions/setup-java@v4
         with:
