@@ -376,8 +376,9 @@ docs-check: ## check the links, files, functions and flags that the docs name
 	@tools/check-docs
 
 lint-new: deps-test asan ## clang's warnings of all sources, and linters on new files
-	@tools/clang-check build/asan
-	@tools/lint-new build/asan
+	@if python3.15 --version >/dev/null 2>&1; then \
+	    tools/clang-check build/asan && tools/lint-new build/asan && tools/lint-go build/asan; \
+	else echo "skipped: python3.15 is not installed"; fi
 	@tools/lint-js
 
 lint: debug layers ## clang-tidy, cppcheck, shellcheck, codespell: those that are installed

@@ -1,4 +1,4 @@
-"""Runs linters, and remembers which inputs they have accepted: for tools/clang-check and tools/lint-new.
+"""Runs linters, and remembers which inputs they have accepted: for tools/clang-check, tools/lint-go and tools/lint-new.
 
 A success is an empty file in ${XDG_CACHE_HOME:-~/.cache}/etcdc-lint. Its name is a digest of the linter's version, its
 command line, and the names and contents of the files that it reads. Paths are relative, so checkouts share results.
@@ -25,12 +25,20 @@ class Check(NamedTuple):
     inputs: list[str]  # every file that it reads; empty if they are unknown, and then it always runs
     settings: str = ""  # anything else that the result depends on
     directory: str = "."
+    env: dict[str, str] = {}  # added to the environment
 
 
 class Source(NamedTuple):
     """How a build compiles one file."""
     command: str
     inputs: list[str]  # the file and all its headers; empty if it has not been compiled
+
+
+def tree_files() -> list[str]:
+    """The files of the tree, also those not committed yet."""
+    listed = subprocess.run(["git", "-c", "safe.directory=*", "ls-files", "--cached", "--others", "--exclude-standard"],
+                            capture_output=True, text=True, check=True).stdout
+    return sorted(path for path in set(listed.splitlines()) if os.path.isfile(path) and not os.path.islink(path))
 
 
 def sources(build: str) -> dict[str, Source]:
@@ -52,7 +60,8 @@ def sources(build: str) -> dict[str, Source]:
 
 @functools.cache
 def version(program: str) -> list[str]:
-    lines = subprocess.run([program, "--version"], capture_output=True, text=True, check=True).stdout.splitlines()
+    lines = subprocess.run([program, "version" if program == "go" else "--version"], capture_output=True, text=True,
+                           check=True).stdout.splitlines()
     return [line for line in lines if "Host CPU" not in line]
 
 
@@ -67,7 +76,7 @@ def entry_of(check: Check) -> Path | None:
         digests = [(path, file_digest(path, os.stat(path).st_mtime_ns)) for path in check.inputs]
     except FileNotFoundError:
         return None
-    key = repr((version(check.command[0]), check.command, check.settings, digests)).replace(os.getcwd() + "/", "")
+    key = repr((version(check.command[0]), check.command, check.settings, check.env, digests)).replace(os.getcwd() + "/", "")
     return CACHE / hashlib.sha256(key.encode()).hexdigest() if digests else None
 
 
@@ -76,9 +85,11 @@ def run_check(check: Check) -> str:
     entry = entry_of(check)
     is_cached = entry is not None and entry.exists()
     if not is_cached:
-        done = subprocess.run(check.command, cwd=check.directory, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                              text=True, errors="replace", check=False)
+        done = subprocess.run(check.command, cwd=check.directory, env=os.environ | check.env, stdout=subprocess.PIPE,
+                              stderr=subprocess.STDOUT, text=True, errors="replace", check=False)
         if done.returncode != 0:
+            if check.directory != ".":
+                print(f"In {check.directory}:")
             print(done.stdout or f"{' '.join(check.command)}: exit status {done.returncode}", flush=True)
             return "failed"
     # An input may have been edited while the linter ran.
@@ -89,8 +100,8 @@ def run_check(check: Check) -> str:
     return "cached" if is_cached else "passed"
 
 
-def run_checks(checks: list[Check]) -> bool:
-    """Runs the checks of one linter on all CPUs, and returns false if any fails. A missing linter is reported as a skip."""
+def run_checks(checks: list[Check], jobs: int | None = None) -> bool:
+    """Runs the checks of one linter, by default on all CPUs, and returns false if any fails. A missing linter is reported as a skip."""
     if not checks:
         return True
     linter = checks[0].command[0]
@@ -99,9 +110,9 @@ def run_checks(checks: list[Check]) -> bool:
     except FileNotFoundError:
         print(f"skipped: {linter} is not installed")
         return True
-    with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
+    with ThreadPoolExecutor(jobs or os.process_cpu_count()) as pool:
         results = list(pool.map(run_check, checks))
-    print(f"{linter}: {len(checks)} checks, {results.count('cached')} cached, {results.count('failed')} failed", flush=True)
+    print(f"{Path(linter).name}: {len(checks)} checks, {results.count('cached')} cached, {results.count('failed')} failed", flush=True)
     return "failed" not in results
 
 

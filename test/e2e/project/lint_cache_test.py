@@ -3,7 +3,6 @@ import os
 import re
 import shutil
 import subprocess
-import sys
 from pathlib import Path
 
 from harness import ROOT, equal, run, scratch, test, which
@@ -28,7 +27,7 @@ def lint(changed: str = "", old: str = "", new: str = "", **env: str) -> tuple[i
         (tree / name).write_text(text.replace(old, new) if name == changed else text)
     subprocess.run("git init -q && cd build && ninja && ninja -t compdb cc >compile_commands.json", shell=True, cwd=tree,
                    capture_output=True, check=True)
-    done = subprocess.run([sys.executable, f"{ROOT}/tools/lint-new", "build"], cwd=tree, stdout=subprocess.PIPE, text=True,
+    done = subprocess.run([which("python3.15"), f"{ROOT}/tools/lint-new", "build"], cwd=tree, stdout=subprocess.PIPE, text=True,
                           env=dict(os.environ, XDG_CACHE_HOME=CACHE, **env), check=False)
     return done.returncode, re.findall(r"^clang-tidy: 1 checks, (.*)", done.stdout, re.M)[0]
 

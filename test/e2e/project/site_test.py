@@ -120,6 +120,7 @@ def a_dead_link_a_dead_anchor_and_a_foreign_image_fail_the_build():
 
 @test
 def the_flag_reference_is_current():
+    which("python3.15")
     page = Path(scratch("flags"), "page")
     subprocess.run([f"{ROOT}/tools/flag-reference", ETCD, page], check=True)
     contains(page.read_text(), "| `--heartbeat-interval` | `100` |")
@@ -128,6 +129,7 @@ def the_flag_reference_is_current():
 
 @test
 def the_command_reference_is_current():
+    which("python3.15")
     directory = Path(scratch("commands"))
     subprocess.run([f"{ROOT}/tools/command-reference", BUILD, directory], check=True)
     new, stored = ({page.stem: page.read_text() for page in one.iterdir()} for one in (directory, Path(ROOT, "docs/reference/commands")))

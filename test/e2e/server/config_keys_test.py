@@ -5,7 +5,7 @@ import socket
 import ssl
 import subprocess
 
-from harness import ROOT, Server, contains, ctl, equal, if_official, in_this_tier, official, run, test
+from harness import ROOT, Server, contains, ctl, equal, if_official, in_this_tier, official, run, test, which
 from certificates import Authority, SecureServer, openssl
 
 authority = Authority()
@@ -50,7 +50,7 @@ def expect_listed_keys(version):
     """The unit test config_every loads each key of the list."""
     def keys(lines):
         return [line.split()[:2] for line in lines if version in line.split()[2:]]
-    found = subprocess.check_output([f"{ROOT}/tools/upstream-config-keys", version], text=True)
+    found = subprocess.check_output([which("python3.15"), f"{ROOT}/tools/upstream-config-keys", version], text=True)
     with open(f"{ROOT}/test/upstream-config-keys.txt", encoding="utf-8") as stored:
         equal(keys(stored), keys(found.splitlines()), "regenerate the list with tools/upstream-config-keys")
 

@@ -5,7 +5,7 @@ import re
 import subprocess
 from pathlib import Path
 
-from harness import ETCD, ROOT, Server, ctl, equal, if_official, in_this_tier, official, run, test, wait_until
+from harness import ETCD, ROOT, Server, ctl, equal, if_official, in_this_tier, official, run, test, wait_until, which
 from cluster import added, status
 from pbtiny import Client, compare, delete_request, message, op, put_request, range_request, txn_request
 
@@ -225,7 +225,7 @@ def definitions_after_events():
 def every_metric_in_upstreams_source_is_exported_or_listed_as_missing():
     for version in in_this_tier("3.5", "3.6", "3.7"):
         official(version)  # skips the test if the modules are unavailable
-        lines = subprocess.check_output([f"{ROOT}/tools/upstream-metrics", version], text=True).splitlines()
+        lines = subprocess.check_output([which("python3.15"), f"{ROOT}/tools/upstream-metrics", version], text=True).splitlines()
         assert len(lines) > 100, lines
         ours = definitions_after_events()
         wanted = {line.split()[0]: None if is_listed_as_missing(line.split()[0]) else line for line in lines}
