@@ -32,7 +32,7 @@ jobs:
       options: --init
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Give the checkout to the user that runs the tests
@@ -50,7 +50,7 @@ jobs:
           kill "$server"
       - run: make test STRICT=true
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: logs-readme-${{ strategy.job-index }}
           path: build/test-logs
@@ -62,7 +62,7 @@ jobs:
     outputs:
       jobs: ${{ github.event_name == 'schedule' && steps.list.outputs.jobs || '["full"]' }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - id: list
@@ -83,16 +83,16 @@ jobs:
       # These tiers create namespaces, mounts and loop devices.
       options: --init --privileged
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # upgrade tests build earlier commits
           persist-credentials: false
       - name: Give the checkout to the user that runs the tests
         run: chown -R root:root .
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - name: Install Python 3.15 beside Debian's
@@ -100,7 +100,7 @@ jobs:
           micromamba create -y -p /opt/python --override-channels -c conda-forge "python=$(cat .python-version)"
           ln -s "/opt/python/bin/python$(cat .python-version)" /usr/local/bin
       - if: matrix.job == 'parity'
-        uses: actions/setup-java@v4
+        uses: actions/setup-java@v6
         with:
           distribution: temurin
           java-version: 25
@@ -112,7 +112,7 @@ jobs:
           printf '%s\n' /opt/apache-maven-3.10.3/bin "$HOME/.cargo/bin" >>"$GITHUB_PATH"
       - run: make test-long J=${{ matrix.job }} WERROR=true
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: logs-${{ matrix.job }}
           path: |
@@ -129,11 +129,11 @@ jobs:
     container: debian:12
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: make docs
-      - uses: actions/upload-pages-artifact@v3
+      - uses: actions/upload-pages-artifact@v5
         with:
           path: build/site
 
@@ -151,7 +151,7 @@ jobs:
       url: ${{ steps.deployment.outputs.page_url }}
     steps:
       - id: deployment
-        uses: actions/deploy-pages@v4
+        uses: actions/deploy-pages@v5
 
   build:
     name: make artifacts
@@ -163,7 +163,7 @@ jobs:
     steps:
       - name: Install Git and security updates
         run: apt-get update && apt-get upgrade -y && apt-get install -y --no-install-recommends ca-certificates git make
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Check that the tag is the version
@@ -173,7 +173,7 @@ jobs:
         run: |
           awk '/^## / { section++; next } section == 1' CHANGELOG.md |
             sed -E "s|\]\(([^):]+)\)|]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/\1)|g" >build/notes
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: release
           path: |
@@ -189,7 +189,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: release
       - run: cd artifacts && sha256sum --check SHA256SUMS
