@@ -54,7 +54,7 @@ def kubernetes_types_have_every_field_of_the_manifests():
 def the_storage_tests_of_kubernetes_pass():
     source = module("k8s.io/apiserver", STORAGE)
     shutil.copy(f"{SOURCE}/testserver.go", f"{source}/pkg/storage/etcd3/testserver/test_server.go")
-    packages = [f"./pkg/storage/{name}" for name in ("etcd3", "cacher", "storagebackend/factory")]
+    packages = [f"./pkg/storage/{name}" for name in ("etcd3", "cacher", "cacher/delegator", "storagebackend/factory")]
     done = subprocess.run(["go", "test", "-vet=off", "-p", "1", "-v", *packages], cwd=source, env=GO | {"ETCD_BINARY": ETCD},
                           capture_output=True, text=True, errors="replace", check=False)
     failed = re.findall(r"^--- FAIL: (\w+)", done.stdout, re.M)
